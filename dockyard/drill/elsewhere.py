@@ -2,25 +2,39 @@
 
 import asyncio
 import os
-from collections.abc import Callable, Coroutine, Sequence
+from collections.abc import AsyncIterator, Callable, Coroutine, Sequence
 from concurrent.futures import ProcessPoolExecutor
+from contextlib import asynccontextmanager
 from multiprocessing import get_context
 from typing import Any, TypeVar
 
 import uvloop
 
 R = TypeVar("R")
+Work = Callable[..., Coroutine[Any, Any, R]]
 
 # Such callers have machines of their own: here they get what the platform leaves of this one.
 NICENESS = 19
 
 
-async def elsewhere(work: Callable[..., Coroutine[Any, Any, R]], *arguments: object) -> R:
-    """What the work answers, or raises, in a new process that ends with it."""
+@asynccontextmanager
+async def elsewhere(work: Work[R], *arguments: object) -> AsyncIterator["asyncio.Future[R]"]:
+    """Does the work in a new process beside the block, which ends when both have. Raises what the work raises.
+
+    Both begin when that process has started: its imports take a core for a second or more, and are no part of the load.
+    """
+    loop = asyncio.get_running_loop()
     with ProcessPoolExecutor(1, get_context("spawn")) as pool:
-        return await asyncio.get_running_loop().run_in_executor(pool, _run, work, arguments)
+        await loop.run_in_executor(pool, _prepare, work)
+        outcome = loop.run_in_executor(pool, _run, work, arguments)
+        yield outcome
+        await outcome
 
 
-def _run(work: Callable[..., Coroutine[Any, Any, R]], arguments: Sequence[object]) -> R:
+def _prepare(work: Work[R]) -> None:
+    """To receive the `work` has imported all that it needs."""
     os.nice(NICENESS)
+
+
+def _run(work: Work[R], arguments: Sequence[object]) -> R:
     return uvloop.run(work(*arguments))

@@ -1,13 +1,12 @@
 """One customer wants more than the platform can do; the others want what they always want."""
 
-import asyncio
 from collections.abc import Sequence
 
 from dockyard.drill.drill import Drill
 from dockyard.drill.elsewhere import elsewhere
 from dockyard.drill.ground import Ground, orders
 from dockyard.drill.open_loop import OpenLoop, counted, served_by_second
-from dockyard.drill.others import CALM_SECONDS, OTHERS, WAIT, hardly_noticed, noticed
+from dockyard.drill.others import OTHERS, WAIT, hardly_noticed, noticed
 from dockyard.drill.report import Check, Run, at_least
 from libs.runtime.clock import SystemClock
 
@@ -18,12 +17,9 @@ NOISE = 1.2
 async def run(ground: Ground, seconds: float, *, protected: bool) -> Run:
     capacity = await ground.open()
     others = ground.customers()
-    calm = await others.load(OTHERS * capacity, CALM_SECONDS)
+    calm = await others.load(OTHERS * capacity, seconds)
     ground.tell(f"one customer wants {NOISE * capacity:.0f} orders a second for {seconds:.0f} s")
-    async with asyncio.TaskGroup() as group:
-        loud = group.create_task(
-            elsewhere(order_loudly, ground.addresses["order"], ground.draw(), NOISE * capacity, seconds)
-        )
+    async with elsewhere(order_loudly, ground.addresses["order"], ground.draw(), NOISE * capacity, seconds) as loud:
         sent = await others.load(OTHERS * capacity, seconds)
     others.close()
     return Run(

@@ -7,13 +7,12 @@ from dockyard.drill.report import Check, Run, at_least, at_most
 
 # Of the capacity: so few come that nobody waits for anybody.
 OTHERS = 0.2
-CALM_SECONDS = 10.0
 
 WAIT, SERVED = "others wait times as long", "others served, %"
 
 
 def noticed(calm: Sequence[Sent], bothered: Sequence[Sent]) -> Mapping[str, float]:
-    """On a calm day, and on the day in question."""
+    """On a calm day, and on the day in question; both are to be equally long, or their tails are not alike."""
     calm_ms, bothered_ms = p99_ms(calm, *Outcome), p99_ms(bothered, *Outcome)
     return {
         "others, p99 on a calm day, ms": calm_ms,

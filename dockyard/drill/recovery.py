@@ -71,9 +71,10 @@ async def _place(ground: Ground, seconds: float) -> None:
             drawn = next(orders)
             request = post(ground.addresses["order"][0], "/v1/orders", msgspec.json.encode(drawn.body), key=drawn.key)
             try:
-                taken += (await connection.send(request, REQUEST_SECONDS)).status in SEEN
+                answer = await connection.send(request, REQUEST_SECONDS)
             except (Unavailable, InDoubt):
                 continue
+            taken += answer.status in SEEN
         connection.close()
 
     async with asyncio.TaskGroup() as group:

@@ -11,13 +11,13 @@ from dockyard.drill.drill import Drill
 from dockyard.drill.elsewhere import elsewhere
 from dockyard.drill.ground import Ground
 from dockyard.drill.open_loop import counted, served_by_second
-from dockyard.drill.others import CALM_SECONDS, OTHERS, SERVED, hardly_noticed, noticed
+from dockyard.drill.others import OTHERS, SERVED, hardly_noticed, noticed
 from dockyard.drill.report import Check, Run, at_most
 
 SLOW, IDLE, STREAMS = 500, 2000, 1000
 # How often a slow caller says its next byte, and whoever was thrown out comes back.
 BEAT_SECONDS = 2.0
-# Until all of them are there, their process included.
+# Until all of them are there.
 COMING_SECONDS = 5.0
 BEGINNING = b"GET /v1/orders HTTP/1.1\r\nX-Slow: "
 
@@ -25,13 +25,11 @@ BEGINNING = b"GET /v1/orders HTTP/1.1\r\nX-Slow: "
 async def run(ground: Ground, seconds: float, *, protected: bool) -> Run:
     capacity = await ground.open()
     before = ground.customers()
-    calm = await before.load(OTHERS * capacity, CALM_SECONDS)
+    calm = await before.load(OTHERS * capacity, seconds)
     before.close()
     ground.tell(f"{SLOW} slow callers, {IDLE} silent ones and {STREAMS} streams for {seconds:.0f} s")
-    async with ground.watched("order") as memory, asyncio.TaskGroup() as group:
-        stay = COMING_SECONDS + seconds
-        address = ground.platform.services["order"].grpc_address
-        group.create_task(elsewhere(hold_all, *ground.addresses["order"], address, stay))
+    addresses = *ground.addresses["order"], ground.platform.services["order"].grpc_address
+    async with ground.watched("order") as memory, elsewhere(hold_all, *addresses, COMING_SECONDS + seconds):
         await ground.clock.sleep(COMING_SECONDS)
         # They come anew, as most people do.
         others = ground.customers()
