@@ -5,11 +5,13 @@ from collections.abc import Awaitable, Callable, Mapping
 from functools import lru_cache
 from typing import Protocol
 
+from prometheus_client import Counter
 from starlette.responses import Response
-from starlette.types import ASGIApp, Message, Receive, Scope, Send
+from starlette.types import ASGIApp, Receive, Scope, Send
 
 from libs.edge.problems import problem_of
 from libs.kernel.errors import Overloaded, TooOften, retry_after
+from libs.runtime.clock import SystemClock
 from libs.runtime.request_context import PRIORITY, Priority, priority_of
 from libs.telemetry import metrics
 
@@ -21,6 +23,9 @@ OPERATIONS = "/v1/"
 SHED = "shed"
 # Refusals that are at hand: one for each path, and how soon to come back.
 SAID_MAX = 256
+# So long an impatient caller gets the same answer: the seconds in it are too many by no more than that.
+SAME_SECONDS_MAX = 0.25
+MONOTONIC = SystemClock().monotonic
 _SAFE = frozenset({"GET", "HEAD"})
 _PRIORITY = PRIORITY.encode()
 
@@ -52,8 +57,11 @@ class Impatient(Protocol):
     def are_any(self) -> bool:
         """Whether it is worth while to look who asks."""
 
-    def refusal(self, body: bytes) -> TooOften | None:
-        """What one of them is told who sends this; None for everybody else."""
+    def caller(self, body: bytes) -> str:
+        """The caller that a request's body names; "" where it names none."""
+
+    def refusal(self, caller: str) -> TooOften | None:
+        """What that caller is told who is to come back later; None for everybody else."""
 
 
 class Admission:
@@ -69,31 +77,19 @@ class Admission:
         has_room: Mapping[Operation, Callable[[], None]],
         pressure: Callable[[], bool] = lambda: False,
         impatient: Mapping[Operation, Impatient] | None = None,
+        monotonic: Callable[[], float] = MONOTONIC,
     ) -> None:
+        self._monotonic = monotonic
         self._has_room = has_room
         self._pressure = pressure
         self._impatient = impatient or {}
+        # What impatient callers were told, and until when they are told the same.
+        self._told: dict[tuple[Operation, str], tuple[float, Response]] = {}
 
-    def around(self, app: ASGIApp) -> ASGIApp:
-        """The application for those who are not told once more to come back later."""
-
-        async def served(scope: Scope, receive: Receive, send: Send) -> None:
-            operation = scope["method"], scope["path"]
-            impatient = self._impatient.get(operation)
-            if impatient is None or not impatient.are_any:
-                await app(scope, receive, send)
-                return
-            first = await receive()
-            is_whole = first["type"] == "http.request" and not first.get("more_body", False)
-            error = impatient.refusal(first["body"]) if is_whole else None
-            if error is None:
-                await app(scope, _beginning_with(first, receive), send)
-                return
-            answer = problem_of(error, scope["path"])
-            metrics.HTTP_REQUESTS.labels(*operation, answer.status_code).inc()
-            await answer(scope, receive, send)
-
-        return served
+    def wants_body(self, scope: Scope) -> bool:
+        """Whether the request may be an impatient caller's: `refusal` can tell that by its body."""
+        impatient = self._impatient.get((scope["method"], scope["path"]))
+        return impatient is not None and impatient.are_any
 
     def before(self, app: ASGIApp) -> ASGIApp:
         """The application for a request whose turn comes later: it is asked about then."""
@@ -103,9 +99,12 @@ class Admission:
 
         return when_its_turn_comes
 
-    def refusal(self, scope: Scope) -> Response | None:
+    def refusal(self, scope: Scope, body: bytes = b"") -> Response | None:
         """The answer to a request that is refused; None for one that is welcome."""
         method, path = scope["method"], scope["path"]
+        if body and (again := self._told_again((method, path), body)) is not None:
+            _refused(method, path, again.status_code).inc()
+            return again
         check = self._has_room.get((method, path))
         try:
             if check is not None:
@@ -114,21 +113,31 @@ class Admission:
                 raise Overloaded("there is more important work to be done; come back later")
         except Overloaded as error:
             answer = _said(error.code, error.message, math.ceil(retry_after(error) or 0), path)
-            metrics.HTTP_REQUESTS.labels(method, path if check else SHED, answer.status_code).inc()
+            _refused(method, path if check else SHED, answer.status_code).inc()
             return answer
         return None
+
+    def _told_again(self, operation: Operation, body: bytes) -> Response | None:
+        impatient, now = self._impatient[operation], self._monotonic()
+        caller = impatient.caller(body)
+        until, answer = self._told.get((operation, caller), (now, None))
+        if now < until:
+            return answer
+        error = impatient.refusal(caller)
+        if error is None:
+            return None
+        if len(self._told) >= SAID_MAX:
+            self._told.clear()
+        answer = problem_of(error, operation[1])
+        self._told[operation, caller] = now + min(error.retry_after_seconds or 0, SAME_SECONDS_MAX), answer
+        return answer
+
+
+@lru_cache(maxsize=SAID_MAX)
+def _refused(method: str, route: str, status: int) -> Counter:
+    return metrics.HTTP_REQUESTS.labels(method, route, status)
 
 
 @lru_cache(maxsize=SAID_MAX)
 def _said(code: str, message: str, seconds: int, path: str) -> Response:
     return problem_of(Overloaded(message, code=code, retry_after_seconds=seconds or None), path)
-
-
-def _beginning_with(first: Message, receive: Receive) -> Receive:
-    """What was received already, and then the rest."""
-    again: list[Message] = [first]
-
-    async def received() -> Message:
-        return again.pop() if again else await receive()
-
-    return received

@@ -22,6 +22,7 @@ from libs.edge.http_headers import UNREADABLE, settle
 from libs.edge.problems import TOO_LARGE, problem_response
 from libs.edge.unfinished_requests import Unfinished
 from libs.edge.unread_answers import Unread
+from libs.edge.whole_answers import HeadWithBody
 from libs.kernel.errors import Invalid
 from libs.runtime.request_context import REQUEST, Caller, RequestContext
 from libs.telemetry import metrics
@@ -32,6 +33,8 @@ HEAD_BYTES_MAX = 32 * 1024
 HEAD_SECONDS_MAX = 10.0
 # A catalogue page of 1,000 products has about 150 KiB, and nothing that is sent here has more.
 BODY_BYTES_MAX = 256 * 1024
+# Of a body that is read before its request is admitted. The largest order has 10 KiB.
+EARLY_BODY_BYTES_MAX = 16 * 1024
 # From the empty line to the last byte of the body.
 BODY_SECONDS_MAX = 30.0
 # Connections that owe a part of a request. A process that gets no more than 1,024 descriptors needs others too.
@@ -131,6 +134,8 @@ class HttpProtocol(HttpToolsProtocol):
         self._parted = False
         # What a request is answered that is not admitted, once it is read, and whether the connection goes on then.
         self._turned_away: tuple[Response, bool] | None = None
+        # The body so far of a request that is admitted, or not, when all of it is there.
+        self._early_body: bytearray | None = None
         self._has_asked = False
         # How many of its requests wait, as far as the others know.
         self._waiting = 0
@@ -190,7 +195,9 @@ class HttpProtocol(HttpToolsProtocol):
         self._read_on()
 
     def shutdown(self) -> None:
-        if self._turned_away is None:
+        if self._early_body is not None:
+            self.parts = True
+        elif self._turned_away is None:
             super().shutdown()
         else:
             self._turned_away = (self._turned_away[0], False)
@@ -288,7 +295,8 @@ class HttpProtocol(HttpToolsProtocol):
             self._without_upgrade = self._head_without_upgrade(version)
             return
         settle(self.headers, version)
-        _check_size(next((int(value) for name, value in self.headers if name == b"content-length"), 0))
+        body_bytes = next((int(value) for name, value in self.headers if name == b"content-length"), 0)
+        _check_size(body_bytes)
         if not self.url.startswith(b"/"):
             self.url = _with_path(self.url)
         is_next = self._all_answered()
@@ -296,20 +304,16 @@ class HttpProtocol(HttpToolsProtocol):
         if most and not is_next:
             raise Invalid("too many requests wait for their answers on this connection", code=UNREADABLE)
         self._has_asked = True
-        self._turned_away = self._not_admitted(version)
-        if self._turned_away is None:
-            super().on_headers_complete()
-            self._count_waiting()
-            if self.parts:
-                self.cycle.keep_alive = False
-        # What comes behind the body is no header (RFC 9110 §6.5.1), though the parser calls it one.
-        self.headers = []
+        admission = self._admission_now()
+        if admission and 0 < body_bytes <= EARLY_BODY_BYTES_MAX and admission.wants_body(cast(Scope, self.scope)):
+            self._early_body = bytearray()
+        else:
+            self._admit(admission)
         self._awaited = _Part.BODY
         self._progress()
 
-    def _not_admitted(self, version: str) -> tuple[Response, bool] | None:
-        if self.transport.is_closing():
-            return UNHEARD
+    def _admission_now(self) -> Admission | None:
+        """The admission, unless this request is asked about later; the scope has what it needs to know."""
         self.app = self._application
         if self.admission is None:
             return None
@@ -320,10 +324,30 @@ class HttpProtocol(HttpToolsProtocol):
         path = httptools.parse_url(self.url).path.decode("ascii")
         self.scope["method"] = self.parser.get_method().decode("ascii")
         self.scope["path"] = unquote(path) if "%" in path else path
-        answer = self.admission.refusal(cast(Scope, self.scope))
-        if answer is None:
-            return None
-        return answer, version != "1.0" and self.parser.should_keep_alive() and not self.parts
+        return self.admission
+
+    def _admit(self, admission: Admission | None, body: bytes = b"") -> None:
+        """Hands the request to the application, or notes what it is answered instead."""
+        if self.transport.is_closing():
+            self._turned_away = UNHEARD
+        elif admission and (answer := admission.refusal(cast(Scope, self.scope), body)) is not None:
+            keeps_alive = self.parser.get_http_version() != "1.0" and self.parser.should_keep_alive()
+            self._turned_away = answer, keeps_alive and not self.parts
+        else:
+            self._begin(body)
+        # What comes behind the body is no header (RFC 9110 §6.5.1), though the parser calls it one.
+        self.headers = []
+
+    def _begin(self, body: bytes) -> None:
+        super().on_headers_complete()
+        # A head that no body follows is not held back: the next answer could overtake it.
+        if self.scope["method"] != "HEAD" and not self.expect_100_continue:
+            self.cycle.transport = cast(asyncio.Transport, HeadWithBody(self.transport, self.loop))
+        self._count_waiting()
+        if self.parts:
+            self.cycle.keep_alive = False
+        if body:
+            super().on_body(body)
 
     def _turn_away(self, answer: Response, keeps_alive: bool) -> None:
         if self.transport.is_closing():
@@ -347,13 +371,18 @@ class HttpProtocol(HttpToolsProtocol):
         # One in chunks does not say its size beforehand.
         self._body_bytes += len(body)
         _check_size(self._body_bytes)
-        if self._turned_away is None:
+        if self._early_body is not None:
+            self._early_body += body
+        elif self._turned_away is None:
             super().on_body(body)
         self._progress()
 
     def on_message_complete(self) -> None:
         if self.parser.should_upgrade():
             return
+        if self._early_body is not None:
+            body, self._early_body = bytes(self._early_body), None
+            self._admit(self.admission, body)
         if self._turned_away is None:
             super().on_message_complete()
         else:
@@ -381,7 +410,7 @@ class HttpProtocol(HttpToolsProtocol):
         self.unfinished.forget(self)
         metrics.HTTP_REQUESTS.labels("_OTHER", "unmatched", status).inc()
         answer = problem_response(status, code, detail, "", headers={"Connection": "close"})
-        in_body = self._awaited is _Part.BODY and self._turned_away is None
+        in_body = self._awaited is _Part.BODY and self._turned_away is None and self._early_body is None
         if not in_body and self._all_answered():
             self._part_with(answer)
         elif not in_body:

@@ -55,7 +55,7 @@ def http_config(
 ) -> uvicorn.Config:
     """How every service is served over HTTP: to whom `admission` lets in, and with certificates to who shows one."""
     return uvicorn.Config(
-        admission.around(app) if admission else app,
+        app,
         http=http_protocol(patience, admission),
         ws="none",
         backlog=HTTP_BACKLOG,

@@ -1,10 +1,10 @@
 """An event store: append with an expected version, load streams, read everything in one order without gaps."""
 
 from collections.abc import Collection, Iterable, Mapping, Sequence
-from dataclasses import dataclass
 from datetime import datetime
 from typing import Any
 
+import msgspec
 from sqlalchemy import text
 
 from libs.eventsourcing.position import NEWEST, SETTLED, START
@@ -116,8 +116,7 @@ LOAD = text(_COLUMNS + " WHERE stream_id = ANY(:stream_ids) ORDER BY stream_id, 
 READ_BETWEEN = text(_COLUMNS + " WHERE sequence > :after AND sequence <= :settled ORDER BY sequence LIMIT :limit")
 
 
-@dataclass(frozen=True, slots=True)
-class NewEvent:
+class NewEvent(msgspec.Struct, frozen=True):
     """An event to store: its name, its data as JSON, when it happened, and the trace it happened in."""
 
     type: str
@@ -126,8 +125,7 @@ class NewEvent:
     traceparent: str = ""
 
 
-@dataclass(frozen=True, slots=True)
-class Append:
+class Append(msgspec.Struct, frozen=True):
     """Events for one stream that must be at `expected_version` now; 0 means it does not exist yet."""
 
     stream_id: str
@@ -135,21 +133,18 @@ class Append:
     events: Sequence[NewEvent]
 
 
-@dataclass(frozen=True, slots=True)
-class Appended:
+class Appended(msgspec.Struct, frozen=True):
     version: int
     position: int
 
 
-@dataclass(frozen=True, slots=True)
-class WrongVersion:
+class WrongVersion(msgspec.Struct, frozen=True):
     """The stream was not where it was expected; nothing was added to it."""
 
     stream_id: str
 
 
-@dataclass(frozen=True, slots=True)
-class Recorded:
+class Recorded(msgspec.Struct, frozen=True):
     """A stored event; `position` is its number among all events."""
 
     position: int
@@ -161,8 +156,7 @@ class Recorded:
     recorded_at: datetime
 
 
-@dataclass(frozen=True, slots=True)
-class Stretch:
+class Stretch(msgspec.Struct, frozen=True):
     """Every event after one position and up to `reached`, in order.
 
     Up to `settled` nothing new can appear any more; above it, and up to `newest`, somebody is still writing.

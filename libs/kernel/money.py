@@ -1,7 +1,8 @@
 """Money as whole minor units of one currency; adding two currencies is a bug and says so."""
 
 from collections.abc import Iterable
-from dataclasses import dataclass
+
+import msgspec
 
 from libs.kernel.errors import Invalid
 
@@ -10,8 +11,7 @@ CURRENCY_LETTERS = 3
 MINOR_UNITS_MAX = 10**15
 
 
-@dataclass(frozen=True, slots=True, order=True)
-class Money:
+class Money(msgspec.Struct, frozen=True, order=True):
     """`minor_units` of `currency` (ISO 4217): `Money(1999, "EUR")` is 19.99 euros."""
 
     minor_units: int

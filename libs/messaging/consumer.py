@@ -5,6 +5,7 @@ group is at work. Nothing is acknowledged: the broker is told now and then how f
 """
 
 import asyncio
+from collections import Counter
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import AbstractAsyncContextManager
 from functools import partial
@@ -207,8 +208,8 @@ class Consumer:
         return partial(self._applied, deliveries, await self._apply(connection, deliveries))
 
     def _applied(self, deliveries: Sequence[Delivery], after_commit: AfterCommit | None) -> None:
-        for delivery in deliveries:
-            metrics.EVENTS_CONSUMED.labels(self._group, delivery.topic).inc()
+        for topic, count in Counter(delivery.topic for delivery in deliveries).items():
+            metrics.EVENTS_CONSUMED.labels(self._group, topic).inc(count)
         if after_commit is not None:
             after_commit()
 

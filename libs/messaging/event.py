@@ -1,11 +1,11 @@
 """What travels: a CloudEvent (CloudEvents 1.0) in binary mode, its attributes beside its protobuf data."""
 
-from dataclasses import dataclass
 from datetime import datetime
 
+import msgspec
 
-@dataclass(frozen=True, slots=True)
-class OutgoingEvent:
+
+class OutgoingEvent(msgspec.Struct, frozen=True):
     """`subject` is the key within which order is kept; `type` is the full name of the protobuf message in `data`."""
 
     id: str
@@ -18,8 +18,7 @@ class OutgoingEvent:
     data: bytes
 
 
-@dataclass(frozen=True, slots=True)
-class Delivery:
+class Delivery(msgspec.Struct, frozen=True):
     """An event as a consumer gets it: the `number`-th of its `stream`, counted from one without gaps.
 
     How long it had been at the broker is by the broker's own clock; 0 where that is not known.

@@ -29,7 +29,7 @@ PREFIX = "dockyard:"
 # Beside each stream: whose it is, up to where it is forgotten, and how far each group has read.
 NOTES_PREFIX = "dockyard-read:"
 WRITER, FORGOTTEN, GROUP_PREFIX = "writer", "forgotten", "group:"
-_ATTRIBUTES = ("id", "type", "source", "subject", "time", "traceparent")
+_ATTRIBUTES = (b"id", b"type", b"source", b"subject", b"time", b"traceparent")
 
 # Adds events behind the one that must be the last, or nothing; answers where the stream ends. A stream that lost its
 # newest entries still knows their numbers.
@@ -231,9 +231,10 @@ def _values(event: OutgoingEvent) -> tuple[str | bytes, ...]:
 def _deliveries(answer: Any, now_ms: int) -> list[Delivery]:
     """redis-py answers a list of pairs in RESP2 and a mapping in RESP3."""
     streams = answer.items() if isinstance(answer, dict) else answer or ()
+    named = ((_text(stream).removeprefix(PREFIX), entries) for stream, entries in streams)
     return [
-        _delivery(_text(stream).removeprefix(PREFIX), _number(entry), fields, now_ms)
-        for stream, entries in streams
+        _delivery(stream, _number(entry), fields, now_ms)
+        for stream, entries in named
         for entry, fields in _flat(entries)
         if fields
     ]
@@ -248,8 +249,8 @@ def _flat(entries: Any) -> Any:
 
 
 def _delivery(stream: str, number: int, fields: Mapping[bytes, bytes], now_ms: int) -> Delivery:
-    attributes = {name: _text(fields.get(name.encode(), b"")) for name in _ATTRIBUTES}
+    event_id, kind, source, subject, time, traceparent = [_text(fields.get(name, b"")) for name in _ATTRIBUTES]
     data = fields.get(b"data", b"")
     added = fields.get(b"added", b"")
     age = max(now_ms - int(added), 0) / 1000 if added.isdigit() else 0.0
-    return Delivery(**attributes, topic=topic_of(stream), data=data, stream=stream, number=number, age_seconds=age)
+    return Delivery(event_id, topic_of(stream), kind, source, subject, time, traceparent, data, stream, number, age)

@@ -8,13 +8,12 @@ group has read is forgotten, and which groups there are is known beforehand (`li
 import asyncio
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
-from itertools import chain
 
 from sqlalchemy import text
 
 from libs.messaging.broker import Kept, Publisher
 from libs.messaging.event import OutgoingEvent
-from libs.messaging.streams import streams_written
+from libs.messaging.streams import streams_written, topic_of
 from libs.messaging.topics import published_by
 from libs.runtime import behind
 from libs.runtime.beats import until_beat
@@ -328,8 +327,8 @@ class Relay:
             self._ends.clear()
         else:
             self._ends.update(ends)
-        for event in chain.from_iterable(batches[stream][1] for stream in published):
-            metrics.EVENTS_PUBLISHED.labels(event.topic).inc()
+        for stream in published:
+            metrics.EVENTS_PUBLISHED.labels(topic_of(stream)).inc(len(batches[stream][1]))
         return len(events)
 
     async def _next(self) -> Mapping[str, tuple[int, Sequence[OutgoingEvent]]]:

@@ -11,9 +11,10 @@ for it any more, and what is to be undone is what the service's own records stil
 """
 
 from collections.abc import Sequence
-from dataclasses import dataclass
 from enum import StrEnum
 from typing import Protocol
+
+import msgspec
 
 
 class Operation(StrEnum):
@@ -30,8 +31,7 @@ class Manner(StrEnum):
     PREPARE = "prepare"
 
 
-@dataclass(frozen=True, slots=True, order=True)
-class Key:
+class Key(msgspec.Struct, frozen=True, order=True):
     """The identity of one effect, whoever asks for it and however often."""
 
     transaction_id: str
@@ -39,8 +39,7 @@ class Key:
     operation: Operation
 
 
-@dataclass(frozen=True, slots=True)
-class Entry:
+class Entry(msgspec.Struct, frozen=True):
     """A request to have the effect; the fingerprint tells a repeat from another request under the same key.
 
     An `answer` that is known beforehand is kept with the claim and need not be given later.
@@ -52,22 +51,19 @@ class Entry:
     manner: Manner = Manner.AT_ONCE
 
 
-@dataclass(frozen=True, slots=True)
-class First:
+class First(msgspec.Struct, frozen=True):
     """Nobody had this effect yet: have it now. For an undo, `do_answer` is what the do answered."""
 
     do_answer: bytes | None = None
 
 
-@dataclass(frozen=True, slots=True)
-class Replay:
+class Replay(msgspec.Struct, frozen=True):
     """Done before: answer this again."""
 
     answer: bytes
 
 
-@dataclass(frozen=True, slots=True)
-class Unfinished:
+class Unfinished(msgspec.Struct, frozen=True):
     """Claimed by an earlier transaction that committed without an answer: carry that work on.
 
     For an undo, `do_answer` is what the do answered, if it did. So is an undo whose do may have been forgotten.
@@ -76,26 +72,22 @@ class Unfinished:
     do_answer: bytes | None = None
 
 
-@dataclass(frozen=True, slots=True)
-class Suspended:
+class Suspended(msgspec.Struct, frozen=True):
     """A do whose undo came first, or whose transaction is too old: it must not run any more."""
 
 
-@dataclass(frozen=True, slots=True)
-class Empty:
+class Empty(msgspec.Struct, frozen=True):
     """An undo whose do never ran, and now never will: there is nothing to undo."""
 
 
-@dataclass(frozen=True, slots=True)
-class Mismatch:
+class Mismatch(msgspec.Struct, frozen=True):
     """The key belongs to a different request."""
 
 
 Claim = First | Replay | Unfinished | Suspended | Empty | Mismatch
 
 
-@dataclass(frozen=True, slots=True)
-class Row:
+class Row(msgspec.Struct, frozen=True):
     """What the table holds of one effect; of an old transaction it may have held more."""
 
     fingerprint: bytes

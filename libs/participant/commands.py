@@ -1,8 +1,9 @@
 """A command: one effect, under the key that lets it happen once."""
 
 import hashlib
-from dataclasses import dataclass
 from typing import Generic, Protocol, TypeVar
+
+import msgspec
 
 from libs.kernel.errors import Invalid
 from libs.kernel.fields import check
@@ -21,8 +22,7 @@ class Claimable(Protocol):
     def entry(self) -> Entry: ...
 
 
-@dataclass(frozen=True, slots=True)
-class Command(Generic[E_co]):
+class Command(msgspec.Struct, Generic[E_co], frozen=True):
     entry: Entry
     effect: E_co
 

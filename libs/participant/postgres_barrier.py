@@ -1,9 +1,9 @@
 """The barrier as one table of the participant's own database."""
 
 from collections.abc import Sequence
-from dataclasses import replace
 from typing import Any
 
+from msgspec.structs import replace
 from sqlalchemy import text
 
 from libs.kernel.errors import Unavailable

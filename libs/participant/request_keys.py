@@ -3,10 +3,10 @@
 The key belongs to its request all the same, and to no other from then on.
 """
 
-from dataclasses import replace
 from typing import Any
 
 import msgspec
+from msgspec.structs import replace
 
 from libs.participant.answers import another_request
 from libs.participant.barrier import Key, Mismatch, Operation

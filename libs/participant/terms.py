@@ -1,14 +1,14 @@
 """How a coordinator wants an effect: what a command says besides what it is about, the same in every service."""
 
 import math
-from dataclasses import dataclass
+
+import msgspec
 
 from libs.participant.barrier import Manner
 from libs.resilience.deadline import Deadline
 
 
-@dataclass(frozen=True, slots=True)
-class Terms:
+class Terms(msgspec.Struct, frozen=True):
     """By default at once, for somebody who waits as long as it takes.
 
     What is held, or prepared, asks after `lease_ms` what became of its transaction; 0 leaves that to the participant.

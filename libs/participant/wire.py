@@ -14,7 +14,7 @@ from libs.runtime.clock import SystemClock
 from libs.runtime.request_context import Priority, RequestContext, enter
 from libs.telemetry import names
 from libs.telemetry.logs import get_logger
-from libs.telemetry.tracing import Extras, go_on, is_recording, span
+from libs.telemetry.tracing import Extras, go_on, is_kept, span
 
 # Coordinators send at most 128 at a time; people may try more.
 COMMANDS_MAX = 500
@@ -75,7 +75,7 @@ async def _one(command: Any, execute: Execute[R]) -> R:
     terms = terms_of(context, MONOTONIC())
     enter(_request_of(context, terms))
     with go_on(context.traceparent, Extras(context.tracestate, context.baggage)):
-        if not is_recording():
+        if not is_kept():
             return await execute(command, terms)
         attributes = {
             names.TRANSACTION_ID: context.transaction_id,

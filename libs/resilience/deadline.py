@@ -1,10 +1,9 @@
 """A deadline: the moment after which nobody waits for the answer any more."""
 
-from dataclasses import dataclass
+import msgspec
 
 
-@dataclass(frozen=True, slots=True, order=True)
-class Deadline:
+class Deadline(msgspec.Struct, frozen=True, order=True):
     """In seconds of this process's monotonic clock; between processes travels what is left of it, never a moment."""
 
     at: float

@@ -6,11 +6,11 @@ for so far. It may be ahead of now by the policy's window and no more, so that a
 
 import math
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass
+
+import msgspec
 
 
-@dataclass(frozen=True, slots=True)
-class Policy:
+class Policy(msgspec.Struct, frozen=True):
     """`quota` in every `window_seconds`, all of it at once if need be."""
 
     name: str
@@ -30,8 +30,7 @@ class Policy:
         return f'"{self.name}";q={self.quota};w={self.window_seconds}'
 
 
-@dataclass(frozen=True, slots=True)
-class Left:
+class Left(msgspec.Struct, frozen=True):
     """What a caller has left of a policy's quota, and in how many seconds it has all of it again."""
 
     policy: Policy
@@ -44,8 +43,7 @@ class Left:
         return f'"{self.policy.name}";r={self.quota};t={math.ceil(self.full_after_seconds)}'
 
 
-@dataclass(frozen=True, slots=True)
-class Verdict:
+class Verdict(msgspec.Struct, frozen=True):
     """Whether the caller may, under every policy; if not, after `retry_after_seconds`."""
 
     left: Sequence[Left]

@@ -2,10 +2,10 @@
 
 import asyncio
 from collections.abc import Awaitable, Callable
-from dataclasses import replace
 from typing import TypeVar
 
 import tenacity
+from msgspec.structs import replace
 
 from libs.kernel.errors import DockyardError, InDoubt, Unavailable
 from libs.resilience.budget import RetryBudget

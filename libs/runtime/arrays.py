@@ -6,6 +6,7 @@ import re
 from collections.abc import Callable, Mapping, Sequence
 from typing import Any
 
+import msgspec
 from sqlalchemy import BigInteger, Boolean, Date, Integer, LargeBinary, Text
 from sqlalchemy.dialects.postgresql import ARRAY, TIMESTAMP
 
@@ -14,15 +15,22 @@ Encode = Callable[[Sequence[Any]], str]
 # Where a literal is read once, however many rows there are. A condition would read it for each of them.
 UNNESTED = re.compile(r"\bunnest\(((?:\s*\$\d+::[A-Z ]+\[\],?)+)\s*\)")
 PLACE = re.compile(r"\$(\d+)")
+# What JSON may have made of a control character. Quotes and backslashes it escapes as PostgreSQL does.
+CONTROL_ESCAPE = re.compile(r"\\[bfnrtu]")
+
+_json = msgspec.json.Encoder().encode
+
+
+def _plain(values: Sequence[Any]) -> str:
+    """PostgreSQL reads numbers, truth values, times and null as JSON writes them: only the brackets differ."""
+    return f"{{{_json(list(values)).decode()[1:-1]}}}"
 
 
 def _texts(values: Sequence[str | None]) -> str:
-    if None in values:
-        return f"{{{','.join('NULL' if value is None else _quoted(value) for value in values)}}}"
-    joined: str = '","'.join(values)  # type: ignore[arg-type]  # None is not among them
-    if "\\" in joined or joined.count('"') != 2 * len(values) - 2:
-        return f"{{{','.join(map(_quoted, values))}}}"  # type: ignore[arg-type]  # as above
-    return f'{{"{joined}"}}' if values else "{}"
+    literal = _plain(values)
+    if CONTROL_ESCAPE.search(literal) is None:
+        return literal
+    return f"{{{','.join('NULL' if value is None else _quoted(value) for value in values)}}}"
 
 
 def _quoted(value: str) -> str:
@@ -30,26 +38,14 @@ def _quoted(value: str) -> str:
     return f'"{escaped}"'
 
 
-def _plain(tell: Callable[[Any], str]) -> Encode:
-    """Of values whose words need no quotes."""
+def _binaries(values: Sequence[bytes | None]) -> str:
+    return _plain([None if value is None else f"\\x{value.hex()}" for value in values])
 
-    def encode(values: Sequence[Any]) -> str:
-        return f"{{{','.join(['NULL' if value is None else tell(value) for value in values])}}}"
-
-    return encode
-
-
-_integers = _plain(str)
-_instants = _plain(lambda value: value.isoformat())
 
 ENCODERS: Mapping[type, Encode] = {
     Text: _texts,
-    Integer: _integers,
-    BigInteger: _integers,
-    Boolean: _plain(lambda value: "t" if value else "f"),
-    TIMESTAMP: _instants,
-    Date: _instants,
-    LargeBinary: _plain(lambda value: f'"\\\\x{value.hex()}"'),
+    LargeBinary: _binaries,
+    **dict.fromkeys((Integer, BigInteger, Boolean, TIMESTAMP, Date), _plain),
 }
 
 

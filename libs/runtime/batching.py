@@ -1,7 +1,7 @@
 """Natural batching: what arrives while one batch is in flight becomes the next one.
 
 An idle service answers at once, a loaded one commits a hundred requests together. By itself that has no timer and adds
-no wait (a common pace may): the size of a batch follows the load, as in a database's group commit (DeWitt et al.,
+no wait (`gather` may): the size of a batch follows the load, as in a database's group commit (DeWitt et al.,
 "Implementation Techniques for Main Memory Database Systems", SIGMOD 1984).
 """
 
@@ -15,7 +15,6 @@ from typing import Any, Generic, TypeVar, cast
 
 from libs.kernel.errors import DockyardError, InDoubt, Locked, Overloaded, Unavailable
 from libs.runtime.clock import SystemClock
-from libs.runtime.pace import Pace
 from libs.runtime.request_context import NOBODY, current_request
 from libs.telemetry import metrics, names
 from libs.telemetry.tracing import current_traceparent, is_recording, span, together
@@ -24,9 +23,12 @@ C = TypeVar("C")
 R = TypeVar("R")
 
 Handle = Callable[[Sequence[C]], Awaitable[Sequence[R | DockyardError]]]
-
+# Is told how many items wait and for how many seconds their batch has; answers how many more it is to wait at most.
+Gather = Callable[[int, float], float]
 
 MONOTONIC = SystemClock().monotonic
+# The event loop counts in milliseconds: a shorter wait would be none, again and again.
+TIMER_SECONDS_MIN = 0.001
 
 
 class Coming(InDoubt):
@@ -75,9 +77,9 @@ class Batcher(Generic[C, R]):
     together with all who want the same one. So a row that is kept for long holds up those who want it, and no others;
     `aside_in_flight_max` rows are waited for at once.
 
-    Items have their turn in the order in which they came, or of their `rank`, the lowest first. Batchers of one `pace`
-    take turns; what is set aside does not wait for that. A batch that could begin waits for what is about to come, for
-    as many seconds as `gather` says.
+    Items have their turn in the order in which they came, or of their `rank`, the lowest first. A batch that could
+    begin waits for what is about to come, for as long as `gather` says; that is asked anew when an item arrives, and by
+    `gather_anew`. Neither a full batch waits, nor what is set aside, nor anything while it is drained.
     """
 
     def __init__(  # noqa: PLR0913  (one for each thing that is bounded or told apart)
@@ -93,8 +95,7 @@ class Batcher(Generic[C, R]):
         aside: Handle[C, R] | None = None,
         aside_in_flight_max: int = 1,
         rank: Callable[[C], Any] | None = None,
-        pace: Pace | None = None,
-        gather: Callable[[], float] = lambda: 0.0,
+        gather: Gather | None = None,
         monotonic: Callable[[], float] = MONOTONIC,
     ) -> None:
         assert batch_rows_max >= 1 and queue_rows_max >= 1 and in_flight_max >= 1
@@ -113,8 +114,8 @@ class Batcher(Generic[C, R]):
         self._keys_aside: set[Hashable] = set()
         self._monotonic = monotonic
         self._rank = rank
-        self._pace = pace
         self._gather = gather
+        self._stirred = asyncio.Event()
         # Hears of each item that was not begun, because its submitter had been cancelled.
         self.on_dropped: Callable[[C], None] = lambda item: None
         self._on_ended: Callable[[Hashable], None] = lambda key: None
@@ -150,9 +151,14 @@ class Batcher(Generic[C, R]):
         """Takes the item, in order with the others, without an answer; `on_lost` hears of one that failed."""
         self._enqueue(_Entry(item, None), patient=False)
 
+    def gather_anew(self) -> None:
+        """Has `gather` asked again for a batch that waits: what its answer depends on has changed."""
+        self._stirred.set()
+
     async def drain(self) -> None:
         """Takes nothing new and returns when everything taken has been answered."""
         self._closed = True
+        self.gather_anew()
         while self._waiting or self._workers or self._slow:
             if self._waiting:
                 self._hire()
@@ -173,6 +179,8 @@ class Batcher(Generic[C, R]):
             self._waiting.append(entry)
         else:
             insort(self._waiting, entry, key=lambda one: rank(one.item))
+        if self._gather is not None:
+            self.gather_anew()
         if not patient:
             self._hire()
 
@@ -185,23 +193,28 @@ class Batcher(Generic[C, R]):
             worker.add_done_callback(self._workers.discard)
 
     async def _work(self) -> None:
-        while True:
-            # Also when nothing is left: whoever comes before its turn goes with it. A full batch has no room for him.
-            pace = self._pace if len(self._waiting) < self._batch_rows_max else None
-            began = None if pace is None else await pace.begin()
-            batch: Sequence[_Entry[C, R]] = ()
-            try:
-                if (seconds := self._gather()) > 0:
-                    await asyncio.sleep(seconds)
-                batch = self._take()
-                if not batch:
-                    break
-                await self._work_on(batch)
-            finally:
-                if pace is not None:
-                    pace.end(began if batch else None)
+        while self._waiting:
+            if self._gather is not None:
+                await self._gathered(self._gather)
+            batch = self._take()
+            if not batch:
+                break
+            await self._work_on(batch)
         # Here and not when its task is reported done: who submits in between would count on a worker that has left.
         self._workers.discard(cast(asyncio.Task[None], asyncio.current_task()))
+
+    async def _gathered(self, gather: Gather) -> None:
+        began = self._monotonic()
+        while 0 < len(self._waiting) < self._batch_rows_max and not self._closed:
+            seconds = gather(len(self._waiting), self._monotonic() - began)
+            if seconds <= 0:
+                return
+            self._stirred.clear()
+            timer = asyncio.get_running_loop().call_later(max(seconds, TIMER_SECONDS_MIN), self._stirred.set)
+            try:
+                await self._stirred.wait()
+            finally:
+                timer.cancel()
 
     async def _work_on(self, batch: Sequence[_Entry[C, R]]) -> None:
         row = batch[0].row

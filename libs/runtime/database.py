@@ -5,7 +5,7 @@ and every path below ends its transaction itself. One that is in the middle of s
 """
 
 from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
-from contextlib import AbstractContextManager, asynccontextmanager, nullcontext
+from contextlib import AbstractAsyncContextManager, AbstractContextManager, asynccontextmanager, nullcontext
 from pathlib import Path
 from urllib.parse import unquote, urlsplit
 
@@ -21,7 +21,7 @@ from libs.runtime.request_context import current_request
 from libs.runtime.single_flight import SingleFlight
 from libs.runtime.statements import exists
 from libs.telemetry import metrics, names
-from libs.telemetry.tracing import current_traceparent, is_recording, span
+from libs.telemetry.tracing import is_kept, span
 
 # No statement of a service runs longer; a batch takes a few milliseconds.
 STATEMENT_TIMEOUT_MS = 10_000
@@ -116,30 +116,24 @@ class Database:
             url, PROMPT_CONNECTIONS, application_name, lock_timeout_ms=PROMPT_LOCK_TIMEOUT_MS, pool="prompt"
         )
 
-    @asynccontextmanager
-    async def transaction(self) -> AsyncIterator[Connection]:
+    def transaction(self) -> AbstractAsyncContextManager[Connection]:
         """One transaction: committed when the block ends, rolled back when it raises.
 
         Raises Unavailable when nothing was kept, InDoubt when the connection was lost during the commit.
         """
-        with self._traced(names.SQL_TRANSACTION):
-            async with self._transaction(Commits.TRANSACTION) as connection:
-                yield connection
+        return self._transaction(Commits.TRANSACTION)
 
-    @asynccontextmanager
-    async def optimistic(self) -> AsyncIterator[Connection]:
+    def optimistic(self) -> AbstractAsyncContextManager[Connection]:
         """The same without a lock before its end (Kung and Robinson, "On Optimistic Methods for Concurrency Control",
         TODS 1981): one statement checks what was read and writes everything.
 
         Raises Overtaken as well: then nothing was kept, and `transaction` is the way.
         """
-        with self._traced(names.SQL_TRANSACTION):
-            async with self._transaction(Commits.AT_END) as connection:
-                yield connection
+        return self._transaction(Commits.AT_END)
 
     def _traced(self, name: str) -> AbstractContextManager[object]:
         """A span where there is a trace to belong to: what loops do by themselves would be a trace each."""
-        if not (is_recording() and current_traceparent()):
+        if not is_kept():
             return nullcontext()
         return span(name, attributes={names.DB_SYSTEM: "postgresql", names.DB_NAME: self.name})
 
@@ -149,7 +143,7 @@ class Database:
 
     @asynccontextmanager
     async def _transaction(self, commits: Commits) -> AsyncIterator[Connection]:
-        with self.telling_failures():
+        with self._traced(names.SQL_TRANSACTION), self.telling_failures():
             async with self._connected(commits) as connection:
                 try:
                     yield connection

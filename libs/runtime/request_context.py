@@ -11,8 +11,9 @@ import math
 import re
 from collections.abc import Iterable
 from contextvars import ContextVar
-from dataclasses import dataclass
 from enum import IntEnum
+
+import msgspec
 
 from libs.kernel.errors import Unavailable
 from libs.runtime.clock import SystemClock
@@ -48,8 +49,7 @@ class Caller:
 _SOMEBODY = Caller()
 
 
-@dataclass(frozen=True, slots=True)
-class RequestContext:
+class RequestContext(msgspec.Struct, frozen=True):
     """`until`: nobody waits after it, by this process's monotonic clock. `attempt` counts from 1."""
 
     until: float = math.inf

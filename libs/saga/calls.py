@@ -2,7 +2,6 @@
 
 import asyncio
 from collections.abc import Mapping
-from dataclasses import dataclass
 from typing import Any, Protocol
 
 import msgspec
@@ -23,8 +22,7 @@ from libs.telemetry.tracing import span
 log = get_logger(__name__)
 
 
-@dataclass(frozen=True, slots=True)
-class CommandContext:
+class CommandContext(msgspec.Struct, frozen=True):
     """The circumstances of one try. `undo_code` and `undo_message` say why an undo happens."""
 
     saga_id: str

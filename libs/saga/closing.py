@@ -6,16 +6,16 @@ written down together with its end in the same way.
 """
 
 from collections.abc import Collection, Sequence
-from dataclasses import dataclass
 from typing import Protocol
+
+import msgspec
 
 from libs.saga.calls import CommandContext
 from libs.saga.definition import Command
 from libs.saga.log import Tail
 
 
-@dataclass(frozen=True, slots=True)
-class Closing:
+class Closing(msgspec.Struct, frozen=True):
     """The command of a step, and the end of its saga's log as it is if that is done.
 
     Many are done together, each in the trace of its own saga.

@@ -11,6 +11,8 @@ from enum import Enum, StrEnum, auto
 from itertools import groupby
 from typing import Any, Final, Literal
 
+import msgspec
+
 from libs.participant.barrier import Manner, Operation
 
 ATTEMPTS_LIMIT = 1000
@@ -35,8 +37,7 @@ class BadSaga(ValueError):
     """The definition could leave something half-done, or never end; raised where the saga is defined."""
 
 
-@dataclass(frozen=True, slots=True)
-class Command:
+class Command(msgspec.Struct, frozen=True):
     """What a participant is asked: which effect of its own it is to have, confirm or undo, and in what manner.
 
     The `body` says what is to be had; what ends an effect needs none.

@@ -11,7 +11,6 @@ its lease does, is shared among those that live.
 """
 
 import asyncio
-import dataclasses
 import zlib
 from collections.abc import Callable, Collection, Mapping, Sequence
 from contextlib import AbstractAsyncContextManager, nullcontext
@@ -26,7 +25,6 @@ from libs.participant.barrier import Operation
 from libs.runtime.batching import Batcher
 from libs.runtime.clock import Clock, Ids
 from libs.runtime.failpoints import declare, failpoint
-from libs.runtime.pace import Pace
 from libs.runtime.request_context import NOBODY, enter
 from libs.saga.calls import Caller, Participant, call_failpoints
 from libs.saga.closing import Closer, Closing
@@ -60,8 +58,8 @@ SWEEP_ROWS_MAX = 500
 # What falls to another process and is not taken up by it is anybody's then: it may not have room, or the definition.
 LEFT_SECONDS_MAX = 3 * SWEEP_SECONDS
 FAILED_SECONDS = 1.0
-# What a step answered is written down together with what follows it, and at the latest after this long: a saga that
-# ends sooner writes its log twice, for the pivot and at its end.
+# What a step answered is written down together with what follows it, and at the latest after twice this long: a saga
+# that takes less than this writes its log for the pivot and at its end only.
 FLUSH_SECONDS = 0.5
 LOG_ROWS_MAX = 256
 
@@ -73,7 +71,7 @@ class _Run:
     """A saga being run: its state, and the lines that are not durable yet.
 
     `runner` is the token under which it is: when this process has another one, or none, the run is not to go on.
-    `taken_up`: somebody else may have run it before. `patient_until` it waits for who is away. `seq` is the last
+    `taken_up`: somebody else may have run it before. `began` is by the monotonic clock. `seq` is the last
     line's. `stale`: the log is not this run's to write any more. `closing` is to be done in one commit with its lines,
     `closed` says that it was; `step_by_step`: that was tried.
     """
@@ -82,7 +80,7 @@ class _Run:
     saga: Saga
     runner: int
     taken_up: bool
-    patient_until: float
+    began: float
     state: State = field(default_factory=State)
     seq: int = 0
     unsaved: list[LogLine] = field(default_factory=list)
@@ -115,7 +113,7 @@ class Executor:
     saga that ended or was parked, when that is durable.
     """
 
-    def __init__(  # noqa: PLR0913  (one for each thing that somebody else decides)
+    def __init__(
         self,
         sagas: Mapping[str, Saga],
         participants: Mapping[str, Participant],
@@ -126,7 +124,6 @@ class Executor:
         in_flight_max: int = IN_FLIGHT_MAX,
         on_rest: Hook = lambda instance, state: None,
         closer: Closer | None = None,
-        pace: Pace | None = None,
     ) -> None:
         for saga in sagas.values():
             declare(*failpoints_of(saga))
@@ -159,7 +156,6 @@ class Executor:
             batch_rows_max=LOG_ROWS_MAX,
             queue_rows_max=4 * in_flight_max,
             key=lambda run: run.instance.saga_id,
-            pace=pace,
         )
 
     def start(self, instances: Sequence[Instance]) -> None:
@@ -244,8 +240,9 @@ class Executor:
         """Keeps the log fresh for its readers while steps take their time."""
         while True:
             await self._clock.sleep(FLUSH_SECONDS)
+            slow_since = self._clock.monotonic() - FLUSH_SECONDS
             for run in self._runs.values():
-                if run.unsaved:
+                if run.unsaved and run.began <= slow_since:
                     self._save_lazily(run)
 
     async def _sweep(self) -> None:
@@ -301,7 +298,7 @@ class Executor:
         saga = self._definition(instance)
         if saga is None:
             return
-        run = _Run(instance, saga, token, taken_up, self._clock.monotonic() + saga.patience_seconds)
+        run = _Run(instance, saga, token, taken_up, self._clock.monotonic())
         self._runs[instance.saga_id] = run
         metrics.SAGAS_RUNNING.set(len(self._runs))
         self._group.create_task(self._drive(run, lines))
@@ -481,7 +478,8 @@ class Executor:
     def _waits_on(self, run: _Run, step: str) -> bool:
         """Whether this was the last try of a step before the pivot, and there is time to wait for who is away."""
         is_last = run.state.of(step).failures + 1 >= run.saga.step(step).retry.attempts_max
-        return is_last and run.state.phase is Phase.RUNNING and self._clock.monotonic() < run.patient_until
+        is_patient = self._clock.monotonic() < run.began + run.saga.patience_seconds
+        return is_last and run.state.phase is Phase.RUNNING and is_patient
 
     def _note(self, run: _Run, entry: AnyEntry) -> None:
         run.state = apply(run.state, entry)
@@ -564,7 +562,7 @@ class Executor:
 def _with_lines_before(closing: Closing, unsaved: Sequence[LogLine]) -> Closing:
     first = closing.tail.lines[0].seq
     lines = (*(line for line in unsaved if line.seq < first), *closing.tail.lines)
-    return dataclasses.replace(closing, tail=dataclasses.replace(closing.tail, lines=lines))
+    return replace(closing, tail=replace(closing.tail, lines=lines))
 
 
 def _share(saga_id: str) -> float:

@@ -1,9 +1,10 @@
 """Where sagas are remembered."""
 
 from collections.abc import Collection, Mapping, Sequence
-from dataclasses import dataclass
 from datetime import datetime
 from typing import Any, Protocol
+
+import msgspec
 
 from libs.saga.entries import AnyEntry, Ended, EndForced, Parked, Resumed, Skipped, TakenUp, UndoDecided
 from libs.saga.machine import FORCED
@@ -17,8 +18,7 @@ ENDED = "ended"
 RESUMED = "resumed"
 
 
-@dataclass(frozen=True, slots=True)
-class Instance:
+class Instance(msgspec.Struct, frozen=True):
     """A saga to run: its definition's name and version, what it is about, and the trace it belongs to.
 
     `runner` is the fencing token of the process that may write its log (`libs.coordination`); 0 is nobody's, and
@@ -35,8 +35,7 @@ class Instance:
     runner: int = 0
 
 
-@dataclass(frozen=True, slots=True)
-class LogLine:
+class LogLine(msgspec.Struct, frozen=True):
     """A log entry with its place in the log and its time."""
 
     seq: int
@@ -44,8 +43,7 @@ class LogLine:
     entry: AnyEntry
 
 
-@dataclass(frozen=True, slots=True)
-class Remembered:
+class Remembered(msgspec.Struct, frozen=True):
     """An instance with its whole log, oldest line first."""
 
     instance: Instance
@@ -53,8 +51,7 @@ class Remembered:
     lines: Sequence[LogLine]
 
 
-@dataclass(frozen=True, slots=True)
-class Tail:
+class Tail(msgspec.Struct, frozen=True):
     """Lines to add to one saga's log.
 
     They are refused unless the `runner` may write there. TakenUp among them makes it so. Without a runner they are an

@@ -179,7 +179,8 @@ def apply(state: State, entry: AnyEntry) -> State:
     assert phase is not None, f"{type(entry).__name__} cannot follow while {state.phase}"
     match entry:
         case StepDone(step=step, result=result):
-            return _with(replace(state, results={**state.results, step: result}), entry)
+            steps = {**state.steps, step: _after(state.of(step), entry)}
+            return replace(state, steps=steps, results={**state.results, step: result})
         case StepRefused() | StepFailed() | UndoDone() | UndoFailed():
             return _with(state, entry)
         case CancelRequested():

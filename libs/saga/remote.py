@@ -5,6 +5,7 @@ from collections.abc import Awaitable, Callable, Hashable, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any
 
+import msgspec
 from opentelemetry.trace import SpanKind
 
 from dockyard_contracts.participant.v1 import participant_pb2
@@ -17,7 +18,6 @@ from libs.resilience.deadline import Deadline
 from libs.resilience.peer import Peer
 from libs.runtime.batching import Batcher, Coming, Handle
 from libs.runtime.clock import Clock
-from libs.runtime.pace import Pace
 from libs.saga.calls import CommandContext
 from libs.saga.definition import Command
 from libs.telemetry import metrics, names
@@ -60,8 +60,7 @@ Kept = dict[str, str] | DockyardError
 Call = Callable[[Sequence[Any], float], Awaitable[Sequence[Any]]]
 
 
-@dataclass(frozen=True, slots=True)
-class _Sent:
+class _Sent(msgspec.Struct, frozen=True):
     """A command on its way, and until when its caller listens."""
 
     message: Any
@@ -85,14 +84,13 @@ class RemoteParticipant:
         call: Call,
         clock: Clock,
         calls_in_flight_max: int,
-        pace: Pace | None = None,
     ) -> None:
         self.name = name = policy.peer
         self._policy = policy
         self._contract = contract
         self._call = call
         self._clock = clock
-        self._taking = self._lane(f"call {name}", self._take, calls_in_flight_max, pace)
+        self._taking = self._lane(f"call {name}", self._take, calls_in_flight_max)
         self._ending = self._lane(f"call {name} to end", self._persist, calls_in_flight_max)
         self._deciding = self._lane(f"call {name} to decide", self._persist, WAITING_CALLS_IN_FLIGHT_MAX)
         # A prepare may wait for locks that another order keeps until its own commit: it must not hold that up.
@@ -107,7 +105,7 @@ class RemoteParticipant:
         )
 
     def _lane(
-        self, name: str, execute: Handle[_Sent, dict[str, str]], in_flight_max: int, pace: Pace | None = None
+        self, name: str, execute: Handle[_Sent, dict[str, str]], in_flight_max: int
     ) -> Batcher[_Sent, dict[str, str]]:
         return Batcher(
             name,
@@ -118,7 +116,6 @@ class RemoteParticipant:
             key=_effect_key,
             aside=self._wait,
             aside_in_flight_max=WAITING_CALLS_IN_FLIGHT_MAX,
-            pace=pace,
             monotonic=self._clock.monotonic,
         )
 
@@ -254,11 +251,9 @@ def _fault(fault: participant_pb2.Fault) -> DockyardError:
     return error(fault.message, code=fault.code, retry_after_seconds=fault.retry_after_ms / 1000 or None)
 
 
-def remote_participant(
-    peer: Peer, contract: Contract, clock: Clock, calls_in_flight_max: int, pace: Pace | None = None
-) -> RemoteParticipant:
+def remote_participant(peer: Peer, contract: Contract, clock: Clock, calls_in_flight_max: int) -> RemoteParticipant:
     """The participant behind this peer."""
-    return RemoteParticipant(peer.policy, contract, _Lines(peer, contract, clock).ask, clock, calls_in_flight_max, pace)
+    return RemoteParticipant(peer.policy, contract, _Lines(peer, contract, clock).ask, clock, calls_in_flight_max)
 
 
 class _Lines:

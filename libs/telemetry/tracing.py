@@ -12,11 +12,13 @@ import os
 import platform
 import re
 from collections.abc import Callable, Iterable, Mapping, Sequence
-from contextlib import AbstractContextManager, nullcontext, suppress
+from contextlib import AbstractContextManager, nullcontext
 from contextvars import ContextVar, Token
 from types import TracebackType
 from typing import NamedTuple
 
+import msgspec
+from msgspec.structs import replace
 from opentelemetry import context as otel_context
 from opentelemetry import trace
 from opentelemetry.trace import (
@@ -42,6 +44,8 @@ EXPORT_DELAY_MS = 250
 FAILURE_LETTERS_MAX = 1_000
 # W3C Trace Context §3.2: version 00 has exactly these parts, a later one may append others after a dash.
 _TRACEPARENT = re.compile(r"(?!ff)([0-9a-f]{2})-([0-9a-f]{32})-([0-9a-f]{16})-([0-9a-f]{2})(-.*)?")
+# One as we send it on, which nearly all are that arrive.
+_AS_SENT = re.compile(r"00-(?!0{32})[0-9a-f]{32}-(?!0{16})[0-9a-f]{16}-0[01]")
 # So much of a tracestate is kept; of a longer one the large members go first, then the last (Trace Context §3.3.1.5).
 TRACESTATE_LETTERS_MAX = 512
 _LARGE_MEMBER = 128
@@ -72,7 +76,7 @@ class Extras(NamedTuple):
 NO_EXTRAS = Extras()
 
 
-class _Where(NamedTuple):
+class _Where(msgspec.Struct, frozen=True):
     """Where in which trace we are, as it is sent along; `span` if it is one that this process records.
 
     Not in OpenTelemetry's own context: most spans are of traces that nobody keeps, and are asked only for these words.
@@ -133,6 +137,11 @@ def use_provider(provider: trace.TracerProvider | None) -> None:
     _State.tracer = provider.get_tracer("dockyard") if provider is not None else trace.NoOpTracer()
 
 
+def is_kept() -> bool:
+    """Whether a span of the current trace would be recorded."""
+    return _State.recording and _where.get().traceparent.endswith(_KEPT)
+
+
 def is_recording() -> bool:
     """Whether spans go anywhere; where they do not, callers skip preparing attributes."""
     return _State.recording
@@ -140,8 +149,10 @@ def is_recording() -> bool:
 
 def _leave(token: Token[_Where]) -> None:
     # A block may end in another task than it began in: a generator's that was given up, for instance.
-    with suppress(ValueError):
+    try:
         _where.reset(token)
+    except ValueError:
+        return
 
 
 class _Going:
@@ -233,7 +244,7 @@ def go_on(traceparent: str, extras: Extras = NO_EXTRAS) -> AbstractContextManage
     here = _where.get()
     baggage = _read_baggage(extras.baggage) if extras.baggage else here.extras.baggage
     if not told:
-        return _Going(here._replace(extras=_extras(here.extras.tracestate, baggage)))
+        return _Going(replace(here, extras=_extras(here.extras.tracestate, baggage)))
     return _Going(_Where(told, _extras(_read_tracestate(extras.tracestate), baggage)))
 
 
@@ -303,7 +314,11 @@ def trace_id_of(traceparent: str) -> str:
 
 def _told(traceparent: str | None) -> str:
     """The traceparent as we send it on; "" when it is not one."""
-    found = _TRACEPARENT.fullmatch(traceparent) if traceparent else None
+    if not traceparent:
+        return ""
+    if _AS_SENT.fullmatch(traceparent):
+        return traceparent
+    found = _TRACEPARENT.fullmatch(traceparent)
     if found is None:
         return ""
     version, trace_id, span_id, flags, more = found.groups()

@@ -1,8 +1,10 @@
 """Stock: what is on hand, what is sold, and that both always add up to what was received."""
 
 from collections.abc import Callable, Mapping, Sequence
-from dataclasses import dataclass, replace
 from enum import StrEnum
+
+import msgspec
+from msgspec.structs import replace
 
 from libs.kernel.errors import Invalid, Refused
 from libs.kernel.fields import check
@@ -36,14 +38,12 @@ CONFIRMING: Mapping[Status, Status] = {
 }
 
 
-@dataclass(frozen=True, slots=True)
-class Line:
+class Line(msgspec.Struct, frozen=True):
     sku: str
     quantity: int
 
 
-@dataclass(frozen=True, slots=True)
-class Product:
+class Product(msgspec.Struct, frozen=True):
     """`on_hand + reserved + sold == received`, none of them below zero; what is held is reserved, and not on hand."""
 
     sku: str

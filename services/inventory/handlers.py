@@ -1,10 +1,11 @@
 """What inventory's commands do to its stock: load many, decide each, record many."""
 
 from collections.abc import Collection, Mapping, Sequence
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, field
 from typing import Any
 
 import msgspec
+from msgspec.structs import replace
 
 from libs.kernel.errors import DockyardError, Locked, NotFound, Refused
 from libs.participant.answers import Answer, refusal
@@ -27,27 +28,23 @@ from services.inventory.ports import Deduction, Listing, NewDeduction, UnitOfWor
 DEDUCT_STOCK = "deduct-stock"
 
 
-@dataclass(frozen=True, slots=True)
-class Deduct:
+class Deduct(msgspec.Struct, frozen=True):
     """Stock that is only held asks after `lease_ms` what became of its transaction."""
 
     lines: tuple[Line, ...]
     lease_ms: int = 0
 
 
-@dataclass(frozen=True, slots=True)
-class End:
+class End(msgspec.Struct, frozen=True):
     """Makes a deduction final, or puts it back: its key's operation says which."""
 
 
-@dataclass(frozen=True, slots=True)
-class CreateProducts:
+class CreateProducts(msgspec.Struct, frozen=True):
     products: tuple[Product, ...]
     traceparent: str = ""
 
 
-@dataclass(frozen=True, slots=True)
-class ReceiveStock:
+class ReceiveStock(msgspec.Struct, frozen=True):
     sku: str
     quantity: int
 

@@ -5,15 +5,15 @@ the rules.
 """
 
 from collections.abc import Collection, Mapping, Sequence
-from dataclasses import dataclass
 from typing import Protocol
+
+import msgspec
 
 from libs.participant.trail import Trail
 from services.inventory.domain import Line, Product, Status
 
 
-@dataclass(frozen=True, slots=True)
-class Deduction:
+class Deduction(msgspec.Struct, frozen=True):
     """What one transaction took, and what became of it."""
 
     transaction_id: str
@@ -21,16 +21,14 @@ class Deduction:
     status: Status
 
 
-@dataclass(frozen=True, slots=True)
-class NewDeduction:
+class NewDeduction(msgspec.Struct, frozen=True):
     """One that is held asks what became of its transaction after `lease_ms`; every other has none."""
 
     deduction: Deduction
     lease_ms: int | None = None
 
 
-@dataclass(frozen=True, slots=True)
-class Listing:
+class Listing(msgspec.Struct, frozen=True):
     """A product as it is offered from now on, and the trace in which that was asked for."""
 
     product: Product

@@ -2,7 +2,9 @@
 
 import asyncio
 from collections.abc import Awaitable, Callable, Sequence
-from dataclasses import dataclass, replace
+
+import msgspec
+from msgspec.structs import replace
 
 from libs.kernel.errors import InDoubt, Invalid, Mismatch, StillRunning, TooOften, Unavailable
 from libs.resilience.rate import Verdict
@@ -22,8 +24,7 @@ from services.order.read_model import Followed, Products, Queries, Reached, Watc
 LOOK_SECONDS_MAX = 1.0
 
 
-@dataclass(frozen=True, slots=True)
-class Request:
+class Request(msgspec.Struct, frozen=True):
     """Who asks: the idempotency key, a digest of everything asked, and how long its caller waits, from its arrival."""
 
     key: str
@@ -31,8 +32,7 @@ class Request:
     wait_seconds: float = 0.0
 
 
-@dataclass(frozen=True, slots=True)
-class Wanted:
+class Wanted(msgspec.Struct, frozen=True):
     customer_id: str
     lines: Sequence[Line]
     card_token: str
@@ -40,8 +40,7 @@ class Wanted:
     coordination: str
 
 
-@dataclass(frozen=True, slots=True)
-class Placed:
+class Placed(msgspec.Struct, frozen=True):
     """The order, and what its customer may still ask for."""
 
     written: Written
@@ -92,6 +91,7 @@ class Application:
         """
         rate = await self._rates.take(wanted.customer_id)
         if not rate.allowed and not without("rates"):
+            self._room.turn_back()
             raise self._too_often(wanted.customer_id, rate)
         return Placed(await self._place(wanted, request), rate)
 
@@ -106,7 +106,6 @@ class Application:
         return None if rate is None else self._too_often(customer_id, rate)
 
     def _too_often(self, customer_id: str, rate: Verdict) -> TooOften:
-        self._room.turn_back()
         most = " and ".join(f"{one.policy.quota} in {one.policy.window_seconds} s" for one in rate.left)
         return TooOften(
             f"{customer_id} orders too often: at most {most}",
@@ -137,7 +136,7 @@ class Application:
         with span(names.PLACE_ORDER, attributes={names.ORDER_ID: command.order_id}):
             await self._products.complete([line.sku for line in command.lines])
             placing = Placing(command, request.key, request.fingerprint, current_traceparent(), current_extras())
-            with self._watch.follow(command.order_id) as followed:
+            with self._watch.follow(command.order_id, is_new=True) as followed:
                 written = await self._once("place", request, lambda: self._taken(placing))
                 return await self._waited(written, until, followed, _decided) if request.wait_seconds else written
 

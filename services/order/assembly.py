@@ -7,6 +7,7 @@ from libs.coordination.leases import Leases
 from libs.coordination.membership import Membership
 from libs.edge.serve import Loop
 from libs.eventsourcing.projection import Projector
+from libs.kernel.errors import DockyardError
 from libs.messaging.consumer import Consumer
 from libs.messaging.redis_streams import RedisStreamsBroker
 from libs.messaging.relay import Relay
@@ -18,7 +19,7 @@ from libs.runtime import behind
 from libs.runtime.batching import Batcher
 from libs.runtime.clock import Ids, SystemClock
 from libs.runtime.database import Database
-from libs.runtime.pace import Pace
+from libs.runtime.waves import Waves
 from libs.saga.calls import Participant
 from libs.saga.executor import Executor
 from libs.saga.postgres_log import PostgresSagaLog
@@ -37,15 +38,9 @@ from services.order.coordination.own_steps import OrderParticipant
 from services.order.domain import CHOREOGRAPHED, NAIVE, Order, Status
 from services.order.entrypoints.events import TYPES, CatalogueCopy, CheckoutReactor, ShippedOrders
 from services.order.handlers import OrderCommand, OrderHandlers, Placing, Written
-from services.order.saga import INPUTS, SAGAS
+from services.order.saga import CHECKOUTS, INPUTS, SAGAS
 
 Told = Callable[[Committed], None]
-
-# So long at least a batch of orders waits for another one that is under way, so that they go on together (ADR 30).
-PACE_SECONDS = 0.012
-# With fewer orders under way, if all processes have as many as this one, each goes on by itself: there is time for
-# that, and mostly nobody who goes the same way.
-COMPANY_MIN = 6
 
 
 @dataclass(frozen=True, slots=True)
@@ -62,7 +57,7 @@ class Ordering:
     queries: OrderQueries
     saga_log: PostgresSagaLog
     membership: Membership
-    pace: Pace
+    waves: Waves
 
     @classmethod
     def of(cls, database: Database, leases: Leases, settings: OrderSettings) -> "Ordering":
@@ -78,20 +73,34 @@ class Ordering:
         )
         handlers = OrderHandlers(units)
         projector = Projector(database, view.VIEW_NAME, view.apply, clock, lambda: membership.leads(view.VIEW_NAME))
-        pace = Pace(PACE_SECONDS, lambda: membership.size)
+        waves = Waves(clock.monotonic, lambda: membership.size)
+
+        async def place(wave: Sequence[Placing]) -> Sequence[Written | DockyardError]:
+            began = clock.monotonic()
+            placed = await handlers.place(wave)
+            waves.took(clock.monotonic() - began)
+            return placed
+
         return cls(
             database,
             clock,
             ids,
             units,
-            Batcher("place orders", handlers.place, key=lambda one: one.key, pace=pace),
+            Batcher("place orders", place, key=lambda one: one.key, gather=waves.gather),
             Batcher("change orders", handlers.change, key=lambda one: one.order_id),
             projector,
             OrderQueries(database, projector),
             PostgresSagaLog(database, INPUTS),
             membership,
-            pace,
+            waves,
         )
+
+    def committed(self, done: Committed) -> None:
+        """Has the view fed, and lets the next wave of orders set out when it is time (ADR 30)."""
+        self.projector.nudge()
+        self.waves.began(order.order_id for order in done.orders if _is_new(order, CHECKOUTS))
+        self.waves.ended(order.order_id for order in done.orders if order.decided)
+        self.placing.gather_anew()
 
 
 @dataclass(frozen=True, slots=True)
@@ -107,7 +116,7 @@ class Runners:
     def of(cls, ordering: Ordering, peers: Mapping[str, Peer], settings: OrderSettings) -> "Runners":
         clock = ordering.clock
         remote = [
-            remote_participant(peer, CONTRACTS[name], clock, settings.calls_in_flight_max, ordering.pace)
+            remote_participant(peer, CONTRACTS[name], clock, settings.calls_in_flight_max)
             for name, peer in peers.items()
         ]
         own = OrderParticipant(ordering.changing, clock)
@@ -125,9 +134,7 @@ class Runners:
             clock,
             in_flight_max=in_flight_max,
             closer=closer,
-            pace=ordering.pace,
         )
-        ordering.pace.is_worthwhile = lambda: len(executor.saga_ids) * ordering.membership.size >= COMPANY_MIN
         return cls(
             remote,
             executor,
@@ -139,7 +146,7 @@ class Runners:
         """Begins what was placed, and stops what is not wanted any more."""
         self.closer.committed(done.orders)
         self.executor.start(done.sagas)
-        self.naive.start([order for order in done.orders if _is_new_naive(order)])
+        self.naive.start([order for order in done.orders if _is_new(order, [NAIVE])])
         self.heard(done.orders)
 
     def heard(self, orders: Iterable[Order]) -> None:
@@ -151,8 +158,8 @@ class Runners:
                 self.executor.request_cancel(order.order_id, "the checkout was given up", order.withdrawn)
 
 
-def _is_new_naive(order: Order) -> bool:
-    return order.coordination == NAIVE and order.version == 1
+def _is_new(order: Order, styles: Collection[str]) -> bool:
+    return order.coordination in styles and order.version == 1
 
 
 @dataclass(frozen=True, slots=True)
@@ -203,7 +210,9 @@ class Followers:
                 # When exactly it was decided is not known here.
                 self.limit.leave(order.order_id, done=False)
 
-        return OtherProcesses(ordering.queries, database, are_any, matters, order_ids, heard, ordering.clock)
+        others = OtherProcesses(ordering.queries, database, are_any, matters, order_ids, heard, ordering.clock)
+        self.watch.on_follow = others.follow
+        return others
 
 
 def publishing(relay: Relay) -> Told:

@@ -7,9 +7,11 @@ pending ──confirm──▶ confirmed ──ship──▶ shipped
 
 import re
 from collections.abc import Iterable, Mapping, Sequence
-from dataclasses import dataclass, replace
 from datetime import datetime, timedelta
 from enum import StrEnum
+
+import msgspec
+from msgspec.structs import replace
 
 from libs.kernel.errors import Conflict, Invalid, Refused
 from libs.kernel.money import MINOR_UNITS_MAX, Money, total
@@ -37,14 +39,12 @@ class Status(StrEnum):
     CANCELLED = "cancelled"
 
 
-@dataclass(frozen=True, slots=True)
-class Line:
+class Line(msgspec.Struct, frozen=True):
     sku: str
     quantity: int
 
 
-@dataclass(frozen=True, slots=True)
-class PricedLine:
+class PricedLine(msgspec.Struct, frozen=True):
     """A line at the price of the moment it was ordered; no price when the product was unknown."""
 
     sku: str
@@ -52,8 +52,7 @@ class PricedLine:
     unit_price: Money | None
 
 
-@dataclass(frozen=True, slots=True)
-class Address:
+class Address(msgspec.Struct, frozen=True):
     name: str
     street: str
     city: str
@@ -61,8 +60,7 @@ class Address:
     zone: str
 
 
-@dataclass(frozen=True, slots=True)
-class PlaceOrder:
+class PlaceOrder(msgspec.Struct, frozen=True):
     """`card` is the card's token as only payment can read it, and only for this order."""
 
     order_id: str
@@ -74,8 +72,7 @@ class PlaceOrder:
     at: datetime
 
 
-@dataclass(frozen=True, slots=True)
-class OrderPlaced:
+class OrderPlaced(msgspec.Struct, frozen=True):
     order_id: str
     customer_id: str
     lines: tuple[PricedLine, ...]
@@ -85,26 +82,22 @@ class OrderPlaced:
     at: datetime
 
 
-@dataclass(frozen=True, slots=True)
-class OrderConfirmed:
+class OrderConfirmed(msgspec.Struct, frozen=True):
     at: datetime
 
 
-@dataclass(frozen=True, slots=True)
-class OrderRejected:
+class OrderRejected(msgspec.Struct, frozen=True):
     reason: str
     message: str
     at: datetime
 
 
-@dataclass(frozen=True, slots=True)
-class CancelRequested:
+class CancelRequested(msgspec.Struct, frozen=True):
     reason: str
     at: datetime
 
 
-@dataclass(frozen=True, slots=True)
-class CheckoutWithdrawn:
+class CheckoutWithdrawn(msgspec.Struct, frozen=True):
     """The checkout is given up before it was confirmed: nothing can confirm the order any more."""
 
     code: str
@@ -112,20 +105,17 @@ class CheckoutWithdrawn:
     at: datetime
 
 
-@dataclass(frozen=True, slots=True)
-class CancelRefused:
+class CancelRefused(msgspec.Struct, frozen=True):
     reason: str
     at: datetime
 
 
-@dataclass(frozen=True, slots=True)
-class OrderCancelled:
+class OrderCancelled(msgspec.Struct, frozen=True):
     reason: str
     at: datetime
 
 
-@dataclass(frozen=True, slots=True)
-class OrderShipped:
+class OrderShipped(msgspec.Struct, frozen=True):
     shipment_id: str
     at: datetime
 
@@ -166,8 +156,7 @@ TRANSITIONS: Mapping[Status, Mapping[type[Change], Status]] = {
 }
 
 
-@dataclass(frozen=True, slots=True)
-class Order:
+class Order(msgspec.Struct, frozen=True):
     """What the events so far add up to. `version` counts them.
 
     `position` is the newest one's place among the events of all orders, once it is stored: whoever has read up to there

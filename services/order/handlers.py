@@ -1,8 +1,10 @@
 """Load many, decide each, record many: one transaction for however many requests arrived together."""
 
 from collections.abc import Collection, Mapping, Sequence
-from dataclasses import dataclass, replace
 from datetime import datetime
+
+import msgspec
+from msgspec.structs import replace
 
 from libs.kernel.errors import DockyardError, Mismatch, NotFound, Unavailable
 from libs.participant.barrier import Claim, Entry, First, Key, Operation, Replay, Unfinished
@@ -15,8 +17,7 @@ from services.order.ports import Appended, ChoreographyStart, ChoreographyTurn, 
 from services.order.saga import CANCELLATION, CHECKOUTS, Cancellation, cancellation_id, checkout_id, checkout_of
 
 
-@dataclass(frozen=True, slots=True)
-class Placing:
+class Placing(msgspec.Struct, frozen=True):
     """A request to place an order. `key` is the caller's idempotency key, `fingerprint` a digest of what it asked."""
 
     command: PlaceOrder
@@ -26,15 +27,13 @@ class Placing:
     extras: Extras = NO_EXTRAS
 
 
-@dataclass(frozen=True, slots=True)
-class Confirm:
+class Confirm(msgspec.Struct, frozen=True):
     order_id: str
     at: datetime
     traceparent: str = ""
 
 
-@dataclass(frozen=True, slots=True)
-class EndUnconfirmed:
+class EndUnconfirmed(msgspec.Struct, frozen=True):
     order_id: str
     reason: str
     message: str
@@ -42,8 +41,7 @@ class EndUnconfirmed:
     traceparent: str = ""
 
 
-@dataclass(frozen=True, slots=True)
-class RequestCancel:
+class RequestCancel(msgspec.Struct, frozen=True):
     order_id: str
     reason: str
     key: str
@@ -53,31 +51,27 @@ class RequestCancel:
     extras: Extras = NO_EXTRAS
 
 
-@dataclass(frozen=True, slots=True)
-class MarkCancelled:
+class MarkCancelled(msgspec.Struct, frozen=True):
     order_id: str
     at: datetime
     traceparent: str = ""
 
 
-@dataclass(frozen=True, slots=True)
-class RefuseCancel:
+class RefuseCancel(msgspec.Struct, frozen=True):
     order_id: str
     reason: str
     at: datetime
     traceparent: str = ""
 
 
-@dataclass(frozen=True, slots=True)
-class Ship:
+class Ship(msgspec.Struct, frozen=True):
     order_id: str
     shipment_id: str
     at: datetime
     traceparent: str = ""
 
 
-@dataclass(frozen=True, slots=True)
-class Withdraw:
+class Withdraw(msgspec.Struct, frozen=True):
     """The checkout of a pending order is given up."""
 
     order_id: str
@@ -95,8 +89,7 @@ NOTHING_BELIEVED: Mapping[str, Order] = {}
 OrderCommand = Confirm | EndUnconfirmed | RequestCancel | Withdraw | MarkCancelled | RefuseCancel | Ship
 
 
-@dataclass(frozen=True, slots=True)
-class Written:
+class Written(msgspec.Struct, frozen=True):
     """The order after the request, whether the request changed it, and whether an earlier one did the work."""
 
     order: Order

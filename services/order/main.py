@@ -117,7 +117,7 @@ async def build(settings: OrderSettings) -> AsyncIterator[Entrances]:
             processes,
         )
         loops: list[Loop] = [*(one.run for one in runs), *(one.run for one in purges(database, settings, clock))]
-        others: list[Told] = [lambda _: projector.nudge()]
+        others: list[Told] = [ordering.committed]
         policies = [
             Policy("orders", settings.customer_orders_max, CUSTOMER_WINDOW_SECONDS),
             Policy("burst", math.ceil(settings.customer_orders_max / CUSTOMER_BURST), 1),
@@ -150,7 +150,9 @@ class OrderService:
         self._ordering, self._runners, self._followers, self._settings = ordering, runners, followers, settings
         database, clock, queries = ordering.database, ordering.clock, ordering.queries
         self._catalogue = CatalogueLookup(database, peers["inventory"], ordering.units.known_prices)
-        self._availability = InventoryAvailability(database, peers["inventory"], clock)
+        self._availability = InventoryAvailability(
+            database, peers["inventory"], clock, lambda: ordering.membership.leads("availability")
+        )
         self._application = Application(
             ordering.placing,
             ordering.changing,

@@ -6,9 +6,10 @@ the rules.
 
 from collections.abc import Awaitable, Callable, Collection, Mapping, Sequence
 from contextlib import AbstractAsyncContextManager
-from dataclasses import dataclass
 from datetime import datetime
 from typing import Any, Protocol, TypeVar
+
+import msgspec
 
 from libs.kernel.money import Money
 from libs.participant.barrier import Barrier
@@ -21,8 +22,7 @@ from services.order.saga import Cancellation, Checkout
 R = TypeVar("R")
 
 
-@dataclass(frozen=True, slots=True)
-class Appended:
+class Appended(msgspec.Struct, frozen=True):
     """Events that follow `version` events already in the order's stream, and the order they make."""
 
     after: Order
@@ -31,8 +31,7 @@ class Appended:
     traceparent: str = ""
 
 
-@dataclass(frozen=True, slots=True)
-class SagaStart:
+class SagaStart(msgspec.Struct, frozen=True):
     """A saga to run once the transaction that decided on it has committed."""
 
     saga_id: str
@@ -42,8 +41,7 @@ class SagaStart:
     extras: Extras = NO_EXTRAS
 
 
-@dataclass(frozen=True, slots=True)
-class ChoreographyStart:
+class ChoreographyStart(msgspec.Struct, frozen=True):
     """A choreographed checkout that begins with this transaction; nobody runs it, somebody watches its deadline."""
 
     order_id: str
@@ -51,8 +49,7 @@ class ChoreographyStart:
     at: datetime
 
 
-@dataclass(frozen=True, slots=True)
-class ChoreographyTurn:
+class ChoreographyTurn(msgspec.Struct, frozen=True):
     """Where its order's own event took a choreographed checkout; an `event` that the others are told of, or none."""
 
     order_id: str
@@ -60,8 +57,7 @@ class ChoreographyTurn:
     event: str = ""
 
 
-@dataclass(frozen=True, slots=True)
-class Heard:
+class Heard(msgspec.Struct, frozen=True):
     """An event that shows that a choreographed checkout moves, and what it says in a word."""
 
     order_id: str
@@ -69,8 +65,7 @@ class Heard:
     detail: str
 
 
-@dataclass(frozen=True, slots=True)
-class Overdue:
+class Overdue(msgspec.Struct, frozen=True):
     """A choreographed checkout that stood still for too long."""
 
     order_id: str

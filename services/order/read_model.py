@@ -5,10 +5,11 @@ Each has one adapter. They are here so that the application and the entrances kn
 
 from collections.abc import Callable, Collection, Mapping, Sequence
 from contextlib import AbstractContextManager
-from dataclasses import dataclass
 from datetime import datetime
 from enum import StrEnum
 from typing import Protocol
+
+import msgspec
 
 from libs.eventsourcing.position import START
 from libs.eventsourcing.store import Recorded
@@ -18,8 +19,7 @@ from services.order.domain import Address, Order, PricedLine
 Reached = Callable[[Order], bool]
 
 
-@dataclass(frozen=True, slots=True)
-class OrderView:
+class OrderView(msgspec.Struct, frozen=True):
     """An order as its readers see it: everything but the card."""
 
     order_id: str
@@ -54,16 +54,14 @@ def view_of(order: Order, parked_reason: str = "") -> OrderView:
     )
 
 
-@dataclass(frozen=True, slots=True)
-class Page:
+class Page(msgspec.Struct, frozen=True):
     """One page of orders, and the key to ask for the next one with; empty at the end."""
 
     orders: Sequence[OrderView]
     next_before: str
 
 
-@dataclass(frozen=True, slots=True)
-class ProductView:
+class ProductView(msgspec.Struct, frozen=True):
     """A product as it is shown to who may order it. `available` None: that is not known.
 
     A stale one is as inventory said last, `age_seconds` ago, or never.
@@ -88,8 +86,7 @@ class EntryKind(StrEnum):
     FORGOTTEN = "forgotten"  # it was so long ago that this part is not kept any more
 
 
-@dataclass(frozen=True, slots=True)
-class TimelineEntry:
+class TimelineEntry(msgspec.Struct, frozen=True):
     """`attempt` is 0 where nothing was tried."""
 
     at: datetime
@@ -101,8 +98,7 @@ class TimelineEntry:
     kind: EntryKind = EntryKind.EVENT
 
 
-@dataclass(frozen=True, slots=True)
-class Kept:
+class Kept(msgspec.Struct, frozen=True):
     """What a service kept from others for the order; `until` is None while it still does."""
 
     what: str
@@ -111,16 +107,14 @@ class Kept:
     until: datetime | None
 
 
-@dataclass(frozen=True, slots=True)
-class ServiceTrail:
+class ServiceTrail(msgspec.Struct, frozen=True):
     """One service's part of a timeline: what it did, or that it could not be asked."""
 
     entries: Sequence[TimelineEntry]
     kept: Sequence[Kept] = ()
 
 
-@dataclass(frozen=True, slots=True)
-class Timeline:
+class Timeline(msgspec.Struct, frozen=True):
     """`state` is that of the newest saga, else of the choreography, else the order's; an unfinished one waits.
 
     `trace_id` names the trace of the request that placed the order.
@@ -203,6 +197,9 @@ class Followed(Protocol):
 
 
 class Watch(Protocol):
-    def follow(self, order_id: str) -> AbstractContextManager[Followed]:
-        """What becomes of an order; enter before the request whose outcome is waited for."""
+    def follow(self, order_id: str, *, is_new: bool = False) -> AbstractContextManager[Followed]:
+        """What becomes of an order; enter before the request whose outcome is waited for.
+
+        `is_new`: that request places it, so no other process can know of it yet.
+        """
         ...

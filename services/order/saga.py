@@ -5,7 +5,8 @@ refund of a failed checkout and the refund of a cancelled order can happen only 
 """
 
 from collections.abc import Mapping
-from dataclasses import dataclass
+
+import msgspec
 
 from libs.kernel.money import Money
 from libs.saga.definition import Command, Kind, MakeCommand, Retry, Saga, Step
@@ -23,8 +24,7 @@ BOUNDED = Retry(attempts_max=14, first_delay_seconds=0.1, delay_seconds_max=2.0)
 PATIENCE_SECONDS = 600.0
 
 
-@dataclass(frozen=True, slots=True)
-class Checkout:
+class Checkout(msgspec.Struct, frozen=True):
     """All a checkout needs to know about its order. `card` is sealed for payment, and forgotten when the saga ends."""
 
     order_id: str
@@ -35,25 +35,21 @@ class Checkout:
     card: str = ""
 
 
-@dataclass(frozen=True, slots=True)
-class Cancellation:
+class Cancellation(msgspec.Struct, frozen=True):
     order_id: str
 
 
-@dataclass(frozen=True, slots=True)
-class DeductStock:
+class DeductStock(msgspec.Struct, frozen=True):
     lines: tuple[Line, ...]
 
 
-@dataclass(frozen=True, slots=True)
-class ChargeCard:
+class ChargeCard(msgspec.Struct, frozen=True):
     account_id: str
     amount: Money
     card: str
 
 
-@dataclass(frozen=True, slots=True)
-class BookShipment:
+class BookShipment(msgspec.Struct, frozen=True):
     address: Address
 
 

@@ -56,9 +56,9 @@ AWAY_SECONDS = 1.0
 # What the processor refused although it is owed is asked again after so long, and after twice as long each time.
 REFUSED_SECONDS, REFUSED_SECONDS_MAX = 30.0, 3600.0
 
-# Payments that were begun together are answered one after the other. While there are any, an answer waits so long for
-# the next ones, and all are written down at once.
-ANSWERS_SECONDS = 0.002
+# Payments that were begun together are answered one after the other. While there are any, an answer waits for the next
+# ones, so long at most, and all are written down at once.
+ANSWERS_SECONDS = 0.008
 
 log = get_logger(__name__)
 
@@ -85,7 +85,7 @@ class Cashier:
             handlers.settle_promptly,
             key=settle_key,
             aside=handlers.settle,
-            gather=lambda: ANSWERS_SECONDS if self._asking else 0.0,
+            gather=lambda _, waited: ANSWERS_SECONDS - waited if self._asking else 0.0,
         )
         # Questions that the processor has not answered.
         self._asking = 0

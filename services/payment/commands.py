@@ -1,6 +1,6 @@
 """What payment can be told to do: begin an effect, and write down what the card processor said of it."""
 
-from dataclasses import dataclass
+import msgspec
 
 from libs.kernel.errors import Invalid
 from libs.participant.barrier import Entry, Key, Manner, Operation
@@ -8,8 +8,7 @@ from libs.participant.commands import entry_of
 from services.payment.domain import CHARGE, Payment, Verdict, checked
 
 
-@dataclass(frozen=True, slots=True)
-class BeginCharge:
+class BeginCharge(msgspec.Struct, frozen=True):
     """To be charged, or authorised, as the payment's status says; then it asks after `lease_ms` what became of it."""
 
     entry: Entry
@@ -17,21 +16,18 @@ class BeginCharge:
     lease_ms: int = 0
 
 
-@dataclass(frozen=True, slots=True)
-class BeginCapture:
+class BeginCapture(msgspec.Struct, frozen=True):
     entry: Entry
 
 
-@dataclass(frozen=True, slots=True)
-class BeginRefund:
+class BeginRefund(msgspec.Struct, frozen=True):
     """Takes back what there is: a charge is refunded, an authorisation given up. `announced`: somebody waits for it."""
 
     entry: Entry
     announced: bool = False
 
 
-@dataclass(frozen=True, slots=True)
-class OpenAccount:
+class OpenAccount(msgspec.Struct, frozen=True):
     entry: Entry
     account_id: str
     name: str
@@ -41,27 +37,23 @@ Begin = BeginCharge | BeginCapture | BeginRefund | OpenAccount
 
 
 # Each with the payment as it was when the processor was asked.
-@dataclass(frozen=True, slots=True)
-class SettleCharge:
+class SettleCharge(msgspec.Struct, frozen=True):
     key: Key
     payment: Payment
     verdict: Verdict
 
 
-@dataclass(frozen=True, slots=True)
-class SettleCapture:
+class SettleCapture(msgspec.Struct, frozen=True):
     key: Key
     payment: Payment
 
 
-@dataclass(frozen=True, slots=True)
-class SettleVoid:
+class SettleVoid(msgspec.Struct, frozen=True):
     key: Key
     payment: Payment
 
 
-@dataclass(frozen=True, slots=True)
-class SettleRefund:
+class SettleRefund(msgspec.Struct, frozen=True):
     key: Key
     payment: Payment
 

@@ -2,9 +2,11 @@
 
 import hashlib
 from collections.abc import Mapping
-from dataclasses import dataclass, replace
 from datetime import datetime
 from enum import Enum, StrEnum, auto
+
+import msgspec
+from msgspec.structs import replace
 
 from libs.kernel.errors import Invalid, Refused
 from libs.kernel.fields import check
@@ -46,8 +48,7 @@ TRANSITIONS: Mapping[Status, frozenset[Status]] = {
 }
 
 
-@dataclass(frozen=True, slots=True)
-class Payment:
+class Payment(msgspec.Struct, frozen=True):
     """`card` is the card processor's token, or seals it for this transaction; it is kept until it was asked for.
 
     `refund_wanted`: somebody asked for the money back while it was not known whether it had been taken.
@@ -69,21 +70,18 @@ class Payment:
     announced: bool = False
 
 
-@dataclass(frozen=True, slots=True)
-class Charged:
+class Charged(msgspec.Struct, frozen=True):
     """The processor has the money, or has set it aside; `reference` is its name for the charge."""
 
     reference: str
 
 
-@dataclass(frozen=True, slots=True)
-class Declined:
+class Declined(msgspec.Struct, frozen=True):
     code: str
     message: str
 
 
-@dataclass(frozen=True, slots=True)
-class GivenUp:
+class GivenUp(msgspec.Struct, frozen=True):
     """The authorisation was voided before it arrived: it never will be one."""
 
 
@@ -100,16 +98,14 @@ class Outcome(Enum):
     NEVER = auto()
 
 
-@dataclass(frozen=True, slots=True)
-class Decision:
+class Decision(msgspec.Struct, frozen=True):
     """The payment from here on, and what to answer; None while the processor has to be asked."""
 
     payment: Payment
     outcome: Outcome | None = None
 
 
-@dataclass(frozen=True, slots=True)
-class LedgerEntry:
+class LedgerEntry(msgspec.Struct, frozen=True):
     """A ledger entry: the amount moves from one account to another, so it always sums to zero."""
 
     entry_id: str

@@ -7,10 +7,10 @@ In either, what is answered is kept, and said to those it is owed to.
 """
 
 from collections.abc import Sequence
-from dataclasses import dataclass, replace
 from typing import Any
 
 import msgspec
+from msgspec.structs import replace
 
 from libs.kernel.errors import DockyardError, Refused
 from libs.kernel.money import Money
@@ -43,8 +43,7 @@ class Done(msgspec.Struct, frozen=True):
     amount: Money | None = None
 
 
-@dataclass(frozen=True, slots=True)
-class Ask:
+class Ask(msgspec.Struct, frozen=True):
     """The processor has to be asked about this payment before there is an answer."""
 
     payment: Payment
@@ -53,8 +52,7 @@ class Ask:
 Begun = Done | Ask | DockyardError
 
 
-@dataclass(frozen=True, slots=True)
-class _Begun:
+class _Begun(msgspec.Struct, frozen=True):
     """What becomes of one command: `payment` and `account` are to be written down, the first as `new` or changed."""
 
     outcome: Answer[Done] | Ask | DockyardError

@@ -5,9 +5,10 @@ without SQL, and SQL without the rules.
 """
 
 from collections.abc import Collection, Mapping, Sequence
-from dataclasses import dataclass
 from datetime import datetime
 from typing import Protocol
+
+import msgspec
 
 from libs.choreography.events import Reaction
 from libs.kernel.errors import Refused
@@ -44,8 +45,7 @@ class Processor(Protocol):
         ...
 
 
-@dataclass(frozen=True, slots=True)
-class NewPayment:
+class NewPayment(msgspec.Struct, frozen=True):
     """One that is to be authorised asks what became of its transaction after `lease_ms`; every other has none."""
 
     payment: Payment
@@ -107,8 +107,7 @@ class UnfinishedPayments(Protocol):
         ...
 
 
-@dataclass(frozen=True, slots=True)
-class Account:
+class Account(msgspec.Struct, frozen=True):
     """`charged`: what the customer has been charged on balance, in the currency of the first charge."""
 
     account_id: str
@@ -116,8 +115,7 @@ class Account:
     charged: Money
 
 
-@dataclass(frozen=True, slots=True)
-class Posting:
+class Posting(msgspec.Struct, frozen=True):
     posting_id: int
     entry_id: str
     account: str

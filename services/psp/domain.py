@@ -2,8 +2,9 @@
 
 import zlib
 from collections.abc import Mapping
-from dataclasses import dataclass
 from enum import StrEnum
+
+import msgspec
 
 from libs.kernel.errors import DockyardError, Invalid, Mismatch, NotFound, Refused
 
@@ -38,8 +39,7 @@ class Status(StrEnum):
     VOIDED = "voided"
 
 
-@dataclass(frozen=True, slots=True)
-class ChargeRequest:
+class ChargeRequest(msgspec.Struct, frozen=True):
     """Without `capture` the money is only set aside: authorised."""
 
     key: str
@@ -50,8 +50,7 @@ class ChargeRequest:
     capture: bool = True
 
 
-@dataclass(frozen=True, slots=True)
-class Charge:
+class Charge(msgspec.Struct, frozen=True):
     """Money that was taken, and how much of it was given back; or money that was only set aside."""
 
     charge_id: str
@@ -64,16 +63,14 @@ class Charge:
     status: Status = Status.CAPTURED
 
 
-@dataclass(frozen=True, slots=True)
-class Ending:
+class Ending(msgspec.Struct, frozen=True):
     """An authorisation is to be captured, or voided."""
 
     charge_id: str
     status: Status
 
 
-@dataclass(frozen=True, slots=True)
-class Reversal:
+class Reversal(msgspec.Struct, frozen=True):
     """Whatever was authorised under `key` is to be voided, also when it arrives later.
 
     It repeats what it takes back, as a reversal of ISO 8583 does, because that may never have arrived.
@@ -85,15 +82,13 @@ class Reversal:
     currency: str
 
 
-@dataclass(frozen=True, slots=True)
-class RefundRequest:
+class RefundRequest(msgspec.Struct, frozen=True):
     key: str
     charge_id: str
     amount_minor: int
 
 
-@dataclass(frozen=True, slots=True)
-class Refund:
+class Refund(msgspec.Struct, frozen=True):
     key: str
     charge_id: str
     amount_minor: int

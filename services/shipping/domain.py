@@ -2,9 +2,10 @@
 
 import hashlib
 from collections.abc import Iterable, Mapping, Sequence
-from dataclasses import dataclass
 from datetime import date, timedelta
 from enum import StrEnum
+
+import msgspec
 
 from libs.kernel.errors import Invalid, Refused
 from libs.kernel.fields import check
@@ -44,8 +45,7 @@ CANCELLING: Mapping[Status, Status] = {
 }
 
 
-@dataclass(frozen=True, slots=True)
-class Address:
+class Address(msgspec.Struct, frozen=True):
     name: str
     street: str
     city: str
@@ -53,8 +53,7 @@ class Address:
     zone: str
 
 
-@dataclass(frozen=True, slots=True)
-class Service:
+class Service(msgspec.Struct, frozen=True):
     """A carrier's promise for one zone."""
 
     carrier_id: str
@@ -66,8 +65,7 @@ Day = tuple[str, str, date]
 """A carrier, a zone, a day: what capacity is counted for."""
 
 
-@dataclass(frozen=True, slots=True)
-class Place:
+class Place(msgspec.Struct, frozen=True):
     """Where a parcel was booked."""
 
     carrier_id: str

@@ -1,11 +1,12 @@
 """What shipping's commands do: whatever arrived together is decided together, and each is answered on its own."""
 
 from collections.abc import Collection, Mapping, Sequence
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, field
 from datetime import date, datetime
 from typing import TypeVar
 
 import msgspec
+from msgspec.structs import replace
 
 from libs.kernel.errors import Conflict, DockyardError, Locked, NotFound, Refused
 from libs.participant.answers import Answer, refusal
@@ -32,8 +33,7 @@ from services.shipping.ports import NewShipment, Shipment, UnitOfWork
 BOOK_SHIPMENT = "book-shipment"
 
 
-@dataclass(frozen=True, slots=True)
-class Book:
+class Book(msgspec.Struct, frozen=True):
     """A place that is only held asks after `lease_ms` what became of its transaction."""
 
     address: Address
@@ -42,20 +42,17 @@ class Book:
     lease_ms: int = 0
 
 
-@dataclass(frozen=True, slots=True)
-class End:
+class End(msgspec.Struct, frozen=True):
     """Makes a booking final, or takes it back: its key's operation says which."""
 
 
-@dataclass(frozen=True, slots=True)
-class Dispatch:
+class Dispatch(msgspec.Struct, frozen=True):
     shipment_id: str
     at: datetime
     traceparent: str = ""
 
 
-@dataclass(frozen=True, slots=True)
-class CreateCarrier:
+class CreateCarrier(msgspec.Struct, frozen=True):
     carrier_id: str
     name: str
     services: tuple[Service, ...]
@@ -117,8 +114,7 @@ def _asked(commands: Sequence[Command[Effect]], kind: type[E]) -> dict[int, tupl
     }
 
 
-@dataclass(frozen=True, slots=True)
-class _End:
+class _End(msgspec.Struct, frozen=True):
     """What becomes of one shipment: `changed` is to be saved, and the place it `gives_back` is free again."""
 
     number: int

@@ -5,16 +5,16 @@ the rules.
 """
 
 from collections.abc import Collection, Mapping, Sequence
-from dataclasses import dataclass
 from datetime import datetime
 from typing import Protocol
+
+import msgspec
 
 from libs.participant.trail import Trail
 from services.shipping.domain import Day, Place, Service, Status
 
 
-@dataclass(frozen=True, slots=True)
-class Shipment:
+class Shipment(msgspec.Struct, frozen=True):
     """`address` is JSON."""
 
     shipment_id: str
@@ -26,8 +26,7 @@ class Shipment:
     booked_at: datetime
 
 
-@dataclass(frozen=True, slots=True)
-class NewShipment:
+class NewShipment(msgspec.Struct, frozen=True):
     """One that is held asks what became of its transaction after `lease_ms`; every other has none."""
 
     shipment: Shipment

@@ -1,7 +1,8 @@
 """The barrier in memory, for simulations; the same conformance suite as PostgreSQL's holds it to the promise."""
 
 from collections.abc import Sequence
-from dataclasses import replace
+
+from msgspec.structs import replace
 
 from libs.participant.barrier import Claim, Entry, Key, Operation, Row, check_batch, do_key, read_claim
 

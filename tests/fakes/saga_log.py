@@ -1,7 +1,8 @@
 """The saga log in memory, for simulations; the same conformance suite as PostgreSQL's holds it to the promise."""
 
 from collections.abc import Collection, Mapping, Sequence
-from dataclasses import replace
+
+from msgspec.structs import replace
 
 from libs.saga.entries import UndoDecided
 from libs.saga.log import ENDED, PARKED, RESUMED, RUNNING, UNDOING, Instance, LogLine, Remembered, Tail, status_after

@@ -4,7 +4,7 @@ Whoever shows products prefers an old answer to none; whoever reserves them does
 """
 
 import math
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 
 from sqlalchemy import Double, bindparam, text
 
@@ -23,9 +23,12 @@ ASK_SECONDS = 1.1
 # Readers need not wait for somebody who is away: after one silence the copy answers, and one reader in so long asks.
 AWAY_SECONDS = 2.0
 COPY_EVERY_SECONDS = 10.0
-# In one call. Of a larger catalogue each product has its turn, those that waited longest first.
+# In one round. Of a larger catalogue each product has its turn, those that waited longest first.
 COPIED_MAX = 1000
-# How long this process alone remembers that nothing has changed: after a restart an answer may look so much older.
+# In one call: inventory answers nobody else while it lists them.
+ASKED_MAX = 100
+# How long this process alone remembers that nothing has changed: at another one, and after a restart, an answer
+# may look so much older.
 REMEMBERED_SECONDS = 60.0
 
 LAST_KNOWN = text(
@@ -50,9 +53,13 @@ KEEP = text(
 
 
 class InventoryAvailability:
-    """Products as inventory has them, or had them last; `run` keeps the copy until cancelled."""
+    """Products as inventory has them, or had them last; `run` keeps the copy until cancelled.
 
-    def __init__(self, database: Database, inventory: Peer, clock: Clock) -> None:
+    All processes have the same copy: the one that `leads` keeps it.
+    """
+
+    def __init__(self, database: Database, inventory: Peer, clock: Clock, leads: Callable[[], bool]) -> None:
+        self._leads = leads
         self._database = database
         self._inventory = inventory
         self._stub = inventory.stub(inventory_pb2_grpc.InventoryServiceStub)
@@ -79,7 +86,8 @@ class InventoryAvailability:
 
     async def run(self) -> None:
         while True:
-            await self.copy()
+            if self._leads():
+                await self.copy()
             await self._clock.sleep(COPY_EVERY_SECONDS)
 
     async def copy(self) -> None:
@@ -90,7 +98,8 @@ class InventoryAvailability:
             return
         asked_at = self._clock.monotonic()
         try:
-            products = await self._ask(skus)
+            pages = [skus[first : first + ASKED_MAX] for first in range(0, len(skus), ASKED_MAX)]
+            products = [product for page in pages for product in await self._ask(page)]
         except (Unavailable, InDoubt):
             # The copy is for this.
             return

@@ -1,12 +1,12 @@
 """Order events as JSON in the event store and as protobuf CloudEvents on the streams."""
 
 from collections.abc import Callable, Mapping, Sequence
-from dataclasses import replace
 from datetime import datetime
 from typing import Any
 
 import msgspec
 from google.protobuf.message import Message
+from msgspec.structs import replace
 
 from dockyard_contracts.events.v1 import events_pb2
 from dockyard_contracts.kernel.v1 import kernel_pb2

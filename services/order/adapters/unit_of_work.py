@@ -2,9 +2,10 @@
 
 from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Mapping, Sequence
 from contextlib import AbstractAsyncContextManager, asynccontextmanager
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, field
 from typing import TypeVar
 
+from msgspec.structs import replace
 from sqlalchemy import text
 
 from libs.eventsourcing.store import Append, NewEvent, PostgresEventStore, Recorded, WrongVersion

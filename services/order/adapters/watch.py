@@ -1,6 +1,7 @@
 """Callers of this process that wait for an order to come to something, in whichever process that happens."""
 
 import asyncio
+from collections import OrderedDict
 from collections.abc import Callable, Collection, Iterator
 from contextlib import contextmanager, suppress
 
@@ -18,6 +19,8 @@ LOOK_SECONDS = 1.0
 CHANNEL = "orders"
 # More are not looked for at once.
 ORDERS_MAX = 1000
+# The last orders that were placed here: seconds of them at full load, and a question takes milliseconds to arrive.
+UNASKED_MAX = 2000
 
 
 class FollowedOrder:
@@ -56,6 +59,8 @@ class OrderWatch:
 
     def __init__(self) -> None:
         self._followed: dict[str, list[FollowedOrder]] = {}
+        # Is told of each order that a caller begins to follow, and whether it is new.
+        self.on_follow: Callable[[str, bool], None] = lambda order_id, is_new: None
         self._is_over = False
 
     @property
@@ -64,8 +69,9 @@ class OrderWatch:
         return self._followed.keys()
 
     @contextmanager
-    def follow(self, order_id: str) -> Iterator[FollowedOrder]:
+    def follow(self, order_id: str, *, is_new: bool = False) -> Iterator[FollowedOrder]:
         """Enter before the request whose outcome is waited for."""
+        self.on_follow(order_id, is_new)
         followed = FollowedOrder()
         if self._is_over:
             followed.end()
@@ -96,6 +102,9 @@ class OtherProcesses:
 
     `matters` says whether an order does so here, and `heard` is told what became of it elsewhere. A notice is a hint:
     who hears one looks into the database, and now and then without any, for the `order_ids`. `run` until cancelled.
+
+    Nearly every order is placed, run and waited for by one process. The end of such an order is told only if another
+    process has named it, before that end or after it.
     """
 
     def __init__(
@@ -117,12 +126,26 @@ class OtherProcesses:
         self._notices = Notices(database, CHANNEL, self._hinted, clock)
         self._hints: set[str] = set()
         self._is_hinted = asyncio.Event()
+        # Orders that were placed here and that no other process has named, and whether their end was withheld.
+        self._unasked: OrderedDict[str, bool] = OrderedDict()
+
+    def follow(self, order_id: str, is_new: bool) -> None:
+        """Asks the other processes for news of an order that a caller waits for here."""
+        if is_new:
+            self._unasked[order_id] = False
+            if len(self._unasked) > UNASKED_MAX:
+                self._unasked.popitem(last=False)
+        elif order_id not in self._unasked and self._are_any():
+            self._notices.tell([order_id])
 
     def tell(self, orders: Collection[Order]) -> None:
         """Of those that others may wait for, or run."""
-        if self._are_any():
-            news = [order for order in orders if order.decided or order.cancel_requested or order.withdrawn]
-            self._notices.tell(order.order_id for order in news)
+        for order in orders:
+            is_given_up = order.cancel_requested or order.withdrawn
+            if order.decided and not is_given_up and order.order_id in self._unasked:
+                self._unasked[order.order_id] = True
+            elif (order.decided or is_given_up) and self._are_any():
+                self._notices.tell([order.order_id])
 
     async def run(self) -> None:
         async with asyncio.TaskGroup() as group:
@@ -131,6 +154,7 @@ class OtherProcesses:
             group.create_task(self._look_for_ever())
 
     def _hinted(self, order_ids: Collection[str]) -> None:
+        self._notices.tell([order_id for order_id in order_ids if self._unasked.pop(order_id, False)])
         self._hints.update(filter(self._matters, order_ids))
         if self._hints:
             self._is_hinted.set()

@@ -172,11 +172,14 @@ class ImpatientCustomers:
     def are_any(self) -> bool:
         return self._application.refuses_customers
 
-    def refusal(self, body: bytes) -> TooOften | None:
+    def caller(self, body: bytes) -> str:
         try:
-            return self._application.refusal(self._decode(body).customer_id)
+            return self._decode(body).customer_id
         except (msgspec.MsgspecError, UnicodeDecodeError, RecursionError):
-            return None  # what is wrong with it is said where orders are read
+            return ""  # what is wrong with it is said where orders are read
+
+    def refusal(self, caller: str) -> TooOften | None:
+        return self._application.refusal(caller)
 
 
 def router(application: Application, queries: Queries, timelines: Timelines) -> APIRouter:

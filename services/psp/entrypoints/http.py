@@ -68,7 +68,7 @@ class RefundIn(Body):
 
 
 class ReversalIn(Body):
-    """What was to be authorised, and under which Idempotency-IdempotencyKey."""
+    """What was to be authorised, and under which Idempotency-Key."""
 
     key: Annotated[str, limits("idempotency_key")]
     amount_minor: Amount
@@ -177,7 +177,7 @@ def router(processor: CardProcessor) -> APIRouter:
 
     @routes.post("/charges", status_code=201, response_model=ChargeOut, responses=declined)
     async def charge(body: ChargeIn, key: IdempotencyKey) -> Response:
-        """Charges a card, or sets its money aside, once for each Idempotency-IdempotencyKey."""
+        """Charges a card, or sets its money aside, once for each Idempotency-Key."""
         wanted = ChargeRequest(key, body.reference, body.amount_minor, body.currency, body.card_token, body.capture)
         try:
             return await processor.charge(wanted)
@@ -188,7 +188,7 @@ def router(processor: CardProcessor) -> APIRouter:
 
     @routes.post("/charges/{charge_id}/refunds", status_code=201, response_model=RefundOut)
     async def refund(body: RefundIn, charge_id: InPath, key: IdempotencyKey) -> Response:
-        """Gives money back, once for each Idempotency-IdempotencyKey."""
+        """Gives money back, once for each Idempotency-Key."""
         return json_response(await processor.refund(RefundRequest(key, charge_id, body.amount_minor)), 201)
 
     @routes.post("/charges/{charge_id}/captures", status_code=201, response_model=ChargeOut)

@@ -18,7 +18,8 @@ from libs.edge.bodies import BYTES_MAX, Body, Route
 from libs.edge.http import create_app
 from libs.edge.http_protocol import BODY_BYTES_MAX, HttpProtocol, Patience
 from libs.edge.problems import PROBLEM, Problem
-from libs.kernel.errors import Overloaded
+from libs.kernel.errors import Overloaded, TooOften
+from tests.fakes.manual_clock import ManualClock
 from tests.integration.edge.raw_requests import CUT, LONGEST, PIER, TABLES, Table, get, post
 from tests.integration.edge.serving import serve_http
 from tests.waiting import HANGS_SECONDS
@@ -26,6 +27,7 @@ from tests.waiting import HANGS_SECONDS
 HASTE = Patience(head_seconds=0.1, body_seconds=0.1)
 # More than the systems on both sides keep for a caller that reads nothing.
 WHALE_BYTES = 8_000_000
+LOUD = b'{"name":"loud","metres":7}'
 
 
 class Pier(Body):
@@ -119,9 +121,26 @@ def _full() -> None:
     raise Overloaded("there are enough piers; come back later", retry_after_seconds=1.5)
 
 
-async def compared(app: FastAPI, table: Table) -> None:
+class Loud:
+    """The caller whose whole body is LOUD is to come back after a tenth of a second."""
+
+    are_any = True
+
+    def __init__(self) -> None:
+        self.clock = ManualClock()
+        self.admission = Admission({}, impatient={("POST", "/v1/piers"): self}, monotonic=self.clock.monotonic)
+
+    def caller(self, body: bytes) -> str:
+        return "loud" if body == LOUD else ""
+
+    def refusal(self, caller: str) -> TooOften | None:
+        seconds = 0.1 - self.clock.monotonic()
+        return TooOften("too many piers", retry_after_seconds=seconds) if caller and seconds > 0 else None
+
+
+async def compared(app: FastAPI, table: Table, admission: Admission | None = None) -> None:
     found = {}
-    async with serve_http(app) as client:
+    async with serve_http(app, admission=admission) as client:
         for odd, (sent, statuses) in table.items():
             found[odd] = await answered(client, sent, len(statuses))
             assert (await client.get("/healthz")).status_code == 200, odd
@@ -132,6 +151,30 @@ async def compared(app: FastAPI, table: Table) -> None:
 @pytest.mark.parametrize("table", TABLES.values(), ids=TABLES)
 def test_whatever_is_sent_is_answered_and_so_is_the_next_caller(app: FastAPI, table: Table) -> None:
     uvloop.run(compared(app, table))
+
+
+@pytest.mark.parametrize("table", TABLES.values(), ids=TABLES)
+def test_while_one_caller_is_impatient_all_others_are_answered_as_ever(app: FastAPI, table: Table) -> None:
+    uvloop.run(compared(app, table, Loud().admission))
+
+
+def test_an_impatient_caller_is_refused_until_the_moment_that_was_told(app: FastAPI) -> None:
+    async def asked() -> None:
+        loud = Loud()
+        async with serve_http(app, admission=loud.admission) as client:
+            assert await answered(client, post(LOUD) + post(LOUD) + post(PIER), 3) == [429, 429, 201]
+            loud.clock.advance(0.1)
+            assert await answered(client, post(LOUD), 1) == [201]
+
+    uvloop.run(asked())
+
+
+def test_a_body_that_is_to_name_its_caller_is_not_waited_for_for_ever(app: FastAPI) -> None:
+    async def asked() -> list[int]:
+        async with serve_http(app, HASTE, Loud().admission) as client:
+            return await answered(client, post(PIER)[:-9], 1)
+
+    assert uvloop.run(asked()) == [408]
 
 
 @pytest.mark.parametrize("table", TABLES.values(), ids=TABLES)

@@ -88,7 +88,7 @@ async def test_who_runs_an_order_finds_out_that_it_is_cancelled_though_nobody_sa
 async def test_who_waits_at_another_process_hears_of_the_end(orders: RunningOrders) -> None:
     """Nobody there took the order, nor runs it; there is no view to look at either."""
     async with process(orders.url) as runs, process(orders.url) as asked:
-        await until(lambda: _knows_others(runs))
+        await until(lambda: knows_others(runs))
         await runs.place("ord_1")
         with asked.followers.watch.follow("ord_1") as followed:
             await runs.cancel("ord_1")
@@ -97,5 +97,5 @@ async def test_who_waits_at_another_process_hears_of_the_end(orders: RunningOrde
         assert ended.order_id == "ord_1"
 
 
-async def _knows_others(one: Process) -> bool:
+async def knows_others(one: Process) -> bool:
     return bool(one.ordering.membership.others)

@@ -2,11 +2,12 @@
 
 from collections.abc import AsyncIterator, Awaitable, Callable, Mapping, Sequence
 from contextlib import asynccontextmanager
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from enum import StrEnum
 from typing import Any
 
 from google.protobuf.message import Message
+from msgspec.structs import replace
 
 from dockyard_contracts.events.v1 import events_pb2
 from dockyard_contracts.kernel.v1 import kernel_pb2

@@ -2,9 +2,9 @@
 
 import asyncio
 from collections.abc import Coroutine
-from dataclasses import replace
 
 import pytest
+from msgspec.structs import replace
 
 from libs.kernel.errors import DockyardError, InDoubt, Invalid, NotFound, Refused, Unavailable
 from libs.kernel.money import Money

@@ -1,8 +1,7 @@
 """Charges that are prepared: authorised for all to see, captured when their transaction is committed."""
 
-from dataclasses import replace
-
 import pytest
+from msgspec.structs import replace
 
 from libs.kernel.errors import InDoubt, Refused
 from libs.participant.barrier import Manner

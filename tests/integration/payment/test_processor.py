@@ -3,12 +3,12 @@
 import asyncio
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import asynccontextmanager
-from dataclasses import replace
 from datetime import UTC, datetime
 
 import httpx
 import pytest
 import pytest_asyncio
+from msgspec.structs import replace
 
 from libs.kernel.errors import InDoubt, Refused, Unavailable
 from libs.kernel.money import Money

@@ -18,6 +18,7 @@ from tests.conftest import MakeDatabase
 # What PostgreSQL takes for text: no zeros, no halves of characters.
 letters = st.text(st.characters(exclude_characters="\0", exclude_categories=["Cs"]), max_size=8)
 words = letters | st.sampled_from(["", "NULL", "null", " a ", '"', "\\", '","', "{}", "a,b", "\\x41", "'"])
+words |= st.sampled_from(["\n", "\\n", "\\\n", "\b", "\f", "\r", "\t", "\x01", "\\u0001", "\u2028", "/"])
 COLUMNS = {
     "texts": (texts, words),
     "integers": (integers, st.integers(-(2**31), 2**31 - 1)),

@@ -86,6 +86,13 @@ BUGS = (
         (f"{RAW_HTTP}::test_who_finds_no_room_is_told_when_to_come_back_and_may_ask_again_on_the_same_connection",),
     ),
     Bug(
+        "an impatient caller is refused for longer than was told",
+        "libs/edge/admission.py",
+        "min(error.retry_after_seconds or 0, SAME_SECONDS_MAX)",
+        "SAME_SECONDS_MAX",
+        (f"{RAW_HTTP}::test_an_impatient_caller_is_refused_until_the_moment_that_was_told",),
+    ),
+    Bug(
         "the first try is not counted",
         RETRY,
         "                    if number == 1:\n                        raise first\n",

@@ -1,10 +1,10 @@
 """Which events call for something, and what is said of what came of it."""
 
-from dataclasses import replace
 from datetime import UTC, datetime
 
 import pytest
 from google.protobuf.message import DecodeError, Message
+from msgspec.structs import replace
 
 from dockyard_contracts.events.v1 import events_pb2
 from libs.choreography.events import concerns, reactions, said

@@ -1,8 +1,9 @@
 """The order, by the domain's own decisions: what it answers to each command, to its customer, and to who asks."""
 
-from dataclasses import replace
 from datetime import UTC, datetime
 from functools import cache
+
+from msgspec.structs import replace
 
 from libs.kernel.errors import Conflict, Refused
 from libs.kernel.money import Money

@@ -8,11 +8,12 @@ committed or rolled back by a participant that died before its barrier said so.
 """
 
 from collections.abc import Iterator
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from functools import cache
 from typing import Any, NamedTuple
 
 import msgspec
+from msgspec.structs import replace
 
 from libs.kernel.errors import DockyardError, Refused
 from libs.participant.answers import Answer, is_kept, refusal, settled

@@ -1,6 +1,5 @@
-from dataclasses import replace
-
 import pytest
+from msgspec.structs import replace
 
 from libs.kernel.errors import Invalid, Refused
 from libs.kernel.money import Money

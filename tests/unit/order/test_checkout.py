@@ -1,9 +1,9 @@
 """Whatever its style, a checkout takes, charges and ships what its order says."""
 
-from dataclasses import replace
 from datetime import UTC, datetime
 
 import pytest
+from msgspec.structs import replace
 
 from libs.kernel.money import Money
 from libs.saga.definition import Saga

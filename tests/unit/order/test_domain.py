@@ -1,7 +1,7 @@
-from dataclasses import replace
 from datetime import UTC, datetime, timedelta
 
 import pytest
+from msgspec.structs import replace
 
 from libs.kernel.errors import Conflict, Invalid, Refused
 from libs.kernel.money import MINOR_UNITS_MAX, Money
@@ -105,7 +105,7 @@ def test_every_pair_of_status_and_event_is_either_in_the_table_or_loud() -> None
     ]
     assert set(TRANSITIONS) == set(Status)
     for status in Status:
-        order = Order(**{name: getattr(pending(), name) for name in Order.__slots__} | {"status": status})
+        order = replace(pending(), status=status)
         for change in changes:
             if type(change) in TRANSITIONS[status]:
                 assert evolve(order, change).status is TRANSITIONS[status][type(change)]

@@ -1,5 +1,6 @@
-from dataclasses import replace
 from datetime import timedelta
+
+from msgspec.structs import replace
 
 from libs.telemetry import metrics, names
 from services.order.adapters.pace import measure

@@ -3,10 +3,10 @@
 import asyncio
 from collections.abc import Iterator, Sequence
 from copy import copy
-from dataclasses import replace
 from typing import Any
 
 import pytest
+from msgspec.structs import replace
 
 from dockyard_contracts.inventory.v1 import inventory_pb2
 from dockyard_contracts.kernel.v1 import kernel_pb2

@@ -1,9 +1,9 @@
 """Who waits for an order is told of what became of it after they asked, in whatever order the news arrive."""
 
 import asyncio
-from dataclasses import replace
 
 import pytest
+from msgspec.structs import replace
 
 from services.order.adapters.watch import OrderWatch
 from services.order.domain import CancelRequested, Order, OrderConfirmed, evolve

@@ -1,7 +1,7 @@
-from dataclasses import replace
 from datetime import UTC, datetime
 
 import pytest
+from msgspec.structs import replace
 
 from libs.kernel.errors import Invalid, Refused
 from libs.kernel.money import Money

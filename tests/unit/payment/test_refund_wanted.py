@@ -1,11 +1,11 @@
 """Money that is wanted back before it is known whether it was taken, and what may be asked for at all."""
 
-from dataclasses import replace
 from datetime import UTC, datetime
 
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
+from msgspec.structs import replace
 
 from libs.kernel.errors import Invalid
 from libs.kernel.money import Money

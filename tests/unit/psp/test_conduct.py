@@ -1,8 +1,7 @@
 """How each card fares, try by try."""
 
-from dataclasses import replace
-
 import pytest
+from msgspec.structs import replace
 
 from libs.kernel.errors import Invalid, Mismatch, NotFound, Refused
 from services.psp.domain import (

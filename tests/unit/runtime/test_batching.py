@@ -1,7 +1,7 @@
 """Natural batching: what collects, what is kept apart, and whose failure is whose."""
 
 import asyncio
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 
 import pytest
 from hypothesis import given
@@ -14,6 +14,8 @@ from libs.telemetry.tracing import current_traceparent, start_root
 from tests.fakes.manual_clock import ManualClock
 from tests.unit.edge.tree import kinds
 from tests.waiting import HANGS_SECONDS
+
+AN_HOUR = 3600.0
 
 
 class Handler:
@@ -61,20 +63,47 @@ async def test_what_arrives_while_a_batch_is_in_flight_becomes_the_next_one_in_o
     assert handler.batches == [[0], [1, 2, 3, 4, 5]]
 
 
-async def test_a_batch_waits_for_what_is_about_to_come() -> None:
+async def one_by_one(batcher: Batcher[int, int], *items: int, then: Callable[[], object] = lambda: None) -> None:
+    """Submits each when the batcher has had time to begin with the one before; returns when all are answered."""
+    async with asyncio.timeout(HANGS_SECONDS), asyncio.TaskGroup() as group:
+        for item in items:
+            group.create_task(batcher.submit(item))
+            for _ in range(10):
+                await asyncio.sleep(0)
+        if asyncio.iscoroutine(last := then()):
+            await last
+
+
+async def test_a_batch_waits_for_what_is_about_to_come_and_no_longer() -> None:
     handler = Handler()
-    coming: list[int] = [2, 3]
-    async with asyncio.TaskGroup() as group:
-
-        def gather() -> float:
-            """They come while it waits, however short that is."""
-            while coming:
-                group.create_task(batcher.submit(coming.pop(0)))
-            return 1e-6
-
-        batcher = Batcher("test", handler, gather=gather)
-        group.create_task(batcher.submit(1))
+    await one_by_one(Batcher("test", handler, gather=lambda waiting, _: AN_HOUR * (waiting < 3)), 1, 2, 3)
     assert handler.batches == [[1, 2, 3]]
+
+
+async def test_a_batch_begins_without_what_does_not_come() -> None:
+    handler = Handler()
+    await one_by_one(Batcher("test", handler, gather=lambda _, waited: 0.002 - waited), 1)
+    assert handler.batches == [[1]]
+
+
+async def test_a_batch_begins_when_it_hears_that_nothing_more_will_come() -> None:
+    handler, waits = Handler(), [AN_HOUR]
+    batcher = Batcher("test", handler, gather=lambda *_: sum(waits))
+
+    def nothing_comes() -> None:
+        waits.clear()
+        batcher.gather_anew()
+
+    await one_by_one(batcher, 1, 2, then=nothing_comes)
+    assert handler.batches == [[1, 2]]
+
+
+async def test_neither_a_full_batch_waits_nor_one_that_is_drained() -> None:
+    handler = Handler()
+    batcher = Batcher("test", handler, batch_rows_max=2, gather=lambda *_: AN_HOUR)
+    await one_by_one(batcher, 1, 2)
+    await one_by_one(batcher, 3, then=batcher.drain)
+    assert handler.batches == [[1, 2], [3]]
 
 
 async def test_a_batch_is_no_longer_than_it_may_be() -> None:

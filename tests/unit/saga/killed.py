@@ -5,8 +5,9 @@ Each run is a forked process of its own: a failpoint ends it by SIGKILL.
 
 import asyncio
 import os
-from dataclasses import replace
 from typing import Any
+
+from msgspec.structs import replace
 
 from libs.kernel.errors import InDoubt
 from libs.runtime import failpoints

@@ -195,6 +195,15 @@ async def test_what_a_slow_saga_noted_is_written_before_long() -> None:
         assert await b.words("o1") == ["Started", "StepDone"]
 
 
+async def test_a_saga_that_has_just_begun_is_not_written_with_the_slow_ones() -> None:
+    async with bench(network=_hang_at_charge) as b:
+        b.start("slow")
+        await pass_time(b.clock, 0.8 * FLUSH_SECONDS)
+        b.start("new")
+        await pass_time(b.clock, 0.6 * FLUSH_SECONDS)
+        assert (await b.words("slow"), await b.words("new")) == (["Started", "StepDone"], [])
+
+
 async def test_a_step_without_an_answer_in_time_is_in_doubt_tried_again_and_undone() -> None:
     hasty = Saga("checkout", (step("take"), replace(step("charge"), timeout_seconds=0.001)))
     async with bench(network=_hang_at_charge, sagas={"checkout": hasty}) as b:

@@ -1,8 +1,8 @@
 import re
-from dataclasses import replace
 from datetime import date
 
 import pytest
+from msgspec.structs import replace
 
 from libs.kernel.errors import Invalid, Refused
 from libs.participant.barrier import Operation

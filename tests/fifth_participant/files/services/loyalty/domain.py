@@ -1,8 +1,10 @@
 """How many points an order earns, and what becomes of them."""
 
 from collections.abc import Mapping
-from dataclasses import dataclass, replace
 from enum import StrEnum
+
+import msgspec
+from msgspec.structs import replace
 
 from libs.kernel.errors import Refused
 from libs.kernel.money import Money
@@ -26,8 +28,7 @@ BEGINNINGS: Mapping[Manner, Status] = {
 }
 
 
-@dataclass(frozen=True, slots=True)
-class Award:
+class Award(msgspec.Struct, frozen=True):
     transaction_id: str
     customer_id: str
     points: int
