@@ -220,8 +220,8 @@ BUGS = (
     Bug(
         "who runs an order does not hear that it is cancelled elsewhere",
         "services/order/adapters/watch.py",
-        "if order.decided or order.cancel_requested or order.withdrawn]",
-        "if order.decided]",
+        "elif (order.decided or is_given_up) and",
+        "elif order.decided and",
         (f"{CANCELLING}::test_who_runs_an_order_hears_that_it_is_cancelled_elsewhere",),
     ),
     Bug(

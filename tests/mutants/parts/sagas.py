@@ -20,7 +20,7 @@ BUGS = (
     Bug(
         "a saga waits for ever for who is away",
         EXECUTOR,
-        " and self._clock.monotonic() < run.patient_until",
+        " and is_patient",
         "",
         (f"{RUNS}::test_a_patient_saga_waits_for_who_is_away_but_not_for_ever",),
     ),
