@@ -45,12 +45,10 @@ CLAIM = text(
     """
 ).bindparams(_GROUP, bindparam("patience_ms", type_=Text), *texts("streams"), *bigints("known", "uptos"))
 
-# Those that are still where the claimant knew them. Who has locked nothing so far had better not wait for a row: he
-# tries again, in a transaction that others of his group wait for.
+# Those that are still where the claimant knew them.
 STILL_THERE = text(
     """
-    SELECT set_config('lock_timeout', '50', true)
-      FROM inbox JOIN unnest(:streams, :known) AS read (stream, known) USING (stream)
+    SELECT FROM inbox JOIN unnest(:streams, :known) AS read (stream, known) USING (stream)
      WHERE consumer_group = :consumer_group AND number = known ORDER BY stream FOR UPDATE OF inbox SKIP LOCKED
     """
 ).bindparams(_GROUP, *texts("streams"), *bigints("known"))

@@ -22,7 +22,10 @@ _json = msgspec.json.Encoder().encode
 
 
 def _plain(values: Sequence[Any]) -> str:
-    """PostgreSQL reads numbers, truth values, times and null as JSON writes them: only the brackets differ."""
+    """PostgreSQL reads numbers, truth values, times and null as JSON writes them: only the brackets differ.
+
+    An offset from UTC is written in whole minutes (RFC 3339).
+    """
     return f"{{{_json(list(values)).decode()[1:-1]}}}"
 
 

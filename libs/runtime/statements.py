@@ -13,6 +13,9 @@ from libs.runtime.arrays import PLACE, Encode, as_literals
 # Of all statements of a process, each a constant of its module, and of what is made of them.
 STATEMENTS_MAX = 2_000
 DIALECT = dialect()  # type: ignore[no-untyped-call]  # as SQLAlchemy has it
+# How long a statement waits for a row while its guards hold others. It takes them in another order than a transaction
+# does, so the two may wait for each other; the server would find that out after a second, with both batches standing.
+HOLDING_WAIT_MS = 50
 
 WRITES = re.compile(r"\b(INSERT|UPDATE|DELETE|MERGE|FOR\s+(NO\s+KEY\s+UPDATE|KEY\s+SHARE|SHARE))\b")
 CHANGES = re.compile(r"\b(?:UPDATE|DELETE FROM)\s+([a-z_]+)")
@@ -77,6 +80,8 @@ def together(guards: tuple[TextClause, ...], writes: tuple[tuple[TextClause, boo
         f"1 / ((SELECT count(*) FROM part{place}) = ${place + 1}::bigint)::int"  # noqa: S608  (made of constants)
         for place in range(len(guards))
     ]
+    if not all(compiled(guard).is_read for guard in guards):
+        checks.append(f"set_config('lock_timeout', '{HOLDING_WAIT_MS}', true)")
     returned = [
         f"(SELECT json_agg(part{place}) FROM part{place})::text"  # noqa: S608
         for place, (_, is_wanted) in enumerate(writes, start=len(guards))

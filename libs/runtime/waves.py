@@ -15,12 +15,12 @@ from statistics import median
 SHARE = 0.4
 # Where there are several processes, the second wave is another one's.
 SHARE_AMONG_OTHERS = 0.75
-# With less than this in all processes together nobody waits: there is time to do each by itself.
+# With less than this waiting and under way here nobody waits: there is time to do each by itself.
 COMPANY_MIN = 3
 # So many have little to gain by more company.
 WAVE_ROWS_ENOUGH = 32
 # Waits are multiples of what the first batch of a wave mostly takes. That follows the machine and its load, and no
-# peer: a slow card processor makes no wait longer. For work under way to end, which takes a dozen such batches or so:
+# peer: a slow card processor does not raise the bound. For work under way to end, which takes a dozen such batches or so:
 WAIT_BATCHES = 20
 WAIT_SECONDS_MAX = 0.5
 # And of that, for the successors of work that has just ended: its callers' next requests, or whoever gets its places.
@@ -48,12 +48,12 @@ class Waves:
 
     def gather(self, waiting: int, waited: float) -> float:
         """How much longer so many wait at most that have `waited` already; 0 when they set out now."""
-        now, processes = self._monotonic(), self._processes()
+        now = self._monotonic()
         self._forget(now)
-        share = SHARE if processes == 1 else SHARE_AMONG_OTHERS
+        share = SHARE if self._processes() == 1 else SHARE_AMONG_OTHERS
 
         def are_too_few(among: int) -> bool:
-            return among * processes >= COMPANY_MIN and waiting < min(share * among, WAVE_ROWS_ENOUGH)
+            return among >= COMPANY_MIN and waiting < min(share * among, WAVE_ROWS_ENOUGH)
 
         seconds = self._wait_seconds - waited
         if not are_too_few(waiting + len(self._under_way)):

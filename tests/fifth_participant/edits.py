@@ -40,8 +40,8 @@ EDITS = (
     # The coordinated styles.
     after(
         SAGA,
-        "@dataclass(frozen=True, slots=True)\nclass BookShipment:\n    address: Address\n",
-        "\n\n@dataclass(frozen=True, slots=True)\nclass AwardPoints:\n    customer_id: str\n    amount: Money\n",
+        "class BookShipment(msgspec.Struct, frozen=True):\n    address: Address\n",
+        "\n\nclass AwardPoints(msgspec.Struct, frozen=True):\n    customer_id: str\n    amount: Money\n",
     ),
     Edit(
         SAGA,

@@ -47,6 +47,16 @@ async def test_of_many_who_want_the_same_place_one_gets_it(database: Database) -
     assert await seen(database) == ["ord_1 1", "ord_1 2"]
 
 
+async def test_it_gives_way_rather_than_wait_for_one_stream_while_it_holds_another(url: str) -> None:
+    """Whoever keeps the one may want the other next: a deadlock, which the server ends only after a second."""
+    patient = Database.open(url, 1, "test", lock_timeout_ms=0)
+    await add(patient, "ord_1")
+    async with session(url, "INSERT INTO streams VALUES ('ord_2', 1)"):
+        with pytest.raises(Overtaken, match="lock timeout"):
+            await append(patient, ("ord_1", 1), ("ord_2", 0))
+    await patient.close()
+
+
 async def test_a_slower_writer_holds_readers_back_from_them(url: str, database: Database) -> None:
     async with session(url, written("slow")) as slow:
         await append(database, ("quick", 0))

@@ -33,6 +33,11 @@ def test_a_customer_who_is_alone_never_waits(processes: int) -> None:
         waves.ended([order])
 
 
+@pytest.mark.parametrize("processes", [1, 3])
+def test_one_slow_order_keeps_nobody_waiting(processes: int) -> None:
+    assert next_wave(under_way(1, processes)[0]) == 1
+
+
 def test_new_orders_wait_until_they_are_nearly_as_many_as_those_under_way() -> None:
     assert next_wave(under_way(16)[0]) == 11
 
