@@ -20,7 +20,7 @@ COMPANY_MIN = 3
 # So many have little to gain by more company.
 WAVE_ROWS_ENOUGH = 32
 # Waits are multiples of what the first batch of a wave mostly takes. That follows the machine and its load, and no
-# peer: a slow card processor does not raise the bound. For work under way to end, which takes a dozen such batches or so:
+# peer: a slow card processor does not raise the bound. For work under way to end, which takes a dozen such batches:
 WAIT_BATCHES = 20
 WAIT_SECONDS_MAX = 0.5
 # And of that, for the successors of work that has just ended: its callers' next requests, or whoever gets its places.
