@@ -85,6 +85,8 @@ services:
       # Two-phase commit: one for each participant of each order that is being decided.
       - --max_prepared_transactions=256
       - --shared_buffers=128MB
+      # Plans do not depend on fine statistics (ADR 29), and ANALYZE takes a core for seconds to gather them.
+      - --default_statistics_target=10
       # What is written while a backup is taken is a part of it.
       - --wal_keep_size=1GB
     environment:

@@ -1,5 +1,6 @@
 """`dockyard drill`."""
 
+import gc
 import sys
 from typing import TYPE_CHECKING, Annotated
 
@@ -78,6 +79,8 @@ def _run(drill: "Drill", seconds: float, *, protected: bool) -> "Run":
 
     complain("with its protection" if protected else "without its protection")
     room_for_connections()
+    # A collection that looks at all that was imported takes up to 100 ms, which would count as the platform's latency.
+    gc.freeze()
     with own_platform("drill", drill.options(protected=protected), complain) as platform:
         return uvloop.run(drill.run(Ground(platform, SystemClock(), complain), seconds, protected=protected))
 

@@ -8,10 +8,11 @@ import asyncio
 import math
 import resource
 from collections.abc import Iterator, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from enum import StrEnum
 
 import msgspec
+from msgspec.structs import replace
 
 from dockyard.compare.intervals import quantile
 from dockyard.load.drive import Reply
@@ -29,6 +30,9 @@ ANSWER_SECONDS = 5.0
 IN_TIME_SECONDS = 5.0
 # The share of customers who have to be served before all is well.
 WELL = 0.95
+# Customers of one such moment come together. The load shares its cores with the platform: to wake up for each of 600
+# a second by itself took a fifth of one.
+MOMENTS_PER_SECOND = 100
 
 
 def room_for_connections() -> None:
@@ -44,8 +48,8 @@ class Outcome(StrEnum):
     FAILED = "failed"
 
 
-@dataclass(frozen=True, slots=True)
-class Sent:
+# Hidden from the garbage collector: to look at thousands of them takes it so long that it would show as latency.
+class Sent(msgspec.Struct, frozen=True, gc=False):
     """One customer: when he came, in seconds since the load began, and how long he stayed."""
 
     at: float
@@ -86,23 +90,23 @@ class OpenLoop:
     async def load(self, per_second: float, seconds: float) -> Sequence[Sent]:
         """So many customers a second, evenly; returns when each was served or has left."""
         began = self._clock.monotonic()
+        sent: list[Sent] = []
         async with asyncio.TaskGroup() as group:
-            coming = []
             for number in range(math.ceil(per_second * seconds)):
-                at = number / per_second
+                at = math.floor(number * MOMENTS_PER_SECOND / per_second) / MOMENTS_PER_SECOND
                 if (early := began + at - self._clock.monotonic()) > 0:
                     await self._clock.sleep(early)
-                coming.append(group.create_task(self._customer(began, at)))
-        return [one.result() for one in coming]
+                group.create_task(self._customer(began, at, sent))
+        return sorted(sent, key=lambda one: one.at)
 
-    async def _customer(self, began: float, at: float) -> Sent:
+    async def _customer(self, began: float, at: float, sent: list[Sent]) -> None:
         outcome = await self._order(next(self._orders))
         for _ in range(self._manners.tries_max - 1):
             if outcome is Outcome.ENDED:
                 break
             await self._clock.sleep(self._manners.again_seconds)
             outcome = await self._order(next(self._orders))
-        return Sent(at, self._clock.monotonic() - began - at, outcome)
+        sent.append(Sent(at, self._clock.monotonic() - began - at, outcome))
 
     async def _order(self, drawn: Drawn) -> Outcome:
         if not self._idle and self._open == CONNECTIONS_MAX:

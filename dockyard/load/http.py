@@ -5,10 +5,10 @@ prepared bytes and answers are read by httptools (the parser that uvicorn uses).
 """
 
 import asyncio
-from dataclasses import dataclass
 from typing import cast
 
 import httptools
+import msgspec
 
 from libs.kernel.errors import InDoubt, Unavailable
 
@@ -16,10 +16,8 @@ from libs.kernel.errors import InDoubt, Unavailable
 BODY_BYTES_MAX = 4 * 1024 * 1024
 
 
-@dataclass(frozen=True, slots=True)
-class Answer:
+class Answer(msgspec.Struct, frozen=True):
     status: int
-    location: str
     body: bytes
 
 
@@ -29,13 +27,9 @@ class _Exchange(asyncio.Protocol):
     def __init__(self) -> None:
         self.answer: asyncio.Future[Answer] | None = None
         self.transport: asyncio.Transport | None = None
-        self._reset()
-
-    def _reset(self) -> None:
         self._parser = httptools.HttpResponseParser(self)
         self._body: list[bytes] = []
         self._bytes = 0
-        self._location = ""
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         # uvloop's transports are not subclasses of asyncio's, but keep their promises.
@@ -51,10 +45,6 @@ class _Exchange(asyncio.Protocol):
         self.transport = None
         self._fail(InDoubt("the connection was lost before the answer"))
 
-    def on_header(self, name: bytes, value: bytes) -> None:
-        if name.lower() == b"location":
-            self._location = value.decode("latin-1")
-
     def on_body(self, body: bytes) -> None:
         self._bytes += len(body)
         if self._bytes > BODY_BYTES_MAX:
@@ -65,13 +55,16 @@ class _Exchange(asyncio.Protocol):
     def on_message_complete(self) -> None:
         answer, self.answer = self.answer, None
         status, keep = self._parser.get_status_code(), self._parser.should_keep_alive()
-        result = Answer(status, self._location, b"".join(self._body))
-        self._reset()
+        result = Answer(status, b"".join(self._body))
+        self._body, self._bytes = [], 0
         if not keep and self.transport is not None:
             self.transport.close()
             self.transport = None
         if answer is not None and not answer.done():
             answer.set_result(result)
+
+    def give_up(self, seconds: float) -> None:
+        self._fail(InDoubt(f"no answer within {seconds} s"))
 
     def _fail(self, error: InDoubt) -> None:
         answer, self.answer = self.answer, None
@@ -94,15 +87,15 @@ class Connection:
         """Sends one whole request. Raises Unavailable when nothing was sent, InDoubt when the answer was lost."""
         exchange = await self._open()
         assert exchange.transport is not None
-        answer: asyncio.Future[Answer] = asyncio.get_running_loop().create_future()
+        loop = asyncio.get_running_loop()
+        answer: asyncio.Future[Answer] = loop.create_future()
         exchange.answer = answer
         exchange.transport.write(request)
+        timer = loop.call_later(timeout_seconds, exchange.give_up, timeout_seconds)
         try:
-            async with asyncio.timeout(timeout_seconds):
-                return await answer
-        except TimeoutError:
-            self.close()
-            raise InDoubt(f"no answer within {timeout_seconds} s") from None
+            return await answer
+        finally:
+            timer.cancel()
 
     async def _open(self) -> _Exchange:
         if self._exchange is not None and self._exchange.transport is not None:

@@ -24,6 +24,9 @@ INITDB_SECONDS = 60.0
 START_SECONDS = 60.0
 STOP_SECONDS = 20.0
 PID_FILE = "postmaster.pid"
+# Until its first checkpoints a server has no segments to recycle, and every commit waits while it fills a new one with
+# zeros: with the usual 16 MB for 100 ms and more, once in a thousand orders.
+WAL_SEGMENT_MB = 2
 
 # Durable as in production: fsync and synchronous_commit stay on.
 SETTINGS = {
@@ -37,6 +40,8 @@ SETTINGS = {
     "checkpoint_timeout": "15min",
     # Every statement of ours is short: compiling one costs more than running it.
     "jit": "off",
+    # Plans do not depend on fine statistics (ADR 29), and ANALYZE takes a core for seconds to gather them.
+    "default_statistics_target": "10",
     "log_line_prefix": "%m [%p] %d ",
 }
 _VERSION = re.compile(r"\(PostgreSQL\) (\d+)")
@@ -164,6 +169,7 @@ def _initdb(binaries: Binaries, plan: PostgresPlan, data: Path, password_file: P
         f"--pwfile={password_file}",
         "--encoding=UTF8",
         "--locale=C",
+        f"--wal-segsize={WAL_SEGMENT_MB}",
         *([] if sync else ["--no-sync"]),
         str(data),
     ]

@@ -17,15 +17,20 @@ from libs.telemetry import metrics
 
 # The method and the path, one without parameters.
 Operation = tuple[str, str]
+# Returns when it is a request's turn. Raises Overloaded.
+Turn = Callable[[], Awaitable[None]]
 # The paths of what a service does for its callers; others tell of the service.
 OPERATIONS = "/v1/"
 # How metrics call the routes of what was refused because it matters less: which one it was nobody has looked up.
 SHED = "shed"
 # Refusals that are at hand: one for each path, and how soon to come back.
 SAID_MAX = 256
-# So long an impatient caller gets the same answer: the seconds in it are too many by no more than that.
-SAME_SECONDS_MAX = 0.25
+# So long an impatient caller gets the same answer, which asks for a second or more. Whenever it is over, several of his
+# requests go all the way to the rate limiter before one is refused there.
+SAME_SECONDS = 0.25
 MONOTONIC = SystemClock().monotonic
+# In the scope of a request that has to wait before it is read.
+_TURN, _WAITED = "dockyard.turn", "dockyard.waited"
 _SAFE = frozenset({"GET", "HEAD"})
 _PRIORITY = PRIORITY.encode()
 
@@ -48,6 +53,11 @@ def request_priority(scope: Scope, ordinary: Priority) -> Priority:
         if name == _PRIORITY:
             return max(ordinary, priority_of(value.decode("latin-1")))
     return ordinary
+
+
+def waited_seconds(scope: Scope) -> float:
+    """How long the request has waited for its turn, before the application saw it."""
+    return float(scope.get(_WAITED, 0.0))
 
 
 class Impatient(Protocol):
@@ -74,7 +84,7 @@ class Admission:
 
     def __init__(
         self,
-        has_room: Mapping[Operation, Callable[[], None]],
+        has_room: Mapping[Operation, Callable[[], Turn | None]],
         pressure: Callable[[], bool] = lambda: False,
         impatient: Mapping[Operation, Impatient] | None = None,
         monotonic: Callable[[], float] = MONOTONIC,
@@ -90,6 +100,20 @@ class Admission:
         """Whether the request may be an impatient caller's: `refusal` can tell that by its body."""
         impatient = self._impatient.get((scope["method"], scope["path"]))
         return impatient is not None and impatient.are_any
+
+    def around(self, app: ASGIApp) -> ASGIApp:
+        """The application for requests that were not refused: those that are to wait for their turn do so first."""
+
+        async def in_turn(scope: Scope, receive: Receive, send: Send) -> None:
+            came, answer = self._monotonic(), app
+            try:
+                await scope[_TURN]()
+            except Overloaded as error:
+                answer = _overloaded(error, scope, scope["path"])
+            scope[_WAITED] = self._monotonic() - came
+            await answer(scope, receive, send)
+
+        return lambda scope, receive, send: (in_turn if scope.get(_TURN) else app)(scope, receive, send)
 
     def before(self, app: ASGIApp) -> ASGIApp:
         """The application for a request whose turn comes later: it is asked about then."""
@@ -108,13 +132,11 @@ class Admission:
         check = self._has_room.get((method, path))
         try:
             if check is not None:
-                check()
+                scope[_TURN] = check()
             elif self._pressure() and request_priority(scope, Priority.NORMAL) is Priority.SHEDDABLE:
                 raise Overloaded("there is more important work to be done; come back later")
         except Overloaded as error:
-            answer = _said(error.code, error.message, math.ceil(retry_after(error) or 0), path)
-            _refused(method, path if check else SHED, answer.status_code).inc()
-            return answer
+            return _overloaded(error, scope, path if check else SHED)
         return None
 
     def _told_again(self, operation: Operation, body: bytes) -> Response | None:
@@ -129,8 +151,14 @@ class Admission:
         if len(self._told) >= SAID_MAX:
             self._told.clear()
         answer = problem_of(error, operation[1])
-        self._told[operation, caller] = now + min(error.retry_after_seconds or 0, SAME_SECONDS_MAX), answer
+        self._told[operation, caller] = now + SAME_SECONDS, answer
         return answer
+
+
+def _overloaded(error: Overloaded, scope: Scope, route: str) -> Response:
+    answer = _said(error.code, error.message, math.ceil(retry_after(error) or 0), scope["path"])
+    _refused(scope["method"], route, answer.status_code).inc()
+    return answer
 
 
 @lru_cache(maxsize=SAID_MAX)

@@ -16,7 +16,7 @@ from starlette.exceptions import HTTPException
 from starlette.requests import ClientDisconnect
 from starlette.types import ASGIApp, Message, Receive, Scope, Send
 
-from libs.edge.admission import OPERATIONS, request_priority
+from libs.edge.admission import OPERATIONS, request_priority, waited_seconds
 from libs.edge.http_conventions import HttpConventions
 from libs.edge.openapi import complete
 from libs.edge.pages import LINKS, Links, pages
@@ -160,7 +160,7 @@ class _Entrance:
         if scope["type"] != "http":
             await self._app(scope, receive, send)
             return
-        began = _monotonic()
+        began = _monotonic() - waited_seconds(scope)
         request = _request_of(scope, self._priority, began)
         root = start_unsampled() if scope["path"] in _WATCHING else start_root(*trace_of(scope["headers"]))
         with root, serving(request):

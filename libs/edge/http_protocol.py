@@ -120,7 +120,7 @@ class HttpProtocol(HttpToolsProtocol):
 
     def __init__(self, *args: Any, **kwargs: Any) -> None:
         super().__init__(*args, **kwargs)
-        self._application = self.app
+        self._application = self.admission.around(self.app) if self.admission else self.app
         self._awaited = _Part.NOTHING
         # How many bytes in a row were neither body nor the end of anything: headers, mostly, but also trailers, the
         # extensions of chunks and empty lines. The parser keeps those it has not seen the end of, and copies them for

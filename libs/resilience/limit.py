@@ -19,6 +19,8 @@ from libs.telemetry import metrics
 # Work may take so many times as long as it does alone. Large batches do most, so it takes several times as long where
 # most is done.
 PATIENCE = 10.0
+# While others are refused anyway, the last tenth of the throughput is not worth twice the wait to all who are taken.
+PATIENCE_CROWDED = 4.0
 # With no more than this beside it, work is as good as alone.
 ALONE_MAX = 2
 SAMPLES_MIN = 10
@@ -31,12 +33,14 @@ NO_ESTIMATE_SECONDS = 5.0
 MEASURING_SECONDS_MAX = 1.0
 # What takes so many times as long as it may waits for somebody else, a slow card for instance, and needs no place here.
 GIVEN_UP = 2.0
-# So few are always taken: whatever is slow, it is not the number of them.
-LEAST = 32
-# Where nothing was learned yet, or nobody needs more.
-USUAL = 40
+# So few are always taken: whatever is slow, it is not the number of them. Fewer make batches too small: with 32 a
+# flooded platform did three quarters of what it can do (ADR 19).
+LEAST = 48
 # So long after a refusal there is too much to do.
 CROWDED_SECONDS = 1.0
+# It is a flood when more than this share is refused of the last hundred or so who came.
+FLOOD_SHARE = 0.4
+FLOOD_WEIGHT = 0.01
 RETRY_SECONDS_MAX = 30.0
 REMEMBERED_SECONDS = 5.0
 
@@ -49,6 +53,7 @@ class _Window:
     seconds: list[float] = field(default_factory=list)
     refused: int = 0
     wanted: bool = False
+    rushed: bool = False
     peak: int = 0
 
 
@@ -83,10 +88,10 @@ class AdaptiveLimit:
         self.name = name
         # Called when there may be a place that there was not.
         self.on_free: Callable[[], None] = lambda: None
-        self._clock = clock
+        self.clock = clock
         self._most = float(most)
         self._seconds_max = seconds_max
-        self._limit = min(USUAL, self._most)
+        self._limit = min(LEAST, self._most)
         # When each began.
         self._under_way: dict[Hashable, float] = {}
         # When there was more under way last than what is as good as alone.
@@ -98,6 +103,7 @@ class AdaptiveLimit:
         self._measured: list[float] = []
         self._measures_until = -math.inf
         self._crowded_until = -math.inf
+        self._refused_share = 0.0
         self._window = _Window(clock.monotonic())
         self._throughput = _Throughput()
         # When somebody wanted a place last that was not there.
@@ -110,12 +116,17 @@ class AdaptiveLimit:
     @property
     def limit(self) -> int:
         """How much may be under way now."""
-        return ALONE_MAX if self._clock.monotonic() < self._measures_until else int(self._limit)
+        return ALONE_MAX if self.clock.monotonic() < self._measures_until else int(self._limit)
 
     @property
     def is_crowded(self) -> bool:
         """Whether somebody was refused a moment ago."""
-        return self._clock.monotonic() < self._crowded_until
+        return self.clock.monotonic() < self._crowded_until
+
+    @property
+    def is_flooded(self) -> bool:
+        """Whether so many are refused that a place is wanted as soon as it is free."""
+        return self._refused_share > FLOOD_SHARE and self.is_crowded
 
     @property
     def under_way(self) -> Collection[Hashable]:
@@ -124,23 +135,27 @@ class AdaptiveLimit:
 
     def free(self) -> int:
         """How many places there are; not one when it is zero or less."""
-        self._give_up(self._clock.monotonic())
+        self._give_up(self.clock.monotonic())
         return self.limit - len(self._under_way)
 
-    def want(self) -> None:
-        """Takes note that somebody waits for a place."""
-        now = self._clock.monotonic()
+    def want(self, *, in_a_rush: bool = False) -> None:
+        """Takes note that somebody waits for a place; `in_a_rush` when ever more do, which may be a flood."""
+        now = self.clock.monotonic()
         if now - self._wanted_at > CROWDED_SECONDS:
             self._throughput.begin(now)
+            # What ended while there was room to spare says nothing about this many.
+            self._window = _Window(now, peak=len(self._under_way))
         self._wanted_at = now
+        self._window.rushed |= in_a_rush
         self._window.wanted = True
 
     def refuse(self) -> float:
         """Takes note that somebody was refused; in how many seconds he may come again."""
-        now = self._clock.monotonic()
+        now = self.clock.monotonic()
         self._crowded_until = now + CROWDED_SECONDS
         self.want()
         self._window.refused += 1
+        self._refused_share += FLOOD_WEIGHT * (1 - self._refused_share)
         self._refused.inc()
         if now - self._alone_at > (ALONE_STALE_SECONDS if self._alone_seconds < math.inf else NO_ESTIMATE_SECONDS):
             self._alone_at, self._measured = now, []
@@ -152,8 +167,9 @@ class AdaptiveLimit:
 
     def enter(self, key: Hashable) -> None:
         """Takes a place; whether there is one is for its caller to ask."""
-        now = self._clock.monotonic()
+        now = self.clock.monotonic()
         self._under_way[key] = now
+        self._refused_share *= 1 - FLOOD_WEIGHT
         if len(self._under_way) > ALONE_MAX:
             self._company_at = now
         else:
@@ -166,7 +182,7 @@ class AdaptiveLimit:
         began = self._under_way.get(key)
         if began is None:
             return
-        now = self._clock.monotonic()
+        now = self.clock.monotonic()
         if len(self._under_way) > ALONE_MAX:
             self._company_at = now
         del self._under_way[key]
@@ -177,8 +193,8 @@ class AdaptiveLimit:
             self._learn(now - began, now)
         self.on_free()
 
-    def _allowed(self) -> float:
-        return min(PATIENCE * self._alone_seconds, self._seconds_max)
+    def _allowed(self, patience: float = PATIENCE) -> float:
+        return min(patience * self._alone_seconds, self._seconds_max)
 
     def _give_up(self, now: float) -> None:
         """Frees the places of what takes too long, the oldest first."""
@@ -217,14 +233,15 @@ class AdaptiveLimit:
 
     def _adjust(self, now: float) -> None:
         window, self._window = self._window, _Window(now)
-        gradient = max(self._allowed() / median(window.seconds), 0.5)
+        allowed = self._allowed(PATIENCE_CROWDED if self.is_crowded or window.rushed else PATIENCE)
+        gradient = max(allowed / median(window.seconds), 0.5)
         if gradient < 1:
             used = min(self._limit, window.peak)
             self._limit = used * gradient + math.sqrt(used)
         elif window.wanted:
             # Where it takes less than half as long as it may, somebody else is slow, and not for the number of them.
             self._limit += self._limit / 2 if gradient > 2 and now >= self._crowded_until else math.sqrt(self._limit)
-        elif window.peak < USUAL:
-            self._limit = USUAL
+        elif window.peak < LEAST:
+            self._limit = LEAST
         self._limit = min(max(self._limit, LEAST), self._most)
         self._gauge.set(self._limit)

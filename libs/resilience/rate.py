@@ -11,11 +11,15 @@ import msgspec
 
 
 class Policy(msgspec.Struct, frozen=True):
-    """`quota` in every `window_seconds`, all of it at once if need be."""
+    """`quota` in every `window_seconds`, all of it at once if need be.
+
+    With `undelayed` only so many begin at once, and the rest evenly at the policy's rate: traffic shaping.
+    """
 
     name: str
     quota: int
     window_seconds: int
+    undelayed: int | None = None
 
     def __post_init__(self) -> None:
         assert self.quota >= 1 and self.window_seconds >= 1
@@ -38,6 +42,14 @@ class Left(msgspec.Struct, frozen=True):
     full_after_seconds: float
 
     @property
+    def delay_seconds(self) -> float:
+        """How long what was granted last waits for its turn; less than the policy's window."""
+        policy = self.policy
+        if policy.undelayed is None:
+            return 0.0
+        return max(self.full_after_seconds - policy.undelayed * policy.window_seconds / policy.quota, 0.0)
+
+    @property
     def field(self) -> str:
         """As RateLimit has it; seconds are rounded up, so that nobody comes too early."""
         return f'"{self.policy.name}";r={self.quota};t={math.ceil(self.full_after_seconds)}'
@@ -52,6 +64,11 @@ class Verdict(msgspec.Struct, frozen=True):
     @property
     def allowed(self) -> bool:
         return self.retry_after_seconds == 0
+
+    @property
+    def delay_seconds(self) -> float:
+        """How long what is allowed waits before it begins."""
+        return max(one.delay_seconds for one in self.left)
 
     @property
     def fields(self) -> Mapping[str, str]:

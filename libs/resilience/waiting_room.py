@@ -2,12 +2,18 @@
 
 Whoever finds no place waits, and has one soon. When there is no room to wait either, all who wait are refused, and
 until that is over only those wait who are next: a queue that does not go away makes everybody late and serves
-nobody ("Controlling Queue Delay", Nichols and Jacobson, ACM Queue 2012).
+nobody ("Controlling Queue Delay", Nichols and Jacobson, ACM Queue 2012). In a flood nobody waits: the next one is at
+the door anyway.
+
+While a long queue grows, a rush, nobody knows whether it is a burst or the beginning of a flood. So the newest are
+served first (adaptive LIFO: Maurer, "Fail at Scale", ACM Queue 2015): a burst takes as long either way, and a flood
+refuses those who are late already. They wait at the door, unread: to read hundreds of requests that may all be refused
+takes the time of those that are served.
 """
 
 import asyncio
 from collections import deque
-from collections.abc import Callable, Hashable
+from collections.abc import Awaitable, Callable, Hashable
 from contextlib import suppress
 
 from libs.kernel.errors import Overloaded
@@ -23,6 +29,12 @@ NEXT = 0.5
 COMING_SECONDS = 0.05
 # Places become free without a word when what had them takes too long: so often somebody looks.
 LOOK_SECONDS = 0.05
+# A queue counts as growing for so long after it was longer than ever.
+GROWING_SECONDS = 0.2
+# A place is kept for so long for a request that has waited at the door: it is read now, together with a dozen others.
+CALLED_SECONDS = 0.1
+# In the queue instead of a key: what this request wants is not known yet.
+_UNREAD = object()
 
 
 class WaitingRoom:
@@ -47,27 +59,41 @@ class WaitingRoom:
         # Until when to count on each who was let in at the door and has not asked for a place. Whoever asks takes the
         # oldest off, also who came by another way and passed no door.
         self._coming: deque[float] = deque()
+        # Until when a place is kept for each who has waited at the door; whoever asks first has it.
+        self._called: deque[float] = deque()
         # With the key of what each wants to do, the first to come first.
         self._waiting: deque[tuple[Hashable, asyncio.Future[None]]] = deque()
+        # The most that have waited since nobody did, and until when the queue counts as growing.
+        self._longest = 0
+        self._grows_until = 0.0
         self._timer: asyncio.TimerHandle | None = None
         self._gauge = metrics.WAITING.labels(limit.name)
         self._refused = metrics.REFUSED.labels(limit.name)
         limit.on_free = self._let_in
 
-    def check(self) -> None:
-        """Asked at the door, before it is known what somebody wants.
+    def check(self) -> Callable[[], Awaitable[None]] | None:
+        """Asked at the door, before it is known what somebody wants. In a rush it answers what to wait for there.
 
-        Raises Overloaded, which says when to come back, when there is no place for him, nor will be one soon.
+        Raises Overloaded, which says when to come back, when there is no place for him, nor will be one soon; so does
+        that wait.
         """
         if without("limit"):
-            return
+            return None
         self._check_first()
-        now = asyncio.get_running_loop().time()
-        while self._coming and self._coming[0] <= now:
-            self._coming.popleft()
-        if self._limit.free() <= len(self._coming):
+        if self._is_rush():
+            return self._wait_unread
+        if self._limit.free() <= _still(self._coming):
             self._check_may_wait()
-        self._coming.append(now + COMING_SECONDS)
+        self._coming.append(_now() + COMING_SECONDS)
+        return None
+
+    async def _wait_unread(self) -> None:
+        self._check_may_wait()
+        await self._wait(_UNREAD)
+
+    def awaited(self) -> int | None:
+        """How many will be let in at any moment, in a flood or a rush; None when nobody knows who comes."""
+        return max(self._limit.free(), 0) if self._limit.is_flooded or self._is_rush() else None
 
     def turn_back(self) -> None:
         """One who was let in at the door is not on his way any more."""
@@ -83,7 +109,9 @@ class WaitingRoom:
         self._check_first()
         if self._limit.free() <= 0:
             self._check_may_wait()
-        elif not self._waiting:
+        elif _still(self._called) or not self._waiting:
+            if self._called:
+                self._called.popleft()
             self._limit.enter(key)
             return
         await self._wait(key)
@@ -93,7 +121,7 @@ class WaitingRoom:
         if not self._limit.is_crowded:
             if len(self._waiting) >= room:
                 raise self._refuse_all()
-        elif len(self._waiting) + len(self._coming) >= min(NEXT * self._limit.limit, room):
+        elif self._limit.is_flooded or len(self._waiting) + len(self._coming) >= min(NEXT * self._limit.limit, room):
             if self._limit.free() <= 0:
                 raise self._refusal()
             # Those on their way may not want the places after all: that is no reason to call it crowded for longer.
@@ -108,8 +136,9 @@ class WaitingRoom:
         turn: asyncio.Future[None] = asyncio.get_running_loop().create_future()
         waiting = (key, turn)
         self._waiting.append(waiting)
+        self._note_length()
         self._gauge.set(len(self._waiting))
-        self._limit.want()
+        self._limit.want(in_a_rush=self._is_rush())
         self._look_again()
         try:
             async with asyncio.timeout(self._seconds_max):
@@ -120,6 +149,12 @@ class WaitingRoom:
         except asyncio.CancelledError:
             self._give_up(waiting)
             raise
+
+    def _note_length(self) -> None:
+        length = len(self._waiting)
+        if length > self._longest or length == 1:
+            self._longest = length
+            self._grows_until = self._limit.clock.monotonic() + GROWING_SECONDS
 
     def _give_up(self, waiting: tuple[Hashable, "asyncio.Future[None]"]) -> None:
         """He waits no more, or his turn came in the same moment."""
@@ -144,12 +179,22 @@ class WaitingRoom:
         )
 
     def _let_in(self) -> None:
-        while self._waiting and self._limit.free() > 0:
-            key, turn = self._waiting.popleft()
-            if not turn.done():
+        while self._waiting and self._limit.free() > _still(self._called):
+            key, turn = self._waiting.pop() if self._is_rush() else self._waiting.popleft()
+            if turn.done():
+                continue
+            if key is _UNREAD:
+                self._called.append(_now() + CALLED_SECONDS)
+            else:
                 self._limit.enter(key)
-                turn.set_result(None)
+            turn.set_result(None)
         self._gauge.set(len(self._waiting))
+
+    def _is_rush(self) -> bool:
+        """Whether more wait than are next, and ever more, and nobody has been refused yet."""
+        limit = self._limit
+        is_long = len(self._waiting) > NEXT * limit.limit
+        return is_long and limit.clock.monotonic() < self._grows_until and not limit.is_crowded
 
     def _look_again(self) -> None:
         if self._timer is None:
@@ -160,3 +205,14 @@ class WaitingRoom:
         self._let_in()
         if self._waiting:
             self._look_again()
+
+
+def _now() -> float:
+    return asyncio.get_running_loop().time()
+
+
+def _still(promises: deque[float]) -> int:
+    """How many of these promises hold now; the others are forgotten."""
+    while promises and promises[0] <= _now():
+        promises.popleft()
+    return len(promises)

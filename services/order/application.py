@@ -86,6 +86,8 @@ class Application:
     async def place(self, wanted: Wanted, request: Request) -> Placed:
         """Accepts the order, durably; the answer shows it as it is when the wait is over.
 
+        Many orders of one customer at once begin one after the other, within a second.
+
         Raises TooOften when the customer orders too much, and Overloaded while more orders are under way than can end
         in time; nothing happened then.
         """
@@ -93,7 +95,7 @@ class Application:
         if not rate.allowed and not without("rates"):
             self._room.turn_back()
             raise self._too_often(wanted.customer_id, rate)
-        return Placed(await self._place(wanted, request), rate)
+        return Placed(await self._place(wanted, request, 0.0 if without("rates") else rate.delay_seconds), rate)
 
     @property
     def refuses_customers(self) -> bool:
@@ -113,7 +115,7 @@ class Application:
             retry_after_seconds=rate.retry_after_seconds,
         )
 
-    async def _place(self, wanted: Wanted, request: Request) -> Written:
+    async def _place(self, wanted: Wanted, request: Request, delay_seconds: float) -> Written:
         order_id = self._ids.new("ord")
         command = checked(
             PlaceOrder(
@@ -137,12 +139,14 @@ class Application:
             await self._products.complete([line.sku for line in command.lines])
             placing = Placing(command, request.key, request.fingerprint, current_traceparent(), current_extras())
             with self._watch.follow(command.order_id, is_new=True) as followed:
-                written = await self._once("place", request, lambda: self._taken(placing))
+                written = await self._once("place", request, lambda: self._taken(placing, delay_seconds))
                 return await self._waited(written, until, followed, _decided) if request.wait_seconds else written
 
-    async def _taken(self, placing: Placing) -> Written:
+    async def _taken(self, placing: Placing, delay_seconds: float) -> Written:
         """Its place is free again once it is decided, or at once when no order came of it."""
         order_id, keeps_place = placing.command.order_id, False
+        if delay_seconds:
+            await self._clock.sleep(delay_seconds)
         await self._room.enter(order_id)
         try:
             written = await self._placing.submit(placing)

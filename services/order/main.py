@@ -64,7 +64,8 @@ from services.order.saga import SAGAS
 MIGRATIONS = Path(__file__).parent / "migrations"
 # A customer's quota is for so long.
 CUSTOMER_WINDOW_SECONDS = 10
-# No more than this part of it may be taken in a second: all of it at once would keep the others waiting.
+# No more than this part of it may be taken in a second, and this part of that begins at once: all of it would keep
+# the others waiting.
 CUSTOMER_BURST = 5
 SERVICES = (
     order_pb2.DESCRIPTOR.services_by_name["OrderService"].full_name,
@@ -107,6 +108,7 @@ async def build(settings: OrderSettings) -> AsyncIterator[Entrances]:
         runners = Runners.of(ordering, peers, settings)
         projector, clock = ordering.projector, ordering.clock
         followers = Followers.of(settings, clock)
+        ordering.waves.awaited = followers.room.awaited
         processes = followers.others(ordering, runners, meeting)
         runs = (
             projector,
@@ -118,10 +120,7 @@ async def build(settings: OrderSettings) -> AsyncIterator[Entrances]:
         )
         loops: list[Loop] = [*(one.run for one in runs), *(one.run for one in purges(database, settings, clock))]
         others: list[Told] = [ordering.committed]
-        policies = [
-            Policy("orders", settings.customer_orders_max, CUSTOMER_WINDOW_SECONDS),
-            Policy("burst", math.ceil(settings.customer_orders_max / CUSTOMER_BURST), 1),
-        ]
+        policies = _customer_policies(settings.customer_orders_max)
         rates: RateLimiter = LocalRateLimiter(policies, clock)
         if settings.redis_url:
             broker = RedisStreamsBroker.open(settings.redis_url)
@@ -133,6 +132,14 @@ async def build(settings: OrderSettings) -> AsyncIterator[Entrances]:
             rates = await closing.enter_async_context(shared_rates(settings.redis_url, "order", policies, clock))
         ordering.units.on_commit = teller(followers, runners, processes, others)
         yield OrderService(ordering, runners, peers, followers, rates, settings).entrances(loops)
+
+
+def _customer_policies(orders_max: int) -> Sequence[Policy]:
+    burst = math.ceil(orders_max / CUSTOMER_BURST)
+    return [
+        Policy("orders", orders_max, CUSTOMER_WINDOW_SECONDS),
+        Policy("burst", burst, 1, undelayed=math.ceil(burst / CUSTOMER_BURST)),
+    ]
 
 
 class OrderService:

@@ -79,12 +79,12 @@ class Caller:
         return tree_seconds([self._pid])[self._pid]
 
     async def _timed(self, request: bytes, spent: list[float]) -> str:
-        """The address that the answer names."""
+        """The address of the order in the answer."""
         began = self._clock.monotonic()
         said = await self._connection.send(request, REQUEST_SECONDS)
         spent.append(self._clock.monotonic() - began)
         assert said.status in {200, 202}, said
-        return said.location
+        return f"/v1/orders/{msgspec.json.decode(said.body)['order_id']}"
 
     def close(self) -> None:
         self._connection.close()

@@ -17,7 +17,8 @@ from tests.architecture.sources import ROOT
 from tests.mutants.bug import Bug
 
 # A test that a bug lets hang has not told anybody what is wrong. All tests together take a few minutes.
-ONE_BUG_SECONDS_MAX, ALL_TESTS_SECONDS_MAX = 60.0, 1200.0
+# A test that waits in vain says so after a minute (`tests/waiting.py`).
+ONE_BUG_SECONDS_MAX, ALL_TESTS_SECONDS_MAX = 90.0, 1200.0
 OUTPUT_LETTERS_MAX = 4000
 
 

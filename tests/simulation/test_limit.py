@@ -15,7 +15,7 @@ from statistics import median
 import pytest
 
 from libs.kernel.errors import Overloaded
-from libs.resilience.limit import ALONE_STALE_SECONDS, LEAST, PATIENCE, AdaptiveLimit
+from libs.resilience.limit import ALONE_STALE_SECONDS, LEAST, PATIENCE_CROWDED, AdaptiveLimit
 from libs.resilience.waiting_room import NEXT, WaitingRoom
 from tests.fakes.crowd import Crowd
 from tests.fakes.manual_clock import ManualClock
@@ -23,10 +23,12 @@ from tests.fakes.manual_clock import ManualClock
 TICK_SECONDS = 0.005
 ALONE_SECONDS, EACH_SECONDS = 0.030, 0.003
 CAPACITY = 1 / EACH_SECONDS
+# As a drill measures it, with 64 customers; CAPACITY takes any number of them.
+MEASURED = 64 / (ALONE_SECONDS + 64 * EACH_SECONDS)
 MOST = 500
 SLOW_CARD_SECONDS = 5.0
 # Half of those who are taken have waited no longer: for a place, and then for as long as work may take.
-IN_TIME_SECONDS = 1.3 * (NEXT + 1) * PATIENCE * (ALONE_SECONDS + EACH_SECONDS)
+IN_TIME_SECONDS = 1.3 * (NEXT + 1) * PATIENCE_CROWDED * (ALONE_SECONDS + EACH_SECONDS)
 
 
 @dataclass(slots=True)
@@ -132,7 +134,7 @@ async def test_overloaded_it_does_nearly_all_that_it_can_in_time(times: float) -
     async with Service() as service:
         await service.serve(5, times * CAPACITY)
         seen = await service.serve(20, times * CAPACITY)
-        assert seen.orders / 20 > 0.87 * CAPACITY
+        assert seen.orders / 20 > 0.9 * MEASURED
         assert median(seen.seconds) < IN_TIME_SECONDS
 
 
@@ -143,8 +145,22 @@ async def test_what_a_changed_machine_takes_is_learned_anew_under_load(times: fl
         service.times_slower = times
         await service.serve(ALONE_STALE_SECONDS + 5, 3 * CAPACITY / times)
         seen = await service.serve(20, 3 * CAPACITY / times)
-        assert seen.orders / 20 > 0.85 * CAPACITY / times
+        assert seen.orders / 20 > 0.9 * MEASURED / times
         assert median(seen.seconds) < IN_TIME_SECONDS * times
+
+
+async def test_those_taken_when_a_flood_begins_are_in_time_too() -> None:
+    async with Service() as service:
+        await service.serve(5, 10)
+        seconds = sorted((await service.serve(3, 3 * CAPACITY)).seconds)
+        assert seconds[-len(seconds) // 20] < 1.2 * IN_TIME_SECONDS
+
+
+async def test_a_flood_does_not_outlast_its_cause() -> None:
+    async with Service() as service:
+        await service.serve(10, 3 * CAPACITY)
+        await service.serve(5, 0.75 * CAPACITY)
+        assert (await service.serve(20, 0.75 * CAPACITY)).refused == 0
 
 
 async def test_hours_of_overload_do_not_wear_it_out() -> None:

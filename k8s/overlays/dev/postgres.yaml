@@ -22,6 +22,8 @@ spec:
             # Two-phase commit: one for each participant of each order that is being decided.
             - --max_prepared_transactions=256
             - --shared_buffers=128MB
+            # Plans do not depend on fine statistics (ADR 29), and ANALYZE takes a core for seconds to gather them.
+            - --default_statistics_target=10
           env:
             - {name: POSTGRES_PASSWORD_FILE, value: /secrets/password}
             - {name: PGDATA, value: /var/lib/postgresql/data/cluster}

@@ -7,6 +7,7 @@ import msgspec
 from fastapi import APIRouter, Depends, Header, Query, Request, Response
 from pydantic import BaseModel, Field
 
+from libs.edge.admission import waited_seconds
 from libs.edge.bodies import Body, PageToken, Route, limits, optional
 from libs.edge.http import DOCKYARD_AFTER, DOCKYARD_POSITION, fingerprint, idempotency_key, prefer_wait
 from libs.edge.openapi import AnswerHeader, answers
@@ -272,9 +273,8 @@ def router(application: Application, queries: Queries, timelines: Timelines) -> 
 
 
 async def _caller_request(request: Request, key: str, prefer: str) -> CallerRequest:
-    return CallerRequest(
-        key, fingerprint(request.method, request.scope["path"], await request.body()), prefer_wait(prefer)
-    )
+    wait_seconds = max(prefer_wait(prefer) - waited_seconds(request.scope), 0.0)
+    return CallerRequest(key, fingerprint(request.method, request.scope["path"], await request.body()), wait_seconds)
 
 
 async def _as_of(queries: Queries, order_id: str, as_of: str) -> tuple[OrderView, int]:

@@ -10,10 +10,10 @@ import httptools
 import httpx
 import pytest
 import uvloop
-from fastapi import APIRouter, FastAPI, Response
+from fastapi import APIRouter, FastAPI, Request, Response
 from pydantic import Field
 
-from libs.edge.admission import Admission, Operation
+from libs.edge.admission import SAME_SECONDS, Admission, Operation, waited_seconds
 from libs.edge.bodies import BYTES_MAX, Body, Route
 from libs.edge.http import create_app
 from libs.edge.http_protocol import BODY_BYTES_MAX, HttpProtocol, Patience
@@ -158,13 +158,44 @@ def test_while_one_caller_is_impatient_all_others_are_answered_as_ever(app: Fast
     uvloop.run(compared(app, table, Loud().admission))
 
 
-def test_an_impatient_caller_is_refused_until_the_moment_that_was_told(app: FastAPI) -> None:
+def test_an_impatient_caller_is_served_again_before_the_second_that_he_was_told_is_over(app: FastAPI) -> None:
     async def asked() -> None:
         loud = Loud()
         async with serve_http(app, admission=loud.admission) as client:
             assert await answered(client, post(LOUD) + post(LOUD) + post(PIER), 3) == [429, 429, 201]
-            loud.clock.advance(0.1)
+            loud.clock.advance(min(SAME_SECONDS, 1))
             assert await answered(client, post(LOUD), 1) == [201]
+
+    uvloop.run(asked())
+
+
+@pytest.mark.parametrize("table", TABLES.values(), ids=TABLES)
+def test_requests_that_wait_for_their_turn_are_answered_as_ever(app: FastAPI, table: Table) -> None:
+    async def turn() -> None:
+        for _ in range(3):
+            await asyncio.sleep(0)
+
+    uvloop.run(compared(app, table, Admission({("POST", "/v1/piers"): lambda: turn})))
+
+
+def test_a_request_knows_how_long_it_waited_and_one_that_waited_in_vain_keeps_its_connection(app: FastAPI) -> None:
+    clock = ManualClock()
+
+    @app.post("/v1/waits")
+    async def waited(request: Request) -> float:
+        return waited_seconds(request.scope)
+
+    async def turn() -> None:
+        clock.advance(2)
+
+    async def in_vain() -> None:
+        _full()
+
+    async def asked() -> None:
+        doors = {("POST", "/v1/waits"): lambda: turn, ("POST", "/v1/piers"): lambda: in_vain}
+        async with serve_http(app, admission=Admission(doors, monotonic=clock.monotonic)) as client:
+            assert (await client.post("/v1/waits")).json() == 2
+            assert await answered(client, post(PIER) + post(PIER), 2) == [429, 429]
 
     uvloop.run(asked())
 

@@ -9,6 +9,48 @@ WAITING = "tests/unit/resilience/test_waiting_room.py"
 
 BUGS = (
     Bug(
+        "the beginning of a flood is served oldest first",
+        ROOM,
+        "pop() if self._is_rush()",
+        "pop() if False",
+        ("tests/simulation/test_limit.py::test_those_taken_when_a_flood_begins_are_in_time_too",),
+    ),
+    Bug(
+        "a queue that stays as long counts as growing",
+        ROOM,
+        "length > self._longest",
+        "length >= self._longest",
+        (f"{WAITING}::test_customers_who_always_come_back_do_not_keep_the_others_waiting_for_ever",),
+    ),
+    Bug(
+        "all at the door are read for one place",
+        ROOM,
+        "> _still(self._called):",
+        "> 0:",
+        (f"{WAITING}::test_in_a_rush_the_newest_is_served_first_and_not_read_before",),
+    ),
+    Bug(
+        "a flood has a queue",
+        ROOM,
+        "elif self._limit.is_flooded or ",
+        "elif ",
+        (f"{WAITING}::test_in_a_flood_nobody_waits_and_a_free_place_is_the_next_callers",),
+    ),
+    Bug(
+        "a flood never ends",
+        LIMIT,
+        "self._refused_share *= 1 - FLOOD_WEIGHT",
+        "pass",
+        ("tests/unit/resilience/test_limit.py::test_a_flood_is_over_when_most_are_taken_again",),
+    ),
+    Bug(
+        "a customer's orders all begin at once",
+        "libs/resilience/rate.py",
+        "if policy.undelayed is None:",
+        "if True:",
+        ("tests/unit/order/test_application.py::test_many_orders_of_one_customer_begin_evenly_and_anothers_at_once",),
+    ),
+    Bug(
         "whoever waits in vain is served late",
         ROOM,
         "raise self._refuse_all()",
@@ -46,7 +88,7 @@ BUGS = (
     Bug(
         "one place is promised to many",
         ROOM,
-        "if self._limit.free() <= len(self._coming):",
+        "if self._limit.free() <= _still(self._coming):",
         "if self._limit.free() <= 0:",
         (f"{WAITING}::test_a_place_for_which_somebody_is_on_his_way_is_promised_to_nobody_else",),
     ),
@@ -88,9 +130,9 @@ BUGS = (
     Bug(
         "an impatient caller is refused for longer than was told",
         "libs/edge/admission.py",
-        "min(error.retry_after_seconds or 0, SAME_SECONDS_MAX)",
-        "SAME_SECONDS_MAX",
-        (f"{RAW_HTTP}::test_an_impatient_caller_is_refused_until_the_moment_that_was_told",),
+        "now + SAME_SECONDS",
+        "now + 2",
+        (f"{RAW_HTTP}::test_an_impatient_caller_is_served_again_before_the_second_that_he_was_told_is_over",),
     ),
     Bug(
         "the first try is not counted",

@@ -5,6 +5,7 @@ from collections.abc import Awaitable, Callable, Collection, Sequence
 from typing import Any
 
 import pytest
+from msgspec.structs import replace
 
 from libs.kernel.errors import DockyardError, Unavailable
 from libs.kernel.money import Money
@@ -19,6 +20,7 @@ from services.order.application import Application, Request, Wanted
 from services.order.domain import Address, Line, Status, fold, place
 from services.order.handlers import OrderCommand, Placing, Written
 from tests.cards import SEALER
+from tests.fakes.crowd import Crowd
 from tests.fakes.manual_clock import ManualClock
 from tests.waiting import HANGS_SECONDS
 
@@ -92,10 +94,37 @@ async def test_whose_wait_is_over_hears_what_is_known_though_the_database_stands
     assert placed.written.order.status is Status.PENDING
 
 
-def application_with(handle: Callable[[Sequence[Any]], Awaitable[Any]], queries: Any = None) -> Application:
+async def test_many_orders_of_one_customer_begin_evenly_and_anothers_at_once() -> None:
+    clock, begun = ManualClock(), list[str]()
+
+    async def accepted(items: Sequence[Placing]) -> Sequence[Written | DockyardError]:
+        begun.extend(item.key for item in items)
+        return [Written(fold(place(item.command, {"lamp": Money(1, "EUR")}))) for item in items]
+
+    application = application_with(accepted, clock=clock, undelayed=2)
+
+    async def order(key: str) -> None:
+        await application.place(replace(WANTED, customer_id=key[:3]), Request(key, b"asked"))
+
+    async with Crowd() as crowd:
+        for key in ("ada1", "ada2", "ada3", "ada4", "bob1"):
+            crowd.send(order(key))
+        for expected in (["ada1", "ada2", "bob1"], ["ada3"], ["ada4"]):
+            await crowd.settled()
+            assert begun == expected
+            begun.clear()
+            clock.advance(1)
+
+
+def application_with(
+    handle: Callable[[Sequence[Any]], Awaitable[Any]],
+    queries: Any = None,
+    clock: ManualClock | None = None,
+    undelayed: int | None = None,
+) -> Application:
     batcher: Batcher[Any, Written] = Batcher("test", handle)
-    clock = ManualClock()
-    rates = LocalRateLimiter([Policy("orders", 10, 10)], clock)
+    clock = clock or ManualClock()
+    rates = LocalRateLimiter([Policy("orders", 10, 10, undelayed)], clock)
     limit = AdaptiveLimit("orders", most=10, seconds_max=60, clock=clock)
     room = WaitingRoom(limit, most=10, seconds_max=60)
     return Application(batcher, batcher, queries, AllKnown(), OrderWatch(), clock, Ids(clock), SEALER, room, rates)

@@ -1,6 +1,6 @@
 """What an adaptive limit learns; `tests/simulation/test_limit.py` shows what comes of it."""
 
-from libs.resilience.limit import LEAST, SAMPLES_KEPT, USUAL, AdaptiveLimit
+from libs.resilience.limit import LEAST, SAMPLES_KEPT, AdaptiveLimit
 from tests.fakes.manual_clock import ManualClock
 
 ALONE_SECONDS, TOGETHER_SECONDS = 0.02, 0.3
@@ -24,7 +24,20 @@ def test_work_that_comes_and_goes_together_does_not_wear_the_limit_out() -> None
         for number in group:
             limit.leave(number)
         limit.refuse()
-    assert limit.limit <= USUAL
+    assert limit.limit <= LEAST
+
+
+def test_a_flood_is_over_when_most_are_taken_again() -> None:
+    limit = AdaptiveLimit("orders", most=500, seconds_max=60, clock=ManualClock())
+    flooded = []
+    for taken, refused in ((9, 1), (1, 2), (9, 1)):
+        for _ in range(100):
+            for key in range(taken):
+                limit.enter(key)
+            for _ in range(refused):
+                limit.refuse()
+        flooded.append(limit.is_flooded)
+    assert flooded == [False, True, False]
 
 
 def test_who_is_refused_in_a_burst_after_quiet_times_does_not_stay_away_for_long() -> None:

@@ -6,7 +6,7 @@ import pytest
 
 from libs.kernel.errors import Overloaded
 from libs.resilience.limit import CROWDED_SECONDS, GIVEN_UP, AdaptiveLimit
-from libs.resilience.waiting_room import WaitingRoom
+from libs.resilience.waiting_room import GROWING_SECONDS, WaitingRoom
 from tests.fakes.crowd import Crowd
 from tests.fakes.manual_clock import ManualClock
 from tests.waiting import until
@@ -26,12 +26,30 @@ class House(Crowd):
         self.limit = AdaptiveLimit("orders", most=PLACES, seconds_max=SECONDS_MAX, clock=self.clock)
         self.room = WaitingRoom(self.limit, most=most, seconds_max=seconds_max, check_first=check_first)
         self.refused: list[str] = []
+        self.read: list[str] = []
 
     async def come(self, *names: str) -> None:
         """Orders come in this order, and get as far as they can."""
         for name in names:
             self.send(self._order(name))
         await self.settled()
+
+    async def knock(self, *names: str) -> None:
+        """The same, through the door; one that is named in capitals turns out to be no order."""
+        for name in names:
+            self.send(self._request(name))
+        await self.settled()
+
+    async def _request(self, name: str) -> None:
+        try:
+            if turn := self.room.check():
+                await turn()
+        except Overloaded:
+            self.refused.append(name)
+            return
+        self.read.append(name)
+        if name.islower():
+            await self._order(name)
 
     async def end(self, *names: str) -> None:
         """These are done."""
@@ -63,6 +81,7 @@ async def test_a_burst_waits_and_is_served_in_the_order_in_which_it_came() -> No
     async with House() as house:
         await house.come("a", "b", "c", "d", "e")
         assert house.served == ["a", "b"]
+        house.clock.advance(GROWING_SECONDS)
         await house.end("b")
         assert house.served == ["a", "c"]
         await house.end("a", "c")
@@ -79,9 +98,58 @@ async def test_when_nobody_can_wait_any_more_only_the_next_ones_do_until_that_is
         assert house.refused[4:] == ["h"]
         house.clock.advance(CROWDED_SECONDS)
         await house.come("i", "j")
+        house.clock.advance(GROWING_SECONDS)
         await house.end("a", "b")
         assert house.served == ["g", "i"]
         assert house.refused[4:] == ["h"]
+
+
+async def test_in_a_rush_the_newest_is_served_first_and_not_read_before() -> None:
+    async with House(most=10) as house:
+        await house.knock(*"abcdefg")
+        assert house.read == [*"abcd"]
+        await house.end("a")
+        assert (house.served, house.read) == (["b", "g"], [*"abcdg"])
+        house.clock.advance(GROWING_SECONDS)
+        await house.end("b", "g")
+        await house.end("c", "d")
+        assert (house.served, house.refused) == (["e", "f"], [])
+
+
+async def test_a_rush_that_turns_out_to_be_a_flood_is_refused_unread() -> None:
+    async with House() as house:
+        await house.knock(*"abcdef")
+        assert (house.read, sorted(house.refused)) == ([*"abcd"], [*"cdef"])
+
+
+async def test_a_place_that_was_kept_for_what_is_no_order_goes_to_the_next() -> None:
+    async with House() as house:
+        await house.knock(*"abcdE")
+        await house.end("a")
+        await served(house, "b", "d")
+
+
+async def test_customers_who_always_come_back_do_not_keep_the_others_waiting_for_ever() -> None:
+    async with House() as house:
+        await house.come(*"abcde")
+        house.clock.advance(GROWING_SECONDS)
+        for name in "abc":
+            await house.end(name)
+            await house.come(f"{name} again")
+        assert house.served == ["d", "e"]
+
+
+async def test_in_a_flood_nobody_waits_and_a_free_place_is_the_next_callers() -> None:
+    async with House() as house:
+        await house.come(*map(str, range(100)))
+        await house.end("0", "1")
+        await house.end(*house.served)
+        assert house.room.awaited() == PLACES
+        await house.knock(*"abc")
+        assert (house.served, house.refused[-1], house.room.awaited()) == (["a", "b"], "c", 0)
+        house.clock.advance(CROWDED_SECONDS)
+        await house.knock("d")
+        assert (house.refused[-1], house.room.awaited()) == ("c", None)
 
 
 async def test_the_next_ones_are_among_all_who_may_be_there() -> None:
@@ -154,6 +222,7 @@ async def test_who_gives_up_waiting_is_passed_over() -> None:
         await house.come("a", "b")
         impatient = house.send(house.room.enter("c"))
         await house.come("d")
+        house.clock.advance(GROWING_SECONDS)
         impatient.cancel()
         await house.end("a")
         assert house.served == ["b", "d"]
@@ -177,6 +246,7 @@ async def test_who_gives_up_in_the_moment_of_his_turn_leaves_the_place() -> None
         await house.come("a", "b")
         unlucky = house.send(house.room.enter("c"))
         await house.come("d")
+        house.clock.advance(GROWING_SECONDS)
         house.limit.leave("a")
         unlucky.cancel()
         await house.settled()
