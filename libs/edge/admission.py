@@ -7,7 +7,7 @@ from typing import Protocol
 
 from prometheus_client import Counter
 from starlette.responses import Response
-from starlette.types import ASGIApp, Receive, Scope, Send
+from starlette.types import ASGIApp, Message, Receive, Scope, Send
 
 from libs.edge.problems import problem_of
 from libs.kernel.errors import Overloaded, TooOften, retry_after
@@ -95,6 +95,8 @@ class Admission:
         self._impatient = impatient or {}
         # What impatient callers were told, and until when they are told the same.
         self._told: dict[tuple[Operation, str], tuple[float, Response]] = {}
+        # Callers with a request that waits for its turn.
+        self._waiting: set[str] = set()
 
     def wants_body(self, scope: Scope) -> bool:
         """Whether the request may be an impatient caller's: `refusal` can tell that by its body."""
@@ -105,15 +107,32 @@ class Admission:
         """The application for requests that were not refused: those that are to wait for their turn do so first."""
 
         async def in_turn(scope: Scope, receive: Receive, send: Send) -> None:
-            came, answer = self._monotonic(), app
+            came, answer, received = self._monotonic(), app, [await receive()]
             try:
-                await scope[_TURN]()
+                await self._wait(scope, received[0])
             except Overloaded as error:
                 answer = _overloaded(error, scope, scope["path"])
             scope[_WAITED] = self._monotonic() - came
-            await answer(scope, receive, send)
+
+            async def from_the_beginning() -> Message:
+                return received.pop() if received else await receive()
+
+            await answer(scope, from_the_beginning, send)
 
         return lambda scope, receive, send: (in_turn if scope.get(_TURN) else app)(scope, receive, send)
+
+    async def _wait(self, scope: Scope, first: Message) -> None:
+        """Only a whole request that names its caller takes room here, and one of each caller. All others go on to the
+        application, which looks at their bodies and their callers' rates before it lets them wait.
+        """
+        callers = self._impatient.get((scope["method"], scope["path"]))
+        caller = callers.caller(first.get("body", b"")) if callers and not first.get("more_body") else ""
+        if caller and caller not in self._waiting:
+            self._waiting.add(caller)
+            try:
+                await scope[_TURN]()
+            finally:
+                self._waiting.remove(caller)
 
     def before(self, app: ASGIApp) -> ASGIApp:
         """The application for a request whose turn comes later: it is asked about then."""

@@ -19,8 +19,8 @@ from libs.telemetry import metrics
 # Work may take so many times as long as it does alone. Large batches do most, so it takes several times as long where
 # most is done.
 PATIENCE = 10.0
-# While others are refused anyway, the last tenth of the throughput is not worth twice the wait to all who are taken.
-PATIENCE_CROWDED = 4.0
+# While many are refused anyway, the last tenth of the throughput is not worth twice the wait to all who are taken.
+PATIENCE_FLOODED = 4.0
 # With no more than this beside it, work is as good as alone.
 ALONE_MAX = 2
 SAMPLES_MIN = 10
@@ -233,7 +233,7 @@ class AdaptiveLimit:
 
     def _adjust(self, now: float) -> None:
         window, self._window = self._window, _Window(now)
-        allowed = self._allowed(PATIENCE_CROWDED if self.is_crowded or window.rushed else PATIENCE)
+        allowed = self._allowed(PATIENCE_FLOODED if self.is_flooded or window.rushed else PATIENCE)
         gradient = max(allowed / median(window.seconds), 0.5)
         if gradient < 1:
             used = min(self._limit, window.peak)

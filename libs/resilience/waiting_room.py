@@ -15,6 +15,7 @@ import asyncio
 from collections import deque
 from collections.abc import Awaitable, Callable, Hashable
 from contextlib import suppress
+from typing import NamedTuple
 
 from libs.kernel.errors import Overloaded
 from libs.resilience.limit import AdaptiveLimit
@@ -31,10 +32,20 @@ COMING_SECONDS = 0.05
 LOOK_SECONDS = 0.05
 # A queue counts as growing for so long after it was longer than ever.
 GROWING_SECONDS = 0.2
+# Nobody is passed over for longer than this share of the longest wait: all before him are served in the rest of it.
+PASSED_OVER_SHARE = 0.3
 # A place is kept for so long for a request that has waited at the door: it is read now, together with a dozen others.
 CALLED_SECONDS = 0.1
 # In the queue instead of a key: what this request wants is not known yet.
 _UNREAD = object()
+
+
+class _Waiter(NamedTuple):
+    """`key` is that of the work; `turn` is done when it may begin."""
+
+    key: Hashable
+    turn: "asyncio.Future[None]"
+    since: float
 
 
 class WaitingRoom:
@@ -61,8 +72,8 @@ class WaitingRoom:
         self._coming: deque[float] = deque()
         # Until when a place is kept for each who has waited at the door; whoever asks first has it.
         self._called: deque[float] = deque()
-        # With the key of what each wants to do, the first to come first.
-        self._waiting: deque[tuple[Hashable, asyncio.Future[None]]] = deque()
+        # The first to come first.
+        self._waiting: deque[_Waiter] = deque()
         # The most that have waited since nobody did, and until when the queue counts as growing.
         self._longest = 0
         self._grows_until = 0.0
@@ -88,8 +99,9 @@ class WaitingRoom:
         return None
 
     async def _wait_unread(self) -> None:
-        self._check_may_wait()
-        await self._wait(_UNREAD)
+        if self._is_rush():
+            self._check_may_wait()
+            await self._wait(_UNREAD)
 
     def awaited(self) -> int | None:
         """How many will be let in at any moment, in a flood or a rush; None when nobody knows who comes."""
@@ -134,7 +146,7 @@ class WaitingRoom:
 
     async def _wait(self, key: Hashable) -> None:
         turn: asyncio.Future[None] = asyncio.get_running_loop().create_future()
-        waiting = (key, turn)
+        waiting = _Waiter(key, turn, self._limit.clock.monotonic())
         self._waiting.append(waiting)
         self._note_length()
         self._gauge.set(len(self._waiting))
@@ -156,17 +168,17 @@ class WaitingRoom:
             self._longest = length
             self._grows_until = self._limit.clock.monotonic() + GROWING_SECONDS
 
-    def _give_up(self, waiting: tuple[Hashable, "asyncio.Future[None]"]) -> None:
+    def _give_up(self, waiting: _Waiter) -> None:
         """He waits no more, or his turn came in the same moment."""
         with suppress(ValueError):
             self._waiting.remove(waiting)
         self._gauge.set(len(self._waiting))
-        self.leave(waiting[0])
+        self.leave(waiting.key)
 
     def _refuse_all(self) -> Overloaded:
         waiting, self._waiting = self._waiting, deque()
         self._gauge.set(0)
-        for _, turn in waiting:
+        for _, turn, _ in waiting:
             if not turn.done():
                 turn.set_exception(self._refusal())
         return self._refusal()
@@ -180,7 +192,7 @@ class WaitingRoom:
 
     def _let_in(self) -> None:
         while self._waiting and self._limit.free() > _still(self._called):
-            key, turn = self._waiting.pop() if self._is_rush() else self._waiting.popleft()
+            key, turn, _ = self._waiting.pop() if self._is_rush() else self._waiting.popleft()
             if turn.done():
                 continue
             if key is _UNREAD:
@@ -191,10 +203,11 @@ class WaitingRoom:
         self._gauge.set(len(self._waiting))
 
     def _is_rush(self) -> bool:
-        """Whether more wait than are next, and ever more, and nobody has been refused yet."""
-        limit = self._limit
-        is_long = len(self._waiting) > NEXT * limit.limit
-        return is_long and limit.clock.monotonic() < self._grows_until and not limit.is_crowded
+        """Whether more wait than are next, and ever more, and nobody has been refused yet or has waited long."""
+        if len(self._waiting) <= NEXT * self._limit.limit or self._limit.is_crowded:
+            return False
+        passed_over_until = self._waiting[0].since + PASSED_OVER_SHARE * self._seconds_max
+        return self._limit.clock.monotonic() < min(self._grows_until, passed_over_until)
 
     def _look_again(self) -> None:
         if self._timer is None:

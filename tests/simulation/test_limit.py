@@ -15,7 +15,7 @@ from statistics import median
 import pytest
 
 from libs.kernel.errors import Overloaded
-from libs.resilience.limit import ALONE_STALE_SECONDS, LEAST, PATIENCE_CROWDED, AdaptiveLimit
+from libs.resilience.limit import ALONE_STALE_SECONDS, LEAST, PATIENCE, AdaptiveLimit
 from libs.resilience.waiting_room import NEXT, WaitingRoom
 from tests.fakes.crowd import Crowd
 from tests.fakes.manual_clock import ManualClock
@@ -28,7 +28,9 @@ MEASURED = 64 / (ALONE_SECONDS + 64 * EACH_SECONDS)
 MOST = 500
 SLOW_CARD_SECONDS = 5.0
 # Half of those who are taken have waited no longer: for a place, and then for as long as work may take.
-IN_TIME_SECONDS = 1.3 * (NEXT + 1) * PATIENCE_CROWDED * (ALONE_SECONDS + EACH_SECONDS)
+IN_TIME_SECONDS = 1.3 * (NEXT + 1) * PATIENCE * (ALONE_SECONDS + EACH_SECONDS)
+# In a flood nearly all of them have waited no longer: for no place, and among few.
+FLOOD_SECONDS = 1.8 * (ALONE_SECONDS + LEAST * EACH_SECONDS)
 
 
 @dataclass(slots=True)
@@ -153,7 +155,7 @@ async def test_those_taken_when_a_flood_begins_are_in_time_too() -> None:
     async with Service() as service:
         await service.serve(5, 10)
         seconds = sorted((await service.serve(3, 3 * CAPACITY)).seconds)
-        assert seconds[-len(seconds) // 20] < 1.2 * IN_TIME_SECONDS
+        assert seconds[-len(seconds) // 20] < FLOOD_SECONDS
 
 
 async def test_a_flood_does_not_outlast_its_cause() -> None:

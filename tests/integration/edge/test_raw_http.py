@@ -13,7 +13,7 @@ import uvloop
 from fastapi import APIRouter, FastAPI, Request, Response
 from pydantic import Field
 
-from libs.edge.admission import SAME_SECONDS, Admission, Operation, waited_seconds
+from libs.edge.admission import MONOTONIC, SAME_SECONDS, Admission, Operation, Turn, waited_seconds
 from libs.edge.bodies import BYTES_MAX, Body, Route
 from libs.edge.http import create_app
 from libs.edge.http_protocol import BODY_BYTES_MAX, HttpProtocol, Patience
@@ -138,6 +138,22 @@ class Loud:
         return TooOften("too many piers", retry_after_seconds=seconds) if caller and seconds > 0 else None
 
 
+class Named:
+    """A body with a name in it is a caller's, and none is impatient."""
+
+    are_any = False
+
+    def caller(self, body: bytes) -> str:
+        return body.hex() if b"name" in body else ""
+
+    def refusal(self, caller: str) -> None:
+        return None
+
+
+def in_turns(turn: Turn, path: str = "/v1/piers", monotonic: Callable[[], float] = MONOTONIC) -> Admission:
+    return Admission({("POST", path): lambda: turn}, impatient={("POST", path): Named()}, monotonic=monotonic)
+
+
 async def compared(app: FastAPI, table: Table, admission: Admission | None = None) -> None:
     found = {}
     async with serve_http(app, admission=admission) as client:
@@ -175,7 +191,7 @@ def test_requests_that_wait_for_their_turn_are_answered_as_ever(app: FastAPI, ta
         for _ in range(3):
             await asyncio.sleep(0)
 
-    uvloop.run(compared(app, table, Admission({("POST", "/v1/piers"): lambda: turn})))
+    uvloop.run(compared(app, table, in_turns(turn)))
 
 
 def test_a_request_knows_how_long_it_waited_and_one_that_waited_in_vain_keeps_its_connection(app: FastAPI) -> None:
@@ -192,10 +208,30 @@ def test_a_request_knows_how_long_it_waited_and_one_that_waited_in_vain_keeps_it
         _full()
 
     async def asked() -> None:
-        doors = {("POST", "/v1/waits"): lambda: turn, ("POST", "/v1/piers"): lambda: in_vain}
-        async with serve_http(app, admission=Admission(doors, monotonic=clock.monotonic)) as client:
-            assert (await client.post("/v1/waits")).json() == 2
+        async with serve_http(app, admission=in_turns(turn, "/v1/waits", clock.monotonic)) as client:
+            assert (await client.post("/v1/waits", content=PIER)).json() == 2
+        async with serve_http(app, admission=in_turns(in_vain)) as client:
             assert await answered(client, post(PIER) + post(PIER), 2) == [429, 429]
+
+    uvloop.run(asked())
+
+
+def test_neither_half_a_request_nor_nobodys_nor_a_callers_second_takes_room_at_the_door(app: FastAPI) -> None:
+    async def asked() -> None:
+        waits, may = asyncio.Event(), asyncio.Event()
+
+        async def room_for_one() -> None:
+            if waits.is_set():
+                _full()
+            waits.set()
+            await may.wait()
+
+        async with serve_http(app, HASTE, in_turns(room_for_one)) as client, asyncio.TaskGroup() as group:
+            first = group.create_task(answered(client, post(PIER), 1))
+            await waits.wait()
+            others = [await answered(client, one, 1) for one in (post(LOUD)[:-3], post(b"{}"), post(PIER), post(LOUD))]
+            may.set()
+        assert (first.result(), others) == ([201], [[408], [422], [201], [429]])
 
     uvloop.run(asked())
 

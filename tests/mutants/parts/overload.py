@@ -9,6 +9,20 @@ WAITING = "tests/unit/resilience/test_waiting_room.py"
 
 BUGS = (
     Bug(
+        "the oldest is passed over while others come",
+        ROOM,
+        "min(self._grows_until, passed_over_until)",
+        "self._grows_until",
+        (f"{WAITING}::test_a_queue_that_goes_on_growing_passes_nobody_over_for_long",),
+    ),
+    Bug(
+        "any bytes take room at the door",
+        "libs/edge/admission.py",
+        "if caller and caller not in",
+        "if caller not in",
+        (f"{RAW_HTTP}::test_neither_half_a_request_nor_nobodys_nor_a_callers_second_takes_room_at_the_door",),
+    ),
+    Bug(
         "the beginning of a flood is served oldest first",
         ROOM,
         "pop() if self._is_rush()",
@@ -67,7 +81,7 @@ BUGS = (
     Bug(
         "whoever gives up in the moment of his turn keeps the place",
         ROOM,
-        "        self.leave(waiting[0])\n",
+        "        self.leave(waiting.key)\n",
         "",
         (f"{WAITING}::test_who_gives_up_in_the_moment_of_his_turn_leaves_the_place",),
     ),

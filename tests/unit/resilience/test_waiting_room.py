@@ -6,7 +6,7 @@ import pytest
 
 from libs.kernel.errors import Overloaded
 from libs.resilience.limit import CROWDED_SECONDS, GIVEN_UP, AdaptiveLimit
-from libs.resilience.waiting_room import GROWING_SECONDS, WaitingRoom
+from libs.resilience.waiting_room import GROWING_SECONDS, PASSED_OVER_SHARE, WaitingRoom
 from tests.fakes.crowd import Crowd
 from tests.fakes.manual_clock import ManualClock
 from tests.waiting import until
@@ -137,6 +137,15 @@ async def test_customers_who_always_come_back_do_not_keep_the_others_waiting_for
             await house.end(name)
             await house.come(f"{name} again")
         assert house.served == ["d", "e"]
+
+
+async def test_a_queue_that_goes_on_growing_passes_nobody_over_for_long() -> None:
+    async with House(most=10) as house:
+        await house.come(*"abcd")
+        house.clock.advance(PASSED_OVER_SHARE * SECONDS_MAX)
+        await house.come("e")
+        await house.end("a")
+        assert house.served == ["b", "c"]
 
 
 async def test_in_a_flood_nobody_waits_and_a_free_place_is_the_next_callers() -> None:
