@@ -48,7 +48,9 @@ class Edge:
         """Ends every connection; new ones are as welcome as before."""
         for writer in tuple(self._writers):
             connected: socket.socket = writer.get_extra_info("socket")
-            connected.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, RESET)
+            # One side of a connection may have ended while the other has not noticed yet.
+            if not writer.is_closing():
+                connected.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, RESET)
             writer.transport.abort()
 
     async def _join(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
