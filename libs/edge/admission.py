@@ -25,9 +25,8 @@ OPERATIONS = "/v1/"
 SHED = "shed"
 # Refusals that are at hand: one for each path, and how soon to come back.
 SAID_MAX = 256
-# So long an impatient caller gets the same answer, which asks for a second or more. Whenever it is over, several of his
-# requests go all the way to the rate limiter before one is refused there.
-SAME_SECONDS = 0.25
+# So long an impatient caller gets the same answer: the seconds in it are too many by no more than that.
+SAME_SECONDS_MAX = 0.25
 MONOTONIC = SystemClock().monotonic
 # In the scope of a request that has to wait before it is read.
 _TURN, _WAITED = "dockyard.turn", "dockyard.waited"
@@ -170,7 +169,7 @@ class Admission:
         if len(self._told) >= SAID_MAX:
             self._told.clear()
         answer = problem_of(error, operation[1])
-        self._told[operation, caller] = now + SAME_SECONDS, answer
+        self._told[operation, caller] = now + min(error.retry_after_seconds or 0, SAME_SECONDS_MAX), answer
         return answer
 
 

@@ -13,7 +13,7 @@ import uvloop
 from fastapi import APIRouter, FastAPI, Request, Response
 from pydantic import Field
 
-from libs.edge.admission import MONOTONIC, SAME_SECONDS, Admission, Operation, Turn, waited_seconds
+from libs.edge.admission import MONOTONIC, Admission, Operation, Turn, waited_seconds
 from libs.edge.bodies import BYTES_MAX, Body, Route
 from libs.edge.http import create_app
 from libs.edge.http_protocol import BODY_BYTES_MAX, HttpProtocol, Patience
@@ -174,12 +174,12 @@ def test_while_one_caller_is_impatient_all_others_are_answered_as_ever(app: Fast
     uvloop.run(compared(app, table, Loud().admission))
 
 
-def test_an_impatient_caller_is_served_again_before_the_second_that_he_was_told_is_over(app: FastAPI) -> None:
+def test_an_impatient_caller_is_refused_until_the_moment_that_was_told(app: FastAPI) -> None:
     async def asked() -> None:
         loud = Loud()
         async with serve_http(app, admission=loud.admission) as client:
             assert await answered(client, post(LOUD) + post(LOUD) + post(PIER), 3) == [429, 429, 201]
-            loud.clock.advance(min(SAME_SECONDS, 1))
+            loud.clock.advance(0.1)
             assert await answered(client, post(LOUD), 1) == [201]
 
     uvloop.run(asked())

@@ -144,9 +144,9 @@ BUGS = (
     Bug(
         "an impatient caller is refused for longer than was told",
         "libs/edge/admission.py",
-        "now + SAME_SECONDS",
-        "now + 2",
-        (f"{RAW_HTTP}::test_an_impatient_caller_is_served_again_before_the_second_that_he_was_told_is_over",),
+        "min(error.retry_after_seconds or 0, SAME_SECONDS_MAX)",
+        "SAME_SECONDS_MAX",
+        (f"{RAW_HTTP}::test_an_impatient_caller_is_refused_until_the_moment_that_was_told",),
     ),
     Bug(
         "the first try is not counted",
