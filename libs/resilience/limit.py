@@ -47,7 +47,10 @@ REMEMBERED_SECONDS = 5.0
 
 @dataclass(slots=True)
 class _Window:
-    """What was seen since it began. `wanted`: there were fewer places than somebody needed."""
+    """What was seen since it began. `wanted`: there were fewer places than somebody needed.
+
+    `rushed`: the queue for them was long and grew.
+    """
 
     began: float
     seconds: list[float] = field(default_factory=list)

@@ -93,7 +93,7 @@ class WaitingRoom:
         self._check_first()
         if self._is_rush():
             return self._wait_unread
-        if self._limit.free() <= _still(self._coming):
+        if self._limit.free() <= _unexpired(self._coming):
             self._check_may_wait()
         self._coming.append(_now() + COMING_SECONDS)
         return None
@@ -121,7 +121,7 @@ class WaitingRoom:
         self._check_first()
         if self._limit.free() <= 0:
             self._check_may_wait()
-        elif _still(self._called) or not self._waiting:
+        elif _unexpired(self._called) or not self._waiting:
             if self._called:
                 self._called.popleft()
             self._limit.enter(key)
@@ -191,7 +191,7 @@ class WaitingRoom:
         )
 
     def _let_in(self) -> None:
-        while self._waiting and self._limit.free() > _still(self._called):
+        while self._waiting and self._limit.free() > _unexpired(self._called):
             key, turn, _ = self._waiting.pop() if self._is_rush() else self._waiting.popleft()
             if turn.done():
                 continue
@@ -224,7 +224,7 @@ def _now() -> float:
     return asyncio.get_running_loop().time()
 
 
-def _still(promises: deque[float]) -> int:
+def _unexpired(promises: deque[float]) -> int:
     """How many of these promises hold now; the others are forgotten."""
     while promises and promises[0] <= _now():
         promises.popleft()

@@ -15,7 +15,7 @@ from statistics import median
 SHARE = 0.4
 # Where there are several processes, the second wave is another one's.
 SHARE_AMONG_OTHERS = 0.75
-# Where it is known how many come, nothing has to be guessed.
+# In a flood every free place is taken at once: a wave is this part of all places, or those that are left.
 SHARE_AWAITED = 0.5
 # With less than this waiting and under way here nobody waits: there is time to do each by itself.
 COMPANY_MIN = 3

@@ -188,8 +188,9 @@ def test_an_impatient_caller_is_refused_until_the_moment_that_was_told(app: Fast
 @pytest.mark.parametrize("table", TABLES.values(), ids=TABLES)
 def test_requests_that_wait_for_their_turn_are_answered_as_ever(app: FastAPI, table: Table) -> None:
     async def turn() -> None:
-        for _ in range(3):
-            await asyncio.sleep(0)
+        called = asyncio.Event()
+        asyncio.get_running_loop().call_soon(called.set)
+        await asyncio.wait_for(called.wait(), HANGS_SECONDS)
 
     uvloop.run(compared(app, table, in_turns(turn)))
 
@@ -224,11 +225,11 @@ def test_neither_half_a_request_nor_nobodys_nor_a_callers_second_takes_room_at_t
             if waits.is_set():
                 _full()
             waits.set()
-            await may.wait()
+            await asyncio.wait_for(may.wait(), HANGS_SECONDS)
 
         async with serve_http(app, HASTE, in_turns(room_for_one)) as client, asyncio.TaskGroup() as group:
             first = group.create_task(answered(client, post(PIER), 1))
-            await waits.wait()
+            await asyncio.wait_for(waits.wait(), HANGS_SECONDS)
             others = [await answered(client, one, 1) for one in (post(LOUD)[:-3], post(b"{}"), post(PIER), post(LOUD))]
             may.set()
         assert (first.result(), others) == ([201], [[408], [422], [201], [429]])

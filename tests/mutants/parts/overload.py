@@ -39,7 +39,7 @@ BUGS = (
     Bug(
         "all at the door are read for one place",
         ROOM,
-        "> _still(self._called):",
+        "> _unexpired(self._called):",
         "> 0:",
         (f"{WAITING}::test_in_a_rush_the_newest_is_served_first_and_not_read_before",),
     ),
@@ -102,7 +102,7 @@ BUGS = (
     Bug(
         "one place is promised to many",
         ROOM,
-        "if self._limit.free() <= _still(self._coming):",
+        "if self._limit.free() <= _unexpired(self._coming):",
         "if self._limit.free() <= 0:",
         (f"{WAITING}::test_a_place_for_which_somebody_is_on_his_way_is_promised_to_nobody_else",),
     ),
