@@ -11,6 +11,7 @@ from typing import Any
 import pytest
 import yaml
 
+from dockyard.local import postgres
 from dockyard.secrets import Secrets, Servers
 from libs.topology import NAMES, SERVICES, Service
 from tests.transcripts.test_settings import SERVICES as SETTINGS
@@ -178,3 +179,9 @@ def test_prometheus_looks_the_same_way_with_a_certificate() -> None:
     (job,) = secret["scrape_configs"]
     assert job.pop("scheme") == "https" and len(job.pop("tls_config")) == 3
     assert secret == plain
+
+
+@pytest.mark.parametrize("path", ["docker-compose.yml", "k8s/overlays/dev/postgres.yaml"])
+@pytest.mark.parametrize("setting", ["max_prepared_transactions", "default_statistics_target"])
+def test_postgres_prepares_and_analyses_as_the_local_one_does(path: str, setting: str) -> None:
+    assert f"- --{setting}={postgres.SETTINGS[setting]}\n" in (ROOT / path).read_text()
