@@ -3,7 +3,7 @@
 One frozen class a service, read once in `main` from variables with the service's prefix, or from the file that
 NAME_FILE names, as container platforms hand over secrets; an unknown one is refused,
 because a misspelt setting that is silently ignored is worse than a process that does not start. Each field's
-description is what the README's list of settings says of it.
+description is what docs/configuration.md says of it.
 """
 
 from collections.abc import Mapping

@@ -103,12 +103,13 @@ def instance(server_directory: Path) -> Iterator[Instance]:
 
 
 @pytest.mark.sweep
-def test_every_command_of_the_readme_works_and_shows_what_it_says(instance: Instance) -> None:
-    readme = [one for one in steps((ROOT / "README.md").read_text()) if not any(map(one.calls, DEPLOYING))]
+@pytest.mark.parametrize("page", ["README.md", "docs/walkthrough.md"])
+def test_documented_commands_succeed_and_print_the_documented_output(instance: Instance, page: str) -> None:
+    readme = [one for one in steps((ROOT / page).read_text()) if not any(map(one.calls, DEPLOYING))]
     assert readme
     for step in readme:
         done = instance.run(step.commands)
-        where = f"README.md:{step.line}\n{step.commands}\n{done.stdout}"
+        where = f"{page}:{step.line}\n{step.commands}\n{done.stdout}"
         assert done.returncode == 0, where
         assert missing(step.shown, done.stdout) == [], where
 

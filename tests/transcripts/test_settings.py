@@ -1,4 +1,4 @@
-"""The README lists every setting, as the settings classes say it."""
+"""Checks that docs/configuration.md matches the settings classes."""
 
 import os
 import re
@@ -16,7 +16,7 @@ from services.psp.config import PspSettings
 from services.shipping.config import ShippingSettings
 
 ROOT = Path(__file__).parents[2]
-README = ROOT / "README.md"
+PAGE = ROOT / "docs/configuration.md"
 BEGIN, END = "<!-- every setting -->\n", "<!-- end -->\n"
 SERVICES: dict[str, type[ServiceSettings]] = {
     "order": OrderSettings,
@@ -66,18 +66,18 @@ def _shown(value: object) -> str:
     return f"{value:,g}" if isinstance(value, float | int) else str(value)
 
 
-def test_the_readme_lists_every_setting() -> None:
-    text = README.read_text()
+def test_the_configuration_page_lists_every_setting() -> None:
+    text = PAGE.read_text()
     before, _, rest = text.partition(BEGIN)
     _, _, after = rest.partition(END)
     generated = f"{before}{BEGIN}{table()}{END}{after}"
     if os.environ.get("DOCKYARD_REWRITE_TRANSCRIPTS"):
-        README.write_text(generated)
+        PAGE.write_text(generated)
 
-    assert README.read_text() == generated, "make transcripts writes the list anew"
+    assert PAGE.read_text() == generated, "make transcripts writes the list anew"
 
 
-def test_the_readme_names_every_variable_that_the_command_line_reads() -> None:
+def test_the_configuration_page_names_every_variable_that_the_command_line_reads() -> None:
     named = {
         name
         for path in (ROOT / "dockyard").rglob("*.py")
@@ -85,7 +85,7 @@ def test_the_readme_names_every_variable_that_the_command_line_reads() -> None:
         if name.split("_")[1].lower() not in SERVICES
     }
 
-    assert {name for name in named if f"`{name}`" not in README.read_text()} == set()
+    assert {name for name in named if f"`{name}`" not in PAGE.read_text()} == set()
 
 
 def test_every_setting_is_read() -> None:
