@@ -1,4 +1,4 @@
-"""A service of ours as the others call it: the only way out over gRPC (`tests/architecture/test_calls.py`)."""
+"""A service of ours as the others call it: the only way out over gRPC."""
 
 from collections.abc import Awaitable, Callable
 from types import TracebackType

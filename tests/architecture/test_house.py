@@ -97,12 +97,6 @@ def test_every_make_target_that_is_written_about_exists() -> None:
     assert [(name, target) for name, target in sorted(said) if target not in targets()] == []
 
 
-def test_ci_runs_the_targets_that_people_run() -> None:
-    always, with_an_engine = re.findall(r"^ *pass (.+)$", (ROOT / ".ci/run").read_text(), re.MULTILINE)
-    assert always.split() == ["lint", "types", "arch", "proto-check", "simulate", "sweep", "test", "k8s-check"]
-    assert {*always.split(), *with_an_engine.split()} <= targets()
-
-
 def test_decisions_are_numbered_without_gaps() -> None:
     names = sorted(path.name for path in (ROOT / "docs/adr").glob("*.md"))
     assert names

@@ -1,41 +1,6 @@
-"""The planted bugs of every part."""
+"""All mutants. They cover only the pure cores and the barrier, because each one depends on the text of its source."""
 
 from tests.mutants.bug import Bug
-from tests.mutants.parts import (
-    barrier,
-    batches,
-    delivery,
-    entrances,
-    events,
-    forgetting,
-    idleness,
-    money,
-    operators,
-    optimism,
-    orders,
-    outcomes,
-    overload,
-    sagas,
-    stock,
-    streams,
-)
+from tests.mutants.parts import barrier, domains, resilience, sagas
 
-PARTS = (
-    barrier,
-    batches,
-    sagas,
-    events,
-    delivery,
-    entrances,
-    outcomes,
-    overload,
-    stock,
-    money,
-    orders,
-    operators,
-    optimism,
-    forgetting,
-    idleness,
-    streams,
-)
-BUGS: tuple[Bug, ...] = tuple(bug for part in PARTS for bug in part.BUGS)
+BUGS: tuple[Bug, ...] = (*barrier.BUGS, *sagas.BUGS, *resilience.BUGS, *domains.BUGS)

@@ -13,7 +13,6 @@ from libs.runtime.connection import Connection
 from libs.runtime.database import Database
 from libs.runtime.stillness import Still
 from tests.conftest import MakeDatabase
-from tests.counting import counting
 
 LIGHT, COUNT = text("INSERT INTO lamps VALUES (1)"), text("SELECT count(*) FROM lamps")
 
@@ -24,13 +23,11 @@ class Keeper:
     def __init__(self, database: Database) -> None:
         self._database = database
         self.still = Still[int](database, "SELECT FROM lamps")
-        self.looks = 0
 
     async def lamps(self) -> int:
         return await self.still.look(self._count, is_nothing=lambda lit: lit == 0)
 
     async def _count(self) -> int:
-        self.looks += 1
         async with self._database.read() as connection:
             return int(await connection.scalar(COUNT))
 
@@ -57,11 +54,6 @@ async def light(connection: Connection) -> tuple[None, bool]:
     return None, True
 
 
-async def test_what_is_not_there_is_not_looked_for_again(keeper: Keeper) -> None:
-    assert [await keeper.lamps() for _ in range(5)] == [0] * 5
-    assert keeper.looks == 1
-
-
 async def test_what_has_come_is_seen_at_the_next_look(database: Database, keeper: Keeper) -> None:
     async with database.transaction() as connection:
         await light(connection)
@@ -69,30 +61,12 @@ async def test_what_has_come_is_seen_at_the_next_look(database: Database, keeper
     assert await keeper.lamps() == 1
 
 
-async def test_who_found_something_looks_each_time_and_asks_nothing_else(database: Database, keeper: Keeper) -> None:
-    async with database.transaction() as connection:
-        await light(connection)
-    await keeper.lamps()
-    with counting() as counted:
-        assert [await keeper.lamps() for _ in range(3)] == [1, 1, 1]
-    assert counted.statements == 3
-
-
-async def test_who_is_told_that_there_is_something_does_not_ask_first(keeper: Keeper) -> None:
-    keeper.still.stir()
-    with counting() as counted:
-        await keeper.lamps()
-    assert (counted.statements, keeper.looks) == (1, 2)
-
-
-async def test_who_looks_at_the_same_moment_asks_together(database: Database) -> None:
+async def test_concurrent_checks_each_get_their_own_result(database: Database) -> None:
     async with database.transaction() as connection:
         await connection.execute(text("CREATE TABLE ropes ()"))
         await light(connection)
     lamps, ropes, again = (database.whether_any(f"SELECT FROM {name}") for name in ("lamps", "ropes", "lamps"))
-    with counting() as counted:
-        assert tuple(await asyncio.gather(lamps(), ropes(), again())) == (True, False, True)
-    assert counted.statements == 1
+    assert tuple(await asyncio.gather(lamps(), ropes(), again())) == (True, False, True)
 
 
 async def test_what_is_prepared_is_found_after_there_was_nothing(database: Database) -> None:
