@@ -358,7 +358,7 @@ services:
 
   collector:
     <<: *observer
-    image: ${COLLECTOR_IMAGE:-docker.io/jaegertracing/jaeger:2.13.0}
+    image: ${COLLECTOR_IMAGE:-docker.io/jaegertracing/jaeger:2.12.0}
     command: [--config=/etc/dockyard/collector.yaml]
     environment: {GOMEMLIMIT: 400MiB}
     user: "65532:65532"
@@ -374,7 +374,7 @@ services:
 
   jaeger:
     <<: *observer
-    image: ${JAEGER_IMAGE:-docker.io/jaegertracing/jaeger:2.13.0}
+    image: ${JAEGER_IMAGE:-docker.io/jaegertracing/jaeger:2.12.0}
     command: [--config=/etc/dockyard/jaeger.yaml]
     environment: {GOMEMLIMIT: 400MiB}
     user: "65532:65532"

@@ -17,7 +17,7 @@ from tests.deploy.programs import cache, go, listens, running
 ROOT = Path(__file__).parents[3]
 FILES = ROOT / "deploy" / "observability"
 # The release whose image docker-compose.yml names. It has the API; the pages are made with other tools.
-JAEGER = "github.com/jaegertracing/jaeger/cmd/jaeger@v1.76.0"
+JAEGER = "github.com/jaegertracing/jaeger/cmd/jaeger@v1.75.0"
 
 
 def jaeger() -> Path:
