@@ -1,7 +1,7 @@
-"""Installs the servers that this machine lacks: `python -m dockyard.local.install WHEELS`, as `make setup` does.
+"""Installation of the servers that this machine lacks: `python -m dockyard.local.install WHEELS PROGRAM...`.
 
-From conda-forge where conda or its like is on the PATH; if there is none, or it fails, the wheels that the requirements
-file WHEELS pins. The exit code is 3 when PostgreSQL or Redis could not be had; only tests want etcd.
+Uses conda-forge if conda, mamba or micromamba is on the PATH. If there is none, or it fails, installs the wheels pinned
+in the requirements file WHEELS. Exits with 3 if PostgreSQL or Redis is still missing. Only tests need etcd.
 """
 
 import os
@@ -12,6 +12,7 @@ from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from pathlib import Path
 
+from dockyard.local import uv_pip
 from dockyard.local.account import barrier_to, server_account
 from dockyard.local.postgres import find_binaries
 from dockyard.local.problems import EnvironmentProblem
@@ -25,15 +26,15 @@ PACKAGES = {"postgres": "postgresql>=18", "redis-server": "redis-server>=8", ETC
 INSTALL_SECONDS = 600.0
 
 
-def lacking(search_path: str) -> list[str]:
-    """Which programs this machine has in no version that will do."""
+def lacking(programs: Sequence[str], search_path: str) -> list[str]:
+    """Return those of `programs` that this machine does not have in a supported version."""
     missing = [] if any(find(ETCD, search_path)) else [ETCD]
     for program, look in (("postgres", find_binaries), ("redis-server", find_redis)):
         try:
             look(search_path)
         except EnvironmentProblem:
             missing.append(program)
-    return missing
+    return [program for program in programs if program in missing]
 
 
 def install_build(program: str, into: Path, search_path: str) -> None:
@@ -52,8 +53,8 @@ def install_build(program: str, into: Path, search_path: str) -> None:
 
 def install_wheels(requirements: Path, into: Path) -> None:
     """All that `requirements` pins. Raises EnvironmentProblem."""
-    options = ["--quiet", "--disable-pip-version-check", "--no-deps", "--upgrade", "--target", str(into)]
-    _run([sys.executable, "-m", "pip", "install", *options, "--require-hashes", "--requirement", str(requirements)])
+    options = ["--quiet", "--python", sys.executable, "--no-deps", "--reinstall", "--target", str(into)]
+    _run([sys.executable, "-m", uv_pip.__name__, "install", *options, "--require-hashes", "-r", str(requirements)])
 
 
 def _run(command: Sequence[str]) -> None:
@@ -74,21 +75,21 @@ def _telling() -> Iterator[None]:
         print(problem, file=sys.stderr)
 
 
-def main(wheels: Path, search_path: str) -> int:
+def main(wheels: Path, programs: Sequence[str], search_path: str) -> int:
     """The exit code."""
-    for program in lacking(search_path):
+    for program in lacking(programs, search_path):
         # An older one, or half of one.
         shutil.rmtree(BESIDE / program, ignore_errors=True)
         with _telling():
             install_build(program, BESIDE / program, search_path)
     # Nobody needs other wheels for etcd's.
-    if needed := {*lacking(search_path)} - {ETCD}:
+    if needed := {*lacking(programs, search_path)} - {ETCD}:
         with _telling():
             install_wheels(wheels, BESIDE / WHEELS)
             print("wheels are installed instead", file=sys.stderr)
-        needed = {*lacking(search_path)} - {ETCD}
+        needed = {*lacking(programs, search_path)} - {ETCD}
     return 3 if needed else 0
 
 
 if __name__ == "__main__":
-    sys.exit(main(Path(sys.argv[1]), os.environ.get("PATH", "")))
+    sys.exit(main(Path(sys.argv[1]), sys.argv[2:], os.environ.get("PATH", "")))

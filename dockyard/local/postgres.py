@@ -92,7 +92,7 @@ def find_binaries(search_path: str, *, major: int | None = None) -> Binaries:
         )
     raise EnvironmentProblem(
         f"PostgreSQL {OLDEST_MAJOR} or newer is needed and {found}: "
-        f"install it, or run `make setup`, or set DOCKYARD_POSTGRES_URL"
+        f"install it, or run `make install`, or set DOCKYARD_POSTGRES_URL"
     )
 
 

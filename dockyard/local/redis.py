@@ -44,7 +44,7 @@ def find_redis(search_path: str) -> Path:
         if version and (int(version[1]), int(version[2])) >= OLDEST_VERSION:
             return program
     raise EnvironmentProblem(
-        "Redis 6.2 or newer is needed and none was found: install it, or run `make setup`, or set DOCKYARD_REDIS_URL"
+        "Redis 6.2 or newer is needed and none was found: install it, or run `make install`, or set DOCKYARD_REDIS_URL"
     )
 
 

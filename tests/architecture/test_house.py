@@ -60,7 +60,9 @@ def targets() -> set[str]:
     return set(re.findall(r"^([a-z][a-z0-9-]*):", (ROOT / "Makefile").read_text(), re.MULTILINE))
 
 
-@pytest.mark.parametrize(("name", "extras"), [("runtime.txt", ()), ("dev.txt", ("plots", "dev"))])
+@pytest.mark.parametrize(
+    ("name", "extras"), [("runtime.txt", ()), ("tools.txt", ("cli",)), ("dev.txt", ("plots", "dev"))]
+)
 def test_requirements_pin_and_hash_what_the_project_asks_for(name: str, extras: tuple[str, ...]) -> None:
     pinned = pins(name)
     for requirement in wanted(*extras):
@@ -69,16 +71,17 @@ def test_requirements_pin_and_hash_what_the_project_asks_for(name: str, extras: 
         assert requirement.specifier.contains(version, prereleases=True), f"{requirement} but {version}: run make lock"
 
 
-@pytest.mark.parametrize("name", ["generator", "deploy", "servers"])
+@pytest.mark.parametrize("name", ["generator", "deploy", "servers", "build", "uv"])
 def test_what_stands_beside_the_project_is_pinned_and_hashed(name: str) -> None:
     asked = (ROOT / "requirements" / f"{name}.in").read_text().splitlines()
     for requirement in (Requirement(line) for line in asked if not line.startswith("#")):
         assert requirement.specifier.contains(pins(f"{name}.txt")[canonicalize_name(requirement.name)]), requirement
 
 
-def test_production_runs_the_versions_that_were_tested() -> None:
-    runtime, dev = pins("runtime.txt"), pins("dev.txt")
-    assert {name: dev.get(name) for name in runtime} == runtime
+@pytest.mark.parametrize("file", ["runtime.txt", "tools.txt", "build.txt"])
+def test_production_runs_the_versions_that_were_tested(file: str) -> None:
+    installed, dev = pins(file), pins("dev.txt")
+    assert {name: dev.get(name) for name in installed} == installed
 
 
 def test_make_alone_lists_every_target() -> None:
