@@ -1,4 +1,8 @@
-"""What a service does when an event concerns it: its part's rule names the effect, and what is said afterwards."""
+"""The choreographed saga's event handler: it applies a service's rule to an event and publishes the outcome.
+
+There is no coordinator. Each rule (`libs.choreography.rules`) names the event that triggers it, the effect to apply,
+and the events to publish on success and on rejection. A rejection event triggers the previous service's compensation.
+"""
 
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from functools import partial

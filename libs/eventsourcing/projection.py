@@ -1,4 +1,8 @@
-"""Read models fed with the events for as long as the process lives, and what readers and operators see of it."""
+"""The read side of CQRS: a background projector that keeps a read model up to date with the event store.
+
+Commands append events (`libs.eventsourcing.store`), and queries read a separate table that is derived from them. The
+read model is eventually consistent. A client that needs to read its own write waits for that write's position.
+"""
 
 import asyncio
 from collections.abc import Callable

@@ -1,4 +1,8 @@
-"""An event store: append with an expected version, load streams, read everything in one order without gaps."""
+"""The PostgreSQL event store for event sourcing, and the write side of CQRS.
+
+An aggregate is stored as a stream of events. Each append states the version it expects (optimistic concurrency
+control). Projections read all streams in one global order that never skips a committed event.
+"""
 
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from datetime import datetime

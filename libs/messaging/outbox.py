@@ -1,4 +1,8 @@
-"""The outbox: what happened, written down in the transaction in which it happened."""
+"""The transactional outbox: events are inserted in the same database transaction as the change they describe.
+
+The relay (`libs.messaging.relay`) publishes them after the commit, so an event is published if and only if its change
+was committed.
+"""
 
 from collections.abc import Mapping, Sequence
 

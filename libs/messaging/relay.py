@@ -1,8 +1,8 @@
-"""The relay: numbers what was committed, publishes it in that order, and makes good what the broker loses.
+"""The transactional outbox's relay: it numbers committed events and publishes them to the broker in that order.
 
-The outbox is the truth. Each stream's events are numbered without gaps, so whatever is missing at the broker shows:
-the relay compares what is there with what must be there, and begins a stream anew that lacks anything. Only what every
-group has read is forgotten, and which groups there are is known beforehand (`libs/messaging/topics.py`).
+The outbox table is the source of truth. Each stream's events are numbered without gaps, so the relay can detect that
+the broker has lost events and publish the stream again. An event is purged only after every consumer group has read
+it; the groups are declared in `libs/messaging/topics.py`.
 """
 
 import asyncio

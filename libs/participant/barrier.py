@@ -1,13 +1,14 @@
-"""The participant barrier: every do, undo and confirm takes effect at most once, and an undo that comes first wins.
+"""The idempotency barrier: each action (do), compensation (undo) and confirm takes effect at most once.
 
-One row for each (transaction, step, operation), in the same transaction as the effect. Its insert decides, never a look
-before it; the row keeps the answer, so a repeat replays it. An undo inserts the do's row as well: if that succeeds
-the do never ran (empty compensation) and can never run later (suspension). A confirm makes final what a do only held
-or prepared; it has a row of its own, and what it finds of the do is for its service to look up. The idea is the
-sub-transaction barrier of DTM and Seata; the stored answer is Stripe's idempotency key.
+The barrier inserts one row per (transaction, step, operation) in the same database transaction as the effect. The
+insert itself detects duplicates, so there is no check-then-act race. The row stores the result, which is returned to
+duplicates. A compensation also inserts the row of its action. If that insert succeeds, the action never ran (empty
+compensation) and is rejected if it arrives later (suspension). A confirm finalises an action that was held or prepared,
+and has a row of its own. The design follows the sub-transaction barrier of DTM and Seata, and Stripe's idempotency
+keys.
 
-It forgets what has ended long ago. Of a transaction that is so old it may have forgotten anything: so nothing is begun
-for it any more, and what is to be undone is what the service's own records still have of it.
+Rows of transactions that ended long ago are purged. No new action starts for a transaction that old, and a
+compensation for it relies on the service's own records.
 """
 
 from collections.abc import Sequence

@@ -1,9 +1,9 @@
-"""Prepared transactions of one PostgreSQL database: what a participant of two-phase commit votes yes with.
+"""The participant's side of two-phase commit (2PC), built on PostgreSQL's PREPARE TRANSACTION.
 
-A prepared transaction survives its session and its server's crash, keeps its locks, and waits for COMMIT PREPARED or
-ROLLBACK PREPARED, however long that takes (Gray, "Notes on Data Base Operating Systems", 1978; the abort is presumed,
-as in Mohan, Lindsay and Obermarck, "Transaction Management in the R* Distributed Database Management System", 1986:
-only a decision to commit is written down, so whoever finds nothing written rolls back).
+A prepared transaction is a vote to commit. It survives disconnects and server crashes, and keeps its locks until
+COMMIT PREPARED or ROLLBACK PREPARED (Gray, "Notes on Data Base Operating Systems", 1978). The protocol uses presumed
+abort: a transaction without a recorded commit decision is rolled back (Mohan, Lindsay and Obermarck, "Transaction
+Management in the R* Distributed Database Management System", 1986).
 """
 
 from collections.abc import Awaitable, Callable, Sequence

@@ -1,8 +1,7 @@
-"""Backpressure: what was taken and does not get on keeps new work away.
+"""Backpressure: a check that rejects new requests while accepted work is too far behind.
 
-A queue shows that something is wrong by how long its work has waited, not by its length. When all will be well again
-nobody can know. But what has lasted for a minute will probably last for about another one (Lindy's law: Eliazar, 2017),
-and a queue that grew for a minute is worked off in no more than that when nothing new comes.
+The signal is the age of a backlog, not its length. The suggested retry delay equals that age, within bounds: a problem
+that has lasted for a minute is likely to last about one more (Lindy's law; Eliazar, 2017).
 """
 
 from collections.abc import Mapping

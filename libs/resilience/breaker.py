@@ -1,9 +1,11 @@
-"""A circuit breaker around calls to one peer (Nygard, "Release It!"): while most of them fail it refuses at once.
+"""A circuit breaker for calls to one dependency: it fails fast while the dependency is unhealthy.
 
-pybreaker keeps the state and tells of its changes. What opens it is a share of the calls in a sliding window, not
-failures in a row: a peer that answers every third call is not well either. Only what tells of the peer's health is
-counted. A refusal is an answer, and so is "too many requests"; a caller that had no time learned nothing, which is
-neither a failure nor an answer; and an answer that took too long is as good as none.
+pybreaker holds the state (closed, open, half-open). The breaker opens on the failure rate in a sliding window rather
+than on consecutive failures, so it also detects a dependency that fails only some calls. Slow responses count as
+failures. Business rejections and "too many requests" count as successes. A call that timed out only because its own
+deadline was short is ignored.
+
+See Nygard, "Release It!".
 """
 
 import asyncio

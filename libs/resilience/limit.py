@@ -1,10 +1,9 @@
-"""How much may be under way at once, learned from how long it takes: an adaptive concurrency limit.
+"""An adaptive concurrency limit for backpressure and load shedding: latency determines how much work is admitted.
 
-After Gradient2 (Netflix, concurrency-limits, 2018): when the work of one window took longer than it may, the limit
-shrinks in that proportion; while it is needed and all is well, it grows by its square root. Work may take a multiple of
-what it takes with next to nothing beside it. Under load nobody can see how long that is, and estimates creep up with
-the queue: so when somebody is refused and the estimate is old, the limit closes for the moment that it takes to measure
-again, as BBR does for a network path (Cardwell et al., 2016).
+The algorithm follows Gradient2 (Netflix concurrency-limits, 2018). If a window's latency exceeds the target, the limit
+shrinks in proportion. If latency is on target and the limit is in use, it grows by its square root. The target is a
+multiple of the no-load latency, which cannot be observed under load. So when requests are being rejected and the
+estimate is stale, the limit drops briefly to measure it again, as BBR does (Cardwell et al., 2016).
 """
 
 import math

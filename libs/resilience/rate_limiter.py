@@ -1,7 +1,7 @@
-"""Rate limits that all processes of a service share, by Redis and its clock; each process alone while Redis is away.
+"""Distributed rate limiting: GCRA in one Redis script, so all replicas of a service share each client's quota.
 
-Alone, each grants the whole quota: callers may have several times as much for as long as that lasts, and nobody is
-refused who would not have been.
+While Redis is unavailable, each process enforces the full quota on its own. Clients may then get one quota per replica,
+but no request within the quota is rejected.
 """
 
 import asyncio

@@ -1,4 +1,7 @@
-"""Retries with full jitter (Brooker, "Exponential Backoff and Jitter", AWS 2015), bounded in number and in time."""
+"""Retry with exponential backoff and full jitter, limited by attempts, a deadline and a retry budget.
+
+See Brooker, "Exponential Backoff and Jitter", AWS, 2015.
+"""
 
 import asyncio
 from collections.abc import Awaitable, Callable

@@ -36,7 +36,7 @@ class DatabaseSettings(Settings):
     model_config = ConfigDict(extra="ignore")
 
     database_url: str = Field(
-        pattern=r"^postgresql://", repr=False, description="the service's own database: `postgresql://…`"
+        pattern=r"^postgresql://", repr=False, description="URL of the service's own database, `postgresql://…`."
     )
 
     @field_validator("database_url", "redis_url", check_fields=False)
@@ -53,18 +53,21 @@ class ServiceSettings(DatabaseSettings):
     model_config = ConfigDict(extra="forbid")
 
     redis_url: str = Field(
-        default="", pattern=r"^(rediss?://.*)?$", repr=False, description="the message broker; without it no messages"
+        default="",
+        pattern=r"^(rediss?://.*)?$",
+        repr=False,
+        description="URL of the Redis message broker. If empty, the service publishes and consumes no events.",
     )
-    host: str = Field(default="127.0.0.1", description="the address to listen on; `::` is every one of this machine")
-    http_port: int = Field(ge=1, le=65535, description="REST and pages, for callers")
-    grpc_port: int = Field(default=0, ge=0, le=65535, description="gRPC, for callers; 0 switches it off")
+    host: str = Field(default="127.0.0.1", description="Address to listen on. `::` listens on all interfaces.")
+    http_port: int = Field(ge=1, le=65535, description="Port of the REST API, its documentation and the health checks.")
+    grpc_port: int = Field(default=0, ge=0, le=65535, description="Port of the gRPC API. 0 disables it.")
     admin_http_port: int = Field(
-        ge=1, le=65535, description="metrics, and what operators see and do; callers need not reach it"
+        ge=1, le=65535, description="Port of `/metrics` and the admin REST API. Do not expose it to clients."
     )
-    admin_grpc_port: int = Field(default=0, ge=0, le=65535, description="the same by gRPC; 0 switches it off")
+    admin_grpc_port: int = Field(default=0, ge=0, le=65535, description="Port of the admin gRPC API. 0 disables it.")
     tls_directory: str = Field(
         default="",
-        description="where `tls.crt`, `tls.key` and `ca.crt` are: then gRPC and the ports for operators ask who comes",
+        description="Directory with `tls.crt`, `tls.key` and `ca.crt`. Enables mutual TLS on the gRPC and admin ports.",
     )
     otlp_endpoint: str = Field(default="", description="where spans go, by OTLP over gRPC; without it nowhere")
     trace_sample_ratio: float = Field(
@@ -76,23 +79,26 @@ class ServiceSettings(DatabaseSettings):
         description="of those so many a second are kept, and ten times as many that come at once; 0 is no limit",
     )
     log_level: str = Field(
-        default="INFO", pattern="^(DEBUG|INFO|WARNING|ERROR)$", description="`DEBUG`, `INFO`, `WARNING` or `ERROR`"
+        default="INFO", pattern="^(DEBUG|INFO|WARNING|ERROR)$", description="`DEBUG`, `INFO`, `WARNING` or `ERROR`."
     )
-    database_pool_size: int = Field(default=8, ge=1, le=100, description="connections to the database")
+    database_pool_size: int = Field(default=8, ge=1, le=100, description="Size of the database connection pool.")
     leave_seconds: float = Field(
         default=0,
         ge=0,
         le=300,
-        description="how long a stopping process still answers while `/readyz` says 503, so that callers learn of it",
+        description="How long a stopping process keeps serving while `/readyz` returns 503, so that load balancers"
+        " can remove it.",
     )
     drain_seconds: float = Field(
-        default=10.0, gt=0, le=300, description="how long a stopping process may take to finish what it has begun"
+        default=10.0, gt=0, le=300, description="How long a stopping process waits for work in flight to finish."
     )
     shares_ports: bool = Field(
         default=False,
-        description="the next process may listen on the same ports before this one has stopped: then no call is lost",
+        description="Let a new process bind the same ports before this one stops, for restarts without downtime.",
     )
-    failpoint: str = Field(default="", description="tests only: where the process dies")
+    failpoint: str = Field(
+        default="", description="For tests only: the named point in the code at which the process kills itself."
+    )
 
     @property
     def connections(self) -> Connections:
@@ -107,17 +113,17 @@ class KeepingSettings(ServiceSettings):
         default=7,
         gt=0,
         le=3650,
-        description="for how long an `Idempotency-Key` belongs to its request, and is answered as before",
+        description="How long an `Idempotency-Key` is stored. Until then, repeating the request has no effect.",
     )
     trails_kept_days: float = Field(
         default=90,
         gt=0,
         le=3650,
-        description="for how long it is kept what was done for an order that has ended, for its timeline and for who"
-        " asks again; longer than any order takes, and the same everywhere",
+        description="How long the timeline and deduplication records of a finished order are stored. Must be longer"
+        " than any order takes, and the same in all services.",
     )
     purge_every_seconds: float = Field(
-        default=60, gt=0, le=86_400, description="how often what is older is looked for, and deleted"
+        default=60, gt=0, le=86_400, description="Interval between purges of expired records."
     )
 
 
@@ -126,20 +132,25 @@ class ParticipantSettings(KeepingSettings):
 
     coordinator_address: str = Field(
         default="",
-        description="who decides on orders, `host:port`; without it nobody is asked about overdue holds, nor what may"
-        " be forgotten",
+        description="`host:port` of the order service's gRPC API. If empty, expired holds are not resolved and the"
+        " records of finished orders are not purged.",
     )
     hold_lease_seconds: float = Field(
         default=60,
         gt=0,
         le=86_400,
-        description="how long something is held before asking what became of its order, unless a command says how long",
+        description="How long a TCC hold lasts before the service asks the coordinator for the outcome. A command can"
+        " override it.",
     )
     prepared_patience_seconds: float = Field(
-        default=30, ge=0, le=86_400, description="how long something stays prepared before asking the same"
+        default=30,
+        ge=0,
+        le=86_400,
+        description="How long a two-phase transaction stays prepared before the service asks the coordinator for the"
+        " outcome.",
     )
     inquiry_every_seconds: float = Field(
-        default=1, gt=0, le=600, description="how often what is held or prepared for too long is looked for"
+        default=1, gt=0, le=600, description="Interval between checks for expired holds and prepared transactions."
     )
 
 

@@ -1,13 +1,16 @@
-"""Runs sagas: asks the machine what is next, does it, notes what came of it; kill it anywhere and it carries on.
+"""The orchestrated saga's executor: it runs steps, records their results and resumes sagas after a crash.
 
-Four moments are durable before the saga goes on: started (in its caller's commit), the pivot decided, going back or
-waiting for an operator decided, and ended. What each step answered is noted lazily: a participant replays its answer
-when asked again. A pivot whose effect is in the log's own database is decided, done and written down in one commit,
-and so is the last undo (`closing`). The log lets one writer add to a saga; a run that finds another's line in its place
-stops.
+The pure state machine in `libs.saga.machine` decides what to do next from the saga's log; this module does the I/O.
+TCC and two-phase commit run on the same executor.
 
-A saga is run by the process that started it, under that process's lease. What a process leaves when it ends, or when
-its lease does, is shared among those that live.
+A saga waits for a durable log write at four points: its start (in the caller's transaction), the decision to run the
+pivot, the decision to compensate or to park, and its end. Step results are written lazily, because a participant
+returns its stored result when a command is repeated. A pivot or last compensation whose effect is in the log's own
+database commits together with its log entries (`libs.saga.closing`). Each saga has a single writer: a run stops if
+another run has appended to its log.
+
+The process that starts a saga runs it under its lease. When the process stops or its lease expires, the remaining
+replicas share its sagas.
 """
 
 import asyncio

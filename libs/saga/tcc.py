@@ -1,9 +1,10 @@
-"""Try-confirm-cancel as a saga: try everything at once, decide, then confirm everything or cancel everything.
+"""Try-confirm-cancel (TCC): reserve at all participants in parallel, decide, then confirm or cancel every reservation.
 
-The shape is Pardon and Pautasso's ("Atomic Distributed Transactions: a RESTful Design", 2014): a try reserves, a
-confirm uses what was reserved, a cancel gives it back. Its coordinator does what a saga's does, so it is one: the tries
-are a group of compensatable steps, the decision is the pivot, the confirms are retriable. What is its own is on the
-participants' side: a try leaves nothing that anybody sees, and a hold whose lease has ended asks (`libs.participant`).
+TCC is defined as a saga and runs on the saga executor: the tries are one group of compensatable steps, the decision is
+the pivot, and the confirms are retriable steps. Participants implement the reservations, called holds. When a hold
+expires, its participant asks the coordinator for the outcome (`libs.participant.inquiry`).
+
+See Pardon and Pautasso, "Atomic Distributed Transactions: a RESTful Design", 2014.
 """
 
 from collections.abc import Sequence

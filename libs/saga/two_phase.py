@@ -1,12 +1,11 @@
-"""Two-phase commit as a saga: prepare one after another, decide, then commit everywhere.
+"""The two-phase commit (2PC) coordinator: prepare each participant in turn, decide, then commit or roll back all.
 
-A coordinator of two-phase commit and one of a saga do the same work: ask in turn, write the decision down before
-anybody hears of it, and repeat it until everybody has. They differ in what they ask for. So this is a definition, and
-what runs it, recovers it, times it out and parks it is the saga's executor: `PivotDecided` and the pivot's own commit
-are the decision log, and what is missing there is presumed aborted.
+2PC is defined as a saga, so the saga executor runs it, recovers it after a crash and applies its timeouts. The
+`PivotDecided` entry and the pivot's commit are the decision log; a transaction without them is presumed aborted.
+The participant's side is in `libs.participant.prepared`.
 
-The prepares run in one order everywhere and never side by side: each keeps its locks until the decision, and two
-transactions that lock the same two databases in different orders would wait for each other where no database sees it.
+Prepares run one at a time and always in the same order. Each keeps its locks until the decision, so two transactions
+that prepared in different orders could deadlock across databases, where PostgreSQL cannot detect it.
 """
 
 from collections.abc import Sequence

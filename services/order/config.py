@@ -13,41 +13,48 @@ from services.order.choreography import DEADLINE_SECONDS
 class OrderSettings(KeepingSettings):
     """Complete or the process does not start."""
 
-    inventory_address: str = Field(description="inventory's gRPC entrance, `host:port`")
-    payment_address: str = Field(description="payment's gRPC entrance, `host:port`")
-    shipping_address: str = Field(description="shipping's gRPC entrance, `host:port`")
+    inventory_address: str = Field(description="`host:port` of the inventory service's gRPC API.")
+    payment_address: str = Field(description="`host:port` of the payment service's gRPC API.")
+    shipping_address: str = Field(description="`host:port` of the shipping service's gRPC API.")
     card_public_key: str = Field(
         pattern=f"^{KEY_PATTERN}$",
-        description="cards are sealed with it for payment; `dockyard card-keys` makes a pair",
+        description="Public key that encrypts card tokens. `dockyard card-keys` generates a key pair.",
     )
     sagas_in_flight_max: int = Field(
-        default=2000, ge=1, le=100_000, description="sagas in memory at once; the rest waits in the log"
+        default=2000,
+        ge=1,
+        le=100_000,
+        description="Maximum number of sagas in memory. Further sagas wait in the saga log.",
     )
     lease_seconds: float = Field(
         default=4,
         ge=1,
         le=LEASE_SECONDS_MAX,
-        description="how long after this process was last heard of others go on with its orders",
+        description="How long after a replica's last heartbeat other replicas take over its sagas.",
     )
     leases_url: str = Field(
         default="",
         pattern=r"^(etcd://[^/]+)?$",
-        description="who keeps the leases of processes: `etcd://host:port,…`; without it the service's own database",
+        description="Lease store, `etcd://host:port,…`. If empty, leases are stored in the service's database.",
     )
     orders_in_flight_max: int = Field(
         default=256,
         ge=1,
         le=100_000,
-        description="orders that wait to be taken, or are taken and not decided yet, at most",
+        description="Maximum number of orders that are queued for admission, or admitted and not yet decided.",
     )
     order_seconds_max: float = Field(
-        default=2.5, gt=0, le=300, description="how long an order may take before fewer are taken, and wait to be taken"
+        default=2.5,
+        gt=0,
+        le=300,
+        description="Latency target of an order. Above it, the concurrency limit shrinks. Also limits the wait for"
+        " admission.",
     )
     customer_orders_max: int = Field(
         default=100,
         ge=1,
         le=100_000,
-        description="how many orders a customer may place in ten seconds, and a fifth of them in one",
+        description="Rate limit: orders per customer in ten seconds. A fifth of them may arrive in one second.",
     )
     # Commands that arrive while a batch is under way share the next one. With one at a time the batches are largest:
     # measured 20 % less CPU per order than with three, and lower latency.
@@ -55,18 +62,18 @@ class OrderSettings(KeepingSettings):
         default=1,
         ge=1,
         le=64,
-        description="batches of commands under way to one participant; those that end something have as many of their"
-        " own",
+        description="Maximum number of command batches in flight to one participant. Compensations and confirms have"
+        " a separate limit of the same size.",
     )
     choreography_deadline_seconds: float = Field(
         default=DEADLINE_SECONDS,
         gt=0,
         le=86_400,
-        description="a choreographed checkout that stands still for so long is withdrawn; ten times as long, and it is"
-        " parked until it is heard of",
+        description="How long a choreographed checkout may make no progress before it is compensated. If the"
+        " compensation stalls for ten times as long, the order is parked.",
     )
     allow_naive: bool = Field(
-        default=False, description="take orders whose calls are made in a row, which lose money: for comparisons only"
+        default=False, description="Accept orders in `naive` mode, which loses money on failures. For comparisons only."
     )
 
     @property

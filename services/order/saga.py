@@ -1,7 +1,7 @@
-"""The order's sagas as data: the checkout that fulfils it, in each style, and the cancellation that takes it back.
+"""The order service's saga definitions: checkout (orchestrated saga, TCC, two-phase commit) and cancellation.
 
-All name the same effects; a participant's barrier knows a command by the order and the effect it is about, so the
-refund of a failed checkout and the refund of a cancelled order can happen only once between them.
+All definitions use the same effect names. A participant deduplicates commands by order id and effect name, so a failed
+checkout and a cancellation cannot both refund the same order.
 """
 
 from collections.abc import Mapping

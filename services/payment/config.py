@@ -9,31 +9,34 @@ from libs.runtime.settings import ParticipantSettings
 class PaymentSettings(ParticipantSettings):
     """Complete or the process does not start."""
 
-    psp_url: str = Field(pattern=r"^https?://", description="the card processor")
+    psp_url: str = Field(pattern=r"^https?://", description="Base URL of the payment provider.")
     card_private_keys: str = Field(
         pattern=f"^{KEY_PATTERN}(,{KEY_PATTERN})*$",
         repr=False,
-        description="what was sealed for any of them can be read; commas between them",
+        description="Comma-separated private keys that decrypt card tokens. List several to rotate keys.",
     )
     psp_timeout_seconds: float = Field(
         default=3.0,
         gt=0,
         le=60,
-        description="how long one call to the card processor may take; beyond it nobody knows whether it charged",
+        description="Timeout of one call to the payment provider. After it, the charge is in doubt.",
     )
     psp_calls_in_flight_max: int = Field(
-        default=256, ge=1, le=1000, description="calls to the card processor under way; the rest waits for a connection"
+        default=256, ge=1, le=1000, description="Maximum number of concurrent calls to the payment provider."
     )
     batch_answer_within_seconds: float = Field(
         default=0.25,
         gt=0,
         le=10,
-        description="a slow card does not keep others: after this at the latest they go on without its answer",
+        description="How long a batch of commands waits for a slow charge before the other results are returned"
+        " without it.",
     )
     resume_after_seconds: float = Field(
         default=10.0,
         ge=1,
         le=3600,
-        description="when payments that a dead process left behind are carried on, unless somebody asks again first",
+        description="Age at which an unfinished payment, left by a crashed process, is resumed.",
     )
-    resume_every_seconds: float = Field(default=5.0, gt=0, le=600, description="how often such payments are looked for")
+    resume_every_seconds: float = Field(
+        default=5.0, gt=0, le=600, description="Interval between checks for unfinished payments."
+    )

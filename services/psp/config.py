@@ -8,4 +8,4 @@ from libs.runtime.settings import ServiceSettings
 class PspSettings(ServiceSettings):
     """Complete or the process does not start."""
 
-    slow_seconds: float = Field(default=1.5, ge=0, le=60, description="how long `tok_slow` lets everybody wait")
+    slow_seconds: float = Field(default=1.5, ge=0, le=60, description="Response delay of the test card `tok_slow`.")

@@ -9,5 +9,5 @@ class ShippingSettings(ParticipantSettings):
     """Complete or the process does not start."""
 
     days_ahead: int = Field(
-        default=7, ge=1, le=60, description="how many days from tomorrow on a parcel may be booked for"
+        default=7, ge=1, le=60, description="Number of days, starting tomorrow, for which a shipment can be booked."
     )

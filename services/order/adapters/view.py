@@ -1,4 +1,4 @@
-"""The order view: what readers see of orders, folded from their events in commit order."""
+"""The CQRS read model of orders: the projection that applies order events to the `order_view` table."""
 
 from collections.abc import Mapping, Sequence
 from datetime import datetime
