@@ -8,13 +8,8 @@
 # DOCKYARD_PORT_PREFIX=83 DOCKYARD_GRPC_PORT_PREFIX=93 docker compose -p second up --detach
 
 x-service: &service
-  image: ${DOCKYARD_IMAGE:-dockyard}:${DOCKYARD_VERSION:-local}
-  build: &build
-    context: .
-    dockerfile: deploy/Dockerfile
-    target: service
-    args:
-      BASE: ${PYTHON_IMAGE:-docker.io/library/python:3.11-slim-bookworm}
+  image: &service-image ${DOCKYARD_IMAGE:-dockyard}:${DOCKYARD_VERSION:-local}
+  pull_policy: never
   user: "65532:65532"
   read_only: true
   tmpfs: [/tmp]
@@ -26,6 +21,14 @@ x-service: &service
   logging: &logging
     options: {max-size: 10m, max-file: "3"}
 
+# Exactly one job builds each image, and the other users of that image never pull it. Concurrent builds of one tag fail
+# on Docker's containerd image store.
+x-build: &build
+  context: .
+  dockerfile: deploy/Dockerfile
+  args:
+    BASE: ${PYTHON_IMAGE:-docker.io/library/python:3.11-slim-bookworm}
+
 x-job: &job
   read_only: true
   tmpfs: [/tmp]
@@ -35,11 +38,18 @@ x-job: &job
   mem_limit: 192m
   logging: *logging
 
+x-tool: &tool
+  <<: *job
+  image: &tools-image ${DOCKYARD_IMAGE:-dockyard}-tools:${DOCKYARD_VERSION:-local}
+  pull_policy: never
+
 x-migration: &migration
   <<: *job
-  image: ${DOCKYARD_IMAGE:-dockyard}:${DOCKYARD_VERSION:-local}
+  image: *service-image
+  pull_policy: never
   user: "65532:65532"
-  depends_on: &after-databases
+  depends_on:
+    service-image: {condition: service_completed_successfully}
     databases: {condition: service_completed_successfully}
 
 x-observer: &observer
@@ -60,9 +70,17 @@ x-healthy: &healthy
 services:
   # What must be there first.
 
+  # Builds the image of the services, and exits.
+  service-image:
+    <<: *job
+    image: *service-image
+    build: {<<: *build, target: service}
+    entrypoint: ["true"]
+    network_mode: none
+
   secrets:
     <<: *job
-    image: ${DOCKYARD_IMAGE:-dockyard}-tools:${DOCKYARD_VERSION:-local}
+    image: *tools-image
     build: {<<: *build, target: tools}
     command: [secrets, create, /secrets]
     network_mode: none
@@ -132,8 +150,7 @@ services:
     networks: [order-data, payment-data, inventory-data, shipping-data]
 
   databases:
-    <<: *job
-    image: ${DOCKYARD_IMAGE:-dockyard}-tools:${DOCKYARD_VERSION:-local}
+    <<: *tool
     command: [databases, create, /secrets]
     depends_on: {postgres: {condition: service_healthy}}
     volumes: *all-secrets
@@ -347,8 +364,7 @@ services:
   # `docker compose run --rm dockyard audit`: the command line, beside the services.
 
   dockyard:
-    <<: *job
-    image: ${DOCKYARD_IMAGE:-dockyard}-tools:${DOCKYARD_VERSION:-local}
+    <<: *tool
     profiles: [tools]
     environment: {DOCKYARD_HOME: /secrets/target.json}
     volumes: ["tools-secrets:/secrets:ro"]

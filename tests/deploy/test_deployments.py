@@ -102,6 +102,23 @@ def test_callers_are_not_led_to_the_ports_for_operators(service: Service) -> Non
     assert led[f"{service.name}-admin"] == set(service.admin_ports)
 
 
+def started_with(service: str) -> set[str]:
+    """Return the Compose services that `docker compose up SERVICE` starts."""
+    return {service}.union(*(started_with(name) for name in compose(service).get("depends_on", ())))
+
+
+def test_compose_builds_each_image_once() -> None:
+    """Concurrent builds of one tag fail on the containerd image store with "image already exists"."""
+    services = documents("docker-compose.yml")[0]["services"]
+    for name, service in services.items():
+        if "DOCKYARD_IMAGE" in service["image"]:
+            builders = [other for other, one in services.items() if one["image"] == service["image"] and "build" in one]
+            assert len(builders) == 1, f"{builders} build the image of {name}"
+            if name not in builders:
+                assert service["pull_policy"] == "never", f"{name} looks for a local image in a registry"
+                assert name == "dockyard" or builders[0] in started_with(name), f"{name} can start without its image"
+
+
 # A client whose registry has every image, under a digest that tells which one it was asked for.
 CLIENT = """#!/bin/sh
 [ "$1" = pull ] && echo "Digest: sha256:$(printf %s "$2" | sha256sum | cut -d' ' -f1)"
