@@ -6,6 +6,7 @@ from typing import TYPE_CHECKING, Annotated, Any
 import typer
 
 from dockyard.asking import nothing_up
+from dockyard.commands.seed import SEED_TIMEOUT_SECONDS, next_steps
 from dockyard.terminal import EXIT_FAILED, HomeOption, JsonOption, answer, complain, exits
 from libs.topology import NAMES, TALKING
 
@@ -78,12 +79,15 @@ def up(
     allow_naive: Annotated[
         bool, typer.Option("--allow-naive", help="Take naive orders too, which lose money when anything goes wrong.")
     ] = False,
+    seed: Annotated[bool, typer.Option(help="Load the sample catalogue and carriers, as `dockyard seed` does.")] = True,
     as_json: JsonOption = False,
 ) -> None:
     """Start PostgreSQL, Redis and the services, and keep them alive until Ctrl-C (or `dockyard down`).
 
     If they are up, --allow-naive starts the order service again, and nothing else happens.
     """
+    import asyncio
+
     from dockyard.local.options import allowing_naive, from_environ
     from dockyard.local.platform import Platform
 
@@ -95,9 +99,19 @@ def up(
         started = platform.up(options, report=_tell)
         if allow_naive and not started:
             platform.restart("order", environ=options.environ["order"])
-        _show_up(platform, as_json, already=not started)
+        if seed and started:
+            asyncio.run(_seed(platform))
+        _show_up(platform, as_json, already=not started, seeded=seed and started)
     else:
-        _stay(platform, options, as_json)
+        _stay(platform, options, as_json, seed=seed)
+
+
+async def _seed(platform: "Platform") -> None:
+    from dockyard import sample_data
+    from libs.runtime.clock import SystemClock
+
+    _tell("loading the sample catalogue and carriers")
+    await sample_data.seed(platform.urls, SystemClock(), SEED_TIMEOUT_SECONDS)
 
 
 def _replicas(wanted: str) -> dict[str, int]:
@@ -114,22 +128,37 @@ def _replicas(wanted: str) -> dict[str, int]:
     return found
 
 
-def _stay(platform: "Platform", options: "Options", as_json: bool) -> None:
+def _stay(platform: "Platform", options: "Options", as_json: bool, *, seed: bool) -> None:
     """The supervisor in the foreground."""
     import asyncio
 
     from dockyard.local.logfiles import appending
     from dockyard.local.problems import writing
     from dockyard.local.supervisor import AlreadyUp, Supervisor
+    from libs.kernel.errors import DockyardError
     from libs.runtime.clock import SystemClock
     from libs.telemetry.logs import configure_logging
 
     home = platform.home
     home.create()
 
+    async def announce(ready: asyncio.Event) -> None:
+        await ready.wait()
+        seeded = seed
+        try:
+            if seed:
+                await _seed(platform)
+        except DockyardError as error:
+            seeded = False
+            _tell(f"the platform is up, but seeding failed: {error}")
+        _show_up(platform, as_json, already=False, seeded=seeded)
+
     async def run() -> None:
-        supervisor = Supervisor(home, options, SystemClock(), _tell)
-        await supervisor.run(up=lambda _: _show_up(platform, as_json, already=False))
+        ready = asyncio.Event()
+        async with asyncio.TaskGroup() as group:
+            announcing = group.create_task(announce(ready))
+            await Supervisor(home, options, SystemClock(), _tell).run(up=lambda _: ready.set())
+            announcing.cancel()
 
     with writing(home.log("supervisor")):
         log = appending(home.log("supervisor"))
@@ -137,21 +166,24 @@ def _stay(platform: "Platform", options: "Options", as_json: bool) -> None:
         configure_logging("supervisor", "INFO", log)
         try:
             asyncio.run(run())
-        except AlreadyUp:
+        except* AlreadyUp:
             platform.up(options)
-            _show_up(platform, as_json, already=True)
+            _show_up(platform, as_json, already=True, seeded=False)
 
 
 def _tell(what: str) -> None:
     complain(f"· {what}")
 
 
-def _show_up(platform: "Platform", as_json: bool, *, already: bool) -> None:
+def _show_up(platform: "Platform", as_json: bool, *, already: bool, seeded: bool) -> None:
+    from rich.console import Group
+
     from dockyard.certificates import admin_url
 
     value = {
         "home": str(platform.home.path),
         "already_up": already,
+        "seeded": seeded,
         "services": {
             name: {
                 "url": one.url,
@@ -162,7 +194,8 @@ def _show_up(platform: "Platform", as_json: bool, *, already: bool) -> None:
             if name in platform.state.running
         },
     }
-    answer(value, as_json, lambda: _urls_table(value))
+    hints = [next_steps(platform.urls["order"])] if seeded else []
+    answer(value, as_json, lambda: Group(_urls_table(value), *hints))
 
 
 def _urls_table(value: dict[str, Any]) -> "Table":

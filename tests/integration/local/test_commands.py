@@ -74,6 +74,7 @@ def test_an_instance_lives_from_up_to_down(home: Path) -> None:
         "admin": f"http://127.0.0.1:{8121 + offset}",
     }
     assert answer("up", *here)["already_up"], "the second start finds it"
+    assert "lamp" in {one["sku"] for one in answer("product", "list", *here)["products"]}
 
     status = answer("status", *here)
     assert status["phase"] == "up"
@@ -114,7 +115,7 @@ def foreground(home: Path, *arguments: str) -> Iterator["subprocess.Popen[str]"]
 def test_ctrl_c_leaves_no_process_behind(home: Path) -> None:
     with foreground(home, "--json", "--port-offset", str(own_offset())) as process:
         assert process.stdout is not None
-        assert json.loads(process.stdout.readline())["already_up"] is False
+        assert json.loads(process.stdout.readline())["seeded"] is True
         status = answer("status", "--home", str(home))
         running = pids(status)
         assert len(running) == 9
@@ -128,6 +129,11 @@ def test_ctrl_c_leaves_no_process_behind(home: Path) -> None:
         assert process.returncode == 0
         assert said.endswith("· stopping\n")
     assert not any(map(is_alive, running))
+
+
+def test_no_seed_leaves_the_catalogue_empty(home: Path) -> None:
+    assert not answer("up", "--detach", "--no-seed", "--port-offset", str(own_offset()), "--home", str(home))["seeded"]
+    assert answer("product", "list", "--home", str(home))["products"] == []
 
 
 def test_ctrl_c_while_it_starts_leaves_no_process_behind(home: Path) -> None:

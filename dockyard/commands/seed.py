@@ -1,0 +1,65 @@
+"""`dockyard seed`."""
+
+from typing import TYPE_CHECKING, Annotated
+
+import typer
+
+from dockyard.asking import running
+from dockyard.terminal import HomeOption, JsonOption, answer, exits
+
+if TYPE_CHECKING:
+    from rich.console import RenderableType
+
+SEED_TIMEOUT_SECONDS = 120.0
+
+NEXT_COMMANDS = (
+    ("dockyard order place lamp=1 shade=1", "place an order"),
+    ("dockyard order show ORDER_ID", "see what each service did for it"),
+    ("dockyard trace ORDER_ID", "see its trace"),
+    ("dockyard order place lamp=1 --zone AQ", "no carrier serves AQ, so the saga compensates"),
+    ("dockyard product list", "list the catalogue; lantern is sold out"),
+)
+
+
+def register(app: typer.Typer) -> None:
+    app.command(epilog=exits("nothing is up, or a service was not ready in time"))(seed)
+
+
+def seed(
+    home: HomeOption,
+    timeout: Annotated[
+        float, typer.Option(min=0, metavar="SECONDS", help="How long to wait for services that are still starting.")
+    ] = SEED_TIMEOUT_SECONDS,
+    public_url: Annotated[
+        str, typer.Option(metavar="URL", help="The order service's URL to print, if a browser needs a different one.")
+    ] = "",
+    as_json: JsonOption = False,
+) -> None:
+    """Load a small sample catalogue and carriers, and wait until they can be ordered.
+
+    Safe to repeat: existing products and carriers keep their prices, stock and capacity.
+    """
+    import asyncio
+
+    from rich.console import Group
+
+    from dockyard import sample_data
+    from dockyard.tables import Line
+    from libs.runtime.clock import SystemClock
+
+    urls = running(home).urls
+    created = asyncio.run(sample_data.seed(urls, SystemClock(), timeout))
+    names = ", ".join([*created.products, *created.carriers])
+    summary = f"created {names}" if names else "the sample products and carriers already exist"
+    answer({"created": created}, as_json, lambda: Group(Line(summary), next_steps(public_url or urls["order"])))
+
+
+def next_steps(order_url: str) -> "RenderableType":
+    """Render what to try on a seeded platform."""
+    from rich.console import Group
+
+    from dockyard.tables import Line
+
+    steps = (*NEXT_COMMANDS, (f"{order_url.rstrip('/')}/docs", "place an order from the browser"))
+    width = max(len(step) for step, _ in steps)
+    return Group(Line(""), Line("Try next:", "bold"), *(Line(f"  {step:{width}}  # {why}") for step, why in steps))

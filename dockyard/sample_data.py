@@ -1,0 +1,130 @@
+"""The sample catalogue and carriers that `dockyard seed` loads.
+
+The ids differ from those in `dockyard.load`, so the demo and the benchmarks never overwrite them.
+"""
+
+from collections.abc import Mapping
+from dataclasses import dataclass
+from typing import Any
+
+import httpx
+
+from dockyard.asking import REQUEST_SECONDS, declined, new_key
+from dockyard.certificates import verify
+from libs.kernel.errors import Unavailable
+from libs.runtime.clock import Clock
+from libs.topology import TALKING
+
+POLL_INTERVAL_SECONDS = 0.25
+
+
+def _product(sku: str, name: str, cents: int, on_hand: int) -> dict[str, Any]:
+    return {"sku": sku, "name": name, "price": {"minor_units": cents, "currency": "EUR"}, "on_hand": on_hand}
+
+
+def _carrier(carrier_id: str, name: str, *countries: str) -> dict[str, Any]:
+    zones = [{"zone": country, "parcels_per_day": 10_000} for country in countries]
+    return {"carrier_id": carrier_id, "name": name, "zones": zones}
+
+
+PRODUCTS = (
+    _product("lamp", "Desk lamp", 4999, 100_000),
+    _product("shade", "Linen lampshade", 1250, 100_000),
+    _product("bulb", "LED bulb", 399, 100_000),
+    _product("desk", "Oak desk", 34900, 5),
+    _product("lantern", "Brass ship's lantern", 8900, 0),
+)
+# No carrier serves AQ (Antarctica), so an order to that country is compensated.
+CARRIERS = (
+    _carrier("harbour-express", "Harbour Express", "DE", "FR", "GB", "NL"),
+    _carrier("albatross-air", "Albatross Air", "CA", "JP", "US"),
+)
+
+
+@dataclass(frozen=True, slots=True)
+class Created:
+    """The SKUs and carrier ids that were missing and have been created."""
+
+    products: list[str]
+    carriers: list[str]
+
+
+async def seed(urls: Mapping[str, str], clock: Clock, timeout_seconds: float) -> Created:
+    """Create the sample products and carriers that are missing, and wait until they can be ordered.
+
+    Existing products and carriers are left as they are, so changed prices, stock and capacity survive.
+
+    Args:
+        urls: The base URL of each service, by name.
+        clock: Measures the timeout.
+        timeout_seconds: How long to keep retrying services that are starting or overloaded.
+
+    Raises:
+        Unavailable: A service was not ready in time.
+        Declined: A service rejected a request.
+    """
+    async with httpx.AsyncClient(timeout=REQUEST_SECONDS, trust_env=False, verify=verify(urls["order"])) as client:
+        services = _Services(client, urls, clock, clock.monotonic() + timeout_seconds)
+        for name in TALKING:
+            await services.request(name, "GET", "/readyz")
+        created = Created(await _create_products(services), await _create_carriers(services))
+        # The order service asks inventory for products it does not know yet, so this checks the link between them.
+        await services.request("order", "GET", f"/v1/products/{PRODUCTS[0]['sku']}")
+        return created
+
+
+@dataclass(frozen=True, slots=True)
+class _Services:
+    """An HTTP client for the services that retries temporary failures until `deadline`."""
+
+    client: httpx.AsyncClient
+    urls: Mapping[str, str]
+    clock: Clock
+    deadline: float
+
+    async def request(self, service: str, method: str, path: str, **options: Any) -> Any:
+        url = self.urls[service]
+        while True:
+            try:
+                response = await self.client.request(method, url + path, **options)
+            except httpx.TransportError as error:
+                failure = str(error) or type(error).__name__
+            else:
+                if response.is_success:
+                    return response.json()
+                if not (response.is_server_error or "Retry-After" in response.headers):
+                    raise declined(response)
+                failure = str(declined(response))
+            if self.clock.monotonic() >= self.deadline:
+                raise Unavailable(
+                    f"timed out waiting for {service} at {url} ({failure}): "
+                    "check `dockyard status`, then run `dockyard seed` again"
+                )
+            await self.clock.sleep(POLL_INTERVAL_SECONDS)
+
+
+async def _create_products(services: _Services) -> list[str]:
+    page = await services.request("inventory", "GET", "/v1/products", params={"sku": [one["sku"] for one in PRODUCTS]})
+    existing = {one["sku"] for one in page["products"]}
+    missing = [one for one in PRODUCTS if one["sku"] not in existing]
+    if missing:
+        await services.request("inventory", "POST", "/v1/products", json={"products": missing}, headers=new_key())
+    return [one["sku"] for one in missing]
+
+
+async def _create_carriers(services: _Services) -> list[str]:
+    existing = await _carrier_ids(services)
+    missing = [one for one in CARRIERS if one["carrier_id"] not in existing]
+    for carrier in missing:
+        await services.request("shipping", "POST", "/v1/carriers", json=carrier, headers=new_key())
+    return [one["carrier_id"] for one in missing]
+
+
+async def _carrier_ids(services: _Services) -> set[str]:
+    ids: set[str] = set()
+    token = ""
+    while True:
+        page = await services.request("shipping", "GET", "/v1/carriers", params={"page_token": token})
+        ids.update(one["carrier_id"] for one in page["carriers"])
+        if not (token := page["next_page_token"]):
+            return ids
