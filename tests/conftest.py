@@ -18,8 +18,6 @@ import certifi
 import pytest
 import pytest_asyncio
 import redis.asyncio as redis_client
-from opentelemetry.sdk.trace import TracerProvider
-from opentelemetry.sdk.trace.export import SimpleSpanProcessor
 from opentelemetry.sdk.trace.export.in_memory_span_exporter import InMemorySpanExporter
 from redis import Redis
 
@@ -29,9 +27,8 @@ from dockyard.local.platform import Platform
 from dockyard.local.ports import free_port
 from dockyard.local.redis import RedisPlan, find_redis, start_redis, stop_redis
 from dockyard.local.services import PORTS_APART, free_offset
-from libs.telemetry.tracing import use_provider
 from libs.topology import HOST
-from tests import forked_platform
+from tests import forked_platform, tracing
 from tests.databases import Administrator
 from tests.servers import running_postgres, server_directory
 
@@ -45,6 +42,8 @@ def _without_public_authorities(*purpose: Any, **wanted: Any) -> ssl.SSLContext:
 
 _create_default_context = ssl.create_default_context
 ssl.create_default_context = _without_public_authorities
+
+tracing.install_provider()
 
 MakeDatabase = Callable[..., Awaitable[str]]
 
@@ -195,13 +194,8 @@ def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter) -> None:
 @pytest.fixture
 def spans() -> Iterator[InMemorySpanExporter]:
     """Every span that ended during the test."""
-    exporter = InMemorySpanExporter()
-    provider = TracerProvider()
-    provider.add_span_processor(SimpleSpanProcessor(exporter))
-    use_provider(provider)
-    yield exporter
-    use_provider(None)
-    provider.shutdown()
+    with tracing.recording() as exporter:
+        yield exporter
 
 
 @pytest.fixture(scope="session", name="server_directory")

@@ -36,8 +36,8 @@ FIRST_OFFSET = 1_000
 
 def recording(share: float) -> Options:
     """What records this share of its traces. Whoever receives the spans is no part of an order's cost."""
-    ratios = {name: {f"DOCKYARD_{name.upper()}_TRACE_SAMPLE_RATIO": str(share)} for name in NAMES}
-    return Options(keeps_traces=share > 0, environ=ratios)
+    sampler = {"OTEL_TRACES_SAMPLER": "parentbased_traceidratio", "OTEL_TRACES_SAMPLER_ARG": str(share)}
+    return Options(keeps_traces=share > 0, environ=dict.fromkeys(NAMES, sampler))
 
 
 # What is compared, by what it is called; the first is what the others are compared with.
@@ -73,7 +73,7 @@ class Shop:
         """Its customers order for so long."""
         tally, processes, until = Tally(), self._target.pids.values(), self._clock.monotonic() + seconds
         before = sum(tree_seconds(processes).values())
-        await closed_loop(self._target.entrances, self._orders, self._customers, until, self._clock, tally)
+        await closed_loop(self._target.entrances, self._orders, self._customers, until, self._clock, tally, traced=True)
         cpu_seconds = sum(tree_seconds(processes).values()) - before
         return Turn(cpu_seconds * 1000 / len(tally.ended), tally.latency_ms(0.5))
 

@@ -26,14 +26,16 @@ processors:
       - name: slow
         type: latency
         latency: {threshold_ms: 1000}
-      # A participant's no, or a parked saga.
-      - name: refused or parked
-        type: string_attribute
-        string_attribute: {key: dockyard.error.code, values: [.+], enabled_regex_matching: true}
+      # The order succeeded in the end, but not at the first attempt.
+      - name: retried
+        type: ottl_condition
+        ottl_condition:
+          error_mode: ignore
+          spanevent: ['name == "attempt failed" or name == "circuit breaker open" or name == "takeover"']
       # The same in every style: what the other services were told.
       - name: rejected
         type: string_attribute
-        string_attribute: {key: dockyard.message.type, values: [dockyard.events.v1.OrderRejected]}
+        string_attribute: {key: cloudevents.event_type, values: [dockyard.events.v1.OrderRejected]}
       # The caller wants to see this one: tracestate: dockyard=keep
       - name: asked for
         type: trace_state

@@ -31,10 +31,10 @@ def trace(
     which: Annotated[str, typer.Argument(metavar="ORDER", help="An order's id, or a trace's from a log.")],
     as_json: JsonOption = False,
 ) -> None:
-    """Show what every service did for an order, and when: a line for each call, transaction and message.
+    """Show an order's trace: one line for each request, saga step and message, with its timing.
 
-    A local platform keeps the traces of one new request a second, and of ten at once; `dockyard order show` tells of
-    every order. Where spans go to a collector of your own, this says which trace to look for there.
+    A local platform traces every order, except those of a benchmark. If spans are exported to your own collector, this
+    prints the trace id to look up there.
     """
     from libs.kernel.errors import NotFound
 
@@ -48,8 +48,8 @@ def trace(
     traces = _whole(home, which)
     if not traces:
         raise NotFound(
-            f"no trace of {which} was kept in {home}: there are those of one new request a second, and of ten at once, "
-            f"and the oldest are forgotten; `dockyard order show {which}` tells what happened to any order",
+            f"no trace of {which} is stored in {home}: benchmark orders are not traced, and old traces are deleted; "
+            f"`dockyard order show {which}` shows the order's timeline",
             code="no-trace",
         )
     answer({"traces": [_described(one) for one in traces]}, as_json, lambda: _shown(traces))
@@ -112,7 +112,8 @@ def _described(one: "Trace") -> dict[str, Any]:
                 "failure": row.span.failure,
                 "attributes": row.span.attributes,
                 "links": row.span.links,
-                "trace_id": row.span.trace_id,
+                "kind": row.span.kind,
+                "events": row.span.events,
             }
             for row in one.rows
         ],

@@ -148,7 +148,7 @@ class Demonstration:
         connection = Connection(host, port)
         for drawn in self._waiting:
             try:
-                self._tally.ended.append(await place_over_http(connection, host, drawn, self._clock))
+                self._tally.ended.append(await place_over_http(connection, host, drawn, self._clock, traced=True))
             except DockyardError as error:
                 self._tally.failed.append((drawn, error.message))
             self._tell("")

@@ -67,10 +67,12 @@ class Tally:
         return round(seconds[min(int(len(seconds) * quantile), len(seconds) - 1)] * 1000, 1) if seconds else 0.0
 
 
-async def place_over_http(connection: Connection, host: str, drawn: Drawn, clock: Clock) -> Ended:
+async def place_over_http(
+    connection: Connection, host: str, drawn: Drawn, clock: Clock, *, traced: bool = False
+) -> Ended:
     """Places an order and waits for its end, asking again under the same key for as long as that makes sense."""
     body = msgspec.json.encode(drawn.body)
-    request = post(host, "/v1/orders", body, key=drawn.key, wait_seconds=wait_seconds(drawn))
+    request = post(host, "/v1/orders", body, key=drawn.key, wait_seconds=wait_seconds(drawn), traced=traced)
     started = clock.monotonic()
     for tries in range(1, TRIES_MAX + 1):
         try:
@@ -138,6 +140,8 @@ async def closed_loop(
     until: float,
     clock: Clock,
     tally: Tally,
+    *,
+    traced: bool = False,
 ) -> None:
     """Keeps `concurrency` orders under way until the clock's monotonic time `until`, then lets the last ones end.
 
@@ -150,7 +154,7 @@ async def closed_loop(
             while clock.monotonic() < until:
                 drawn = next(orders)
                 try:
-                    tally.ended.append(await place_over_http(connection, host, drawn, clock))
+                    tally.ended.append(await place_over_http(connection, host, drawn, clock, traced=traced))
                 except DockyardError as error:
                     tally.failed.append((drawn, error.message))
         finally:

@@ -11,7 +11,9 @@ import httptools
 import msgspec
 
 from libs.kernel.errors import InDoubt, Unavailable
+from libs.telemetry.tracing import UNTRACED_TRACEPARENT
 
+NOT_SAMPLED = f"traceparent: {UNTRACED_TRACEPARENT}\r\n"
 # A larger answer is not one of ours.
 BODY_BYTES_MAX = 4 * 1024 * 1024
 
@@ -112,15 +114,19 @@ class Connection:
         self._exchange = None
 
 
-def post(host: str, path: str, body: bytes, *, key: str, wait_seconds: int = 0) -> bytes:
-    """A POST request as bytes, with its idempotency key and how long the answer may wait for the end."""
+def post(host: str, path: str, body: bytes, *, key: str, wait_seconds: int = 0, traced: bool = False) -> bytes:
+    """Encode a POST request with an idempotency key and an optional `Prefer: wait`.
+
+    Unless `traced`, the request carries an unsampled trace context, so that a benchmark does not measure tracing.
+    """
+    trace = "" if traced else NOT_SAMPLED
     prefer = f"Prefer: wait={wait_seconds}\r\n" if wait_seconds else ""
     head = (
         f"POST {path} HTTP/1.1\r\nHost: {host}\r\nContent-Type: application/json\r\nIdempotency-Key: {key}\r\n"
-        f"{prefer}Content-Length: {len(body)}\r\n\r\n"
+        f"{prefer}{trace}Content-Length: {len(body)}\r\n\r\n"
     )
     return head.encode("ascii") + body
 
 
 def get(host: str, path: str) -> bytes:
-    return f"GET {path} HTTP/1.1\r\nHost: {host}\r\n\r\n".encode("ascii")
+    return f"GET {path} HTTP/1.1\r\nHost: {host}\r\n{NOT_SAMPLED}\r\n".encode("ascii")

@@ -10,13 +10,9 @@ from libs.topology import NAMES, SERVICES
 
 POSTGRES_URL = "DOCKYARD_POSTGRES_URL"
 REDIS_URL = "DOCKYARD_REDIS_URL"
-OTLP_ENDPOINT = "DOCKYARD_OTLP_ENDPOINT"
+OTLP_ENDPOINTS = ("OTEL_EXPORTER_OTLP_TRACES_ENDPOINT", "OTEL_EXPORTER_OTLP_ENDPOINT")
 # Longer than anybody stops a process on purpose, to see what the others do.
 PATIENCE_SECONDS = 200.0
-
-# Ten at once: each request of somebody who tries the platform has its trace. Under load they cost next to nothing; with
-# ten a second they were a tenth of what an order costs a single customer.
-TRACES_PER_SECOND = 1
 
 
 @dataclass(frozen=True, slots=True)
@@ -50,14 +46,10 @@ def from_environ(
     patience_seconds: float = PATIENCE_SECONDS,
     replicas: Mapping[str, int] | None = None,
 ) -> Options:
-    """As the user's environment asks: without a collector of their own, some traces are kept here."""
-    collector = environ.get(OTLP_ENDPOINT, "")
-    limits = {name: f"DOCKYARD_{name.upper()}_TRACES_PER_SECOND_MAX" for name in NAMES}
-    few = {
-        name: {limit: str(TRACES_PER_SECOND)}
-        for name, limit in limits.items()
-        if not collector and limit not in environ
-    }
+    """Read the options from the environment. Unless it names an OTLP collector, traces are stored in the home."""
+    collector = next(filter(None, map(environ.get, OTLP_ENDPOINTS)), "")
+    # The local receiver accepts only gRPC.
+    protocol = {} if collector else {"OTEL_EXPORTER_OTLP_TRACES_PROTOCOL": "grpc"}
     certificates = _certificates(environ.get(TLS_DIRECTORY, ""))
     return Options(
         port_offset=port_offset,
@@ -67,7 +59,7 @@ def from_environ(
         keeps_traces=not collector,
         patience_seconds=patience_seconds,
         replicas=replicas or {},
-        environ={name: {**certificates.get(name, {}), **few.get(name, {})} for name in NAMES},
+        environ={name: {**certificates.get(name, {}), **protocol} for name in NAMES},
     )
 
 

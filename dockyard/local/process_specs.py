@@ -211,8 +211,10 @@ def service_spec(
 
 
 def inherited(environ: Mapping[str, str]) -> dict[str, str]:
-    """What a service may see of our environment: not the administrators' URLs, which are not its business."""
-    return {name: value for name, value in environ.items() if name not in (POSTGRES_URL, REDIS_URL)}
+    """Return the variables that a service inherits: not the administrators' URLs, nor one name for all services."""
+    return {
+        name: value for name, value in environ.items() if name not in (POSTGRES_URL, REDIS_URL, "OTEL_SERVICE_NAME")
+    }
 
 
 def _question(path: str) -> bytes:

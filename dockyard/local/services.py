@@ -76,15 +76,14 @@ def settings(
     fields["database_url"] = database_url
     if service.uses_redis:
         fields["redis_url"] = redis_url
-    if otlp_endpoint:
-        fields["otlp_endpoint"] = otlp_endpoint
     if service.card_key:
         fields[service.card_key] = card_keys.get(service.card_key, "")
     for field, (peer, by_grpc) in (service.peers or {}).items():
         peers = [one for one in services.values() if one.name == peer]
         several = "ipv4:" if len(peers) > 1 else ""
         fields[field] = several + ",".join(one.grpc_address for one in peers) if by_grpc else peers[0].url
-    return {f"{service.prefix}{field.upper()}": value for field, value in fields.items()}
+    variables = {f"{service.prefix}{field.upper()}": value for field, value in fields.items()}
+    return variables | ({"OTEL_EXPORTER_OTLP_ENDPOINT": otlp_endpoint} if otlp_endpoint else {})
 
 
 def new_card_keys() -> dict[str, str]:
@@ -100,7 +99,7 @@ def check_not_set(names: Mapping[str, str], environ: Mapping[str, str]) -> None:
 
     To override it silently would be worse. Everything else of DOCKYARD_<SERVICE>_* reaches the service.
     """
-    clashes = sorted(name for name in names if name in environ and not name.endswith("_OTLP_ENDPOINT"))
+    clashes = sorted(name for name in names if name in environ)
     if clashes:
         raise EnvironmentProblem(
             f"{', '.join(clashes)} is decided by `dockyard up` itself: unset it (`--port-offset N` moves ports)"

@@ -1,4 +1,4 @@
-"""Spans as the services told them."""
+"""Decode spans from OTLP export requests."""
 
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass
@@ -14,9 +14,10 @@ Value = str | int | float | bool
 
 @dataclass(frozen=True, slots=True)
 class Span:
-    """Ids are hexadecimal, times in nanoseconds since 1970. `links` are the ids of spans that it worked for as well.
+    """A finished span. Ids are hexadecimal, and times are nanoseconds since 1970.
 
-    `failure` says what went wrong; a refusal is an answer and no failure.
+    `links` maps span ids to their trace ids. `events` holds the events' names in order. `failure` describes the error
+    of a failed span, and is empty otherwise.
     """
 
     service: str
@@ -30,6 +31,8 @@ class Span:
     attributes: Mapping[str, Value]
     links: Mapping[str, str]
     failure: str
+    kind: str = "internal"
+    events: tuple[str, ...] = ()
 
 
 def read(request: ExportTraceServiceRequest) -> Iterator[Span]:
@@ -53,7 +56,9 @@ def _span(service: str, one: trace_pb2.Span) -> Span:
         state=one.trace_state,
         attributes=attributes,
         links={link.span_id.hex(): link.trace_id.hex() for link in one.links},
-        failure=(one.status.message or str(attributes.get(names.ERROR_CODE, "failed"))) if has_failed else "",
+        failure=(one.status.message or str(attributes.get(names.ERROR_TYPE, "failed"))) if has_failed else "",
+        kind=trace_pb2.Span.SpanKind.Name(one.kind).removeprefix("SPAN_KIND_").lower(),
+        events=tuple(event.name for event in one.events),
     )
 
 

@@ -1,5 +1,6 @@
 """A trace as people read it: a line a span, callers before whom they called, and beside it when it happened."""
 
+from collections import Counter
 from collections.abc import Iterator
 
 from rich.console import Console, ConsoleOptions, RenderResult
@@ -11,18 +12,8 @@ from dockyard.traces.trace import Row, Trace
 from libs.telemetry import names
 
 NS_PER_MS = 1_000_000
-# What of a span is worth a place on its line, in this order.
-TOLD = (
-    names.HTTP_METHOD,
-    names.HTTP_ROUTE,
-    names.HTTP_STATUS,
-    names.RPC_METHOD,
-    names.SAGA_STEP,
-    names.COMMAND_STEP,
-    names.COMMAND_OPERATION,
-    names.BATCH_NAME,
-    names.MESSAGE_TYPE,
-)
+# The attributes that follow a span's name.
+SHOWN = (names.HTTP_STATUS, names.COORDINATION, names.ORDER_STATUS, names.SAGA_OUTCOME)
 # Deeper spans are not moved further to the right.
 DEPTH_MAX = 20
 # A name with its details has room for most; what is left is for bars, unless that is too little to tell anything.
@@ -43,7 +34,7 @@ class Waterfall:
     def __rich_console__(self, console: Console, options: ConsoleOptions) -> RenderResult:
         cells = min(options.max_width - len(HEAD) - NAME_CELLS, BAR_CELLS_MAX)
         cells = cells if cells >= BAR_CELLS_MIN else 0
-        yield Text(f"{HEAD}{' ' * (cells + 2 if cells else 0)}what happened", "dim")
+        yield Text(f"{HEAD}{' ' * (cells + 2 if cells else 0)}service and span", "dim")
         for row in self._trace.rows:
             told = self._told(row, cells)
             yield from _within(told, options.max_width) if console.is_terminal else (told,)
@@ -58,15 +49,13 @@ class Waterfall:
         text.append(" " * min(row.depth, DEPTH_MAX))
         text.append(printable(span.service), "bold")
         text.append(f" {printable(span.name)}")
-        text.append(
-            "".join(f" {_short(str(span.attributes[name]))}" for name in TOLD if name in span.attributes), "dim"
-        )
-        if row.is_shared:
-            text.append(" (for several orders)", "dim")
+        shown = (str(span.attributes[name]) for name in SHOWN if name in span.attributes)
+        text.append("".join(f" {printable(value)}" for value in shown), "dim")
+        if span.events:
+            counted = (name if count == 1 else f"{name} ×{count}" for name, count in Counter(span.events).items())
+            text.append(f" [{printable(', '.join(counted))}]", "yellow")
         if span.failure:
             text.append(f" failed: {printable(span.failure)}", "red")
-        elif names.ERROR_CODE in span.attributes:
-            text.append(f" said no: {printable(str(span.attributes[names.ERROR_CODE]))}", "yellow")
         text.truncate(SPAN_CELLS_MAX, overflow="ellipsis")
         return text
 
@@ -75,11 +64,6 @@ class Waterfall:
         start = min((row.span.began_ns - self._trace.began_ns) * cells // whole, cells - 1)
         end = (row.span.ended_ns - self._trace.began_ns) * cells // whole
         return " " * start + BAR * max(end - start, 1)
-
-
-def _short(value: str) -> str:
-    """Names of the contracts without their packages: `PaymentService/Execute`, `OrderConfirmed`."""
-    return printable(value.rpartition(".")[2] if value.startswith("dockyard.") else value.removeprefix("OPERATION_"))
 
 
 def _within(told: Text, width: int) -> Iterator[Text]:

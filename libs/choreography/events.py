@@ -6,6 +6,7 @@ from datetime import datetime
 from typing import Any
 
 from google.protobuf.message import DecodeError, Message
+from opentelemetry.trace import INVALID_SPAN, Span
 
 from dockyard_contracts.events.v1 import events_pb2
 from libs.choreography.rules import Part, Rule
@@ -29,6 +30,7 @@ class Reaction:
     event: Any
     order_id: str
     traceparent: str
+    span: Span = INVALID_SPAN
 
 
 def concerns(part: Part, delivery: Delivery) -> bool:
@@ -57,7 +59,7 @@ def reactions(part: Part, deliveries: Sequence[Delivery]) -> list[Reaction]:
             name = delivery.type.removeprefix(PACKAGE)
             event, rule = MESSAGES[name].FromString(delivery.data), part.on(name)
             if not (rule.refused and _is_too_late(event, delivery.age_seconds)):
-                found.append(Reaction(rule, event, delivery.subject, delivery.traceparent))
+                found.append(Reaction(rule, event, delivery.subject, delivery.traceparent, delivery.span))
     return found
 
 

@@ -17,6 +17,7 @@ from libs.messaging.outbox import Outbox
 from libs.messaging.stragglers import AfterCommit
 from libs.runtime.clock import Clock, Ids
 from libs.runtime.connection import Connection
+from libs.telemetry.tracing import record_error
 
 C = TypeVar("C")
 R = TypeVar("R")
@@ -90,6 +91,7 @@ class Reactor(Generic[C, R]):
 
     async def apply(self, connection: Connection, deliveries: Sequence[Delivery]) -> AfterCommit:
         """Raises UndoRefused, DecodeError, and what the database says when the same may be tried again."""
+        rejections: list[tuple[Reaction, Refused]] = []
         for together in rounds(deliveries):
             asked = reactions(self._part, together)
             outcomes = await self._outcomes(connection, commands_of(self._effects, asked))
@@ -98,7 +100,14 @@ class Reactor(Generic[C, R]):
                 for reaction, outcome in zip(asked, outcomes, strict=True)
             ]
             await Outbox(connection).add(self._announcer.events(told))
-        return self._publish
+            rejections += [(reaction, outcome) for reaction, outcome, _ in told if isinstance(outcome, Refused)]
+        return partial(self._committed, rejections)
+
+    def _committed(self, rejections: Sequence[tuple[Reaction, Refused]]) -> None:
+        """Mark rejections in the trace only now: a transaction that is retried may have another outcome."""
+        for reaction, rejection in rejections:
+            record_error(reaction.span, rejection)
+        self._publish()
 
     async def _outcomes(self, connection: Connection, commands: Sequence[C | Refused]) -> list[R | DockyardError]:
         had = iter(await self._execute(connection, [one for one in commands if not isinstance(one, Refused)]))

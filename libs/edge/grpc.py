@@ -2,7 +2,8 @@
 
 import asyncio
 import math
-from collections.abc import Awaitable, Callable, Iterable, Sequence
+from collections.abc import Awaitable, Callable, Iterable, Iterator, Sequence
+from contextlib import contextmanager
 from typing import Any, NoReturn, cast
 
 import grpc
@@ -11,6 +12,7 @@ from google.protobuf.message import DecodeError
 from google.rpc import code_pb2
 from grpc_health.v1 import health, health_pb2, health_pb2_grpc
 from grpc_status import rpc_status
+from opentelemetry import propagate, trace
 from opentelemetry.trace import SpanKind
 
 from libs.edge.grpc_errors import code_of, rich_status
@@ -28,7 +30,7 @@ from libs.runtime.connections import Connections
 from libs.runtime.request_context import Priority, RequestContext, received, serving
 from libs.telemetry import metrics, names
 from libs.telemetry.logs import get_logger
-from libs.telemetry.tracing import current_ids, span, start_root, start_unsampled, trace_of
+from libs.telemetry.tracing import add_error_event, current_ids, mark_failed, tracer, unsampled_trace, use_context
 
 # What is asked, as over HTTP. Read, a message may take thirty times as much memory.
 REQUEST_BYTES_MAX = 256 * 1024
@@ -53,6 +55,8 @@ CONNECTIONS_MAX = 1_000
 CALLS_MAX = 256
 # In milliseconds (gRPC proposal A6).
 PUSHBACK = "grpc-retry-pushback-ms"
+# The status codes that mark a server span as failed, according to OpenTelemetry's conventions for gRPC.
+SERVER_ERRORS = frozenset({"UNKNOWN", "DEADLINE_EXCEEDED", "UNIMPLEMENTED", "INTERNAL", "UNAVAILABLE", "DATA_LOSS"})
 
 log = get_logger(__name__)
 _monotonic = SystemClock().monotonic
@@ -106,39 +110,65 @@ def _reading(read: Callable[[bytes], Any]) -> Callable[[bytes], Any]:
 
 
 def _guarded(method: str, behaviour: Method, priority: Priority) -> Method:
-    attributes = {names.RPC_METHOD: method}
     seconds = metrics.GRPC_SECONDS.labels(method)
     # Each command of a batch is checked, and refused, by itself (batch_rpc).
     is_batch = method.endswith("/ExecuteBatch")
-    # Asked every few seconds by whoever watches us: it makes no traces.
-    is_watching = method.startswith(f"{health.SERVICE_NAME}/")
+    is_health_check = method.startswith(f"{health.SERVICE_NAME}/")
 
     async def guarded(request: Any, context: Context) -> Any:
         metadata = context.invocation_metadata() or ()
-        root = start_unsampled() if is_watching else start_root(*trace_of(metadata))
+        traced = use_context(unsampled_trace()) if is_health_check else _server_span(method, metadata)
         asked = _request_of(metadata, context, priority)
-        with seconds.time(), root, serving(asked):
+        with seconds.time(), traced, serving(asked):
             try:
                 if not is_batch:
                     asked.check()
-                with span(names.GRPC_SERVE, kind=SpanKind.SERVER, attributes=attributes):
-                    if isinstance(request, Invalid):
-                        raise request
-                    if not is_batch:
-                        check_fields(request)
-                    response = await behaviour(request, context)
+                if isinstance(request, Invalid):
+                    raise request
+                if not is_batch:
+                    check_fields(request)
+                response = await behaviour(request, context)
             except grpc.aio.AbortError:
                 raise
             except NotImplementedError:
                 # What generated stubs do with a method of the contract that nobody wrote.
-                metrics.GRPC_CALLS.labels(method, "UNIMPLEMENTED").inc()
+                _record_status(method, "UNIMPLEMENTED")
                 await context.abort(grpc.StatusCode.UNIMPLEMENTED, f"{method} is not implemented")
             except Exception as error:  # noqa: BLE001  (the outermost loop of a call: nothing internal leaves)
                 await _abort(method, context, error)
-        metrics.GRPC_CALLS.labels(method, "OK").inc()
+            _record_status(method, "OK")
         return response
 
     return guarded
+
+
+@contextmanager
+def _server_span(method: str, metadata: Iterable[tuple[str, str | bytes]]) -> Iterator[None]:
+    """Continue the client's trace, or start one. `_record_status` sets the span's status."""
+    headers: dict[str, str] = {}
+    for name, value in metadata:
+        if isinstance(value, str):
+            headers[name] = f"{headers[name]},{value}" if name in headers else value
+    with (
+        use_context(propagate.extract(headers)),
+        tracer.start_as_current_span(
+            method,
+            kind=SpanKind.SERVER,
+            attributes={names.RPC_SYSTEM: "grpc", names.RPC_METHOD: method},
+            record_exception=False,
+            set_status_on_exception=False,
+        ),
+    ):
+        yield
+
+
+def _record_status(method: str, code: str, message: str = "") -> None:
+    """Count the call, and set its gRPC status on the current span."""
+    metrics.GRPC_CALLS.labels(method, code).inc()
+    span = trace.get_current_span()
+    span.set_attribute(names.RPC_STATUS, code)
+    if code in SERVER_ERRORS:
+        mark_failed(span, code, message)
 
 
 def _request_of(metadata: Iterable[tuple[str, str | bytes]], context: Context, priority: Priority) -> RequestContext:
@@ -154,7 +184,8 @@ async def _abort(method: str, context: Context, error: Exception) -> NoReturn:
         log.error("call failed", exc_info=error, extra={"method": method})
         error = DockyardError("the error is logged under this trace id", details={"trace_id": current_ids()[0]})
     status = rich_status(error)
-    metrics.GRPC_CALLS.labels(method, code_pb2.Code.Name(status.code)).inc()
+    add_error_event(trace.get_current_span(), names.REJECTED, error.code, error.message)
+    _record_status(method, code_pb2.Code.Name(status.code), error.message)
     await context.abort_with_status(_with_pushback(rpc_status.to_status(status), retry_after(error)))
     raise AssertionError("a call goes on after its end")
 

@@ -1,9 +1,12 @@
 """Calls to services over gRPC: a channel that comes back, and one call with its deadline, trace and errors."""
 
 from collections.abc import Awaitable, Callable
+from functools import cache
 from typing import Any, TypeVar, cast
 
 import grpc
+from google.protobuf.descriptor import Descriptor
+from opentelemetry import propagate
 from opentelemetry.trace import SpanKind
 
 from libs.edge import grpc as grpc_server
@@ -13,7 +16,7 @@ from libs.edge.grpc_errors import call_error
 from libs.edge.renewed_channel import RenewedChannel
 from libs.runtime.request_context import current_request
 from libs.telemetry import names
-from libs.telemetry.tracing import span, trace_headers
+from libs.telemetry.tracing import child_span
 
 RECONNECT_MS_MAX = 500
 
@@ -48,9 +51,20 @@ async def call(method: Callable[..., Awaitable[R]], request: Any, seconds: float
 
     Raises the peer's error, Unavailable or InDoubt.
     """
-    with span(names.GRPC_CALL, kind=SpanKind.CLIENT):
-        metadata = (*trace_headers(with_baggage=True).items(), *current_request().headers)
+    name = _method_taking(request.DESCRIPTOR)
+    with child_span(name, kind=SpanKind.CLIENT, attributes={names.RPC_SYSTEM: "grpc", names.RPC_METHOD: name}):
+        headers = dict(current_request().headers)
+        propagate.inject(headers)
         try:
-            return await method(request, timeout=seconds, metadata=metadata)
+            return await method(request, timeout=seconds, metadata=tuple(headers.items()))
         except grpc.aio.AioRpcError as error:
             raise call_error(error) from error
+
+
+@cache
+def _method_taking(request: Descriptor) -> str:
+    """Return the full name of the method that takes this request. A stub's methods do not expose their names."""
+    methods = (method for service in request.file.services_by_name.values() for method in service.methods)
+    return next(
+        (f"{one.containing_service.full_name}/{one.name}" for one in methods if one.input_type is request), "grpc"
+    )

@@ -57,14 +57,14 @@ class Exchange:
         self._request = request
         self._streams: deque[_Stream] = deque()
 
-    async def ask(self, commands: Sequence[Any], seconds: float, traceparent: str = "") -> tuple[Sequence[Any], int]:
+    async def ask(self, commands: Sequence[Any], seconds: float) -> tuple[Sequence[Any], int]:
         """Their answers in the same order, and when the peer gave them by its own clock, in ms.
 
         For one that the peer calls slow there is a future, which fails as this does: StreamLost, Unavailable when they
         were certainly not sent, and InDoubt when the answers take longer than so many `seconds`.
         """
         stream, asked = self._next(), _Asked(len(commands))
-        first = stream.send(commands, asked, traceparent)
+        first = stream.send(commands, asked)
         loop = asyncio.get_running_loop()
         until = loop.time() + seconds
         try:
@@ -124,12 +124,12 @@ class _Stream:
         if self._is_ending and self._was_given_up and not self._asked:
             self._call.cancel()
 
-    def send(self, commands: Sequence[Any], asked: _Asked, traceparent: str) -> int:
+    def send(self, commands: Sequence[Any], asked: _Asked) -> int:
         """The number of the first of them."""
         first = self._numbers
         self._numbers += len(commands)
         self._asked.update((first + at, (asked, at)) for at in range(len(commands)))
-        self._unsent.append(self._request(commands=commands, first_number=first, traceparent=traceparent))
+        self._unsent.append(self._request(commands=commands, first_number=first))
         self._has_more.set()
         return first
 

@@ -4,6 +4,7 @@ import hashlib
 import os
 import re
 from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
+from contextlib import nullcontext
 from functools import cached_property, lru_cache
 from typing import Annotated, Any
 
@@ -11,7 +12,6 @@ import msgspec
 from fastapi import APIRouter, FastAPI, Header, Request, Response
 from fastapi.exceptions import RequestValidationError
 from fastapi.routing import iter_route_contexts
-from opentelemetry.trace import Span, SpanKind, Status, StatusCode
 from starlette.exceptions import HTTPException
 from starlette.requests import ClientDisconnect
 from starlette.types import ASGIApp, Message, Receive, Scope, Send
@@ -33,9 +33,9 @@ from libs.kernel.fields import FIELDS
 from libs.runtime import behind
 from libs.runtime.clock import SystemClock
 from libs.runtime.request_context import NOBODY, REQUEST, Priority, RequestContext, serving
-from libs.telemetry import metrics, names
+from libs.telemetry import metrics
 from libs.telemetry.logs import get_logger
-from libs.telemetry.tracing import is_recording, span, start_root, start_unsampled, trace_of
+from libs.telemetry.tracing import unsampled_trace, use_context
 
 DOCKYARD_POSITION = "Dockyard-Position"
 DOCKYARD_AFTER = "Dockyard-After"
@@ -49,8 +49,7 @@ COUNTED_MAX = 1_000
 log = get_logger(__name__)
 
 _KNOWN_METHODS = frozenset(METHODS)
-# Asked every few seconds by whoever watches us: these make no traces.
-_WATCHING = frozenset({"/healthz", "/readyz", "/metrics"})
+_PROBES = frozenset({"/healthz", "/readyz", "/metrics"})
 _SAFE = frozenset({"GET", "HEAD"})
 _PREFER_WAIT = re.compile(r"(?:^|,)\s*wait\s*=\s*\"?(\d{1,6}(?:\.\d+)?)\"?", re.IGNORECASE)
 _monotonic = SystemClock().monotonic
@@ -88,8 +87,8 @@ def _application(
         redoc_url=None,
         # A redirect would lead wherever the request's Host header says.
         redirect_slashes=False,
-        # Spans and metrics are ours, below; the framework's own would be the same request a second time.
-        telemetry={"tracing": False, "metrics": False, "logs": False},
+        # FastAPI creates the server span. Metrics go to Prometheus, and logs to standard error.
+        telemetry={"operation_spans": False, "metrics": False, "logs": False, "exclude": _is_probe},
         # The names that generated clients give their functions.
         generate_unique_id_function=lambda route: route.name,
     )
@@ -150,7 +149,7 @@ def _metrics() -> APIRouter:
 
 
 class _Entrance:
-    """Around every request: its trace, its metrics, and the last answer to whatever went wrong."""
+    """Around every request: its metrics, and the last answer to whatever went wrong."""
 
     def __init__(self, app: ASGIApp, priority: Priority) -> None:
         self._app = app
@@ -162,15 +161,8 @@ class _Entrance:
             return
         began = _monotonic() - waited_seconds(scope)
         request = _request_of(scope, self._priority, began)
-        root = start_unsampled() if scope["path"] in _WATCHING else start_root(*trace_of(scope["headers"]))
-        with root, serving(request):
-            if is_recording():
-                attributes = {names.HTTP_METHOD: _method(scope)}
-                with span(names.HTTP_REQUEST, kind=SpanKind.SERVER, attributes=attributes) as current:
-                    status = await self._serve(scope, receive, send)
-                    _describe(current, scope, status)
-            else:
-                status = await self._serve(scope, receive, send)
+        with use_context(unsampled_trace()) if _is_probe(scope) else nullcontext(), serving(request):
+            status = await self._serve(scope, receive, send)
         # Whatever we said then, nobody heard it.
         _count(scope, CLIENT_LEFT if request.caller.has_left and status >= 500 else status, began)
 
@@ -235,12 +227,9 @@ def _expect_requests(app: FastAPI) -> None:
                     metrics.HTTP_REQUESTS.labels(method, path, status)
 
 
-def _describe(current: Span | None, scope: Scope, status: int) -> None:
-    if current is not None:
-        current.set_attribute(names.HTTP_ROUTE, _route(scope))
-        current.set_attribute(names.HTTP_STATUS, status)
-        if status >= 500:
-            current.set_status(Status(StatusCode.ERROR))
+def _is_probe(scope: Scope) -> bool:
+    """Return whether the request is a health check or a metrics scrape. These are not traced."""
+    return scope["path"] in _PROBES
 
 
 def _route(scope: Scope) -> str:

@@ -8,6 +8,7 @@ from urllib.parse import quote
 import msgspec
 from fastapi import Request, Response
 from fastapi.exceptions import RequestValidationError
+from opentelemetry import trace
 from pydantic import BaseModel
 from starlette.exceptions import HTTPException
 from starlette.routing import Match
@@ -28,7 +29,8 @@ from libs.kernel.errors import (
     retry_after,
 )
 from libs.kernel.fields import FIELDS
-from libs.telemetry.tracing import current_ids
+from libs.telemetry import names
+from libs.telemetry.tracing import add_error_event, current_ids
 
 PROBLEM = "application/problem+json"
 IDEMPOTENCY_KEY = "Idempotency-Key"
@@ -130,6 +132,7 @@ async def on_dockyard_error(request: Request, error: Exception) -> Response:
     assert isinstance(error, DockyardError)
     if status_of(error) == 500:
         raise error  # a bug of ours: logged and answered like every other, by the entrance
+    add_error_event(trace.get_current_span(), names.REJECTED, error.code, error.message)
     return problem_of(error, request.scope["path"])
 
 

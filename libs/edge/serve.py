@@ -20,6 +20,7 @@ from typing import Generic, TypeVar
 import grpc
 import uvloop
 from fastapi import FastAPI
+from opentelemetry import trace
 
 from libs.edge.admission import Admission
 from libs.edge.certificates import Certificates, certificates_in
@@ -31,7 +32,8 @@ from libs.runtime.clock import SystemClock
 from libs.runtime.loops import KeptLoop, Loop, named
 from libs.runtime.settings import DatabaseSettings, ServiceSettings, SettingsInvalid, load
 from libs.telemetry.logs import configure_logging, get_logger
-from libs.telemetry.tracing import configure_tracing
+from libs.telemetry.provider import TracingConfigError, create_tracer_provider
+from libs.telemetry.tracing import UNTRACED, use_context
 
 __all__ = ["Entrances", "Loop", "Process", "main"]
 
@@ -114,17 +116,16 @@ def main(process: Process[S], arguments: Sequence[str]) -> int:
             configure_logging(process.name, "INFO")
             return _run(process.name, lambda: _migrate(url, process.migrations))
         settings = load(process.settings, process.prefix, os.environ)
-    except SettingsInvalid as error:
+        configure_logging(process.name, settings.log_level)
+        tracer_provider = create_tracer_provider(process.name)
+    except (SettingsInvalid, TracingConfigError) as error:
         return _say(f"{process.name}: {error}", EXIT_SETTINGS)
-    configure_logging(process.name, settings.log_level)
     failpoints.arm(settings.failpoint)
-    flush_traces = configure_tracing(
-        process.name, settings.otlp_endpoint, settings.trace_sample_ratio, settings.traces_per_second_max
-    )
+    trace.set_tracer_provider(tracer_provider)
     try:
         return _run(process.name, lambda: _serve(process, settings))
     finally:
-        flush_traces()
+        tracer_provider.shutdown()
 
 
 def _run(name: str, work: Callable[[], "Awaitable[None]"]) -> int:
@@ -259,7 +260,8 @@ async def _drain(entrances: Entrances, loops: Collection["asyncio.Task[None]"], 
 async def _keep(name: str, loop: Loop, ending: Ending) -> None:
     """Runs a loop until it is cancelled; what no loop can heal ends the process, as gently as a signal does."""
     try:
-        await KeptLoop(name, loop, SystemClock(), FINAL).run()
+        with use_context(UNTRACED):
+            await KeptLoop(name, loop, SystemClock(), FINAL).run()
     except FINAL as error:
         log.exception("the process cannot go on", extra={"loop": name})
         if not ending.done():

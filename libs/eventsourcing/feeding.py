@@ -19,9 +19,7 @@ from libs.runtime.database import Database
 from libs.runtime.database_failures import sqlstate
 from libs.runtime.optimism import Optimism
 from libs.runtime.sql import Locking, texts
-from libs.telemetry import names
 from libs.telemetry.logs import get_logger
-from libs.telemetry.tracing import is_recording, span, start_root, together
 
 PROJECTIONS_DDL = (
     """
@@ -163,8 +161,8 @@ class Feeding:
         return stretch
 
     async def _advance(self) -> tuple[Stretch, Aside]:
-        done = await self._optimism.attempt(lambda: self._advance_in(self._database.optimistic(), self._feed))
-        return done.result if done else await self._advance_in(self._database.transaction(), self._feed)
+        done = await self._optimism.attempt(lambda: self._advance_in(self._database.optimistic(), self._apply))
+        return done.result if done else await self._advance_in(self._database.transaction(), self._apply)
 
     async def _advance_in(self, opened: AbstractAsyncContextManager[Connection], feed: Apply) -> tuple[Stretch, Aside]:
         async with opened as connection:
@@ -216,7 +214,7 @@ class Feeding:
         """Whether these events of one stream could be applied; it is set aside if not."""
         try:
             async with connection.savepoint():
-                await self._feed(connection, events)
+                await self._apply(connection, events)
         except Exception as error:
             if not _is_of_an_event(error):
                 raise
@@ -225,17 +223,6 @@ class Feeding:
             await connection.execute(SET_ASIDE, {"name": self._name, "stream_id": stream_id, "reason": reason})
             return False
         return True
-
-    async def _feed(self, connection: Connection, events: Sequence[Recorded]) -> None:
-        if not is_recording():
-            await self._apply(connection, events)
-            return
-        parent, links = together(event.traceparent for event in events if event.traceparent)
-        with (
-            start_root(parent),
-            span(names.PROJECT, attributes={names.BATCH_NAME: self._name}, links=links),
-        ):
-            await self._apply(connection, events)
 
 
 def _is_of_an_event(error: Exception) -> bool:

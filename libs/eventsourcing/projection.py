@@ -5,20 +5,22 @@ read model is eventually consistent. A client that needs to read its own write w
 """
 
 import asyncio
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 
 from libs.eventsourcing.feeding import UNFED, Apply, Aside, Feeding
 from libs.eventsourcing.position import START, not_ours
 from libs.eventsourcing.progress import Progress
-from libs.eventsourcing.store import PostgresEventStore, Stretch
+from libs.eventsourcing.store import PostgresEventStore, Recorded, Stretch
 from libs.kernel.errors import InDoubt, Unavailable
 from libs.runtime import behind
 from libs.runtime.beats import until_beat
 from libs.runtime.clock import Clock
+from libs.runtime.connection import Connection
 from libs.runtime.database import Database
 from libs.runtime.stillness import Still
-from libs.telemetry import metrics
+from libs.telemetry import metrics, names
 from libs.telemetry.logs import get_logger
+from libs.telemetry.tracing import batch_context, restore_context, start_child, use_context
 
 # How long a projector sleeps when nobody nudges it: while something waits for a writer that may give up or for another
 # try, and when it is idle, or another one feeds the view.
@@ -51,7 +53,7 @@ class Projector:
         # Readers who wait for a position.
         self._awaited = 0
         self._moved = asyncio.Condition()
-        self._feeding = Feeding(database, name, apply)
+        self._feeding = Feeding(database, name, _traced(name, apply))
         self._still = Still[tuple[Stretch, Aside]](database, UNFED)
         self._is_idle = False
         self._progress = Progress(clock.monotonic())
@@ -162,3 +164,22 @@ async def _set_within(event: asyncio.Event, seconds: float) -> None:
             await event.wait()
     except TimeoutError:
         return
+
+
+def _traced(view: str, apply: Apply) -> Apply:
+    """Wrap `apply` so that each event gets a span `project <type>` in the trace that recorded the event.
+
+    A batch that fails is applied again, so its spans are not exported.
+    """
+
+    async def traced(connection: Connection, events: Sequence[Recorded]) -> None:
+        spans = [
+            start_child(f"project {one.type}", restore_context(one.traceparent), attributes={names.PROJECTION: view})
+            for one in events
+        ]
+        with use_context(batch_context(spans)):
+            await apply(connection, events)
+        for span in spans:
+            span.end()
+
+    return traced

@@ -16,6 +16,7 @@ from libs.messaging.inbox import Inbox
 from libs.messaging.stragglers import AfterCommit, Apply, Stragglers
 from libs.messaging.streams import streams_read, topic_of
 from libs.messaging.topics import read_by
+from libs.messaging.tracing import processing
 from libs.messaging.waiting import WaitingMessages
 from libs.runtime.beats import until_beat
 from libs.runtime.clock import Clock
@@ -26,7 +27,6 @@ from libs.runtime.optimism import Optimism
 from libs.runtime.persistence import again_and_again
 from libs.telemetry import metrics, names
 from libs.telemetry.logs import get_logger
-from libs.telemetry.tracing import is_recording, span
 
 # Messages of one stream in one transaction; a group reads up to sixteen streams.
 BATCH_ROWS_MAX = 50
@@ -130,14 +130,15 @@ class Consumer:
     async def _take(self, deliveries: Sequence[Delivery]) -> bool:
         """Applies these, or sets them aside; False when another process of the group has applied some of them."""
         try:
-            try:
-                await self._apply_together(deliveries)
-            except Overtaken:
-                raise
-            except Exception as error:  # noqa: BLE001  (whatever an effect raises: each message has its own turn then)
-                # If it was the database that went away, this fails as well, and the same is read again.
-                self._tell_aside(deliveries, error)
-                await self._set_aside(deliveries, _reason(error))
+            with processing(self._group, deliveries) as traced:
+                try:
+                    await self._apply_together(traced)
+                except Overtaken:
+                    raise
+                except Exception as error:  # noqa: BLE001  (after any error, each message is retried alone)
+                    # If the database is unavailable this fails too, and the same messages are read again.
+                    self._tell_aside(traced, error)
+                    await self._set_aside(traced, _reason(error))
         except Overtaken:
             return False
         return True
@@ -191,6 +192,8 @@ class Consumer:
     def _tell_aside(self, deliveries: Sequence[Delivery], error: Exception) -> None:
         extra = {"group": self._group, "messages": len(deliveries), "error": repr(error)}
         log.info("a batch is set aside", extra=extra)
+        for delivery in deliveries:
+            delivery.span.add_event(names.DEFERRED, {names.ERROR_TYPE: type(error).__name__})
 
     async def _set_aside(self, deliveries: Sequence[Delivery], error: str) -> None:
         """Raises Overtaken as well."""
@@ -200,11 +203,6 @@ class Consumer:
         self.stragglers.nudge()
 
     async def _effect(self, connection: Connection, deliveries: Sequence[Delivery]) -> AfterCommit:
-        if is_recording():
-            for delivery in deliveries:
-                attributes = {names.MESSAGE_ID: delivery.id, names.MESSAGE_TYPE: delivery.type}
-                with span(names.CONSUME, traceparent=delivery.traceparent or None, attributes=attributes):
-                    pass
         return partial(self._applied, deliveries, await self._apply(connection, deliveries))
 
     def _applied(self, deliveries: Sequence[Delivery], after_commit: AfterCommit | None) -> None:

@@ -3,6 +3,7 @@
 from datetime import datetime
 
 import msgspec
+from opentelemetry.trace import INVALID_SPAN, Span
 
 
 class OutgoingEvent(msgspec.Struct, frozen=True):
@@ -21,7 +22,8 @@ class OutgoingEvent(msgspec.Struct, frozen=True):
 class Delivery(msgspec.Struct, frozen=True):
     """An event as a consumer gets it: the `number`-th of its `stream`, counted from one without gaps.
 
-    How long it had been at the broker is by the broker's own clock; 0 where that is not known.
+    How long it had been at the broker is by the broker's own clock; 0 where that is not known. `span` is the
+    consumer's span while the event is processed.
     """
 
     id: str
@@ -35,3 +37,4 @@ class Delivery(msgspec.Struct, frozen=True):
     stream: str
     number: int
     age_seconds: float = 0.0
+    span: Span = INVALID_SPAN

@@ -11,10 +11,12 @@ from dataclasses import dataclass
 
 from sqlalchemy import text
 
+from libs.kernel.errors import DockyardError
 from libs.messaging.broker import Kept, Publisher
 from libs.messaging.event import OutgoingEvent
 from libs.messaging.streams import streams_written, topic_of
 from libs.messaging.topics import published_by
+from libs.messaging.tracing import start_publish
 from libs.runtime import behind
 from libs.runtime.beats import until_beat
 from libs.runtime.clock import Clock
@@ -22,9 +24,9 @@ from libs.runtime.database import Database
 from libs.runtime.failpoints import declare, failpoint
 from libs.runtime.persistence import again_and_again
 from libs.runtime.sql import bigints, texts
-from libs.telemetry import metrics, names
+from libs.telemetry import metrics
 from libs.telemetry.logs import get_logger
-from libs.telemetry.tracing import is_recording, span, together
+from libs.telemetry.tracing import batch_context, record_error, use_context
 
 # Events of one stream in one message to the broker: bounds it to some hundred kilobytes.
 BATCH_ROWS_MAX = 200
@@ -319,7 +321,7 @@ class Relay:
             return 0
         events = [event for _, added in batches.values() for event in added]
         failpoint(BEFORE_PUBLISH)
-        ends = await self._publish(batches, events)
+        ends = await self._publish(batches)
         failpoint(AFTER_PUBLISH)
         published = {stream for stream, (after, added) in batches.items() if ends[stream] == after + len(added)}
         if len(published) < len(batches):
@@ -351,14 +353,21 @@ class Relay:
             events.append(OutgoingEvent(*event))
         return found
 
-    async def _publish(
-        self, batches: Mapping[str, tuple[int, Sequence[OutgoingEvent]]], events: Sequence[OutgoingEvent]
-    ) -> Mapping[str, int]:
-        if not is_recording():
-            return await self._broker.add(batches)
-        parent, links = together(event.traceparent for event in events if event.traceparent)
-        with span(names.PUBLISH, traceparent=parent, links=links, attributes={names.BATCH_ROWS: len(events)}):
-            return await self._broker.add(batches)
+    async def _publish(self, batches: Mapping[str, tuple[int, Sequence[OutgoingEvent]]]) -> Mapping[str, int]:
+        """Add the events to their streams, each with its producer span. Return the broker's response."""
+        started = {stream: [start_publish(event) for event in events] for stream, (_, events) in batches.items()}
+        traced = {stream: (after, [event for event, _ in started[stream]]) for stream, (after, _) in batches.items()}
+        spans = [span for pairs in started.values() for _, span in pairs]
+        try:
+            with use_context(batch_context(spans)):
+                return await self._broker.add(traced)
+        except DockyardError as error:
+            for span in spans:
+                record_error(span, error)
+            raise
+        finally:
+            for span in spans:
+                span.end()
 
     async def _wait(self) -> None:
         """Until something was committed here, or it is time to look."""

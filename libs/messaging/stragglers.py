@@ -2,10 +2,12 @@
 
 import asyncio
 from collections.abc import Awaitable, Callable, Sequence
+from contextlib import ExitStack
 from dataclasses import dataclass
 
 from libs.kernel.errors import InDoubt, Unavailable
 from libs.messaging.event import Delivery
+from libs.messaging.tracing import processing
 from libs.messaging.waiting import WaitingMessages
 from libs.runtime import behind
 from libs.runtime.beats import until_beat
@@ -121,13 +123,14 @@ class Stragglers:
 
     async def _try(self, places: Sequence[int], patience_ms: int) -> bool:
         """Whether any is applied; False when somebody else has them at this moment."""
-        async with self._database.transaction() as connection:
-            deliveries = await WaitingMessages(connection, self._group).take(places, patience_ms)
-            if not deliveries:
-                return False
-            after_commit = await self._apply(connection, deliveries)
-        if after_commit is not None:
-            after_commit()
+        with ExitStack() as spans:
+            async with self._database.transaction() as connection:
+                deliveries = await WaitingMessages(connection, self._group).take(places, patience_ms)
+                if not deliveries:
+                    return False
+                after_commit = await self._apply(connection, spans.enter_context(processing(self._group, deliveries)))
+            if after_commit is not None:
+                after_commit()
         return True
 
     async def _blame(self, place: int, error: Exception) -> None:

@@ -7,13 +7,10 @@ from collections.abc import AsyncIterable, Awaitable, Callable, Collection
 from statistics import median
 from typing import Any, Generic, TypeVar
 
-from opentelemetry.trace import SpanKind
-
 from libs.kernel.errors import Invalid
 from libs.participant.wire import COMMANDS_MAX, Execute, answer
 from libs.runtime.clock import Clock
-from libs.telemetry import metrics, names
-from libs.telemetry.tracing import span, start_root
+from libs.telemetry import metrics
 
 # Of one stream: commands without a result, or whose result its caller has not taken. More of them wait at their caller.
 UNDER_WAY_MAX = 8192
@@ -50,7 +47,6 @@ class CommandStream(Generic[R]):
         method = _answered_with(response.DESCRIPTOR)
         self._seconds = metrics.GRPC_SECONDS.labels(method)
         self._served = metrics.GRPC_CALLS.labels(method, "OK")
-        self._attributes = {names.RPC_METHOD: method}
         self._slow_seconds_max = slow_seconds_max
         # How long the last commands took.
         self._took: deque[float] = deque([slow_seconds_max], maxlen=COMMANDS_KEPT)
@@ -83,11 +79,7 @@ class CommandStream(Generic[R]):
         slow_at = began + self._slow_seconds()
         timer = loop.call_at(slow_at, answers.call_slow, left) if slow_at < math.inf else None
         try:
-            with (
-                self._seconds.time(),
-                start_root(request.traceparent),
-                span(names.GRPC_SERVE, kind=SpanKind.SERVER, attributes=self._attributes),
-            ):
+            with self._seconds.time():
                 await asyncio.gather(*map(one, sorted(left), request.commands))
         finally:
             if timer is not None:

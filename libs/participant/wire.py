@@ -4,6 +4,9 @@ import asyncio
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from typing import Any, TypeVar
 
+from opentelemetry.context import Context, get_current
+from opentelemetry.trace import SpanKind
+
 from dockyard_contracts.participant.v1 import participant_pb2
 from libs.edge.validation import check_fields
 from libs.kernel.errors import DockyardError, InDoubt, Invalid, Locked, Refused, Unavailable, whole_ms
@@ -14,7 +17,7 @@ from libs.runtime.clock import SystemClock
 from libs.runtime.request_context import Priority, RequestContext, enter
 from libs.telemetry import names
 from libs.telemetry.logs import get_logger
-from libs.telemetry.tracing import Extras, go_on, is_kept, span
+from libs.telemetry.tracing import child_span, restore_context, use_context
 
 # Coordinators send at most 128 at a time; people may try more.
 COMMANDS_MAX = 500
@@ -32,6 +35,17 @@ MANNERS: Mapping[participant_pb2.Manner.ValueType, Manner] = {
     participant_pb2.MANNER_UNSPECIFIED: Manner.AT_ONCE,
     participant_pb2.MANNER_HOLD: Manner.HOLD,
     participant_pb2.MANNER_PREPARE: Manner.PREPARE,
+}
+# A command's span is named after its step, with one of these verbs in front.
+SPAN_VERBS = {
+    (Manner.AT_ONCE, Operation.CONFIRM): "confirm",
+    (Manner.AT_ONCE, Operation.UNDO): "compensate",
+    (Manner.HOLD, Operation.DO): "try",
+    (Manner.HOLD, Operation.CONFIRM): "confirm",
+    (Manner.HOLD, Operation.UNDO): "cancel",
+    (Manner.PREPARE, Operation.DO): "prepare",
+    (Manner.PREPARE, Operation.CONFIRM): "commit",
+    (Manner.PREPARE, Operation.UNDO): "roll back",
 }
 
 log = get_logger(__name__)
@@ -74,16 +88,24 @@ async def _one(command: Any, execute: Execute[R]) -> R:
     check_context(context)
     terms = terms_of(context, MONOTONIC())
     enter(_request_of(context, terms))
-    with go_on(context.traceparent, Extras(context.tracestate, context.baggage)):
-        if not is_kept():
-            return await execute(command, terms)
-        attributes = {
-            names.TRANSACTION_ID: context.transaction_id,
-            names.COMMAND_STEP: context.step,
-            names.COMMAND_OPERATION: participant_pb2.Operation.Name(context.operation),
-        }
-        with span(names.COMMAND, attributes=attributes):
-            return await execute(command, terms)
+    verb = SPAN_VERBS.get((terms.manner, OPERATIONS[context.operation]), "")
+    attributes = {
+        names.RPC_SYSTEM: "grpc",
+        names.TRANSACTION_ID: context.transaction_id,
+        names.ATTEMPT: context.attempt,
+    }
+    with (
+        use_context(_trace_context(context)),
+        child_span(f"{verb} {context.step}".lstrip(), kind=SpanKind.SERVER, attributes=attributes),
+    ):
+        return await execute(command, terms)
+
+
+def _trace_context(context: participant_pb2.CommandContext) -> Context:
+    """Return the command's own trace context, or that of the call if the command has none."""
+    if not context.traceparent:
+        return get_current()
+    return restore_context(context.traceparent, context.tracestate, context.baggage)
 
 
 def _request_of(context: participant_pb2.CommandContext, terms: Terms) -> RequestContext:

@@ -9,11 +9,14 @@ from typing import TypeVar
 
 import tenacity
 from msgspec.structs import replace
+from opentelemetry import trace
 
 from libs.kernel.errors import DockyardError, InDoubt, Unavailable
 from libs.resilience.budget import RetryBudget
 from libs.runtime.clock import Clock, SystemClock
 from libs.runtime.request_context import current_request, serving
+from libs.telemetry import names
+from libs.telemetry.tracing import record_error
 
 R = TypeVar("R")
 
@@ -58,6 +61,7 @@ async def retrying(
                     or clock.monotonic() + state.upcoming_sleep >= ends_at
                     or (budget is not None and not budget.may_retry())
                 ),
+                before_sleep=_record_retry,
                 reraise=True,
             )
             # A loop, for tenacity called with a plain function that returns an awaitable would not await it.
@@ -74,6 +78,13 @@ async def retrying(
             raise
         raise InDoubt(f"no answer within {seconds_max:g} seconds", code="deadline-passed") from error
     raise AssertionError("tenacity ends with a result or an error")
+
+
+def _record_retry(state: tenacity.RetryCallState) -> None:
+    span = trace.get_current_span()
+    if state.outcome is not None and isinstance(error := state.outcome.exception(), DockyardError):
+        record_error(span, error)
+    span.add_event(names.RETRY, {names.ATTEMPT: state.attempt_number + 1})
 
 
 def _asked_to_wait(state: tenacity.RetryCallState) -> float:

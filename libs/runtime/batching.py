@@ -13,11 +13,14 @@ from collections.abc import Awaitable, Callable, Hashable, Sequence
 from contextvars import Context
 from typing import Any, Generic, TypeVar, cast
 
+from opentelemetry import context as otel_context
+from opentelemetry import trace
+
 from libs.kernel.errors import DockyardError, InDoubt, Locked, Overloaded, Unavailable
 from libs.runtime.clock import SystemClock
 from libs.runtime.request_context import NOBODY, current_request
-from libs.telemetry import metrics, names
-from libs.telemetry.tracing import current_traceparent, is_recording, span, together
+from libs.telemetry import metrics
+from libs.telemetry.tracing import batch_context, use_context
 
 C = TypeVar("C")
 R = TypeVar("R")
@@ -46,7 +49,7 @@ class _Entry(Generic[C, R]):
     batch of its own waits for.
     """
 
-    __slots__ = ("answer", "is_slow", "item", "key", "request", "row", "traceparent", "until", "waits")
+    __slots__ = ("answer", "is_slow", "item", "key", "request", "row", "trace_context", "until", "waits")
 
     def __init__(
         self, item: C, answer: "asyncio.Future[R] | None", *, until: float = math.inf, waits: bool = False
@@ -61,7 +64,7 @@ class _Entry(Generic[C, R]):
         self.is_slow = False
         # What is offered is done in any case.
         self.request = NOBODY if answer is None else current_request()
-        self.traceparent = current_traceparent()
+        self.trace_context = otel_context.get_current()
 
 
 class Batcher(Generic[C, R]):
@@ -292,11 +295,9 @@ class Batcher(Generic[C, R]):
 
     async def _handled(self, batch: Sequence[_Entry[C, R]]) -> Sequence[R | DockyardError]:
         items = [entry.item for entry in batch]
-        if is_recording():
-            parent, links = together(entry.traceparent for entry in batch if entry.traceparent)
-            with span(names.BATCH, traceparent=parent, attributes={names.BATCH_NAME: self.name}, links=links):
-                outcomes = await self._handle(items)
-        else:
+        shared = batch_context([trace.get_current_span(entry.trace_context) for entry in batch])
+        # Baggage belongs to one request, so only an item that runs alone keeps it.
+        with use_context(batch[0].trace_context if len(batch) == 1 else shared):
             outcomes = await self._handle(items)
         assert len(outcomes) == len(items), f"{self.name} answered {len(outcomes)} of {len(items)} items"
         return outcomes

@@ -5,7 +5,7 @@ and every path below ends its transaction itself. One that is in the middle of s
 """
 
 from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
-from contextlib import AbstractAsyncContextManager, AbstractContextManager, asynccontextmanager, nullcontext
+from contextlib import AbstractAsyncContextManager, AbstractContextManager, asynccontextmanager
 from pathlib import Path
 from urllib.parse import unquote, urlsplit
 
@@ -20,8 +20,7 @@ from libs.runtime.pool import Pool, PoolBusy
 from libs.runtime.request_context import current_request
 from libs.runtime.single_flight import SingleFlight
 from libs.runtime.statements import exists
-from libs.telemetry import metrics, names
-from libs.telemetry.tracing import is_kept, span
+from libs.telemetry import metrics
 
 # No statement of a service runs longer; a batch takes a few milliseconds.
 STATEMENT_TIMEOUT_MS = 10_000
@@ -131,19 +130,13 @@ class Database:
         """
         return self._transaction(Commits.AT_END)
 
-    def _traced(self, name: str) -> AbstractContextManager[object]:
-        """A span where there is a trace to belong to: what loops do by themselves would be a trace each."""
-        if not is_kept():
-            return nullcontext()
-        return span(name, attributes={names.DB_SYSTEM: "postgresql", names.DB_NAME: self.name})
-
     def telling_failures(self) -> AbstractContextManager[None]:
         """Says Unavailable, or Overloaded, where the driver speaks of connections and states."""
         return telling_failures(self.name)
 
     @asynccontextmanager
     async def _transaction(self, commits: Commits) -> AsyncIterator[Connection]:
-        with self._traced(names.SQL_TRANSACTION), self.telling_failures():
+        with self.telling_failures():
             async with self._connected(commits) as connection:
                 try:
                     yield connection
@@ -182,7 +175,7 @@ class Database:
     @asynccontextmanager
     async def read(self) -> AsyncIterator[Connection]:
         """A connection that commits each statement by itself. Raises Unavailable."""
-        with self.telling_failures(), self._traced(names.SQL_STATEMENTS):
+        with self.telling_failures():
             async with self._connected(Commits.EACH) as connection:
                 yield connection
 
@@ -191,7 +184,7 @@ class Database:
 
         Raises Unavailable when nothing was kept, InDoubt when the connection was lost on the way.
         """
-        with self.telling_failures(), self._traced(names.SQL_STATEMENTS):
+        with self.telling_failures():
             async with self._connected(Commits.EACH) as connection:
                 try:
                     return await connection.execute(statement, values)

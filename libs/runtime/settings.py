@@ -69,15 +69,6 @@ class ServiceSettings(DatabaseSettings):
         default="",
         description="Directory with `tls.crt`, `tls.key` and `ca.crt`. Enables mutual TLS on the gRPC and admin ports.",
     )
-    otlp_endpoint: str = Field(default="", description="where spans go, by OTLP over gRPC; without it nowhere")
-    trace_sample_ratio: float = Field(
-        default=1.0, ge=0, le=1, description="the share of traces that begin here and are kept"
-    )
-    traces_per_second_max: int = Field(
-        default=0,
-        ge=0,
-        description="of those so many a second are kept, and ten times as many that come at once; 0 is no limit",
-    )
     log_level: str = Field(
         default="INFO", pattern="^(DEBUG|INFO|WARNING|ERROR)$", description="`DEBUG`, `INFO`, `WARNING` or `ERROR`."
     )

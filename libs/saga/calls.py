@@ -5,6 +5,7 @@ from collections.abc import Mapping
 from typing import Any, Protocol
 
 import msgspec
+from opentelemetry import trace
 
 from libs.kernel.errors import DockyardError, InDoubt, Refused
 from libs.resilience.deadline import Deadline
@@ -15,9 +16,8 @@ from libs.saga.definition import Command, MakeCommand, Saga, Step
 from libs.saga.entries import AnyEntry, FaultKind, StepDone, StepFailed, StepRefused, UndoDone, UndoFailed
 from libs.saga.log import Instance
 from libs.saga.machine import Do, State, Undo
-from libs.telemetry import names
 from libs.telemetry.logs import get_logger
-from libs.telemetry.tracing import span
+from libs.telemetry.tracing import record_error
 
 log = get_logger(__name__)
 
@@ -58,9 +58,7 @@ class Caller:
         self._attendance = Attendance()
 
     async def attempt(self, instance: Instance, saga: Saga, state: State, action: Do | Undo) -> AnyEntry:
-        """Makes one try, after its delay; what went wrong is the answer, not an error."""
-        if action.delay_seconds > 0:
-            await self._clock.sleep(action.delay_seconds)
+        """Make one attempt and return its outcome as a log entry. A failure is an entry too, not an exception."""
         step = saga.step(action.step)
         if isinstance(action, Do):
             return await self._do(instance, state, step, action.attempt)
@@ -96,17 +94,14 @@ class Caller:
         self, instance: Instance, state: State, step: Step, make: MakeCommand, context: CommandContext
     ) -> Any:
         place = f"{step.name}.{context.operation}"
-        attributes: dict[str, str | int] = {
-            names.SAGA_ID: context.saga_id,
-            names.SAGA_STEP: step.name,
-            names.SAGA_ATTEMPT: context.attempt,
-        }
         failpoint(f"saga.before-call:{place}")
         try:
-            with span(names.SAGA_DO if context.operation == "do" else names.SAGA_UNDO, attributes=attributes):
-                answer = await self._answer(make, instance.input, state.results, step.timeout_seconds, context)
+            answer = await self._answer(make, instance.input, state.results, step.timeout_seconds, context)
             self._attendance.answered(place, self._clock.monotonic())
             return answer
+        except DockyardError as error:
+            record_error(trace.get_current_span(), error)
+            raise
         finally:
             failpoint(f"saga.after-call:{place}")
 

@@ -78,6 +78,7 @@ class Step:
     """One step. Neighbouring steps with the same non-empty `group` run in parallel.
 
     Giving a do up is cheap, giving an undo up costs an operator's attention: undos are tried for longer.
+    `do_verb` and `undo_verb` precede the name in traces, as in `compensate charge`.
     """
 
     name: str
@@ -88,6 +89,8 @@ class Step:
     undo_retry: Retry = Retry(attempts_max=60, delay_seconds_max=2.0)
     timeout_seconds: float = 5.0
     group: str = ""
+    do_verb: str = ""
+    undo_verb: str = "compensate"
 
     @property
     def undone_by(self) -> MakeCommand | None:

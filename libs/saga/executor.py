@@ -48,9 +48,10 @@ from libs.saga.entries import (
 )
 from libs.saga.log import ENDED, PARKED, Instance, LogLine, SagaLog, Tail
 from libs.saga.machine import COMPLETED, UNDONE, Action, Do, Phase, Record, State, Undo, apply, fold, next_actions
-from libs.telemetry import metrics, names
+from libs.saga.tracing import SagaTrace
+from libs.telemetry import metrics
 from libs.telemetry.logs import get_logger
-from libs.telemetry.tracing import current_traceparent, span, start_root
+from libs.telemetry.tracing import current_traceparent
 
 # Sagas run at once; the rest waits in the log. Bounds memory at about 10 KiB each.
 IN_FLIGHT_MAX = 2000
@@ -84,6 +85,7 @@ class _Run:
     runner: int
     taken_up: bool
     began: float
+    trace: SagaTrace
     state: State = field(default_factory=State)
     seq: int = 0
     unsaved: list[LogLine] = field(default_factory=list)
@@ -301,7 +303,7 @@ class Executor:
         saga = self._definition(instance)
         if saga is None:
             return
-        run = _Run(instance, saga, token, taken_up, self._clock.monotonic())
+        run = _Run(instance, saga, token, taken_up, self._clock.monotonic(), SagaTrace(instance))
         self._runs[instance.saga_id] = run
         metrics.SAGAS_RUNNING.set(len(self._runs))
         self._group.create_task(self._drive(run, lines))
@@ -319,7 +321,7 @@ class Executor:
         enter(NOBODY)
         extra = {"saga_id": run.instance.saga_id, "saga": run.saga.name}
         try:
-            with start_root(run.instance.traceparent, run.instance.extras):
+            with run.trace.running(resumed=bool(lines) or run.instance.runner != run.runner):
                 await self._open(run, lines)
                 async with self._turn(run):
                     while not run.stale and (actions := next_actions(run.saga, run.state)):
@@ -387,11 +389,16 @@ class Executor:
             case _ if operation is Operation.UNDO:
                 return None
         step = run.saga.step(name)
+        return (step, operation, entries) if self._is_local(run, step, operation) else None
+
+    def _is_local(self, run: _Run, step: Step, operation: Operation) -> bool:
+        """Return whether the step's effect is in the saga log's own database."""
+        if self._closer is None:
+            return False
         try:
-            is_ours = self._command(run, step, operation).participant == self._closer.participant
-        except Exception:  # noqa: BLE001  (whoever calls the participant counts that as a try, and tells of it)
-            return None
-        return (step, operation, entries) if is_ours else None
+            return self._command(run, step, operation).participant == self._closer.participant
+        except Exception:  # noqa: BLE001  (the attempt builds the command again, and reports the error)
+            return False
 
     def _command(self, run: _Run, step: Step, operation: Operation) -> Command:
         make = step.do if operation is Operation.DO else step.undone_by
@@ -405,20 +412,21 @@ class Executor:
         lines = [LogLine(seq, now, entry) for seq, entry in enumerate(entries, start=last + 1)]
         context = self._caller.context(run.instance, before, step, operation, 1)
         tail = Tail(run.instance.saga_id, lines, run.runner)
-        run.closing = Closing(self._command(run, step, operation), context, tail, current_traceparent())
         run.step_by_step = True  # whatever comes of it, this was the try
         places = [f"write:{type(entry).__name__}" for entry in entries if not isinstance(entry, StepDone | UndoDone)]
         places.append(f"call:{step.name}.{operation}")
         for place in places:
             failpoint(f"saga.before-{place}")
-        what = names.SAGA_DO if operation is Operation.DO else names.SAGA_UNDO
-        with span(what, attributes={names.SAGA_ID: run.instance.saga_id, names.SAGA_STEP: step.name}):
+        with run.trace.attempt(step, operation, 1, is_remote=False):
+            run.closing = Closing(self._command(run, step, operation), context, tail, current_traceparent())
             await self._writer.submit(run)
         run.closing = None
         if not run.closed:
             return
         for place in places:
             failpoint(f"saga.after-{place}")
+        for entry in entries:
+            run.trace.record(entry)
         # What was noted meanwhile has the numbers of these lines: it follows them, if it still can.
         meanwhile = [line.entry for line in run.unsaved if line.seq > last]
         run.state, run.seq, run.unsaved, run.closed = reduce(apply, entries, before), lines[-1].seq, [], False
@@ -456,8 +464,6 @@ class Executor:
             extra |= {"code": state.undo.code, "step": state.undo.step}
         if state.parked is not None:
             log.error("saga parked", extra={**extra, "reason": state.parked})
-            with span(names.SAGA_PARK, attributes={names.SAGA_ID: run.instance.saga_id, names.ERROR_CODE: PARKED}):
-                pass
         else:
             log.info("saga ended", extra=extra)
         metrics.SAGAS_ENDED.labels(run.saga.name, state.outcome or PARKED).inc()
@@ -471,7 +477,12 @@ class Executor:
         assert isinstance(action, Do | Undo)
         if run.state.of(action.step).away:
             action = replace(action, delay_seconds=action.delay_seconds * _share(run.instance.saga_id))
-        entry = await self._caller.attempt(run.instance, run.saga, run.state, action)
+        state, step = run.state, run.saga.step(action.step)
+        if action.delay_seconds > 0:
+            await self._clock.sleep(action.delay_seconds)
+        operation = Operation.DO if isinstance(action, Do) else Operation.UNDO
+        with run.trace.attempt(step, operation, action.attempt, is_remote=not self._is_local(run, step, operation)):
+            entry = await self._caller.attempt(run.instance, run.saga, state, action)
         if isinstance(entry, StepFailed) and self._waits_on(run, entry.step):
             entry = replace(entry, waits=True)
         if isinstance(entry, StepFailed | UndoFailed) and apply(run.state, entry) == run.state:
@@ -486,6 +497,7 @@ class Executor:
 
     def _note(self, run: _Run, entry: AnyEntry) -> None:
         run.state = apply(run.state, entry)
+        run.trace.record(entry)
         run.seq += 1
         run.unsaved.append(LogLine(run.seq, self._clock.now(), entry))
 

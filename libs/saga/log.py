@@ -5,10 +5,10 @@ from datetime import datetime
 from typing import Any, Protocol
 
 import msgspec
+from opentelemetry.context import Context
 
 from libs.saga.entries import AnyEntry, Ended, EndForced, Parked, Resumed, Skipped, TakenUp, UndoDecided
 from libs.saga.machine import FORCED
-from libs.telemetry.tracing import NO_EXTRAS, Extras
 
 RUNNING = "running"
 UNDOING = "undoing"
@@ -22,7 +22,8 @@ class Instance(msgspec.Struct, frozen=True):
     """A saga to run: its definition's name and version, what it is about, and the trace it belongs to.
 
     `runner` is the fencing token of the process that may write its log (`libs.coordination`); 0 is nobody's, and
-    whoever finds it takes it up. No log keeps the `extras`: who takes the saga up from there goes on without them.
+    whoever finds it takes it up. `trace_context` adds the request's tracestate and baggage; the log stores only
+    `traceparent`.
     """
 
     saga_id: str
@@ -31,7 +32,7 @@ class Instance(msgspec.Struct, frozen=True):
     input: Any
     traceparent: str
     started_at: datetime
-    extras: Extras = NO_EXTRAS
+    trace_context: Context | None = None
     runner: int = 0
 
 

@@ -6,7 +6,6 @@ from dataclasses import dataclass
 from typing import Any
 
 import msgspec
-from opentelemetry.trace import SpanKind
 
 from dockyard_contracts.participant.v1 import participant_pb2
 from libs.edge.grpc_exchange import NoSuchStream, StreamLost
@@ -20,8 +19,8 @@ from libs.runtime.batching import Batcher, Coming, Handle
 from libs.runtime.clock import Clock
 from libs.saga.calls import CommandContext
 from libs.saga.definition import Command
-from libs.telemetry import metrics, names
-from libs.telemetry.tracing import current_extras, current_traceparent, span
+from libs.telemetry import metrics
+from libs.telemetry.tracing import save_context
 
 # A call never outlives this, whatever its commands' deadlines say.
 CALL_SECONDS_MAX = 10.0
@@ -124,17 +123,17 @@ class RemoteParticipant:
             await lane.drain()
 
     async def execute(self, command: Command, context: CommandContext) -> dict[str, str]:
-        tracestate, baggage = current_extras()
+        trace_context = save_context()
         message = self._contract.command(
             context=participant_pb2.CommandContext(
                 transaction_id=command.transaction_id,
                 step=command.name,
                 operation=SPOKEN_OPERATIONS[command.operation],
-                traceparent=current_traceparent(),
-                tracestate=tracestate,
-                baggage=baggage,
                 attempt=context.attempt,
                 manner=SPOKEN_MANNERS[command.manner],
+                traceparent=trace_context.get("traceparent", ""),
+                tracestate=trace_context.get("tracestate", ""),
+                baggage=trace_context.get("baggage", ""),
             ),
             **self._contract.says[command.operation](command.body),
         )
@@ -270,17 +269,14 @@ class _Lines:
     async def ask(self, commands: Sequence[Any], seconds: float) -> Sequence[Any]:
         asked_at = self._clock.unix_ms()
         takes = commands[0].context.operation == participant_pb2.OPERATION_DO
-        with span(names.GRPC_CALL, kind=SpanKind.CLIENT):
-            try:
-                results, answered_at = await (self._taking if takes else self._ending).ask(
-                    commands, seconds, current_traceparent()
-                )
-            except NoSuchStream:
-                # A participant of the version before, while it is replaced.
-                response = await self._peer.send(self._batch, self._batch_request(commands=commands), seconds)
-                results, answered_at = response.results, response.answered_at_unix_ms
-                if len(results) != len(commands):
-                    raise InDoubt(f"{len(commands)} commands sent, {len(results)} results came back") from None
+        try:
+            results, answered_at = await (self._taking if takes else self._ending).ask(commands, seconds)
+        except NoSuchStream:
+            # The participant runs the previous version, during a rolling upgrade.
+            response = await self._peer.send(self._batch, self._batch_request(commands=commands), seconds)
+            results, answered_at = response.results, response.answered_at_unix_ms
+            if len(results) != len(commands):
+                raise InDoubt(f"{len(commands)} commands sent, {len(results)} results came back") from None
         if answered_at:
             ours = (asked_at + self._clock.unix_ms()) / 2
             self._skew.set((answered_at - ours) / 1000)

@@ -24,7 +24,16 @@ def try_confirm_cancel(
     """
     hold = Manner.HOLD
     tries = [
-        Step(f"hold-{one.subject}", one.do(hold), one.undo(hold), retry=patience, undo_retry=outcome, group="try")
+        Step(
+            f"hold-{one.subject}",
+            one.do(hold),
+            one.undo(hold),
+            retry=patience,
+            undo_retry=outcome,
+            group="try",
+            do_verb="try",
+            undo_verb="cancel",
+        )
         for one in effects
     ]
     confirms = [

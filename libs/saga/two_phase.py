@@ -30,7 +30,14 @@ def two_phase(
     """
     prepare = Manner.PREPARE
     prepares = [
-        Step(f"prepare-{one.subject}", one.do(prepare), one.undo(prepare), retry=vote, undo_retry=outcome)
+        Step(
+            f"prepare-{one.subject}",
+            one.do(prepare),
+            one.undo(prepare),
+            retry=vote,
+            undo_retry=outcome,
+            undo_verb="roll back",
+        )
         for one in effects
     ]
     commits = [

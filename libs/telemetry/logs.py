@@ -54,8 +54,9 @@ def configure_logging(service: str, level: str, stream: TextIO = sys.stderr) -> 
         logging.getLogger(name).handlers[:] = []
         logging.getLogger(name).propagate = True
         logging.getLogger(name).setLevel(max(logging.WARNING, logging.getLevelName(level)))
-    # It warns of every malformed tracestate: a line for each request of whoever sends such a thing.
-    logging.getLogger("opentelemetry.trace.span").setLevel(logging.ERROR)
+    # These warn about every malformed trace header, so a client could fill the log with text of its choice.
+    for name in ("opentelemetry.trace.span", "opentelemetry.trace.propagation", "opentelemetry.baggage"):
+        logging.getLogger(name).setLevel(logging.ERROR)
 
 
 def get_logger(name: str) -> logging.Logger:

@@ -5,6 +5,8 @@ from collections.abc import Awaitable, Callable, Sequence
 
 import msgspec
 from msgspec.structs import replace
+from opentelemetry import trace
+from opentelemetry.context import get_current
 
 from libs.kernel.errors import InDoubt, Invalid, Mismatch, StillRunning, TooOften, Unavailable
 from libs.resilience.rate import Verdict
@@ -15,7 +17,7 @@ from libs.runtime.batching import Batcher
 from libs.runtime.clock import Clock, Ids
 from libs.runtime.sealing import Sealer
 from libs.telemetry import names
-from libs.telemetry.tracing import current_extras, current_traceparent, span
+from libs.telemetry.tracing import current_traceparent
 from services.order.domain import NAIVE, Address, Line, Order, PlaceOrder, checked
 from services.order.handlers import OrderCommand, Placing, RequestCancel, Written
 from services.order.read_model import Followed, Products, Queries, Reached, Watch
@@ -135,12 +137,14 @@ class Application:
                 code="naive-not-allowed",
             )
         until = self._clock.monotonic() + request.wait_seconds
-        with span(names.PLACE_ORDER, attributes={names.ORDER_ID: command.order_id}):
-            await self._products.complete([line.sku for line in command.lines])
-            placing = Placing(command, request.key, request.fingerprint, current_traceparent(), current_extras())
-            with self._watch.follow(command.order_id, is_new=True) as followed:
-                written = await self._once("place", request, lambda: self._taken(placing, delay_seconds))
-                return await self._waited(written, until, followed, _decided) if request.wait_seconds else written
+        await self._products.complete([line.sku for line in command.lines])
+        placing = Placing(command, request.key, request.fingerprint, current_traceparent(), get_current())
+        with self._watch.follow(command.order_id, is_new=True) as followed:
+            written = await self._once("place", request, lambda: self._taken(placing, delay_seconds))
+            if request.wait_seconds:
+                written = await self._waited(written, until, followed, _decided)
+        _describe_in_trace(written.order)
+        return written
 
     async def _taken(self, placing: Placing, delay_seconds: float) -> Written:
         """Its place is free again once it is decided, or at once when no order came of it."""
@@ -163,19 +167,16 @@ class Application:
     async def cancel(self, order_id: str, reason: str, request: Request) -> Written:
         """Notes that the customer wants the order taken back; waits until it is, or until that was refused."""
         until = self._clock.monotonic() + request.wait_seconds
-        with span(names.CANCEL_ORDER, attributes={names.ORDER_ID: order_id}):
-            change = RequestCancel(
-                order_id,
-                reason,
-                request.key,
-                request.fingerprint,
-                self._clock.now(),
-                current_traceparent(),
-                current_extras(),
-            )
-            with self._watch.follow(order_id) as followed:
-                written = await self._once("cancel", request, lambda: self._changing.submit(change))
-                return await self._waited(written, until, followed, _settled) if request.wait_seconds else written
+        now = self._clock.now()
+        change = RequestCancel(
+            order_id, reason, request.key, request.fingerprint, now, current_traceparent(), get_current()
+        )
+        with self._watch.follow(order_id) as followed:
+            written = await self._once("cancel", request, lambda: self._changing.submit(change))
+            if request.wait_seconds:
+                written = await self._waited(written, until, followed, _settled)
+        _describe_in_trace(written.order)
+        return written
 
     async def _once(self, operation: str, request: Request, work: Callable[[], Awaitable[Written]]) -> Written:
         """Refuses a second request under a key whose first is still being worked on, and says if it is another one."""
@@ -216,6 +217,13 @@ class Application:
         except (Unavailable, TimeoutError):
             return written
         return replace(written, order=order) if order else written
+
+
+def _describe_in_trace(order: Order) -> None:
+    """Add the order to the request's server span, so that a trace can be found by order id, mode or status."""
+    trace.get_current_span().set_attributes(
+        {names.ORDER_ID: order.order_id, names.COORDINATION: order.coordination, names.ORDER_STATUS: order.status.value}
+    )
 
 
 def _decided(order: Order) -> bool:

@@ -24,6 +24,7 @@ from libs.saga.calls import Participant
 from libs.saga.executor import Executor
 from libs.saga.postgres_log import PostgresSagaLog
 from libs.saga.remote import RemoteParticipant, remote_participant
+from libs.telemetry.tracing import restore_context, use_context
 from services.order.adapters import view
 from services.order.adapters.lookout import BEHIND_MAX
 from services.order.adapters.pace import measure
@@ -146,7 +147,10 @@ class Runners:
         """Begins what was placed, and stops what is not wanted any more."""
         self.closer.committed(done.orders)
         self.executor.start(done.sagas)
-        self.naive.start([order for order in done.orders if _is_new(order, [NAIVE])])
+        for change in done.changes:
+            if _is_new(change.after, [NAIVE]):
+                with use_context(restore_context(change.traceparent)):
+                    self.naive.start([change.after])
         self.heard(done.orders)
 
     def heard(self, orders: Iterable[Order]) -> None:

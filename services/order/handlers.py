@@ -5,11 +5,11 @@ from datetime import datetime
 
 import msgspec
 from msgspec.structs import replace
+from opentelemetry.context import Context
 
 from libs.kernel.errors import DockyardError, Mismatch, NotFound, Unavailable
 from libs.participant.barrier import Claim, Entry, First, Key, Operation, Replay, Unfinished
 from libs.participant.barrier import Mismatch as OtherRequest
-from libs.telemetry.tracing import NO_EXTRAS, Extras
 from services.order import domain
 from services.order.choreography import Stage, stage_of
 from services.order.domain import Order, PlaceOrder
@@ -24,7 +24,7 @@ class Placing(msgspec.Struct, frozen=True):
     key: str
     fingerprint: bytes
     traceparent: str = ""
-    extras: Extras = NO_EXTRAS
+    trace_context: Context | None = None
 
 
 class Confirm(msgspec.Struct, frozen=True):
@@ -48,7 +48,7 @@ class RequestCancel(msgspec.Struct, frozen=True):
     fingerprint: bytes
     at: datetime
     traceparent: str = ""
-    extras: Extras = NO_EXTRAS
+    trace_context: Context | None = None
 
 
 class MarkCancelled(msgspec.Struct, frozen=True):
@@ -266,7 +266,9 @@ def _written(stored: Order | None) -> Written | Unavailable:
 
 def _checkout(order: Order, request: Placing) -> SagaStart:
     saga = CHECKOUTS[order.coordination]
-    return SagaStart(checkout_id(order.order_id), saga.name, checkout_of(order), request.traceparent, request.extras)
+    return SagaStart(
+        checkout_id(order.order_id), saga.name, checkout_of(order), request.traceparent, request.trace_context
+    )
 
 
 def _cancellations(
@@ -279,7 +281,7 @@ def _cancellations(
             CANCELLATION.name,
             Cancellation(change.order_id),
             change.traceparent,
-            change.extras,
+            change.trace_context,
         )
         for change, outcome, result in zip(changes, outcomes, results, strict=True)
         if isinstance(change, RequestCancel)

@@ -10,11 +10,11 @@ from datetime import datetime
 from typing import Any, Protocol, TypeVar
 
 import msgspec
+from opentelemetry.context import Context
 
 from libs.kernel.money import Money
 from libs.participant.barrier import Barrier
 from libs.saga.log import Tail
-from libs.telemetry.tracing import NO_EXTRAS, Extras
 from services.order.choreography import Stage
 from services.order.domain import Event, Order
 from services.order.saga import Cancellation, Checkout
@@ -38,7 +38,7 @@ class SagaStart(msgspec.Struct, frozen=True):
     saga: str
     input: Checkout | Cancellation
     traceparent: str
-    extras: Extras = NO_EXTRAS
+    trace_context: Context | None = None
 
 
 class ChoreographyStart(msgspec.Struct, frozen=True):

@@ -5,9 +5,8 @@ from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass
 
 from libs.runtime.clock import Clock
-from libs.telemetry import names
 from libs.telemetry.logs import get_logger
-from libs.telemetry.tracing import span
+from libs.telemetry.tracing import restore_context, use_context
 from services.payment.domain import Payment
 
 # Payments that wait to be carried on, about 500 bytes each; what does not fit is found by the loop that resumes.
@@ -65,6 +64,5 @@ class Background:
             until, one = await self._waiting.get()
             if self._clock.monotonic() >= until:
                 continue
-            attributes = {names.TRANSACTION_ID: one.payment.transaction_id}
-            with span(names.COMMAND, traceparent=one.traceparent or None, attributes=attributes):
+            with use_context(restore_context(one.traceparent)):
                 await self._carry_on(one.payment)

@@ -3,9 +3,11 @@
 import asyncio
 import math
 from collections.abc import Awaitable, Callable, Iterator
-from contextlib import contextmanager, suppress
+from contextlib import AbstractContextManager, contextmanager, suppress
 from datetime import timedelta
 from typing import TypeVar
+
+from opentelemetry.trace import Span, SpanKind
 
 from libs.kernel.errors import DockyardError, InDoubt, Refused, Unavailable
 from libs.participant.barrier import Operation
@@ -19,7 +21,7 @@ from libs.runtime.failpoints import declare, failpoint
 from libs.runtime.single_flight import SingleFlight
 from libs.telemetry import names
 from libs.telemetry.logs import get_logger
-from libs.telemetry.tracing import span
+from libs.telemetry.tracing import child_span
 from services.payment.commands import (
     Begin,
     BeginCapture,
@@ -191,8 +193,8 @@ class Cashier:
         payment = begun.payment
         # A payment that was there is another object than the one that was to be written down.
         doubtful = asked_before if asked_before is not None else payment is not command.payment
-        name = names.AUTHORISE_CARD if payment.status is Status.AUTHORISING else names.CHARGE_CARD
-        with _begun(), span(name, attributes={names.TRANSACTION_ID: payment.transaction_id}):
+        operation = "authorise" if payment.status is Status.AUTHORISING else "charge"
+        with _begun(), _provider_span(operation, payment):
             verdict = await self._verdict(payment, seconds_max, doubtful=doubtful)
             return await self._settling.submit(SettleCharge(command.entry.key, payment, verdict))
 
@@ -226,7 +228,7 @@ class Cashier:
         return await self._captured(command, begun.payment)
 
     async def _captured(self, command: BeginCapture, payment: Payment) -> Done:
-        with _begun(), span(names.CAPTURE_CARD, attributes={names.TRANSACTION_ID: payment.transaction_id}):
+        with _begun(), _provider_span("capture", payment):
             await self._insist(payment, self._processor.capture)
             return await self._settling.submit(SettleCapture(command.entry.key, payment))
 
@@ -240,8 +242,7 @@ class Cashier:
                 await self._clear_up(payment)
                 return await self._take_back(command)
         voiding = payment.status is Status.VOIDING
-        name = names.VOID_CARD if voiding else names.REFUND_CARD
-        with _begun(), span(name, attributes={names.TRANSACTION_ID: key.transaction_id}):
+        with _begun(), _provider_span("void" if voiding else "refund", payment):
             await self._insist(payment, self._processor.void if voiding else self._processor.refund)
             return await self._settling.submit(SettleVoid(key, payment) if voiding else SettleRefund(key, payment))
 
@@ -283,6 +284,13 @@ class Cashier:
         if seconds <= 0:
             raise Unavailable("the deadline passed before anything was done", code="deadline-passed")
         return min(seconds, ROUND_SECONDS_MAX)
+
+
+def _provider_span(operation: str, payment: Payment) -> AbstractContextManager[Span]:
+    """Open one client span for a call to the payment provider, including its retries."""
+    return child_span(
+        f"psp {operation}", kind=SpanKind.CLIENT, attributes={names.TRANSACTION_ID: payment.transaction_id}
+    )
 
 
 @contextmanager

@@ -220,7 +220,7 @@ def test_the_services_accept_what_they_are_given(tree: Path, overlay: str) -> No
         given = {k: v.replace("/secrets/", mounted) for k, v in environment(manifests, service.name).items()}
         settings = load(SETTINGS[service.name], service.prefix, given)
         assert settings.host == "0.0.0.0"  # noqa: S104
-        assert bool(settings.otlp_endpoint) == bool(settings.tls_directory) == (overlay != "dev")
+        assert bool(settings.tls_directory) == (overlay != "dev")
 
 
 def test_what_pods_refer_to_is_there(manifests: Sequence[Manifest]) -> None:

@@ -1,7 +1,7 @@
 """What services tell of their traces, taken by the workbench's own receiver, and waited for until a trace is whole."""
 
 import tempfile
-from collections.abc import Iterable, Iterator
+from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass
 from pathlib import Path
@@ -15,8 +15,6 @@ from libs.runtime.clock import SystemClock
 
 # On a busy machine the last of five processes may be late.
 EXPORT_SECONDS = 45.0
-# A trace is whole when nothing more of it has come for several times as long as an exporter collects.
-QUIET_SECONDS = 1.0
 
 
 @dataclass(frozen=True, slots=True)
@@ -26,28 +24,17 @@ class Collector:
     endpoint: str
     requests: Requests
 
-    def trace(self, trace_id: str, *, until: Iterable[tuple[str, str]], whole: bool = True) -> list[Span]:
-        """The spans of a trace once each of these (service, name) is there and, of a `whole` one, all parents.
+    def trace(self, trace_id: str, *, until: Callable[[list[Span]], bool]) -> list[Span]:
+        """Return a trace's spans, parents first, once `until` accepts them or the exporters have had their time."""
 
-        What a killed process had not told yet is lost. After the exporters had their time it is whatever has arrived.
-        """
-        wanted, clock = set(until), SystemClock()
-        spans: list[Span] = []
-        changed_at = clock.monotonic()
+        found: list[Span] = []
 
         def arrived() -> bool:
-            nonlocal changed_at
-            trace = load(self.requests, trace_id)
-            found = [row.span for row in trace.rows if not row.is_shared]
-            if len(found) > len(spans):
-                spans[:], changed_at = found, clock.monotonic()
-            if clock.monotonic() - changed_at < QUIET_SECONDS:
-                return False
-            is_connected = len(trace.untold) <= 1 or not whole
-            return is_connected and wanted <= {(span.service, span.name) for span in spans}
+            found[:] = [row.span for row in load(self.requests, trace_id).rows]
+            return until(found)
 
-        wait_until(arrived, clock, EXPORT_SECONDS)
-        return spans
+        wait_until(arrived, SystemClock(), EXPORT_SECONDS)
+        return found
 
 
 @contextmanager

@@ -1,151 +1,207 @@
-"""One order is one connected trace through all five processes, whether it succeeds or is undone."""
+"""An order is one connected trace across all five processes, and the span names tell what happened to it."""
 
 import json
 import secrets
-from collections import Counter
+from collections.abc import Iterable
+from pathlib import Path
 
 import grpc
 import pytest
 
+from dockyard.local.options import Options, allowing_naive
 from dockyard.local.platform import Platform
-from dockyard.traces.spans import Span
+from dockyard.traces.spans import Span, read
 from dockyard.traces.trace import find
 from dockyard_contracts.kernel.v1 import kernel_pb2
 from dockyard_contracts.order.v1 import order_pb2, order_pb2_grpc
 from libs.telemetry import names
-from tests.e2e.collector import Collector
+from tests.conftest import StartPlatform
+from tests.e2e.collector import Collector, collecting
+from tests.e2e.conftest import opened
 from tests.e2e.shop import ANTARCTICA, HARBOUR, Shop
 from tests.integration.local.test_commands import dockyard
 
-TRACE_ID = "4bf92f3577b34da6a3ce929d0e0e4736"
-ANOTHER_ID = "5cf92f3577b34da6a3ce929d0e0e4737"
 CALLER = "00f067aa0ba902b7"
 STATE = "rojo=00f067aa0ba902b7"
+ROOT = "order: POST /v1/orders"
 
-
-# What each process tells last: when these are there, and nobody lacks a parent, the trace is whole.
+# The first hops of a choreography: each consumer is the child of its publisher.
+CHARGED = (
+    "order: publish OrderPlaced > inventory: process OrderPlaced > inventory: publish StockDeducted"
+    " > payment: process StockDeducted > payment: publish PaymentCharged > shipping: process PaymentCharged"
+)
+# For each mode, paths from the root that a confirmed order's trace contains.
 CONFIRMED = {
-    ("order", names.HTTP_REQUEST),
-    ("order", names.PROJECT),
-    ("order", names.PUBLISH),
-    ("inventory", names.COMMAND),
-    ("payment", names.CHARGE_CARD),
-    ("psp", names.HTTP_REQUEST),
-    ("psp", names.SQL_STATEMENTS),
-    ("shipping", names.COMMAND),
-    ("shipping", names.CONSUME),
+    "orchestrated": [
+        "order: saga checkout > order: deduct-stock > inventory: deduct-stock",
+        "order: saga checkout > order: charge > payment: charge > payment: psp charge > psp: POST /v1/charges",
+        "order: saga checkout > order: book-shipment > shipping: book-shipment",
+        "order: saga checkout > order: confirm-order > order: project OrderConfirmed",
+        "order: saga checkout > order: confirm-order > order: publish OrderConfirmed",
+    ],
+    "tcc": [
+        "order: saga checkout-tcc > order: try hold-stock > inventory: try deduct-stock",
+        "order: saga checkout-tcc > order: try hold-payment > payment: try charge > payment: psp authorise",
+        "order: saga checkout-tcc > order: confirm-shipment > shipping: confirm book-shipment",
+    ],
+    "twophase": [
+        "order: saga checkout-twophase > order: prepare-stock > inventory: prepare deduct-stock",
+        "order: saga checkout-twophase > order: commit-payment > payment: commit charge",
+        "order: saga checkout-twophase > order: commit-shipment > shipping: commit book-shipment",
+    ],
+    "choreographed": [
+        f"{CHARGED} > shipping: publish ShipmentBooked > order: process ShipmentBooked > order: publish OrderConfirmed",
+    ],
 }
-UNDONE = {
-    ("order", names.HTTP_REQUEST),
-    ("order", names.SAGA_UNDO),
-    ("inventory", names.COMMAND),
-    ("payment", names.REFUND_CARD),
-    ("psp", names.HTTP_REQUEST),
-    ("shipping", names.COMMAND),
+# For each mode, the failed spans of an order that no carrier can deliver, and a path of its compensation.
+COMPENSATED = {
+    "orchestrated": (
+        {"order: saga checkout", "order: book-shipment", "shipping: book-shipment"},
+        "order: saga checkout > order: compensate charge > payment: compensate charge > payment: psp refund",
+    ),
+    "tcc": (
+        {"order: saga checkout-tcc", "order: try hold-shipment", "shipping: try book-shipment"},
+        "order: saga checkout-tcc > order: cancel hold-stock > inventory: cancel deduct-stock",
+    ),
+    "twophase": (
+        {"order: saga checkout-twophase", "order: prepare-shipment", "shipping: prepare book-shipment"},
+        "order: saga checkout-twophase > order: roll back prepare-stock > inventory: roll back deduct-stock",
+    ),
+    "choreographed": (
+        {"shipping: process PaymentCharged"},
+        f"{CHARGED} > shipping: publish ShipmentRefused > payment: process ShipmentRefused > payment: psp refund",
+    ),
 }
-
-
-def placed(shop: Shop, trace_id: str, ship_to: dict[str, str]) -> None:
-    response = shop.place(ship_to=ship_to, traceparent=f"00-{trace_id}-{CALLER}-01", tracestate=STATE)
-    assert response.status_code == 201, response.text
-
-
-def edges(spans: list[Span]) -> Counter[tuple[str, str]]:
-    """How often each kind of span is the parent of each other kind: "service name" each."""
-    by_id = {span.span_id: span for span in spans}
-    return Counter((label(by_id[span.parent_id]), label(span)) for span in spans if span.parent_id in by_id)
 
 
 def label(span: Span) -> str:
-    step = span.attributes.get(names.SAGA_STEP) or span.attributes.get(names.COMMAND_STEP)
-    return f"{span.service} {span.name}" + (f" {step}" if step else "")
+    return f"{span.service}: {span.name}"
 
 
-def assert_connected(spans: list[Span]) -> None:
-    """Every span but the caller's children has its parent in the trace."""
-    ids = {span.span_id for span in spans}
-    orphans = [label(span) for span in spans if span.parent_id not in ids and span.parent_id != CALLER]
-    assert orphans == []
+def paths(spans: Iterable[Span]) -> set[str]:
+    """Return the path of each span from its oldest known ancestor."""
+    by_id = {span.span_id: span for span in spans}
+
+    def path(span: Span) -> str:
+        return f"{path(by_id[span.parent_id])} > {label(span)}" if span.parent_id in by_id else label(span)
+
+    return set(map(path, by_id.values()))
 
 
-def test_a_confirmed_order_is_one_connected_trace_through_every_service(shop: Shop, collector: Collector) -> None:
-    placed(shop, TRACE_ID, HARBOUR)
-    spans = collector.trace(TRACE_ID, until=CONFIRMED)
-    assert_connected(spans)
-    found = edges(spans)
-    for step, service in (("deduct-stock", "inventory"), ("charge", "payment"), ("book-shipment", "shipping")):
-        assert found[f"order {names.SAGA_DO} {step}", f"{service} {names.COMMAND} {step}"] == 1, step
-    assert found[f"payment {names.COMMAND} charge", f"payment {names.CHARGE_CARD}"] == 1
-    assert found[f"payment {names.CHARGE_CARD}", f"psp {names.HTTP_REQUEST}"] == 1
-    assert found[f"order {names.HTTP_REQUEST}", f"order {names.PLACE_ORDER}"] == 1
-    services = {span.service for span in spans if span.name in {names.SQL_TRANSACTION, names.SQL_STATEMENTS}}
-    assert services == {"order", "inventory", "payment", "shipping", "psp"}
-    assert {span.service for span in spans if span.name == names.CONSUME} == {"shipping"}
-    called = {names.HTTP_REQUEST, names.SAGA_DO, names.COMMAND, names.CHARGE_CARD}
-    assert {(span.service, span.state) for span in spans if span.name in called} == {(one, STATE) for one in services}
+def trace_with(collector: Collector, trace_id: str, wanted: Iterable[str], root: str = ROOT) -> list[Span]:
+    """Wait until the trace is connected and has these paths below its root, and return its spans."""
+    expected = {f"{root} > {path}" for path in wanted}
+
+    def is_complete(spans: list[Span]) -> bool:
+        return expected <= paths(spans) and all(path.startswith(root) for path in paths(spans))
+
+    spans = collector.trace(trace_id, until=is_complete)
+    assert is_complete(spans), "\n".join(sorted(paths(spans)))
+    return spans
 
 
-def test_an_undone_order_shows_its_compensations_in_the_same_trace(shop: Shop, collector: Collector) -> None:
-    placed(shop, ANOTHER_ID, ANTARCTICA)
-    spans = collector.trace(ANOTHER_ID, until=UNDONE)
-    assert_connected(spans)
-    found = edges(spans)
-    for step, service in (("charge", "payment"), ("deduct-stock", "inventory")):
-        assert found[f"order {names.SAGA_UNDO} {step}", f"{service} {names.COMMAND} {step}"] == 1, step
-    assert found[f"payment {names.REFUND_CARD}", f"psp {names.HTTP_REQUEST}"] == 1
-
-
-# The span by which each service shows, in each of the other styles, that it acted in the order's trace.
-OTHER_STYLES = {"tcc": names.COMMAND, "twophase": names.COMMAND, "choreographed": names.CONSUME}
-
-
-@pytest.mark.parametrize("style", OTHER_STYLES)
-def test_an_order_over_grpc_is_one_connected_trace_in_every_style(
-    style: str, shop: Shop, collector: Collector, platform: Platform
-) -> None:
+def place(shop: Shop, mode: str, card: str = "tok_ok", ship_to: dict[str, str] = HARBOUR) -> tuple[str, str]:
+    """Place an order in a new trace. Return the trace id and the order id."""
     trace_id = secrets.token_hex(16)
-    acted = {(service, OTHER_STYLES[style]) for service in ("inventory", "payment", "shipping")}
+    headers = {"traceparent": f"00-{trace_id}-{CALLER}-01", "tracestate": STATE}
+    response = shop.post(
+        "order", "/v1/orders", shop.body(card=card, ship_to=ship_to, coordination=mode), prefer="wait=30", **headers
+    )
+    assert response.status_code == 201, response.text
+    return trace_id, response.json()["order_id"]
+
+
+@pytest.mark.parametrize("mode", CONFIRMED)
+def test_a_confirmed_order_is_one_trace_without_errors(mode: str, shop: Shop, collector: Collector) -> None:
+    trace_id, order_id = place(shop, mode)
+    root, *others = trace_with(collector, trace_id, CONFIRMED[mode])
+    assert (root.kind, root.attributes[names.ORDER_ID], root.attributes[names.COORDINATION]) == (
+        "server",
+        order_id,
+        mode,
+    )
+    assert [label(span) for span in (root, *others) if span.failure] == []
+    kinds = {(span.name.split()[0], span.kind) for span in others if span.name.startswith(("publish", "process"))}
+    assert kinds <= {("publish", "producer"), ("process", "consumer")}
+    if mode != "choreographed":
+        assert {span.state for span in others if span.kind == "server"} == {STATE}
+
+
+@pytest.mark.parametrize("mode", COMPENSATED)
+def test_a_rejected_order_marks_the_failed_step_and_shows_compensation(
+    mode: str, shop: Shop, collector: Collector
+) -> None:
+    failed, compensation = COMPENSATED[mode]
+    trace_id, _ = place(shop, mode, ship_to=ANTARCTICA)
+    spans = trace_with(collector, trace_id, [compensation])
+    assert {label(span) for span in spans if span.failure} == failed
+
+
+@pytest.mark.parametrize("card", ["tok_flaky", "tok_lost_response"])
+def test_an_order_that_succeeds_after_retries_has_events_and_no_error(
+    card: str, shop: Shop, collector: Collector
+) -> None:
+    trace_id, _ = place(shop, "orchestrated", card)
+    spans = trace_with(collector, trace_id, CONFIRMED["orchestrated"])
+    assert [label(span) for span in spans if span.failure] == []
+    assert names.RETRY in {event for span in spans for event in span.events}
+
+
+def test_an_order_over_grpc_has_the_method_as_its_root(shop: Shop, collector: Collector, platform: Platform) -> None:
+    trace_id = secrets.token_hex(16)
     request = order_pb2.PlaceOrderRequest(
         idempotency_key=trace_id,
         customer_id="ada",
         lines=[kernel_pb2.Line(sku="lamp", quantity=1)],
         card_token="tok_ok",
         ship_to=kernel_pb2.Address(**HARBOUR),
-        coordination=style,
         wait_seconds=20,
     )
     with grpc.insecure_channel(platform.services["order"].grpc_address) as channel:
         caller = (("traceparent", f"00-{trace_id}-{CALLER}-01"),)
-        answer = order_pb2_grpc.OrderServiceStub(channel).PlaceOrder(request, metadata=caller, timeout=30)
-    assert answer.order.status == order_pb2.ORDER_STATUS_CONFIRMED
-    spans = collector.trace(trace_id, until={("order", names.GRPC_SERVE), *acted})
-    assert_connected(spans)
-    assert acted <= {(span.service, span.name) for span in spans}
+        response = order_pb2_grpc.OrderServiceStub(channel).PlaceOrder(request, metadata=caller, timeout=30)
+    method = "order: dockyard.order.v1.OrderService/PlaceOrder"
+    root = trace_with(collector, trace_id, CONFIRMED["orchestrated"], method)[0]
+    assert (root.attributes[names.ORDER_ID], root.attributes[names.RPC_STATUS]) == (response.order.order_id, "OK")
 
 
-def test_with_a_collector_elsewhere_the_workbench_names_the_trace_to_look_for(
+def test_the_cli_names_the_trace_when_spans_go_to_another_collector(
     shop: Shop, collector: Collector, platform: Platform
 ) -> None:
-    trace_id = secrets.token_hex(16)
-    order_id = shop.place(traceparent=f"00-{trace_id}-{CALLER}-01").json()["order_id"]
-    told = dockyard("trace", order_id, "--home", str(platform.home.path), "--json")
-    error = json.loads(told.stderr)["error"]
-    assert (told.returncode, error["code"]) == (1, "trace-elsewhere")
+    trace_id, order_id = place(shop, "orchestrated")
+    result = dockyard("trace", order_id, "--home", str(platform.home.path), "--json")
+    error = json.loads(result.stderr)["error"]
+    assert (result.returncode, error["code"]) == (1, "trace-elsewhere")
     assert error["details"] == {"collector": collector.endpoint, "trace_id": trace_id}
 
 
-@pytest.mark.parametrize("style", ["orchestrated", *OTHER_STYLES])
-def test_an_order_has_one_trace_although_its_service_was_killed_in_the_middle(
-    style: str, shop: Shop, collector: Collector, platform: Platform
+@pytest.mark.parametrize("mode", CONFIRMED)
+def test_an_order_keeps_its_trace_when_the_order_service_is_killed(
+    mode: str, shop: Shop, collector: Collector, platform: Platform
 ) -> None:
-    placed = shop.place(card="tok_slow", coordination=style, wait=0)
+    placed = shop.place(card="tok_slow", coordination=mode, wait=0)
     assert placed.status_code == 202, placed.text
     order_id = placed.json()["order_id"]
     killed = platform.kill("order")
     platform.wait_ready("order", not_pid=killed)
     shop.eventually(order_id, "confirmed")
     trace_id = shop.get("order", f"/v1/orders/{order_id}/timeline").json()["trace_id"]
-    acted = {(service, OTHER_STYLES.get(style, names.COMMAND)) for service in ("inventory", "payment", "shipping")}
-    spans = collector.trace(trace_id, until=acted, whole=False)
-    assert acted <= {(span.service, span.name) for span in spans}
+    services = {"order", "inventory", "payment", "shipping", "psp"}
+    spans = collector.trace(trace_id, until=lambda found: {span.service for span in found} == services)
+    assert {span.service for span in spans} == services
     assert [trace.trace_id for trace in find(collector.requests, order_id)] == [trace_id]
+
+
+def test_application_spans_join_the_order_and_only_requests_start_traces(start_platform: StartPlatform) -> None:
+    instrumented = {"shipping": {"PYTHONPATH": str(Path(__file__).parent / "instrumented")}}
+    in_handler = "shipping: book-shipment > shipping: check the address > shipping: GET > shipping: GET /v1/carriers"
+    with collecting() as collector:
+        options = allowing_naive(Options(otlp_endpoint=collector.endpoint, environ=instrumented))
+        with start_platform(options, anew=True) as platform, opened(platform) as shop:
+            trace_id, _ = place(shop, "orchestrated")
+            trace_with(collector, trace_id, [f"order: saga checkout > order: book-shipment > {in_handler}"])
+            trace_id, _ = place(shop, "naive")
+            trace_with(collector, trace_id, [in_handler])
+        spans = [span for request in collector.requests.mentioning(b"") for span in read(request)]
+    roots = {span.name for span in spans if not span.parent_id}
+    assert roots == {"POST /v1/products", "POST /v1/carriers", "POST /v1/orders"}

@@ -549,7 +549,7 @@ class ExecuteRequest(_message.Message):
     first_number: _builtins.int
     """Of the first command; the others have the numbers behind it. In one stream no two commands have the same."""
     traceparent: _builtins.str
-    """W3C Trace Context of whoever sends these together."""
+    """Ignored: each command carries its own trace context."""
     @_builtins.property
     def commands(self) -> _containers.RepeatedCompositeFieldContainer[Global___Command]: ...
     def __init__(

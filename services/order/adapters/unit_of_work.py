@@ -157,7 +157,7 @@ class PostgresSagas:
                 start.input,
                 start.traceparent,
                 now,
-                start.extras,
+                start.trace_context,
                 self._runner,
             )
             for start in starts

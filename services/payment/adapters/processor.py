@@ -9,10 +9,10 @@ from urllib.parse import quote
 
 import aiohttp
 import msgspec
+from opentelemetry import baggage, propagate
 
 from libs.kernel.errors import DockyardError, InDoubt, Refused, Unavailable
 from libs.runtime.sealing import CannotOpen, Opener, is_sealed
-from libs.telemetry.tracing import trace_headers
 from services.payment.domain import Charged, Declined, GivenUp, Payment, Verdict
 
 CREATED = frozenset({200, 201})
@@ -165,7 +165,9 @@ class HttpProcessor:
 
     async def _post(self, url: str, key: str, body: bytes) -> _Answer:
         """The processor's answer, whatever it says. Raises Unavailable or InDoubt where there is none."""
-        headers = {"Content-Type": "application/json", "Idempotency-Key": key, **trace_headers(with_baggage=False)}
+        headers = {"Content-Type": "application/json", "Idempotency-Key": key}
+        # The provider is a third party, and baggage may contain customer data.
+        propagate.inject(headers, baggage.clear())
         try:
             async with self._session.post(url, data=body, headers=headers, allow_redirects=False) as response:
                 return await _read(response)

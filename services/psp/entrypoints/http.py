@@ -6,6 +6,7 @@ from dataclasses import dataclass
 from typing import Annotated, Any
 
 from fastapi import APIRouter, Depends, Path, Query, Response
+from opentelemetry import trace
 from pydantic import BaseModel, Field
 from starlette.types import Receive, Scope, Send
 
@@ -133,7 +134,10 @@ class CardProcessor:
 
     async def charge(self, request: ChargeRequest) -> Response:
         tries = self._count(request.key) if request.card_token != "tok_ok" else 0
-        match conduct(request.card_token, request.key, tries):
+        behaviour = conduct(request.card_token, request.key, tries)
+        # A failure that the test card asks for is not an error of the simulator. The caller's span records the retry.
+        trace.get_current_span().set_status(trace.StatusCode.OK)
+        match behaviour:
             case Conduct.CHARGE:
                 return json_response(await self._work.charging.submit(request), 201)
             case Conduct.CHARGE_SLOWLY:

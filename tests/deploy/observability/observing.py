@@ -112,13 +112,10 @@ def placed(shop: Shop) -> dict[str, Placed]:
 @pytest.mark.parametrize("style", STYLES)
 def test_jaeger_shows_an_order_as_one_connected_trace(style: str, placed: dict[str, Placed], traces: Traces) -> None:
     trace_id = placed[style].asked_for
-    acted = names.CONSUME if style == "choreographed" else names.COMMAND
-    wanted = {("order", names.HTTP_REQUEST), ("psp", names.HTTP_REQUEST)}
-    wanted |= {(service, acted) for service in ("inventory", "payment", "shipping")}
 
     def is_whole() -> bool:
         spans = traces.of(trace_id)
-        return wanted <= {(span.service, span.name) for span in spans} and not orphans(spans)
+        return {span.service for span in spans} == set(NAMES) and not orphans(spans)
 
     assert eventually(is_whole), traces.of(trace_id)
 
@@ -136,6 +133,7 @@ def send(
     seconds: float = 0.01,
     status: StatusCode = StatusCode.UNSET,
     attributes: Mapping[str, AttributeValue] | None = None,
+    event: str = "",
 ) -> None:
     """So many traces of one span each, from a service that is called after their kind."""
     provider = TracerProvider(resource=Resource({names.SERVICE_NAME: kind}))
@@ -144,6 +142,8 @@ def send(
     for _ in range(count):
         span = tracer.start_span(kind, start_time=began, attributes=attributes)
         span.set_status(Status(status))
+        if event:
+            span.add_event(event)
         span.end(began + int(seconds * 1e9))
     provider.shutdown()
 
@@ -153,13 +153,13 @@ def test_what_tells_something_is_kept_and_a_tenth_of_the_rest(traces: Traces) ->
     send(traces, "ordinary", ORDINARY)
     send(traces, "failed", 20, status=StatusCode.ERROR)
     send(traces, "slow", 20, seconds=1.1)
-    send(traces, "refused", 20, attributes={names.ERROR_CODE: "card-declined"})
-    send(traces, "rejected", 20, attributes={names.MESSAGE_TYPE: events_pb2.OrderRejected.DESCRIPTOR.full_name})
+    send(traces, "retried", 20, event=names.ATTEMPT_FAILED)
+    send(traces, "rejected", 20, attributes={names.EVENT_TYPE: events_pb2.OrderRejected.DESCRIPTOR.full_name})
 
     def all_kept(kind: str) -> bool:
         return traces.count(kind) == 20
 
-    for kind in ("failed", "slow", "refused", "rejected"):
+    for kind in ("failed", "slow", "retried", "rejected"):
         assert eventually(partial(all_kept, kind)), kind
     # They were decided on in the order in which they came.
     assert traces.count("ordinary") in KEPT

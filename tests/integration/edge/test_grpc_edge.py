@@ -28,8 +28,9 @@ from libs.kernel.errors import DockyardError, InDoubt, Invalid, Overloaded, Refu
 from libs.runtime.clock import SystemClock
 from libs.runtime.connections import SECONDS_MAX, Connections
 from libs.telemetry import metrics, names
-from libs.telemetry.tracing import Extras, current_extras, current_traceparent, start_root
+from libs.telemetry.tracing import current_traceparent, save_context
 from tests.integration.edge.serving import SETTINGS, closed_port, serve_grpc, standing_still
+from tests.tracing import in_trace
 from tests.waiting import HANGS_SECONDS, until
 
 SERVICE = inventory_pb2.DESCRIPTOR.services_by_name["InventoryService"].full_name
@@ -77,7 +78,8 @@ class Warehouse:
         if request.sku == "whose":
             return Response(product=inventory_pb2.Product(name=self.name))
         if request.sku == "extras":
-            return Response(product=inventory_pb2.Product(name="\n".join(current_extras())))
+            extras = "\n".join(save_context().get(name, "") for name in ("tracestate", "baggage"))
+            return Response(product=inventory_pb2.Product(name=extras))
         return Response(product=inventory_pb2.Product(sku=request.sku, name=current_traceparent()))
 
     def add_to(self, server: grpc.aio.Server) -> None:
@@ -162,7 +164,7 @@ async def test_an_error_that_says_too_much_arrives_all_the_same(peer: grpc.aio.C
 async def test_a_bug_is_told_as_no_more_than_that_and_logged_once(
     peer: grpc.aio.Channel, caplog: pytest.LogCaptureFixture, sku: str
 ) -> None:
-    with start_root(TRACEPARENT), pytest.raises(grpc.aio.AioRpcError) as raised:
+    with in_trace(TRACEPARENT), pytest.raises(grpc.aio.AioRpcError) as raised:
         await get_product(peer)(Request(sku=sku), metadata=(("traceparent", TRACEPARENT),))
     error = raised.value
     assert error.code() is grpc.StatusCode.INTERNAL
@@ -432,8 +434,8 @@ async def test_it_says_whether_it_serves_and_that_makes_no_traces(
 
 
 async def test_a_trace_goes_on_at_the_peer_although_nobody_collects(peer: grpc.aio.Channel) -> None:
-    with start_root(TRACEPARENT):
-        assert (await ask(peer, "lamp")).product.name == TRACEPARENT
+    with in_trace(TRACEPARENT):
+        assert (await ask(peer, "lamp")).product.name[:35] == TRACEPARENT[:35]
     begun = (await ask(peer, "lamp")).product.name
     assert len(begun) == 55 and begun != (await ask(peer, "lamp")).product.name
 
@@ -442,7 +444,7 @@ async def test_what_comes_beside_a_trace_arrives_whole(peer: grpc.aio.Channel) -
     """More than 8 KiB of metadata would be refused by chance: often enough to be sure."""
     baggage = ",".join(f"k{number}=".ljust(127, "v") for number in range(64))
     for _ in range(20):
-        with start_root(TRACEPARENT, Extras("rojo=1", baggage)):
+        with in_trace(TRACEPARENT, "rojo=1", baggage):
             assert (await ask(peer, "extras")).product.name == f"rojo=1\n{baggage}"
 
 
@@ -460,31 +462,31 @@ async def test_lines_of_a_caller_are_combined_and_malformed_ones_are_no_error(pe
 
 
 async def test_a_call_is_a_span_here_and_its_child_there(peer: grpc.aio.Channel, spans: InMemorySpanExporter) -> None:
-    with start_root(TRACEPARENT):
+    with in_trace(TRACEPARENT):
         seen = (await ask(peer, "lamp")).product.name
-    served, called = sorted(spans.get_finished_spans(), key=lambda one: one.name == names.GRPC_CALL)
-    assert (served.name, called.name) == (names.GRPC_SERVE, names.GRPC_CALL)
+    served, called = sorted(spans.get_finished_spans(), key=lambda one: one.kind is SpanKind.CLIENT)
+    assert (served.name, called.name) == (METHOD, METHOD)
     assert (served.kind, called.kind) == (SpanKind.SERVER, SpanKind.CLIENT)
     assert served.parent is not None and served.parent.span_id == called.context.span_id
     assert called.parent is not None and f"{called.parent.span_id:016x}" == TRACEPARENT[36:52]
     assert served.context.trace_id == called.context.trace_id == int(TRACEPARENT[3:35], 16)
     assert seen.split("-")[2] == f"{served.context.span_id:016x}"
-    assert served.attributes == {names.RPC_METHOD: METHOD}
+    assert served.attributes == {names.RPC_SYSTEM: "grpc", names.RPC_METHOD: METHOD, names.RPC_STATUS: "OK"}
 
 
-async def test_spans_fail_with_failures_and_not_with_refusals(
-    peer: grpc.aio.Channel, spans: InMemorySpanExporter
+@pytest.mark.parametrize(("sku", "status"), [("sold-out", StatusCode.UNSET), ("bug", StatusCode.ERROR)])
+async def test_only_server_errors_fail_the_server_span(
+    peer: grpc.aio.Channel, spans: InMemorySpanExporter, sku: str, status: StatusCode
 ) -> None:
-    for sku, code, status in (
-        ("sold-out", "sold-out", StatusCode.UNSET),
-        ("busy", "overloaded", StatusCode.ERROR),
-    ):
-        with pytest.raises(DockyardError):
-            await ask(peer, sku)
-        for ended in spans.get_finished_spans():
-            assert ended.status.status_code is status
-            assert (ended.attributes or {})[names.ERROR_CODE] == code
-        spans.clear()
+    with pytest.raises(DockyardError):
+        await ask(peer, sku)
+
+    async def span_ended() -> bool:
+        return bool(spans.get_finished_spans())
+
+    await until(span_ended)
+    (served,) = spans.get_finished_spans()
+    assert served.status.status_code is status
 
 
 async def test_methods_are_counted_before_anybody_calls_them(peer: grpc.aio.Channel) -> None:

@@ -123,7 +123,7 @@ COMMANDS: Mapping[str, tuple[str, ...]] = {
     "product add rope --price 2.50": ("rope", "2.50"),
     "carrier list": ("gull-post", "DE=100"),
     "carrier add owl-express FR=7": ("owl-express", "FR=7"),
-    "trace {order}": ("{trace}", "psp charge", "PaymentService/Execute"),
+    "trace {order}": ("{trace}", "psp charge", "saga checkout"),
     "status": ("{home}", "inventory", "stopped"),
     "audit --settle-seconds 0": ("{order}", "no-live-shipment"),
     "logs order": ("{order}",),

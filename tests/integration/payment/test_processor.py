@@ -12,7 +12,6 @@ from msgspec.structs import replace
 
 from libs.kernel.errors import InDoubt, Refused, Unavailable
 from libs.kernel.money import Money
-from libs.telemetry.tracing import Extras, start_root
 from services.payment.adapters.processor import ANSWER_BYTES_MAX, HttpProcessor
 from services.payment.domain import Charged, Declined, GivenUp, Payment, Status, Verdict, payment_id_of
 from services.payment.ports import Processor
@@ -22,6 +21,7 @@ from tests.conftest import MakeDatabase
 from tests.integration.edge.serving import closed_port
 from tests.integration.payment.running_payment import PRICE, ScriptedProcessor
 from tests.integration.psp.serving import MIGRATIONS, serve_psp
+from tests.tracing import in_trace
 
 SECONDS = 5.0
 Answer = Callable[[asyncio.StreamWriter], Awaitable[None]]
@@ -344,7 +344,7 @@ async def test_the_processor_learns_of_the_trace_and_nothing_of_the_baggage() ->
     """It is somebody else's, and baggage may tell of customers."""
     heads: list[bytes] = []
     async with answering(saying("201 Created", '{"charge_id": "ch_1"}'), heads) as url:
-        with start_root(f"00-{'a' * 32}-{'b' * 16}-01", Extras("rojo=1", "customer=ada")):
+        with in_trace(f"00-{'a' * 32}-{'b' * 16}-01", "rojo=1", "customer=ada"):
             await charge_at(url)
     (head,) = heads
     assert b"\r\ntracestate: rojo=1\r\n" in head and b"baggage" not in head and b"ada" not in head

@@ -3,7 +3,7 @@ import pytest
 
 from libs.edge.problems import STATUS, TITLES, Problem, problem_response, status_of
 from libs.kernel.errors import DockyardError, Refused
-from libs.telemetry.tracing import start_root
+from tests.tracing import in_trace
 from tests.unit.edge.tree import tree, unmapped
 
 TRACEPARENT = "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-00"
@@ -70,7 +70,7 @@ def test_every_status_has_its_title() -> None:
 
 
 def test_a_problem_says_what_why_where_and_under_which_trace() -> None:
-    with start_root(TRACEPARENT):
+    with in_trace(TRACEPARENT):
         response = problem_response(
             409, "card-declined", "the bank says no", "/v1/orders/ord 1", details={"bank": "faulty"}
         )

@@ -13,7 +13,6 @@ from libs.edge.validation import PARTS_MAX, TEXTS_MAX, check_fields
 from libs.kernel.errors import Invalid
 from libs.kernel.fields import FIELDS
 from libs.saga.remote import COMMANDS_PER_CALL_MAX
-from libs.telemetry.tracing import BAGGAGE_LETTERS_MAX
 from services.order.domain import LINES_MAX
 
 
@@ -42,7 +41,7 @@ def test_a_wrong_field_is_named_by_its_place() -> None:
 
 def test_the_largest_batch_of_commands_fits_into_a_message() -> None:
     context = participant_pb2.CommandContext(
-        transaction_id="o" * 64, step="reserve", baggage="b" * BAGGAGE_LETTERS_MAX, tracestate="t" * 512
+        transaction_id="o" * 64, step="reserve", baggage="b" * 8192, tracestate="t" * 512
     )
     lines = [kernel_pb2.Line(sku="s" * FIELDS["sku"].letters_max, quantity=10_000)] * LINES_MAX
     command = inventory_pb2.Command(context=context, deduct_stock=inventory_pb2.DeductStock(lines=lines))

@@ -83,12 +83,12 @@ def test_the_command_makes_keys_that_belong_together() -> None:
 @pytest.mark.parametrize("name", NAMES)
 def test_traces_go_where_the_user_wants_them(name: str) -> None:
     given = settings(name, at_offset(0), DATABASE, REDIS, "http://127.0.0.1:4317", CARD_KEYS)
-    assert given[f"DOCKYARD_{name.upper()}_OTLP_ENDPOINT"] == "http://127.0.0.1:4317"
+    assert given["OTEL_EXPORTER_OTLP_ENDPOINT"] == "http://127.0.0.1:4317"
 
 
 def test_what_the_platform_decides_is_not_overridden_silently_and_all_else_is_the_users() -> None:
-    decided = settings("order", at_offset(0), DATABASE, REDIS, "http://127.0.0.1:4317", CARD_KEYS)
-    theirs = {"DOCKYARD_ORDER_LOG_LEVEL": "DEBUG", "DOCKYARD_ORDER_OTLP_ENDPOINT": "http://elsewhere"}
+    decided = settings("order", at_offset(0), DATABASE, REDIS, "", CARD_KEYS)
+    theirs = {"DOCKYARD_ORDER_LOG_LEVEL": "DEBUG", "OTEL_EXPORTER_OTLP_ENDPOINT": "http://elsewhere"}
     with pytest.raises(EnvironmentProblem, match=r"^DOCKYARD_ORDER_HTTP_PORT is decided by `dockyard up` itself"):
         check_not_set(decided, {**theirs, "DOCKYARD_ORDER_HTTP_PORT": "80"})
 

@@ -22,12 +22,12 @@ from libs.resilience.deadline import Deadline
 from libs.saga.calls import CommandContext
 from libs.saga.definition import Command
 from libs.saga.remote import RemoteParticipant
-from libs.telemetry.tracing import Extras, start_root
 from services.order.adapters.participants import CONTRACTS
 from services.order.domain import Address, Line
 from services.order.saga import CANCELLATION, SAGAS, BookShipment, Cancellation, ChargeCard, Checkout, DeductStock
 from tests.fakes.manual_clock import ManualClock
 from tests.simulation.shop import settle
+from tests.tracing import in_trace
 from tests.waiting import HANGS_SECONDS
 
 CHECKOUT = Checkout(
@@ -134,7 +134,7 @@ async def test_every_command_of_every_saga_reaches_the_same_effect(saga: str, pa
 
 async def test_a_command_takes_its_trace_along_and_what_came_beside_it() -> None:
     traceparent = f"00-{'a' * 32}-{'b' * 16}-01"
-    with start_root(traceparent, Extras("rojo=1", "tenant=acme")):
+    with in_trace(traceparent, "rojo=1", "tenant=acme"):
         message = await Peer().carried(told("inventory", "undo at-once"))
     context = message.context
     assert (context.traceparent, context.tracestate, context.baggage) == (traceparent, "rojo=1", "tenant=acme")

@@ -11,7 +11,7 @@ from libs.participant.terms import Terms
 from libs.participant.wire import execute_batch
 from libs.runtime.clock import SystemClock
 from libs.runtime.request_context import Priority, RequestContext, current_request, serving
-from libs.telemetry.tracing import trace_headers
+from libs.telemetry.tracing import save_context
 
 NOTHING_HAPPENED, OPEN = "FAULT_KIND_UNAVAILABLE", "FAULT_KIND_IN_DOUBT"
 # What each of these commands runs into, and what its coordinator hears.
@@ -59,14 +59,14 @@ async def test_to_come_back_in_a_moment_is_not_the_same_as_not_to_come_back() ->
 
 async def test_each_command_is_executed_in_the_trace_that_it_brought_although_nobody_collects() -> None:
     async def seen(_: object, __: Terms) -> dict[str, str]:
-        return trace_headers(with_baggage=True)
+        return save_context()
 
     contexts = [
         participant_pb2.CommandContext(
             transaction_id="t1",
             step="first",
             operation=participant_pb2.OPERATION_DO,
-            traceparent=f"00-{letter * 32}-{'b' * 16}-01",
+            traceparent=f"00-{letter * 32}-{'b' * 16}-00",
             tracestate=f"{letter}=1",
             baggage=f"{letter}=2",
         )

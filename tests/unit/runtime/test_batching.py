@@ -10,7 +10,6 @@ from hypothesis import strategies as st
 from libs.kernel.errors import DockyardError, InDoubt, Invalid, Locked, Overloaded, Refused, Unavailable
 from libs.runtime.batching import Batcher, Coming
 from libs.runtime.request_context import Caller, RequestContext, serving
-from libs.telemetry.tracing import current_traceparent, start_root
 from tests.fakes.manual_clock import ManualClock
 from tests.unit.edge.tree import kinds
 from tests.waiting import HANGS_SECONDS
@@ -304,19 +303,6 @@ async def test_an_offer_that_failed_is_heard_of() -> None:
     batcher.offer(1)
     await batcher.drain()
     assert lost == [(1, "down")]
-
-
-async def test_a_batch_works_for_everybody_and_in_nobodys_trace() -> None:
-    seen: list[str] = []
-
-    async def look(items: Sequence[int]) -> Sequence[int | DockyardError]:
-        seen.append(current_traceparent())
-        return list(items)
-
-    with start_root(None):
-        assert current_traceparent() != ""
-        await Batcher("test", look).submit(1)
-    assert seen == [""]
 
 
 class Rows:

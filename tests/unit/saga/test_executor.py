@@ -7,7 +7,6 @@ from dataclasses import dataclass, replace
 from typing import Any
 
 import pytest
-from opentelemetry.sdk.trace.export.in_memory_span_exporter import InMemorySpanExporter
 
 from libs.coordination.membership import Membership
 from libs.kernel.errors import Conflict, DockyardError, InDoubt, Unavailable
@@ -17,7 +16,6 @@ from libs.saga.entries import AnyEntry, Ended, Resumed, Started, StepDone, Taken
 from libs.saga.executor import FAILED_SECONDS, FLUSH_SECONDS, SWEEP_SECONDS, Executor
 from libs.saga.log import ENDED, PARKED, RUNNING, Instance, LogLine, Remembered, Tail
 from libs.saga.machine import State
-from libs.telemetry import names
 from tests.fakes.leases import LEASE_SECONDS, MemoryLeases, alone
 from tests.fakes.manual_clock import ManualClock
 from tests.fakes.saga_log import MemorySagaLog
@@ -364,7 +362,7 @@ async def test_a_cancel_request_stops_a_saga_before_its_pivot() -> None:
         assert b.shop.standing("o1", "charge") == 0
 
 
-async def test_a_saga_that_must_go_on_and_cannot_is_parked_with_its_reason(spans: InMemorySpanExporter) -> None:
+async def test_a_saga_that_must_go_on_and_cannot_is_parked_with_its_reason() -> None:
     async def network(_: Command, context: CommandContext, deliver: Deliver) -> Any:
         if context.step == "tell":
             raise InDoubt("it makes no sense", code="nonsense")
@@ -375,8 +373,6 @@ async def test_a_saga_that_must_go_on_and_cannot_is_parked_with_its_reason(spans
         await pass_time(b.clock, 1)
         assert b.rested[0][1].parked == "step tell failed 2 times: nonsense: it makes no sense"
         assert (await b.remembered("o1")).status == PARKED
-        (parked,) = (one for one in spans.get_finished_spans() if one.name == names.SAGA_PARK)
-        assert parked.attributes == {names.SAGA_ID: "o1", names.ERROR_CODE: PARKED}
         await pass_time(b.clock, 2 * SWEEP_SECONDS)
         assert len(b.rested) == 1
 

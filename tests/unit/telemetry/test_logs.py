@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 
 from libs.telemetry.logs import configure_logging, get_logger
-from libs.telemetry.tracing import start_root
+from tests.tracing import in_trace
 
 TRACEPARENT = "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-00"
 
@@ -49,7 +49,7 @@ def test_a_line_says_when_who_where_and_what(lines: Lines) -> None:
 
 
 def test_a_line_carries_the_ids_it_is_about(lines: Lines) -> None:
-    with start_root(TRACEPARENT):
+    with in_trace(TRACEPARENT):
         get_logger("saga").warning("parked", extra={"order_id": "ord_1", "saga_id": "sag_1", "attempt": 3})
     line = lines.one()
     assert (line["order_id"], line["saga_id"], line["attempt"]) == ("ord_1", "sag_1", 3)

@@ -10,7 +10,7 @@ from dockyard.traces.trace import Trace, arrange
 from dockyard.traces.waterfall import BAR, SPAN_CELLS_MAX, Waterfall
 from libs.telemetry import names
 
-TRACE, OTHER = "a" * 32, "b" * 32
+TRACE = "a" * 32
 MS = 1_000_000
 
 
@@ -32,17 +32,6 @@ def test_callers_stand_before_whom_they_called_in_the_order_of_time() -> None:
     trace = arrange(TRACE, [*told, told[0]])
     assert tree(trace) == [(0, "place"), (1, "stock"), (2, "sql"), (1, "charge")]
     assert trace.untold == {"customer"}
-
-
-def test_what_worked_for_several_traces_stands_below_those_who_asked_in_each() -> None:
-    batch = span("batch", "elsewhere", 1, trace_id=OTHER, links={"place": TRACE})
-    sql, stranger = span("sql", "batch", 1, trace_id=OTHER), span("stranger", "elsewhere", trace_id=OTHER)
-    trace = arrange(TRACE, [span("place")], [sql, stranger, batch])
-    assert [(row.depth, row.span.span_id, row.is_shared) for row in trace.rows] == [
-        (0, "place", False),
-        (1, "batch", True),
-        (2, "sql", True),
-    ]
 
 
 def test_parents_in_a_circle_and_very_deep_ones_are_no_trap() -> None:
@@ -81,12 +70,12 @@ def test_a_span_of_a_megabyte_leaves_room_for_the_others() -> None:
 
 def test_a_span_cannot_command_the_terminal() -> None:
     evil = "\x1b]0;mine\x07\x1b[2J\r\n\u202e[red]"
-    attributes = {names.SAGA_STEP: evil, names.ERROR_CODE: evil}
+    attributes = {names.COORDINATION: evil}
     told = shown(
         arrange(
             TRACE,
             [
-                span("a", name=evil, service=evil, attributes=attributes),
+                span("a", name=evil, service=evil, events=(evil,), attributes=attributes),
                 span("b", name=evil, failure=evil, attributes=attributes),
             ],
         ),

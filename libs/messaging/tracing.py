@@ -1,0 +1,75 @@
+"""Producer and consumer spans for events, named as in OpenTelemetry's messaging conventions.
+
+Each event has its own span, although events are published and processed in batches. The span's context replaces the
+event's `traceparent`, so a consumer is the child of its publisher, and the events it emits are its own children.
+"""
+
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager
+
+from msgspec.structs import replace
+from opentelemetry.trace import Span, SpanKind
+
+from libs.messaging.event import Delivery, OutgoingEvent
+from libs.runtime.connection import Overtaken
+from libs.telemetry import names
+from libs.telemetry.tracing import (
+    batch_context,
+    record_error,
+    restore_context,
+    start_child,
+    traceparent_of,
+    use_context,
+)
+
+
+def start_publish(event: OutgoingEvent) -> tuple[OutgoingEvent, Span]:
+    """Start the span `publish <type>`. Return the event to send, and the span, which the caller ends."""
+    span = _start("publish", "send", SpanKind.PRODUCER, event)
+    return (replace(event, traceparent=traceparent_of(span)) if span.is_recording() else event), span
+
+
+@contextmanager
+def processing(group: str, deliveries: Sequence[Delivery]) -> Iterator[Sequence[Delivery]]:
+    """Open a span `process <type>` for each delivery, and yield the deliveries to hand to the handler.
+
+    If the block raises `Overtaken`, another replica has processed the events, and these spans are not exported.
+    """
+    traced = [_start_process(group, delivery) for delivery in deliveries]
+    spans = [delivery.span for delivery in traced]
+    try:
+        with use_context(batch_context(spans)):
+            yield traced
+    except Overtaken:
+        spans.clear()
+        raise
+    except Exception as error:
+        # The failure of a batch does not say which event caused it. Each is then retried alone.
+        if len(spans) == 1:
+            record_error(spans[0], error)
+        raise
+    finally:
+        for span in spans:
+            span.end()
+
+
+def _start_process(group: str, delivery: Delivery) -> Delivery:
+    span = _start("process", "process", SpanKind.CONSUMER, delivery)
+    if not span.is_recording():
+        return delivery
+    span.set_attribute(names.MESSAGING_GROUP, group)
+    return replace(delivery, traceparent=traceparent_of(span), span=span)
+
+
+def _start(operation: str, operation_type: str, kind: SpanKind, event: OutgoingEvent | Delivery) -> Span:
+    attributes = {
+        names.MESSAGING_SYSTEM: "redis",
+        names.MESSAGING_OPERATION: operation,
+        names.MESSAGING_OPERATION_TYPE: operation_type,
+        names.MESSAGING_DESTINATION: event.topic,
+        names.MESSAGE_ID: event.id,
+        names.EVENT_TYPE: event.type,
+        names.EVENT_SUBJECT: event.subject,
+    }
+    name = f"{operation} {event.type.rpartition('.')[2]}"
+    return start_child(name, restore_context(event.traceparent), kind=kind, attributes=attributes)

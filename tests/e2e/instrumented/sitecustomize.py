@@ -1,0 +1,26 @@
+"""Adds application code to a participant's handler: a span of the plain OpenTelemetry API around an httpx call.
+
+Python imports this module at start-up if its directory is on `PYTHONPATH`.
+"""
+
+import os
+from typing import Any
+
+import httpx
+from opentelemetry import trace
+from opentelemetry.instrumentation.httpx import HTTPXClientInstrumentor
+
+from libs.participant.handlers import Handlers
+
+HTTPXClientInstrumentor().instrument()
+_execute = Handlers.execute_promptly
+
+
+async def execute_with_a_span(self: Any, commands: Any) -> Any:
+    with trace.get_tracer("application").start_as_current_span("check the address"):
+        async with httpx.AsyncClient(trust_env=False, timeout=60) as client:
+            await client.get(f"http://127.0.0.1:{os.environ['DOCKYARD_SHIPPING_HTTP_PORT']}/v1/carriers")
+    return await _execute(self, commands)
+
+
+Handlers.execute_promptly = execute_with_a_span  # type: ignore[method-assign]

@@ -1,0 +1,83 @@
+"""A saga's spans: one for each step over all its attempts, failed only if the saga gave the step up."""
+
+from typing import Any
+
+import pytest
+from msgspec.structs import replace
+from opentelemetry.sdk.trace.export.in_memory_span_exporter import InMemorySpanExporter
+from opentelemetry.trace import StatusCode
+
+from libs.kernel.errors import DockyardError, InDoubt, Unavailable
+from libs.saga.calls import CommandContext
+from libs.saga.definition import Command
+from libs.telemetry import names
+from tests.simulation.shop import Deliver, Network, pass_time
+from tests.unit.saga.test_executor import Bench, bench
+
+TRACEPARENT = f"00-{'a' * 32}-{'b' * 16}-01"
+
+
+async def run(b: Bench) -> None:
+    instance = replace(b.instance("o1"), traceparent=TRACEPARENT)
+    b.memory.start([instance])
+    b.executor.start([instance])
+    await pass_time(b.clock, 2)
+
+
+def story(spans: InMemorySpanExporter) -> list[str]:
+    """Return the span names in order of start. A failed span has a `!`."""
+    started = sorted(spans.get_finished_spans(), key=lambda span: span.start_time or 0)
+    return [span.name + "!" * (span.status.status_code is StatusCode.ERROR) for span in started]
+
+
+def events(spans: InMemorySpanExporter, name: str) -> list[str]:
+    return [event.name for span in spans.get_finished_spans() if span.name == name for event in span.events]
+
+
+def failing(step: str, error: DockyardError, times: int) -> Network:
+    async def network(_: Command, context: CommandContext, deliver: Deliver) -> Any:
+        if (context.step, context.operation) == (step, "do") and context.attempt <= times:
+            raise error
+        return await deliver()
+
+    return network
+
+
+@pytest.mark.parametrize("closes", [False, True])
+async def test_a_step_that_succeeds_on_retry_is_one_span_without_error(
+    closes: bool, spans: InMemorySpanExporter
+) -> None:
+    async with bench(network=failing("charge", Unavailable("open", code="breaker-open"), 1), closes=closes) as b:
+        await run(b)
+    assert story(spans) == ["saga checkout", "take", "charge", "confirm", "tell"]
+    assert events(spans, "charge") == [names.BREAKER_OPEN, names.RETRY]
+
+
+async def test_a_rejected_step_is_marked_and_its_compensations_are_not(spans: InMemorySpanExporter) -> None:
+    async with bench(sold_out=[("o1", "charge")]) as b:
+        await run(b)
+    assert story(spans) == ["saga checkout!", "take", "charge!", "compensate take"]
+    assert events(spans, "charge") == [names.REJECTED]
+
+
+async def test_a_step_that_runs_out_of_attempts_is_marked(spans: InMemorySpanExporter) -> None:
+    async with bench(network=failing("charge", InDoubt("response lost"), 100)) as b:
+        await run(b)
+    assert story(spans) == ["saga checkout!", "take", "charge!", "compensate charge", "compensate take"]
+
+
+async def test_a_parked_saga_is_marked_with_the_step_that_needs_an_operator(spans: InMemorySpanExporter) -> None:
+    async with bench(network=failing("tell", InDoubt("nonsense"), 100)) as b:
+        await run(b)
+    assert story(spans) == ["saga checkout!", "take", "charge", "confirm", "tell!"]
+
+
+async def test_a_takeover_continues_the_stored_trace(spans: InMemorySpanExporter) -> None:
+    def abandon(b: Bench) -> None:
+        b.memory.start([replace(b.instance("o1"), traceparent=TRACEPARENT, runner=0)])
+
+    async with bench(before=abandon) as b:
+        await pass_time(b.clock, 2)
+    assert story(spans) == ["saga checkout (resumed)", "take", "charge", "confirm", "tell"]
+    assert events(spans, "saga checkout (resumed)") == [names.TAKEOVER]
+    assert {span.context.trace_id for span in spans.get_finished_spans()} == {int("a" * 32, 16)}
