@@ -1,11 +1,11 @@
-# The platform on one machine:
+# The platform on one machine: the services, PostgreSQL, Redis, Jaeger and a sample catalogue.
 #
-#   docker compose up --build --detach       (docker-compose 1.29 knows all of it as well)
-#   docker compose run --rm dockyard audit
+#   docker compose up --build --detach
+#   docker compose logs --follow seed        prints what to try next
+#   http://127.0.0.1:16686                   Jaeger
 #
-# Without a profile it is PostgreSQL, Redis and the services; `--profile observability` adds traces, metrics, alerts and
-# dashboards (docs/observe.md), `--profile replicas` a second process of each service (docs/replicas.md). Ports and images are variables, so that instances run side by side:
-# DOCKYARD_PORT_PREFIX=83 DOCKYARD_GRPC_PORT_PREFIX=93 docker compose -p second up --detach
+# `--profile observability` adds tail sampling, metrics, alerts and dashboards (docs/observe.md). `--profile replicas`
+# adds a second process of each service (docs/replicas.md). docs/deploy.md lists the variables.
 
 x-service: &service
   image: &service-image ${DOCKYARD_IMAGE:-dockyard}:${DOCKYARD_VERSION:-local}
@@ -53,13 +53,21 @@ x-migration: &migration
     databases: {condition: service_completed_successfully}
 
 x-observer: &observer
-  profiles: [observability]
   read_only: true
   tmpfs: [/tmp]
   cap_drop: [ALL]
   security_opt: ["no-new-privileges:true"]
   restart: unless-stopped
   logging: *logging
+
+# Standard OpenTelemetry variables. Those without a value are taken from your environment, if they are set there.
+x-tracing: &tracing
+  OTEL_EXPORTER_OTLP_ENDPOINT: ${OTEL_EXPORTER_OTLP_ENDPOINT-http://jaeger-otlp:4317}
+  OTEL_EXPORTER_OTLP_PROTOCOL:
+  OTEL_EXPORTER_OTLP_HEADERS:
+  OTEL_RESOURCE_ATTRIBUTES:
+  OTEL_TRACES_SAMPLER:
+  OTEL_TRACES_SAMPLER_ARG:
 
 x-healthy: &healthy
   interval: 10s
@@ -197,6 +205,7 @@ services:
     <<: *service
     command: [order]
     environment:
+      <<: *tracing
       DOCKYARD_ORDER_HOST: 0.0.0.0
       DOCKYARD_ORDER_HTTP_PORT: 8101
       DOCKYARD_ORDER_GRPC_PORT: 9101
@@ -208,7 +217,6 @@ services:
       DOCKYARD_ORDER_INVENTORY_ADDRESS: inventory-grpc:9103
       DOCKYARD_ORDER_PAYMENT_ADDRESS: payment-grpc:9102
       DOCKYARD_ORDER_SHIPPING_ADDRESS: shipping-grpc:9104
-      DOCKYARD_ORDER_OTLP_ENDPOINT: ${DOCKYARD_OTLP_ENDPOINT:-}
     ports: ["127.0.0.1:${DOCKYARD_PORT_PREFIX:-81}01:8101", "127.0.0.1:${DOCKYARD_GRPC_PORT_PREFIX:-91}01:9101"]
     mem_limit: 160m
     depends_on:
@@ -227,6 +235,7 @@ services:
     <<: *service
     command: [payment]
     environment:
+      <<: *tracing
       DOCKYARD_PAYMENT_HOST: 0.0.0.0
       DOCKYARD_PAYMENT_HTTP_PORT: 8102
       DOCKYARD_PAYMENT_GRPC_PORT: 9102
@@ -237,7 +246,6 @@ services:
       DOCKYARD_PAYMENT_CARD_PRIVATE_KEYS_FILE: /secrets/card_private_keys
       DOCKYARD_PAYMENT_PSP_URL: http://psp-http:8109
       DOCKYARD_PAYMENT_COORDINATOR_ADDRESS: order-grpc:9101
-      DOCKYARD_PAYMENT_OTLP_ENDPOINT: ${DOCKYARD_OTLP_ENDPOINT:-}
     ports: ["127.0.0.1:${DOCKYARD_PORT_PREFIX:-81}02:8102", "127.0.0.1:${DOCKYARD_GRPC_PORT_PREFIX:-91}02:9102"]
     mem_limit: 160m
     depends_on:
@@ -255,6 +263,7 @@ services:
     <<: *service
     command: [inventory]
     environment:
+      <<: *tracing
       DOCKYARD_INVENTORY_HOST: 0.0.0.0
       DOCKYARD_INVENTORY_HTTP_PORT: 8103
       DOCKYARD_INVENTORY_GRPC_PORT: 9103
@@ -263,7 +272,6 @@ services:
       DOCKYARD_INVENTORY_DATABASE_URL_FILE: /secrets/database_url
       DOCKYARD_INVENTORY_REDIS_URL_FILE: /secrets/redis_url
       DOCKYARD_INVENTORY_COORDINATOR_ADDRESS: order-grpc:9101
-      DOCKYARD_INVENTORY_OTLP_ENDPOINT: ${DOCKYARD_OTLP_ENDPOINT:-}
     ports: ["127.0.0.1:${DOCKYARD_PORT_PREFIX:-81}03:8103", "127.0.0.1:${DOCKYARD_GRPC_PORT_PREFIX:-91}03:9103"]
     mem_limit: 160m
     depends_on:
@@ -280,6 +288,7 @@ services:
     <<: *service
     command: [shipping]
     environment:
+      <<: *tracing
       DOCKYARD_SHIPPING_HOST: 0.0.0.0
       DOCKYARD_SHIPPING_HTTP_PORT: 8104
       DOCKYARD_SHIPPING_GRPC_PORT: 9104
@@ -288,7 +297,6 @@ services:
       DOCKYARD_SHIPPING_DATABASE_URL_FILE: /secrets/database_url
       DOCKYARD_SHIPPING_REDIS_URL_FILE: /secrets/redis_url
       DOCKYARD_SHIPPING_COORDINATOR_ADDRESS: order-grpc:9101
-      DOCKYARD_SHIPPING_OTLP_ENDPOINT: ${DOCKYARD_OTLP_ENDPOINT:-}
     ports: ["127.0.0.1:${DOCKYARD_PORT_PREFIX:-81}04:8104", "127.0.0.1:${DOCKYARD_GRPC_PORT_PREFIX:-91}04:9104"]
     mem_limit: 160m
     depends_on:
@@ -346,11 +354,11 @@ services:
     <<: *service
     command: [psp]
     environment:
+      <<: *tracing
       DOCKYARD_PSP_HOST: 0.0.0.0
       DOCKYARD_PSP_HTTP_PORT: 8109
       DOCKYARD_PSP_ADMIN_HTTP_PORT: 8129
       DOCKYARD_PSP_DATABASE_URL_FILE: /secrets/database_url
-      DOCKYARD_PSP_OTLP_ENDPOINT: ${DOCKYARD_OTLP_ENDPOINT:-}
     ports: ["127.0.0.1:${DOCKYARD_PORT_PREFIX:-81}09:8109"]
     mem_limit: 128m
     depends_on: {psp-schema: {condition: service_completed_successfully}}
@@ -370,16 +378,60 @@ services:
     volumes: ["tools-secrets:/secrets:ro"]
     networks: [order-data, payment-data, inventory-data, shipping-data, psp-data]
 
-  # Who watches them, with `--profile observability`. What it needs of a service goes over that service's own network.
+  # Loads the sample catalogue and carriers, prints what to try next, and exits. DOCKYARD_SEED_REPLICAS=0 skips it.
+
+  seed:
+    <<: *tool
+    scale: ${DOCKYARD_SEED_REPLICAS:-1}
+    entrypoint: [sh, -ec]
+    command:
+      - |
+        dockyard seed --public-url http://127.0.0.1:${DOCKYARD_PORT_PREFIX:-81}01
+        echo
+        echo "Run each command in a container:  docker compose run --rm dockyard order place lamp=1"
+        echo "See the traces in Jaeger:         http://127.0.0.1:${DOCKYARD_PORT_PREFIX:-166}86"
+    environment: {DOCKYARD_HOME: /secrets/target.json}
+    depends_on:
+      order: {condition: service_healthy}
+      payment: {condition: service_healthy}
+      inventory: {condition: service_healthy}
+      shipping: {condition: service_healthy}
+      psp: {condition: service_healthy}
+    volumes: ["tools-secrets:/secrets:ro"]
+    networks: [order-data, payment-data, inventory-data, shipping-data]
+
+  # Jaeger keeps the newest traces in memory. It joins each service's own network, so the services need no shared one.
+
+  jaeger:
+    <<: *observer
+    image: ${JAEGER_IMAGE:-docker.io/jaegertracing/jaeger:2.12.0}
+    command: [--config=/etc/dockyard/jaeger.yaml]
+    environment: {GOMEMLIMIT: 400MiB}
+    user: "65532:65532"
+    # 16686 by default. An instance with its own port prefix, such as 83, uses 8386.
+    ports: ["127.0.0.1:${DOCKYARD_PORT_PREFIX:-166}86:16686"]
+    mem_limit: 512m
+    volumes: &observing ["./deploy/observability:/etc/dockyard:ro"]
+    networks:
+      front:
+      order-data: &receives-spans {aliases: [jaeger-otlp]}
+      payment-data: *receives-spans
+      inventory-data: *receives-spans
+      shipping-data: *receives-spans
+      psp-data: *receives-spans
+      observers: {aliases: [jaeger-otlp, jaeger-http]}
+
+  # `--profile observability`. For tail sampling, also set OTEL_EXPORTER_OTLP_ENDPOINT=http://collector:4317.
 
   collector:
     <<: *observer
+    profiles: [observability]
     image: ${COLLECTOR_IMAGE:-docker.io/jaegertracing/jaeger:2.12.0}
     command: [--config=/etc/dockyard/collector.yaml]
     environment: {GOMEMLIMIT: 400MiB}
     user: "65532:65532"
     mem_limit: 512m
-    volumes: &observing ["./deploy/observability:/etc/dockyard:ro"]
+    volumes: *observing
     networks: &beside-services
       order-data:
       payment-data:
@@ -388,21 +440,9 @@ services:
       psp-data:
       observers:
 
-  jaeger:
-    <<: *observer
-    image: ${JAEGER_IMAGE:-docker.io/jaegertracing/jaeger:2.12.0}
-    command: [--config=/etc/dockyard/jaeger.yaml]
-    environment: {GOMEMLIMIT: 400MiB}
-    user: "65532:65532"
-    ports: ["127.0.0.1:${DOCKYARD_PORT_PREFIX:-81}86:16686"]
-    mem_limit: 512m
-    volumes: *observing
-    networks:
-      front:
-      observers: {aliases: [jaeger-otlp, jaeger-http]}
-
   prometheus:
     <<: *observer
+    profiles: [observability]
     image: ${PROMETHEUS_IMAGE:-docker.io/prom/prometheus:v3.5.0}
     command:
       - --config.file=/etc/dockyard/prometheus.yml
@@ -420,6 +460,7 @@ services:
 
   grafana:
     <<: *observer
+    profiles: [observability]
     image: ${GRAFANA_IMAGE:-docker.io/grafana/grafana:12.2.0}
     # It keeps nothing: data sources and dashboards are files, and whoever reaches its port may look at them.
     environment:

@@ -3,11 +3,11 @@ extensions:
   jaeger_storage:
     backends:
       newest:
-        # Some 15 KB each.
-        memory: {max_traces: 15000}
+        # The oldest trace is dropped first. This many fit the container's 512 MiB.
+        memory: {max_traces: 5000}
   jaeger_query:
     storage: {traces: newest}
-    # Of its own.
+    # Jaeger does not trace its own queries.
     enable_tracing: false
     http:
       endpoint: ${env:JAEGER_LISTEN:-0.0.0.0:16686}

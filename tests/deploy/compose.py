@@ -11,12 +11,15 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
 
+import httpx
+
 from dockyard.local.waiting import wait_until
 from libs.runtime.clock import SystemClock
-from libs.topology import SERVICES
+from libs.topology import NAMES, SERVICES
 
 ROOT = Path(__file__).parents[2]
 UP_SECONDS = 300.0
+TRACE_SECONDS = 60.0
 # What is in docker-compose.yml and is no job.
 LASTING = ("postgres", "redis", *(service.name for service in SERVICES))
 
@@ -89,6 +92,31 @@ class Instance:
         self.compose("up", "--detach", "--no-build", *services)
         assert wait_until(self._is_well, SystemClock(), UP_SECONDS), f"not healthy:\n{self.compose('ps')}"
 
+    def seeded(self) -> str:
+        """Wait for the seed job to succeed, and return its log."""
+        log = self.compose("logs", "--follow", "--no-log-prefix", "seed")
+        assert self.docker.run("wait", self.container("seed")).strip() == "0", log
+        return log
+
+    def trace_an_order(self) -> str:
+        """Order a sample product, search Jaeger for the order, and return the URL of its trace.
+
+        Fails unless the order is confirmed and one trace has spans of every service.
+        """
+        self.seeded()
+        order = self.dockyard("order", "place", "lamp=1")
+        assert order["status"] == "confirmed", order
+        with httpx.Client(base_url=f"http://127.0.0.1:{self.ports[0]}86", timeout=60, trust_env=False) as jaeger:
+            search = {"service": "order", "tags": json.dumps({"dockyard.order.id": order["order_id"]})}
+            traces: list[dict[str, Any]] = []
+
+            def is_complete() -> bool:
+                traces[:] = jaeger.get("/api/traces", params=search).raise_for_status().json()["data"]
+                return [{one["serviceName"] for one in trace["processes"].values()} for trace in traces] == [{*NAMES}]
+
+            assert wait_until(is_complete, SystemClock(), TRACE_SECONDS), f"Jaeger has no complete trace: {traces}"
+            return str(jaeger.base_url.join(f"/trace/{traces[0]['traceID']}"))
+
     def replace(self, job: str, service: str) -> None:
         """Runs a job to its end, then starts the service anew; both as the settings say now."""
         self.compose("up", "--no-deps", "--no-build", "--exit-code-from", job, job)
@@ -105,7 +133,7 @@ class Instance:
         return str(self.state(service)["Health"]["Status"]) == "healthy"
 
     def container(self, service: str) -> str:
-        return self.compose("ps", "--quiet", service).strip()
+        return self.compose("ps", "--all", "--quiet", service).strip()
 
     def state(self, service: str) -> Mapping[str, Any]:
         return dict(json.loads(self.docker.run("inspect", "--format", "{{json .State}}", self.container(service))))

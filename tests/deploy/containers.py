@@ -75,6 +75,20 @@ def test_the_readme_leads_into_containers(docker: Docker) -> None:
         running.down()
 
 
+@pytest.mark.parametrize("files", ["docker-compose.yml", "docker-compose.yml:docker-compose.tls.yml"])
+def test_the_first_order_needs_no_set_up_and_is_found_in_jaeger(docker: Docker, files: str) -> None:
+    with instance(docker, "dockyard-first", (82, 92), COMPOSE_FILE=files) as running:
+        log = running.seeded()
+        assert "http://127.0.0.1:8201/docs" in log and "http://127.0.0.1:8286" in log
+        running.trace_an_order()
+
+
+def test_seeding_can_be_skipped(docker: Docker) -> None:
+    with instance(docker, "dockyard-empty", (82, 92), DOCKYARD_SEED_REPLICAS="0") as running:
+        assert running.container("seed") == ""
+        assert running.dockyard("product", "list")["products"] == []
+
+
 @pytest.fixture(scope="module")
 def upgraded(docker: Docker, tmp_path_factory: pytest.TempPathFactory) -> str:
     """The version of images whose schemas are newer than this checkout's."""

@@ -1,4 +1,4 @@
-"""`make compose-demo`: the platform in containers, 500 orders from outside, two processes killed, and the audit.
+"""`make compose-demo`: the platform in containers, one order found in Jaeger, then 500 orders, two kills and the audit.
 
 Exit codes: 0 every order ended as it must and the audit found nothing, 1 otherwise, 3 there is no Docker engine.
 """
@@ -62,6 +62,7 @@ def main() -> int:
     docker.build()
     tell("starting")
     with tempfile.TemporaryDirectory() as directory, instance(docker, "dockyard-demo", (83, 93)) as running:
+        tell(f"Jaeger has the trace of a first order: {running.trace_an_order()}")
         summary = play(running, Path(directory))
         memory = running.memory_mib()
     tell(f"{summary['ended']} of {ORDERS} orders ended; killed: {', '.join(summary['killed'])}")

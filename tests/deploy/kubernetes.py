@@ -123,7 +123,9 @@ def test_pods_are_as_restricted_as_the_strictest_standard_wants_them(manifests: 
         assert spec["securityContext"]["runAsNonRoot"] is True, name
         assert spec["securityContext"]["seccompProfile"] == {"type": "RuntimeDefault"}, name
         assert not {"hostNetwork", "hostPID", "hostIPC"} & set(spec), name
-        assert {kind for volume in spec["volumes"] for kind in volume} <= {"name", "emptyDir", "secret"}, name
+        assert {kind for volume in spec["volumes"] for kind in volume} <= {"name", "configMap", "emptyDir", "secret"}, (
+            name
+        )
         for container in containers(pod):
             assert container["securityContext"] == {
                 "allowPrivilegeEscalation": False,
@@ -223,6 +225,19 @@ def test_the_services_accept_what_they_are_given(tree: Path, overlay: str) -> No
         assert bool(settings.tls_directory) == (overlay != "dev")
 
 
+@pytest.mark.parametrize(
+    ("overlay", "endpoint"),
+    [
+        ("dev", "http://jaeger:4317"),
+        ("prod", "http://collector.observability:4317"),
+        ("dev-with-all", "http://collector.observability:4317"),
+    ],
+)
+def test_every_service_exports_spans(tree: Path, overlay: str, endpoint: str) -> None:
+    manifests = read(tree / f"{overlay}.yaml")
+    assert {environment(manifests, name)["OTEL_EXPORTER_OTLP_ENDPOINT"] for name in services(manifests)} == {endpoint}
+
+
 def test_what_pods_refer_to_is_there(manifests: Sequence[Manifest]) -> None:
     secrets = CERTIFICATES | (set(of_kind(manifests, "Secret")) or OUTSIDE)
     for name, pod in pods(manifests).items():
@@ -242,6 +257,8 @@ def known_edges() -> set[Edge]:
     ports = {service.name: service for service in SERVICES}
     found = {(name, "postgres", 5432) for name in (*NAMES, "tools")}
     found |= {(service.name, "redis", 6379) for service in SERVICES if service.uses_redis}
+    found |= {(name, "jaeger", 4317) for name in NAMES}
+    found |= {("seed", name, ports[name].http_port) for name in TALKING}
     for service in SERVICES:
         for peer, by_grpc in (service.peers or {}).values():
             found.add((service.name, peer, ports[peer].grpc_port if by_grpc else ports[peer].http_port))

@@ -12,13 +12,14 @@ from pathlib import Path
 import pytest
 
 from dockyard.secrets import Secrets, Servers
+from libs.topology import NAMES
 from tests.deploy.cluster import Cluster, cluster, programs
 from tests.deploy.programs import eventually
 
 # How many pods there are of each name when everything has settled. The autoscaler wants two of each participant;
 # the tools' make databases, and audit.
 PODS = {
-    "dev": {"order": 1, "payment": 1, "inventory": 1, "shipping": 1, "psp": 1, "postgres": 1, "redis": 1, "tools": 2},
+    "dev": {**dict.fromkeys((*NAMES, "postgres", "redis", "jaeger", "seed"), 1), "tools": 2},
     "prod": {"order": 1, "payment": 2, "inventory": 2, "shipping": 2},
 }
 COUNTED = ("replicas", "updatedReplicas", "availableReplicas")
@@ -81,6 +82,7 @@ def upgrade(cluster: Cluster, overlay: Path) -> None:
     """Applies it once the Job of the version before is done, and so gone: a Job cannot be changed."""
     cluster.finish("databases")
     cluster.kubectl("wait", "--for=delete", "job/databases", "--timeout=2m")
+    cluster.kubectl("delete", "job/seed", "--ignore-not-found", "--cascade=foreground")
     cluster.kubectl("apply", "-k", overlay)
 
 

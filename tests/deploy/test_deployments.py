@@ -10,10 +10,11 @@ from typing import Any
 
 import pytest
 import yaml
+from opentelemetry.sdk import environment_variables as otel
 
 from dockyard.local import postgres
 from dockyard.secrets import Secrets, Servers
-from libs.topology import NAMES, SERVICES, Service
+from libs.topology import NAMES, SERVICES, TALKING, Service
 from tests.transcripts.test_settings import SERVICES as SETTINGS
 
 ROOT = Path(__file__).parents[2]
@@ -65,8 +66,9 @@ CASES = [pytest.param(service, given, id=f"{where}-{service}") for where, servic
 def test_every_setting_that_must_be_set_is_and_none_is_unknown(service: str, given: dict[str, str]) -> None:
     fields = SETTINGS[service].model_fields
     prefix = FOR_SERVICES[service].prefix
-    assert [name for name in given if not name.startswith(prefix)] == []
-    named = {name.removeprefix(prefix).lower().removesuffix("_file") for name in given}
+    ours = [name for name in given if name not in vars(otel).values()]
+    assert [name for name in ours if not name.startswith(prefix)] == []
+    named = {name.removeprefix(prefix).lower().removesuffix("_file") for name in ours}
     assert named - set(fields) == set()
     assert {name for name, field in fields.items() if field.is_required()} - named == set()
 
@@ -110,13 +112,29 @@ def started_with(service: str) -> set[str]:
 def test_compose_builds_each_image_once() -> None:
     """Concurrent builds of one tag fail on the containerd image store with "image already exists"."""
     services = documents("docker-compose.yml")[0]["services"]
+    built = [service["image"] for service in services.values() if "build" in service]
+    assert len(built) == len(set(built))
     for name, service in services.items():
         if "DOCKYARD_IMAGE" in service["image"]:
-            builders = [other for other, one in services.items() if one["image"] == service["image"] and "build" in one]
-            assert len(builders) == 1, f"{builders} build the image of {name}"
-            if name not in builders:
-                assert service["pull_policy"] == "never", f"{name} looks for a local image in a registry"
-                assert name == "dockyard" or builders[0] in started_with(name), f"{name} can start without its image"
+            (builder,) = (key for key, one in services.items() if one["image"] == service["image"] and "build" in one)
+            if name != builder:
+                assert service.get("pull_policy") == "never", f"{name} looks for a local image in a registry"
+                assert name == "dockyard" or builder in started_with(name), f"{name} can start without its image"
+
+
+def test_plain_compose_up_sends_spans_to_jaeger_and_seeds() -> None:
+    services = documents("docker-compose.yml")[0]["services"]
+    assert "profiles" not in services["jaeger"] and "profiles" not in services["seed"]
+    receiving = {
+        name for name, one in services["jaeger"]["networks"].items() if one and "jaeger-otlp" in one["aliases"]
+    }
+    for name in {*NAMES, *(f"{name}-2" for name in TALKING)}:
+        assert services[name]["environment"]["OTEL_EXPORTER_OTLP_ENDPOINT"].endswith("-http://jaeger-otlp:4317}")
+        assert receiving & set(services[name]["networks"]), f"{name} cannot reach Jaeger"
+
+
+def test_jaeger_has_the_same_configuration_in_compose_and_kubernetes() -> None:
+    assert documents("k8s/components/jaeger/config.yaml") == documents("deploy/observability/jaeger.yaml")
 
 
 # A client whose registry has every image, under a digest that tells which one it was asked for.

@@ -16,7 +16,7 @@ patches:
             containers:
               - name: service
                 env:
-                  - name: DOCKYARD_ORDER_OTLP_ENDPOINT
+                  - name: OTEL_EXPORTER_OTLP_ENDPOINT
                     valueFrom: {configMapKeyRef: {name: observability, key: otlp_endpoint}}
   - target: {kind: Deployment, name: payment}
     patch: |
@@ -30,7 +30,7 @@ patches:
             containers:
               - name: service
                 env:
-                  - name: DOCKYARD_PAYMENT_OTLP_ENDPOINT
+                  - name: OTEL_EXPORTER_OTLP_ENDPOINT
                     valueFrom: {configMapKeyRef: {name: observability, key: otlp_endpoint}}
   - target: {kind: Deployment, name: inventory}
     patch: |
@@ -44,7 +44,7 @@ patches:
             containers:
               - name: service
                 env:
-                  - name: DOCKYARD_INVENTORY_OTLP_ENDPOINT
+                  - name: OTEL_EXPORTER_OTLP_ENDPOINT
                     valueFrom: {configMapKeyRef: {name: observability, key: otlp_endpoint}}
   - target: {kind: Deployment, name: shipping}
     patch: |
@@ -58,7 +58,7 @@ patches:
             containers:
               - name: service
                 env:
-                  - name: DOCKYARD_SHIPPING_OTLP_ENDPOINT
+                  - name: OTEL_EXPORTER_OTLP_ENDPOINT
                     valueFrom: {configMapKeyRef: {name: observability, key: otlp_endpoint}}
   - target: {kind: Deployment, name: psp}
     patch: |
@@ -72,5 +72,5 @@ patches:
             containers:
               - name: service
                 env:
-                  - name: DOCKYARD_PSP_OTLP_ENDPOINT
+                  - name: OTEL_EXPORTER_OTLP_ENDPOINT
                     valueFrom: {configMapKeyRef: {name: observability, key: otlp_endpoint}}

@@ -4,7 +4,12 @@ apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization
 namespace: dockyard
 resources: [../../base, ../../psp, postgres.yaml, redis.yaml, databases.yaml, network-policy.yaml]
-components: [../../components/network-policy, ../../components/audit]
+components:
+  - ../../components/network-policy
+  - ../../components/audit
+  # Remove a line to do without Jaeger, or without the sample catalogue.
+  - ../../components/jaeger
+  - ../../components/seed
 images:
   - {name: dockyard, newName: dockyard, newTag: local}
   - {name: dockyard-tools, newName: dockyard-tools, newTag: local}

@@ -2,6 +2,7 @@
 
 import re
 import shutil
+import subprocess
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager
 from dataclasses import dataclass
@@ -12,25 +13,15 @@ import httpx
 
 from dockyard.local.ports import free_port
 from libs.topology import HOST
-from tests.deploy.programs import cache, go, listens, running
+from tests.deploy.programs import listens, running
 
 ROOT = Path(__file__).parents[3]
 FILES = ROOT / "deploy" / "observability"
-# The release whose image docker-compose.yml names. It has the API; the pages are made with other tools.
-JAEGER = "github.com/jaegertracing/jaeger/cmd/jaeger@v1.75.0"
 
 
 def jaeger() -> Path:
-    """Jaeger's program, which is an OpenTelemetry Collector too. The first time it is built, which takes minutes."""
-    module = cache(JAEGER.rpartition("@")[2])
-    program = module / "jaeger"
-    if not program.exists():
-        # A module of its own, whose requirements are Jaeger's: it cannot be installed by its name alone.
-        (module / "go.mod").write_text("module scratch\n")
-        go(module, "get", "-tool", JAEGER)
-        go(module, "build", "-ldflags=-s -w", "-o", f"{program}.new", JAEGER.partition("@")[0])
-        Path(f"{program}.new").rename(program)
-    return program
+    """Return the Jaeger binary, which is also an OpenTelemetry Collector. The first call builds it, in minutes."""
+    return Path(subprocess.check_output([ROOT / "deploy/offline/jaeger"], text=True).strip())
 
 
 @dataclass(frozen=True, slots=True)
