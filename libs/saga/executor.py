@@ -321,7 +321,7 @@ class Executor:
         enter(NOBODY)
         extra = {"saga_id": run.instance.saga_id, "saga": run.saga.name}
         try:
-            with run.trace.running(resumed=bool(lines) or run.instance.runner != run.runner):
+            with run.trace.running(run.runner, lines):
                 await self._open(run, lines)
                 async with self._turn(run):
                     while not run.stale and (actions := next_actions(run.saga, run.state)):

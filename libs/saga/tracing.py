@@ -2,10 +2,15 @@
 
 A step's span covers all its attempts, and retries are events on it. The saga's log entries end the spans, so a span is
 marked as failed only when the saga has given the step up.
+
+A span is exported when it ends, so a process that is killed loses the saga's span, and the finished steps would have
+no parent. Therefore a run exports the saga's span only if the saga ends or is parked. Otherwise the process that takes
+over exports it, with the same id, as `saga <name> (interrupted)`.
 """
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
+from datetime import datetime
 
 from opentelemetry import trace
 from opentelemetry.trace import INVALID_SPAN, Span, SpanKind
@@ -13,10 +18,18 @@ from opentelemetry.trace import INVALID_SPAN, Span, SpanKind
 from libs.participant.barrier import Operation
 from libs.saga import entries
 from libs.saga.definition import Step
-from libs.saga.log import PARKED, Instance
+from libs.saga.log import PARKED, Instance, LogLine
 from libs.saga.machine import COMPLETED
 from libs.telemetry import names
-from libs.telemetry.tracing import add_error_event, mark_failed, restore_context, start_child, use_context, use_span
+from libs.telemetry.tracing import (
+    add_error_event,
+    mark_failed,
+    restore_context,
+    span_id_from,
+    start_child,
+    use_context,
+    use_span,
+)
 
 
 class SagaTrace:
@@ -26,22 +39,40 @@ class SagaTrace:
         self._instance = instance
         self._saga: Span = INVALID_SPAN
         self._steps: dict[str, Span] = {}
+        self._has_stopped = False
 
     @contextmanager
-    def running(self, *, resumed: bool) -> Iterator[None]:
-        """Open the saga's span for a block. `resumed` means that the saga continues from its log."""
+    def running(self, runner: int, lines: Sequence[LogLine]) -> Iterator[None]:
+        """Open the saga's span for a block.
+
+        Args:
+            runner: The fencing token of this process.
+            lines: The saga's log so far. It is empty for a new saga.
+        """
         instance = self._instance
-        name = f"saga {instance.saga} (resumed)" if resumed else f"saga {instance.saga}"
+        name = f"saga {instance.saga}"
         with use_context(instance.trace_context or restore_context(instance.traceparent)):
-            self._saga = start_child(name, attributes={names.SAGA_ID: instance.saga_id})
-            if resumed:
+            if instance.runner not in {0, runner}:
+                since = max((line.at for line in lines if isinstance(line.entry, entries.TakenUp)), default=None)
+                self._start(f"{name} (interrupted)", instance.runner, lines, since or instance.started_at).end()
+            if lines or instance.runner != runner:
+                self._saga = self._start(f"{name} (resumed)", runner, lines)
                 self._saga.add_event(names.TAKEOVER)
+            else:
+                self._saga = self._start(name, runner, lines)
             try:
                 with use_span(self._saga):
                     yield
             finally:
                 self._end_steps()
-                self._saga.end()
+        if self._has_stopped:
+            self._saga.end()
+
+    def _start(self, name: str, runner: int, lines: Sequence[LogLine], at: datetime | None = None) -> Span:
+        """Start the span of a run, with an id that another process can compute from the saga's row and log."""
+        times_parked = sum(isinstance(line.entry, entries.Parked) for line in lines)
+        with span_id_from(f"{self._instance.saga_id} {runner} {times_parked}"):
+            return start_child(name, attributes={names.SAGA_ID: self._instance.saga_id}, start_time=at)
 
     @contextmanager
     def attempt(self, step: Step, operation: Operation, number: int, *, is_remote: bool) -> Iterator[None]:
@@ -73,10 +104,12 @@ class SagaTrace:
                 mark_failed(self._saga, entry.code, entry.message)
                 self._end_steps()
             case entries.Parked():
+                self._has_stopped = True
                 self._saga.set_attribute(names.SAGA_OUTCOME, PARKED)
                 for span in (self._saga, *self._steps.values()):
                     mark_failed(span, PARKED, entry.reason)
             case entries.Ended():
+                self._has_stopped = True
                 self._saga.set_attribute(
                     names.SAGA_OUTCOME, "completed" if entry.outcome == COMPLETED else "compensated"
                 )

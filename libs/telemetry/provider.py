@@ -13,6 +13,8 @@ from opentelemetry.sdk.trace import TracerProvider
 from opentelemetry.sdk.trace.export import BatchSpanProcessor, ConsoleSpanExporter, SpanExporter
 from opentelemetry.sdk.trace.sampling import DEFAULT_OFF
 
+from libs.telemetry.tracing import ID_GENERATOR
+
 TRACES_EXPORTER = "OTEL_TRACES_EXPORTER"
 # An unreachable collector delays shutdown by at most this long. The SDK's default is 10 s.
 EXPORT_TIMEOUT_SECONDS = 2.0
@@ -42,7 +44,7 @@ def create_tracer_provider(service: str) -> TracerProvider:
     exporter = _exporter()
     if exporter is None:
         return TracerProvider(sampler=DEFAULT_OFF, resource=resource)
-    provider = TracerProvider(resource=resource)
+    provider = TracerProvider(resource=resource, id_generator=ID_GENERATOR)
     delay_ms = None if _first_set(otel.OTEL_BSP_SCHEDULE_DELAY) else EXPORT_DELAY_MS
     provider.add_span_processor(BatchSpanProcessor(exporter, schedule_delay_millis=delay_ms))
     return provider

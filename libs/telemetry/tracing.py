@@ -10,6 +10,9 @@ Application code can use `opentelemetry.trace` directly. This module adds what n
 
 from collections.abc import Iterator, Sequence
 from contextlib import AbstractContextManager, contextmanager
+from contextvars import ContextVar
+from datetime import datetime
+from hashlib import blake2b
 
 from opentelemetry import context as otel_context
 from opentelemetry import trace
@@ -34,7 +37,17 @@ tracer = trace.get_tracer("dockyard")
 # Rows and commands have W3C fields, whatever `OTEL_PROPAGATORS` selects for request headers.
 _TRACE_CONTEXT = TraceContextTextMapPropagator()
 _W3C = CompositePropagator([_TRACE_CONTEXT, W3CBaggagePropagator()])
-_IDS = RandomIdGenerator()
+_span_id_key: ContextVar[str] = ContextVar("span id key", default="")
+
+
+class _IdGenerator(RandomIdGenerator):
+    def generate_span_id(self) -> int:
+        key = _span_id_key.get()
+        return int.from_bytes(blake2b(key.encode(), digest_size=8).digest()) if key else super().generate_span_id()
+
+
+ID_GENERATOR = _IdGenerator()
+"""The tracer provider's id generator. Ids are random, except inside `span_id_from`."""
 
 _UNTRACED_SPAN = NonRecordingSpan(SpanContext(trace_id=1, span_id=1, is_remote=False))
 UNTRACED = trace.set_span_in_context(_UNTRACED_SPAN, Context())
@@ -43,7 +56,7 @@ UNTRACED = trace.set_span_in_context(_UNTRACED_SPAN, Context())
 
 def unsampled_trace() -> Context:
     """Return the context of a new trace that is never exported. Log lines and error responses still get its id."""
-    ids = SpanContext(_IDS.generate_trace_id(), _IDS.generate_span_id(), is_remote=False)
+    ids = SpanContext(ID_GENERATOR.generate_trace_id(), ID_GENERATOR.generate_span_id(), is_remote=False)
     return trace.set_span_in_context(NonRecordingSpan(ids), Context())
 
 
@@ -55,6 +68,16 @@ def use_context(context: Context) -> Iterator[None]:
         yield
     finally:
         otel_context.detach(token)
+
+
+@contextmanager
+def span_id_from(key: str) -> Iterator[None]:
+    """Derive the id of the span that starts in this block from `key`, so that another process can compute it too."""
+    token = _span_id_key.set(key)
+    try:
+        yield
+    finally:
+        _span_id_key.reset(token)
 
 
 def traceparent_of(span: Span) -> str:
@@ -101,7 +124,12 @@ def trace_id_of(traceparent: str) -> str:
 
 
 def start_child(
-    name: str, parent: Context | None = None, *, kind: SpanKind = SpanKind.INTERNAL, attributes: Attributes = None
+    name: str,
+    parent: Context | None = None,
+    *,
+    kind: SpanKind = SpanKind.INTERNAL,
+    attributes: Attributes = None,
+    start_time: datetime | None = None,
 ) -> Span:
     """Start a span under `parent` (default: the current context). The caller ends it.
 
@@ -110,7 +138,8 @@ def start_child(
     ids = trace.get_current_span(parent).get_span_context()
     if not ids.trace_flags.sampled:
         return NonRecordingSpan(ids)
-    return tracer.start_span(name, parent, kind, attributes)
+    start_ns = int(start_time.timestamp() * 1e9) if start_time else None
+    return tracer.start_span(name, parent, kind, attributes, start_time=start_ns)
 
 
 def use_span(span: Span) -> AbstractContextManager[Span]:

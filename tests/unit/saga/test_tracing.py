@@ -1,5 +1,6 @@
 """A saga's spans: one for each step over all its attempts, failed only if the saga gave the step up."""
 
+import asyncio
 from typing import Any
 
 import pytest
@@ -11,6 +12,7 @@ from libs.kernel.errors import DockyardError, InDoubt, Unavailable
 from libs.saga.calls import CommandContext
 from libs.saga.definition import Command
 from libs.telemetry import names
+from tests.fakes.leases import LEASE_SECONDS
 from tests.simulation.shop import Deliver, Network, pass_time
 from tests.unit.saga.test_executor import Bench, bench
 
@@ -72,12 +74,28 @@ async def test_a_parked_saga_is_marked_with_the_step_that_needs_an_operator(span
     assert story(spans) == ["saga checkout!", "take", "charge", "confirm", "tell!"]
 
 
-async def test_a_takeover_continues_the_stored_trace(spans: InMemorySpanExporter) -> None:
-    def abandon(b: Bench) -> None:
-        b.memory.start([replace(b.instance("o1"), traceparent=TRACEPARENT, runner=0)])
+async def test_a_takeover_exports_the_interrupted_run_so_that_its_steps_have_a_parent(
+    spans: InMemorySpanExporter,
+) -> None:
+    async def hanging(_: Command, context: CommandContext, deliver: Deliver) -> Any:
+        if context.step == "charge":
+            await asyncio.Event().wait()
+        return await deliver()
 
-    async with bench(before=abandon) as b:
-        await pass_time(b.clock, 2)
-    assert story(spans) == ["saga checkout (resumed)", "take", "charge", "confirm", "tell"]
+    async with bench(network=hanging) as first:
+        await run(first)
+    await pass_time(first.clock, 2 * LEASE_SECONDS)
+    async with bench(memory=first.memory, leases=first.leases) as second:
+        await pass_time(second.clock, 2)
+    by_id = {span.context.span_id: span for span in spans.get_finished_spans()}
+    children: dict[str, list[str]] = {}
+    for span in by_id.values():
+        assert span.parent is not None
+        parent = by_id[span.parent.span_id].name if span.parent.span_id in by_id else "request"
+        children.setdefault(parent, []).append(span.name)
+    assert children == {
+        "request": ["saga checkout (interrupted)", "saga checkout (resumed)"],
+        "saga checkout (interrupted)": ["take", "charge"],
+        "saga checkout (resumed)": ["charge", "confirm", "tell"],
+    }
     assert events(spans, "saga checkout (resumed)") == [names.TAKEOVER]
-    assert {span.context.trace_id for span in spans.get_finished_spans()} == {int("a" * 32, 16)}
