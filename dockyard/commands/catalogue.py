@@ -1,6 +1,5 @@
 """`dockyard product add`, `receive`, `list`; `dockyard carrier add`, `list`: what a shop needs before it can sell."""
 
-import re
 from typing import TYPE_CHECKING, Annotated, Any
 from urllib.parse import quote
 
@@ -11,8 +10,6 @@ from dockyard.terminal import HomeOption, JsonOption, answer, complain, money
 
 if TYPE_CHECKING:
     from dockyard.tables import Table
-
-PRICE = re.compile(r"(?P<whole>\d{1,10})(\.(?P<part>\d\d))?")
 
 
 def register(app: typer.Typer) -> None:
@@ -30,15 +27,17 @@ def register(app: typer.Typer) -> None:
 def add_product(
     home: HomeOption,
     sku: Annotated[str, typer.Argument(help="What orders call it.")],
-    price: Annotated[str, typer.Option(help="What one costs: 49.99")],
+    price: Annotated[str, typer.Option(help="The unit price in major units: 49.99 for EUR, 500 for JPY.")],
     name: Annotated[str, typer.Option(help="What people call it; by default its SKU, or as before.")] = "",
     stock: Annotated[int, typer.Option(min=0, help="How many there are, if it is new.")] = 0,
-    currency: Annotated[str, typer.Option(help="Three capital letters.")] = "EUR",
+    currency: Annotated[str, typer.Option(help="An ISO 4217 currency code.")] = "EUR",
     key: KeyOption = "",
     as_json: JsonOption = False,
 ) -> None:
     """Add a product with its first stock; one that exists gets the price, and keeps its stock."""
-    cost = {"minor_units": minor_units(price), "currency": currency}
+    from libs.kernel.money import Money
+
+    cost = {"minor_units": Money.parse(price, currency).minor_units, "currency": currency}
     url = running(home).urls["inventory"]
     product = {"sku": sku, "name": name or _name_of(url, sku), "price": cost, "on_hand": stock}
     added = ask(url, "POST", "/v1/products", json={"products": [product]}, headers=new_key(key))
@@ -103,14 +102,6 @@ def list_carriers(
     query = {"page_size": str(limit), "page_token": after}
     page = ask(running(home).urls["shipping"], "GET", "/v1/carriers", params=query)
     answer(page, as_json, lambda: paged(_carriers_table(page["carriers"]), page))
-
-
-def minor_units(price: str) -> int:
-    """49.99 and 49 as cents; anything else is wrong usage."""
-    found = PRICE.fullmatch(price)
-    if found is None:
-        raise typer.BadParameter(f"{price!r} is not a price, as 49.99 is")
-    return int(found["whole"]) * 100 + int(found["part"] or 0)
 
 
 def _zone(text: str) -> dict[str, Any]:

@@ -1,14 +1,21 @@
 """Money as whole minor units of one currency; adding two currencies is a bug and says so."""
 
+import re
 from collections.abc import Iterable
+from decimal import Decimal
 
 import msgspec
+from iso4217 import Currency
 
 from libs.kernel.errors import Invalid
 
 CURRENCY_LETTERS = 3
 # Keeps every sum of a batch inside a 64-bit column.
 MINOR_UNITS_MAX = 10**15
+
+# Decimal places by currency code: 2 for EUR, 0 for JPY, 3 for KWD. Codes without a minor unit, such as XAU, have 0.
+_EXPONENTS = {currency.code: currency.exponent or 0 for currency in Currency}
+_AMOUNT = re.compile(r"(?P<whole>[0-9]{1,16})(\.(?P<fraction>[0-9]+))?")
 
 
 class Money(msgspec.Struct, frozen=True, order=True):
@@ -23,6 +30,24 @@ class Money(msgspec.Struct, frozen=True, order=True):
         if abs(self.minor_units) > MINOR_UNITS_MAX:
             raise Invalid(f"an amount is at most {MINOR_UNITS_MAX} minor units")
 
+    @classmethod
+    def parse(cls, amount: str, currency: str) -> "Money":
+        """Convert an amount in major units, such as ``"19.99"``, without rounding.
+
+        Raises:
+            Invalid: The currency is not in ISO 4217, or the amount is malformed or has too many decimal places.
+        """
+        exponent = _EXPONENTS.get(currency)
+        if exponent is None:
+            raise Invalid(f"{currency!r} is not an ISO 4217 currency code such as EUR")
+        found = _AMOUNT.fullmatch(amount)
+        if found is None:
+            raise Invalid(f"{amount!r} is not an amount such as 49.99")
+        fraction = (found["fraction"] or "").rstrip("0")
+        if len(fraction) > exponent:
+            raise Invalid(f"{amount!r} has too many decimal places: {currency} has {exponent}")
+        return cls(int(found["whole"] + fraction.ljust(exponent, "0")), currency)
+
     def __add__(self, other: "Money") -> "Money":
         assert self.currency == other.currency, f"{self.currency} + {other.currency}"
         return Money(self.minor_units + other.minor_units, self.currency)
@@ -34,9 +59,11 @@ class Money(msgspec.Struct, frozen=True, order=True):
         return Money(self.minor_units * count, self.currency)
 
     def __str__(self) -> str:
-        sign = "-" if self.minor_units < 0 else ""
-        whole, part = divmod(abs(self.minor_units), 100)
-        return f"{sign}{whole}.{part:02} {self.currency}"
+        exponent = _EXPONENTS.get(self.currency)
+        if exponent is None:
+            # Stored amounts must stay readable after ISO 4217 withdraws their currency.
+            return f"{self.minor_units} minor units of {self.currency}"
+        return f"{Decimal(self.minor_units).scaleb(-exponent):f} {self.currency}"
 
 
 def total(amounts: Iterable[Money], currency: str) -> Money:
