@@ -12,6 +12,7 @@ import msgspec
 from fastapi import APIRouter, FastAPI, Header, Request, Response
 from fastapi.exceptions import RequestValidationError
 from fastapi.routing import iter_route_contexts
+from pydantic import BaseModel
 from starlette.exceptions import HTTPException
 from starlette.requests import ClientDisconnect
 from starlette.types import ASGIApp, Message, Receive, Scope, Send
@@ -252,7 +253,7 @@ async def idempotency_key(
             min_length=1,
             max_length=KEY_LETTERS_MAX,
             pattern=FIELDS["idempotency_key"].pattern,
-            description="Any text unique to this request: a repeat under the same key gets the same answer, for days",
+            description="A retry with the same key has no second effect. Change the key for each new request.",
             examples=["8e03978e-40d5-43e8-bc93-6894a57f9324"],
         ),
     ],
@@ -267,9 +268,13 @@ def prefer_wait(prefer: str) -> float:
     return min(float(found.group(1)), WAIT_SECONDS_MAX) if found else 0.0
 
 
-def fingerprint(method: str, path: str, body: bytes) -> bytes:
-    """A digest of what was asked, to tell a repeat from a different request under the same key."""
-    return hashlib.sha256(b"\0".join((method.encode(), path.encode(), body))).digest()
+def fingerprint(method: str, path: str, body: BaseModel) -> bytes:
+    """Hash a request, to tell a retry from a different request under the same idempotency key.
+
+    The hash covers the validated body, so whitespace, key order and spelled-out defaults do not change it.
+    """
+    canonical = msgspec.json.encode(body.model_dump(mode="json", exclude_defaults=True), order="sorted")
+    return hashlib.sha256(b"\0".join((method.encode(), path.encode(), canonical))).digest()
 
 
 def json_response(body: Any, status: int = 200, headers: Mapping[str, str] | None = None) -> Response:

@@ -18,7 +18,9 @@ from libs.edge.messages import (
 )
 from libs.edge.page_tokens import PAGE_SIZE, PAGE_SIZE_MAX, decode_page_token, encode_page_token
 
-MessageId = Annotated[str, limits("message_id")]
+MessageId = Annotated[
+    str, limits("message_id"), Field(description="The `message_id` of a parked message.", examples=["1"])
+]
 State = Annotated[
     str,
     optional("state"),
@@ -30,12 +32,20 @@ PageSize = Annotated[int, Query(ge=1, le=PAGE_SIZE_MAX)]
 class RetryMessageIn(Body):
     """Who does it, and why."""
 
-    by: Annotated[str, limits("by")]
-    why: Annotated[str, limits("why")]
+    by: Annotated[str, limits("by"), Field(description="The operator's name, for the audit log.", examples=["ada"])]
+    why: Annotated[
+        str, limits("why"), Field(description="The reason, for the audit log.", examples=["The outage is over."])
+    ]
 
 
 class SkipMessageIn(RetryMessageIn):
-    proof: Annotated[str, limits("proof"), Field(description="what shows that nothing is lost with it")]
+    proof: Annotated[
+        str,
+        limits("proof"),
+        Field(
+            description="Evidence that skipping the message loses nothing.", examples=["Applied by hand, ticket 4711."]
+        ),
+    ]
 
 
 class MessageOut(BaseModel):

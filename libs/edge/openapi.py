@@ -116,6 +116,7 @@ def complete(document: dict[str, Any]) -> dict[str, Any]:
             errors = {str(status): problem(status) for status, comes in _ERRORS.items() if comes(operation)}
             kept = {status: one for status, one in told["responses"].items() if status != "422"}
             told["responses"] = dict(sorted({**kept, **errors}.items()))
+            _copy_examples(told.get("parameters", ()))
     schema = Problem.model_json_schema(ref_template=_SCHEMAS + "{model}")
     parts = schema.pop("$defs")
     schemas = document.setdefault("components", {}).setdefault("schemas", {})
@@ -124,6 +125,13 @@ def complete(document: dict[str, Any]) -> dict[str, Any]:
     schemas.update({**parts, Problem.__name__: schema})
     _tell_widths(document)
     return document
+
+
+def _copy_examples(parameters: Iterable[dict[str, Any]]) -> None:
+    """Copy each schema's first example to its parameter, which is where Swagger UI looks for an initial value."""
+    for parameter in parameters:
+        if examples := parameter["schema"].get("examples"):
+            parameter["example"] = examples[0]
 
 
 def _tell_widths(node: Any) -> None:

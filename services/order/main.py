@@ -6,7 +6,7 @@ from contextlib import AsyncExitStack, asynccontextmanager
 from pathlib import Path
 
 import grpc
-from fastapi import FastAPI
+from fastapi import APIRouter, FastAPI
 
 from dockyard_contracts.coordination.v1 import coordination_pb2, coordination_pb2_grpc
 from dockyard_contracts.order.v1 import (
@@ -216,7 +216,8 @@ class OrderService:
         )
 
     def _app(self, ready: Sequence[Callable[[], Awaitable[None]]]) -> FastAPI:
-        routes = http.router(self._application, self._ordering.queries, self._timelines)
+        routes = APIRouter()
+        routes.include_router(http.router(self._application, self._ordering.queries, self._timelines))
         routes.include_router(http_products.router(self._availability))
         return create_app("order", "Takes orders and owns their life.", routes, ready)
 

@@ -1,5 +1,6 @@
 """What a customer sees over REST: keys, waits, errors, history, pages, cancellation, shipping."""
 
+import json
 from collections.abc import Mapping
 
 import httpx
@@ -68,6 +69,15 @@ def test_the_same_key_answers_the_same_order(shop: Shop) -> None:
     first, second = shop.place(key=key), shop.place(key=key)
     assert first.json()["order_id"] == second.json()["order_id"]
     assert second.status_code == first.status_code == 201
+
+
+def test_whitespace_key_order_and_defaults_do_not_change_a_request(shop: Shop) -> None:
+    key, body = fresh_key(), shop.body()
+    first = shop.post("order", "/v1/orders", body, key=key)
+    del body["coordination"]
+    headers = {"Idempotency-Key": key, "Content-Type": "application/json"}
+    repeat = shop.client.post(first.url, content=json.dumps(body, indent=2, sort_keys=True), headers=headers)
+    assert repeat.json().get("order_id") == first.json()["order_id"], repeat.text
 
 
 def test_the_same_key_for_another_order_is_refused(shop: Shop) -> None:

@@ -18,41 +18,62 @@ PAGE_SIZE_MAX = 1000
 PRODUCTS_MAX = 1000
 RESTOCK = "restock"
 
-Sku = Annotated[str, limits("sku")]
-TransactionId = Annotated[str, limits("transaction_id")]
+Sku = Annotated[str, limits("sku"), Field(description="The product's stock keeping unit (SKU).", examples=["lamp"])]
+TransactionId = Annotated[
+    str,
+    limits("transaction_id"),
+    Field(description="A transaction id. A checkout uses the id of its order.", examples=["example-1"]),
+]
 IdempotencyKey = Annotated[str, Depends(idempotency_key)]
 
 
 class MoneyIn(Body):
-    minor_units: int = Field(gt=0, le=10**12)
-    currency: Annotated[str, limits("currency")]
+    minor_units: int = Field(
+        gt=0,
+        le=10**12,
+        description="The amount in the currency's minor unit: 4999 is 49.99 EUR, but 4999 JPY.",
+        examples=[4999],
+    )
+    currency: Annotated[str, limits("currency"), Field(description="ISO 4217 currency code.", examples=["EUR"])]
 
 
 class ProductIn(Body):
-    sku: Sku
-    name: Annotated[str, limits("name")]
-    price: MoneyIn
-    on_hand: int = Field(default=0, ge=0, le=ON_HAND_MAX)
+    sku: Annotated[
+        str, limits("sku"), Field(description="The stock keeping unit (SKU) that orders refer to.", examples=["chair"])
+    ]
+    name: Annotated[str, limits("name"), Field(description="The display name.", examples=["Office chair"])]
+    price: MoneyIn = Field(description="The price of one unit.")
+    on_hand: int = Field(
+        default=0, ge=0, le=ON_HAND_MAX, description="The initial stock. Ignored if the product exists.", examples=[100]
+    )
 
 
 class ProductsIn(Body):
-    products: list[ProductIn] = Field(min_length=1, max_length=PRODUCTS_MAX)
+    products: list[ProductIn] = Field(
+        min_length=1, max_length=PRODUCTS_MAX, description="The products to create or update."
+    )
 
 
 class ReceiptIn(Body):
-    quantity: int = Field(ge=1, le=ON_HAND_MAX)
+    quantity: int = Field(ge=1, le=ON_HAND_MAX, description="The number of units delivered.", examples=[10])
 
 
 class LineIn(Body):
     sku: Sku
-    quantity: int = Field(ge=1, le=QUANTITY_MAX)
+    quantity: int = Field(ge=1, le=QUANTITY_MAX, description="The number of units.", examples=[1])
 
 
 class DeductionIn(Body):
-    """Without a transaction_id the Idempotency-IdempotencyKey names the transaction."""
+    """Stock to deduct for one transaction."""
 
-    transaction_id: TransactionId | None = None
-    lines: list[LineIn] = Field(min_length=1, max_length=LINES_MAX)
+    transaction_id: TransactionId | None = Field(
+        default=None,
+        description="Identifies the transaction, so that it can be compensated. Defaults to `key:<Idempotency-Key>`.",
+        examples=["example-1"],
+    )
+    lines: list[LineIn] = Field(
+        min_length=1, max_length=LINES_MAX, description="The products to deduct: all of them or none."
+    )
 
 
 class ProductOut(BaseModel):

@@ -21,9 +21,21 @@ from services.order.domain import COORDINATIONS, LINES_MAX, ORCHESTRATED, QUANTI
 from services.order.handlers import Written
 from services.order.read_model import OrderView, Queries, Timelines, view_of
 
-Identifier = Annotated[str, limits("sku")]
-Words = Annotated[str, limits("name")]
-OrderId = Annotated[str, limits("order_id")]
+Sku = Annotated[str, limits("sku"), Field(description="The product's stock keeping unit (SKU).", examples=["lamp"])]
+OrderId = Annotated[
+    str,
+    limits("order_id"),
+    Field(
+        description="Replace the example with the `order_id` of an order.",
+        examples=["ord_01a2b07e47337e338063262182e07f9c"],
+    ),
+]
+Prefer = Annotated[
+    str,
+    Header(
+        alias="Prefer", description="`wait=N` waits up to N seconds for the result (RFC 7240).", examples=["wait=10"]
+    ),
+]
 Customer = Annotated[str, optional("customer_id")]
 After = Annotated[
     str,
@@ -50,30 +62,52 @@ READ = answers(200, headers=[POSITION])
 
 
 class LineIn(Body):
-    sku: Identifier
-    quantity: int = Field(ge=1, le=QUANTITY_MAX)
+    sku: Sku
+    quantity: int = Field(ge=1, le=QUANTITY_MAX, description="The number of units.", examples=[1])
 
 
 class AddressIn(Body):
-    name: Words
-    street: Words
-    city: Words
-    postcode: Annotated[str, limits("postcode")]
-    zone: Annotated[str, limits("zone"), Field(description="ISO 3166-1 alpha-2 country code")]
+    name: Annotated[str, limits("name"), Field(description="The recipient.", examples=["Ada Lovelace"])]
+    street: Annotated[str, limits("street"), Field(description="Street and house number.", examples=["Quay 1"])]
+    city: Annotated[str, limits("city"), Field(description="City or town.", examples=["Hamburg"])]
+    postcode: Annotated[str, limits("postcode"), Field(description="Postal code.", examples=["20457"])]
+    zone: Annotated[
+        str,
+        limits("zone"),
+        Field(
+            description="ISO 3166-1 alpha-2 country code. The sample carriers serve DE and US, but not AQ.",
+            examples=["DE"],
+        ),
+    ]
 
 
 class OrderIn(Body):
-    """What a customer wants, paid with which card, sent where."""
+    """A new order. The example works with the sample data that `dockyard seed` loads."""
 
-    customer_id: Identifier
-    lines: list[LineIn] = Field(min_length=1, max_length=LINES_MAX)
-    card_token: Identifier
-    ship_to: AddressIn
-    coordination: Annotated[Coordination, limits("coordination")] = ORCHESTRATED
+    customer_id: Annotated[
+        str,
+        limits("customer_id"),
+        Field(description="Any id for the customer. Rate limits apply per customer.", examples=["ada"]),
+    ]
+    lines: list[LineIn] = Field(min_length=1, max_length=LINES_MAX, description="The products to order.")
+    card_token: Annotated[
+        str,
+        limits("card_token"),
+        Field(
+            description="A test card: `tok_ok`, `tok_declined`, or `tok_flaky` (succeeds after retries).",
+            examples=["tok_ok"],
+        ),
+    ]
+    ship_to: AddressIn = Field(description="The delivery address.")
+    coordination: Annotated[Coordination, limits("coordination")] = Field(
+        default=ORCHESTRATED, description="The protocol that coordinates the checkout. `naive` is disabled by default."
+    )
 
 
 class CancelIn(Body):
-    reason: Words = "customer changed their mind"
+    reason: Annotated[str, limits("reason"), Field(description="Stored with the order.")] = (
+        "customer changed their mind"
+    )
 
 
 # What a request without a body says.
@@ -192,7 +226,7 @@ def router(application: Application, queries: Queries, timelines: Timelines) -> 
         request: Request,
         order: OrderIn,
         key: Annotated[str, Depends(idempotency_key)],
-        prefer: Annotated[str, Header()] = "",
+        prefer: Prefer = "",
     ) -> Response:
         """Accepts an order durably and answers 202; with `Prefer: wait=N` answers 201 once the order has ended."""
         wanted = Wanted(
@@ -202,7 +236,7 @@ def router(application: Application, queries: Queries, timelines: Timelines) -> 
             _address(order.ship_to),
             order.coordination,
         )
-        placed = await application.place(wanted, await _caller_request(request, key, prefer))
+        placed = await application.place(wanted, _caller_request(request, order, key, prefer))
         response = _accepted(placed.written, 201 if placed.written.order.decided else 202)
         response.headers.update(placed.rate.fields)
         return response
@@ -263,18 +297,18 @@ def router(application: Application, queries: Queries, timelines: Timelines) -> 
         order_id: OrderId,
         key: Annotated[str, Depends(idempotency_key)],
         cancel: CancelIn = UNEXPLAINED,
-        prefer: Annotated[str, Header()] = "",
+        prefer: Prefer = "",
     ) -> Response:
         """Asks for the order to be taken back, unless the parcel has left: 202, or 200 once it is cancelled."""
-        written = await application.cancel(order_id, cancel.reason, await _caller_request(request, key, prefer))
+        written = await application.cancel(order_id, cancel.reason, _caller_request(request, cancel, key, prefer))
         return _accepted(written, 200 if written.order.status.value == "cancelled" else 202)
 
     return routes
 
 
-async def _caller_request(request: Request, key: str, prefer: str) -> CallerRequest:
+def _caller_request(request: Request, body: Body, key: str, prefer: str) -> CallerRequest:
     wait_seconds = max(prefer_wait(prefer) - waited_seconds(request.scope), 0.0)
-    return CallerRequest(key, fingerprint(request.method, request.scope["path"], await request.body()), wait_seconds)
+    return CallerRequest(key, fingerprint(request.method, request.scope["path"], body), wait_seconds)
 
 
 async def _as_of(queries: Queries, order_id: str, as_of: str) -> tuple[OrderView, int]:

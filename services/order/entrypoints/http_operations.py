@@ -20,7 +20,14 @@ from services.order.operations import (
 
 ACTIONS_SHOWN = 50
 
-TransactionId = Annotated[str, limits("transaction_id")]
+TransactionId = Annotated[
+    str,
+    limits("transaction_id"),
+    Field(
+        description="Replace the example with an id from `GET /v1/transactions`.",
+        examples=["ord_01a2b07e47337e338063262182e07f9c"],
+    ),
+]
 StateFilter = Annotated[
     str, optional("state"), Query(description="empty: all", json_schema_extra={"enum": list(STATES)})
 ]
@@ -40,23 +47,38 @@ register_url_convertor("transaction", _Transaction())
 class VerbIn(Body):
     """Who does it, and why."""
 
-    by: Annotated[str, limits("by")]
-    why: Annotated[str, limits("why")]
+    by: Annotated[str, limits("by"), Field(description="The operator's name, for the audit log.", examples=["ada"])]
+    why: Annotated[
+        str, limits("why"), Field(description="The reason, for the audit log.", examples=["The outage is over."])
+    ]
 
 
 class SkipIn(VerbIn):
-    step: Annotated[str, optional("step"), Field(description="empty: the step it is stuck at")] = ""
-    proof: Annotated[str, limits("proof")]
-    force: bool = Field(default=False, description="whatever the service's own record says; kept with the action")
+    step: Annotated[
+        str,
+        optional("step"),
+        Field(description="The step to skip. Defaults to the step that is stuck.", examples=["charge"]),
+    ] = ""
+    proof: Annotated[
+        str,
+        limits("proof"),
+        Field(
+            description="Evidence that the step was done or compensated.", examples=["Refunded by hand, ticket 4711."]
+        ),
+    ]
+    force: bool = Field(default=False, description="Skip even if the participant's records disagree.")
 
 
 class EndIn(VerbIn):
     proof: Annotated[
         str,
         optional("proof"),
-        Field(description="what shows that nothing is owed; required where no coordinator knows it"),
+        Field(
+            description="Evidence that nothing is left to compensate. Required if no coordinator can tell.",
+            examples=["Refunded by hand, ticket 4711."],
+        ),
     ] = ""
-    force: bool = Field(default=False, description="whatever is owed, and whatever the services' own records say")
+    force: bool = Field(default=False, description="End it even if something is left to compensate.")
 
 
 class TransactionOut(BaseModel):

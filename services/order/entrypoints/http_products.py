@@ -1,13 +1,11 @@
 """What can be ordered, over REST."""
 
-from typing import Annotated
-
 from fastapi import APIRouter, Response
 from pydantic import BaseModel, Field
 
-from libs.edge.bodies import Route, limits
+from libs.edge.bodies import Route
 from libs.edge.http import json_response
-from services.order.entrypoints.http import MoneyOut
+from services.order.entrypoints.http import MoneyOut, Sku
 from services.order.read_model import Availability
 
 DOCKYARD_STALE = "Dockyard-Stale"
@@ -22,10 +20,10 @@ class ProductOut(BaseModel):
 
 def router(availability: Availability) -> APIRouter:
     """The routes for whoever shows products."""
-    routes = APIRouter(tags=["products"], route_class=Route)
+    routes = APIRouter(prefix="/v1", tags=["products"], route_class=Route)
 
     @routes.get("/products/{sku}", response_model=ProductOut)
-    async def get_product(sku: Annotated[str, limits("sku")]) -> Response:
+    async def get_product(sku: Sku) -> Response:
         """One product and how many of it can be ordered, as inventory says.
 
         While inventory cannot be asked it is as inventory said last: then the answer has `Dockyard-Stale: true`, and

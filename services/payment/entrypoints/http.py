@@ -16,14 +16,35 @@ from services.payment.domain import CHARGE, Payment, Status
 
 REFUND = "refund"
 
-Identifier = Annotated[str, limits("account_id")]
-TransactionId = Annotated[str, limits("transaction_id")]
+AccountId = Annotated[
+    str,
+    limits("account_id"),
+    Field(description="The customer's account. Orders use their `customer_id`.", examples=["ada"]),
+]
+PaymentId = Annotated[
+    str,
+    limits("payment_id"),
+    Field(
+        description="Replace the example with the `payment_id` of a payment.",
+        examples=["pay_01a2b07e47337e338063262182e07f9c"],
+    ),
+]
+TransactionId = Annotated[
+    str,
+    limits("transaction_id"),
+    Field(description="A transaction id. A checkout uses the id of its order.", examples=["example-1"]),
+]
 IdempotencyKey = Annotated[str, Depends(idempotency_key)]
 
 
 class MoneyIn(Body):
-    minor_units: int = Field(gt=0, le=10**12)
-    currency: Annotated[str, limits("currency")]
+    minor_units: int = Field(
+        gt=0,
+        le=10**12,
+        description="The amount in the currency's minor unit: 4999 is 49.99 EUR, but 4999 JPY.",
+        examples=[4999],
+    )
+    currency: Annotated[str, limits("currency"), Field(description="ISO 4217 currency code.", examples=["EUR"])]
 
 
 class MoneyOut(BaseModel):
@@ -32,8 +53,8 @@ class MoneyOut(BaseModel):
 
 
 class AccountIn(Body):
-    account_id: Identifier
-    name: Annotated[str, limits("name")]
+    account_id: AccountId
+    name: Annotated[str, limits("name"), Field(description="The account holder.", examples=["Ada Lovelace"])]
 
 
 class AccountOut(BaseModel):
@@ -43,12 +64,23 @@ class AccountOut(BaseModel):
 
 
 class PaymentIn(Body):
-    """Without a transaction_id the Idempotency-IdempotencyKey names the transaction."""
+    """A card payment for one transaction."""
 
-    transaction_id: TransactionId | None = None
-    account_id: Identifier
-    amount: MoneyIn
-    card_token: Identifier
+    transaction_id: TransactionId | None = Field(
+        default=None,
+        description="Identifies the transaction, so that it can be compensated. Defaults to `key:<Idempotency-Key>`.",
+        examples=["example-1"],
+    )
+    account_id: AccountId
+    amount: MoneyIn = Field(description="The amount to charge.")
+    card_token: Annotated[
+        str,
+        limits("card_token"),
+        Field(
+            description="A test card: `tok_ok`, `tok_declined`, or `tok_flaky` (succeeds after retries).",
+            examples=["tok_ok"],
+        ),
+    ]
 
 
 class PaymentOut(BaseModel):
@@ -93,13 +125,13 @@ def router(application: Application) -> APIRouter:
         return json_response(await application.open_account(key, body.account_id, body.name), 201)
 
     @routes.get("/accounts/{account_id}", response_model=AccountOut)
-    async def get_account(account_id: Identifier) -> Response:
+    async def get_account(account_id: AccountId) -> Response:
         """An account and what it has been charged on balance."""
         return json_response(await application.account(account_id))
 
     @routes.get("/accounts/{account_id}/postings", response_model=StatementOut)
     async def list_postings(
-        account_id: Identifier,
+        account_id: AccountId,
         page_size: Annotated[int, Query(ge=1, le=PAGE_SIZE_MAX)] = 50,
         page_token: PageToken = "",
     ) -> Response:
@@ -119,7 +151,7 @@ def router(application: Application) -> APIRouter:
         return json_response(_body(await application.payment(done.payment_id)), 201)
 
     @routes.get("/payments/{payment_id}", response_model=PaymentOut)
-    async def get_payment(payment_id: Identifier) -> Response:
+    async def get_payment(payment_id: PaymentId) -> Response:
         """One payment."""
         return json_response(_body(await application.payment(payment_id)))
 

@@ -46,10 +46,35 @@ VISIBLE = "^[!-~]+$"
 CHARGE_ID = re.compile(r"ch_[0-9a-f]{32}")
 
 IdempotencyKey = Annotated[str, Depends(idempotency_key)]
-Reference = Annotated[str, Field(min_length=1, max_length=TEXT_LETTERS_MAX, pattern=VISIBLE)]
-Amount = Annotated[int, Field(gt=0, le=AMOUNT_MAX)]
-Currency = Annotated[str, limits("currency")]
-InPath = Annotated[str, Path(max_length=TEXT_LETTERS_MAX, pattern=VISIBLE)]
+Reference = Annotated[
+    str,
+    Field(
+        min_length=1,
+        max_length=TEXT_LETTERS_MAX,
+        pattern=VISIBLE,
+        description="The merchant's id for the payment.",
+        examples=["example-1"],
+    ),
+]
+Amount = Annotated[
+    int,
+    Field(
+        gt=0,
+        le=AMOUNT_MAX,
+        description="The amount in the currency's minor unit: 4999 is 49.99 EUR, but 4999 JPY.",
+        examples=[4999],
+    ),
+]
+Currency = Annotated[str, limits("currency"), Field(description="ISO 4217 currency code.", examples=["EUR"])]
+ChargeId = Annotated[
+    str,
+    Path(
+        max_length=TEXT_LETTERS_MAX,
+        pattern=VISIBLE,
+        description="Replace the example with the `charge_id` of a charge.",
+        examples=["ch_01a2b07e47337e338063262182e07f9c"],
+    ),
+]
 
 log = get_logger(__name__)
 
@@ -59,9 +84,16 @@ class ChargeIn(Body):
 
     amount_minor: Amount
     currency: Currency
-    card_token: Annotated[str, limits("card_token")]
+    card_token: Annotated[
+        str,
+        limits("card_token"),
+        Field(
+            description="A test card: `tok_ok`, `tok_declined`, or `tok_flaky` (succeeds after retries).",
+            examples=["tok_ok"],
+        ),
+    ]
     reference: Reference
-    capture: bool = True
+    capture: bool = Field(default=True, description="Take the money now. If false, it is only authorised.")
 
 
 class RefundIn(Body):
@@ -71,7 +103,11 @@ class RefundIn(Body):
 class ReversalIn(Body):
     """What was to be authorised, and under which Idempotency-Key."""
 
-    key: Annotated[str, limits("idempotency_key")]
+    key: Annotated[
+        str,
+        limits("idempotency_key"),
+        Field(description="The Idempotency-Key of the authorisation to void.", examples=["example-authorisation"]),
+    ]
     amount_minor: Amount
     currency: Currency
     reference: Reference
@@ -191,17 +227,17 @@ def router(processor: CardProcessor) -> APIRouter:
             return problem_response(422, error.code, error.message, CHARGES)
 
     @routes.post("/charges/{charge_id}/refunds", status_code=201, response_model=RefundOut)
-    async def refund(body: RefundIn, charge_id: InPath, key: IdempotencyKey) -> Response:
+    async def refund(body: RefundIn, charge_id: ChargeId, key: IdempotencyKey) -> Response:
         """Gives money back, once for each Idempotency-Key."""
         return json_response(await processor.refund(RefundRequest(key, charge_id, body.amount_minor)), 201)
 
     @routes.post("/charges/{charge_id}/captures", status_code=201, response_model=ChargeOut)
-    async def capture(charge_id: InPath) -> Response:
+    async def capture(charge_id: ChargeId) -> Response:
         """Takes the money that an authorisation set aside; a charge is captured once."""
         return json_response(await processor.end(charge_id, Status.CAPTURED), 201)
 
     @routes.post("/charges/{charge_id}/voids", status_code=201, response_model=ChargeOut)
-    async def void(charge_id: InPath) -> Response:
+    async def void(charge_id: ChargeId) -> Response:
         """Lets the money go that an authorisation set aside."""
         return json_response(await processor.end(charge_id, Status.VOIDED), 201)
 

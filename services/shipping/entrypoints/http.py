@@ -11,28 +11,50 @@ from libs.edge.http import idempotency_key, json_response
 from libs.edge.page_tokens import PAGE_SIZE_MAX
 from libs.participant.trail_schema import TrailOut, trail_out
 from services.shipping.application import ZONES_MAX, Application
-from services.shipping.domain import PARCELS_MAX, PARCELS_PER_DAY_MAX, Address, Service, Status
+from services.shipping.domain import PARCELS_MAX, PARCELS_PER_DAY_MAX, Address, Service, Status, shipment_id_of
 from services.shipping.handlers import BOOK_SHIPMENT
 from services.shipping.ports import Shipment
 
 CANCEL_BOOKING = "cancel-booking"
 
-FreeText = Annotated[str, limits("name")]
-Zone = Annotated[str, limits("zone"), Field(description="ISO 3166-1 alpha-2 country code")]
-ShipmentId = Annotated[str, limits("shipment_id")]
-TransactionId = Annotated[str, limits("transaction_id")]
+Zone = Annotated[
+    str,
+    limits("zone"),
+    Field(
+        description="ISO 3166-1 alpha-2 country code. The sample carriers serve DE and US, but not AQ.", examples=["DE"]
+    ),
+]
+ShipmentId = Annotated[
+    str,
+    limits("shipment_id"),
+    Field(
+        description="Replace the example with the `shipment_id` of a booking.",
+        examples=["shp_01a2b07e47337e338063262182e07f9c"],
+    ),
+]
+TransactionId = Annotated[
+    str,
+    limits("transaction_id"),
+    Field(description="A transaction id. A checkout uses the id of its order.", examples=["example-1"]),
+]
 IdempotencyKey = Annotated[str, Depends(idempotency_key)]
 
 
 class ZoneIn(Body):
     zone: Zone
-    parcels_per_day: int = Field(ge=0, le=PARCELS_PER_DAY_MAX)
+    parcels_per_day: int = Field(
+        ge=0, le=PARCELS_PER_DAY_MAX, description="The daily capacity for this country.", examples=[100]
+    )
 
 
 class CarrierIn(Body):
-    carrier_id: Annotated[str, limits("carrier_id")]
-    name: FreeText
-    zones: list[ZoneIn] = Field(min_length=1, max_length=ZONES_MAX)
+    carrier_id: Annotated[
+        str, limits("carrier_id"), Field(description="A unique id of your choice.", examples=["puffin-parcels"])
+    ]
+    name: Annotated[str, limits("name"), Field(description="The display name.", examples=["Puffin Parcels"])]
+    zones: list[ZoneIn] = Field(
+        min_length=1, max_length=ZONES_MAX, description="The countries that the carrier serves."
+    )
 
 
 class CarrierPageOut(BaseModel):
@@ -41,19 +63,23 @@ class CarrierPageOut(BaseModel):
 
 
 class AddressIn(Body):
-    name: FreeText
-    street: FreeText
-    city: FreeText
-    postcode: Annotated[str, limits("postcode")]
+    name: Annotated[str, limits("name"), Field(description="The recipient.", examples=["Ada Lovelace"])]
+    street: Annotated[str, limits("street"), Field(description="Street and house number.", examples=["Quay 1"])]
+    city: Annotated[str, limits("city"), Field(description="City or town.", examples=["Hamburg"])]
+    postcode: Annotated[str, limits("postcode"), Field(description="Postal code.", examples=["20457"])]
     zone: Zone
 
 
 class BookingIn(Body):
-    """Without a transaction_id the Idempotency-IdempotencyKey names the transaction."""
+    """A shipment to book for one transaction."""
 
-    transaction_id: TransactionId | None = None
-    address: AddressIn
-    parcels: int = Field(default=1, ge=1, le=PARCELS_MAX)
+    transaction_id: TransactionId | None = Field(
+        default=None,
+        description="Identifies the transaction, so that it can be compensated. Defaults to `key:<Idempotency-Key>`.",
+        examples=["example-1"],
+    )
+    address: AddressIn = Field(description="The delivery address.")
+    parcels: int = Field(default=1, ge=1, le=PARCELS_MAX, description="The number of parcels.")
 
 
 class ShipmentOut(BaseModel):
@@ -126,6 +152,11 @@ def router(application: Application) -> APIRouter:
         await application.keys.bind(key, CANCEL_BOOKING, transaction_id)
         done = await application.cancel(transaction_id)
         return json_response({"transaction_id": transaction_id, "shipment_id": done.shipment_id})
+
+    @routes.get("/transactions/{transaction_id:path}/shipment", response_model=ShipmentOut)
+    async def get_transaction_shipment(transaction_id: TransactionId) -> Response:
+        """Get the shipment that was booked for a transaction, such as an order."""
+        return json_response(_body(await application.shipment(shipment_id_of(transaction_id))))
 
     @routes.get("/transactions/{transaction_id:path}/trail", response_model=TrailOut)
     async def get_trail(transaction_id: TransactionId) -> Response:

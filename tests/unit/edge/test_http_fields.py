@@ -3,6 +3,7 @@ from contextlib import suppress
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
+from pydantic import BaseModel
 
 from libs.edge.http import fingerprint, prefer_wait
 from libs.edge.page_tokens import decode_page_token, encode_page_token
@@ -75,13 +76,19 @@ def test_no_token_breaks_a_request(token: str) -> None:
         decode_page_token(token)
 
 
+class Line(BaseModel):
+    sku: str
+    quantity: int = 1
+
+
 def test_a_repeat_has_the_fingerprint_of_the_first_and_nothing_else_has() -> None:
-    first = fingerprint("POST", "/v1/orders", b'{"sku":"lamp"}')
-    assert first == fingerprint("POST", "/v1/orders", b'{"sku":"lamp"}')
+    lamp = Line(sku="lamp")
+    first = fingerprint("POST", "/v1/orders", lamp)
+    assert first == fingerprint("POST", "/v1/orders", Line(quantity=1, sku="lamp"))
     others = {
-        fingerprint("PUT", "/v1/orders", b'{"sku":"lamp"}'),
-        fingerprint("POST", "/v1/order", b's{"sku":"lamp"}'),
-        fingerprint("POST", "/v1/orders", b'{"sku":"rope"}'),
-        fingerprint("POST", "/v1/orders", b""),
+        fingerprint("PUT", "/v1/orders", lamp),
+        fingerprint("POST", "/v1/order", lamp),
+        fingerprint("POST", "/v1/orders", Line(sku="rope")),
+        fingerprint("POST", "/v1/orders", Line(sku="lamp", quantity=2)),
     }
     assert first not in others and len(others) == 4 and len(first) == 32

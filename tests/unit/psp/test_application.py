@@ -1,4 +1,4 @@
-"""The processor's processor with a store that forgets, and a clock that the test moves."""
+"""The card processor with an in-memory store and a clock that the test controls."""
 
 import asyncio
 from collections.abc import Sequence
