@@ -7,15 +7,9 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import Any
 
-import httpx
-
-from dockyard.asking import REQUEST_SECONDS, declined, new_key
-from dockyard.certificates import verify
-from libs.kernel.errors import Unavailable
+from dockyard.service_client import ServiceClient, service_client
 from libs.runtime.clock import Clock
 from libs.topology import TALKING
-
-POLL_INTERVAL_SECONDS = 0.25
 
 
 def _product(sku: str, name: str, cents: int, on_hand: int) -> dict[str, Any]:
@@ -63,68 +57,37 @@ async def seed(urls: Mapping[str, str], clock: Clock, timeout_seconds: float) ->
         Unavailable: A service was not ready in time.
         Declined: A service rejected a request.
     """
-    async with httpx.AsyncClient(timeout=REQUEST_SECONDS, trust_env=False, verify=verify(urls["order"])) as client:
-        services = _Services(client, urls, clock, clock.monotonic() + timeout_seconds)
+    async with service_client(urls, clock, timeout_seconds) as services:
         for name in TALKING:
-            await services.request(name, "GET", "/readyz")
+            await services.get(name, "/readyz")
         created = Created(await _create_products(services), await _create_carriers(services))
         # The order service asks inventory for products it does not know yet, so this checks the link between them.
-        await services.request("order", "GET", f"/v1/products/{PRODUCTS[0]['sku']}")
+        await services.get("order", f"/v1/products/{PRODUCTS[0]['sku']}")
         return created
 
 
-@dataclass(frozen=True, slots=True)
-class _Services:
-    """An HTTP client for the services that retries temporary failures until `deadline`."""
-
-    client: httpx.AsyncClient
-    urls: Mapping[str, str]
-    clock: Clock
-    deadline: float
-
-    async def request(self, service: str, method: str, path: str, **options: Any) -> Any:
-        url = self.urls[service]
-        while True:
-            try:
-                response = await self.client.request(method, url + path, **options)
-            except httpx.TransportError as error:
-                failure = str(error) or type(error).__name__
-            else:
-                if response.is_success:
-                    return response.json()
-                if not (response.is_server_error or "Retry-After" in response.headers):
-                    raise declined(response)
-                failure = str(declined(response))
-            if self.clock.monotonic() >= self.deadline:
-                raise Unavailable(
-                    f"timed out waiting for {service} at {url} ({failure}): "
-                    "check `dockyard status`, then run `dockyard seed` again"
-                )
-            await self.clock.sleep(POLL_INTERVAL_SECONDS)
-
-
-async def _create_products(services: _Services) -> list[str]:
-    page = await services.request("inventory", "GET", "/v1/products", params={"sku": [one["sku"] for one in PRODUCTS]})
+async def _create_products(services: ServiceClient) -> list[str]:
+    page = await services.get("inventory", "/v1/products", params={"sku": [one["sku"] for one in PRODUCTS]})
     existing = {one["sku"] for one in page["products"]}
     missing = [one for one in PRODUCTS if one["sku"] not in existing]
     if missing:
-        await services.request("inventory", "POST", "/v1/products", json={"products": missing}, headers=new_key())
+        await services.post("inventory", "/v1/products", {"products": missing})
     return [one["sku"] for one in missing]
 
 
-async def _create_carriers(services: _Services) -> list[str]:
+async def _create_carriers(services: ServiceClient) -> list[str]:
     existing = await _carrier_ids(services)
     missing = [one for one in CARRIERS if one["carrier_id"] not in existing]
     for carrier in missing:
-        await services.request("shipping", "POST", "/v1/carriers", json=carrier, headers=new_key())
+        await services.post("shipping", "/v1/carriers", carrier)
     return [one["carrier_id"] for one in missing]
 
 
-async def _carrier_ids(services: _Services) -> set[str]:
+async def _carrier_ids(services: ServiceClient) -> set[str]:
     ids: set[str] = set()
     token = ""
     while True:
-        page = await services.request("shipping", "GET", "/v1/carriers", params={"page_token": token})
+        page = await services.get("shipping", "/v1/carriers", params={"page_token": token})
         ids.update(one["carrier_id"] for one in page["carriers"])
         if not (token := page["next_page_token"]):
             return ids

@@ -36,7 +36,7 @@ def demo(
     keep: Annotated[bool, typer.Option("--keep", help="Leave the platform up, if this command started it.")] = False,
     as_json: JsonOption = False,
 ) -> None:
-    """Place orders as TPC-C draws them, kill payment and then order on the way, and account for every one.
+    """Place orders as TPC-C draws them, kill payment and then order on the way, ship some, and audit all.
 
     Starts the platform if it is not up; in a deployment that `--target` describes it kills nobody. Exit code 1 when an
     order was lost, ended otherwise than it must, or the audit finds a violation: so naive, which has neither a log nor
@@ -86,6 +86,7 @@ def _summary(story: "Story", orders: int) -> dict[str, Any]:
         "coordination": story.coordination,
         "placed": len(tally.ended) + len(tally.failed),
         "ended": len(tally.ended),
+        "shipped": story.shipped,
         "parked": story.report.checked.get("parked", 0),
         "violations": len(story.violations),
         "violations_by_coordination": story.report.by_coordination(),
@@ -126,6 +127,7 @@ def _shown(story: "Story", summary: dict[str, Any]) -> "RenderableType":
             f"killed on the way: {', '.join(summary['killed']) or 'nobody'}; {summary['parked']} parked"
         )
     )
+    parts.append(Line(f"shipped {story.shipped} of the confirmed orders"))
     parts += [Line(line, "bold red") for line in _some([f"unexpected: {one}" for one in story.surprises])]
     parts += [Line(line, "red") for line in _some([f"lost: {message}" for message in summary["failed"]])]
     if story.violations:

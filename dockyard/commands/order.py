@@ -1,4 +1,4 @@
-"""`dockyard order place`, `show`, `history`, `list`, `cancel`."""
+"""`dockyard order place`, `show`, `history`, `list`, `ship`, `cancel`."""
 
 import sys
 from datetime import datetime
@@ -16,6 +16,7 @@ from dockyard.asking import (
     ask,
     new_key,
     order_url,
+    running,
 )
 from dockyard.terminal import EXIT_FAILED, EXIT_PENDING, HomeOption, JsonOption, answer, exits, moment, money
 
@@ -32,11 +33,12 @@ WaitOption = Annotated[int, typer.Option(min=0, max=WAIT_SECONDS_MAX, help="Wait
 
 
 def register(app: typer.Typer) -> None:
-    orders = typer.Typer(help="Place, show, list and cancel orders.", no_args_is_help=True)
+    orders = typer.Typer(help="Place, show, list, ship and cancel orders.", no_args_is_help=True)
     orders.command(epilog=exits("it was rejected, or could not be placed", pending="it has not ended yet"))(place)
     orders.command()(show)
     orders.command()(history)
     orders.command(name="list")(list_orders)
+    orders.command(epilog=exits("it cannot be shipped", pending="the parcel has left, but the order lags"))(ship)
     orders.command(epilog=exits("it cannot be cancelled", pending="it is not cancelled yet"))(cancel)
     app.add_typer(orders, name="order")
 
@@ -70,6 +72,26 @@ def place(  # noqa: PLR0913, PLR0917  (the parts of an order)
         sys.exit(EXIT_PENDING)
     if order["status"] in {"rejected", "cancelled"}:
         sys.exit(EXIT_FAILED)
+
+
+def ship(home: HomeOption, order_id: IdArgument, wait: WaitOption = 30, as_json: JsonOption = False) -> None:
+    """Hand a confirmed order's parcel to its carrier, and wait until the order is shipped."""
+    import asyncio
+
+    from dockyard.service_client import service_client
+    from dockyard.shipments import ship_order
+    from libs.runtime.clock import SystemClock
+
+    urls = running(home).urls
+
+    async def run() -> dict[str, Any]:
+        async with service_client(urls, SystemClock(), wait) as services:
+            return await ship_order(services, order_id)
+
+    order = asyncio.run(run())
+    answer(order, as_json, lambda: _order_table([order]))
+    if order["status"] != "shipped":
+        sys.exit(EXIT_PENDING)
 
 
 def cancel(

@@ -15,6 +15,7 @@ SEED_TIMEOUT_SECONDS = 120.0
 NEXT_COMMANDS = (
     ("dockyard order place lamp=1 shade=1", "place an order"),
     ("dockyard order show ORDER_ID", "see what each service did for it"),
+    ("dockyard order ship ORDER_ID", "ship it"),
     ("dockyard trace ORDER_ID", "see its trace"),
     ("dockyard order place lamp=1 --zone AQ", "no carrier serves AQ, so the saga compensates"),
     ("dockyard product list", "list the catalogue; lantern is sold out"),

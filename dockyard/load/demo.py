@@ -17,6 +17,8 @@ from dockyard.load.http import Connection, get
 from dockyard.load.orders import Draw, Drawn, Lines, Twist
 from dockyard.load.seed import seed
 from dockyard.local.platform import Platform
+from dockyard.service_client import service_client
+from dockyard.shipments import ship_order
 from dockyard_contracts.order.v1 import order_pb2_grpc
 from libs.edge.grpc_client import channel
 from libs.kernel.errors import DockyardError
@@ -29,6 +31,7 @@ STOCK = 100_000
 PARCELS_PER_DAY = 10_000
 SETTLE_SECONDS = 90.0
 TIMELINE_SECONDS = 10.0
+SHIPPED_ORDERS_MAX = 20
 
 # TPC-C's one in a hundred unknown items, and what else goes wrong in a day.
 SHARES: Mapping[Twist, float] = {
@@ -75,6 +78,7 @@ class Story:
     coordination: str
     tally: Tally
     kills: tuple[tuple[str, int], ...]
+    shipped: int
     timeline: Timeline | None
     report: Report
     seconds: float
@@ -125,11 +129,12 @@ class Demonstration:
         )
         await self._place_all()
         seconds = self._clock.monotonic() - began
+        shipped = await self._ship_some()
         self._progress(self._orders, self._orders, "auditing")
         urls = self._platform.database_urls
         report = await audit_databases(urls, self._clock, SETTLE_SECONDS, self._tell) if urls else NOT_AUDITED
         timeline = await self._timeline(addresses["order"])
-        return Story(self._coordination, self._tally, tuple(self._killed), timeline, report, seconds)
+        return Story(self._coordination, self._tally, tuple(self._killed), shipped, timeline, report, seconds)
 
     async def _place_all(self) -> None:
         order = self._platform.addresses["order"]
@@ -143,6 +148,17 @@ class Demonstration:
                         group.create_task(self._http_customer(order.host, order.http_port))
                 if isinstance(self._platform, Platform):
                     group.create_task(self._killer(self._platform))
+
+    async def _ship_some(self) -> int:
+        """Ship the first confirmed orders and return how many now have the status "shipped"."""
+        order_ids = [one.order_id for one in self._tally.ended if one.status == "confirmed"][:SHIPPED_ORDERS_MAX]
+        self._tell(f"shipping {len(order_ids)} confirmed orders")
+        async with (
+            service_client(self._platform.urls, self._clock, SETTLE_SECONDS) as services,
+            asyncio.TaskGroup() as group,
+        ):
+            tasks = [group.create_task(ship_order(services, order_id)) for order_id in order_ids]
+        return sum(task.result()["status"] == "shipped" for task in tasks)
 
     async def _http_customer(self, host: str, port: int) -> None:
         connection = Connection(host, port)

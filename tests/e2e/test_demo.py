@@ -52,6 +52,7 @@ def test_every_order_ends_as_it_must_though_two_services_are_killed(style: str, 
     assert (said["coordination"], said["placed"], said["ended"]) == (style, ORDERS, ORDERS)
     assert (said["violations"], said["parked"], said["surprises"], said["settled"]) == (0, 0, [], True)
     assert said["killed"] == ["payment", "order"]
+    assert said["shipped"] > 0
 
 
 # After the others: its violations stay.

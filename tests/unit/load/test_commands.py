@@ -26,7 +26,7 @@ def story(coordination: str, *violations: Violation) -> Story:
         ended=[Ended(orders.next(), "ord_0", "confirmed", "", 0.1, 1)],
         failed=[(orders.next(), "ord_1 is still pending after 15 s")] if violations else [],
     )
-    return Story(coordination, tally, (("payment", 7),), None, Report(True, CHECKED, violations), 1.0)
+    return Story(coordination, tally, (("payment", 7),), 0, None, Report(True, CHECKED, violations), 1.0)
 
 
 def shown(told: Story) -> str:

@@ -1,0 +1,68 @@
+"""An HTTP client for commands that call several services and wait for them until a deadline."""
+
+from collections.abc import AsyncIterator, Mapping
+from contextlib import asynccontextmanager
+from dataclasses import dataclass
+from typing import Any
+
+import httpx
+
+from dockyard.asking import REQUEST_SECONDS, declined, new_key
+from dockyard.certificates import verify
+from libs.kernel.errors import Unavailable
+from libs.runtime.clock import Clock
+
+POLL_INTERVAL_SECONDS = 0.25
+
+
+@dataclass(frozen=True, slots=True)
+class ServiceClient:
+    """A client that retries temporary failures until `deadline`, a value of `clock.monotonic()`.
+
+    Requests raise `Declined` if the service rejects them, and `Unavailable` if they still fail at the deadline.
+    """
+
+    http: httpx.AsyncClient
+    urls: Mapping[str, str]
+    clock: Clock
+    deadline: float
+
+    async def get(self, service: str, path: str, **options: Any) -> Any:
+        """Return the JSON response. `options` are passed to httpx."""
+        return await self._request(service, "GET", path, **options)
+
+    async def post(self, service: str, path: str, body: Any = None) -> Any:
+        """Return the JSON response. All attempts use the same new idempotency key."""
+        return await self._request(service, "POST", path, json=body, headers=new_key())
+
+    async def pause(self) -> bool:
+        """Sleep before the next poll. Returns False instead if the deadline has passed."""
+        if self.clock.monotonic() >= self.deadline:
+            return False
+        await self.clock.sleep(POLL_INTERVAL_SECONDS)
+        return True
+
+    async def _request(self, service: str, method: str, path: str, **options: Any) -> Any:
+        url = self.urls[service]
+        while True:
+            try:
+                response = await self.http.request(method, url + path, **options)
+            except httpx.TransportError as error:
+                failure = str(error) or type(error).__name__
+            else:
+                if response.is_success:
+                    return response.json()
+                if not (response.is_server_error or "Retry-After" in response.headers):
+                    raise declined(response)
+                failure = str(declined(response))
+            if not await self.pause():
+                raise Unavailable(
+                    f"timed out waiting for {service} at {url} ({failure}): check `dockyard status` and try again"
+                )
+
+
+@asynccontextmanager
+async def service_client(urls: Mapping[str, str], clock: Clock, timeout_seconds: float) -> AsyncIterator[ServiceClient]:
+    """Open a client for the services at `urls` whose deadline is `timeout_seconds` from now."""
+    async with httpx.AsyncClient(timeout=REQUEST_SECONDS, trust_env=False, verify=verify(urls["order"])) as http:
+        yield ServiceClient(http, urls, clock, clock.monotonic() + timeout_seconds)
