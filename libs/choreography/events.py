@@ -10,7 +10,7 @@ from opentelemetry.trace import INVALID_SPAN, Span
 
 from dockyard_contracts.events.v1 import events_pb2
 from libs.choreography.rules import Part, Rule
-from libs.kernel.errors import DockyardError, Refused
+from libs.kernel.errors import DockyardError, Refused, TransactionExpiredError
 from libs.messaging.event import Delivery, OutgoingEvent
 from libs.runtime.messages import timestamp
 
@@ -73,6 +73,10 @@ def said(reaction: Reaction, outcome: object, at: datetime, **fields: Any) -> Me
 
     Raises the outcome if it is an error that is no answer: then the event is to be applied again.
     """
+    if isinstance(outcome, TransactionExpiredError):
+        # This may be a duplicate for a confirmed order, and a rejection event would compensate it. If it is a first
+        # delivery, the order is still pending and its deadline starts the compensation.
+        return None
     if isinstance(outcome, Refused):
         return message(reaction.rule.refused, reaction.event, at, code=outcome.code, message=outcome.message)
     if isinstance(outcome, DockyardError):

@@ -113,6 +113,7 @@ _STATE: Mapping[str, ProblemType] = {
     "refused": ProblemType("A rule of the business says no.", GIVE_UP),
     "still-running": ProblemType("The same request is still being worked on.", ASK_LATER, FIND_OUT),
     "nothing-held": ProblemType("There is nothing held or prepared under this key to confirm.", GIVE_UP),
+    "transaction-expired": ProblemType("The transaction is older than the service's idempotency records.", GIVE_UP),
     "undone-before-done": ProblemType("It was taken back before it was done, so it is never done.", GIVE_UP),
 }
 

@@ -7,6 +7,7 @@
     │   └── StillRunning   the same request is being worked on: ask again later
     ├── Mismatch       the key was used before with another request: use a new key
     ├── Refused        the answer is no and stays no: give up, undo what was done
+    │   └── TransactionExpiredError   too old to run; an earlier attempt may have run: give up
     ├── Unavailable    nothing happened: retry
     │   ├── Overloaded     nothing happened, too much work is waiting: retry after `retry_after_seconds`
     │   │   └── TooOften       nothing happened, this caller asks for too much: retry after `retry_after_seconds`
@@ -91,6 +92,12 @@ class Mismatch(DockyardError):
 
 class Refused(DockyardError):
     default_code = "refused"
+
+
+class TransactionExpiredError(Refused):
+    """The participant may have purged this transaction's idempotency records, so it cannot tell if the action ran."""
+
+    default_code = "transaction-expired"
 
 
 class Unavailable(DockyardError):

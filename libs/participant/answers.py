@@ -5,8 +5,8 @@ from typing import Any, Generic, TypeVar
 
 import msgspec
 
-from libs.kernel.errors import DockyardError, Mismatch, Refused
-from libs.participant.barrier import Claim, Empty, First, Replay, Suspended, Unfinished
+from libs.kernel.errors import DockyardError, Mismatch, Refused, TransactionExpiredError
+from libs.participant.barrier import Claim, Empty, Expired, First, Replay, Suspended, Unfinished
 from libs.participant.barrier import Mismatch as OtherRequest
 
 D = TypeVar("D")
@@ -58,6 +58,8 @@ def settled(claim: Claim, read: Callable[[bytes], Answer[D]], nothing: Answer[D]
             return read(kept)
         case Suspended():
             return Refused("it was undone before it was done", code="undone-before-done")
+        case Expired():
+            return TransactionExpiredError("the transaction is older than TRAILS_KEPT_DAYS; start a new one")
         case Empty():
             return nothing
         case OtherRequest():

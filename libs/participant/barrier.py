@@ -74,7 +74,11 @@ class Unfinished(msgspec.Struct, frozen=True):
 
 
 class Suspended(msgspec.Struct, frozen=True):
-    """A do whose undo came first, or whose transaction is too old: it must not run any more."""
+    """A do whose undo came first: it must not run any more."""
+
+
+class Expired(msgspec.Struct, frozen=True):
+    """An action of a transaction behind the purge horizon. It must not run now, but it may have run before."""
 
 
 class Empty(msgspec.Struct, frozen=True):
@@ -85,7 +89,7 @@ class Mismatch(msgspec.Struct, frozen=True):
     """The key belongs to a different request."""
 
 
-Claim = First | Replay | Unfinished | Suspended | Empty | Mismatch
+Claim = First | Replay | Unfinished | Suspended | Expired | Empty | Mismatch
 
 
 class Row(msgspec.Struct, frozen=True):
@@ -135,10 +139,11 @@ def read_claim(
 
 def _read_do(entry: Entry, inserted: bool, own: Row | None, *, is_old: bool) -> Claim:
     if inserted:
-        return Suspended() if is_old and entry.key.operation is Operation.DO else First()
+        return Expired() if is_old and entry.key.operation is Operation.DO else First()
     assert own is not None, f"{entry.key} is neither new nor there"
     if own.inserted_by is Operation.UNDO:
-        return Suspended()
+        # Behind the horizon this row may have replaced the purged row of an action that did run.
+        return Expired() if own.is_old else Suspended()
     if own.fingerprint != entry.fingerprint:
         return Mismatch()
     return Unfinished() if own.answer is None else Replay(own.answer)

@@ -113,7 +113,7 @@ async def test_nothing_is_done_for_who_comes_after_all_is_forgotten(subject: Sub
     await let_pass(subject)
     assert await purge(subject) == 2
     for _ in range(2):
-        assert [await subject.do(manner, one) for one in (done, undone, never)] == ["undone-before-done"] * 3
+        assert [await subject.do(manner, one) for one in (done, undone, never)] == ["transaction-expired"] * 3
     assert [await subject.state(one) for one in (done, undone, never)] == [State.STANDS, State.NONE, State.NONE]
     assert (await subject.undo(manner, done), await subject.state(done)) == ("done", State.GONE)
 
@@ -133,6 +133,74 @@ async def test_what_stands_can_be_taken_back_once_when_all_is_forgotten(subject:
         assert await subject.undo(AT_ONCE, never) == "nothing"
         await subject.undo(AT_ONCE, undone)
     assert [await subject.state(one) for one in (done, confirmed, undone, never)] == [State.GONE] * 3 + [State.NONE]
+
+
+async def test_duplicate_event_after_the_purge_publishes_nothing(subject: Subject) -> None:
+    """A rejection event would make the upstream service compensate a confirmed order."""
+    confirmed = order("confirmed")
+    await subject.hear(subject.forward(confirmed))
+    published = await subject.said()
+    await let_pass(subject)
+    assert await purge(subject) == 1
+    for _ in range(2):  # The second duplicate finds the barrier row that the first one inserted.
+        await subject.hear(subject.forward(confirmed))
+        assert (await subject.said(), await subject.state(confirmed)) == (published, State.STANDS)
+
+
+async def test_duplicate_event_after_a_late_compensation_publishes_nothing(subject: Subject) -> None:
+    """The compensation may have been rejected, as it is for a dispatched parcel, and the order may still stand."""
+    confirmed = order("confirmed")
+    await subject.hear(subject.forward(confirmed))
+    published = await subject.said()
+    await let_pass(subject)
+    await purge(subject)
+    await subject.undo(transaction_id=confirmed)
+    await subject.hear(subject.forward(confirmed))
+    assert await subject.said() == published
+
+
+async def test_duplicate_compensation_event_after_the_purge_compensates_once(subject: Subject) -> None:
+    """The `subject` fixture checks the stock, ledger and capacity totals afterwards."""
+    rejected = order("rejected")
+    await subject.hear(subject.forward(rejected))
+    await subject.hear(subject.back(rejected))
+    published = await subject.said()
+    await let_pass(subject)
+    await purge(subject)
+    await subject.hear(subject.forward(rejected), subject.back(rejected))
+    assert (await subject.said(), await subject.state(rejected)) == ([*published, published[-1]], State.GONE)
+
+
+async def test_first_delivery_behind_the_purge_horizon_is_dropped_and_can_be_compensated(subject: Subject) -> None:
+    """The order's deadline starts the compensation, which must reach every service."""
+    pending, confirmed = order("a-pending"), order("b-confirmed")
+    await subject.do(transaction_id=confirmed)
+    await let_pass(subject)
+    await purge(subject, pending)
+    await subject.hear(subject.forward(pending))
+    assert (await subject.said(), await subject.state(pending)) == ([], State.NONE)
+    compensation = subject.back(pending)
+    await subject.hear(compensation)
+    next_event = subject.part.on(compensation.DESCRIPTOR.name).then
+    assert (await subject.said(), await subject.state(pending)) == ([f"{next_event} why"], State.NONE)
+
+
+@pytest.mark.parametrize("manner", [HOLD, Manner.PREPARE])
+async def test_duplicate_tcc_and_two_phase_commands_after_the_purge_change_nothing(
+    subject: Subject, manner: Manner
+) -> None:
+    confirmed, cancelled = order("confirmed"), order("cancelled")
+    for transaction_id, end in ((confirmed, subject.confirm), (cancelled, subject.undo)):
+        await subject.do(manner, transaction_id)
+        await end(manner, transaction_id)
+    states = [await subject.state(confirmed), await subject.state(cancelled)]
+    await let_pass(subject)
+    assert await purge(subject) == 2
+    for transaction_id, end in ((confirmed, subject.confirm), (cancelled, subject.undo)):
+        assert await subject.do(manner, transaction_id) == "transaction-expired"
+        await end(manner, transaction_id)
+    assert [await subject.state(confirmed), await subject.state(cancelled)] == states
+    assert await subject.insides.prepared.overdue(0.0, 10) == []
 
 
 async def test_who_asks_what_was_done_is_told_that_it_is_not_kept(subject: Subject) -> None:
