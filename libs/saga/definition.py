@@ -60,7 +60,11 @@ MakeCommand = Callable[[Any, Mapping[str, Any]], Command]
 
 @dataclass(frozen=True, slots=True)
 class Retry:
-    """How often to try, and how long to wait between: doubling from the first delay up to the longest."""
+    """How often to try, and how long to wait between: doubling from the first delay up to the longest.
+
+    `attempts_max` limits the attempts that a reachable participant fails. Before the pivot it also limits, with a
+    separate count, the attempts that find the participant absent.
+    """
 
     attempts_max: int = 10
     first_delay_seconds: float = 0.1

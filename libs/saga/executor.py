@@ -491,7 +491,7 @@ class Executor:
 
     def _waits_on(self, run: _Run, step: str) -> bool:
         """Whether this was the last try of a step before the pivot, and there is time to wait for who is away."""
-        is_last = run.state.of(step).failures + 1 >= run.saga.step(step).retry.attempts_max
+        is_last = run.state.of(step).absences + 1 >= run.saga.step(step).retry.attempts_max
         is_patient = self._clock.monotonic() < run.began + run.saga.patience_seconds
         return is_last and run.state.phase is Phase.RUNNING and is_patient
 

@@ -12,9 +12,9 @@ Two lines keep that harmless. `TakenUp` marks where another run carries on from 
 there undoes every step that could have been sent. `PivotDecided` is durable before the pivot is sent; without it the
 pivot was never sent, with it nobody turns back before its answer is known.
 
-Before the pivot somebody waits for the outcome, and giving up is cheap: every failed try counts, but those for which a
-patient saga waits (`Saga.patience_seconds`). From then on giving up means an operator, whom nobody needs for what time
-heals: a participant that is away is waited for, however long.
+An attempt that finds the participant absent never counts as a failure, so an outage does not use up the retries that
+are needed after it. Before the pivot a client is waiting, so such attempts have their own limit, which
+`Saga.patience_seconds` extends. After the pivot, and while compensating, the saga waits until the outage ends.
 """
 
 from collections.abc import Iterable, Mapping
@@ -108,6 +108,7 @@ Try = StepDone | StepRefused | StepFailed | UndoDone | UndoFailed
 class Progress(msgspec.Struct, frozen=True):
     """How far one step is. `failures` counts tries of the do, `undo_failures` of the undo, since the last resume.
 
+    `absences` counts the attempts before the pivot that found the participant absent; they are not `failures`.
     `away`: the last try was none, for nobody was there; it is made again until somebody is.
     """
 
@@ -116,6 +117,7 @@ class Progress(msgspec.Struct, frozen=True):
     undone: bool = False
     in_doubt: bool = False
     failures: int = 0
+    absences: int = 0
     undo_failures: int = 0
     away: bool = False
     code: str = ""
@@ -210,7 +212,7 @@ def _with(state: State, entry: Try) -> State:
     before = state.of(entry.step)
     after = _after(before, entry)
     if isinstance(entry, StepFailed | UndoFailed) and _is_no_try(state.phase, entry):
-        waiting = replace(after, failures=before.failures, undo_failures=before.undo_failures, away=True)
+        waiting = replace(after, absences=before.absences, undo_failures=before.undo_failures, away=True)
         # Still away: what was said first stands, so that waiting on changes nothing.
         after = replace(waiting, code=before.code, message=before.message) if before.away else waiting
     return replace(state, steps={**state.steps, entry.step: after})
@@ -230,8 +232,10 @@ def _after(before: Progress, entry: Try) -> Progress:
             return replace(before, refused=True, code=code, message=message)
         case StepFailed(kind=kind, message=message):
             doubt = before.in_doubt or kind is not FaultKind.UNAVAILABLE
-            code = str(FaultKind.IN_DOUBT if kind is FaultKind.IN_DOUBT else FaultKind.UNAVAILABLE)
-            return replace(before, failures=before.failures + 1, in_doubt=doubt, code=code, message=message)
+            failed = replace(before, in_doubt=doubt, message=message)
+            if kind is FaultKind.IN_DOUBT:
+                return replace(failed, failures=before.failures + 1, code=str(FaultKind.IN_DOUBT))
+            return replace(failed, absences=before.absences + 1, code=str(FaultKind.UNAVAILABLE))
         case UndoDone():
             return replace(before, undone=True)
         case UndoFailed(message=message):
@@ -336,7 +340,8 @@ def _may_turn_back(group: Group, state: State) -> bool:
 
 
 def _is_stuck(step: Step, progress: Progress) -> bool:
-    return progress.refused or (not progress.done and progress.failures >= step.retry.attempts_max)
+    is_exhausted = max(progress.failures, progress.absences) >= step.retry.attempts_max
+    return progress.refused or (not progress.done and is_exhausted)
 
 
 def _when_stuck(step: Step, state: State) -> UndoDecided | Parked:
@@ -350,7 +355,7 @@ def _when_stuck(step: Step, state: State) -> UndoDecided | Parked:
 
 
 def _do(step: Step, progress: Progress) -> Do:
-    attempt = progress.failures + 1
+    attempt = progress.failures + progress.absences + 1
     return Do(step.name, attempt, _delay_seconds(step.retry, progress, attempt))
 
 

@@ -18,7 +18,7 @@ from services.order.domain import ORCHESTRATED, TCC, TWO_PHASE, Address, Line, O
 # Tries that a participant who is there may fail before an operator is asked: they span more than a minute.
 PATIENT = Retry(attempts_max=60, first_delay_seconds=0.1, delay_seconds_max=2.0)
 # Before the pivot giving up is cheap, and others may wait for what is held: about 20 seconds when a participant is
-# gone, and never more than 100, when it is silent until each try's time is up.
+# gone, 100 when every attempt times out, and at most 190 when an outage and failures follow each other.
 BOUNDED = Retry(attempts_max=14, first_delay_seconds=0.1, delay_seconds_max=2.0)
 # A saga keeps nothing locked, so it can wait for who is away. Meanwhile few new orders are taken (`lookout.py`).
 PATIENCE_SECONDS = 600.0

@@ -258,6 +258,25 @@ async def test_a_patient_saga_waits_for_who_is_away_but_not_for_ever() -> None:
         assert [state.outcome for _, state in b.rested] == ["completed", "undone"]
 
 
+@pytest.mark.parametrize("outage_seconds", [0.05, 25])
+async def test_first_failure_after_an_outage_is_retried(outage_seconds: float) -> None:
+    saga = Saga("checkout", (step("take"), step("charge", tries=2)), patience_seconds=100)
+    errors = [InDoubt("the row is busy")]
+
+    async def network(_: Command, context: CommandContext, deliver: Deliver) -> Any:
+        if (context.step, context.operation) == ("charge", "do"):
+            if b.clock.monotonic() < outage_seconds:
+                raise Unavailable("connection refused")
+            if errors:
+                raise errors.pop()
+        return await deliver()
+
+    async with bench(network=network, sagas={"checkout": saga}) as b:
+        b.start("o1", saga=saga)
+        await pass_time(b.clock, outage_seconds + 15, tick=0.5)
+        assert ([state.outcome for _, state in b.rested], errors) == (["completed"], [])
+
+
 async def test_an_undo_has_its_own_deadline_however_late_the_do_was() -> None:
     async with bench(network=_closed) as b:
         b.start("o1")

@@ -155,7 +155,24 @@ def test_a_patient_saga_waits_before_the_pivot_too_but_not_for_who_fails_it() ->
     decided = UndoDecided("charge", "unavailable", "closed")
     assert after(*tried, waits, failed("charge", 3)) == (Record(decided),)
     fails = StepFailed("charge", 3, FaultKind.IN_DOUBT, "no answer", waits=True)
-    assert after(*tried, fails) == (Record(UndoDecided("charge", "in-doubt", "no answer")),)
+    assert after(*tried, fails, fails, fails) == (Record(UndoDecided("charge", "in-doubt", "no answer")),)
+
+
+@pytest.mark.parametrize("kind", [FaultKind.UNAVAILABLE, FaultKind.NO_ANSWER])
+def test_attempts_during_an_outage_leave_the_full_retry_budget(kind: FaultKind) -> None:
+    log: Log = [Started(), StepDone("take"), failed("charge", 1, kind), failed("charge", 2, kind)]
+    assert after(*log) == (Do("charge", 3, 0.2),)
+    log += [failed("charge", attempt, FaultKind.IN_DOUBT) for attempt in (3, 4)]
+    assert after(*log) == (Do("charge", 5, 0.8),)
+    last = failed("charge", 5, FaultKind.IN_DOUBT)
+    assert after(*log, last) == (Record(UndoDecided("charge", "in-doubt", last.message)),)
+
+
+@pytest.mark.parametrize("kind", [FaultKind.UNAVAILABLE, FaultKind.NO_ANSWER])
+def test_compensation_keeps_its_retry_budget_during_an_outage(kind: FaultKind) -> None:
+    log: Log = [Started(), StepDone("take"), UndoDecided("charge", "no", "")]
+    log += [UndoFailed("take", 1, "connection refused", kind)] * 100
+    assert after(*log, UndoFailed("take", 1, "timeout", FaultKind.IN_DOUBT)) == (Undo("take", 2, 0.1),)
 
 
 def test_a_cancel_request_before_the_pivot_sends_the_saga_back() -> None:
