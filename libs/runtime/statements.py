@@ -17,8 +17,9 @@ DIALECT = dialect()  # type: ignore[no-untyped-call]  # as SQLAlchemy has it
 # does, so the two may wait for each other; the server would find that out after a second, with both batches standing.
 HOLDING_WAIT_MS = 50
 
-WRITES = re.compile(r"\b(INSERT|UPDATE|DELETE|MERGE|FOR\s+(NO\s+KEY\s+UPDATE|KEY\s+SHARE|SHARE))\b")
-CHANGES = re.compile(r"\b(?:UPDATE|DELETE FROM)\s+([a-z_]+)")
+WRITES = re.compile(r"\b(INSERT|UPDATE|DELETE|MERGE|FOR\s+(NO\s+KEY\s+UPDATE|KEY\s+SHARE|SHARE))\b", re.IGNORECASE)
+# The lookahead skips the keywords after FOR UPDATE and ON CONFLICT DO UPDATE.
+CHANGES = re.compile(r"\b(?:UPDATE|DELETE\s+FROM)\s+(?!(?:SET|OF|SKIP|NOWAIT|LIMIT)\b)([a-z_]+)", re.IGNORECASE)
 
 
 class Compiled(NamedTuple):
@@ -50,7 +51,7 @@ def compiled(statement: TextClause) -> Compiled:
 
 def _changed(sql: str) -> str:
     found = CHANGES.search(sql)
-    return found.group(1) if found else ""
+    return found.group(1).lower() if found else ""
 
 
 def arguments(statement: TextClause, values: Mapping[str, Any]) -> list[Any]:

@@ -130,6 +130,32 @@ async def test_it_cannot_write_or_lock_before_its_end(database: Database, statem
     assert await stock(database) == {"lamp": 10, "rope": 10}
 
 
+async def test_lower_case_write_is_not_applied_by_an_optimistic_attempt(database: Database) -> None:
+    """The attempt is repeated in a transaction, which would apply the write a second time."""
+    with pytest.raises(Overtaken, match="locks"):
+        async with database.optimistic() as connection:
+            await connection.execute(text("update stock set left_over = left_over - 1"))
+    assert await stock(database) == {"lamp": 10, "rope": 10}
+
+
+@pytest.mark.parametrize(
+    "sql",
+    [
+        "update Stock set left_over = 4 where sku = 'lamp'",
+        "with one as (select sku from stock where sku = 'lamp' for update skip locked)"
+        " update stock set left_over = 4 from one where stock.sku = one.sku",
+    ],
+)
+async def test_lower_case_update_is_not_merged_with_another_of_its_table(database: Database, sql: str) -> None:
+    async def update_twice() -> None:
+        async with database.optimistic() as connection:
+            await connection.write(SAVE, {"skus": ["lamp"], "left": [5]})
+            await connection.write(text(sql))
+
+    with pytest.raises(Overtaken, match="twice"):
+        await update_twice()
+
+
 async def test_it_cannot_read_what_it_wrote(database: Database) -> None:
     async def read_late() -> None:
         async with database.optimistic() as connection:
