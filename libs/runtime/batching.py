@@ -148,7 +148,10 @@ class Batcher(Generic[C, R]):
         """
         answer: asyncio.Future[R] = asyncio.get_running_loop().create_future()
         self._enqueue(_Entry(item, answer, until=until, waits=waits), patient)
-        return await answer
+        try:
+            return await answer
+        finally:
+            del answer  # Breaks the cycle future -> error -> traceback -> this frame, which keeps the item in memory.
 
     def offer(self, item: C) -> None:
         """Takes the item, in order with the others, without an answer; `on_lost` hears of one that failed."""

@@ -1,7 +1,10 @@
 """Natural batching: what collects, what is kept apart, and whose failure is whose."""
 
 import asyncio
+import gc
+import weakref
 from collections.abc import Callable, Sequence
+from contextlib import suppress
 
 import pytest
 from hypothesis import given
@@ -534,3 +537,26 @@ async def test_what_was_coming_and_is_then_set_aside_keeps_its_key_no_longer() -
             handler.tell(Locked.by("row"))
             assert await asked == 2
         await batcher.drain()
+
+
+async def test_rejected_item_is_freed_without_the_garbage_collector() -> None:
+    """A command refers to the whole message it came in, and full collections are seconds apart under load."""
+
+    class Parcel:
+        pass
+
+    async def reject(parcels: Sequence[Parcel]) -> Sequence[DockyardError]:
+        return [Refused("too heavy") for _ in parcels]
+
+    batcher: Batcher[Parcel, None] = Batcher("parcels", reject)
+    parcels = [Parcel()]
+    reference = weakref.ref(parcels[0])
+    gc.disable()
+    try:
+        with suppress(Refused):
+            await batcher.submit(parcels.pop())
+        await batcher.drain()
+        await asyncio.sleep(0)
+        assert reference() is None
+    finally:
+        gc.enable()
