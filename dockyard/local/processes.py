@@ -41,13 +41,14 @@ def send(one: Identity, number: int) -> bool:
 
 @contextmanager
 def _pinned(pid: int) -> Iterator[int | None]:
-    """A handle through which the process can be signalled even if its pid is given away meanwhile (Linux)."""
-    if sys.platform != "linux":
+    """Open a pidfd, which refers to the process even if its pid is reused. Yields None where that is not possible."""
+    # Some Linux builds of Python, such as conda's, lack these functions.
+    if not (hasattr(os, "pidfd_open") and hasattr(signal, "pidfd_send_signal")):
         yield None
         return
     try:
         handle = os.pidfd_open(pid)
-    except ProcessLookupError:
+    except OSError:  # The process has ended, the kernel is older than 5.3, or a seccomp filter forbids the call.
         yield None
         return
     try:

@@ -1,5 +1,6 @@
 """Processes are known by pid and birth, and children never outlive their parent."""
 
+import errno
 import os
 import signal
 import subprocess
@@ -41,6 +42,24 @@ def test_a_process_is_alive_until_it_ends_even_before_it_is_reaped(sleeper: "sub
     assert gone([known], CLOCK, seconds=10) == []
     assert sleeper.returncode is None, "nobody has reaped it yet"
     assert identify(sleeper.pid) is None
+
+
+@pytest.mark.parametrize("missing_in", ["python", "kernel"])
+def test_signal_is_sent_without_pidfd(
+    sleeper: "subprocess.Popen[bytes]", monkeypatch: pytest.MonkeyPatch, missing_in: str
+) -> None:
+    def not_implemented(_: int) -> int:
+        raise OSError(errno.ENOSYS, "Function not implemented")
+
+    if missing_in == "python":
+        monkeypatch.delattr(os, "pidfd_open", raising=False)
+        monkeypatch.delattr(signal, "pidfd_send_signal", raising=False)
+    else:
+        monkeypatch.setattr(os, "pidfd_open", not_implemented, raising=False)
+    identity = identify(sleeper.pid)
+    assert identity is not None
+    assert send(identity, signal.SIGKILL)
+    assert sleeper.wait() == -signal.SIGKILL
 
 
 def test_a_pid_that_was_given_away_is_never_signalled(sleeper: "subprocess.Popen[bytes]") -> None:
