@@ -27,6 +27,7 @@ from dockyard.local.platform import Platform
 from dockyard.local.ports import free_port
 from dockyard.local.redis import RedisPlan, find_redis, start_redis, stop_redis
 from dockyard.local.services import PORTS_APART, free_offset
+from libs.runtime.proxies import no_proxy_with_loopback
 from libs.topology import HOST
 from tests import forked_platform, tracing
 from tests.databases import Administrator
@@ -44,6 +45,9 @@ _create_default_context = ssl.create_default_context
 ssl.create_default_context = _without_public_authorities
 
 tracing.install_provider()
+
+# The tests' own clients must reach the local servers on a machine that has a proxy.
+os.environ["no_proxy"] = no_proxy_with_loopback(os.environ)
 
 MakeDatabase = Callable[..., Awaitable[str]]
 

@@ -27,10 +27,13 @@ def call(
     import grpc
 
     from dockyard.reflection import Reflected
+    from libs.runtime.proxies import GRPC_NO_PROXY
 
     certificates = own_certificates()
     with (
-        grpc.secure_channel(address, certificates.for_grpc_client()) if certificates else grpc.insecure_channel(address)
+        grpc.secure_channel(address, certificates.for_grpc_client(), [GRPC_NO_PROXY])
+        if certificates
+        else grpc.insecure_channel(address, [GRPC_NO_PROXY])
     ) as channel:
         server = Reflected(channel, address)
         if method:

@@ -13,6 +13,7 @@ from dockyard.drill.ground import Ground
 from dockyard.drill.open_loop import counted, served_by_second
 from dockyard.drill.others import OTHERS, SERVED, hardly_noticed, noticed
 from dockyard.drill.report import Check, Run, at_most
+from libs.runtime.proxies import GRPC_NO_PROXY
 
 SLOW, IDLE, STREAMS = 500, 2000, 1000
 # How often a slow caller says its next byte, and whoever was thrown out comes back.
@@ -80,7 +81,7 @@ async def _ended(reader: asyncio.StreamReader) -> bool:
 
 async def stream(address: str) -> None:
     """All streams of one client, each waiting for news of the service's health."""
-    async with grpc.aio.insecure_channel(address) as channel:
+    async with grpc.aio.insecure_channel(address, [GRPC_NO_PROXY]) as channel:
         watch = channel.unary_stream(
             f"/{health.SERVICE_NAME}/Watch",
             request_serializer=health_pb2.HealthCheckRequest.SerializeToString,

@@ -19,6 +19,7 @@ from dockyard.local.options import POSTGRES_URL, REDIS_URL
 from dockyard.local.ports import Claims
 from dockyard.local.problems import EnvironmentProblem
 from dockyard.local.state import Kept
+from libs.runtime.proxies import no_proxy_with_loopback
 from libs.topology import HOST, NAMES, Service
 
 # Beside the services' ports, and as those outside the range that outgoing connections use.
@@ -212,9 +213,10 @@ def service_spec(
 
 def inherited(environ: Mapping[str, str]) -> dict[str, str]:
     """Return the variables that a service inherits: not the administrators' URLs, nor one name for all services."""
-    return {
-        name: value for name, value in environ.items() if name not in (POSTGRES_URL, REDIS_URL, "OTEL_SERVICE_NAME")
-    }
+    hidden = (POSTGRES_URL, REDIS_URL, "OTEL_SERVICE_NAME")
+    visible = {name: value for name, value in environ.items() if name not in hidden}
+    # The trace exporter must reach the local receiver directly.
+    return visible | {"no_proxy": no_proxy_with_loopback(environ)}
 
 
 def _question(path: str) -> bytes:

@@ -14,6 +14,7 @@ from libs.edge.certificates import Certificates
 from libs.edge.grpc import MESSAGE_BYTES_MAX, keepalive
 from libs.edge.grpc_errors import call_error
 from libs.edge.renewed_channel import RenewedChannel
+from libs.runtime.proxies import GRPC_NO_PROXY
 from libs.runtime.request_context import current_request
 from libs.telemetry import names
 from libs.telemetry.tracing import child_span
@@ -31,6 +32,7 @@ def channel(address: str, certificates: Certificates | None = None) -> grpc.aio.
     """
     first, _, others = address.removeprefix("ipv4:").partition(",")
     options = [
+        GRPC_NO_PROXY,
         ("grpc.max_receive_message_length", MESSAGE_BYTES_MAX),
         ("grpc.max_send_message_length", MESSAGE_BYTES_MAX),
         ("grpc.lb_policy_name", "round_robin"),

@@ -12,6 +12,7 @@ import msgspec
 from opentelemetry import baggage, propagate
 
 from libs.kernel.errors import DockyardError, InDoubt, Refused, Unavailable
+from libs.runtime.proxies import proxy_for
 from libs.runtime.sealing import CannotOpen, Opener, is_sealed
 from services.payment.domain import Charged, Declined, GivenUp, Payment, Verdict
 
@@ -108,6 +109,8 @@ class HttpProcessor:
             timeout=aiohttp.ClientTimeout(
                 total=timeout_seconds, sock_connect=min(CONNECT_SECONDS_MAX, timeout_seconds / 2)
             ),
+            # Looked up once: `trust_env=True` would do it in a thread for every request.
+            proxy=proxy_for(url),
             cookie_jar=aiohttp.DummyCookieJar(),
             auto_decompress=False,
             raise_for_status=False,
@@ -171,7 +174,7 @@ class HttpProcessor:
         try:
             async with self._session.post(url, data=body, headers=headers, allow_redirects=False) as response:
                 return await _read(response)
-        except (aiohttp.ClientConnectorError, aiohttp.ConnectionTimeoutError) as error:
+        except (aiohttp.ClientConnectorError, aiohttp.ClientHttpProxyError, aiohttp.ConnectionTimeoutError) as error:
             raise Unavailable("the card processor cannot be reached", code=UNREACHABLE) from error
         except (aiohttp.ClientError, TimeoutError, OSError) as error:
             raise InDoubt("the card processor's answer was lost", code=ANSWER_LOST) from error

@@ -403,3 +403,24 @@ async def test_only_so_many_calls_are_under_way_at_once() -> None:
         go_on.set()
     assert {call.result() for call in calls} == {Charged("ch_1")}
     assert most == 2
+
+
+async def test_provider_is_called_through_the_proxy(monkeypatch: pytest.MonkeyPatch) -> None:
+    heads: list[bytes] = []
+    async with answering(saying("201 Created", '{"charge_id": "ch_1"}'), heads) as proxy:
+        monkeypatch.setenv("http_proxy", proxy)
+        assert await charge_at("http://cards.invalid") == Charged("ch_1")
+    assert heads[0].startswith(b"POST http://cards.invalid/v1/charges ")
+
+
+async def test_refused_proxy_tunnel_means_that_nothing_was_charged(monkeypatch: pytest.MonkeyPatch) -> None:
+    async def refuse(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        await reader.readuntil(b"\r\n\r\n")
+        await saying("403 Forbidden")(writer)
+        writer.close()
+
+    async with await asyncio.start_server(refuse, "127.0.0.1", 0) as server:
+        monkeypatch.setenv("https_proxy", f"http://127.0.0.1:{server.sockets[0].getsockname()[1]}")
+        with pytest.raises(Unavailable) as error:
+            await charge_at("https://cards.invalid")
+    assert "403" in str(error.value.__cause__)

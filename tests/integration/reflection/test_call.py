@@ -1,17 +1,22 @@
 """The reflection client against a server of the platform's own making."""
 
 import asyncio
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Iterator
 from contextlib import asynccontextmanager
 
 import grpc
 import pytest
+from typer.testing import CliRunner
 
+from dockyard.cli import application
 from dockyard.local.ports import free_port
 from dockyard.reflection import CallRefused, Reflected
 from dockyard_contracts.inventory.v1 import inventory_pb2, inventory_pb2_grpc
+from libs.edge import grpc_client
 from libs.edge.grpc import create_server
 from libs.kernel.errors import Invalid, NotFound, Overloaded, Unavailable
+from tests.integration.edge.serving import closed_port
+from tests.waiting import HANGS_SECONDS
 
 SERVICE = inventory_pb2.DESCRIPTOR.services_by_name["InventoryService"].full_name
 
@@ -98,3 +103,27 @@ def test_nobody_there_is_one_clear_sentence(monkeypatch: pytest.MonkeyPatch) -> 
     address = f"127.0.0.1:{free_port()}"
     with grpc.insecure_channel(address) as channel, pytest.raises(Unavailable, match="is the platform up"):
         list(Reflected(channel, address).methods())
+
+
+@pytest.fixture
+def unreachable_proxy(monkeypatch: pytest.MonkeyPatch) -> Iterator[None]:
+    with closed_port() as port:
+        for name in ("http_proxy", "https_proxy", "grpc_proxy"):
+            monkeypatch.setenv(name, f"http://127.0.0.1:{port}")
+        monkeypatch.setenv("no_proxy", "")
+        yield
+
+
+@pytest.mark.usefixtures("unreachable_proxy")
+async def test_call_command_ignores_the_proxy() -> None:
+    async with serving() as address:
+        result = await asyncio.to_thread(CliRunner().invoke, application(), ["call", address])
+    assert f"{SERVICE}/GetProduct" in result.output
+
+
+@pytest.mark.usefixtures("unreachable_proxy")
+async def test_channel_between_services_ignores_the_proxy() -> None:
+    async with serving() as address, grpc_client.channel(address) as channel:
+        stub = inventory_pb2_grpc.InventoryServiceStub(channel)
+        response = await stub.GetProduct(inventory_pb2.GetProductRequest(sku="lamp"), timeout=HANGS_SECONDS)
+    assert response.product.on_hand == 3

@@ -142,8 +142,7 @@ async def test_lower_case_write_is_not_applied_by_an_optimistic_attempt(database
     "sql",
     [
         "update Stock set left_over = 4 where sku = 'lamp'",
-        "with one as (select sku from stock where sku = 'lamp' for update skip locked)"
-        " update stock set left_over = 4 from one where stock.sku = one.sku",
+        "with locked as (select from taken for update skip locked) update stock set left_over = 4",
     ],
 )
 async def test_lower_case_update_is_not_merged_with_another_of_its_table(database: Database, sql: str) -> None:
