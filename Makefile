@@ -21,6 +21,10 @@ GENERATOR := $(VENV)/generator/bin/openapi-python-client
 # Look at images and at the manifests of k8s/; they want other versions as well.
 DEPLOY_TOOLS := $(VENV)/deploy/bin/kubectl
 
+# Restate and DBOS, for `make bench-peers`. The Restate server comes from npm.
+PEERS := $(VENV)/peers/bin/granian
+RESTATE_VERSION := 1.8.1
+
 SOURCES := libs services dockyard dockyard_contracts proto tests
 # The tests start processes while gRPC runs in theirs: its fork handlers may abort a child before it becomes a server.
 export GRPC_ENABLE_FORK_SUPPORT := false
@@ -82,6 +86,12 @@ $(GENERATOR): requirements/generator.txt $(UV)
 $(DEPLOY_TOOLS): requirements/deploy.txt $(UV)
 	@$(PYTHON) -m venv --clear --without-pip $(VENV)/deploy
 	@$(INSTALL) --python $(VENV)/deploy -r $<
+	@touch $@
+
+$(PEERS): requirements/peers.txt $(UV)
+	@$(PYTHON) -m venv --clear --without-pip $(VENV)/peers
+	@$(INSTALL) --python $(VENV)/peers -r $<
+	@npm install --silent --ignore-scripts --prefix $(VENV)/peers @restatedev/restate-server@$(RESTATE_VERSION)
 	@touch $@
 
 .PHONY: fmt
@@ -208,6 +218,11 @@ bench-traces: $(STAMP) ## Measure what it costs to record every order's trace, o
 bench-replicas: $(STAMP) ## Measure what an order costs with three processes of the order service, beside one
 	$(BIN)/python -m tests.side_by_side replicas $(ARGS)
 
+.PHONY: bench-peers
+bench-peers: $(STAMP) ## Measure the same checkout on Dockyard, Restate and DBOS; needs npm
+	@if command -v npm >/dev/null; then $(MAKE) --no-print-directory $(PEERS) && $(BIN)/python -m tests.peers $(ARGS); \
+	else echo "bench-peers skipped: install npm, which is needed to get the Restate server."; fi
+
 .PHONY: compare
 compare: $(STAMP) ## Measure every coordination style in turns: same orders, same faults, one table
 	$(BIN)/dockyard compare $(ARGS)
@@ -233,6 +248,7 @@ lock: $(UV) ## Pin the requirements again; UPGRADE=--upgrade moves them to the n
 	$(LOCK) $(UPGRADE) -c requirements/dev.txt requirements/servers.in -o requirements/servers.txt
 	$(LOCK) $(UPGRADE) requirements/generator.in -o requirements/generator.txt
 	$(LOCK) $(UPGRADE) requirements/deploy.in -o requirements/deploy.txt
+	$(LOCK) $(UPGRADE) requirements/peers.in -o requirements/peers.txt
 	$(LOCK) $(UPGRADE) requirements/uv.in -o requirements/uv.txt
 
 .PHONY: ci

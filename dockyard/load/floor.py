@@ -8,9 +8,10 @@ those of another day and another machine.
 import asyncio
 import os
 import time
-from collections.abc import Mapping
-from contextlib import AsyncExitStack
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterator, Mapping, Sequence
+from contextlib import AsyncExitStack, asynccontextmanager
 from dataclasses import dataclass
+from functools import partial
 from itertools import count
 from statistics import median
 
@@ -23,6 +24,8 @@ PRODUCTS = 1000
 # Every tenth is refused by shipping and taken back, as in the bench.
 REFUSED_EVERY = 10
 CONNECTIONS_MAX = 16
+# An idle connection is closed after this time, so that the engine measured next can connect.
+IDLE_SECONDS = 2.0
 SCHEMA = "dockyard_floor"
 
 TABLES = {
@@ -62,45 +65,67 @@ async def run_floor(
 ) -> Floor:
     """In a schema of its own in each service's database; `postgres` is the server's process."""
     async with AsyncExitStack() as closing:
-        pools = {name: await _opened(closing, database_urls[name], TABLES[name]) for name in TABLES}
-        numbers = count()
-        await _load(pools, numbers, concurrency, clock, min(seconds, 1.0))
+        pools = {}
+        for name, tables in TABLES.items():
+            await closing.enter_async_context(temporary_schema(database_urls[name], SCHEMA, tables))
+            pools[name] = await open_pool(database_urls[name], SCHEMA)
+            closing.push_async_callback(pools[name].close)
+        order, numbers = partial(_order, pools), count()
+        await load(order, numbers, concurrency, clock, min(seconds, 1.0))
         before, own, began = tree_seconds([postgres])[postgres], time.process_time(), clock.monotonic()
-        latencies = await _load(pools, numbers, concurrency, clock, seconds)
+        latencies = await load(order, numbers, concurrency, clock, seconds)
         cpu = tree_seconds([postgres])[postgres] - before + time.process_time() - own
-        wall = clock.monotonic() - began
-        return Floor(
-            round(len(latencies) / wall, 1),
-            round(median(latencies) * 1000, 2),
-            round(cpu * 1000 / len(latencies), 3),
-        )
+        return summarize(latencies, clock.monotonic() - began, cpu)
 
 
-async def _opened(closing: AsyncExitStack, url: str, tables: str) -> "asyncpg.Pool[asyncpg.Record]":
+def summarize(latencies: Sequence[float], seconds: float, cpu_seconds: float) -> Floor:
+    """Compute throughput, median latency and CPU per order. All arguments are in seconds."""
+    orders = len(latencies)
+    return Floor(round(orders / seconds, 1), round(median(latencies) * 1000, 2), round(cpu_seconds * 1000 / orders, 3))
+
+
+@asynccontextmanager
+async def temporary_schema(url: str, schema: str, tables: str) -> AsyncIterator[None]:
+    """Create a schema, run the `tables` DDL in it, and drop it when the block ends."""
     owner = await asyncpg.connect(url)
-    closing.push_async_callback(owner.close)
-    await owner.execute(f"DROP SCHEMA IF EXISTS {SCHEMA} CASCADE; CREATE SCHEMA {SCHEMA}; SET search_path = {SCHEMA}")
-    closing.push_async_callback(owner.execute, f"DROP SCHEMA {SCHEMA} CASCADE")
-    await owner.execute(tables)
+    try:
+        await owner.execute(
+            f"DROP SCHEMA IF EXISTS {schema} CASCADE; CREATE SCHEMA {schema}; SET search_path = {schema}"
+        )
+        try:
+            await owner.execute(tables)
+            yield
+        finally:
+            await owner.execute(f"DROP SCHEMA {schema} CASCADE")
+    finally:
+        await owner.close()
+
+
+async def open_pool(url: str, schema: str) -> "asyncpg.Pool[asyncpg.Record]":
+    """Open a connection pool whose search path is `schema`."""
 
     async def as_it_is(_: object) -> None:
         """Nothing is set in a session, so nothing has to be reset."""
 
-    settings = {"search_path": SCHEMA, "application_name": f"dockyard-floor-{os.getpid()}"}
-    pool = await asyncpg.create_pool(
-        url, min_size=1, max_size=CONNECTIONS_MAX, reset=as_it_is, server_settings=settings
+    return await asyncpg.create_pool(
+        url,
+        min_size=0,
+        max_size=CONNECTIONS_MAX,
+        max_inactive_connection_lifetime=IDLE_SECONDS,
+        reset=as_it_is,
+        server_settings={"search_path": schema, "application_name": f"dockyard-floor-{os.getpid()}"},
     )
-    closing.push_async_callback(pool.close)
-    return pool
 
 
-async def _load(pools: Pools, numbers: "count[int]", concurrency: int, clock: Clock, seconds: float) -> list[float]:
-    """Seconds that each order took, of so many customers at once."""
+async def load(
+    order: Callable[[int], Awaitable[None]], numbers: Iterator[int], concurrency: int, clock: Clock, seconds: float
+) -> list[float]:
+    """Place orders from `concurrency` clients for `seconds`, and return each latency in seconds."""
     until, took = clock.monotonic() + seconds, list[float]()
 
     async def customer() -> None:
         while (began := clock.monotonic()) < until:
-            await _order(pools, next(numbers))
+            await order(next(numbers))
             took.append(clock.monotonic() - began)
 
     await asyncio.gather(*(customer() for _ in range(concurrency)))

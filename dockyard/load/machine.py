@@ -2,6 +2,7 @@
 
 import os
 import platform
+from collections.abc import Mapping
 from pathlib import Path
 
 
@@ -14,6 +15,11 @@ def describe() -> dict[str, str | int | float]:
         "system": f"{platform.system()} {platform.release()}",
         "python": platform.python_version(),
     }
+
+
+def format_machine(machine: Mapping[str, object]) -> str:
+    """Format the result of `describe` as one line."""
+    return "{cpu}, {cores} cores, {memory_gib} GiB, {system}, Python {python}".format(**machine)
 
 
 def _first(path: Path, name: str) -> str:

@@ -7,6 +7,7 @@ from rich.console import Group, RenderableType
 from dockyard.load.bench import Result
 from dockyard.load.databases import DatabaseWork
 from dockyard.load.ladder import Ladder, Rung, customers
+from dockyard.load.machine import format_machine
 from dockyard.load.measure import Figures
 from dockyard.tables import Table
 
@@ -97,6 +98,4 @@ def _show_verdict(table: Table, found: Result | Ladder) -> None:
     table.add_row("violations", f"{found.violations} ({by_style})" if by_style else "0")
     if found.failed:
         table.add_row("without an end", f"{found.failed} orders")
-    table.add_row(
-        "machine", "{cpu}, {cores} cores, {memory_gib} GiB, {system}, Python {python}".format(**found.machine)
-    )
+    table.add_row("machine", format_machine(found.machine))

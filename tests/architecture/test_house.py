@@ -71,7 +71,7 @@ def test_requirements_pin_and_hash_what_the_project_asks_for(name: str, extras: 
         assert requirement.specifier.contains(version, prereleases=True), f"{requirement} but {version}: run make lock"
 
 
-@pytest.mark.parametrize("name", ["generator", "deploy", "servers", "build", "uv"])
+@pytest.mark.parametrize("name", ["generator", "deploy", "servers", "peers", "build", "uv"])
 def test_what_stands_beside_the_project_is_pinned_and_hashed(name: str) -> None:
     asked = (ROOT / "requirements" / f"{name}.in").read_text().splitlines()
     for requirement in (Requirement(line) for line in asked if not line.startswith("#")):

@@ -1,4 +1,4 @@
-"""Which calls go through the proxy that the environment names."""
+"""Tests of the proxy variables: which calls use a proxy and which do not."""
 
 import pytest
 
