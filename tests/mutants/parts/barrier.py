@@ -28,7 +28,7 @@ BUGS = (
     Bug(
         "an action runs after its compensation",
         "libs/participant/barrier.py",
-        "        return Suspended()\n",
+        "        return Expired() if own.is_old else Suspended()\n",
         "        return Unfinished()\n",
         ("tests/conformance/test_barrier.py::test_an_undo_that_comes_first_is_empty_and_its_do_never_runs",),
     ),
@@ -72,7 +72,7 @@ BUGS = (
     Bug(
         "a purged action runs again",
         "libs/participant/barrier.py",
-        "return Suspended() if is_old and entry.key.operation is Operation.DO else First()",
+        "return Expired() if is_old and entry.key.operation is Operation.DO else First()",
         "return First()",
         (
             "tests/integration/participant/test_forgetting.py::test_nothing_is_done_for_who_comes_after_all_is_forgotten",
