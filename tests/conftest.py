@@ -29,7 +29,7 @@ from dockyard.local.redis import RedisPlan, find_redis, start_redis, stop_redis
 from dockyard.local.services import PORTS_APART, free_offset
 from libs.runtime.proxies import no_proxy_with_loopback
 from libs.topology import HOST
-from tests import forked_platform, tracing
+from tests import forked_platform, process_logs, tracing
 from tests.databases import Administrator
 from tests.servers import running_postgres, server_directory
 
@@ -141,6 +141,10 @@ LONGEST_FIRST = (
 )
 
 
+def pytest_configure(config: pytest.Config) -> None:
+    config.pluginmanager.register(process_logs)
+
+
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
     def place(item: pytest.Item) -> int:
         places = (at for at, path in enumerate(LONGEST_FIRST) if item.nodeid.startswith(path))
@@ -204,7 +208,7 @@ def spans() -> Iterator[InMemorySpanExporter]:
 
 @pytest.fixture(scope="session", name="server_directory")
 def session_directory() -> Iterator[Path]:
-    with server_directory() as directory:
+    with server_directory() as directory, process_logs.watching(directory):
         yield directory
 
 
@@ -306,6 +310,7 @@ def start_platform(server_directory: Path, administrator: Administrator, redis_s
             urls = platform.database_urls.values()
             platform.down()
             administrator.wait_for(administrator.drop_with_roles(urls))
+            process_logs.save(platform.home.path)
             shutil.rmtree(platform.home.path, ignore_errors=True)
             with Redis.from_url(redis_url) as redis:
                 redis.flushdb()

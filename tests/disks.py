@@ -7,6 +7,8 @@ from pathlib import Path
 
 import pytest
 
+from tests import process_logs
+
 
 @contextmanager
 def small_disk(place: Path, megabytes: int) -> Iterator[Path]:
@@ -22,6 +24,7 @@ def small_disk(place: Path, megabytes: int) -> Iterator[Path]:
     try:
         yield place
     finally:
+        process_logs.save(place)
         subprocess.run(["umount", place], check=True)
         place.rmdir()
 

@@ -1,7 +1,6 @@
 """The payment process is killed at every durable write and around every call; the end is always the undisturbed one."""
 
 import asyncio
-import os
 from collections.abc import AsyncIterator, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass
@@ -162,13 +161,14 @@ async def _status(client: httpx.AsyncClient, path: str, body: Mapping[str, Any] 
 
 
 @pytest_asyncio.fixture
-async def counter(make_database: MakeDatabase) -> AsyncIterator[Counter]:
+async def counter(make_database: MakeDatabase, tmp_path: Path) -> AsyncIterator[Counter]:
     psp_database = await make_database("psp", PSP_MIGRATIONS)
     payment_database = await make_database("payment", MIGRATIONS)
-    psp = _service("psp", database_url=psp_database)
+    psp = _service("psp", tmp_path, database_url=psp_database)
     grpc_port = str(free_port())
     payment = _service(
         "payment",
+        tmp_path,
         database_url=payment_database,
         grpc_port=grpc_port,
         psp_url=psp.url,
@@ -182,13 +182,13 @@ async def counter(make_database: MakeDatabase) -> AsyncIterator[Counter]:
         yield Counter(payment, f"127.0.0.1:{grpc_port}", payment_database, psp_database)
 
 
-def _service(name: str, **settings: str) -> Service:
+def _service(name: str, logs: Path, **settings: str) -> Service:
     port = free_port()
     url = f"http://127.0.0.1:{port}"
     environ = {f"DOCKYARD_{name.upper()}_{field.upper()}": value for field, value in settings.items()}
     environ[f"DOCKYARD_{name.upper()}_HTTP_PORT"] = str(port)
     environ[f"DOCKYARD_{name.upper()}_ADMIN_HTTP_PORT"] = str(free_port())
-    return Service(Forked(name, environ, url, Path(os.devnull)), url)
+    return Service(Forked(name, environ, url, logs / f"{name}.log"), url)
 
 
 def test_every_place_a_payment_can_die_at_is_tried() -> None:
