@@ -116,6 +116,8 @@ SKIPS = frozenset(
         "needs root",
         "no Docker engine",
         "npm is not installed",
+        "only Linux can choose among the listeners of a port",
+        "only Linux keeps them",
         "only root's servers run as somebody else",
         "read from /proc",
         "the client generator is not installed",

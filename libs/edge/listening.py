@@ -1,7 +1,10 @@
 """The ports that a process listens on: taken when it starts, left to the next process before it stops."""
 
+import ctypes
 import os
 import socket
+import struct
+import sys
 from collections.abc import Iterator
 from contextlib import suppress
 from pathlib import Path
@@ -18,6 +21,10 @@ HTTP_BACKLOG = 4096
 SILENT_SECONDS = 10
 # What this process has open, on Linux and on macOS.
 DESCRIPTORS = Path("/dev/fd")
+# From socket(7); Python's socket module has no name for it.
+SO_ATTACH_REUSEPORT_CBPF = 51
+# A classic BPF program of one instruction, `ret #1`: choose the socket that began to listen second.
+CHOOSE_SECOND_LISTENER = struct.pack("HBBI", 0x06, 0, 0, 1)
 
 
 def bind_http(host: str, port: int, *, shares_port: bool) -> socket.socket:
@@ -48,6 +55,27 @@ def take_silent(listener: socket.socket) -> None:
     """From now on whoever connects reaches the process at once. When it stops listening, others are cut off."""
     if hasattr(socket, "TCP_DEFER_ACCEPT"):
         listener.setsockopt(socket.IPPROTO_TCP, socket.TCP_DEFER_ACCEPT, 0)
+
+
+def hand_over(port: int) -> bool:
+    """Send new connections on a shared port to the process that began to listen after this one.
+
+    Closing a listener resets the connections in its accept queue, so the queue must stop filling first. If no other
+    process listens, connections keep coming here.
+
+    Returns:
+        Whether the system supports this. Only Linux does.
+    """
+    if sys.platform != "linux":
+        return False
+    program = ctypes.create_string_buffer(CHOOSE_SECOND_LISTENER)
+    sock_fprog = struct.pack("HP", 1, ctypes.addressof(program))
+    try:
+        for listener in _listeners(port):
+            listener.setsockopt(socket.SOL_SOCKET, SO_ATTACH_REUSEPORT_CBPF, sock_fprog)
+    except OSError:
+        return False
+    return True
 
 
 def bind_grpc(server: grpc.aio.Server, host: str, port: int, certificates: Certificates | None) -> None:

@@ -25,7 +25,7 @@ from opentelemetry import trace
 from libs.edge.admission import Admission
 from libs.edge.certificates import Certificates, certificates_in
 from libs.edge.http_server import HttpServer, http_config
-from libs.edge.listening import bind_grpc, bind_http, stop_listening, take_silent
+from libs.edge.listening import bind_grpc, bind_http, hand_over, stop_listening, take_silent
 from libs.kernel.errors import CannotStart, DockyardError
 from libs.runtime import failpoints
 from libs.runtime.clock import SystemClock
@@ -219,17 +219,27 @@ async def _leave(
     if not failed and not ending.result():
         return
     if settings.shares_ports and not failed:
-        for listener in sockets:
-            take_silent(listener)
-        await asyncio.sleep(SPEAKING_SECONDS)
-        for server in servers:
-            server.stop_listening()
-        for port in (settings.grpc_port, settings.admin_grpc_port):
-            if port:
-                stop_listening(port)
+        await _leave_ports(settings, servers, sockets)
     for server in servers:
         server.part()
     await asyncio.sleep(settings.leave_seconds)
+
+
+async def _leave_ports(
+    settings: ServiceSettings, servers: Sequence[HttpServer], sockets: Sequence[socket.socket]
+) -> None:
+    """Leave shared ports to the next process without resetting connections that are not accepted yet."""
+    grpc_ports = [port for port in (settings.grpc_port, settings.admin_grpc_port) if port]
+    handed_over = [hand_over(port) for port in (settings.http_port, settings.admin_http_port, *grpc_ports)]
+    for listener in sockets:
+        take_silent(listener)
+    await asyncio.sleep(SPEAKING_SECONDS)
+    for port in grpc_ports:
+        stop_listening(port)
+    # After a handover the HTTP listeners stay open until the servers stop, for clients that are slow to send.
+    if not all(handed_over):
+        for server in servers:
+            server.stop_listening()
 
 
 async def _open_grpc(

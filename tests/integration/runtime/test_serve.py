@@ -4,6 +4,7 @@ import os
 import socket
 import subprocess
 import sys
+from contextlib import ExitStack
 
 import httpx
 import pytest
@@ -11,6 +12,7 @@ import pytest
 from dockyard.local.ports import free_port
 from dockyard.local.waiting import wait_until
 from libs.runtime.clock import SystemClock
+from tests.waiting import HANGS_SECONDS
 
 # A service whose one loop ends as the test wants, and which asks itself to stop once the loop has ended often enough.
 SERVICE = """
@@ -86,15 +88,19 @@ def test_a_loop_ends_its_process_only_for_what_cannot_heal(error: str, code: int
     assert '"message":"stopped"' in done.stderr, "it ended gently"
 
 
+def get(port: int, path: str) -> httpx.Response:
+    return httpx.get(f"http://127.0.0.1:{port}{path}", timeout=HANGS_SECONDS, trust_env=False)
+
+
 def answers(port: int, path: str) -> int:
     try:
-        return httpx.get(f"http://127.0.0.1:{port}{path}", trust_env=False).status_code
+        return get(port, path).status_code
     except httpx.TransportError:
         return 0
 
 
 def until(port: int, path: str, status: int) -> bool:
-    return wait_until(lambda: answers(port, path) == status, SystemClock(), 30)
+    return wait_until(lambda: answers(port, path) == status, SystemClock(), HANGS_SECONDS)
 
 
 def test_who_leaves_says_so_while_it_still_answers() -> None:
@@ -109,7 +115,7 @@ def test_who_leaves_says_so_while_it_still_answers() -> None:
         last = httpx.get(f"http://127.0.0.1:{port}/healthz", trust_env=False)
         assert last.headers["Connection"] == "close", "the next request finds another process"
         service.terminate()
-        assert service.wait(30) == 1, "who is asked twice goes at once"
+        assert service.wait(HANGS_SECONDS) == 1, "who is asked twice goes at once"
     finally:
         service.kill()
         service.wait()
@@ -124,7 +130,7 @@ def test_who_has_connected_may_still_speak_when_the_process_begins_to_leave_its_
     service = subprocess.Popen([sys.executable, "-c", waits], env=environment)
     try:
         assert until(port, "/readyz", 200)
-        with socket.create_connection(("127.0.0.1", port), 30) as silent:
+        with socket.create_connection(("127.0.0.1", port), HANGS_SECONDS) as silent:
             service.terminate()
             assert until(port, "/readyz", 503)
             silent.sendall(b"GET /healthz HTTP/1.1\r\nHost: lamp\r\n\r\n")
@@ -132,6 +138,33 @@ def test_who_has_connected_may_still_speak_when_the_process_begins_to_leave_its_
     finally:
         service.kill()
         service.wait()
+
+
+@pytest.mark.skipif(sys.platform != "linux", reason="only Linux can choose among the listeners of a port")
+def test_a_leaving_process_gets_no_new_connections_while_its_port_is_still_open() -> None:
+    """A connection that reached its accept queue would be reset when the listener closes."""
+    port = free_port()
+    slow = SERVICE.replace("ended = 0", "ended = 0\nfrom libs.edge import serve\nserve.SPEAKING_SECONDS = 300")
+    command = [sys.executable, "-c", slow.format(loop="await asyncio.Event().wait()")]
+    with ExitStack() as stack:
+
+        def start() -> "subprocess.Popen[bytes]":
+            process = subprocess.Popen(command, env=environ(port, LEAVE_SECONDS="300", SHARES_PORTS="true"))
+            stack.enter_context(process)
+            stack.callback(process.kill)
+            return process
+
+        old = start()
+        assert until(port, "/readyz", 200)
+        kept_open = httpx.Limits(keepalive_expiry=None)
+        to_old = stack.enter_context(httpx.Client(timeout=HANGS_SECONDS, limits=kept_open, trust_env=False))
+        url = f"http://127.0.0.1:{port}/readyz"
+        assert to_old.get(url).json()["pid"] == old.pid
+        new = start()
+        assert wait_until(lambda: get(port, "/readyz").json()["pid"] == new.pid, SystemClock(), HANGS_SECONDS)
+        old.terminate()
+        assert wait_until(lambda: to_old.get(url).status_code == 503, SystemClock(), HANGS_SECONDS)
+        assert {answers(port, "/readyz") for _ in range(50)} == {200}
 
 
 def test_a_process_may_have_more_open_than_a_shell_gives_it() -> None:
