@@ -6,18 +6,10 @@ SIGKILL: no handler runs, no buffer is flushed, as in a power cut.
 
 import os
 import signal
-from dataclasses import dataclass
 
 _declared: dict[str, None] = {}
-
-
-@dataclass(slots=True)
-class _Armed:
-    name: str = ""
-    hits_left: int = 0
-
-
-_armed = _Armed()
+# The places that the process has yet to pass. It dies at the last one.
+_armed: list[str] = []
 
 
 def declare(*names: str) -> None:
@@ -30,17 +22,18 @@ def declared() -> tuple[str, ...]:
     return tuple(_declared)
 
 
-def arm(place: str) -> None:
-    """Arms "name" or "name@N": the process dies the first, or the N-th, time it gets there. "" disarms."""
-    name, _, hit = place.partition("@")
-    _armed.name = name
-    _armed.hits_left = int(hit or 1)
+def arm(places: str) -> None:
+    """Make the process die at a place. An empty string disarms.
+
+    With several comma-separated places, the process dies at the last one after passing the others in order. For
+    example, "commit.after,commit.before" is just before the second commit, however many attempts the first one took.
+    """
+    _armed[:] = places.split(",") if places else []
 
 
 def failpoint(name: str) -> None:
     """Dies here if this place is armed."""
-    if name != _armed.name:
-        return
-    _armed.hits_left -= 1
-    if _armed.hits_left <= 0:
-        os.kill(os.getpid(), signal.SIGKILL)
+    if _armed and name == _armed[0]:
+        del _armed[0]
+        if not _armed:
+            os.kill(os.getpid(), signal.SIGKILL)

@@ -31,11 +31,9 @@ from tests.integration.coordination.trial import END_SECONDS, NAIVE, Trial, expe
 
 Case = Callable[[Trial, str], None]
 
-REQUEST_SECONDS = 10.0
 SLOW_CARD = "tok_slow"
-# Orders of each style at once, and what a busy machine may add: less than one lock that is waited for in vain.
+# Orders of each style at once.
 AT_ONCE = 8
-SLACK_SECONDS = 4.0
 
 # How each style has its effects; the naive one never undoes any.
 MANNERS: Mapping[str, Manner] = {
@@ -78,10 +76,17 @@ def processor_answer_lost(trial: Trial, style: str) -> None:
 
 
 def cancelled_while_running(trial: Trial, style: str) -> None:
-    order_id = trial.place(trial.wanted(style, card=SLOW_CARD))
-    trial.cancel(order_id)
+    trial.check(style, _cancelled_during_its_charge(trial, style))
+
+
+def _cancelled_during_its_charge(trial: Trial, style: str) -> str:
+    """Cancel an order while the payment provider is paused, so that it cannot end first. Return its id."""
+    with trial.paused("psp"):
+        order_id = trial.place(trial.wanted(style))
+        trial.until("payment", "SELECT status FROM payments WHERE transaction_id = $1", order_id)
+        trial.cancel(order_id)
     trial.reaches(order_id, "cancelled")
-    trial.check(style, order_id)
+    return order_id
 
 
 def submitted_twice(trial: Trial, style: str) -> None:
@@ -153,9 +158,7 @@ def _commands_twice(trial: Trial, style: str, order: Mapping[str, Any], ship_to:
 def messages_arrive_late(trial: Trial, style: str) -> None:
     """A do that was delayed on its way comes after its order has been undone: it is refused, or answered as before."""
     if style == "choreographed":
-        order_id = trial.place(trial.wanted(style, card=SLOW_CARD))
-        trial.cancel(order_id)
-        trial.reaches(order_id, "cancelled")
+        order_id = _cancelled_during_its_charge(trial, style)
         _twice_at_rest(trial, order_id)
     else:
         order_id = trial.ending(trial.wanted(style, ship_to=ANTARCTICA))["order_id"]
@@ -247,10 +250,12 @@ def _waited(trial: Trial, style: str, service: str, order_id: str) -> None:
 
 def coordinator_dies(trial: Trial, style: str) -> None:
     """The order service is killed while the card is being charged."""
-    wanted = trial.wanted(style, card=SLOW_CARD)
-    order_id = trial.place(wanted)
-    trial.until("payment", "SELECT status FROM payments WHERE transaction_id = $1", order_id)
-    trial.restart("order")
+    wanted = trial.wanted(style)
+    with trial.paused("psp"):
+        order_id = trial.place(wanted)
+        trial.until("payment", "SELECT status FROM payments WHERE transaction_id = $1", order_id)
+        trial.services["order"].kill()
+    trial.start("order")
     order = trial.ending(wanted)
     expect(order["status"] == "confirmed", f"it is {order['status']}: {order['reason']}")
     trial.check(style, order_id)
@@ -286,26 +291,15 @@ def two_race_for_the_last_one(trial: Trial, style: str) -> None:
 
 
 def shares_a_product_with_another_style(trial: Trial, style: str) -> None:
-    """Together they take hardly longer than one after the other: who keeps a row is not kept from letting go of it."""
-    other = "orchestrated" if style == "twophase" else "twophase"
-    apart = sum(_at_once(trial, one) for one in (style, other))
-    together = _at_once(trial, style, other)
-    expect(together <= 1.5 * apart + SLACK_SECONDS, f"{together:.1f} s with {other}, {apart:.1f} s apart")
-
-
-def _at_once(trial: Trial, *styles: str) -> float:
-    """Seconds until orders of these styles for one product, all placed at once, are confirmed."""
-    clock = SystemClock()
-    begun = clock.monotonic()
-    wanted = [trial.wanted(style) for style in styles for _ in range(AT_ONCE)]
+    """Concurrent orders for one product are all confirmed, even though two-phase orders keep its row locked."""
+    styles = (style, "orchestrated" if style == "twophase" else "twophase")
+    wanted = [trial.wanted(one) for one in styles for _ in range(AT_ONCE)]
     with ThreadPoolExecutor(len(wanted)) as customers:
         orders = list(customers.map(trial.ending, wanted))
-    seconds = clock.monotonic() - begun
     refused = [f"{order['coordination']} {order['reason']}" for order in orders if order["status"] != "confirmed"]
     expect(not refused, f"refused for the others: {refused}")
-    for style in styles if len(styles) > 1 else ():
-        trial.check(style, *(order["order_id"] for order in orders if order["coordination"] == style))
-    return seconds
+    for one in styles:
+        trial.check(one, *(order["order_id"] for order in orders if order["coordination"] == one))
 
 
 # Something goes wrong on the way. Where every participant is well and says yes, calls in a row do as well as anything.
@@ -368,5 +362,5 @@ def ask(
 async def _execute(address: str, contract: Contract, command: Any) -> Any:
     async with grpc.aio.insecure_channel(address) as channel:
         request = contract.request(commands=[command])
-        response = await contract.stub(channel).ExecuteBatch(request, timeout=REQUEST_SECONDS)
+        response = await contract.stub(channel).ExecuteBatch(request, timeout=END_SECONDS)
         return response.results

@@ -10,9 +10,9 @@ from tests.conftest import StartPlatform
 from tests.e2e.shop import Shop
 from tests.integration.coordination.trial import Trial
 
-# Recovery and patience are waited for many times: short ones, on which nothing that is promised depends.
+# Payment recovers sooner than by default. A choreography must outlast several restarts on a busy machine.
 SETTINGS = {
-    "order": {"allow_naive": "true", "choreography_deadline_seconds": "20"},
+    "order": {"allow_naive": "true", "choreography_deadline_seconds": "120"},
     "payment": {"resume_after_seconds": "1", "resume_every_seconds": "0.5"},
 }
 

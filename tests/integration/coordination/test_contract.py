@@ -5,6 +5,9 @@ import pytest
 from tests.integration.coordination.cases import CASES, FAULTS, NAIVE_KEEPS, Case
 from tests.integration.coordination.trial import HONEST, NAIVE, Broken, Trial
 
+# An abandoned naive order stays pending for ever, so the tests that expect a failure do not wait long.
+ABANDONED_SECONDS = 3.0
+
 
 def _named(value: object) -> str:
     return getattr(value, "__name__", str(value))
@@ -17,7 +20,10 @@ def test_the_contract_is_kept(case: Case, style: str, trial: Trial) -> None:
 
 
 @pytest.mark.parametrize("case", FAULTS, ids=_named)
-def test_calls_in_a_row_break_the_contract_when_something_goes_wrong(case: Case, trial: Trial) -> None:
+def test_calls_in_a_row_break_the_contract_when_something_goes_wrong(
+    case: Case, trial: Trial, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(trial, "end_seconds", ABANDONED_SECONDS)
     with pytest.raises(Broken) as broken:
         case(trial, NAIVE)
     print(f"naive {_named(case)}: {broken.value}")

@@ -33,7 +33,19 @@ COMMITS = {
     "shipping": ("shipping.commit.before", "shipping.commit.after"),
 }
 PREPARES = ("twophase.before-prepare", "twophase.after-prepare", "twophase.before-commit", "twophase.after-commit")
-ORDER_COMMITS = ("order.commit.before", "order.commit.after", "order.commit.before@2", "order.commit.after@2")
+
+
+def second(name: str) -> str:
+    """Return the failpoint for the second commit or call. An attempt that was rolled back does not count."""
+    return f"{name.rpartition('.')[0]}.after,{name}"
+
+
+ORDER_COMMITS = (
+    "order.commit.before",
+    "order.commit.after",
+    second("order.commit.before"),
+    second("order.commit.after"),
+)
 
 
 @dataclass(frozen=True, slots=True)
@@ -58,11 +70,12 @@ def _points() -> Iterator[Point]:
                 yield Point(style, "confirmed", service, name)
                 # What is prepared is no commit of the service's own, but the card is authorised in one.
                 if style == TCC or (style == TWO_PHASE and service == "payment"):
-                    yield Point(style, "confirmed", service, f"{name}@2")
+                    yield Point(style, "confirmed", service, second(name))
     # Before shipping refuses, the others have taken, held or prepared: their next commit gives it back.
     for style, service in product(CHECKOUTS, ("inventory", "payment")):
-        nth = "" if (style, service) == (TWO_PHASE, "inventory") else "@2"
-        yield from (Point(style, "rejected", service, f"{name}{nth}") for name in COMMITS[service][:2])
+        is_first = (style, service) == (TWO_PHASE, "inventory")
+        for name in COMMITS[service][:2]:
+            yield Point(style, "rejected", service, name if is_first else second(name))
     for service in COMMITS:
         yield from (Point(TWO_PHASE, "confirmed", service, name) for name in PREPARES)
     # A confirmed order is told to shipping, whoever coordinated it.
@@ -106,6 +119,21 @@ def _marks(point: Point) -> list[pytest.MarkDecorator]:
     return [ONE_STYLE[point.style], *([] if point in EVERY_DAY else [pytest.mark.sweep])]
 
 
+def comparable(style: str, outcome: str, left: dict[str, Any]) -> dict[str, Any]:
+    """Return an order's records without the differences that are not errors.
+
+    TCC and two-phase commit call all participants at once. If one rejects, another may have held and then released, or
+    never have held at all. Both are correct, so released holds are left out.
+    """
+    if outcome == "confirmed" or style not in {TCC, TWO_PHASE}:
+        return left
+    return left | {
+        "stock": [row for row in left["stock"] if row[0] != "restocked"],
+        "payment": [row for row in left["payment"] if row[0] != "voided"],
+        "charges": [row for rows in left["charges"] for row in rows if row[0] != "voided"],
+    }
+
+
 @pytest.fixture(scope="module")
 def undisturbed(trial: Trial) -> Callable[[str, str], dict[str, Any]]:
     """What an order of this style that ends like this leaves when nobody kills anything."""
@@ -114,7 +142,7 @@ def undisturbed(trial: Trial) -> Callable[[str, str], dict[str, Any]]:
     def left(style: str, outcome: str) -> dict[str, Any]:
         order = trial.ending(trial.wanted(style, ship_to=SCENARIOS[outcome]))
         assert order["status"] == outcome
-        return trial.at_rest(order["order_id"])
+        return comparable(style, outcome, trial.at_rest(order["order_id"]))
 
     return left
 
@@ -143,7 +171,7 @@ def test_killed_here_the_order_ends_as_if_nothing_had_happened(
         trial.restart(point.service)
     customer.join()
     order_id = trial.ending(wanted)["order_id"]
-    assert trial.at_rest(order_id) == expected
+    assert comparable(point.style, point.outcome, trial.at_rest(order_id)) == expected
     trial.keeps_its_style(point.style, order_id)
     ended.setdefault(point.style, []).append(order_id)
     record_property(KILLED, f"{point.style:14} {point.outcome:10} {point.service:10} {point.failpoint}")

@@ -1,8 +1,10 @@
 """A whole platform whose services can be killed one by one, and the questions that the contract asks of it."""
 
 import asyncio
+import signal
 import threading
-from collections.abc import Callable, Collection, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
+from contextlib import contextmanager
 from dataclasses import dataclass
 from typing import Any
 
@@ -27,9 +29,7 @@ from tests.neighbours import write_down
 HONEST = ("orchestrated", "choreographed", "tcc", "twophase")
 NAIVE = "naive"
 END_SECONDS = 60.0
-SETTLE_SECONDS = 30.0
-# A naive order that nobody works on stays pending for ever; the slow card takes less than this.
-NAIVE_SECONDS = 4.0
+SETTLE_SECONDS = 60.0
 TOPICS_OF_ORDERS = ("orders", "checkouts")
 # Events without a number yet, and messages that wait for their turn; behind a parked one no turn comes.
 NOT_DONE = """
@@ -99,7 +99,7 @@ class Trial:
         self.platform = platform
         self.shop = shop
         self._settings = settings
-        self._end_seconds = end_seconds
+        self.end_seconds = end_seconds
         self.services = {
             name: Forked(name, platform.environment(name), platform.urls[name], platform.home.log(f"{name}-forked"))
             for name in NAMES
@@ -126,6 +126,15 @@ class Trial:
         """Ended as abruptly as everything here, and started again."""
         self.services[service].kill()
         self.start(service, failpoint, **settings)
+
+    @contextmanager
+    def paused(self, service: str) -> Iterator[None]:
+        """Suspend a service's process for the duration of the block."""
+        self.services[service].signal(signal.SIGSTOP)
+        try:
+            yield
+        finally:
+            self.services[service].signal(signal.SIGCONT)
 
     def leave_out(self, part: str, services: Collection[str]) -> None:
         """These services run without the part from now on; "" gives it back to them."""
@@ -161,7 +170,7 @@ class Trial:
 
     def ending(self, wanted: Wanted) -> dict[str, Any]:
         """The order once it has ended. Raises Broken when it does not."""
-        found = self._heard(wanted, lambda order: order["status"] != "pending", 5, self._patience(wanted.style))
+        found = self._heard(wanted, lambda order: order["status"] != "pending", 2, self.end_seconds)
         expect(bool(found), f"the {wanted.style} order of {wanted.key} does not end")
         return found
 
@@ -181,9 +190,6 @@ class Trial:
 
         wait_until(heard, SystemClock(), seconds)
         return found
-
-    def _patience(self, style: str) -> float:
-        return NAIVE_SECONDS if style == NAIVE else self._end_seconds
 
     def in_background(self, wanted: Wanted) -> threading.Thread:
         """Somebody sends the request once, while others watch what happens."""
@@ -209,14 +215,14 @@ class Trial:
 
     def reaches(self, order_id: str, *statuses: str) -> str:
         """The status once it is one of these. Raises Broken."""
-        seconds = self._patience(str(self.order(order_id)["coordination"]))
         seen = [""]
 
         def reached() -> bool:
             seen[0] = str(self.order(order_id)["status"])
             return seen[0] in statuses
 
-        expect(wait_until(reached, SystemClock(), seconds), f"{order_id} is {seen[0]}, not {' or '.join(statuses)}")
+        found = wait_until(reached, SystemClock(), self.end_seconds)
+        expect(found, f"{order_id} is {seen[0]}, not {' or '.join(statuses)}")
         return seen[0]
 
     def timeline(self, order_id: str) -> dict[str, Any]:

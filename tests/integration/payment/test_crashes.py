@@ -27,19 +27,20 @@ from tests.conftest import MakeDatabase
 from tests.forked import Forked
 from tests.integration.participant.insides import rows
 from tests.integration.psp.serving import MIGRATIONS as PSP_MIGRATIONS
+from tests.waiting import HANGS_SECONDS
 
 CARRIED_ON_SECONDS = 60.0
 COMMIT_BEFORE, COMMIT_AFTER = commit_failpoints(PROCESS.name)
-# Begin, ask, settle: two commits with a call between them; and what to call them where an @ is not allowed.
+# Begin, ask, settle: two commits with a call between them; and what to call them in an id.
 PLACES = {
-    place: place.replace("@", "-")
+    place: place.replace(",", "-")
     for place in (
         COMMIT_BEFORE,
         COMMIT_AFTER,
         CALL_BEFORE,
         CALL_AFTER,
-        f"{COMMIT_BEFORE}@2",
-        f"{COMMIT_AFTER}@2",
+        f"{COMMIT_AFTER},{COMMIT_BEFORE}",
+        f"{COMMIT_AFTER},{COMMIT_AFTER}",
     )
 }
 # From here on the payment is written down: it goes on even when nobody asks.
@@ -94,7 +95,7 @@ class Counter:
         ]
 
     async def _post(self, path: str, bodies: Sequence[Mapping[str, Any] | None]) -> list[int]:
-        async with httpx.AsyncClient(base_url=self.payment.url, timeout=15, trust_env=False) as client:
+        async with httpx.AsyncClient(base_url=self.payment.url, timeout=HANGS_SECONDS, trust_env=False) as client:
             return await asyncio.gather(*(_status(client, path, body) for body in bodies))
 
     async def tell(
@@ -108,7 +109,7 @@ class Counter:
         async with channel(self.grpc_address) as peer:
             execute = payment_pb2_grpc.PaymentServiceStub(peer).ExecuteBatch
             try:
-                answer = await call(execute, payment_pb2.ExecuteBatchRequest(commands=commands), 15)
+                answer = await call(execute, payment_pb2.ExecuteBatchRequest(commands=commands), HANGS_SECONDS)
             except DockyardError:
                 return []
         return [
@@ -193,7 +194,7 @@ def _service(name: str, logs: Path, **settings: str) -> Service:
 
 def test_every_place_a_payment_can_die_at_is_tried() -> None:
     ours = {name for name in failpoints.declared() if name.startswith("payment.")}
-    assert {place.partition("@")[0] for place in PLACES} == ours
+    assert {place.split(",")[-1] for place in PLACES} == ours
 
 
 async def test_a_charge_is_made_once_or_taken_back_wherever_the_process_died(counter: Counter) -> None:
