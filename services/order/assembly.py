@@ -90,7 +90,7 @@ class Ordering:
             Batcher("place orders", place, key=lambda one: one.key, gather=waves.gather),
             Batcher("change orders", handlers.change, key=lambda one: one.order_id),
             projector,
-            OrderQueries(database, projector),
+            OrderQueries(database, projector, patience_seconds=settings.read_your_writes_timeout_seconds),
             PostgresSagaLog(database, INPUTS),
             membership,
             waves,

@@ -173,7 +173,7 @@ class OrderService:
             rates,
             allow_naive=settings.allow_naive,
         )
-        trails = ParticipantTrails(peers, clock)
+        trails = ParticipantTrails(peers, clock, settings.trail_timeout_seconds)
         self._timelines = OrderTimelines(database, ordering.saga_log, queries, trails, clock)
         self._operations = OperationsReader(database, SAGAS, ordering.saga_log, queries, clock)
         records = ParticipantRecords(trails)

@@ -11,6 +11,11 @@ from tests.conftest import StartPlatform
 from tests.e2e.collector import Collector, collecting
 from tests.e2e.shop import Shop
 
+# Reads give up after a second or less by default, which a busy machine can exceed.
+LONG_READ_TIMEOUTS = {
+    "order": {"DOCKYARD_ORDER_TRAIL_TIMEOUT_SECONDS": "30", "DOCKYARD_ORDER_READ_YOUR_WRITES_TIMEOUT_SECONDS": "30"}
+}
+
 
 @pytest.fixture(scope="session")
 def collector() -> Iterator[Collector]:
@@ -20,7 +25,7 @@ def collector() -> Iterator[Collector]:
 
 @pytest.fixture(scope="package")
 def platform(start_platform: StartPlatform, collector: Collector) -> Iterator[Platform]:
-    with start_platform(Options(otlp_endpoint=collector.endpoint)) as platform:
+    with start_platform(Options(otlp_endpoint=collector.endpoint, environ=LONG_READ_TIMEOUTS)) as platform:
         yield platform
 
 

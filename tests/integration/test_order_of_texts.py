@@ -25,6 +25,7 @@ from services.order.saga import INPUTS, SAGAS
 from services.psp.adapters.postgres import PostgresCharges
 from services.shipping.adapters.queries import ShippingQueries
 from tests.conftest import MakeDatabase
+from tests.waiting import HANGS_SECONDS
 
 SERVICES = at_offset(0)
 # People put capitals beside small letters, and punctuation before both.
@@ -79,7 +80,9 @@ async def walked(page: Page) -> list[str]:
 async def test_orders_are_paged_newest_first(make_database: MakeDatabase) -> None:
     async with filled(make_database, "order") as database:
         clock = SystemClock()
-        queries = OrderQueries(database, Projector(database, view.VIEW_NAME, view.apply, clock))
+        queries = OrderQueries(
+            database, Projector(database, view.VIEW_NAME, view.apply, clock), patience_seconds=HANGS_SECONDS
+        )
 
         def orders(customer: str) -> Page:
             async def page(before: str) -> tuple[list[str], str]:

@@ -22,9 +22,6 @@ from services.order.adapters.view import VIEW_NAME
 from services.order.domain import Address, Order, PricedLine
 from services.order.read_model import OrderView, Page, view_of
 
-# How long a read waits for the view to reach the caller's own write before it asks the write side.
-READ_YOUR_WRITES_SECONDS_MAX = 1.0
-
 log = get_logger(__name__)
 
 # Whether the view goes on without the order, and what it shows of it.
@@ -89,9 +86,7 @@ class _Shown:
 class OrderQueries:
     """Reads orders: from the view, or folded from their events when that is what was asked."""
 
-    def __init__(
-        self, database: Database, projector: Projector, *, patience_seconds: float = READ_YOUR_WRITES_SECONDS_MAX
-    ) -> None:
+    def __init__(self, database: Database, projector: Projector, *, patience_seconds: float) -> None:
         self._database = database
         self._projector = projector
         self._patience_seconds = patience_seconds

@@ -13,17 +13,16 @@ from services.order.operations import Record
 from services.order.read_model import EntryKind, Kept, ServiceTrail, TimelineEntry
 from services.order.timeline import forgotten
 
-# A timeline is asked for when something is wrong: it waits no longer than this for those who are in trouble.
-ASK_SECONDS = 0.5
-# An operator's proof is worth more patience: who does not answer is taken to say no.
+# Timeout for checking an operator's evidence. A participant that does not respond counts as contradicting it.
 CHECK_SECONDS = 5.0
 
 
 class ParticipantTrails:
     """Asks each service; one that is down or too slow is "unavailable"."""
 
-    def __init__(self, peers: Mapping[str, Peer], clock: Clock) -> None:
+    def __init__(self, peers: Mapping[str, Peer], clock: Clock, timeout_seconds: float) -> None:
         self._peers = peers
+        self._timeout_seconds = timeout_seconds
         self._stubs = {name: peer.stub(CONTRACTS[name].stub) for name, peer in peers.items()}
         self._clock = clock
 
@@ -34,7 +33,7 @@ class ParticipantTrails:
 
     async def _ask(self, service: str, order_id: str) -> ServiceTrail:
         try:
-            trail = await self.trail(service, order_id, ASK_SECONDS)
+            trail = await self.trail(service, order_id, self._timeout_seconds)
         except DockyardError as error:
             missing = TimelineEntry(
                 self._clock.now(), service, "unavailable", detail=error.message, kind=EntryKind.UNAVAILABLE
