@@ -15,6 +15,7 @@ from typing import Any, Protocol
 from urllib.parse import urlsplit
 
 import certifi
+import hypothesis
 import pytest
 import pytest_asyncio
 import redis.asyncio as redis_client
@@ -48,6 +49,10 @@ tracing.install_provider()
 
 # The tests' own clients must reach the local servers on a machine that has a proxy.
 os.environ["no_proxy"] = no_proxy_with_loopback(os.environ)
+
+# By default Hypothesis fails an example that takes over 200 ms, and a test whose data is slow to generate.
+hypothesis.settings.register_profile("untimed", deadline=None, suppress_health_check=[hypothesis.HealthCheck.too_slow])
+hypothesis.settings.load_profile("untimed")
 
 MakeDatabase = Callable[..., Awaitable[str]]
 

@@ -52,6 +52,8 @@ class Etcd:
                     f"--initial-advertise-peer-urls={peer}",
                     f"--initial-cluster={cluster}",
                     "--log-level=error",
+                    # A busy disk would otherwise delay heartbeats and cause elections.
+                    "--unsafe-no-fsync",
                 ],
                 stdout=log,
                 stderr=log,

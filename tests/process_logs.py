@@ -47,7 +47,7 @@ def _read(directory: Path) -> dict[Path, tuple[float, str]]:
     for pattern in PATTERNS:
         for path in directory.glob(pattern):
             with suppress(OSError):
-                logs[path] = (path.stat().st_mtime, _tail(path))
+                logs[path.resolve()] = (path.stat().st_mtime, _tail(path))
     return logs
 
 

@@ -16,6 +16,8 @@ from tests.conftest import StartPlatform
 
 HONEST = [style for style in Coordination if style is not Coordination.NAIVE]
 ORDERS = 40
+# Several orders per customer, so that some start after each kill however the first ones are batched.
+NAIVE_ORDERS = 200
 DEMO_SECONDS = 300
 # On a busy machine an order of many lines may wait for others for longer than participants are patient with it.
 PATIENT = {
@@ -40,8 +42,8 @@ def dockyard(platform: Platform, *arguments: str) -> "subprocess.CompletedProces
     return forked_module.run("dockyard", *arguments, environ=os.environ, seconds=DEMO_SECONDS)
 
 
-def demo(platform: Platform, style: str) -> "subprocess.CompletedProcess[str]":
-    return dockyard(platform, "demo", "--coordination", style, "--orders", str(ORDERS))
+def demo(platform: Platform, style: str, orders: int = ORDERS) -> "subprocess.CompletedProcess[str]":
+    return dockyard(platform, "demo", "--coordination", style, "--orders", str(orders))
 
 
 @pytest.mark.parametrize("style", [HONEST[0], *(pytest.param(style, marks=pytest.mark.sweep) for style in HONEST[1:])])
@@ -66,7 +68,7 @@ def test_calls_in_a_row_are_refused_until_they_are_allowed_and_then_lose_money(s
     assert allowed.returncode == 0, allowed.stderr
     assert json.loads(allowed.stdout)["already_up"]
 
-    done = demo(stage, Coordination.NAIVE)
+    done = demo(stage, Coordination.NAIVE, NAIVE_ORDERS)
     assert done.returncode == 1, done.stdout + done.stderr
     said: dict[str, Any] = json.loads(done.stdout)
     assert said["violations"] > 0

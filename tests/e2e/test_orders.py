@@ -87,7 +87,7 @@ def test_the_same_key_for_another_order_is_refused(shop: Shop) -> None:
 
 
 def test_a_second_request_while_the_first_is_worked_on_is_told_to_wait(shop: Shop) -> None:
-    with httpx.Client(trust_env=False) as client:
+    with httpx.Client(timeout=HANGS_SECONDS, trust_env=False) as client:
         headers = {"Idempotency-Key": fresh_key()}
         url, body = shop.url("order", "/v1/orders"), shop.body()
         answers = [client.post(url, json=body, headers=headers).status_code for _ in range(3)]

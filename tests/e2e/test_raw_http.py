@@ -6,6 +6,7 @@ import pytest
 from dockyard.local.platform import Platform
 from tests.integration.edge.raw_requests import TABLES
 from tests.integration.edge.test_raw_http import answered
+from tests.waiting import HANGS_SECONDS
 
 # Where each service takes a body, in the place of the piers.
 TARGETS = {
@@ -22,7 +23,7 @@ HANGS, FAILS = -1, 500
 async def test_no_bytes_make_it_hang_or_fail(service: str, fuzzed: Platform) -> None:
     asked = {name: case for table in TABLES.values() for name, case in table.items()}
     assert len(asked) >= 150
-    async with httpx.AsyncClient(base_url=fuzzed.urls[service], trust_env=False) as client:
+    async with httpx.AsyncClient(base_url=fuzzed.urls[service], timeout=HANGS_SECONDS, trust_env=False) as client:
         answers = {
             name: await answered(client, sent.replace(b"/v1/piers", TARGETS[service]), len(statuses))
             for name, (sent, statuses) in asked.items()

@@ -22,6 +22,7 @@ from tests.conftest import StartPlatform
 from tests.e2e.collector import Collector, collecting
 from tests.e2e.shop import ANTARCTICA, HARBOUR, Shop
 from tests.integration.coordination.trial import Databases
+from tests.waiting import HANGS_SECONDS
 
 CARD, STREET, TOLD_STREET = (f"{what}{secrets.token_hex(8)}" for what in ("card", "street", "toldstreet"))
 MARKS = (CARD, STREET, TOLD_STREET)
@@ -98,13 +99,13 @@ def overheard(redis_url: str) -> Iterator[list[str]]:
     listening = threading.Event()
     thread = threading.Thread(target=listen, daemon=True)
     thread.start()
-    assert listening.wait(30)
+    assert listening.wait(HANGS_SECONDS)
     try:
         yield heard
     finally:
         with Redis.from_url(redis_url) as client:
             client.echo(end)
-        thread.join(30)
+        thread.join(HANGS_SECONDS)
     assert heard.pop() == end
 
 

@@ -31,6 +31,7 @@ from tests.e2e.shop import fresh_key
 from tests.faults.faulty_platform import SECONDS, FaultyPlatform, Trade
 from tests.forked import Forked
 from tests.integration.coordination.trial import HONEST, Broken, Wanted
+from tests.waiting import HANGS_SECONDS
 
 ORDERS_MIN = 10
 QUIET_SECONDS = 120.0
@@ -247,7 +248,8 @@ def test_every_process_is_killed_in_turn(faulty: FaultyPlatform) -> None:
 
 def has_executed(url: str) -> bool:
     """Whether a participant has had commands."""
-    return re.search(r'code="OK",method="[^"]+/Execute"} [1-9]', httpx.get(f"{url}/metrics").text) is not None
+    metrics = httpx.get(f"{url}/metrics", timeout=HANGS_SECONDS, trust_env=False).text
+    return re.search(r'code="OK",method="[^"]+/Execute"} [1-9]', metrics) is not None
 
 
 @pytest.mark.sweep

@@ -78,7 +78,7 @@ async def redis(clean_redis: str) -> AsyncIterator[Redis]:
 
 
 async def test_redis_and_the_algorithm_say_the_same(redis: Redis) -> None:
-    limiter = RedisRateLimiter(redis, "test", POLICIES, SystemClock())
+    limiter = RedisRateLimiter(redis, "test", POLICIES, SystemClock(), HANGS_SECONDS)
     answers = await asyncio.gather(*(limiter.take("ada", cost) for cost in (5, 15, 1, 3)), limiter.take("grace", 20))
     arrivals = [0, 0]
     for cost, answer in zip((5, 15, 1, 3), answers, strict=False):
@@ -132,7 +132,7 @@ async def test_a_clock_that_went_back_refuses_nobody_for_as_long(redis: Redis) -
     local = LocalRateLimiter([policy], clock)
     local.decide("ada", 10)
     clock.advance(-3600)
-    limiter = RedisRateLimiter(redis, "test", [policy], SystemClock())
+    limiter = RedisRateLimiter(redis, "test", [policy], SystemClock(), HANGS_SECONDS)
     for told in (await limiter.take("ada"), local.decide("ada", 1)):
         assert told.retry_after_seconds == pytest.approx(0.1)
         assert [one.quota for one in told.left] == [0]
@@ -141,7 +141,7 @@ async def test_a_clock_that_went_back_refuses_nobody_for_as_long(redis: Redis) -
 
 async def test_who_comes_before_his_time_is_refused_without_a_call(redis: Redis) -> None:
     clock, policy = ManualClock(), Policy("p", 2, 1_000)
-    limiter = RedisRateLimiter(redis, "test", [policy], clock)
+    limiter = RedisRateLimiter(redis, "test", [policy], clock, HANGS_SECONDS)
     told = [await limiter.take("ada") for _ in range(3)][-1]
     await redis.flushdb()
     clock.advance(told.retry_after_seconds - 1)

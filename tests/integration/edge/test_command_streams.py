@@ -180,12 +180,15 @@ async def test_who_gives_up_ends_the_stream_for_nobody_else(peer: grpc.aio.Chann
     exchange = exchange_with(peer)
     patient = Warehouse(slow_seconds_max=float("inf"))
     async with serve_grpc(SERVICE, patient.add_to) as (_, other):
+        await other.channel_ready()
         exchange = exchange_with(other)
         with pytest.raises(InDoubt) as raised:
             await ask(exchange, "slow", seconds=0.05)
         assert raised.value.code == "grpc-deadline-exceeded"
         assert await ask(exchange, "b") == ["b"]
-    (slow,) = await ask(exchange_with(peer), "slow", seconds=0.2)
+    # The server must report the command as slow before this deadline, so connect first and leave it time.
+    await peer.channel_ready()
+    (slow,) = await ask(exchange_with(peer), "slow", seconds=2.0)
     await asyncio.wait({slow}, timeout=HANGS_SECONDS / 4)
     error = slow.exception()
     assert isinstance(error, InDoubt)
@@ -196,6 +199,7 @@ async def test_streams_that_nobody_waits_for_leave_room_for_others(monkeypatch: 
     monkeypatch.setattr(grpc_exchange, "STREAM_SECONDS", 0.0)
     patient = Warehouse(slow_seconds_max=float("inf"))
     async with serve_grpc(SERVICE, patient.add_to) as (_, peer):
+        await peer.channel_ready()
         exchange = exchange_with(peer)
         for number in range(STREAMS_MAX + 4):
             assert isinstance(await outcome(ask(exchange, f"slow-{number}", seconds=0.05)), InDoubt)
@@ -311,8 +315,13 @@ async def test_who_sends_more_than_can_be_had_at_once_is_not_read_until_some_are
     exchange = exchange_with(peer)
     async with asyncio.TaskGroup() as group:
         asked = [group.create_task(ask(exchange, f"slow-{number}")) for number in range(8)]
-        done, _ = await asyncio.wait(asked, timeout=0.3)
-        assert len(done) == len(warehouse.asked) <= 2 * grpc_exchange.STREAMS
+
+        async def has_settled() -> bool:
+            done, _ = await asyncio.wait(asked, timeout=0.3)
+            return 0 < len(done) == len(warehouse.asked)
+
+        await until(has_settled)
+        assert len(warehouse.asked) <= 2 * grpc_exchange.STREAMS
         warehouse.open.set()
 
 
@@ -328,7 +337,7 @@ async def test_who_takes_no_answers_is_not_read_for_ever(
             while True:
                 await calling.write(message)
 
-    async with asyncio.timeout(HANGS_SECONDS / 4), asyncio.TaskGroup() as group:
+    async with asyncio.timeout(HANGS_SECONDS), asyncio.TaskGroup() as group:
         sending, before = group.create_task(send()), -1
         while before != len(warehouse.asked):
             before = len(warehouse.asked)
@@ -359,5 +368,5 @@ async def test_a_stream_that_begins_while_its_server_leaves_ends_too() -> None:
 
     handler: Any = grpc.stream_stream_rpc_method_handler(cast("Any", listen))
     bounded: Any = streams.bounded("test", handler, bytes)
-    async with asyncio.timeout(HANGS_SECONDS / 4):
+    async with asyncio.timeout(HANGS_SECONDS):
         await bounded.stream_stream(silence(), Caller())

@@ -222,7 +222,7 @@ async def test_a_channel_comes_back_with_its_peer(warehouse: Warehouse) -> None:
         second, _ = create_server([SERVICE], warehouse.add_to)
         assert second.add_insecure_port(f"127.0.0.1:{port}") == port
         await second.start()
-        await get_product(peer)(Request(sku="lamp"), wait_for_ready=True, timeout=5)
+        await get_product(peer)(Request(sku="lamp"), wait_for_ready=True, timeout=HANGS_SECONDS)
         await second.stop(0)
 
 
@@ -315,7 +315,7 @@ async def test_a_method_that_a_peer_does_not_have_is_our_mistake(peer: grpc.aio.
     await ask(peer, "lamp")
     unknown: Any = peer.unary_unary(f"/{SERVICE}/Burn", request_serializer=Request.SerializeToString)
     with pytest.raises(Invalid) as raised:
-        await call(unknown, Request(), 5)
+        await call(unknown, Request(), HANGS_SECONDS)
     assert raised.value.code == "grpc-unimplemented"
 
 
@@ -379,7 +379,7 @@ async def test_more_calls_than_a_connection_may_have_wait_at_their_caller(
 ) -> None:
     monkeypatch.setattr(server, "CALLS_MAX", 1)
     async with serve_grpc(SERVICE, warehouse.add_to) as (_, peer), asyncio.TaskGroup() as group:
-        first = group.create_task(outcome(ask(peer, "never", seconds=5)))
+        first = group.create_task(outcome(ask(peer, "never", seconds=HANGS_SECONDS)))
         await warehouse.asked.wait()
         with pytest.raises(InDoubt):
             await ask(peer, "lamp", seconds=0.5)

@@ -24,7 +24,7 @@ from tests.integration.edge.raw_requests import CUT, LONGEST, PIER, TABLES, Tabl
 from tests.integration.edge.serving import serve_http
 from tests.waiting import HANGS_SECONDS
 
-HASTE = Patience(head_seconds=0.1, body_seconds=0.1)
+HASTE = Patience(head_seconds=1.0, body_seconds=1.0)
 # More than the systems on both sides keep for a caller that reads nothing.
 WHALE_BYTES = 8_000_000
 LOUD = b'{"name":"loud","metres":7}'

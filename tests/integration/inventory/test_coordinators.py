@@ -16,7 +16,7 @@ from tests.conftest import MakeDatabase
 from tests.integration.inventory.running_inventory import MIGRATIONS
 from tests.integration.inventory.serving import Served, serve_inventory
 from tests.integration.participant.coordinating import serve_coordinator
-from tests.waiting import until
+from tests.waiting import HANGS_SECONDS, until
 
 DO, UNDO, CONFIRM = (
     participant_pb2.OPERATION_DO,
@@ -70,7 +70,7 @@ def command(
 async def batch(inventory: Served, *commands: inventory_pb2.Command) -> list[str]:
     """Each result in a word or two."""
     request = inventory_pb2.ExecuteBatchRequest(commands=commands)
-    return [_word(result) for result in (await call(inventory.stub.ExecuteBatch, request, 10)).results]
+    return [_word(result) for result in (await call(inventory.stub.ExecuteBatch, request, HANGS_SECONDS)).results]
 
 
 def _word(result: inventory_pb2.Result) -> str:
@@ -89,7 +89,7 @@ def _word(result: inventory_pb2.Result) -> str:
 async def stock(inventory: Served, sku: str = "lamp") -> tuple[int, int, int]:
     """On hand, reserved, sold; the same over both entrances."""
     rest = (await inventory.http.get(f"/v1/products/{sku}")).json()
-    spoken = (await call(inventory.stub.GetProduct, inventory_pb2.GetProductRequest(sku=sku), 5)).product
+    spoken = (await call(inventory.stub.GetProduct, inventory_pb2.GetProductRequest(sku=sku), HANGS_SECONDS)).product
     counted = (spoken.on_hand, spoken.reserved, spoken.sold)
     assert counted == (rest["on_hand"], rest["reserved"], rest["sold"])
     return counted
@@ -194,7 +194,7 @@ async def trail(inventory: Served, transaction_id: str = "t1") -> tuple[list[str
         [(kept["what"], kept["until"] is not None) for kept in rest["kept"]],
     )
     request = inventory_pb2.GetTrailRequest(transaction_id=transaction_id)
-    spoken = (await call(inventory.stub.GetTrail, request, 5)).trail
+    spoken = (await call(inventory.stub.GetTrail, request, HANGS_SECONDS)).trail
     assert told == (
         [moment.what for moment in spoken.moments],
         [(kept.what, kept.until_unix_ms > 0) for kept in spoken.kept],
@@ -229,7 +229,7 @@ async def test_the_trail_of_a_prepared_deduction(inventory: Served) -> None:
 async def test_what_stands_is_told_until_it_is_taken_back(inventory: Served) -> None:
     async def standing(transaction_id: str) -> list[tuple[str, bool]]:
         request = inventory_pb2.GetTrailRequest(transaction_id=transaction_id)
-        found = (await call(inventory.stub.GetTrail, request, 5)).trail.standing
+        found = (await call(inventory.stub.GetTrail, request, HANGS_SECONDS)).trail.standing
         return [(one.what, one.final) for one in found]
 
     await batch(inventory, command("t1"), command("t2", DO, PREPARE))
@@ -251,7 +251,7 @@ async def test_a_trail_belongs_to_a_transaction(inventory: Served) -> None:
     assert answer.status_code in {400, 422}
     for wrong in ("", "a\0b"):
         with pytest.raises(Invalid):
-            await call(inventory.stub.GetTrail, inventory_pb2.GetTrailRequest(transaction_id=wrong), 5)
+            await call(inventory.stub.GetTrail, inventory_pb2.GetTrailRequest(transaction_id=wrong), HANGS_SECONDS)
 
 
 # Who kept something for too long asks.

@@ -17,6 +17,7 @@ from libs.kernel.fields import FIELDS
 from tests.conftest import MakeDatabase
 from tests.integration.inventory.running_inventory import MIGRATIONS
 from tests.integration.inventory.serving import Served, serve_inventory
+from tests.waiting import HANGS_SECONDS
 
 DO, UNDO = participant_pb2.OPERATION_DO, participant_pb2.OPERATION_UNDO
 
@@ -90,10 +91,10 @@ async def test_products_are_found_by_name_and_those_that_do_not_exist_are_left_o
     found = (await inventory.http.get("/v1/products", params={"sku": ["rope", "kite", "lamp"]})).json()
     assert [one["sku"] for one in found["products"]] == ["rope", "lamp"]
     request = inventory_pb2.ListProductsRequest(skus=["kite", "lamp"])
-    (lamp,) = (await call(inventory.stub.ListProducts, request, 5)).products
+    (lamp,) = (await call(inventory.stub.ListProducts, request, HANGS_SECONDS)).products
     assert (lamp.sku, lamp.price.minor_units, lamp.revision) == ("lamp", 4900, 1)
     with pytest.raises(Invalid):
-        await call(inventory.stub.ListProducts, inventory_pb2.ListProductsRequest(skus=["lamp"] * 5001), 5)
+        await call(inventory.stub.ListProducts, inventory_pb2.ListProductsRequest(skus=["lamp"] * 5001), HANGS_SECONDS)
 
 
 async def test_a_delivery_is_received_once(inventory: Served) -> None:
@@ -213,21 +214,21 @@ async def test_the_same_over_grpc(inventory: Served) -> None:
         for sku, on_hand in (("bolt", 5), ("anvil", 3))
     ]
     create = inventory_pb2.CreateProductsRequest(idempotency_key="k", products=wanted)
-    made = (await call(stub.CreateProducts, create, 5)).products
+    made = (await call(stub.CreateProducts, create, HANGS_SECONDS)).products
     assert [(one.sku, one.on_hand, one.price) for one in made] == [("bolt", 5, price), ("anvil", 3, price)]
     receive = inventory_pb2.ReceiveStockRequest(idempotency_key="k", sku="bolt", quantity=2)
-    assert (await call(stub.ReceiveStock, receive, 5)).product.on_hand == 7
+    assert (await call(stub.ReceiveStock, receive, HANGS_SECONDS)).product.on_hand == 7
     deduct = inventory_pb2.DeductStockRequest(transaction_id="t1", lines=[line("bolt", 4)])
     for _ in range(2):
-        assert list((await call(stub.DeductStock, deduct, 5)).deducted.lines) == [line("bolt", 4)]
+        assert list((await call(stub.DeductStock, deduct, HANGS_SECONDS)).deducted.lines) == [line("bolt", 4)]
     assert await stock(inventory, "bolt") == (3, 4, 7)
     restock = inventory_pb2.RestockRequest(transaction_id="t1")
-    assert list((await call(stub.Restock, restock, 5)).restocked.lines) == [line("bolt", 4)]
-    bolt = (await call(stub.GetProduct, inventory_pb2.GetProductRequest(sku="bolt"), 5)).product
+    assert list((await call(stub.Restock, restock, HANGS_SECONDS)).restocked.lines) == [line("bolt", 4)]
+    bolt = (await call(stub.GetProduct, inventory_pb2.GetProductRequest(sku="bolt"), HANGS_SECONDS)).product
     assert (bolt.on_hand, bolt.sold, bolt.received) == (7, 0, 7)
-    first = await call(stub.ListProducts, inventory_pb2.ListProductsRequest(page_size=3), 5)
+    first = await call(stub.ListProducts, inventory_pb2.ListProductsRequest(page_size=3), HANGS_SECONDS)
     rest = inventory_pb2.ListProductsRequest(page_size=3, page_token=first.next_page_token)
-    second = await call(stub.ListProducts, rest, 5)
+    second = await call(stub.ListProducts, rest, HANGS_SECONDS)
     assert [[one.sku for one in page.products] for page in (first, second)] == [["anvil", "bolt", "lamp"], ["rope"]]
 
 
@@ -257,10 +258,10 @@ WRONG: tuple[tuple[str, Any, type[DockyardError]], ...] = (
 
 
 async def test_what_is_wrong_is_said_in_the_same_words_over_grpc(inventory: Served) -> None:
-    await call(inventory.stub.DeductStock, deduct_request("taken"), 5)
+    await call(inventory.stub.DeductStock, deduct_request("taken"), HANGS_SECONDS)
     for method, message, error in WRONG:
         with pytest.raises(error):
-            await call(getattr(inventory.stub, method), message, 5)
+            await call(getattr(inventory.stub, method), message, HANGS_SECONDS)
 
 
 # gRPC, as coordinators use it.
@@ -279,7 +280,7 @@ def command(
 async def batch(inventory: Served, *commands: inventory_pb2.Command) -> list[str]:
     """Each result in a word."""
     request = inventory_pb2.ExecuteBatchRequest(commands=commands)
-    return [_word(result) for result in (await call(inventory.stub.ExecuteBatch, request, 10)).results]
+    return [_word(result) for result in (await call(inventory.stub.ExecuteBatch, request, HANGS_SECONDS)).results]
 
 
 def _word(result: inventory_pb2.Result) -> str:

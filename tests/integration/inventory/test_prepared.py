@@ -56,8 +56,8 @@ async def test_a_confirmation_does_not_wait_for_the_next_one_to_lock_the_product
     await inventory.have(prepare("t1", lamp=1))
     await inventory.prepared.commit("t1")
     await inventory.have(prepare("t2", lamp=1))
-    async with asyncio.timeout(1):
-        assert await inventory.execute(confirm("t1", PREPARE)) == [done(lamp=1)]
+    # Nothing ends t2, so waiting for its lock would raise Locked.
+    assert await inventory.execute(confirm("t1", PREPARE)) == [done(lamp=1)]
 
 
 async def test_the_end_of_a_prepared_deduction_does_not_wait_behind_who_waits_for_the_next_one(
@@ -68,9 +68,9 @@ async def test_the_end_of_a_prepared_deduction_does_not_wait_behind_who_waits_fo
     async with asyncio.TaskGroup() as group:
         waiting = group.create_task(inventory.application.deduct("t3", [Line("lamp", 1)]))
         await inventory.until_somebody_waits()
-        async with asyncio.timeout(1):
-            assert await inventory.application.confirm("t1", PREPARED) == done(rope=1)
-            assert await inventory.application.restock("t2", PREPARED) == Done()
+        # If these queued behind t3, they would run only after t3 had failed with a lock timeout.
+        assert await inventory.application.confirm("t1", PREPARED) == done(rope=1)
+        assert await inventory.application.restock("t2", PREPARED) == Done()
     assert waiting.result() == done(lamp=1)
 
 
@@ -151,8 +151,9 @@ async def test_prepares_that_wait_leave_connections_to_who_could_end_them(invent
             group.create_task(inventory.have(prepare(f"t{number}", lamp=1))) for number in range(1, CONNECTIONS + 2)
         ]
         await inventory.until_somebody_waits()
-        async with asyncio.timeout(1):
-            await inventory.application.confirm("t0", PREPARED)
+        await inventory.application.confirm("t0", PREPARED)
+        timed_out = [one for one in waiting if one.done() and isinstance(one.result(), Unavailable)]
+        assert not timed_out, "the confirmation got a connection only after a prepare had timed out"
         for one in waiting:
             one.cancel()
     assert await inventory.status("t0") == "deducted"

@@ -15,6 +15,7 @@ from libs.runtime.clock import SystemClock
 from libs.runtime.processes import is_alive
 from tests.conftest import own_offset
 from tests.disks import full, small_disk
+from tests.waiting import HANGS_SECONDS
 
 CLOCK = SystemClock()
 PSP_ONLY = Options(services=("psp",))
@@ -36,7 +37,7 @@ def test_an_instance_outlives_a_full_disk(disk: Path) -> None:
         assert before.supervisor is not None
         with full(disk):
             killed = platform.kill("psp")
-            assert wait_until(lambda: answers(platform), CLOCK, seconds=30), "it is started again all the same"
+            assert wait_until(lambda: answers(platform), CLOCK, HANGS_SECONDS), "it is started again all the same"
             assert any("is full: free some space" in problem for problem in take(platform, CLOCK).problems)
         assert platform.wait_ready("psp", not_pid=killed) != killed, "what happened meanwhile is written down now"
         assert take(platform, CLOCK).problems == ()
@@ -55,6 +56,6 @@ def test_an_instance_outlives_a_full_disk(disk: Path) -> None:
 
 def answers(platform: Platform) -> bool:
     try:
-        return httpx.get(f"{platform.urls['psp']}/readyz").is_success
+        return httpx.get(f"{platform.urls['psp']}/readyz", timeout=HANGS_SECONDS).is_success
     except httpx.HTTPError:
         return False

@@ -39,7 +39,9 @@ ENDS_WELL = ON_SIGTERM.format("sys.exit(0)")
 class Watched:
     """A keeper of a small program, and everything it said."""
 
-    def __init__(self, log: Path, source: str, *, stop_seconds: float = 10.0, patience_seconds: float = 60.0) -> None:
+    def __init__(
+        self, log: Path, source: str, *, stop_seconds: float = HANGS_SECONDS, patience_seconds: float = 60.0
+    ) -> None:
         self.log = log
         self.source = source
         self.answering = True

@@ -30,6 +30,7 @@ from libs.runtime.processes import Identity, identify, is_alive
 from libs.topology import NAMES
 from tests.conftest import StartPlatform, own_offset
 from tests.databases import Administrator
+from tests.waiting import HANGS_SECONDS
 
 CLOCK = SystemClock()
 PSP_ONLY = Options(services=("psp",))
@@ -69,7 +70,7 @@ def processes(platform: Platform) -> list[Identity]:
 
 def test_every_service_is_ready_and_has_its_own_database(whole: Platform) -> None:
     for name in NAMES:
-        assert httpx.get(f"{whole.urls[name]}/readyz").status_code == 200
+        assert httpx.get(f"{whole.urls[name]}/readyz", timeout=HANGS_SECONDS).status_code == 200
         assert whole.running(name).phase == "ready"
     assert len(set(whole.database_urls.values())) == len(NAMES)
 
@@ -77,7 +78,7 @@ def test_every_service_is_ready_and_has_its_own_database(whole: Platform) -> Non
 def test_a_killed_service_comes_back_on_its_port_and_it_is_logged(whole: Platform) -> None:
     killed = whole.kill("payment")
     assert whole.wait_ready("payment", not_pid=killed) != killed
-    assert httpx.get(f"{whole.urls['payment']}/readyz").status_code == 200
+    assert httpx.get(f"{whole.urls['payment']}/readyz", timeout=HANGS_SECONDS).status_code == 200
     assert whole.running("payment").last_exit == "killed by SIGKILL"
     log = whole.home.log("supervisor").read_text()
     assert '"message":"restarting"' in log and '"child":"payment"' in log
@@ -89,7 +90,7 @@ def test_a_service_can_be_stopped_and_started_by_others(whole: Platform) -> None
     with pytest.raises(NotFound, match="shipping is not running now"):
         whole.pid("shipping")
     with pytest.raises(httpx.ConnectError):
-        httpx.get(f"{whole.urls['shipping']}/healthz")
+        httpx.get(f"{whole.urls['shipping']}/healthz", timeout=HANGS_SECONDS)
     assert whole.restart("shipping") != before
     assert whole.running("shipping").last_exit == "exit code 0"
 
@@ -217,7 +218,7 @@ def test_two_instances_run_side_by_side(own: Platform, alone: tuple[Platform, Op
     assert take(other, CLOCK).servers == {"postgres": "given", "redis": "given"}
     other.down()
     assert all(map(is_alive, processes(own)))
-    assert httpx.get(f"{own.urls['psp']}/readyz").status_code == 200
+    assert httpx.get(f"{own.urls['psp']}/readyz", timeout=HANGS_SECONDS).status_code == 200
 
 
 @pytest.mark.skipif(sys.platform != "linux", reason="the kernel's parent-death signal")
@@ -225,7 +226,7 @@ def test_nothing_outlives_a_supervisor_that_is_killed_and_the_next_start_works(o
     own.up(PSP_ONLY)
     running = processes(own)
     os.kill(running[0].pid, signal.SIGKILL)
-    assert gone(running, CLOCK, seconds=15) == []
+    assert gone(running, CLOCK, HANGS_SECONDS) == []
     assert take(own, CLOCK).phase == "crashed"
     assert own.up(PSP_ONLY)
     assert take(own, CLOCK).phase == "up"
@@ -237,7 +238,7 @@ def test_servers_that_die_come_back_with_their_data(own: Platform) -> None:
         killed = own.kill(name)
         own.wait_ready(name, not_pid=killed)
     ready = f"{own.urls['psp']}/readyz"
-    assert wait_until(lambda: httpx.get(ready).status_code == 200, CLOCK, seconds=15)
+    assert wait_until(lambda: httpx.get(ready, timeout=HANGS_SECONDS).status_code == 200, CLOCK, HANGS_SECONDS)
 
 
 def test_down_ends_what_a_dead_supervisor_left_and_nobody_else(tmp_path: Path) -> None:
@@ -254,7 +255,7 @@ def test_down_ends_what_a_dead_supervisor_left_and_nobody_else(tmp_path: Path) -
             recorded = recorded.with_running(name, state.Running("ready", identity))
         state.save(home, recorded)
         assert Platform.open(home.path).down()
-        assert left.wait(10) == -signal.SIGKILL
+        assert left.wait(HANGS_SECONDS) == -signal.SIGKILL
         assert stranger.poll() is None
         assert state.load(home).phase == "down"
     finally:
@@ -283,8 +284,8 @@ signal.pause()
     running = processes(platform)
     process.kill()
     process.wait()
-    assert gone(running, CLOCK, seconds=15) == []
-    assert wait_until(lambda: platform.state.phase == "down", CLOCK, seconds=5)
+    assert gone(running, CLOCK, HANGS_SECONDS) == []
+    assert wait_until(lambda: platform.state.phase == "down", CLOCK, HANGS_SECONDS)
 
 
 def test_a_service_that_cannot_start_fails_the_start_and_leaves_nothing(alone: tuple[Platform, Options]) -> None:

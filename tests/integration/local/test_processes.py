@@ -16,6 +16,7 @@ from dockyard.local.processes import gone, send, usage
 from dockyard.local.waiting import wait_until
 from libs.runtime.clock import SystemClock
 from libs.runtime.processes import Identity, identify, is_alive
+from tests.waiting import HANGS_SECONDS
 
 CLOCK = SystemClock()
 FOREVER = [sys.executable, "-c", "import signal; signal.pause()"]
@@ -39,7 +40,7 @@ def test_a_process_is_alive_until_it_ends_even_before_it_is_reaped(sleeper: "sub
     known = identity(sleeper)
     assert is_alive(known)
     assert send(known, signal.SIGKILL)
-    assert gone([known], CLOCK, seconds=10) == []
+    assert gone([known], CLOCK, HANGS_SECONDS) == []
     assert sleeper.returncode is None, "nobody has reaped it yet"
     assert identify(sleeper.pid) is None
 
@@ -87,7 +88,7 @@ def test_usage_counts_descendants(tmp_path: Path) -> None:
     log = tmp_path / "log"
     process = start(Program([sys.executable, "-c", burn], log, signal.SIGKILL, os.environ))
     try:
-        assert wait_until(lambda: log.read_text().count("done") == 2, CLOCK, seconds=30)
+        assert wait_until(lambda: log.read_text().count("done") == 2, CLOCK, HANGS_SECONDS)
         whole = usage(identity(process))
         child = next(int(pid) for pid in children(process.pid))
         part = usage(Identity(child, identify(child).birth))  # type: ignore[union-attr]
@@ -126,11 +127,11 @@ signal.pause()
     with parent.stdout:
         child = identify(int(parent.stdout.readline()))
     assert child is not None
-    assert wait_until(lambda: "ready" in (tmp_path / "log").read_text(), CLOCK, seconds=10)
+    assert wait_until(lambda: "ready" in (tmp_path / "log").read_text(), CLOCK, HANGS_SECONDS)
     assert is_alive(child)
     parent.kill()
     parent.wait()
-    assert gone([child], CLOCK, seconds=10) == []
+    assert gone([child], CLOCK, HANGS_SECONDS) == []
 
 
 def test_a_child_has_a_process_group_of_its_own(sleeper: "subprocess.Popen[bytes]") -> None:

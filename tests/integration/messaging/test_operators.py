@@ -16,6 +16,7 @@ from tests.cards import PRIVATE_KEY, PUBLIC_KEY
 from tests.conftest import MakeDatabase
 from tests.integration.edge.serving import serve_admin
 from tests.integration.messaging.post import STOCK, Post, ids, numbered
+from tests.waiting import HANGS_SECONDS
 
 ADA = Reason("ada", "the bug is mended")
 PROVEN = Reason("ada", "nobody needs it", "ticket 7")
@@ -110,10 +111,10 @@ async def test_every_service_has_its_desk_on_both_protocols(service: str, make_d
         assert (await http.post(f"/v1/messages/{first}/skip", json=by)).status_code == 422
         assert (await http.post(f"/v1/messages/{first}/skip", json={**by, "proof": "7"})).json()["verb"] == "skip"
         assert (await http.post(f"/v1/messages/{second}/retry", json=by)).json()["verb"] == "retry"
-        await call(stub.SkipMessage, messages_pb2.SkipMessageRequest(message_id=third, **by, proof="8"), 10)
+        await call(stub.SkipMessage, messages_pb2.SkipMessageRequest(message_id=third, **by, proof="8"), HANGS_SECONDS)
         with pytest.raises(NotFound):
-            await call(stub.RetryMessage, messages_pb2.RetryMessageRequest(message_id=third, **by), 10)
-        done = await call(stub.ListMessageActions, messages_pb2.ListMessageActionsRequest(), 10)
+            await call(stub.RetryMessage, messages_pb2.RetryMessageRequest(message_id=third, **by), HANGS_SECONDS)
+        done = await call(stub.ListMessageActions, messages_pb2.ListMessageActionsRequest(), HANGS_SECONDS)
         assert [(one.verb, one.proof) for one in done.actions] == [("skip", "8"), ("retry", ""), ("skip", "7")]
         assert [one["verb"] for one in (await http.get("/v1/messages/actions")).json()["actions"]][1] == "retry"
 

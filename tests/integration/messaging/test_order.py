@@ -42,7 +42,7 @@ async def test_who_began_early_and_got_the_subject_late_comes_late(post: Post) -
         await write(late, "first", "ord_1")
         async with asyncio.TaskGroup() as group:
             group.create_task(write(early, "second", "ord_1"))
-            await until(lambda: post.rows("SELECT FROM pg_locks WHERE NOT granted"), 30)
+            await until(lambda: post.rows("SELECT FROM pg_locks WHERE NOT granted"))
             await late.execute("COMMIT")
         await early.execute("COMMIT")
     await post.deliver()

@@ -40,7 +40,7 @@ async def test_loops_outlive_every_connection_that_is_cut(post: Post) -> None:
         for after in range(10):
             await post.send(*numbered(1, after=after))
             await post.redis.client_kill_filter(_type="normal", skipme=True)
-        await until(lambda: post.rows("SELECT FROM effects OFFSET 9"), 60)
+        await until(lambda: post.rows("SELECT FROM effects OFFSET 9"))
         assert not any(loop.done() for loop in loops)
         for loop in loops:
             loop.cancel()

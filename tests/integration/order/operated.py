@@ -143,7 +143,7 @@ class OperatedOrders:
         self.orders.units.on_commit = self.runners.committed
         async with asyncio.TaskGroup() as group:
             loop = group.create_task(self.executor.run())
-            await until(self._is_member, 10)
+            await until(self._is_member)
             yield
             loop.cancel()
         await self.executor.drain()
@@ -204,7 +204,7 @@ class OperatedOrders:
             found = [await self.seen(transaction_id) for transaction_id in transaction_ids]
             return all(one.status == "ended" for one in found)
 
-        await until(ended, 10)
+        await until(ended)
 
 
 @asynccontextmanager

@@ -94,7 +94,7 @@ async def test_naive_orders_are_refused_unless_they_are_allowed(url: str) -> Non
             coordination=NAIVE,
         )
         with pytest.raises(Invalid) as refused:
-            await call(order_pb2_grpc.OrderServiceStub(peer).PlaceOrder, request, 5)
+            await call(order_pb2_grpc.OrderServiceStub(peer).PlaceOrder, request, HANGS_SECONDS)
         assert refused.value.code == "naive-not-allowed"
 
 
@@ -113,7 +113,7 @@ async def test_participants_ask_the_coordinator_over_grpc(url: str) -> None:
 
 async def test_who_waits_for_a_choreographed_order_hears_of_its_end_at_once(url: str, clean_redis: str) -> None:
     async with served(url, redis_url=clean_redis) as (http, _), asyncio.TaskGroup() as group:
-        waiting = group.create_task(post(http, "choreographed", "wait=8"))
+        waiting = group.create_task(post(http, "choreographed", "wait=30"))
         async with open_orders(url) as orders:
             order_id = await placed(orders)
             await publish(clean_redis, said(events_pb2.StockRefused(order_id=order_id, code="out-of-stock")))

@@ -70,7 +70,7 @@ async def test_a_coordinator_gives_up_what_it_had_set_aside(
     assert await statement(payment) == []
     account = (await payment.http.get("/v1/accounts/ada")).json()
     assert account["charged"]["minor_units"] == 0
-    over_grpc = await call(payment.stub.GetPayment, payment_pb2.GetPaymentRequest(payment_id=T1), 5)
+    over_grpc = await call(payment.stub.GetPayment, payment_pb2.GetPaymentRequest(payment_id=T1), HANGS_SECONDS)
     assert over_grpc.payment.status == payment_pb2.PAYMENT_STATUS_VOIDED
 
 
@@ -137,7 +137,9 @@ async def trail(payment: Served, transaction_id: str = "t1") -> tuple[list[str],
         [moment["what"] for moment in rest["moments"]],
         [(kept["what"], kept["until"] is not None) for kept in rest["kept"]],
     )
-    spoken = (await call(payment.stub.GetTrail, payment_pb2.GetTrailRequest(transaction_id=transaction_id), 5)).trail
+    spoken = (
+        await call(payment.stub.GetTrail, payment_pb2.GetTrailRequest(transaction_id=transaction_id), HANGS_SECONDS)
+    ).trail
     assert told == (
         [moment.what for moment in spoken.moments],
         [(kept.what, kept.until_unix_ms > 0) for kept in spoken.kept],
@@ -171,7 +173,9 @@ async def test_the_trail_of_a_refusal(payment: Served) -> None:
 async def standing(payment: Served, transaction_id: str = "t1") -> list[tuple[str, bool]]:
     """What was not taken back, and whether it is final; the same over both entrances."""
     rest = (await payment.http.get(f"/v1/transactions/{transaction_id}/trail")).json()["standing"]
-    spoken = (await call(payment.stub.GetTrail, payment_pb2.GetTrailRequest(transaction_id=transaction_id), 5)).trail
+    spoken = (
+        await call(payment.stub.GetTrail, payment_pb2.GetTrailRequest(transaction_id=transaction_id), HANGS_SECONDS)
+    ).trail
     assert [(one["what"], one["step"], one["final"]) for one in rest] == [
         (one.what, one.step, one.final) for one in spoken.standing
     ]
@@ -194,7 +198,7 @@ async def test_a_trail_belongs_to_a_transaction(payment: Served) -> None:
     assert (await payment.http.get("/v1/transactions/a%00b/trail")).status_code in {400, 422}
     for wrong in ("", "a\0b"):
         with pytest.raises(Invalid):
-            await call(payment.stub.GetTrail, payment_pb2.GetTrailRequest(transaction_id=wrong), 5)
+            await call(payment.stub.GetTrail, payment_pb2.GetTrailRequest(transaction_id=wrong), HANGS_SECONDS)
 
 
 # Who kept something for too long asks.

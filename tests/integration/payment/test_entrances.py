@@ -16,6 +16,7 @@ from tests.conftest import MakeDatabase
 from tests.integration.edge.serving import closed_port
 from tests.integration.payment.running_payment import MIGRATIONS
 from tests.integration.payment.serving import Served, serve_payment
+from tests.waiting import HANGS_SECONDS
 
 DO, UNDO, CONFIRM = (
     participant_pb2.OPERATION_DO,
@@ -184,11 +185,13 @@ async def test_the_same_over_grpc(payment: Served) -> None:
         5,
     )
     assert account.account.name == "Ada Lovelace"
-    charged = (await call(stub.Charge, charge_request(), 5)).charged
-    assert (await call(stub.Charge, charge_request(), 5)).charged == charged
-    one = (await call(stub.GetPayment, payment_pb2.GetPaymentRequest(payment_id=charged.payment_id), 5)).payment
+    charged = (await call(stub.Charge, charge_request(), HANGS_SECONDS)).charged
+    assert (await call(stub.Charge, charge_request(), HANGS_SECONDS)).charged == charged
+    one = (
+        await call(stub.GetPayment, payment_pb2.GetPaymentRequest(payment_id=charged.payment_id), HANGS_SECONDS)
+    ).payment
     assert (one.status, one.amount) == (payment_pb2.PAYMENT_STATUS_CHARGED, EUR_49)
-    refunded = (await call(stub.Refund, payment_pb2.RefundRequest(transaction_id="t1"), 5)).refunded
+    refunded = (await call(stub.Refund, payment_pb2.RefundRequest(transaction_id="t1"), HANGS_SECONDS)).refunded
     assert (refunded.payment_id, refunded.amount) == (charged.payment_id, EUR_49)
     pages = []
     token = ""
@@ -200,7 +203,7 @@ async def test_the_same_over_grpc(payment: Served) -> None:
         if not (token := page.next_page_token):
             break
     assert pages == [[("refund", -4900)], [("charge", 4900)]]
-    balance = (await call(stub.GetAccount, payment_pb2.GetAccountRequest(account_id="ada"), 5)).account
+    balance = (await call(stub.GetAccount, payment_pb2.GetAccountRequest(account_id="ada"), HANGS_SECONDS)).account
     assert balance.charged == kernel_pb2.Money(minor_units=0, currency="EUR")
 
 
@@ -223,7 +226,7 @@ WRONG: tuple[tuple[str, Any, type[DockyardError]], ...] = (
 async def test_what_is_wrong_is_said_in_the_same_words_over_grpc(payment: Served) -> None:
     for method, message, error in WRONG:
         with pytest.raises(error):
-            await call(getattr(payment.stub, method), message, 5)
+            await call(getattr(payment.stub, method), message, HANGS_SECONDS)
 
 
 # gRPC, as coordinators use it.
@@ -248,7 +251,7 @@ def command(
 async def batch(payment: Served, *commands: payment_pb2.Command) -> list[str]:
     """Each result in a word."""
     request = payment_pb2.ExecuteBatchRequest(commands=commands)
-    return [_word(result) for result in (await call(payment.stub.ExecuteBatch, request, 30)).results]
+    return [_word(result) for result in (await call(payment.stub.ExecuteBatch, request, HANGS_SECONDS)).results]
 
 
 def _word(result: payment_pb2.Result) -> str:
@@ -284,7 +287,7 @@ async def test_a_slow_card_does_not_keep_its_neighbours(hasty_payment: Served, p
 
 async def test_a_fault_says_when_to_ask_again(hasty_payment: Served) -> None:
     request = payment_pb2.ExecuteBatchRequest(commands=[command("t1", card="tok_slow")])
-    fault = (await call(hasty_payment.stub.ExecuteBatch, request, 5)).results[0].fault
+    fault = (await call(hasty_payment.stub.ExecuteBatch, request, HANGS_SECONDS)).results[0].fault
     assert fault.retry_after_ms == 250
     await until_answered(hasty_payment, command("t1", card="tok_slow"))
 

@@ -22,8 +22,8 @@ from tests.integration.edge.serving import closed_port
 from tests.integration.payment.running_payment import PRICE, ScriptedProcessor
 from tests.integration.psp.serving import MIGRATIONS, serve_psp
 from tests.tracing import in_trace
+from tests.waiting import HANGS_SECONDS
 
-SECONDS = 5.0
 Answer = Callable[[asyncio.StreamWriter], Awaitable[None]]
 
 
@@ -41,7 +41,7 @@ def payment(transaction_id: str = "t1", card: str = "tok_ok") -> Payment:
 
 
 @asynccontextmanager
-async def calling(url: str, *, seconds: float = SECONDS, in_flight_max: int = 8) -> AsyncIterator[HttpProcessor]:
+async def calling(url: str, *, seconds: float = HANGS_SECONDS, in_flight_max: int = 8) -> AsyncIterator[HttpProcessor]:
     processor = HttpProcessor(url, PRIVATE_KEY, seconds, in_flight_max)
     try:
         yield processor
@@ -254,7 +254,7 @@ def saying(status: str, body: str = "", *headers: str) -> Answer:
 
 
 async def charge_at(url: str, **limits: float) -> Verdict:
-    async with calling(url, seconds=limits.get("seconds", SECONDS)) as processor:
+    async with calling(url, seconds=limits.get("seconds", HANGS_SECONDS)) as processor:
         return await processor.charge(payment())
 
 
@@ -379,7 +379,8 @@ async def test_an_answer_that_takes_too_long_leaves_it_open() -> None:
 
     async with answering(wait) as url:
         with pytest.raises(InDoubt):
-            await charge_at(url, seconds=0.05)
+            # Long enough to connect: a request that was never sent is not in doubt.
+            await charge_at(url, seconds=2.0)
         enough.set()
 
 

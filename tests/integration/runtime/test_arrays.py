@@ -45,7 +45,7 @@ async def test_a_column_arrives_as_it_is(
 
     loop = asyncio.get_running_loop()
 
-    @settings(max_examples=100, deadline=None)
+    @settings(max_examples=100)
     @given(st.lists(members | st.none(), max_size=5))
     def every_column(column: Sequence[Any]) -> None:
         assert asyncio.run_coroutine_threadsafe(sent(column), loop).result() == column

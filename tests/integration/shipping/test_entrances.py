@@ -17,7 +17,7 @@ from tests.conftest import MakeDatabase
 from tests.integration.participant.coordinating import serve_coordinator
 from tests.integration.shipping.running_shipping import MIGRATIONS
 from tests.integration.shipping.serving import Served, serve_shipping
-from tests.waiting import until
+from tests.waiting import HANGS_SECONDS, until
 
 DO, UNDO, CONFIRM = (
     participant_pb2.OPERATION_DO,
@@ -69,7 +69,7 @@ def command(
 async def batch(shipping: Served, *commands: shipping_pb2.Command) -> list[str]:
     """Each result in a word or two."""
     request = shipping_pb2.ExecuteBatchRequest(commands=commands)
-    return [_word(result) for result in (await call(shipping.stub.ExecuteBatch, request, 10)).results]
+    return [_word(result) for result in (await call(shipping.stub.ExecuteBatch, request, HANGS_SECONDS)).results]
 
 
 def _word(result: shipping_pb2.Result) -> str:
@@ -171,7 +171,7 @@ async def trail(shipping: Served, transaction_id: str = "t1") -> tuple[list[str]
         [(kept["what"], kept["until"] is not None) for kept in rest["kept"]],
     )
     request = shipping_pb2.GetTrailRequest(transaction_id=transaction_id)
-    spoken = (await call(shipping.stub.GetTrail, request, 5)).trail
+    spoken = (await call(shipping.stub.GetTrail, request, HANGS_SECONDS)).trail
     assert told == (
         [moment.what for moment in spoken.moments],
         [(kept.what, kept.until_unix_ms > 0) for kept in spoken.kept],
@@ -213,7 +213,7 @@ async def test_a_trail_belongs_to_a_transaction(shipping: Served) -> None:
     assert (await shipping.http.get("/v1/transactions/a%00b/trail")).status_code in {400, 422}
     for wrong in ("", "a\0b"):
         with pytest.raises(Invalid):
-            await call(shipping.stub.GetTrail, shipping_pb2.GetTrailRequest(transaction_id=wrong), 5)
+            await call(shipping.stub.GetTrail, shipping_pb2.GetTrailRequest(transaction_id=wrong), HANGS_SECONDS)
 
 
 # Who kept something for too long asks.

@@ -79,8 +79,9 @@ async def test_prepares_that_wait_leave_connections_to_who_could_end_them(shippi
     async with asyncio.TaskGroup() as group:
         waiting = [group.create_task(shipping.have(prepare(f"t{number}"))) for number in range(1, CONNECTIONS + 2)]
         await shipping.until_somebody_waits()
-        async with asyncio.timeout(1):
-            await shipping.application.confirm("t0", PREPARED)
+        await shipping.application.confirm("t0", PREPARED)
+        timed_out = [one for one in waiting if one.done() and isinstance(one.result(), Unavailable)]
+        assert not timed_out, "the confirmation got a connection only after a prepare had timed out"
         for one in waiting:
             one.cancel()
     assert await shipping.status("t0") == "released"

@@ -17,7 +17,7 @@ def test_nobody_owns_anything_where_nobody_is() -> None:
     assert Ring(()).owner("ord_1") is None
 
 
-@settings(max_examples=20, deadline=None)
+@settings(max_examples=20)
 @given(MEMBERS)
 def test_no_member_has_more_than_a_quarter_above_its_share(members: set[int]) -> None:
     ring = Ring(members)
@@ -26,7 +26,7 @@ def test_no_member_has_more_than_a_quarter_above_its_share(members: set[int]) ->
     assert max(shares.values()) <= 1.25 * len(KEYS) / len(members)
 
 
-@settings(max_examples=20, deadline=None)
+@settings(max_examples=20)
 @given(MEMBERS, st.integers(2**62 + 1, 2**63))
 def test_who_joins_takes_its_share_and_nothing_else_moves(members: set[int], newcomer: int) -> None:
     before, after = Ring(members), Ring({*members, newcomer})

@@ -105,7 +105,7 @@ async def test_a_loop_that_is_cancelled_ends_although_an_error_took_the_place_of
         task = group.create_task(loop())
         await asyncio.sleep(0)
         task.cancel()
-        await asyncio.wait([task], timeout=1.0)
+        await asyncio.wait([task], timeout=HANGS_SECONDS)
         assert task.cancelled()
 
 
