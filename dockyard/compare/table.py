@@ -10,6 +10,8 @@ from rich.text import Text
 
 from dockyard.compare.plan import HONEST
 from dockyard.compare.result import Comparison, Spread, Style
+from dockyard.load.orders import CURRENCY
+from libs.kernel.money import Money
 
 Row = tuple[str, Callable[[Style], str]]
 
@@ -37,7 +39,7 @@ SEEN: Sequence[Row] = (
     ("half done p50/p99, ms", lambda one: _spread(one.inconsistent_ms)),
     ("half done for ever, orders", lambda one: str(one.never_consistent)),
     ("refused: statement shows", _shows),
-    ("  money kept", lambda one: f"{one.refused_by_shipping.kept_minor_units / 100:.2f}"),
+    ("  money kept", lambda one: str(Money(one.refused_by_shipping.kept_minor_units, CURRENCY))),
     ("violations (orders)", lambda one: f"{one.violations} ({one.orders_violated})"),
 )
 BROKEN: Sequence[Row] = (

@@ -7,6 +7,7 @@ from random import Random
 from typing import Any
 
 PRODUCTS = 1000
+CURRENCY = "EUR"
 CUSTOMERS = 3000
 LINES_MIN, LINES_MAX = 5, 15
 QUANTITY_MAX = 10
@@ -89,7 +90,7 @@ def _product(code: str, price_minor: int, on_hand: int) -> dict[str, Any]:
     return {
         "sku": code,
         "name": f"Product {code}",
-        "price": {"minor_units": price_minor, "currency": "EUR"},
+        "price": {"minor_units": price_minor, "currency": CURRENCY},
         "on_hand": on_hand,
     }
 

@@ -217,7 +217,10 @@ def router(processor: CardProcessor) -> APIRouter:
 
     @routes.post("/charges", status_code=201, response_model=ChargeOut, responses=declined)
     async def charge(body: ChargeIn, key: IdempotencyKey) -> Response:
-        """Charges a card, or sets its money aside, once for each Idempotency-Key."""
+        """Charges a card, or sets its money aside, once for each Idempotency-Key.
+
+        Normally only the payment service calls this. `dockyard audit` reports any other charge as `orphan-charge`.
+        """
         wanted = ChargeRequest(key, body.reference, body.amount_minor, body.currency, body.card_token, body.capture)
         try:
             return await processor.charge(wanted)
