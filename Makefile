@@ -138,7 +138,7 @@ test: $(STAMP) ## Run the tests
 
 .PHONY: sweep
 sweep: $(STAMP) $(GENERATOR) ## Try what takes long: every fault, place to be killed at, interleaving, and command of the README
-	$(BIN)/python -m pytest --numprocesses auto --dist loadgroup $$(grep -rl --include='*.py' pytest.mark.sweep tests) $(ARGS)
+	$(BIN)/python -m pytest --numprocesses auto --dist loadgroup -m sweep $$(grep -rl --include='*.py' pytest.mark.sweep tests) $(ARGS)
 
 .PHONY: mutants
 mutants: $(STAMP) ## Plant bugs one by one; the tests of their part must notice each

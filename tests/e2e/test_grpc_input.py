@@ -66,7 +66,8 @@ def test_every_answer_is_honest(service: str, method: str, fuzzed: Platform) -> 
     )
     sent = [*GARBAGE, b"", *(message_of(asked, chance).SerializeToString() for _ in range(CALLS))]
     with grpc.insecure_channel(f"{HOST}:{port_of(fuzzed, service, method)}") as channel:
-        call = channel.unary_unary(f"/{method}", request_serializer=lambda sent: sent, response_deserializer=bytes)
+        # Read every response: a unary call to a streaming method hangs until its deadline if there are two.
+        call = channel.unary_stream(f"/{method}", request_serializer=lambda sent: sent, response_deserializer=bytes)
         answers = {message: _answer(call, message) for message in sent}
     dishonest = {message: answer for message, answer in answers.items() if answer.partition(":")[0] not in HONEST}
     assert dishonest == {}, Counter(answers.values())
@@ -74,9 +75,9 @@ def test_every_answer_is_honest(service: str, method: str, fuzzed: Platform) -> 
     assert answers[b""].partition(":")[0] in {"OK", "INVALID_ARGUMENT"}, answers[b""]
 
 
-def _answer(call: "grpc.UnaryUnaryMultiCallable[bytes, bytes]", message: bytes) -> str:
+def _answer(call: "grpc.UnaryStreamMultiCallable[bytes, bytes]", message: bytes) -> str:
     try:
-        call(message, timeout=CALL_SECONDS)
+        list(call(message, timeout=CALL_SECONDS))
     except grpc.RpcError as error:
         return f"{error.code().name}: {error.details()}"
     return "OK"

@@ -207,9 +207,12 @@ def test_killed_again_while_taking_over_the_order_ends_all_the_same(
     record_property(KILLED, f"{style:14} {'confirmed':10} {'order':10} {first}, then {failpoint}")
 
 
+@pytest.mark.parametrize("suite", ["test", pytest.param("sweep", marks=pytest.mark.sweep)])
 @pytest.mark.parametrize("style", [pytest.param(style, marks=mark) for style, mark in ONE_STYLE.items()])
-def test_the_audit_finds_nothing_wrong_with_any_of_them(style: str, trial: Trial, ended: dict[str, list[str]]) -> None:
-    """One audit for all: it reads every record there is."""
+def test_the_audit_finds_nothing_wrong_with_any_of_them(
+    suite: str, style: str, trial: Trial, ended: dict[str, list[str]]
+) -> None:
+    """Audit all orders at once, at the end of both `make test` and `make sweep`."""
     trial.audit(ended.get(style, []))
 
 
