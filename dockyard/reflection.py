@@ -12,6 +12,7 @@ from google.protobuf.message import Message
 from google.protobuf.message_factory import GetMessageClass
 from google.rpc import error_details_pb2, status_pb2
 from grpc_reflection.v1alpha.proto_reflection_descriptor_database import ProtoReflectionDescriptorDatabase
+from grpc_reflection.v1alpha.reflection_pb2_grpc import ServerReflectionStub
 
 from libs.kernel.errors import DockyardError, Invalid, NotFound, Unavailable
 
@@ -68,9 +69,13 @@ class Reflected:
         return json_format.MessageToDict(answer, preserving_proto_field_name=True)
 
     def _connect(self) -> None:
+        """Wait for the server by opening an empty reflection stream."""
+        reflect: Any = ServerReflectionStub(self._channel).ServerReflectionInfo
         try:
-            grpc.channel_ready_future(self._channel).result(CONNECT_SECONDS)
-        except grpc.FutureTimeoutError:
+            list(reflect(iter(()), timeout=CONNECT_SECONDS, wait_for_ready=True))
+        except grpc.RpcError as error:
+            if error.code() not in {grpc.StatusCode.DEADLINE_EXCEEDED, grpc.StatusCode.UNAVAILABLE}:
+                raise CallRefused(_status(error)) from error
             raise Unavailable(
                 f"nobody answers gRPC at {self._address}: is the platform up? `dockyard status` shows its ports"
             ) from None
