@@ -165,6 +165,7 @@ async def test_a_flood_does_not_outlast_its_cause() -> None:
         assert (await service.serve(20, 0.75 * CAPACITY)).refused == 0
 
 
+@pytest.mark.sweep
 async def test_hours_of_overload_do_not_wear_it_out() -> None:
     async with Service() as service:
         # For as long as two estimates hold: each is somewhat off.
