@@ -68,6 +68,8 @@ x-tracing: &tracing
   OTEL_RESOURCE_ATTRIBUTES:
   OTEL_TRACES_SAMPLER:
   OTEL_TRACES_SAMPLER_ARG:
+  # Docker may pass its own proxy settings to containers. These hosts are internal.
+  no_proxy: jaeger-otlp,collector,psp-http
 
 x-healthy: &healthy
   interval: 10s

@@ -66,7 +66,7 @@ CASES = [pytest.param(service, given, id=f"{where}-{service}") for where, servic
 def test_every_setting_that_must_be_set_is_and_none_is_unknown(service: str, given: dict[str, str]) -> None:
     fields = SETTINGS[service].model_fields
     prefix = FOR_SERVICES[service].prefix
-    ours = [name for name in given if name not in vars(otel).values()]
+    ours = [name for name in given if name not in (*vars(otel).values(), "no_proxy")]
     assert [name for name in ours if not name.startswith(prefix)] == []
     named = {name.removeprefix(prefix).lower().removesuffix("_file") for name in ours}
     assert named - set(fields) == set()
