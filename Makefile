@@ -161,6 +161,10 @@ fuzz: $(STAMP) ## Send every service many requests, drawn from its contracts; DO
 test-clients: $(STAMP) ## Make clients of the contracts in Go and TypeScript, where these are installed, and use them
 	$(BIN)/python -m pytest tests/e2e/clients/examples.py $(ARGS)
 
+.PHONY: test-drills
+test-drills: $(STAMP) ## Run the README's drills in their shortest form
+	$(BIN)/python -m pytest tests/e2e/drills.py $(ARGS)
+
 .PHONY: observe-test
 observe-test: $(STAMP) ## Watch a real platform with a real Jaeger and Prometheus, where Go and Prometheus are installed
 	$(BIN)/python -m pytest tests/deploy/observability/observing.py $(ARGS)

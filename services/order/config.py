@@ -73,10 +73,13 @@ class OrderSettings(KeepingSettings):
         " compensation stalls for ten times as long, the order is parked.",
     )
     trail_timeout_seconds: float = Field(
-        default=0.5, gt=0, le=60, description="how long a timeline waits for each participant's records"
+        default=0.5, gt=0, le=60, description="How long a timeline waits for each participant's records."
     )
     read_your_writes_timeout_seconds: float = Field(
-        default=1, gt=0, le=60, description="how long a read waits for the read model to include the client's own write"
+        default=1,
+        gt=0,
+        le=60,
+        description="How long a read waits for the read model to include the client's own write.",
     )
     allow_naive: bool = Field(
         default=False, description="Accept orders in `naive` mode, which loses money on failures. For comparisons only."

@@ -1,129 +1,197 @@
-"""Every command of the README is run, in order, against an instance of its own; what it shows is what came out."""
+"""Runs the commands of the README and the walkthrough, and checks their output and links."""
 
 import os
 import re
+import shlex
 import subprocess
 import sys
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
 import pytest
 
+from dockyard.local.waiting import wait_until
+from libs.runtime.clock import Ids, SystemClock
 from tests.conftest import own_offset
+from tests.waiting import HANGS_SECONDS
 
 ROOT = Path(__file__).parents[2]
-BLOCK = re.compile(r"^```(?P<language>\w+)\n(?P<text>.*?)^```$", re.MULTILINE | re.DOTALL)
+BLOCK = re.compile(r"^```sh\n(?P<commands>.*?)^```\n(\n```text\n(?P<output>.*?)^```$)?", re.MULTILINE | re.DOTALL)
+PATTERN_ROW = re.compile(r"^\| (?P<pattern>[^|]+) \| \[[^|]+\.py\) \| `(?P<command>[^`]+)`", re.MULTILINE)
+LINK = re.compile(r"\]\((?!https?://)(?P<path>[^)#]*)(?:#(?P<anchor>[^)]+))?\)")
 ADDRESS = re.compile(r"127\.0\.0\.1:(?P<port>[89]10\d)")
-BLOCK_SECONDS_MAX = 300
-# Blocks with these need an engine, or the tools of a cluster: tests/deploy/ has tests that run them.
-DEPLOYING = ("docker", "kubectl")
-# The README's demo and its measurement are the real ones; here they need not be as long.
-DEMO_ARGUMENTS = "--orders 60"
-BENCH_SECONDS = ("--seconds 5", "--seconds 1")
+ORDER_ID = re.compile(r"\bord_\w+")
+COMMAND_TIMEOUT_SECONDS = 300
+# Blocks that call these programs need Docker or a cluster, so tests/deploy runs them.
+DEPLOYMENT_PROGRAMS = ("docker", "kubectl")
+# Spans and log lines arrive in the background, so the output of these commands grows for a while.
+EVENTUALLY_COMPLETE = ("dockyard trace", "dockyard logs", "dockyard order show")
+SHORTER_COMMANDS = {"make demo": "make demo ARGS='--orders 60'", "bench --seconds 5": "bench --seconds 1"}
+
+# What each command in the README's table of patterns must print. For `order place`, this includes the order's trace.
+PATTERN_OUTPUT: Mapping[str, Sequence[str]] = {
+    "Orchestrated saga": ["rejected", "saga checkout", "compensate charge", "compensate deduct-stock"],
+    "Choreographed saga": ["confirmed", "process OrderPlaced", "process StockDeducted", "process PaymentCharged"],
+    "Try-confirm-cancel (TCC)": ["confirmed", "try hold-stock", "confirm-stock"],
+    "Two-phase commit": ["confirmed", "prepare-stock", "commit-stock"],
+    "CQRS": ["the new view serves"],
+    "Event sourcing": ["OrderPlaced", "OrderConfirmed"],
+    "Transactional outbox": ["publish OrderPlaced"],
+    "Idempotency": ["confirmed"],
+    "Retry with backoff": ["confirmed", "retry"],
+    "OpenTelemetry tracing": ["POST /v1/orders", "inventory", "payment", "shipping"],
+}
 
 
 @dataclass(frozen=True, slots=True)
-class Step:
-    """One block of commands, and the lines the README says it shows; `…` stands for anything."""
+class Block:
+    """An `sh` block of a page, and the lines of the `text` block directly below it."""
 
-    line: int
-    commands: str
-    shown: tuple[str, ...]
+    commands: list[str]
+    output: list[str]
 
     def calls(self, program: str) -> bool:
-        return re.search(rf"^{program}\b", self.commands, re.MULTILINE) is not None
+        return any(command.startswith(f"{program} ") for command in self.commands)
 
 
-@dataclass(frozen=True, slots=True)
-class Instance:
-    """An environment in which the README's commands meet an instance of their own."""
+class Shell:
+    """Runs documented commands against a private instance, and replaces ORDER_ID as a reader would."""
 
-    environ: Mapping[str, str]
-    port_offset: int
+    def __init__(self, home: Path) -> None:
+        # MAKEFLAGS and ARGS of an outer `make test ARGS=…` must not reach the documented make commands.
+        inherited = {name: value for name, value in os.environ.items() if not name.startswith(("MAKE", "MFLAGS"))}
+        path = f"{Path(sys.executable).parent}{os.pathsep}{os.environ['PATH']}"
+        self._environ = {**inherited, "PATH": path, "DOCKYARD_HOME": str(home), "ARGS": ""}
+        self._port_offset = own_offset()
+        self.order_id = "ORDER_ID"
 
-    def run(self, commands: str) -> subprocess.CompletedProcess[str]:
-        moved = ADDRESS.sub(lambda match: f"127.0.0.1:{int(match['port']) + self.port_offset}", commands)
-        moved = moved.replace(*BENCH_SECONDS)
-        return subprocess.run(
-            ["bash", "-euo", "pipefail", "-c", moved],
+    def run(self, command: str) -> str:
+        """Run a command and return its output. It must succeed, unless its comment says `exit code 1`."""
+        done = subprocess.run(
+            ["bash", "-c", self._adapt(command)],
             cwd=ROOT,
-            env=self.environ,
+            env=self._environ,
             stdout=subprocess.PIPE,
             stderr=subprocess.STDOUT,
             text=True,
-            timeout=BLOCK_SECONDS_MAX,
+            timeout=COMMAND_TIMEOUT_SECONDS,
             check=False,
         )
+        assert done.returncode == (1 if "# exit code 1" in command else 0), f"{command}\n{done.stdout}"
+        if re.search("order place|Idempotency-Key", command) and (placed := ORDER_ID.search(done.stdout)):
+            self.order_id = placed[0]
+        return done.stdout
+
+    def follow(self, page: str) -> None:
+        """Run and check a page's blocks in order."""
+        local = [block for block in blocks(page) if not any(map(block.calls, DEPLOYMENT_PROGRAMS))]
+        assert local, f"{page} has no commands"
+        for block in local:
+            self.check(block.commands, [line.replace("ORDER_ID", self.order_id) for line in block.output])
+
+    def check(self, commands: Sequence[str], expected: Sequence[str]) -> None:
+        """Run the commands, and check that their output contains the expected lines."""
+        outputs = [self.run(command) for command in commands]
+
+        def is_complete() -> bool:
+            outputs[-1] = self.run(commands[-1])
+            return not missing(expected, "".join(outputs))
+
+        if missing(expected, "".join(outputs)) and commands[-1].startswith(EVENTUALLY_COMPLETE):
+            wait_until(is_complete, SystemClock(), HANGS_SECONDS)
+        assert missing(expected, "".join(outputs)) == [], "\n".join([*commands, *outputs])
+
+    def _adapt(self, command: str) -> str:
+        command = ADDRESS.sub(lambda match: f"127.0.0.1:{int(match['port']) + self._port_offset}", command)
+        replacements = {"dockyard up": f"dockyard up --port-offset {self._port_offset}", "ORDER_ID": self.order_id}
+        for documented, actual in (replacements | SHORTER_COMMANDS).items():
+            command = command.replace(documented, actual)
+        return command
 
 
-def steps(text: str) -> list[Step]:
-    """The `sh` blocks in order, each with the `text` block that follows it directly."""
-    blocks = list(BLOCK.finditer(text))
-    found = []
-    for number, block in enumerate(blocks):
-        if block["language"] == "sh":
-            following = blocks[number + 1] if number + 1 < len(blocks) else None
-            shows = following is not None and following["language"] == "text"
-            between = text[block.end() : following.start()] if following else ""
-            shown = following["text"].splitlines() if following and shows and not between.strip() else []
-            found.append(Step(text[: block.start()].count("\n") + 1, block["text"], tuple(shown)))
-    return found
+def blocks(page: str) -> list[Block]:
+    return [
+        Block(split_commands(match["commands"]), (match["output"] or "").splitlines())
+        for match in BLOCK.finditer((ROOT / page).read_text())
+    ]
+
+
+def split_commands(text: str) -> list[str]:
+    """Split a block into commands. Indented lines continue the command above them."""
+    return re.split(r"\n(?=\S)", text.strip())
 
 
 def way_in(program: str) -> list[str]:
-    """The commands by which the README leads there."""
-    (step,) = (one for one in steps((ROOT / "README.md").read_text()) if one.calls(program))
-    return step.commands.splitlines()
+    """Return the commands of the README's quick start that uses `program`."""
+    (block,) = (block for block in blocks("README.md") if block.calls(program))
+    return block.commands
 
 
-def missing(shown: tuple[str, ...], output: str) -> list[str]:
-    """The lines that the README shows and the output lacks."""
-    patterns = {line: ".*".join(re.escape(part.strip()) for part in line.strip().split("…")) for line in shown}
+def pattern_commands() -> dict[str, str]:
+    """Return the command of each row in the README's table of patterns."""
+    return {row["pattern"]: row["command"] for row in PATTERN_ROW.finditer((ROOT / "README.md").read_text())}
+
+
+def drill_commands() -> dict[str, str]:
+    return {pattern: command for pattern, command in pattern_commands().items() if "dockyard drill " in command}
+
+
+def missing(expected: Sequence[str], output: str) -> list[str]:
+    """Return the expected lines that are not in the output. `…` matches any text."""
+    patterns = {line: ".*".join(re.escape(part.strip()) for part in line.split("…")) for line in expected}
     return [line for line, pattern in patterns.items() if not re.search(pattern, output)]
 
 
+def anchors(page: Path) -> set[str]:
+    """Return the anchors that GitHub generates for a page's headings."""
+    headings = re.findall(r"^#+ (.+)$", page.read_text(), re.MULTILINE)
+    return {re.sub(r"[^\w -]", "", heading.lower()).replace(" ", "-") for heading in headings}
+
+
 @pytest.fixture
-def instance(server_directory: Path) -> Iterator[Instance]:
-    binaries = Path(sys.executable).parent
-    # What `make test ARGS=…` tells the makes below it is not meant for the README's.
-    inherited = {name: value for name, value in os.environ.items() if not name.startswith(("MAKE", "MFLAGS"))}
-    environ = {
-        **inherited,
-        "PATH": f"{binaries}{os.pathsep}{os.environ['PATH']}",
-        "DOCKYARD_HOME": str(server_directory / "readme"),
-        "ARGS": DEMO_ARGUMENTS,
-    }
-    started = Instance(environ, own_offset())
-    up = started.run(f"dockyard up --detach --port-offset {started.port_offset}")
-    assert up.returncode == 0, up.stdout
-    yield started
-    down = started.run("dockyard down")
-    assert down.returncode == 0, down.stdout
+def shell(server_directory: Path) -> Iterator[Shell]:
+    shell = Shell(server_directory / Ids(SystemClock()).new("docs"))
+    yield shell
+    shell.run("dockyard down")
 
 
 @pytest.mark.sweep
-@pytest.mark.parametrize("page", ["README.md", "docs/walkthrough.md"])
-def test_documented_commands_succeed_and_print_the_documented_output(instance: Instance, page: str) -> None:
-    readme = [one for one in steps((ROOT / page).read_text()) if not any(map(one.calls, DEPLOYING))]
-    assert readme
-    for step in readme:
-        done = instance.run(step.commands)
-        where = f"{page}:{step.line}\n{step.commands}\n{done.stdout}"
-        assert done.returncode == 0, where
-        assert missing(step.shown, done.stdout) == [], where
+def test_readme_commands_work_and_demonstrate_their_patterns(shell: Shell) -> None:
+    shell.follow("README.md")
+
+    commands = pattern_commands()
+    for pattern, expected in PATTERN_OUTPUT.items():
+        command = commands[pattern] + (" # exit code 1" if "rejected" in expected else "")
+        shell.check([command, "dockyard trace ORDER_ID"] if "order place" in command else [command], expected)
+
+    shell.run(commands["Idempotency"])
+    shell.check([commands["Idempotency"]], [shell.order_id])
 
 
-@pytest.mark.parametrize("program", ["make demo", *DEPLOYING])
-def test_each_way_in_takes_three_commands_at_most(program: str) -> None:
-    assert 1 <= len(way_in(program)) <= 3
+@pytest.mark.sweep
+def test_walkthrough_commands_print_the_documented_output(shell: Shell) -> None:
+    shell.follow("docs/walkthrough.md")
 
 
-def test_a_block_goes_with_the_output_right_below_it() -> None:
-    text = "# T\n```sh\none\n```\n\n```text\nfirst … line\n```\nwords\n```sh\ntwo\n```\nmore\n```text\nnot two's\n```\n"
-    assert steps(text) == [Step(2, "one\n", ("first … line",)), Step(10, "two\n", ())]
+def test_every_row_of_the_pattern_table_is_tested() -> None:
+    assert pattern_commands().keys() == PATTERN_OUTPUT.keys() | drill_commands().keys()
 
 
-def test_a_line_that_did_not_come_out_is_missing() -> None:
-    assert missing(("order … confirmed",), "order ord_1 is confirmed") == []
-    assert missing(("order … confirmed",), "order ord_1 is rejected") == ["order … confirmed"]
+@pytest.mark.parametrize("command", drill_commands().values())
+def test_the_command_line_has_the_documented_drill(command: str) -> None:
+    """Drills take minutes and saturate the machine, so only `make test-drills` runs them."""
+    subprocess.run([sys.executable, "-m", *shlex.split(command), "--help"], capture_output=True, check=True)
+
+
+@pytest.mark.parametrize("page", ["README.md", "CONTRIBUTING.md", "docs/walkthrough.md", "docs/configuration.md"])
+def test_links_point_to_existing_files_and_headings(page: str) -> None:
+    source = ROOT / page
+    for link in LINK.finditer(source.read_text()):
+        target = source.parent / link["path"] if link["path"] else source
+        assert target.exists(), link[0]
+        assert not link["anchor"] or link["anchor"] in anchors(target), link[0]
+
+
+def test_missing_reports_only_lines_that_are_not_in_the_output() -> None:
+    assert missing(["order … confirmed", "order … rejected"], "order ord_1 is confirmed") == ["order … rejected"]
