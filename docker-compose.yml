@@ -1,7 +1,7 @@
 # The platform on one machine: the services, PostgreSQL, Redis, Jaeger and a sample catalogue.
 #
 #   docker compose up --build --detach
-#   docker compose logs --follow seed        prints what to try next
+#   docker compose logs seed                 prints what to try next
 #   http://127.0.0.1:16686                   Jaeger
 #
 # `--profile observability` adds tail sampling, metrics, alerts and dashboards (docs/observe.md). `--profile replicas`
@@ -401,6 +401,15 @@ services:
       psp: {condition: service_healthy}
     volumes: ["tools-secrets:/secrets:ro"]
     networks: [order-data, payment-data, inventory-data, shipping-data]
+
+  # Idles. Its dependency makes `docker compose up --detach` return only when the sample data can be ordered, and fail if
+  # seeding fails. It must keep running, because `up --wait` reports a job that exits with no dependents as an error.
+
+  ready:
+    <<: *tool
+    entrypoint: [sh, -c, "trap 'exit 0' TERM; sleep infinity & wait"]
+    depends_on: {seed: {condition: service_completed_successfully}}
+    network_mode: none
 
   # Jaeger keeps the newest traces in memory. It joins each service's own network, so the services need no shared one.
 

@@ -92,18 +92,11 @@ class Instance:
         self.compose("up", "--detach", "--no-build", *services)
         assert wait_until(self._is_well, SystemClock(), UP_SECONDS), f"not healthy:\n{self.compose('ps')}"
 
-    def seeded(self) -> str:
-        """Wait for the seed job to succeed, and return its log."""
-        log = self.compose("logs", "--follow", "--no-log-prefix", "seed")
-        assert self.docker.run("wait", self.container("seed")).strip() == "0", log
-        return log
-
     def trace_an_order(self) -> str:
         """Order a sample product, search Jaeger for the order, and return the URL of its trace.
 
         Fails unless the order is confirmed and one trace has spans of every service.
         """
-        self.seeded()
         order = self.dockyard("order", "place", "lamp=1")
         assert order["status"] == "confirmed", order
         with httpx.Client(base_url=f"http://127.0.0.1:{self.ports[0]}86", timeout=60, trust_env=False) as jaeger:

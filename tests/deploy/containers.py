@@ -78,7 +78,7 @@ def test_the_readme_leads_into_containers(docker: Docker) -> None:
 @pytest.mark.parametrize("files", ["docker-compose.yml", "docker-compose.yml:docker-compose.tls.yml"])
 def test_the_first_order_needs_no_set_up_and_is_found_in_jaeger(docker: Docker, files: str) -> None:
     with instance(docker, "dockyard-first", (82, 92), COMPOSE_FILE=files) as running:
-        log = running.seeded()
+        log = running.compose("logs", "seed")
         assert "http://127.0.0.1:8201/docs" in log and "http://127.0.0.1:8286" in log
         running.trace_an_order()
 

@@ -124,7 +124,8 @@ def test_compose_builds_each_image_once() -> None:
 
 def test_plain_compose_up_sends_spans_to_jaeger_and_seeds() -> None:
     services = documents("docker-compose.yml")[0]["services"]
-    assert "profiles" not in services["jaeger"] and "profiles" not in services["seed"]
+    assert [name for name in ("jaeger", "seed", "ready") if "profiles" in services[name]] == []
+    assert services["ready"]["depends_on"]["seed"] == {"condition": "service_completed_successfully"}
     receiving = {
         name for name, one in services["jaeger"]["networks"].items() if one and "jaeger-otlp" in one["aliases"]
     }
