@@ -100,10 +100,11 @@ CONTRACTS: Mapping[str, Contract] = {
         '            "payment": self.payment_address,\n',
         '            "loyalty": self.loyalty_address,\n',
     ),
-    after(
+    Edit(
         "services/order/config.py",
-        '    shipping_address: str = Field(description="shipping\'s gRPC entrance, `host:port`")\n',
-        '    loyalty_address: str = Field(description="loyalty\'s gRPC entrance, `host:port`")\n',
+        "    shipping_address: str",
+        '    loyalty_address: str = Field(description="`host:port` of the loyalty service\'s gRPC API.")\n'
+        "    shipping_address: str",
     ),
     # The choreographed style: the neighbours in its chain listen to the new step instead of to each other.
     Edit(
