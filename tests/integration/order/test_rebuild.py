@@ -130,7 +130,7 @@ def _rebuild_until_killed(url: str, place: str) -> None:
     asyncio.run(run())
 
 
-@pytest.mark.parametrize("place", [BEGUN, FED, f"{FED}@2", BEFORE_SWAP, AFTER_SWAP])
+@pytest.mark.parametrize("place", [BEGUN, FED, f"{FED},{FED}", BEFORE_SWAP, AFTER_SWAP])
 async def test_killed_anywhere_the_old_view_serves_and_the_next_run_goes_on(orders: RunningOrders, place: str) -> None:
     await taken(orders, *(f"a{number}" for number in range(10)))
     await caught_up(orders)
@@ -143,7 +143,7 @@ async def test_killed_anywhere_the_old_view_serves_and_the_next_run_goes_on(orde
     is_old = place != AFTER_SWAP
     assert (await orders.queries.get("ord_a1"))[0].reason == ("old" if is_old else "")
     assert bool(await leftovers(orders)) is is_old
-    if place == f"{FED}@2":
+    if place == f"{FED},{FED}":
         assert (await orders.rows("SELECT sequence FROM rebuilding.projections"))[0][0] == 2 * BATCH_ROWS
     assert (await rebuilt(orders)).is_done
     assert await shown(orders) == await folded(orders)
