@@ -52,15 +52,17 @@ def seed(
     created = asyncio.run(sample_data.seed(urls, SystemClock(), timeout))
     names = ", ".join([*created.products, *created.carriers])
     summary = f"created {names}" if names else "the sample products and carriers already exist"
-    answer({"created": created}, as_json, lambda: Group(Line(summary), next_steps(public_url or urls["order"])))
+    hints = next_steps(public_url or urls["order"], is_deployed=home.is_file())
+    answer({"created": created}, as_json, lambda: Group(Line(summary), hints))
 
 
-def next_steps(order_url: str) -> "RenderableType":
-    """Render what to try on a seeded platform."""
+def next_steps(order_url: str, *, is_deployed: bool = False) -> "RenderableType":
+    """Render what to try on a seeded platform. A deployment's traces are in Jaeger, not in `dockyard trace`."""
     from rich.console import Group
 
     from dockyard.tables import Line
 
-    steps = (*NEXT_COMMANDS, (f"{order_url.rstrip('/')}/docs", "place an order from the browser"))
+    commands = [step for step in NEXT_COMMANDS if not (is_deployed and step[0].startswith("dockyard trace"))]
+    steps = (*commands, (f"{order_url.rstrip('/')}/docs", "place an order from the browser"))
     width = max(len(step) for step, _ in steps)
     return Group(Line(""), Line("Try next:", "bold"), *(Line(f"  {step:{width}}  # {why}") for step, why in steps))

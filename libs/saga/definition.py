@@ -60,7 +60,7 @@ MakeCommand = Callable[[Any, Mapping[str, Any]], Command]
 
 @dataclass(frozen=True, slots=True)
 class Retry:
-    """How often to try, and how long to wait between: doubling from the first delay up to the longest.
+    """Retry policy of a step: exponential backoff from `first_delay_seconds` up to `delay_seconds_max`.
 
     `attempts_max` limits the attempts that a reachable participant fails. Before the pivot it also limits, with a
     separate count, the attempts that find the participant absent.

@@ -21,8 +21,8 @@ RESUMED = "resumed"
 class Instance(msgspec.Struct, frozen=True):
     """A saga to run: its definition's name and version, what it is about, and the trace it belongs to.
 
-    `runner` is the fencing token of the process that may write its log (`libs.coordination`); 0 is nobody's, and
-    whoever finds it takes it up. `trace_context` adds the request's tracestate and baggage; the log stores only
+    `runner` is the fencing token of the process that may write its log (`libs.coordination`); with 0, any
+    process may take it over. `trace_context` adds the request's tracestate and baggage; the log stores only
     `traceparent`.
     """
 

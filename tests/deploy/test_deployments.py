@@ -5,6 +5,7 @@ import re
 import subprocess
 from collections.abc import Iterator
 from hashlib import sha256
+from functools import cache
 from pathlib import Path
 from typing import Any
 
@@ -22,6 +23,7 @@ OVERLAYS = ("dev", "prod")
 FOR_SERVICES = {service.name: service for service in SERVICES}
 
 
+@cache
 def documents(path: str) -> list[dict[str, Any]]:
     return list(yaml.safe_load_all((ROOT / path).read_text()))
 
