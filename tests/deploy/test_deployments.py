@@ -4,8 +4,8 @@ import os
 import re
 import subprocess
 from collections.abc import Iterator
-from hashlib import sha256
 from functools import cache
+from hashlib import sha256
 from pathlib import Path
 from typing import Any
 
