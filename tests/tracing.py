@@ -13,7 +13,8 @@ from opentelemetry.sdk.trace import ReadableSpan, SpanProcessor, TracerProvider
 from opentelemetry.sdk.trace.export.in_memory_span_exporter import InMemorySpanExporter
 from opentelemetry.sdk.trace.sampling import DEFAULT_OFF, DEFAULT_ON, Sampler, SamplingResult
 
-from libs.telemetry.tracing import ID_GENERATOR, restore_context, use_context
+from libs.telemetry.provider import SpanIdGenerator
+from libs.telemetry.tracing import restore_context, use_context
 
 
 class _Recorder(Sampler, SpanProcessor):
@@ -34,7 +35,7 @@ _RECORDER = _Recorder()
 
 
 def install_provider() -> None:
-    provider = TracerProvider(sampler=_RECORDER, id_generator=ID_GENERATOR)
+    provider = TracerProvider(sampler=_RECORDER, id_generator=SpanIdGenerator())
     provider.add_span_processor(_RECORDER)
     trace.set_tracer_provider(provider)
 

@@ -34,10 +34,11 @@ def trace(
     """Show an order's trace: one line for each request, saga step and message, with its timing.
 
     A local platform traces every order, except those of a benchmark. If spans are exported to your own collector, this
-    prints the trace id to look up there.
+    prints the trace id to look up there. A span appears when it ends, so a pending order's trace is incomplete.
     """
     from libs.kernel.errors import NotFound
 
+    which = which.lower() if TRACE_ID.fullmatch(which.lower()) else which
     collector = _collector(home)
     if collector:
         trace_id = which if TRACE_ID.fullmatch(which) else _trace_id(home, which)
@@ -48,8 +49,8 @@ def trace(
     traces = _whole(home, which)
     if not traces:
         raise NotFound(
-            f"no trace of {which} is stored in {home}: benchmark orders are not traced, and old traces are deleted; "
-            f"`dockyard order show {which}` shows the order's timeline",
+            f"no trace of {which} is stored in {home}. Check the id with `dockyard order show`. An order has no trace "
+            "if its request was not sampled (as in a benchmark), if tracing is off, or if the trace has expired",
             code="no-trace",
         )
     answer({"traces": [_described(one) for one in traces]}, as_json, lambda: _shown(traces))
@@ -136,7 +137,8 @@ def _shown(traces: "list[Trace]") -> "RenderableType":
     parts: list[RenderableType] = []
     for one in traces:
         took = (one.ended_ns - one.began_ns) / NS_PER_MS
-        services = len({row.span.service for row in one.rows})
-        title = f"trace {one.trace_id}: {len(one.rows)} spans of {services} services in {took:,.0f} ms"
+        count = len({row.span.service for row in one.rows})
+        services = "1 service" if count == 1 else f"{count} services"
+        title = f"trace {one.trace_id}: {len(one.rows)} spans of {services} in {took:,.0f} ms"
         parts += [Line(f"{title}; 0 ms is {moment(_at(one))} UTC", "bold"), Waterfall(one), ""]
     return Group(*parts[:-1])

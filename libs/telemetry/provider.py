@@ -11,9 +11,10 @@ from opentelemetry.sdk import environment_variables as otel
 from opentelemetry.sdk.resources import SERVICE_INSTANCE_ID, SERVICE_NAME, OTELResourceDetector, Resource
 from opentelemetry.sdk.trace import TracerProvider
 from opentelemetry.sdk.trace.export import BatchSpanProcessor, ConsoleSpanExporter, SpanExporter
+from opentelemetry.sdk.trace.id_generator import RandomIdGenerator
 from opentelemetry.sdk.trace.sampling import DEFAULT_OFF
 
-from libs.telemetry.tracing import ID_GENERATOR
+from libs.telemetry.tracing import derived_span_id
 
 TRACES_EXPORTER = "OTEL_TRACES_EXPORTER"
 # An unreachable collector delays shutdown by at most this long. The SDK's default is 10 s.
@@ -22,8 +23,15 @@ EXPORT_TIMEOUT_SECONDS = 2.0
 EXPORT_DELAY_MS = 250
 
 
-class TracingConfigError(ValueError):
+class TracingConfigError(Exception):
     """An `OTEL_*` variable has a value that the service cannot use."""
+
+
+class SpanIdGenerator(RandomIdGenerator):
+    """Random ids, except for a span that starts inside `span_id_from`."""
+
+    def generate_span_id(self) -> int:
+        return derived_span_id() or super().generate_span_id()
 
 
 def create_tracer_provider(service: str) -> TracerProvider:
@@ -36,15 +44,23 @@ def create_tracer_provider(service: str) -> TracerProvider:
         service: The `service.name`, unless `OTEL_SERVICE_NAME` or `OTEL_RESOURCE_ATTRIBUTES` sets another.
 
     Raises:
-        TracingConfigError: If the exporter or the OTLP protocol is not supported.
+        TracingConfigError: If a variable has a malformed or unsupported value.
     """
+    try:
+        return _provider(service)
+    except ValueError as error:
+        variables = ", ".join(sorted(name for name in os.environ if name.startswith("OTEL_")))
+        raise TracingConfigError(f"tracing cannot be configured: {error}; check {variables}") from error
+
+
+def _provider(service: str) -> TracerProvider:
     # In a container every process has pid 1, and the host name identifies the replica.
     defaults = Resource.create({SERVICE_NAME: service, SERVICE_INSTANCE_ID: f"{platform.node()}-{os.getpid()}"})
     resource = defaults.merge(OTELResourceDetector().detect())
     exporter = _exporter()
     if exporter is None:
         return TracerProvider(sampler=DEFAULT_OFF, resource=resource)
-    provider = TracerProvider(resource=resource, id_generator=ID_GENERATOR)
+    provider = TracerProvider(resource=resource, id_generator=SpanIdGenerator())
     delay_ms = None if _first_set(otel.OTEL_BSP_SCHEDULE_DELAY) else EXPORT_DELAY_MS
     provider.add_span_processor(BatchSpanProcessor(exporter, schedule_delay_millis=delay_ms))
     return provider

@@ -13,13 +13,13 @@ from contextlib import AbstractContextManager, contextmanager
 from contextvars import ContextVar
 from datetime import datetime
 from hashlib import blake2b
+from secrets import randbits
 
 from opentelemetry import context as otel_context
 from opentelemetry import trace
 from opentelemetry.baggage.propagation import W3CBaggagePropagator
 from opentelemetry.context import Context
 from opentelemetry.propagators.composite import CompositePropagator
-from opentelemetry.sdk.trace.id_generator import RandomIdGenerator
 from opentelemetry.trace import NonRecordingSpan, Span, SpanContext, SpanKind, StatusCode
 from opentelemetry.trace.propagation.tracecontext import TraceContextTextMapPropagator
 from opentelemetry.util.types import Attributes
@@ -39,16 +39,6 @@ _TRACE_CONTEXT = TraceContextTextMapPropagator()
 _W3C = CompositePropagator([_TRACE_CONTEXT, W3CBaggagePropagator()])
 _span_id_key: ContextVar[str] = ContextVar("span id key", default="")
 
-
-class _IdGenerator(RandomIdGenerator):
-    def generate_span_id(self) -> int:
-        key = _span_id_key.get()
-        return int.from_bytes(blake2b(key.encode(), digest_size=8).digest()) if key else super().generate_span_id()
-
-
-ID_GENERATOR = _IdGenerator()
-"""The tracer provider's id generator. Ids are random, except inside `span_id_from`."""
-
 _UNTRACED_SPAN = NonRecordingSpan(SpanContext(trace_id=1, span_id=1, is_remote=False))
 UNTRACED = trace.set_span_in_context(_UNTRACED_SPAN, Context())
 """The context of background work. Its span is not sampled, so instrumented calls under it start no traces."""
@@ -56,7 +46,7 @@ UNTRACED = trace.set_span_in_context(_UNTRACED_SPAN, Context())
 
 def unsampled_trace() -> Context:
     """Return the context of a new trace that is never exported. Log lines and error responses still get its id."""
-    ids = SpanContext(ID_GENERATOR.generate_trace_id(), ID_GENERATOR.generate_span_id(), is_remote=False)
+    ids = SpanContext(randbits(128), randbits(64), is_remote=False)
     return trace.set_span_in_context(NonRecordingSpan(ids), Context())
 
 
@@ -78,6 +68,12 @@ def span_id_from(key: str) -> Iterator[None]:
         yield
     finally:
         _span_id_key.reset(token)
+
+
+def derived_span_id() -> int | None:
+    """Return the span id that `span_id_from` asks for, or None outside such a block."""
+    key = _span_id_key.get()
+    return int.from_bytes(blake2b(key.encode(), digest_size=8).digest()) if key else None
 
 
 def traceparent_of(span: Span) -> str:

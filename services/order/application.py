@@ -8,7 +8,7 @@ from msgspec.structs import replace
 from opentelemetry import trace
 from opentelemetry.context import get_current
 
-from libs.kernel.errors import InDoubt, Invalid, Mismatch, StillRunning, TooOften, Unavailable
+from libs.kernel.errors import InDoubt, Invalid, Mismatch, Refused, StillRunning, TooOften, Unavailable
 from libs.resilience.rate import Verdict
 from libs.resilience.rate_limiter import RateLimiter
 from libs.resilience.waiting_room import WaitingRoom
@@ -17,8 +17,8 @@ from libs.runtime.batching import Batcher
 from libs.runtime.clock import Clock, Ids
 from libs.runtime.sealing import Sealer
 from libs.telemetry import names
-from libs.telemetry.tracing import current_traceparent
-from services.order.domain import NAIVE, Address, Line, Order, PlaceOrder, checked
+from libs.telemetry.tracing import current_traceparent, record_error
+from services.order.domain import NAIVE, Address, Line, Order, PlaceOrder, Status, checked
 from services.order.handlers import OrderCommand, Placing, RequestCancel, Written
 from services.order.read_model import Followed, Products, Queries, Reached, Watch
 
@@ -141,6 +141,9 @@ class Application:
         placing = Placing(command, request.key, request.fingerprint, current_traceparent(), get_current())
         with self._watch.follow(command.order_id, is_new=True) as followed:
             written = await self._once("place", request, lambda: self._taken(placing, delay_seconds))
+            if written.order.status is Status.REJECTED and not written.replayed:
+                # No checkout starts, so there is no step to mark.
+                record_error(trace.get_current_span(), Refused(written.order.reason, code=written.order.reason))
             if request.wait_seconds:
                 written = await self._waited(written, until, followed, _decided)
         _describe_in_trace(written.order)

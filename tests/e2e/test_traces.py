@@ -147,6 +147,13 @@ def test_an_order_that_succeeds_after_retries_has_events_and_no_error(
     assert names.RETRY in {event for span in spans for event in span.events}
 
 
+def test_an_order_that_is_rejected_before_its_checkout_marks_the_request(shop: Shop, collector: Collector) -> None:
+    trace_id = secrets.token_hex(16)
+    shop.place(lines={"no-such-product": 1}, traceparent=f"00-{trace_id}-{CALLER}-01")
+    root = trace_with(collector, trace_id, ["order: project OrderRejected"])[0]
+    assert (root.failure, root.events) == ("unknown-product", (names.REJECTED,))
+
+
 def test_an_order_over_grpc_has_the_method_as_its_root(shop: Shop, collector: Collector, platform: Platform) -> None:
     trace_id = secrets.token_hex(16)
     request = order_pb2.PlaceOrderRequest(

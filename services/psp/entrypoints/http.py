@@ -139,6 +139,7 @@ class HangUp(Response):
     """Ends the connection without an answer: after an interim one (RFC 9110 §15.2) the server finds nothing to send."""
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
+        trace.get_current_span().add_event("connection closed without a response")
         await send({"type": "http.response.start", "status": 103, "headers": [(b"content-length", b"0")]})
 
 

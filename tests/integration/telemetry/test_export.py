@@ -82,9 +82,12 @@ def test_spans_are_exported_over_http_with_the_configured_headers(export: Export
     assert received == [("/v1/traces", "abc", ["charge"])]
 
 
-@pytest.mark.parametrize(("name", "value"), [("OTEL_EXPORTER_OTLP_PROTOCOL", "udp"), ("OTEL_TRACES_EXPORTER", "fax")])
+@pytest.mark.parametrize(
+    ("name", "value"),
+    [("OTEL_EXPORTER_OTLP_PROTOCOL", "udp"), ("OTEL_TRACES_EXPORTER", "fax"), ("OTEL_EXPORTER_OTLP_TIMEOUT", "soon")],
+)
 def test_an_unsupported_value_is_an_error_that_names_the_variable(name: str, value: str, export: Export) -> None:
-    with pytest.raises(TracingConfigError, match=f"{name} is '{value}'"):
+    with pytest.raises(TracingConfigError, match=name):
         export(**{name: value})
 
 
