@@ -37,7 +37,9 @@ class Money(msgspec.Struct, frozen=True, order=True):
         Raises:
             Invalid: The currency is not in ISO 4217, or the amount is malformed or has too many decimal places.
         """
-        exponent = _EXPONENTS[check_currency(currency)]
+        exponent = _EXPONENTS.get(currency)
+        if exponent is None:
+            raise Invalid(f"{currency!r} is not an ISO 4217 currency code such as EUR")
         found = _AMOUNT.fullmatch(amount)
         if found is None:
             raise Invalid(f"{amount!r} is not an amount such as 49.99")
@@ -62,13 +64,6 @@ class Money(msgspec.Struct, frozen=True, order=True):
             # Stored amounts must stay readable after ISO 4217 withdraws their currency.
             return f"{self.minor_units} minor units of {self.currency}"
         return f"{Decimal(self.minor_units).scaleb(-exponent):f} {self.currency}"
-
-
-def check_currency(code: str) -> str:
-    """Return `code` if it is a current ISO 4217 currency code. Raises `Invalid` otherwise."""
-    if code not in _EXPONENTS:
-        raise Invalid(f"{code!r} is not an ISO 4217 currency code such as EUR")
-    return code
 
 
 def total(amounts: Iterable[Money], currency: str) -> Money:

@@ -6,7 +6,6 @@ from typing import Any
 from libs.edge.page_tokens import decode_page_token, encode_page_token
 from libs.kernel.errors import Invalid
 from libs.kernel.fields import FIELDS, check
-from libs.kernel.money import check_currency
 from libs.participant.barrier import Key, Operation
 from libs.participant.commands import Command
 from libs.participant.request_keys import RequestKeys
@@ -59,11 +58,9 @@ class Application:
         return await self._queries.trail(check("transaction_id", transaction_id))
 
     async def create(self, key: str, products: Sequence[Product]) -> list[Product]:
-        """The products as they are then. Raises Invalid for a duplicate SKU or an unknown currency."""
+        """The products as they are then. Raises Invalid for one that is named twice."""
         if len({one.sku for one in products}) != len(products):
             raise Invalid("each product is named once")
-        for product in products:
-            check_currency(product.price.currency)
         effect = CreateProducts(tuple(products), current_traceparent())
         done = await self._submit(key, "create-products", products, effect)
         return await self._queries.many(done.skus)

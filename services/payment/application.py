@@ -2,7 +2,7 @@
 
 from libs.edge.page_tokens import decode_page_token, encode_page_token
 from libs.kernel.fields import check
-from libs.kernel.money import Money, check_currency
+from libs.kernel.money import Money
 from libs.participant.barrier import Manner
 from libs.participant.request_keys import RequestKeys
 from libs.participant.role import Role
@@ -41,7 +41,6 @@ class Application:
         `card` is the card processor's token, or seals it for this transaction. Raises Invalid, Refused, Unavailable or
         InDoubt, as the cashier does.
         """
-        check_currency(amount.currency)
         status = Status.CHARGING if terms.manner is Manner.AT_ONCE else Status.AUTHORISING
         payment = new_payment(transaction_id, account_id, amount, card, self._clock.now(), step=step, status=status)
         return await self._role.execute(charging(payment, terms.manner, terms.lease_ms or self._lease_ms), terms)

@@ -182,13 +182,3 @@ def test_a_parcel_leaves_once_its_order_is_confirmed_and_then_nothing_can_be_can
     assert shop.post("shipping", f"/v1/shipments/{shipment_id}/dispatch").json()["status"] == "dispatched"
     shop.eventually(order["order_id"], "shipped")
     assert_problem(shop.post("order", f"{path}/cancel"), 409, "already-shipped")
-
-
-def test_the_api_rejects_a_currency_that_is_not_in_iso_4217(shop: Shop) -> None:
-    amount = {"minor_units": 500, "currency": "ZZZ"}
-    for service, path, body in (
-        ("inventory", "/v1/products", {"products": [{"sku": "odd", "name": "Odd", "price": amount, "on_hand": 1}]}),
-        ("payment", "/v1/payments", {"account_id": "ada", "amount": amount, "card_token": "tok_ok"}),
-    ):
-        response = shop.post(service, path, body)
-        assert response.is_client_error and "ISO 4217" in response.text, response.text
