@@ -8,8 +8,6 @@ from pathlib import Path
 HOST = "127.0.0.1"
 # Who begins orders, and ends them.
 COORDINATOR = "order"
-# The variable that is set for a process whose service has others that serve: they need the cores more than it does.
-GENTLY = "DOCKYARD_START_GENTLY"
 
 
 @dataclass(frozen=True, slots=True)

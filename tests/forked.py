@@ -19,9 +19,10 @@ from multiprocessing.process import BaseProcess
 from pathlib import Path
 from urllib.parse import urlsplit
 
+from dockyard import control_group
 from dockyard.local.waiting import wait_until
 from libs.edge import serve
-from libs.runtime import ablation, failpoints
+from libs.runtime import failpoints
 from libs.runtime.clock import SystemClock
 from libs.topology import NAMES
 
@@ -62,19 +63,17 @@ def _arm_as_told(told: "Connection[str, str]") -> None:
 
 
 def _serve(
-    service: str, environ: Mapping[str, str], log: str, ahead_seconds: float, told: "Connection[str, str]"
+    service: str, without: str, environ: Mapping[str, str], log: str, ahead_seconds: float, told: "Connection[str, str]"
 ) -> None:
     """The child: the service's main, as its own process would run it."""
     os.environ.update(environ)
-    # Decided at import, which the server process did for all.
-    ablation.LEFT_OUT = ablation.left_out(os.environ)
     descriptor = os.open(log, os.O_WRONLY | os.O_APPEND | os.O_CREAT, 0o600)
     os.dup2(descriptor, 1)
     os.dup2(descriptor, 2)
     main = import_module(f"services.{service}.main")
     set_clock_ahead(ahead_seconds)
     threading.Thread(target=_arm_as_told, args=(told,), daemon=True).start()
-    sys.exit(serve.main(main.PROCESS, []))
+    sys.exit(control_group.main(service, without) if without else serve.main(main.PROCESS, []))
 
 
 def says_ready(url: str) -> bool:
@@ -110,9 +109,8 @@ class Forked:
         assert self._process is None or not self._process.is_alive(), f"{self.service} is running"
         fields = {"failpoint": failpoint, **settings}
         environ = self._environ | {f"DOCKYARD_{self.service.upper()}_{name.upper()}": fields[name] for name in fields}
-        environ[ablation.VARIABLE] = self.without
         self._tell, told = context.Pipe()
-        arguments = (self.service, environ, str(self._log), self.ahead_seconds, told)
+        arguments = (self.service, self.without, environ, str(self._log), self.ahead_seconds, told)
         self._process = context.Process(target=_serve, args=arguments, daemon=True)
         self._process.start()
         told.close()

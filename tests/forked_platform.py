@@ -20,7 +20,6 @@ from dockyard.local.home import Home
 from dockyard.local.options import Options
 from dockyard.local.problems import EnvironmentProblem
 from dockyard.local.supervisor import Supervisor
-from libs.runtime import ablation
 from libs.runtime.clock import SystemClock
 from libs.telemetry.logs import configure_logging
 from tests.forked import context
@@ -103,8 +102,6 @@ def _become(argv: Sequence[str], environ: Mapping[str, str]) -> NoReturn:
     gc.enable()
     os.environ.clear()
     os.environ.update(environ)
-    # Decided at import.
-    ablation.LEFT_OUT = ablation.left_out(os.environ)
     module = argv[0]
     sys.argv = [*argv]
     # `multiprocessing` gave the supervisor another one.

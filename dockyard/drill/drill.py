@@ -7,7 +7,6 @@ from typing import Any, Protocol
 from dockyard.drill.ground import Ground
 from dockyard.drill.report import Check, Report, Run, at_most
 from dockyard.local.options import Options
-from libs.runtime import ablation
 
 VIOLATIONS = "violations"
 
@@ -18,8 +17,11 @@ class Does(Protocol):
 
 @dataclass(frozen=True, slots=True)
 class Drill:
-    """`without` names, by service, the parts that the control group lacks (`libs/runtime/ablation.py`). It also lacks
-    all `replicas` but the first. There is none where it is not `is_compared`. `environ` are further variables.
+    """A drill and its control group.
+
+    `without` names, per service, the safeguards that the control group lacks (see `dockyard.control_group`). The
+    control group also runs one process per service, whatever `replicas` says. Only a drill that `is_compared` has one.
+    `environ` adds variables to the protected run, and `always_without` disables safeguards in it.
     """
 
     name: str
@@ -30,11 +32,12 @@ class Drill:
     replicas: Mapping[str, int] = field(default_factory=dict)
     environ: Mapping[str, Mapping[str, str]] = field(default_factory=dict)
     is_compared: bool = True
+    always_without: Mapping[str, str] = field(default_factory=dict)
 
     def options(self, *, protected: bool) -> Options:
         if protected:
-            return Options(replicas=self.replicas, environ=self.environ)
-        return Options(environ={service: {ablation.VARIABLE: parts} for service, parts in self.without.items()})
+            return Options(replicas=self.replicas, environ=self.environ, without=self.always_without)
+        return Options(without=self.without)
 
     async def run(self, ground: Ground, seconds: float, *, protected: bool) -> Run:
         """Whatever was done: every order has to end, and the guarantees to hold."""

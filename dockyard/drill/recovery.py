@@ -12,7 +12,6 @@ from dockyard.drill.report import Check, Run, at_least, at_most
 from dockyard.load.drive import SEEN
 from dockyard.load.http import Connection, post
 from libs.kernel.errors import InDoubt, Unavailable
-from libs.runtime import ablation
 
 ORDERS = 10_000
 PLACING = 64
@@ -98,6 +97,7 @@ RECOVERY = Drill(
     run,
     judged,
     # So many are never taken by themselves: it refuses what cannot end in time.
-    environ={"order": {ablation.VARIABLE: "limit", "DOCKYARD_ORDER_SAGAS_IN_FLIGHT_MAX": str(2 * ORDERS)}},
+    environ={"order": {"DOCKYARD_ORDER_SAGAS_IN_FLIGHT_MAX": str(2 * ORDERS)}},
+    always_without={"order": "limit"},
     is_compared=False,
 )

@@ -24,7 +24,8 @@ class Options:
     variables by service; those in `once` reach only its first process, not the one that follows a crash. A process that
     does not answer for `patience_seconds` is ended and started again. With `keeps_traces` a process of ours takes the
     spans of all services, for `dockyard trace`. With `provide_only` the services find everything that they need,
-    databases and servers, and whoever asked starts them.
+    databases and servers, and whoever asked starts them. `without` names, per service, the safeguards to disable
+    (see `dockyard.control_group`).
     """
 
     port_offset: int | None = None
@@ -38,6 +39,7 @@ class Options:
     provide_only: bool = False
     environ: Mapping[str, Mapping[str, str]] = field(default_factory=dict)
     once: Mapping[str, Mapping[str, str]] = field(default_factory=dict)
+    without: Mapping[str, str] = field(default_factory=dict)
 
 
 def from_environ(

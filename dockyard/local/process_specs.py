@@ -165,12 +165,19 @@ def traces_spec(home: Home, port: int) -> ProcessSpec:
 
 
 def service_spec(
-    name: str, service: Service, home: Home, environ: Callable[[], Mapping[str, str]], processes: int = 1
+    name: str,
+    service: Service,
+    home: Home,
+    environ: Callable[[], Mapping[str, str]],
+    processes: int = 1,
+    without: str = "",
 ) -> ProcessSpec:
     """One process of a service; `environ` is asked for its settings at every start.
 
-    So many `processes` start at once and share the cores: more than one of each service may take longer.
+    So many `processes` start at once and share the cores: more than one of each service may take longer. `without`
+    names the safeguards to disable.
     """
+    module = ["dockyard.control_group", service.name, without] if without else ["services", service.name]
     rolling = {
         f"{service.prefix}SHARES_PORTS": "true",
         f"{service.prefix}LEAVE_SECONDS": str(LEAVE_SECONDS),
@@ -181,7 +188,7 @@ def service_spec(
         return start(
             Program(
                 # -P: nothing in the working directory is imported by accident.
-                argv=[sys.executable, "-P", "-m", "services", service.name],
+                argv=[sys.executable, "-P", "-m", *module],
                 log=home.log(name),
                 on_orphaned=signal.SIGKILL,
                 environ=rolling | inherited(os.environ) | dict(environ()),

@@ -48,7 +48,7 @@ from libs.runtime.clock import Clock
 from libs.runtime.loops import KeptLoop, Loop
 from libs.runtime.processes import identify
 from libs.telemetry.logs import get_logger
-from libs.topology import COORDINATOR, GENTLY, PARTICIPANTS
+from libs.topology import COORDINATOR, PARTICIPANTS
 
 LOGS_CHECKED_SECONDS = 10.0
 # How soon what could not be saved is tried again.
@@ -225,6 +225,7 @@ class Supervisor:
                     self._home,
                     partial(self._variables, name, decided[name]),
                     len(self._names),
+                    self._options.without.get(service_of(name), ""),
                 ),
             )
             for name in self._names
@@ -235,14 +236,7 @@ class Supervisor:
     def _variables(self, name: str, decided: Mapping[str, str]) -> dict[str, str]:
         """The settings of the service's next process."""
         once, self._once[name] = self._once[name], {}
-        gently = {GENTLY: "true"} if self._is_served(service_of(name)) else {}
-        return {**gently, **decided, **self._environ[name], **once}
-
-    def _is_served(self, service: str) -> bool:
-        """Whether any process of the service is ready: then the next one need not hurry."""
-        return any(
-            keeper.running.phase == "ready" for name, keeper in self._keepers.items() if service_of(name) == service
-        )
+        return {**decided, **self._environ[name], **once}
 
     def _keep(self, group: asyncio.TaskGroup, spec: ProcessSpec) -> Keeper:
         spec = replace(spec, patience_seconds=self._options.patience_seconds)

@@ -67,6 +67,7 @@ class Consumer:
         clock: Clock,
         *,
         concerns: Callable[[Delivery], bool] = lambda _: True,
+        inbox: Callable[[Connection, str], Inbox] = Inbox,
     ) -> None:
         declare(*failpoints_of(group))
         self.called = f"Consumer {group}"
@@ -79,6 +80,7 @@ class Consumer:
         self._apply = apply
         self._clock = clock
         self._concerns = concerns
+        self._inbox = inbox
         self._optimism = Optimism(self.called)
         self.stragglers = Stragglers(database, group, self._effect, clock)
         # How far this process has read; None until the database was asked, also after anything failed.
@@ -123,7 +125,7 @@ class Consumer:
 
     async def _positions(self) -> dict[str, int]:
         async with self._database.read() as connection:
-            found = await Inbox(connection, self._group).positions(self._streams)
+            found = await self._inbox(connection, self._group).positions(self._streams)
         self._kept, self._found = dict(found), dict(found)
         return found
 
@@ -150,7 +152,7 @@ class Consumer:
 
     async def _apply_in(self, opened: AbstractAsyncContextManager[Connection], deliveries: Sequence[Delivery]) -> None:
         async with opened as connection:
-            await Inbox(connection, self._group).claim(deliveries, self._kept, PATIENCE_MS)
+            await self._inbox(connection, self._group).claim(deliveries, self._kept, PATIENCE_MS)
             if connection.commits is Commits.AT_END:
                 after_commit = await self._apply_claimed(connection, deliveries)
             else:
@@ -198,7 +200,7 @@ class Consumer:
     async def _set_aside(self, deliveries: Sequence[Delivery], error: str) -> None:
         """Raises Overtaken as well."""
         async with self._database.transaction() as connection:
-            await Inbox(connection, self._group).claim(deliveries, self._kept, PATIENCE_MS)
+            await self._inbox(connection, self._group).claim(deliveries, self._kept, PATIENCE_MS)
             await WaitingMessages(connection, self._group).add(deliveries, error)
         self.stragglers.nudge()
 
@@ -221,13 +223,13 @@ class Consumer:
         now = self._clock.monotonic()
         if now >= self._tell_all_due:
             async with self._database.read() as connection:
-                if not await Inbox(connection, self._group).is_at(self._kept):
+                if not await self._inbox(connection, self._group).is_at(self._kept):
                     return False
             self._told, self._tell_all_due = {}, now + TELL_ALL_SECONDS
         moved = {one: number for one, number in read.items() if number != self._told.get(one) or missing.get(one)}
         if passed := {stream: number for stream, number in read.items() if number > self._kept[stream]}:
             async with self._database.transaction() as connection:
-                inbox = Inbox(connection, self._group)
+                inbox = self._inbox(connection, self._group)
                 if not await inbox.is_at({stream: self._kept[stream] for stream in passed}):
                     return False
                 await inbox.pass_over(passed)
@@ -251,7 +253,7 @@ class Consumer:
         operator has to know of it.
         """
         async with self._database.transaction() as connection:
-            if not await Inbox(connection, self._group).skip(stream, after, upto):
+            if not await self._inbox(connection, self._group).skip(stream, after, upto):
                 return False
             if after == 0:
                 return True

@@ -11,7 +11,6 @@ from typing import Any
 from sqlalchemy import Text, bindparam, text
 
 from libs.messaging.event import Delivery
-from libs.runtime.ablation import without
 from libs.runtime.connection import Commits, Connection, Overtaken
 from libs.runtime.sql import bigints, texts
 
@@ -75,8 +74,6 @@ class Inbox:
 
     async def positions(self, streams: Sequence[str]) -> dict[str, int]:
         """How far the group has read each of these streams; 0 for one that it never read."""
-        if without("inbox"):
-            return dict.fromkeys(streams, 0)
         await self._connection.execute(ENSURE, {"consumer_group": self._group, "streams": streams})
         return await self._found(streams)
 
@@ -86,7 +83,7 @@ class Inbox:
 
     async def is_at(self, known: Mapping[str, int]) -> bool:
         """Whether the group is where the caller left it, in every stream."""
-        return without("inbox") or await self._found(list(known)) == known
+        return await self._found(list(known)) == known
 
     async def claim(self, deliveries: Sequence[Delivery], known: Mapping[str, int], patience_ms: int) -> None:
         """Makes all of these the caller's to apply, who knows where the group was.
@@ -95,9 +92,6 @@ class Inbox:
         caller's transaction must keep nothing. An optimistic one finds out at its end.
         """
         uptos = {delivery.stream: delivery.number for delivery in deliveries}
-        if without("inbox"):
-            await self.pass_over(uptos)
-            return
         wanted: dict[str, Any] = {
             "consumer_group": self._group,
             "streams": list(uptos),
@@ -113,8 +107,6 @@ class Inbox:
 
     async def skip(self, stream: str, after: int, upto: int) -> bool:
         """Goes on behind what is lost for good; whether the group was still there."""
-        if without("inbox"):
-            return True
         wanted = {"consumer_group": self._group, "stream": stream, "after": after, "upto": upto}
         return (await self._connection.execute(SKIP, wanted)).affected == 1
 

@@ -7,8 +7,7 @@ from msgspec.structs import replace
 from sqlalchemy import text
 
 from libs.kernel.errors import Unavailable
-from libs.participant.barrier import Claim, Entry, First, Key, Operation, Row, check_batch, do_key, read_claim
-from libs.runtime.ablation import without
+from libs.participant.barrier import Claim, Entry, Key, Operation, Row, check_batch, do_key, read_claim
 from libs.runtime.connection import Commits, Connection
 from libs.runtime.sql import binaries, texts
 
@@ -138,8 +137,6 @@ class PostgresBarrier:
         if not entries:
             return []
         check_batch(entries)
-        if without("barrier"):
-            return [First() for _ in entries]
         wanted = [(entry, entry.key.operation) for entry in entries]
         wanted += [
             (Entry(do_key(entry.key), b""), Operation.UNDO)

@@ -32,6 +32,7 @@ from libs.participant.inquiry import Inquiry
 from libs.participant.preparations import Preparations
 from libs.participant.prepared import Prepared
 from libs.participant.role import Ending, Role
+from libs.participant.safeguards import ALL_SAFEGUARDS, Safeguards
 from libs.participant.terms import Terms
 from libs.participant.unit_of_work import Begin, PostgresUnitOfWork, UnitsOfWork, commit_failpoints
 from libs.resilience.peer import Peer
@@ -72,6 +73,7 @@ class Resources(Generic[S]):
     ids: Ids
     publish: Callable[[], None] = lambda: None
     closing: AsyncExitStack = field(default_factory=AsyncExitStack)
+    safeguards: Safeguards = ALL_SAFEGUARDS
     drain: list[Drain] = field(default_factory=list)
     loops: list[Loop] = field(default_factory=list)
 
@@ -81,7 +83,7 @@ class Resources(Generic[S]):
         return int(self.settings.hold_lease_seconds * 1000)
 
     def units(self, begin: Begin[U]) -> UnitsOfWork[U]:
-        return UnitsOfWork(self.name, self.database, self.prompt, begin, self.publish)
+        return UnitsOfWork(self.name, self.database, self.prompt, begin, self.publish, self.safeguards.barrier)
 
     def preparations(self, units: UnitsOfWork[U], vote: Vote[U, C, R], again: Callable[[C], R]) -> Preparations[C, R]:
         """Of the database's connections a quarter may wait for rows in prepares. `again` answers for a command that an
@@ -195,7 +197,7 @@ class Participant(Generic[S, P]):
         return Process(self.name, self.settings, self.migrations, self.build)
 
     @asynccontextmanager
-    async def build(self, settings: S) -> AsyncIterator[Entrances]:
+    async def build(self, settings: S, safeguards: Safeguards = ALL_SAFEGUARDS) -> AsyncIterator[Entrances]:
         """Opens what the service needs, wires it, and closes it again."""
         async with AsyncExitStack() as closing:
             database, prompt = await self._databases(settings, closing)
@@ -205,7 +207,9 @@ class Participant(Generic[S, P]):
             broker = await _broker(settings, closing)
             relay = Relay(database, broker, self.name, clock) if broker else None
             publish = relay.nudge if relay else lambda: None
-            resources = Resources(self.name, settings, database, prompt, prepared, clock, Ids(clock), publish, closing)
+            resources = Resources(
+                self.name, settings, database, prompt, prepared, clock, Ids(clock), publish, closing, safeguards
+            )
             service = self.assemble(resources)
             # A request that named no transaction gave its key to what was done, which can be taken back under it.
             keys = old_keys(database, settings.keys_kept_days, service.queries.nothing_came, kept_for_good=True)
@@ -263,8 +267,11 @@ async def _broker(settings: ParticipantSettings, closing: AsyncExitStack) -> Red
 
 def _consumers(resources: Resources[S], broker: RedisStreamsBroker, handlers: Sequence[EventHandler]) -> list[Loop]:
     """Hear what happened elsewhere."""
-    database, clock = resources.database, resources.clock
-    return [Consumer(database, broker, one.group, one.apply, clock, concerns=one.concerns).run for one in handlers]
+    database, clock, inbox = resources.database, resources.clock, resources.safeguards.inbox
+    return [
+        Consumer(database, broker, one.group, one.apply, clock, concerns=one.concerns, inbox=inbox).run
+        for one in handlers
+    ]
 
 
 def _inquiries(resources: Resources[S], service: Service, order: Peer) -> list[Loop]:

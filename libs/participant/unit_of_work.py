@@ -5,7 +5,7 @@ from contextlib import AbstractAsyncContextManager, asynccontextmanager
 from typing import Generic, TypeVar
 
 from libs.messaging.outbox import Outbox
-from libs.participant.postgres_barrier import PostgresBarrier
+from libs.participant.barrier import Barrier
 from libs.runtime.connection import Connection
 from libs.runtime.database import Database
 from libs.runtime.failpoints import failpoint
@@ -18,16 +18,16 @@ class PostgresUnitOfWork:
     One that does not wait for rows which another transaction keeps says which those are.
     """
 
-    def __init__(self, connection: Connection) -> None:
+    def __init__(self, connection: Connection, barrier: Barrier) -> None:
         self.outbox = Outbox(connection)
-        self.barrier = PostgresBarrier(connection)
+        self.barrier = barrier
 
 
 U = TypeVar("U", bound=PostgresUnitOfWork)
 R = TypeVar("R")
 
-# Makes a service's unit of work on a connection; the second argument says whether it waits for rows.
-Begin = Callable[[Connection, bool], U]
+# Makes a service's unit of work on a connection; the last argument says whether it waits for rows.
+Begin = Callable[[Connection, Barrier, bool], U]
 
 
 def commit_failpoints(name: str) -> tuple[str, str]:
@@ -42,12 +42,19 @@ class UnitsOfWork(Generic[U]):
     """
 
     def __init__(
-        self, name: str, database: Database, prompt: Database, begin: Begin[U], publish: Callable[[], None]
+        self,
+        name: str,
+        database: Database,
+        prompt: Database,
+        begin: Begin[U],
+        publish: Callable[[], None],
+        barrier: Callable[[Connection], Barrier],
     ) -> None:
         self._database = database
         self._prompt = prompt
         self._begin = begin
         self._publish = publish
+        self._barrier = barrier
         self._before_commit, self._after_commit = commit_failpoints(name)
         self._name = name
         self._optimism: dict[str, Optimism] = {}
@@ -71,12 +78,12 @@ class UnitsOfWork(Generic[U]):
 
     def joining(self, connection: Connection, *, waits: bool = True) -> U:
         """A unit of work inside somebody else's transaction, who decides when it commits."""
-        return self._begin(connection, waits)
+        return self._begin(connection, self._barrier(connection), waits)
 
     @asynccontextmanager
     async def _open(self, opened: AbstractAsyncContextManager[Connection], *, waits: bool) -> AsyncIterator[U]:
         async with opened as connection:
-            unit = self._begin(connection, waits)
+            unit = self.joining(connection, waits=waits)
             yield unit
             failpoint(self._before_commit)
         failpoint(self._after_commit)

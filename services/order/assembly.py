@@ -11,6 +11,7 @@ from libs.kernel.errors import DockyardError
 from libs.messaging.consumer import Consumer
 from libs.messaging.redis_streams import RedisStreamsBroker
 from libs.messaging.relay import Relay
+from libs.participant.safeguards import ALL_SAFEGUARDS, Safeguards
 from libs.resilience.backpressure import Backpressure
 from libs.resilience.limit import AdaptiveLimit
 from libs.resilience.peer import Peer
@@ -59,9 +60,12 @@ class Ordering:
     saga_log: PostgresSagaLog
     membership: Membership
     waves: Waves
+    safeguards: Safeguards
 
     @classmethod
-    def of(cls, database: Database, leases: Leases, settings: OrderSettings) -> "Ordering":
+    def of(
+        cls, database: Database, leases: Leases, settings: OrderSettings, safeguards: Safeguards = ALL_SAFEGUARDS
+    ) -> "Ordering":
         clock = SystemClock()
         membership = Membership(leases, clock)
         ids = Ids(clock)
@@ -71,6 +75,7 @@ class Ordering:
             ids,
             choreography_seconds=settings.choreography_deadline_seconds,
             runner=lambda: membership.token,
+            barrier=safeguards.barrier,
         )
         handlers = OrderHandlers(units)
         projector = Projector(database, view.VIEW_NAME, view.apply, clock, lambda: membership.leads(view.VIEW_NAME))
@@ -94,6 +99,7 @@ class Ordering:
             PostgresSagaLog(database, INPUTS),
             membership,
             waves,
+            safeguards,
         )
 
     def committed(self, done: Committed) -> None:
@@ -250,11 +256,17 @@ def teller(followers: Followers, runners: Runners, processes: OtherProcesses, ot
 
 def consumers(ordering: Ordering, broker: RedisStreamsBroker) -> list[Loop]:
     """Hear what happened elsewhere."""
-    database, clock, units = ordering.database, ordering.clock, ordering.units
-    catalogue = Consumer(database, broker, "order-catalogue", CatalogueCopy(units).apply, clock)
-    shipments = Consumer(database, broker, "order-shipments", ShippedOrders(units).apply, clock)
+    database, clock, units, inbox = ordering.database, ordering.clock, ordering.units, ordering.safeguards.inbox
+    catalogue = Consumer(database, broker, "order-catalogue", CatalogueCopy(units).apply, clock, inbox=inbox)
+    shipments = Consumer(database, broker, "order-shipments", ShippedOrders(units).apply, clock, inbox=inbox)
     heard = CheckoutReactor(units, clock)
     checkouts = Consumer(
-        database, broker, "order-checkouts", heard.apply, clock, concerns=lambda delivery: delivery.type in TYPES
+        database,
+        broker,
+        "order-checkouts",
+        heard.apply,
+        clock,
+        concerns=lambda delivery: delivery.type in TYPES,
+        inbox=inbox,
     )
     return [catalogue.run, shipments.run, checkouts.run]

@@ -31,6 +31,7 @@ from libs.eventsourcing.rebuild import Rebuild
 from libs.messaging.operators import PostgresWaitingMessages
 from libs.messaging.redis_streams import RedisStreamsBroker
 from libs.messaging.relay import Relay
+from libs.participant.safeguards import ALL_SAFEGUARDS, Safeguards
 from libs.resilience.peer import Peer
 from libs.resilience.rate import Policy
 from libs.resilience.rate_limiter import LocalRateLimiter, RateLimiter, shared_rates
@@ -80,7 +81,7 @@ ADMIN_SERVICES = (
 
 
 @asynccontextmanager
-async def build(settings: OrderSettings) -> AsyncIterator[Entrances]:
+async def build(settings: OrderSettings, safeguards: Safeguards = ALL_SAFEGUARDS) -> AsyncIterator[Entrances]:
     """Opens what the order service needs, wires it, and closes it again."""
     async with AsyncExitStack() as closing:
         database = Database.open(settings.database_url, settings.database_pool_size, "dockyard-order")
@@ -100,7 +101,7 @@ async def build(settings: OrderSettings) -> AsyncIterator[Entrances]:
                 certificates.for_http_client() if certificates else None,
             )
         )
-        ordering = Ordering.of(database, leases, settings)
+        ordering = Ordering.of(database, leases, settings, safeguards)
         peers = {
             name: await closing.enter_async_context(Peer.open(name, settings.addresses[name], certificates))
             for name in CONTRACTS
@@ -226,7 +227,9 @@ class OrderService:
         orders = OrderServicer(self._application, queries, self._timelines)
         order_pb2_grpc.add_OrderServiceServicer_to_server(orders, server)
         products_pb2_grpc.add_ProductServiceServicer_to_server(ProductServicer(self._availability), server)
-        coordinator = OrderCoordinator(queries, self._ordering.changing, self._ordering.clock)
+        coordinator = OrderCoordinator(
+            queries, self._ordering.changing, self._ordering.clock, self._ordering.safeguards.decide
+        )
         coordination_pb2_grpc.add_CoordinatorServiceServicer_to_server(
             CoordinatorServicer(coordinator, OrderEndings(self._ordering.database)), server
         )

@@ -2,9 +2,7 @@
 
 import os
 import subprocess
-import sys
 from collections.abc import Mapping
-from pathlib import Path
 from urllib.parse import urlsplit
 
 import pytest
@@ -31,17 +29,6 @@ def test_a_service_that_is_run_as_a_module_of_its_own_says_how_it_is_started(ser
     ended = forked_module.run(f"services.{service}.main", "migrate", environ=os.environ, seconds=HANGS_SECONDS)
     assert (ended.returncode, ended.stdout) == (1, "")
     assert f"{service} is started with `python -m services {service} [migrate]`" in ended.stderr
-
-
-@pytest.mark.skipif(sys.platform != "linux", reason="elsewhere a priority belongs to the whole process")
-def test_a_process_whose_service_is_served_imports_at_a_low_priority_and_serves_at_its_own(tmp_path: Path) -> None:
-    niceness = "print(os.getpriority(os.PRIO_PROCESS, 0))"
-    (tmp_path / "imported.py").write_text(f"import os\n{niceness}\n")
-    program = f"import os, services.__main__ as main\n{niceness}\nmain.import_gently('imported')\n{niceness}\n"
-    environ = {**os.environ, "PYTHONPATH": f"{tmp_path}:{Path(__file__).parents[2]}"}
-    told = subprocess.run([sys.executable, "-c", program], env=environ, capture_output=True, text=True, check=True)
-    before, importing, after = map(int, told.stdout.split())
-    assert before == after < importing
 
 
 def start(service: str, settings: Mapping[str, str]) -> subprocess.CompletedProcess[str]:

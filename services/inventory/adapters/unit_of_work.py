@@ -10,6 +10,7 @@ from dockyard_contracts.kernel.v1 import kernel_pb2
 from libs.kernel.errors import Unavailable
 from libs.messaging.event import OutgoingEvent
 from libs.messaging.outbox import Outbox
+from libs.participant.barrier import Barrier
 from libs.participant.unit_of_work import PostgresUnitOfWork
 from libs.runtime.clock import Clock, Ids
 from libs.runtime.connection import Connection
@@ -203,8 +204,8 @@ class PostgresDeductions:
 
 
 class InventoryUnitOfWork(PostgresUnitOfWork):
-    def __init__(self, connection: Connection, waits: bool, clock: Clock, ids: Ids) -> None:
-        super().__init__(connection)
+    def __init__(self, connection: Connection, barrier: Barrier, waits: bool, clock: Clock, ids: Ids) -> None:
+        super().__init__(connection, barrier)
         self.products = PostgresProducts(connection, waits=waits)
         self.catalogue = PostgresCatalogue(self.outbox, clock, ids)
         self.deductions = PostgresDeductions(connection, waits=waits)

@@ -12,6 +12,7 @@ from libs.eventsourcing.store import Append, NewEvent, PostgresEventStore, Recor
 from libs.eventsourcing.store import Appended as Stored
 from libs.kernel.money import Money
 from libs.messaging.outbox import Outbox
+from libs.participant.barrier import Barrier
 from libs.participant.postgres_barrier import PostgresBarrier
 from libs.runtime.clock import Clock, Ids
 from libs.runtime.connection import Commits, Connection
@@ -180,13 +181,14 @@ class PostgresUnitOfWork:
         deadline_seconds: float,
         runner: int,
         known_prices: KnownPrices,
+        barrier: Barrier,
     ) -> None:
         self.committed = committed = Committed()
         self.orders = PostgresOrders(connection, ids, committed, deadline_seconds)
         self.catalogue = PostgresCatalogue(connection, known_prices)
         self.sagas = PostgresSagas(connection, clock, committed, runner)
         self.choreographies = PostgresChoreographies(connection, deadline_seconds)
-        self.barrier = PostgresBarrier(connection)
+        self.barrier = barrier
 
     @property
     def positions(self) -> Mapping[str, int]:
@@ -210,6 +212,7 @@ class PostgresUnitsOfWork:
         *,
         choreography_seconds: float = DEADLINE_SECONDS,
         runner: Callable[[], int] = lambda: 0,
+        barrier: Callable[[Connection], Barrier] = PostgresBarrier,
     ) -> None:
         self._database = database
         self._clock = clock
@@ -217,6 +220,7 @@ class PostgresUnitsOfWork:
         self.on_commit = on_commit
         self._choreography_seconds = choreography_seconds
         self._runner = runner
+        self._barrier = barrier
         self._optimism: dict[str, Optimism] = {}
         self.known_prices = KnownPrices()
         self._still = Still[Sequence[bool]](database, LISTENING)
@@ -257,7 +261,13 @@ class PostgresUnitsOfWork:
     def joining(self, connection: Connection) -> PostgresUnitOfWork:
         """The tables of a transaction that somebody else began and commits; then `tell` is to be called."""
         return PostgresUnitOfWork(
-            connection, self._clock, self._ids, self._choreography_seconds, self._runner(), self.known_prices
+            connection,
+            self._clock,
+            self._ids,
+            self._choreography_seconds,
+            self._runner(),
+            self.known_prices,
+            self._barrier(connection),
         )
 
     def tell(self, unit: PostgresUnitOfWork) -> None:

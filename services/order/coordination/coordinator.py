@@ -6,12 +6,11 @@ however far that is. The withdrawal and the confirmation are events in the same 
 and only what is committed is answered.
 """
 
-import asyncio
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 
 from libs.kernel.errors import Conflict, DockyardError, InDoubt, Unavailable
+from libs.participant.decision_log import Decide, cancel_durably
 from libs.participant.outcomes import Outcome
-from libs.runtime.ablation import without
 from libs.runtime.batching import Batcher
 from libs.runtime.clock import Clock
 from libs.telemetry.logs import get_logger
@@ -26,43 +25,45 @@ log = get_logger(__name__)
 
 
 class OrderCoordinator:
-    """Answers participants' inquiries."""
+    """The order service's `DecisionLog`, which also answers participants' inquiries."""
 
-    def __init__(self, queries: Queries, changing: Batcher[OrderCommand, Written], clock: Clock) -> None:
+    def __init__(
+        self, queries: Queries, changing: Batcher[OrderCommand, Written], clock: Clock, decide: Decide = cancel_durably
+    ) -> None:
         self._queries = queries
         self._changing = changing
         self._clock = clock
+        self._decide = decide
 
     async def resolve(self, transaction_ids: Sequence[str]) -> Sequence[Outcome]:
-        """One outcome for each transaction, in order; asking fixes it. Raises Unavailable."""
-        outcomes = await self._decided(transaction_ids)
-        undecided = [one for one in dict.fromkeys(transaction_ids) if outcomes[one] is Outcome.UNDECIDED]
-        if undecided and without("decision-log"):
-            outcomes |= dict.fromkeys(undecided, Outcome.CANCEL)
-        elif undecided:
-            async with asyncio.TaskGroup() as group:
-                for order_id in undecided:
-                    group.create_task(self._withdraw(order_id))
-            outcomes |= await self._decided(undecided)
+        """Return one outcome per transaction, in order. Undecided transactions are cancelled.
+
+        Raises:
+            Unavailable: The orders cannot be read.
+        """
+        outcomes = dict(await self.outcomes(transaction_ids))
+        if undecided := [one for one, outcome in outcomes.items() if outcome is Outcome.UNDECIDED]:
+            outcomes |= await self._decide(self, undecided)
         return [outcomes[transaction_id] or Outcome.UNDECIDED for transaction_id in transaction_ids]
 
-    async def _decided(self, order_ids: Sequence[str]) -> dict[str, Outcome | None]:
-        """What is committed of each order's outcome; None where that cannot be read here."""
-        orders = await self._queries.folds(order_ids)
+    async def outcomes(self, transaction_ids: Sequence[str]) -> Mapping[str, Outcome | None]:
+        """Return the committed outcome of each order, or None if this version cannot read its events."""
+        orders = await self._queries.folds(transaction_ids)
         return {
-            order_id: _outcome(orders[order_id]) if order_id in orders else Outcome.CANCEL for order_id in order_ids
+            order_id: _outcome(orders[order_id]) if order_id in orders else Outcome.CANCEL
+            for order_id in transaction_ids
         }
 
-    async def _withdraw(self, order_id: str) -> None:
-        """Decides against an order; what came of it, and of those who were faster, its events say afterwards."""
+    async def cancel(self, transaction_id: str) -> None:
+        """Try to withdraw an order. Its events show afterwards whether a confirmation came first."""
         message = "a participant waited too long for the decision"
-        withdrawal = Withdraw(order_id, LEASE_ENDED, message, self._clock.now(), current_traceparent())
+        withdrawal = Withdraw(transaction_id, LEASE_ENDED, message, self._clock.now(), current_traceparent())
         try:
             await self._changing.submit(withdrawal)
         except (Conflict, Unavailable, InDoubt) as error:
-            _left(order_id, error)
+            _left(transaction_id, error)
         else:
-            log.warning("an undecided order was withdrawn", extra={"order_id": order_id, "code": LEASE_ENDED})
+            log.warning("an undecided order was withdrawn", extra={"order_id": transaction_id, "code": LEASE_ENDED})
 
 
 def _left(order_id: str, error: DockyardError) -> None:

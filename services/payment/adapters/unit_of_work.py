@@ -4,6 +4,7 @@ from collections.abc import Collection, Mapping, Sequence
 
 from sqlalchemy import text
 
+from libs.participant.barrier import Barrier
 from libs.participant.unit_of_work import PostgresUnitOfWork
 from libs.runtime.clock import Clock, Ids
 from libs.runtime.connection import Commits, Connection
@@ -189,7 +190,7 @@ class PostgresPayments:
 class PaymentUnitOfWork(PostgresUnitOfWork):
     """It waits for a row that somebody else keeps only as long as its connection does: then all of it is Locked."""
 
-    def __init__(self, connection: Connection, _: bool, clock: Clock, ids: Ids) -> None:
-        super().__init__(connection)
+    def __init__(self, connection: Connection, barrier: Barrier, _: bool, clock: Clock, ids: Ids) -> None:
+        super().__init__(connection, barrier)
         self.payments = PostgresPayments(connection)
         self.announcements = OwedEvents(connection, self.outbox, clock, ids)

@@ -9,6 +9,7 @@ from sqlalchemy import text
 from dockyard_contracts.events.v1 import events_pb2
 from libs.messaging.event import OutgoingEvent
 from libs.messaging.outbox import Outbox
+from libs.participant.barrier import Barrier
 from libs.participant.unit_of_work import PostgresUnitOfWork
 from libs.runtime.clock import Ids
 from libs.runtime.connection import Connection
@@ -242,8 +243,8 @@ class PostgresShipping:
 
 
 class ShippingUnitOfWork(PostgresUnitOfWork):
-    def __init__(self, connection: Connection, waits: bool, ids: Ids) -> None:
-        super().__init__(connection)
+    def __init__(self, connection: Connection, barrier: Barrier, waits: bool, ids: Ids) -> None:
+        super().__init__(connection, barrier)
         self.shipping = PostgresShipping(connection, self.outbox, ids, waits=waits)
 
 

@@ -9,8 +9,8 @@ from typing import Any
 
 import pytest
 
+from dockyard.control_group import cancel_without_logging
 from libs.participant.outcomes import Outcome
-from libs.runtime import ablation
 from libs.runtime.clock import SystemClock
 from libs.saga.calls import CommandContext, Participant
 from libs.saga.definition import Command
@@ -18,6 +18,7 @@ from libs.saga.executor import Executor
 from libs.saga.postgres_log import PostgresSagaLog
 from services.order.assembly import Runners
 from services.order.coordination.closing import OrderCloser
+from services.order.coordination.coordinator import OrderCoordinator
 from services.order.coordination.naive import NaiveRunner
 from services.order.coordination.own_steps import OrderParticipant
 from services.order.domain import CHOREOGRAPHED, COORDINATIONS, TCC, TWO_PHASE
@@ -157,12 +158,10 @@ async def test_what_cannot_be_written_down_is_not_decided(orders: RunningOrders)
     assert await orders.events("o1") == ["OrderPlaced"]
 
 
-async def test_without_the_decision_log_it_answers_and_forgets(
-    orders: RunningOrders, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    monkeypatch.setattr(ablation, "LEFT_OUT", frozenset({"decision-log"}))
+async def test_without_the_decision_log_it_answers_and_forgets(orders: RunningOrders) -> None:
+    coordinator = OrderCoordinator(orders.queries, orders.changing, SystemClock(), cancel_without_logging)
     await orders.place("o1", TCC)
-    assert await resolve(orders, "o1") == [CANCEL]
+    assert await coordinator.resolve(["o1"]) == [CANCEL]
     assert await orders.confirm("o1") == "confirmed"
 
 

@@ -6,13 +6,13 @@ from pathlib import Path
 import pytest
 
 from dockyard.commands.drill import SAYS
+from dockyard.control_group import safeguards_without
 from dockyard.drill.drills import DRILLS
 from dockyard.drill.losses import FAILED, GAP, HELD, SLOWER
 from dockyard.drill.plot import draw
 from dockyard.drill.recovery import ENDED, MOVED, UNDER_WAY
 from dockyard.drill.report import Run
 from dockyard.drill.retry_storm import FACTOR
-from libs.runtime import ablation
 
 # What a platform found that meets its objectives, and one that lacks what it takes.
 GOOD: dict[str, tuple[dict[str, float | None], dict[str, float | None]]] = {
@@ -95,9 +95,8 @@ def test_a_control_group_that_does_as_well_proves_nothing(name: str) -> None:
 
 @pytest.mark.parametrize("name", DRILLS)
 def test_a_control_group_lacks_parts_that_exist(name: str) -> None:
-    for environ in DRILLS[name].options(protected=False).environ.values():
-        assert ablation.left_out(environ)
-    assert not any(map(ablation.left_out, DRILLS[name].options(protected=True).environ.values())) or name == "recovery"
+    for names in (*DRILLS[name].without.values(), *DRILLS[name].always_without.values()):
+        safeguards_without(names)
 
 
 def test_the_picture_is_a_png(tmp_path: Path) -> None:

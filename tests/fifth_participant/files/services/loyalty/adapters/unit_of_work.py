@@ -4,6 +4,7 @@ from collections.abc import Collection, Mapping, Sequence
 
 from sqlalchemy import text
 
+from libs.participant.barrier import Barrier
 from libs.participant.unit_of_work import PostgresUnitOfWork
 from libs.runtime.connection import Connection
 from libs.runtime.sql import Locking, integers, texts
@@ -57,6 +58,6 @@ class PostgresAwards:
 
 
 class LoyaltyUnitOfWork(PostgresUnitOfWork):
-    def __init__(self, connection: Connection, waits: bool) -> None:
-        super().__init__(connection)
+    def __init__(self, connection: Connection, barrier: Barrier, waits: bool) -> None:
+        super().__init__(connection, barrier)
         self.awards = PostgresAwards(connection, waits=waits)

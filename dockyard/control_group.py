@@ -1,0 +1,90 @@
+"""Entry point that runs a service with safeguards disabled: `python -m dockyard.control_group SERVICE NAME[,NAME]`.
+
+Drills and tests use it to show what goes wrong without a safeguard. It is not part of the services' image.
+"""
+
+import sys
+from collections.abc import Mapping, Sequence
+from dataclasses import replace
+from functools import partial
+from importlib import import_module
+from typing import Any
+
+from libs.edge import serve
+from libs.messaging.event import Delivery
+from libs.messaging.inbox import Inbox
+from libs.participant.barrier import Claim, Entry, First
+from libs.participant.decision_log import DecisionLog
+from libs.participant.outcomes import Outcome
+from libs.participant.postgres_barrier import PostgresBarrier
+from libs.participant.safeguards import Safeguards
+from libs.runtime import ablation
+
+
+class NullBarrier(PostgresBarrier):
+    """A barrier that treats every command as new."""
+
+    async def claim(self, entries: Sequence[Entry]) -> Sequence[Claim]:
+        return [First() for _ in entries]
+
+
+class NullInbox(Inbox):
+    """An inbox that treats every message as new."""
+
+    async def positions(self, streams: Sequence[str]) -> dict[str, int]:
+        return dict.fromkeys(streams, 0)
+
+    async def is_at(self, known: Mapping[str, int]) -> bool:
+        return True
+
+    async def claim(self, deliveries: Sequence[Delivery], known: Mapping[str, int], patience_ms: int) -> None:
+        await self.pass_over({delivery.stream: delivery.number for delivery in deliveries})
+
+    async def skip(self, stream: str, after: int, upto: int) -> bool:
+        return True
+
+
+async def cancel_without_logging(log: DecisionLog, transaction_ids: Sequence[str]) -> Mapping[str, Outcome]:
+    """Answer "cancel" without recording it, so that the coordinator may still confirm."""
+    return dict.fromkeys(transaction_ids, Outcome.CANCEL)
+
+
+# For each safeguard's name, the fields of `Safeguards` that disable it.
+NULL_OBJECTS: Mapping[str, Mapping[str, Any]] = {
+    "barrier": {"barrier": NullBarrier},
+    "inbox": {"inbox": NullInbox},
+    "decision-log": {"decide": cancel_without_logging},
+    # Still disabled through `libs.runtime.ablation`.
+    "breaker": {},
+    "retry-budget": {},
+    # Still disabled through `libs.runtime.ablation`.
+    "limit": {},
+    "rates": {},
+    # Still disabled through `libs.runtime.ablation`.
+    "patience": {},
+}
+
+
+def safeguards_without(names: str) -> Safeguards:
+    """Return the safeguards with null objects in place of the named ones.
+
+    Args:
+        names: Keys of `NULL_OBJECTS`, separated by commas.
+
+    Raises:
+        KeyError: A name is unknown.
+    """
+    return Safeguards(**{field: null for name in names.split(",") for field, null in NULL_OBJECTS[name].items()})
+
+
+def main(service: str, names: str) -> int:
+    """Run a service without the named safeguards, and return its exit code."""
+    process = import_module(f"services.{service}.main").PROCESS
+    build = partial(process.build, safeguards=safeguards_without(names))
+    ablation.LEFT_OUT = frozenset(names.split(","))
+    print(f"{service} runs without these safeguards: {names}", file=sys.stderr)
+    return serve.main(replace(process, build=build), [])
+
+
+if __name__ == "__main__":
+    sys.exit(main(*sys.argv[1:]))

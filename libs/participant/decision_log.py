@@ -1,0 +1,30 @@
+"""The coordinator's side of the termination protocol: a decision is committed before a participant learns it."""
+
+import asyncio
+from collections.abc import Awaitable, Callable, Mapping, Sequence
+from typing import Protocol
+
+from libs.participant.outcomes import Outcome
+
+
+class DecisionLog(Protocol):
+    """The durable record of a coordinator's decisions."""
+
+    async def outcomes(self, transaction_ids: Sequence[str]) -> Mapping[str, Outcome | None]:
+        """Return the committed outcome of each transaction, or None if its record cannot be read."""
+        ...
+
+    async def cancel(self, transaction_id: str) -> None:
+        """Try to commit a decision to cancel. A concurrent decision to confirm may win."""
+        ...
+
+
+Decide = Callable[[DecisionLog, Sequence[str]], Awaitable[Mapping[str, Outcome | None]]]
+
+
+async def cancel_durably(log: DecisionLog, transaction_ids: Sequence[str]) -> Mapping[str, Outcome | None]:
+    """Try to cancel undecided transactions, and return the outcomes that are committed afterwards."""
+    async with asyncio.TaskGroup() as group:
+        for transaction_id in transaction_ids:
+            group.create_task(log.cancel(transaction_id))
+    return await log.outcomes(transaction_ids)
