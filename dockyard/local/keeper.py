@@ -12,7 +12,6 @@ from dockyard.local.problems import EnvironmentProblem
 from dockyard.local.processes import times_idle
 from dockyard.local.state import Running
 from dockyard.local.waiting import last_words
-from libs.runtime.beats import until_beat
 from libs.runtime.clock import Clock, chance
 from libs.runtime.processes import identify, is_stopped
 from libs.runtime.restarts import RestartPolicy
@@ -173,8 +172,8 @@ class Keeper:
         """Says when the process does not answer any more and when it does again; ends it when patience does."""
         answered_at, answers = self._clock.monotonic(), True
         while True:
-            beat = until_beat(self._clock.monotonic(), self._spec.watch_seconds)
-            await self._clock.sleep(beat if answers else min(beat, AGAIN_SECONDS))
+            seconds = self._spec.watch_seconds
+            await self._clock.sleep(seconds if answers else min(seconds, AGAIN_SECONDS))
             answers = self._goes_on(believed=answers) or await self._asked()
             now = self._clock.monotonic()
             if answers:

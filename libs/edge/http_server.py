@@ -11,7 +11,6 @@ from libs.edge.admission import Admission
 from libs.edge.certificates import Certificates
 from libs.edge.http_protocol import IDLE_SECONDS_MAX, ORDINARY, HttpProtocol, Patience, http_protocol
 from libs.edge.listening import HTTP_BACKLOG
-from libs.runtime.beats import until_beat
 
 
 class HttpServer(uvicorn.Server):
@@ -24,7 +23,7 @@ class HttpServer(uvicorn.Server):
     async def main_loop(self) -> None:
         while not await self.on_tick(0):  # renews the date that answers carry
             with suppress(TimeoutError):
-                async with asyncio.timeout(until_beat(asyncio.get_running_loop().time(), 1.0)):
+                async with asyncio.timeout(1.0):
                     await self._stopped.wait()
 
     def stop(self) -> None:

@@ -13,7 +13,6 @@ from libs.eventsourcing.progress import Progress
 from libs.eventsourcing.store import PostgresEventStore, Recorded, Stretch
 from libs.kernel.errors import InDoubt, Unavailable
 from libs.runtime import behind
-from libs.runtime.beats import until_beat
 from libs.runtime.clock import Clock
 from libs.runtime.connection import Connection
 from libs.runtime.database import Database
@@ -140,14 +139,13 @@ class Projector:
     async def _wait(self, linger: bool) -> None:
         """Lingers after a round, then waits to be nudged; who waits for a position ends either."""
         if not linger and not self._is_wanted():
-            await _set_within(self._hurried, until_beat(self._clock.monotonic(), IDLE_SECONDS))
+            await _set_within(self._hurried, IDLE_SECONDS)
             self._hurried.clear()
             return
         if linger:
             await _set_within(self._hurried, LINGER_SECONDS)
         if not self._hurried.is_set():
-            idle_seconds = until_beat(self._clock.monotonic(), IDLE_SECONDS)
-            await _set_within(self._nudged, idle_seconds if self._is_idle else POLL_SECONDS)
+            await _set_within(self._nudged, IDLE_SECONDS if self._is_idle else POLL_SECONDS)
         self._nudged.clear()
         self._hurried.clear()
 

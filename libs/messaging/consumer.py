@@ -18,7 +18,6 @@ from libs.messaging.streams import streams_read, topic_of
 from libs.messaging.topics import read_by
 from libs.messaging.tracing import processing
 from libs.messaging.waiting import WaitingMessages
-from libs.runtime.beats import until_beat
 from libs.runtime.clock import Clock
 from libs.runtime.connection import Commits, Connection, Overtaken
 from libs.runtime.database import Database
@@ -99,7 +98,7 @@ class Consumer:
             group.create_task(again_and_again(self.stragglers.round, self._clock, "retrying messages", about))
 
     async def _round(self) -> None:
-        await self.step(until_beat(self._clock.monotonic(), BLOCK_SECONDS))
+        await self.step(BLOCK_SECONDS)
         # Not whoever has moved the group since: of several that overtake each other one is always awake.
         if self._read is None and self._kept == self._found:
             await self._clock.sleep(ASIDE_SECONDS)

@@ -18,7 +18,6 @@ from libs.messaging.streams import streams_written, topic_of
 from libs.messaging.topics import published_by
 from libs.messaging.tracing import start_publish
 from libs.runtime import behind
-from libs.runtime.beats import until_beat
 from libs.runtime.clock import Clock
 from libs.runtime.database import Database
 from libs.runtime.failpoints import declare, failpoint
@@ -206,7 +205,7 @@ class Relay:
         now = self._clock.monotonic()
         # What another one has published since moved the ends of the streams.
         if looks := now >= look_due or not self._leads():
-            look_due = now + until_beat(now, LOOK_SECONDS)
+            look_due = now + LOOK_SECONDS
             if rest and await self._lasts(rest):
                 self._rest, self._look_due = rest, look_due
                 return 0

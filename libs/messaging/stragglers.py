@@ -10,7 +10,6 @@ from libs.messaging.event import Delivery
 from libs.messaging.tracing import processing
 from libs.messaging.waiting import WaitingMessages
 from libs.runtime import behind
-from libs.runtime.beats import until_beat
 from libs.runtime.clock import Clock
 from libs.runtime.connection import Connection
 from libs.runtime.database import Database
@@ -155,10 +154,9 @@ class Stragglers:
     async def _wait(self) -> None:
         """Returns when something was set aside, when a pause is over, or after a while."""
         now = self._clock.monotonic()
-        beat = until_beat(now, LOOK_SECONDS)
-        over = min((one.until - now for one in self._pauses.values() if one.until > now), default=beat)
+        over = min((one.until - now for one in self._pauses.values() if one.until > now), default=LOOK_SECONDS)
         try:
-            async with asyncio.timeout(min(over, beat)):
+            async with asyncio.timeout(min(over, LOOK_SECONDS)):
                 await self._nudged.wait()
         except TimeoutError:
             return

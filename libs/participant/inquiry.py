@@ -9,7 +9,6 @@ from collections.abc import Awaitable, Callable, Sequence
 
 from libs.kernel.errors import DockyardError, InDoubt, Unavailable
 from libs.participant.outcomes import Coordinator, Outcome
-from libs.runtime.beats import until_beat
 from libs.runtime.clock import Clock
 from libs.telemetry.logs import get_logger
 
@@ -61,7 +60,7 @@ class Inquiry:
             else:
                 failures = 0
             seconds = min(self._every_seconds * 2 ** min(failures, 10), FAILED_SECONDS_MAX)
-            await self._clock.sleep(until_beat(self._clock.monotonic(), seconds))
+            await self._clock.sleep(seconds)
 
     async def step(self) -> int:
         """Asks about what is overdue; returns how many were settled. Raises Unavailable or InDoubt."""

@@ -7,7 +7,6 @@ from sqlalchemy import TextClause, text
 
 from libs.kernel.errors import Unavailable
 from libs.runtime import behind
-from libs.runtime.beats import until_beat
 from libs.runtime.clock import Clock
 from libs.runtime.database import Database
 from libs.telemetry import metrics
@@ -43,7 +42,7 @@ class Lookout:
                 is_busy = await self.look()
             # What begins from now on is not old by then.
             seconds = self._every_seconds if is_busy else LOOK_SECONDS
-            await self._clock.sleep(until_beat(self._clock.monotonic(), seconds))
+            await self._clock.sleep(seconds)
 
     async def look(self) -> bool:
         """Whether anything is under way. Raises Unavailable."""

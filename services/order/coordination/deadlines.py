@@ -8,7 +8,6 @@ from collections.abc import Sequence
 from datetime import datetime
 
 from libs.kernel.errors import DockyardError, InDoubt, Unavailable
-from libs.runtime.beats import until_beat
 from libs.runtime.clock import Clock
 from libs.telemetry.logs import get_logger
 from services.order.choreography import TIMED_OUT, Stage
@@ -44,7 +43,7 @@ class Deadlines:
                 if found == OVERDUE_ROWS_MAX:
                     continue
             seconds = min(WATCH_SECONDS * 2 ** min(failures, 10), FAILED_SECONDS_MAX)
-            await self._clock.sleep(until_beat(self._clock.monotonic(), seconds))
+            await self._clock.sleep(seconds)
 
     async def step(self) -> int:
         """Withdraws or parks what is overdue, up to a bound; how many that were. Raises Unavailable or InDoubt."""

@@ -3,12 +3,10 @@
 import asyncio
 from collections.abc import AsyncIterator
 
-import pytest
 import pytest_asyncio
 from sqlalchemy import text
 
 from libs.participant.prepared import Prepared
-from libs.runtime.beats import until_beat
 from libs.runtime.connection import Connection
 from libs.runtime.database import Database
 from libs.runtime.stillness import Still
@@ -75,8 +73,3 @@ async def test_what_is_prepared_is_found_after_there_was_nothing(database: Datab
     await prepared.prepare("t1", light)
     assert await prepared.overdue(0.0, 10) == ["t1"]
     await prepared.roll_back("t1")
-
-
-@pytest.mark.parametrize(("now", "wait"), [(0.0, 2.0), (0.5, 1.501), (1.9995, 0.0015), (2.0001, 2.0), (7.0, 1.001)])
-def test_who_looks_now_and_then_looks_with_the_others_and_no_later(now: float, wait: float) -> None:
-    assert until_beat(now, 2.0) == pytest.approx(wait)
