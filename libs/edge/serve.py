@@ -30,7 +30,7 @@ from libs.kernel.errors import CannotStart, DockyardError
 from libs.runtime import failpoints
 from libs.runtime.clock import SystemClock
 from libs.runtime.loops import KeptLoop, Loop, named
-from libs.runtime.settings import DatabaseSettings, ServiceSettings, SettingsInvalid, load
+from libs.runtime.settings import InvalidSettingsError, ServiceSettings, load, load_database_url
 from libs.telemetry.logs import configure_logging, get_logger
 from libs.telemetry.provider import TracingConfigError, create_tracer_provider
 from libs.telemetry.tracing import UNTRACED, use_context
@@ -100,11 +100,6 @@ class Process(Generic[S]):
         if spec is not None and spec.name == f"services.{self.name}.main":
             sys.exit(f"{self.name} is started with `python -m services {self.name} [migrate]`")
 
-    @property
-    def prefix(self) -> str:
-        """What the names of its settings begin with in the environment."""
-        return f"DOCKYARD_{self.name.upper()}_"
-
 
 def main(process: Process[S], arguments: Sequence[str]) -> int:
     """Serves, or with the argument `migrate` brings the schema up to date; returns the exit code."""
@@ -112,13 +107,13 @@ def main(process: Process[S], arguments: Sequence[str]) -> int:
         return _say(f"usage: python -m services {process.name} [migrate]", EXIT_SETTINGS)
     try:
         if arguments:
-            url = load(DatabaseSettings, process.prefix, os.environ).database_url
+            url = load_database_url(process.settings)
             configure_logging(process.name, "INFO")
             return _run(process.name, lambda: _migrate(url, process.migrations))
-        settings = load(process.settings, process.prefix, os.environ)
+        settings = load(process.settings)
         configure_logging(process.name, settings.log_level)
         tracer_provider = create_tracer_provider(process.name)
-    except (SettingsInvalid, TracingConfigError) as error:
+    except (InvalidSettingsError, TracingConfigError) as error:
         return _say(f"{process.name}: {error}", EXIT_SETTINGS)
     failpoints.arm(settings.failpoint)
     trace.set_tracer_provider(tracer_provider)

@@ -1,39 +1,96 @@
-"""Settings: complete, or the process does not start and one message says everything that is wrong.
+"""Service settings, built on pydantic-settings.
 
-One frozen class a service, read once in `main` from variables with the service's prefix, or from the file that
-NAME_FILE names, as container platforms hand over secrets; an unknown one is refused,
-because a misspelt setting that is silently ignored is worse than a process that does not start. Each field's
-description is what docs/configuration.md says of it.
+A setting comes from the variable `<PREFIX><FIELD>`, or from the file that `<PREFIX><FIELD>_FILE` names, which is how
+container platforms pass secrets. A variable with the prefix that matches no field is an error, so a misspelt name is
+noticed. Field descriptions are published in docs/configuration.md.
 """
 
-from collections.abc import Mapping
+import os
+from dataclasses import dataclass
 from pathlib import Path
-from typing import TypeVar
+from typing import Any, TypeVar
 
-from pydantic import BaseModel, ConfigDict, Field, ValidationError, field_validator
+from pydantic import Field, ValidationError, field_validator
+from pydantic.fields import FieldInfo
 from pydantic_core import PydanticCustomError
+from pydantic_settings import BaseSettings, PydanticBaseSettingsSource, SettingsConfigDict
 
 from libs.runtime.connections import Connections
 from libs.runtime.server_urls import WRITE_IT_SO, can_be_taken_apart
 
-# More than any secret has.
-FILE_LETTERS_MAX = 65_536
+SECRET_FILE_CHARACTERS_MAX = 65_536
 
 S = TypeVar("S", bound="Settings")
 
 
-class SettingsInvalid(Exception):
-    """Every problem with the settings, one a line; never a value, because a value may be a secret."""
+class InvalidSettingsError(Exception):
+    """Lists every problem with the settings, one per line. Contains no values, because they may be secrets."""
 
 
-class Settings(BaseModel):
-    model_config = ConfigDict(frozen=True, extra="forbid", hide_input_in_errors=True)
+@dataclass(frozen=True, slots=True)
+class _UnusableFile:
+    """Placeholder for a value that could not be read. Validation reports it together with all other problems."""
+
+    reason: str
+
+
+class _FilesAndUnknownVariables(PydanticBaseSettingsSource):
+    """Source for the prefixed variables that are not fields: `_FILE` variables, and unknown ones to be rejected."""
+
+    def get_field_value(self, field: FieldInfo, field_name: str) -> tuple[Any, str, bool]:
+        variable = f"{self.config['env_prefix']}{field_name.upper()}"
+        if variable in os.environ:
+            return _UnusableFile(f"{variable} is also set; remove one of the two"), field_name, False
+        return _read_secret(os.environ[f"{variable}_FILE"]), field_name, False
+
+    def __call__(self) -> dict[str, Any]:
+        prefix, fields = self.config["env_prefix"], self.settings_cls.model_fields
+        values: dict[str, Any] = {}
+        for variable, value in os.environ.items():
+            name = variable.removeprefix(prefix).lower()
+            if not variable.startswith(prefix) or name in fields:
+                continue
+            if variable.isupper() and (field := name.removesuffix("_file")) in fields:
+                values[field] = self.get_field_value(fields[field], field)[0]
+            else:
+                values[name] = value
+        return values
+
+
+class Settings(BaseSettings):
+    """Base class of all settings. Each service's class sets its own `env_prefix`."""
+
+    model_config = SettingsConfigDict(
+        env_prefix="DOCKYARD_SERVICE_", frozen=True, extra="forbid", hide_input_in_errors=True
+    )
+
+    @classmethod
+    def settings_customise_sources(
+        cls,
+        settings_cls: type[BaseSettings],
+        init_settings: PydanticBaseSettingsSource,
+        env_settings: PydanticBaseSettingsSource,
+        dotenv_settings: PydanticBaseSettingsSource,
+        file_secret_settings: PydanticBaseSettingsSource,
+    ) -> tuple[PydanticBaseSettingsSource, ...]:
+        return (
+            init_settings,
+            _FilesAndUnknownVariables(settings_cls),
+            env_settings,
+            dotenv_settings,
+            file_secret_settings,
+        )
+
+    @field_validator("*", mode="before")
+    @classmethod
+    def _reject_unusable_file(cls, value: object) -> object:
+        if isinstance(value, _UnusableFile):
+            raise PydanticCustomError("unusable_file", "{reason}", {"reason": value.reason})
+        return value
 
 
 class DatabaseSettings(Settings):
-    """What a migration needs; the service's other settings may be there or not."""
-
-    model_config = ConfigDict(extra="ignore")
+    """The settings that a migration needs."""
 
     database_url: str = Field(
         pattern=r"^postgresql://", repr=False, description="URL of the service's own database, `postgresql://…`."
@@ -48,9 +105,7 @@ class DatabaseSettings(Settings):
 
 
 class ServiceSettings(DatabaseSettings):
-    """What every service needs."""
-
-    model_config = ConfigDict(extra="forbid")
+    """The settings of every service."""
 
     redis_url: str = Field(
         default="",
@@ -98,7 +153,7 @@ class ServiceSettings(DatabaseSettings):
 
 
 class KeepingSettings(ServiceSettings):
-    """What every service needs that remembers for a while how something was done."""
+    """Retention settings, for services that store idempotency keys and timelines."""
 
     keys_kept_days: float = Field(
         default=7,
@@ -119,7 +174,7 @@ class KeepingSettings(ServiceSettings):
 
 
 class ParticipantSettings(KeepingSettings):
-    """What every service needs that holds something for an order until the order is decided."""
+    """The settings of every participant in distributed transactions."""
 
     coordinator_address: str = Field(
         default="",
@@ -145,49 +200,56 @@ class ParticipantSettings(KeepingSettings):
     )
 
 
-def load(cls: type[S], prefix: str, environ: Mapping[str, str]) -> S:
-    """The settings from PREFIX_FIELD variables, or the files that PREFIX_FIELD_FILE name. Raises SettingsInvalid."""
-    given = {name.removeprefix(prefix).lower(): value for name, value in environ.items() if name.startswith(prefix)}
-    problems: dict[str, str] = {}
-    for field in cls.model_fields:
-        if (path := given.pop(f"{field}_file", None)) is not None:
-            try:
-                given[field] = _from_file(path, field in given)
-            except ValueError as error:
-                problems[field] = f"{prefix}{field.upper()}_FILE: {error}"
+def load(cls: type[S]) -> S:
+    """Read the settings from the environment.
+
+    Raises:
+        InvalidSettingsError: A setting is missing, unknown or invalid.
+    """
     try:
-        settings = cls.model_validate(given)
-        if not problems:
-            return settings
+        return cls()
     except ValidationError as error:
-        for one in error.errors():
-            field = str(one["loc"][0]) if one["loc"] else ""
-            problems.setdefault(field, _problem(prefix, field, one["type"], one["msg"]))
-    raise SettingsInvalid("settings are not usable:\n  " + "\n  ".join(problems.values()))
+        prefix = cls.model_config["env_prefix"]
+        problems = [
+            _describe(prefix + "_".join(map(str, one["loc"])).upper(), one["type"], one["msg"])
+            for one in error.errors()
+        ]
+        raise InvalidSettingsError("invalid settings:\n  " + "\n  ".join(problems)) from None
 
 
-def _from_file(path: str, is_given: bool) -> str:
-    """What a file says, without the end of its last line. Raises ValueError."""
-    if is_given:
-        raise ValueError("the setting itself is given as well; remove one of them")
+def load_database_url(cls: type[ServiceSettings]) -> str:
+    """Read only a service's database URL, which is all that a migration needs.
+
+    Raises:
+        InvalidSettingsError: The URL is missing or invalid.
+    """
+
+    class MigrationSettings(DatabaseSettings):
+        model_config = SettingsConfigDict(env_prefix=cls.model_config["env_prefix"], extra="ignore")
+
+    return load(MigrationSettings).database_url
+
+
+def _read_secret(path: str) -> str | _UnusableFile:
     try:
         with Path(path).open(encoding="utf-8") as file:
-            value = file.read(FILE_LETTERS_MAX + 1)
+            value = file.read(SECRET_FILE_CHARACTERS_MAX + 1)
     except OSError as error:
-        raise ValueError(f"{path} cannot be read ({error.strerror})") from None
+        return _UnusableFile(f"{path} cannot be read ({error.strerror})")
     except UnicodeDecodeError:
-        raise ValueError(f"{path} is no text") from None
-    if len(value) > FILE_LETTERS_MAX:
-        raise ValueError(f"{path} is longer than any setting")
+        return _UnusableFile(f"{path} is not UTF-8 text")
+    if len(value) > SECRET_FILE_CHARACTERS_MAX:
+        return _UnusableFile(f"{path} is longer than {SECRET_FILE_CHARACTERS_MAX} characters")
     return value.rstrip("\r\n")
 
 
-def _problem(prefix: str, field: str, kind: str, message: str) -> str:
-    name = f"{prefix}{field.upper()}"
-    match kind:
+def _describe(variable: str, error_type: str, message: str) -> str:
+    match error_type:
         case "extra_forbidden":
-            return f"{name} is not a setting of this service; remove it or correct its name"
+            return f"{variable} is not a setting of this service; remove it or correct its name"
         case "missing":
-            return f"{name} is missing; set it"
+            return f"{variable} is missing; set it"
+        case "unusable_file":
+            return f"{variable}_FILE: {message}"
         case _:
-            return f"{name}: {message}"
+            return f"{variable}: {message}"

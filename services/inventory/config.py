@@ -1,7 +1,11 @@
-"""Inventory's settings, read once at start from DOCKYARD_INVENTORY_* variables."""
+"""The settings of the inventory service."""
+
+from pydantic_settings import SettingsConfigDict
 
 from libs.runtime.settings import ParticipantSettings
 
 
 class InventorySettings(ParticipantSettings):
-    """Complete or the process does not start."""
+    """Read once, when the process starts."""
+
+    model_config = SettingsConfigDict(env_prefix="DOCKYARD_INVENTORY_")

@@ -1,8 +1,9 @@
-"""The order service's settings, read once at start from DOCKYARD_ORDER_* variables."""
+"""The settings of the order service."""
 
 from collections.abc import Mapping
 
 from pydantic import Field
+from pydantic_settings import SettingsConfigDict
 
 from libs.coordination.lease import LEASE_SECONDS_MAX
 from libs.runtime.sealing import KEY_PATTERN
@@ -11,7 +12,9 @@ from services.order.choreography import DEADLINE_SECONDS
 
 
 class OrderSettings(KeepingSettings):
-    """Complete or the process does not start."""
+    """Read once, when the process starts."""
+
+    model_config = SettingsConfigDict(env_prefix="DOCKYARD_ORDER_")
 
     inventory_address: str = Field(description="`host:port` of the inventory service's gRPC API.")
     payment_address: str = Field(description="`host:port` of the payment service's gRPC API.")

@@ -1,13 +1,16 @@
-"""Payment's settings, read once at start from DOCKYARD_PAYMENT_* variables."""
+"""The settings of the payment service."""
 
 from pydantic import Field
+from pydantic_settings import SettingsConfigDict
 
 from libs.runtime.sealing import KEY_PATTERN
 from libs.runtime.settings import ParticipantSettings
 
 
 class PaymentSettings(ParticipantSettings):
-    """Complete or the process does not start."""
+    """Read once, when the process starts."""
+
+    model_config = SettingsConfigDict(env_prefix="DOCKYARD_PAYMENT_")
 
     psp_url: str = Field(pattern=r"^https?://", description="Base URL of the payment provider.")
     card_private_keys: str = Field(

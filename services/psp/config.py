@@ -1,11 +1,14 @@
-"""The simulated card processor's settings, read once at start from DOCKYARD_PSP_* variables."""
+"""The settings of the simulated payment provider."""
 
 from pydantic import Field
+from pydantic_settings import SettingsConfigDict
 
 from libs.runtime.settings import ServiceSettings
 
 
 class PspSettings(ServiceSettings):
-    """Complete or the process does not start."""
+    """Read once, when the process starts."""
+
+    model_config = SettingsConfigDict(env_prefix="DOCKYARD_PSP_")
 
     slow_seconds: float = Field(default=1.5, ge=0, le=60, description="Response delay of the test card `tok_slow`.")

@@ -1,12 +1,15 @@
-"""Shipping's settings, read once at start from DOCKYARD_SHIPPING_* variables."""
+"""The settings of the shipping service."""
 
 from pydantic import Field
+from pydantic_settings import SettingsConfigDict
 
 from libs.runtime.settings import ParticipantSettings
 
 
 class ShippingSettings(ParticipantSettings):
-    """Complete or the process does not start."""
+    """Read once, when the process starts."""
+
+    model_config = SettingsConfigDict(env_prefix="DOCKYARD_SHIPPING_")
 
     days_ahead: int = Field(
         default=7, ge=1, le=60, description="Number of days, starting tomorrow, for which a shipment can be booked."

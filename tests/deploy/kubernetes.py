@@ -215,12 +215,15 @@ def environment(manifests: Sequence[Manifest], service: str) -> dict[str, str]:
 
 
 @pytest.mark.parametrize("overlay", ["dev", "dev-with-all"])
-def test_the_services_accept_what_they_are_given(tree: Path, overlay: str) -> None:
+def test_the_services_accept_what_they_are_given(tree: Path, overlay: str, monkeypatch: pytest.MonkeyPatch) -> None:
     manifests = read(tree / f"{overlay}.yaml")
     for service in SERVICES:
         mounted = f"{tree}/overlays/dev/secrets/{service.name}/"
         given = {k: v.replace("/secrets/", mounted) for k, v in environment(manifests, service.name).items()}
-        settings = load(SETTINGS[service.name], service.prefix, given)
+        with monkeypatch.context() as patched:
+            for name, value in given.items():
+                patched.setenv(name, value)
+            settings = load(SETTINGS[service.name])
         assert settings.host == "0.0.0.0"  # noqa: S104
         assert bool(settings.tls_directory) == (overlay != "dev")
 

@@ -56,7 +56,10 @@ class Lamp:
             "database_url": "postgresql://nobody@127.0.0.1:1/",
             "tls_directory": directory / "order/tls",
         }
-        self._environ = {**os.environ, **{f"DOCKYARD_LAMP_{name.upper()}": str(value) for name, value in own.items()}}
+        self._environ = {
+            **os.environ,
+            **{f"DOCKYARD_SERVICE_{name.upper()}": str(value) for name, value in own.items()},
+        }
         self.start()
 
     def start(self) -> None:

@@ -53,7 +53,7 @@ def environ(port: int, **more: str) -> dict[str, str]:
         "ADMIN_HTTP_PORT": str(free_port()),
         **more,
     }
-    return {**os.environ, **{f"DOCKYARD_LAMP_{name}": value for name, value in own.items()}}
+    return {**os.environ, **{f"DOCKYARD_SERVICE_{name}": value for name, value in own.items()}}
 
 
 def serve(error: str, *, before: str = "true") -> "subprocess.CompletedProcess[str]":

@@ -1,9 +1,10 @@
 """A password that is not written as URLs want it never reaches a client, whose error would show it."""
 
 import pytest
+from pydantic import ValidationError
 
 from libs.runtime.server_urls import can_be_taken_apart
-from libs.runtime.settings import DatabaseSettings, SettingsInvalid, load
+from libs.runtime.settings import DatabaseSettings
 
 
 @pytest.mark.parametrize(
@@ -23,6 +24,6 @@ def test_what_clients_understand_is_let_through(url: str) -> None:
 
 @pytest.mark.parametrize("password", ["hunter2/x", "12/hunter2", "hunter2?x", "12#hunter2", "[hunter2", "[hunter2]"])
 def test_a_password_that_ends_the_host_early_is_refused_and_not_shown(password: str) -> None:
-    with pytest.raises(SettingsInvalid, match="%2F") as raised:
-        load(DatabaseSettings, "LAMP_", {"LAMP_DATABASE_URL": f"postgresql://lamp:{password}@db/lamp"})
+    with pytest.raises(ValidationError, match="%2F") as raised:
+        DatabaseSettings(database_url=f"postgresql://lamp:{password}@db/lamp")
     assert "hunter2" not in str(raised.value)

@@ -1,33 +1,47 @@
-"""Settings come from variables, or from the files that they name; whatever is wrong is said at once, and no value."""
+"""Settings come from variables or from the files they name. One message lists all problems, and no values."""
 
 from pathlib import Path
 
 import pytest
+from pydantic_settings import SettingsConfigDict
 
-from libs.runtime.settings import DatabaseSettings, ServiceSettings, SettingsInvalid, load
+from libs.runtime.settings import InvalidSettingsError, ServiceSettings, load, load_database_url
 
 URL = "postgresql://lamp:hunter2@127.0.0.1/lamp"
 
 
-def test_a_setting_may_come_from_a_file(tmp_path: Path) -> None:
-    secret = tmp_path / "url"
-    secret.write_text(f"{URL}\n")
-    given = {"LAMP_DATABASE_URL_FILE": str(secret), "LAMP_HTTP_PORT": "8000", "LAMP_ADMIN_HTTP_PORT": "8001"}
-    found = load(ServiceSettings, "LAMP_", given)
-    assert (found.database_url, found.http_port) == (URL, 8000)
+class LampSettings(ServiceSettings):
+    model_config = SettingsConfigDict(env_prefix="LAMP_")
 
 
-def test_everything_that_is_wrong_is_said_at_once(tmp_path: Path) -> None:
+def set_variables(monkeypatch: pytest.MonkeyPatch, **variables: object) -> None:
+    for name, value in variables.items():
+        monkeypatch.setenv(f"LAMP_{name}", str(value))
+
+
+def test_a_setting_may_come_from_a_file(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    (tmp_path / "url").write_text(f"{URL}\n")
+    set_variables(monkeypatch, DATABASE_URL_FILE=tmp_path / "url", HTTP_PORT=8000, ADMIN_HTTP_PORT=8001)
+
+    settings = load(LampSettings)
+
+    assert (settings.database_url, settings.http_port) == (URL, 8000)
+
+
+def test_one_message_lists_all_problems_and_no_values(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     (tmp_path / "redis").write_text("hunter2")
-    given = {
-        "LAMP_DATABASE_URL": URL,
-        "LAMP_DATABASE_URL_FILE": str(tmp_path / "url"),
-        "LAMP_REDIS_URL_FILE": str(tmp_path / "redis"),
-        "LAMP_HOST_FILE": str(tmp_path / "nothing"),
-        "LAMP_HTPP_PORT": "8000",
-    }
-    with pytest.raises(SettingsInvalid) as raised:
-        load(ServiceSettings, "LAMP_", given)
+    set_variables(
+        monkeypatch,
+        DATABASE_URL=URL,
+        DATABASE_URL_FILE=tmp_path / "url",
+        REDIS_URL_FILE=tmp_path / "redis",
+        HOST_FILE=tmp_path / "missing",
+        HTPP_PORT="hunter2",
+    )
+
+    with pytest.raises(InvalidSettingsError) as raised:
+        load(LampSettings)
+
     assert sorted(line.split()[0].rstrip(":") for line in str(raised.value).splitlines()[1:]) == [
         "LAMP_ADMIN_HTTP_PORT",
         "LAMP_DATABASE_URL_FILE",
@@ -39,6 +53,7 @@ def test_everything_that_is_wrong_is_said_at_once(tmp_path: Path) -> None:
     assert "hunter2" not in str(raised.value)
 
 
-def test_a_migration_needs_the_database_alone() -> None:
-    given = {"LAMP_DATABASE_URL": URL, "LAMP_HTTP_PORT": "not looked at"}
-    assert load(DatabaseSettings, "LAMP_", given).database_url == URL
+def test_a_migration_needs_only_the_database_url(monkeypatch: pytest.MonkeyPatch) -> None:
+    set_variables(monkeypatch, DATABASE_URL=URL, HTTP_PORT="not read")
+
+    assert load_database_url(LampSettings) == URL
