@@ -22,6 +22,7 @@ from dockyard.deployment import Deployment
 from dockyard.local.databases import Wanted, can_be_used, database_name, provide, url_of
 from dockyard.local.platform import Address
 from dockyard.local.problems import EnvironmentProblem, writing
+from dockyard.local.redis import new_namespace
 from dockyard.local.services import new_card_keys
 from dockyard.readers import Reader, let_read
 from libs.edge.certificates import AUTHORITIES, CHAIN, KEY
@@ -104,6 +105,8 @@ class Secrets:
         admin = self._keep(new, POSTGRES, "password", _password())
         redis = self._redis_password(self._keep(new, REDIS, "redis.conf", f"requirepass {_password()}\n"))
         self._keep(new, POSTGRES, ADMIN_URL, f"postgresql://postgres:{quote(admin)}@{servers.postgres}/postgres")
+        existing = next(self._directory.glob("*/redis_namespace"), None)
+        namespace = existing.read_text(errors="replace").strip() if existing else new_namespace()
         card_keys = self._card_keys()
         urls, reading = {}, _password()
         for name, service in FOR_SERVICES.items():
@@ -113,6 +116,7 @@ class Secrets:
             urls[name] = url_of(own.url, own.database, READER, reading)
             if service.uses_redis:
                 self._keep(new, name, "redis_url", f"redis://:{quote(redis)}@{servers.redis}/0")
+                self._keep(new, name, "redis_namespace", namespace)
             if service.card_key:
                 self._keep(new, name, service.card_key, card_keys.get(service.card_key, ""))
         self._keep(new, TOOLS, TARGET, _target(urls))

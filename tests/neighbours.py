@@ -15,6 +15,7 @@ from services.inventory import choreography as inventory
 from services.order import choreography as order
 from services.payment import choreography as payment
 from services.shipping import choreography as shipping
+from tests.redis_keys import NAMESPACE
 
 SPEAKERS: Mapping[str, str] = dict.fromkeys(order.BEGINS, "order") | {
     event: part.service
@@ -43,7 +44,7 @@ def said(event: Message, id_: str = "") -> OutgoingEvent:
 
 async def publish(redis_url: str, *events: OutgoingEvent) -> None:
     """As the relays of services would that do not run."""
-    broker = RedisStreamsBroker.open(redis_url)
+    broker = RedisStreamsBroker.open(redis_url, NAMESPACE)
     try:
         for event in events:
             stream = stream_of(event.topic, event.source, event.subject)

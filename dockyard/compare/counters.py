@@ -12,11 +12,11 @@ from types import TracebackType
 from typing import Any, Self
 
 import asyncpg
-from redis.asyncio import Redis
 
 from dockyard.load.cpu import tree_seconds
 from dockyard.load.measure import Target
 from dockyard.load.metrics import read_metrics, total
+from libs.runtime.redis_client import open_redis
 from libs.telemetry import names
 
 CONNECT_SECONDS = 10.0
@@ -69,7 +69,7 @@ class Meter:
 
     def __init__(self, target: Target, redis_url: str) -> None:
         self._target = target
-        self._redis = Redis.from_url(redis_url)
+        self._redis = open_redis(redis_url)
         self._database: Any = None
 
     async def __aenter__(self) -> Self:

@@ -184,11 +184,15 @@ class Platform:
     def redis_url(self) -> str:
         return self.state.redis_url
 
+    @property
+    def redis_namespace(self) -> str:
+        return self.state.kept.redis_namespace
+
     def environment(self, name: str) -> dict[str, str]:
         """The variables that the platform starts a service with."""
         found = self.state
         urls = found.database_urls[service_of(name)], found.redis_url, found.otlp_endpoint
-        return settings(name, self.processes, *urls, found.kept.card_keys)
+        return settings(name, self.processes, *urls, found.kept)
 
     def running(self, name: str) -> Running:
         """How a service or a server is. Raises NotFound."""

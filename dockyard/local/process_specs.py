@@ -52,6 +52,7 @@ def choose(kept: Kept, claims: Claims) -> Kept:
         postgres_password=kept.postgres_password or secrets.token_urlsafe(24),
         postgres_port=claims.take_one(kept.postgres_port or POSTGRES_PORT + kept.port_offset),
         redis_password=kept.redis_password or secrets.token_urlsafe(24),
+        redis_namespace=kept.redis_namespace or redis.new_namespace(),
         redis_port=claims.take_one(kept.redis_port or REDIS_PORT + kept.port_offset),
         traces_port=claims.take_one(kept.traces_port or TRACES_PORT + kept.port_offset),
     )

@@ -1,13 +1,11 @@
 """What services find when they start: a database each, its schema the newest, and a broker that answers."""
 
-import asyncio
 import os
 import secrets
 import signal
 import sys
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import replace
-from urllib.parse import urlsplit
 
 import msgspec
 
@@ -19,11 +17,10 @@ from dockyard.local.problems import EnvironmentProblem
 from dockyard.local.services import new_card_keys
 from dockyard.local.state import Kept
 from dockyard.local.waiting import last_words
-from libs.runtime.server_urls import WRITE_IT_SO, can_be_taken_apart
+from libs.kernel.errors import CannotStart, Unavailable
 from libs.topology import SERVICES
 
 MIGRATIONS = {service.name: service.migrations for service in SERVICES}
-REDIS_ANSWER_SECONDS = 5.0
 
 
 class Provisioner:
@@ -74,19 +71,18 @@ class Provisioner:
             raise EnvironmentProblem(f"the schemas could not be migrated: {last_words(log)} (see {log})")
 
 
-async def check_redis(url: str) -> None:
-    """Raises EnvironmentProblem unless a Redis answers there."""
-    import redis.asyncio
-    import redis.exceptions
+async def check_redis(url: str, namespace: str) -> None:
+    """Check a Redis that the user provided. Raises EnvironmentProblem if the services could not use it."""
+    from libs.messaging.redis_streams import RedisStreamsBroker
 
-    if not can_be_taken_apart(url):
-        raise EnvironmentProblem(f"DOCKYARD_REDIS_URL {WRITE_IT_SO}")
     try:
-        async with asyncio.timeout(REDIS_ANSWER_SECONDS), redis.asyncio.Redis.from_url(url) as client:
-            await client.ping()
-    except (redis.exceptions.RedisError, OSError, TimeoutError, TypeError, ValueError) as error:
-        parts = urlsplit(url)
-        raise EnvironmentProblem(
-            f"Redis at {parts.hostname}:{parts.port or 6379} cannot be used ({str(error) or type(error).__name__}): "
-            f"start it, or correct or unset DOCKYARD_REDIS_URL"
-        ) from None
+        broker = RedisStreamsBroker.open(url, namespace)
+        try:
+            await broker.probe()
+        finally:
+            await broker.close()
+    except CannotStart as error:
+        raise EnvironmentProblem(f"DOCKYARD_REDIS_URL: {error}") from None
+    except Unavailable as error:
+        advice = "start it, or correct or unset DOCKYARD_REDIS_URL (rediss:// is for servers with TLS)"
+        raise EnvironmentProblem(f"{error.message}; {advice}") from None

@@ -2,6 +2,7 @@
 
 import os
 import re
+import secrets
 import signal
 import socket
 import subprocess
@@ -35,6 +36,11 @@ class RedisPlan:
     @property
     def url(self) -> str:
         return f"redis://:{self.password}@{HOST}:{self.port}/0"
+
+
+def new_namespace() -> str:
+    """Return a random prefix for the Redis keys of a new installation."""
+    return f"dockyard-{secrets.token_hex(4)}"
 
 
 def find_redis(search_path: str) -> Path:

@@ -5,6 +5,7 @@ from dataclasses import replace
 
 from dockyard.local.ports import is_free
 from dockyard.local.problems import EnvironmentProblem
+from dockyard.local.state import Kept
 from libs.topology import SERVICES, Service
 
 PORT_OFFSET_MAX = 50_000
@@ -67,7 +68,7 @@ def settings(
     database_url: str,
     redis_url: str,
     otlp_endpoint: str,
-    card_keys: Mapping[str, str],
+    kept: Kept,
 ) -> dict[str, str]:
     """The variables that the platform starts one of these processes with. It calls all of each peer's."""
     service = services[name]
@@ -75,9 +76,9 @@ def settings(
     fields = {port: str(number) for port in ports if (number := getattr(service, port))}
     fields["database_url"] = database_url
     if service.uses_redis:
-        fields["redis_url"] = redis_url
+        fields |= {"redis_url": redis_url, "redis_namespace": kept.redis_namespace}
     if service.card_key:
-        fields[service.card_key] = card_keys.get(service.card_key, "")
+        fields[service.card_key] = kept.card_keys.get(service.card_key, "")
     for field, (peer, by_grpc) in (service.peers or {}).items():
         peers = [one for one in services.values() if one.name == peer]
         several = "ipv4:" if len(peers) > 1 else ""

@@ -25,6 +25,7 @@ class Kept:
     postgres_password: str = field(default="", repr=False)
     redis_port: int = 0
     redis_password: str = field(default="", repr=False)
+    redis_namespace: str = ""
     traces_port: int = 0
     # Of each process beyond the first of its service: HTTP, for operators, gRPC, for operators.
     replica_ports: dict[str, list[int]] = field(default_factory=dict)

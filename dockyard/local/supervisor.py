@@ -139,7 +139,7 @@ class Supervisor:
         offset = self._state.kept.port_offset if self._options.port_offset is None else self._options.port_offset
         services = {name: one for name, one in at_offset(offset).items() if name in self._options.services}
         for name in services:
-            check_not_set(settings(name, at_offset(offset), "", "", "", {}), os.environ)
+            check_not_set(settings(name, at_offset(offset), "", "", "", Kept()), os.environ)
         claim_ports(services, self._claims)
         kept = self._state.kept.at_offset(offset)
         logfiles.bound(self._home.logs)
@@ -171,7 +171,7 @@ class Supervisor:
         own: list[Keeper] = []
         redis_url, postgres_url = options.redis_url, options.postgres_url
         if redis_url:
-            await check_redis(redis_url)
+            await check_redis(redis_url, kept.redis_namespace)
         else:
             redis_url = redis_plan(self._home, kept).url
             own.append(self._keep(group, redis_spec(redis_plan(self._home, kept))))
@@ -211,7 +211,7 @@ class Supervisor:
                 self._state.database_urls[service_of(name)],
                 self._state.redis_url,
                 self._state.otlp_endpoint,
-                kept.card_keys,
+                kept,
             )
             for name in self._names
         }

@@ -4,30 +4,28 @@ from collections.abc import AsyncIterator, Mapping, Sequence
 from contextlib import asynccontextmanager
 from typing import Any
 
-from redis.asyncio import BlockingConnectionPool, Redis
-from redis.asyncio.retry import Retry
-from redis.backoff import NoBackoff
+from redis.asyncio import Redis
 from redis.exceptions import ResponseError
 
 from libs.kernel.errors import CannotStart, Unavailable
 from libs.messaging.broker import Kept
 from libs.messaging.event import Delivery, OutgoingEvent
 from libs.messaging.streams import topic_of
+from libs.runtime.redis_client import check_server, describe, is_misconfiguration, open_redis
 from libs.telemetry.logs import get_logger
 
-# redis-py gives up on a socket after 5 s unless told otherwise, also in the middle of a blocking read.
-SOCKET_SECONDS = 15.0
+# Shorter than the client's timeout, which also applies to blocking reads.
 BLOCK_SECONDS_MAX = 10.0
-CONNECTIONS_MAX = 8
 
 # What everybody has read stays in its stream for a while, for people who look there for what happened.
 SHOWN_ROWS = 100
 # Lua counts in doubles. A stream with an id beyond that is none of ours.
 NUMBER_MAX = 2**53
 
-PREFIX = "dockyard:"
-# Beside each stream: whose it is, up to where it is forgotten, and how far each group has read.
-NOTES_PREFIX = "dockyard-read:"
+# Key prefixes, to be formatted with the namespace. The notes of a stream are a hash with its writer, the position up
+# to which it is trimmed, and the position of each consumer group.
+STREAM_PREFIX, NOTES_PREFIX = "{}:stream:", "{}:notes:"
+PROBE_STREAM = "probe"
 WRITER, FORGOTTEN, GROUP_PREFIX = "writer", "forgotten", "group:"
 _ATTRIBUTES = (b"id", b"type", b"source", b"subject", b"time", b"traceparent")
 
@@ -66,51 +64,65 @@ log = get_logger(__name__)
 
 
 class RedisStreamsBroker:
-    """Publishes to and reads from Redis Streams."""
+    """Publisher and subscriber on Redis Streams.
 
-    def __init__(self, redis: Redis) -> None:
+    Args:
+        redis: The client, which `close` closes.
+        namespace: Prefix of every key. Brokers with different namespaces do not see each other's events.
+    """
+
+    def __init__(self, redis: Redis, namespace: str) -> None:
         self._redis = redis
+        self._namespace = namespace
+        self._stream_prefix = STREAM_PREFIX.format(namespace)
+        self._notes_prefix = NOTES_PREFIX.format(namespace)
 
     @classmethod
-    def open(cls, url: str) -> "RedisStreamsBroker":
-        """Opens nothing yet: the first use connects."""
-        pool = BlockingConnectionPool.from_url(
-            url,
-            max_connections=CONNECTIONS_MAX,
-            socket_timeout=SOCKET_SECONDS,
-            socket_connect_timeout=3.0,
-            # Our own loops try again, and know what for.
-            retry=Retry(NoBackoff(), 0),
-        )
-        return cls(Redis(connection_pool=pool))
+    def open(cls, url: str, namespace: str) -> "RedisStreamsBroker":
+        """Create a broker that connects on first use. Raises CannotStart if the URL is malformed."""
+        return cls(open_redis(url), namespace)
 
     async def close(self) -> None:
         await self._redis.aclose()
-        await self._redis.connection_pool.disconnect()
 
     async def check(self) -> None:
-        """Returns unless this Redis may drop streams by itself: raises CannotStart, which says what to set.
+        """Check the server at start-up, and only log a warning if it is unavailable: events wait in the outbox.
 
-        One that does not answer is let pass. It is transport: services start without it.
+        Raises:
+            CannotStart: If the server is misconfigured or rejects one of the broker's commands.
         """
         try:
-            async with _mapped():
-                policy = str((await self._redis.info("memory")).get("maxmemory_policy", ""))
+            await self.probe()
         except Unavailable as error:
-            log.warning("the broker is away", extra={"error": error.message})
-            return
-        # The volatile policies drop only what has an expiry, and no stream has one.
-        if policy.startswith("allkeys"):
-            raise CannotStart(
-                f"Redis may drop messages when its memory is full (maxmemory-policy is {policy}):"
-                " set maxmemory-policy to noeviction"
-            )
+            log.warning("starting without the message broker", extra={"error": error.message})
+
+    async def probe(self) -> None:
+        """Check the server's configuration, then run every command of the broker on a scratch stream.
+
+        Raises:
+            CannotStart: If the server is misconfigured or rejects a command.
+            Unavailable: If the server cannot be reached, or is temporarily unable to serve.
+        """
+        try:
+            async with self._mapped():
+                await check_server(self._redis, self._namespace)
+                await self.begin(PROBE_STREAM, "probe", 0)
+                await self.add({PROBE_STREAM: (0, ())})
+                await self.kept([PROBE_STREAM])
+                await self.read({PROBE_STREAM: 0}, 1, 0)
+                await self.tell("probe", {PROBE_STREAM: 0})
+                await self.forget({PROBE_STREAM: 0})
+                await self._redis.delete(self._stream_prefix + PROBE_STREAM, self._notes_prefix + PROBE_STREAM)
+        except Unavailable as error:
+            if is_misconfiguration(error.__cause__):
+                raise CannotStart(f"{error.message}; correct the Redis URL or the server's configuration") from None
+            raise
 
     async def kept(self, streams: Sequence[str]) -> Mapping[str, Kept]:
-        async with _mapped(), self._redis.pipeline(transaction=False) as pipeline:
+        async with self._mapped(), self._redis.pipeline(transaction=False) as pipeline:
             for stream in streams:
-                pipeline.xinfo_stream(PREFIX + stream)
-                pipeline.hgetall(NOTES_PREFIX + stream)
+                pipeline.xinfo_stream(self._stream_prefix + stream)
+                pipeline.hgetall(self._notes_prefix + stream)
             found = await pipeline.execute(raise_on_error=False)
             for one in found:
                 if isinstance(one, Exception) and not _is_not_ours(one):
@@ -125,13 +137,13 @@ class RedisStreamsBroker:
         }
 
     async def state(self, streams: Sequence[str]) -> str:
-        keys = [prefix + stream for stream in streams for prefix in (PREFIX, NOTES_PREFIX)]
-        async with _mapped():
+        keys = [prefix + stream for stream in streams for prefix in (self._stream_prefix, self._notes_prefix)]
+        async with self._mapped():
             return _text(await self._redis.eval(STATE, len(keys), *keys))
 
     async def begin(self, stream: str, writer: str, after: int) -> None:
-        key, notes = PREFIX + stream, NOTES_PREFIX + stream
-        async with _mapped(), self._redis.pipeline(transaction=True) as pipeline:
+        key, notes = self._stream_prefix + stream, self._notes_prefix + stream
+        async with self._mapped(), self._redis.pipeline(transaction=True) as pipeline:
             pipeline.delete(key, notes)
             # An entry that is gone at once leaves an empty stream that knows where it goes on.
             pipeline.xadd(key, {"": ""}, id=f"{after}-1")
@@ -141,51 +153,52 @@ class RedisStreamsBroker:
 
     async def add(self, batches: Mapping[str, tuple[int, Sequence[OutgoingEvent]]]) -> Mapping[str, int]:
         # In one transaction: who waits for several of the streams wakes up once, and finds all.
-        async with _mapped(), self._redis.pipeline(transaction=True) as pipeline:
+        async with self._mapped(), self._redis.pipeline(transaction=True) as pipeline:
             for stream, (after, events) in batches.items():
                 values = [value for event in events for value in _values(event)]
-                pipeline.eval(ADD, 1, PREFIX + stream, after, *values)
+                pipeline.eval(ADD, 1, self._stream_prefix + stream, after, *values)
             ends = await pipeline.execute()
         return dict(zip(batches, ends, strict=True))
 
     async def forget(self, upto: Mapping[str, int]) -> None:
-        async with _mapped(), self._redis.pipeline(transaction=False) as pipeline:
+        async with self._mapped(), self._redis.pipeline(transaction=False) as pipeline:
             for stream, number in upto.items():
-                pipeline.hset(NOTES_PREFIX + stream, FORGOTTEN, str(number))
-                pipeline.xtrim(PREFIX + stream, minid=f"{max(0, number - SHOWN_ROWS)}-0", approximate=True)
+                pipeline.hset(self._notes_prefix + stream, FORGOTTEN, str(number))
+                pipeline.xtrim(self._stream_prefix + stream, minid=f"{max(0, number - SHOWN_ROWS)}-0", approximate=True)
             await pipeline.execute()
 
     async def read(self, after: Mapping[str, int], count: int, seconds: float) -> Sequence[Delivery]:
-        wanted: dict[Any, Any] = {PREFIX + stream: f"{number}-1" for stream, number in after.items()}
+        wanted: dict[Any, Any] = {self._stream_prefix + stream: f"{number}-1" for stream, number in after.items()}
         # Redis ends a wait in vain late, by its `hz`: who has no time does not begin one. 0 would be for ever.
         block = int(min(seconds, BLOCK_SECONDS_MAX) * 1000) or None
-        async with _mapped(), self._redis.pipeline(transaction=False) as pipeline:
+        async with self._mapped(), self._redis.pipeline(transaction=False) as pipeline:
             pipeline.xread(wanted, count=count, block=block)
             # Asked when the wait is over: Redis does one command of a connection after the other.
             pipeline.time()
             answer, (seconds_now, micros) = await pipeline.execute()
-        return _deliveries(answer, seconds_now * 1000 + micros // 1000)
+        return _deliveries(answer, self._stream_prefix, seconds_now * 1000 + micros // 1000)
 
     async def tell(self, group: str, read: Mapping[str, int]) -> Mapping[str, int]:
-        async with _mapped(), self._redis.pipeline(transaction=False) as pipeline:
+        async with self._mapped(), self._redis.pipeline(transaction=False) as pipeline:
             for stream, number in read.items():
-                pipeline.hset(NOTES_PREFIX + stream, GROUP_PREFIX + group, str(number))
-                pipeline.hget(NOTES_PREFIX + stream, FORGOTTEN)
+                pipeline.hset(self._notes_prefix + stream, GROUP_PREFIX + group, str(number))
+                pipeline.hget(self._notes_prefix + stream, FORGOTTEN)
             answers = await pipeline.execute()
         return {stream: int(forgotten or 0) for stream, forgotten in zip(read, answers[1::2], strict=True)}
 
+    @asynccontextmanager
+    async def _mapped(self) -> AsyncIterator[None]:
+        """Translate every error of the client to Unavailable.
 
-@asynccontextmanager
-async def _mapped() -> AsyncIterator[None]:
-    """Says Unavailable, whatever the client says: nothing but the client's own work stands inside.
-
-    Besides its own errors it lets through those of sockets, of asyncio's transports and of its parser, and which ones
-    changes from release to release. A loop must outlive them all.
-    """
-    try:
-        yield
-    except Exception as error:
-        raise Unavailable(f"the broker does not do it: {error!r}", code="broker-unavailable") from error
+        Besides its own errors, redis-py lets through those of sockets, asyncio transports and its parser.
+        """
+        try:
+            yield
+        except (CannotStart, Unavailable):
+            raise
+        except Exception as error:
+            message = f"{describe(self._redis)} cannot be used: {str(error).rstrip('.') or type(error).__name__}"
+            raise Unavailable(message, code="broker-unavailable") from error
 
 
 def _text(value: bytes | str) -> str:
@@ -228,10 +241,10 @@ def _values(event: OutgoingEvent) -> tuple[str | bytes, ...]:
     return (event.id, event.type, event.source, event.subject, time, event.traceparent, event.data)
 
 
-def _deliveries(answer: Any, now_ms: int) -> list[Delivery]:
+def _deliveries(answer: Any, prefix: str, now_ms: int) -> list[Delivery]:
     """redis-py answers a list of pairs in RESP2 and a mapping in RESP3."""
     streams = answer.items() if isinstance(answer, dict) else answer or ()
-    named = ((_text(stream).removeprefix(PREFIX), entries) for stream, entries in streams)
+    named = ((_text(stream).removeprefix(prefix), entries) for stream, entries in streams)
     return [
         _delivery(stream, _number(entry), fields, now_ms)
         for stream, entries in named

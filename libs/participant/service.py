@@ -259,7 +259,7 @@ class Participant(Generic[S, P]):
 async def _broker(settings: ParticipantSettings, closing: AsyncExitStack) -> RedisStreamsBroker | None:
     if not settings.redis_url:
         return None
-    broker = RedisStreamsBroker.open(settings.redis_url)
+    broker = RedisStreamsBroker.open(settings.redis_url, settings.redis_namespace)
     closing.push_async_callback(broker.close)
     await broker.check()
     return broker

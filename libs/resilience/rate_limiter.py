@@ -11,17 +11,15 @@ from contextlib import asynccontextmanager
 from typing import Protocol
 
 from redis.asyncio import Redis
-from redis.asyncio.retry import Retry
-from redis.backoff import NoBackoff
 from redis.exceptions import RedisError
 
 from libs.kernel.errors import DockyardError, Unavailable
 from libs.resilience.rate import Policy, Verdict, decide, later, verdict
 from libs.runtime.batching import Batcher
 from libs.runtime.clock import Clock
+from libs.runtime.redis_client import open_redis
 from libs.telemetry.logs import get_logger
 
-PREFIX = "dockyard-rate:"
 # Nobody waits longer for leave to begin; and a Redis that did not give it in time is left alone for a moment.
 ANSWER_SECONDS = 0.1
 PAUSE_SECONDS = 1.0
@@ -127,11 +125,11 @@ class LocalRateLimiter:
 
 @asynccontextmanager
 async def shared_rates(
-    url: str, name: str, policies: Sequence[Policy], clock: Clock
+    url: str, namespace: str, name: str, policies: Sequence[Policy], clock: Clock
 ) -> AsyncIterator["RedisRateLimiter"]:
-    """Opens nothing yet: the first use connects."""
-    async with Redis.from_url(url, socket_connect_timeout=ANSWER_SECONDS, retry=Retry(NoBackoff(), 0)) as redis:
-        limiter = RedisRateLimiter(redis, name, policies, clock)
+    """Create a limiter whose keys start with the installation's namespace. It connects on first use."""
+    async with open_redis(url) as redis:
+        limiter = RedisRateLimiter(redis, f"{namespace}:rate:{name}", policies, clock)
         yield limiter
         await limiter.drain()
 
@@ -158,7 +156,7 @@ class RedisRateLimiter:
         self._alone_until = 0.0
         self.refusals = Refusals(clock)
         self._take = redis.register_script(TAKE)
-        self._asking: Batcher[Asked, Verdict] = Batcher(f"rates of {name}", self._ask)
+        self._asking: Batcher[Asked, Verdict] = Batcher("rate limits", self._ask)
 
     async def take(self, caller: str, cost: int = 1) -> Verdict:
         told = self.refusals.of(caller, cost)
@@ -181,7 +179,7 @@ class RedisRateLimiter:
         await self._asking.drain()
 
     async def _ask(self, asked: Sequence[Asked]) -> Sequence[Verdict | DockyardError]:
-        keys = [f"{PREFIX}{self._name}:{policy.name}:{caller}" for caller, _ in asked for policy in self._policies]
+        keys = [f"{self._name}:{policy.name}:{caller}" for caller, _ in asked for policy in self._policies]
         about = [number for policy in self._policies for number in (policy.window_us, policy.quota)]
         try:
             async with asyncio.timeout(self._answer_seconds):

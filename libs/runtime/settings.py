@@ -10,7 +10,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any, TypeVar
 
-from pydantic import Field, ValidationError, field_validator
+from pydantic import Field, ValidationError, ValidationInfo, field_validator
 from pydantic.fields import FieldInfo
 from pydantic_core import PydanticCustomError
 from pydantic_settings import BaseSettings, PydanticBaseSettingsSource, SettingsConfigDict
@@ -109,9 +109,16 @@ class ServiceSettings(DatabaseSettings):
 
     redis_url: str = Field(
         default="",
-        pattern=r"^(rediss?://.*)?$",
+        pattern=r"^((rediss?|unix)://.*)?$",
         repr=False,
         description="URL of the Redis message broker. If empty, the service publishes and consumes no events.",
+    )
+    redis_namespace: str = Field(
+        default="",
+        pattern=r"^[A-Za-z0-9._-]{0,64}$",
+        validate_default=True,
+        description="Prefix of all Redis keys, required with `REDIS_URL`. Must be the same in all services of one"
+        " installation, and differ from that of any other installation on the same Redis.",
     )
     host: str = Field(default="127.0.0.1", description="Address to listen on. `::` listens on all interfaces.")
     http_port: int = Field(ge=1, le=65535, description="Port of the REST API, its documentation and the health checks.")
@@ -145,6 +152,14 @@ class ServiceSettings(DatabaseSettings):
     failpoint: str = Field(
         default="", description="For tests only: the named point in the code at which the process kills itself."
     )
+
+    @field_validator("redis_namespace")
+    @classmethod
+    def _is_set_with_redis_url(cls, namespace: str, info: ValidationInfo) -> str:
+        # There is no default: two installations that shared it would execute each other's orders.
+        if info.data.get("redis_url") and not namespace:
+            raise PydanticCustomError("redis_namespace", "required with a Redis URL; name this installation")
+        return namespace
 
     @property
     def connections(self) -> Connections:

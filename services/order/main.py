@@ -124,13 +124,15 @@ async def build(settings: OrderSettings, safeguards: Safeguards = ALL_SAFEGUARDS
         policies = _customer_policies(settings.customer_orders_max)
         rates: RateLimiter = LocalRateLimiter(policies, clock)
         if settings.redis_url:
-            broker = RedisStreamsBroker.open(settings.redis_url)
+            broker = RedisStreamsBroker.open(settings.redis_url, settings.redis_namespace)
             closing.push_async_callback(broker.close)
             await broker.check()
             relay = Relay(database, broker, "order", clock, lambda: ordering.membership.leads("relay"))
             others.append(publishing(relay))
             loops += [relay.run, *consumers(ordering, broker)]
-            rates = await closing.enter_async_context(shared_rates(settings.redis_url, "order", policies, clock))
+            rates = await closing.enter_async_context(
+                shared_rates(settings.redis_url, settings.redis_namespace, "order", policies, clock)
+            )
         ordering.units.on_commit = teller(followers, runners, processes, others)
         yield OrderService(ordering, runners, peers, followers, rates, settings).entrances(loops)
 

@@ -12,6 +12,7 @@ from libs.messaging.broker import Publisher, Subscriber
 from libs.messaging.event import OutgoingEvent
 from libs.messaging.redis_streams import RedisStreamsBroker
 from tests.fakes.broker import MemoryBroker
+from tests.redis_keys import NAMESPACE
 from tests.waiting import HANGS_SECONDS
 
 STREAM, OTHER = "orders:order:0", "orders:order:1"
@@ -28,7 +29,7 @@ async def broker(request: pytest.FixtureRequest, clean_redis: str) -> AsyncItera
     if request.param == "memory":
         yield MemoryBroker()
         return
-    broker = RedisStreamsBroker.open(clean_redis)
+    broker = RedisStreamsBroker.open(clean_redis, NAMESPACE)
     yield broker
     await broker.close()
 

@@ -102,7 +102,7 @@ def redis_partly_lost(faulty: FaultyPlatform) -> None:
     """One stream is deleted, another one trimmed, single entries of a third are deleted."""
     redis: Any = faulty.trial.redis
     for _ in range(3):
-        streams = sorted(key for key in redis.scan_iter("dockyard:*") if redis.type(key) == b"stream")
+        streams = sorted(key for key in redis.scan_iter() if redis.type(key) == b"stream")
         for at, stream in enumerate(streams):
             if at % 3 == 0:
                 redis.delete(stream)

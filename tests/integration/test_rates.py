@@ -14,7 +14,7 @@ from redis.asyncio import Redis
 
 from dockyard.local.ports import free_port
 from libs.resilience.rate import Policy, decide, later
-from libs.resilience.rate_limiter import PREFIX, LocalRateLimiter, RedisRateLimiter
+from libs.resilience.rate_limiter import LocalRateLimiter, RedisRateLimiter
 from libs.runtime.clock import SystemClock
 from tests.fakes.manual_clock import ManualClock
 from tests.waiting import HANGS_SECONDS
@@ -128,7 +128,7 @@ def granted(url: str) -> int:
 async def test_a_clock_that_went_back_refuses_nobody_for_as_long(redis: Redis) -> None:
     policy, clock = Policy("p", 10, 1), ManualClock()
     seconds, _ = await redis.time()
-    await redis.set(f"{PREFIX}test:p:ada", (seconds + 3600) * 1_000_000)
+    await redis.set("test:p:ada", (seconds + 3600) * 1_000_000)
     local = LocalRateLimiter([policy], clock)
     local.decide("ada", 10)
     clock.advance(-3600)

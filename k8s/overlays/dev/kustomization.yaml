@@ -17,13 +17,13 @@ configMapGenerator:
   - {name: payment, behavior: merge, literals: ["DOCKYARD_PAYMENT_PSP_URL=http://psp:8109"]}
 secretGenerator:
   - name: order-secrets
-    files: [secrets/order/database_url, secrets/order/redis_url, secrets/order/card_public_key]
+    files: [secrets/order/database_url, secrets/order/redis_url, secrets/order/redis_namespace, secrets/order/card_public_key]
   - name: payment-secrets
-    files: [secrets/payment/database_url, secrets/payment/redis_url, secrets/payment/card_private_keys]
+    files: [secrets/payment/database_url, secrets/payment/redis_url, secrets/payment/redis_namespace, secrets/payment/card_private_keys]
   - name: inventory-secrets
-    files: [secrets/inventory/database_url, secrets/inventory/redis_url]
+    files: [secrets/inventory/database_url, secrets/inventory/redis_url, secrets/inventory/redis_namespace]
   - name: shipping-secrets
-    files: [secrets/shipping/database_url, secrets/shipping/redis_url]
+    files: [secrets/shipping/database_url, secrets/shipping/redis_url, secrets/shipping/redis_namespace]
   - name: psp-secrets
     files: [secrets/psp/database_url]
   - name: postgres-secrets

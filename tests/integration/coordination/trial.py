@@ -17,7 +17,7 @@ from dockyard.audit.run import audit_databases
 from dockyard.local.platform import Platform
 from dockyard.local.waiting import wait_until
 from libs.messaging.event import OutgoingEvent
-from libs.messaging.redis_streams import PREFIX
+from libs.messaging.redis_streams import STREAM_PREFIX
 from libs.messaging.streams import stream_of, streams_written
 from libs.messaging.topics import TOPICS
 from libs.runtime.clock import SystemClock
@@ -368,7 +368,9 @@ class Trial:
         found = []
         for topic in TOPICS_OF_ORDERS:
             for source in TOPICS[topic].sources:
-                entries: Any = self.redis.xrange(PREFIX + stream_of(topic, source, order_id))
+                entries: Any = self.redis.xrange(
+                    STREAM_PREFIX.format(self.platform.redis_namespace) + stream_of(topic, source, order_id)
+                )
                 found += [fields for _, fields in entries if fields[b"subject"] == order_id.encode()]
         return found
 

@@ -12,6 +12,7 @@ from tests.integration.inventory.serving import serve_inventory
 from tests.integration.participant.subjects import TRACE, heard
 from tests.neighbours import publish
 from tests.neighbours import said as said_by_others
+from tests.redis_keys import NAMESPACE
 from tests.waiting import until
 
 
@@ -122,7 +123,7 @@ async def test_what_others_hold_is_not_taken(inventory: RunningInventory) -> Non
 
 
 async def test_the_process_listens_to_orders_and_to_checkouts(inventory: RunningInventory, clean_redis: str) -> None:
-    async with serve_inventory(inventory.url, redis_url=clean_redis):
+    async with serve_inventory(inventory.url, redis_url=clean_redis, redis_namespace=NAMESPACE):
         orders = [order("o1", lamp=2), order("o2", lamp=1), order("o3", "tcc", lamp=1)]
         await publish(clean_redis, *map(said_by_others, orders))
         await until(lambda: inventory.rows("SELECT FROM deductions OFFSET 1"))

@@ -71,6 +71,13 @@ def test_secrets_are_made_once_and_are_nobody_elses(tmp_path: Path) -> None:
     assert {path: path.read_text() for path in new} == before
 
 
+def test_each_deployment_has_its_own_redis_namespace(tmp_path: Path) -> None:
+    for name in ("staging", "production"):
+        Secrets(tmp_path / name).make(SERVERS)
+        assert len({path.read_text() for path in tmp_path.glob(f"{name}/*/redis_namespace")}) == 1
+    assert len({path.read_text() for path in tmp_path.glob("*/*/redis_namespace")}) == 2
+
+
 def test_a_directory_that_others_may_read_is_closed(tmp_path: Path) -> None:
     (tmp_path / "secrets" / "tools").mkdir(parents=True)
     (tmp_path / "secrets").chmod(0o755)

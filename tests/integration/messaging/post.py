@@ -13,7 +13,7 @@ from sqlalchemy import text
 from libs.messaging.consumer import TELL_ALL_SECONDS, Consumer
 from libs.messaging.event import Delivery, OutgoingEvent
 from libs.messaging.outbox import Outbox
-from libs.messaging.redis_streams import PREFIX, RedisStreamsBroker
+from libs.messaging.redis_streams import STREAM_PREFIX, RedisStreamsBroker
 from libs.messaging.relay import LOOK_SECONDS, Relay
 from libs.messaging.stragglers import Stragglers
 from libs.messaging.streams import stream_of
@@ -21,8 +21,10 @@ from libs.runtime.clock import Clock
 from libs.runtime.connection import Connection
 from libs.runtime.database import Database
 from tests.fakes.manual_clock import ManualClock
+from tests.redis_keys import NAMESPACE
 from tests.waiting import HANGS_SECONDS
 
+PREFIX = STREAM_PREFIX.format(NAMESPACE)
 TOPIC, SOURCE = "orders", "/services/order"
 # Both read the topic "orders".
 STOCK, SHIPPING = "inventory-checkouts", "shipping-orders"
@@ -55,7 +57,7 @@ class Post:
         self.url = url
         self.clock = ImpatientClock()
         self.database = Database.open(url, 8, "test")
-        self.broker = RedisStreamsBroker.open(redis_url)
+        self.broker = RedisStreamsBroker.open(redis_url, NAMESPACE)
         self.redis = Redis.from_url(redis_url)
         # Events that cannot be digested, and what happens in an effect before anything else.
         self.poison: set[str] = set()

@@ -29,6 +29,7 @@ from tests.integration.messaging.post import (
     numbered,
     stream,
 )
+from tests.redis_keys import NAMESPACE
 
 
 async def test_what_was_written_down_arrives_once_and_in_order_at_every_group(post: Post) -> None:
@@ -83,7 +84,7 @@ async def test_a_relay_that_was_frozen_while_it_mends_a_loss_puts_no_event_in_th
         await post.deliver(STOCK)
 
     meanwhile: list[Awaitable[None]] = []
-    frozen = Relay(post.database, Frozen(post.redis), "order", post.clock)
+    frozen = Relay(post.database, Frozen(post.redis, NAMESPACE), "order", post.clock)
     await post.send(*numbered(3))
     await post.deliver()
     await post.send(*numbered(3, after=3))

@@ -9,12 +9,13 @@ import pytest
 from redis.asyncio import Redis
 
 from libs.kernel.errors import Unavailable
-from libs.messaging.redis_streams import NOTES_PREFIX, PREFIX
-from tests.integration.messaging.post import GROUPS, STOCK, Post, ids, numbered, stream
+from libs.messaging.redis_streams import NOTES_PREFIX
+from tests.integration.messaging.post import GROUPS, PREFIX, STOCK, Post, ids, numbered, stream
+from tests.redis_keys import NAMESPACE
 
 Harm = Callable[[Redis], Awaitable[object]]
 AT = stream("ord_1")
-NOTES = AT.replace(PREFIX, NOTES_PREFIX)
+NOTES = AT.replace(PREFIX, NOTES_PREFIX.format(NAMESPACE))
 
 
 async def _older_snapshot(redis: Redis) -> None:

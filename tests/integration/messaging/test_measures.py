@@ -9,6 +9,7 @@ from libs.messaging.relay import Relay
 from libs.telemetry import names
 from libs.telemetry.metrics import REGISTRY
 from tests.integration.messaging.post import SHIPPING, STOCK, Post, numbered
+from tests.redis_keys import NAMESPACE
 
 HOUR = 3600
 AGE = "UPDATE {} SET {} = now() - interval '1 hour'"
@@ -33,7 +34,7 @@ async def test_who_has_not_read_is_behind_by_the_age_of_what_comes_next(post: Po
 async def test_what_cannot_be_published_is_seen_to_grow_old(post: Post) -> None:
     await post.send(*numbered(3))
     await post.rows(AGE.format("outbox", "written_at"))
-    nowhere = RedisStreamsBroker(Redis(port=1))
+    nowhere = RedisStreamsBroker(Redis(port=1), NAMESPACE)
     with pytest.raises(Unavailable):
         await Relay(post.database, nowhere, "order", post.clock).step()
     assert behind("outbox") >= HOUR

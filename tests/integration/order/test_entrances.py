@@ -33,6 +33,7 @@ from tests.conftest import MakeDatabase
 from tests.integration.edge.serving import closed_port, serve_entrances
 from tests.integration.order.running_orders import MIGRATIONS, RunningOrders, open_orders
 from tests.neighbours import publish, said
+from tests.redis_keys import NAMESPACE
 from tests.waiting import HANGS_SECONDS, until
 
 JSON = {"Content-Type": "application/json"}
@@ -112,7 +113,7 @@ async def test_participants_ask_the_coordinator_over_grpc(url: str) -> None:
 
 
 async def test_who_waits_for_a_choreographed_order_hears_of_its_end_at_once(url: str, clean_redis: str) -> None:
-    async with served(url, redis_url=clean_redis) as (http, _), asyncio.TaskGroup() as group:
+    async with served(url, redis_url=clean_redis, redis_namespace=NAMESPACE) as (http, _), asyncio.TaskGroup() as group:
         waiting = group.create_task(post(http, "choreographed", "wait=30"))
         async with open_orders(url) as orders:
             order_id = await placed(orders)
@@ -133,11 +134,11 @@ async def test_who_waits_hears_what_another_process_made_of_the_order_and_its_pl
 
 
 async def test_its_events_reach_the_others_on_both_topics(url: str, clean_redis: str) -> None:
-    async with served(url, redis_url=clean_redis) as (http, _):
+    async with served(url, redis_url=clean_redis, redis_namespace=NAMESPACE) as (http, _):
         order_id = (await post(http, "choreographed")).json()["order_id"]
         cancel = {"Idempotency-Key": "cancel"}
         assert (await http.post(f"/v1/orders/{order_id}/cancel", headers=cancel)).status_code == 202
-        broker = RedisStreamsBroker.open(clean_redis)
+        broker = RedisStreamsBroker.open(clean_redis, NAMESPACE)
         heard: list[str] = []
         async with asyncio.timeout(HANGS_SECONDS):
             while len(heard) < 2:

@@ -21,6 +21,7 @@ from tests.integration.payment.running_payment import MIGRATIONS
 from tests.integration.payment.serving import Served, serve_payment
 from tests.integration.payment.test_entrances import CONFIRM, DO, UNDO, batch, charged_at, command, until_answered
 from tests.neighbours import publish, said
+from tests.redis_keys import NAMESPACE
 from tests.waiting import HANGS_SECONDS
 
 AT_ONCE, HOLD, PREPARE = (
@@ -242,8 +243,8 @@ async def test_a_checkout_is_charged_and_refunded_over_the_broker(
     total = kernel_pb2.Money(minor_units=4900, currency="EUR")
     checkout = events_pb2.Checkout(order_id="o1", customer_id="ada", total=total, card_token="tok_lost_response")
     database = await make_database("payment", MIGRATIONS)
-    broker = RedisStreamsBroker.open(clean_redis)
-    settings = {"redis_url": clean_redis, "resume_after_seconds": 3600.0}
+    broker = RedisStreamsBroker.open(clean_redis, NAMESPACE)
+    settings = {"redis_url": clean_redis, "redis_namespace": NAMESPACE, "resume_after_seconds": 3600.0}
     async with serve_payment(database, str(psp.base_url), **settings) as payment:
         await publish(clean_redis, said(events_pb2.StockDeducted(checkout=checkout)))
         assert await heard(broker, 1) == ["PaymentCharged"]

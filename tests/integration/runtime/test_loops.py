@@ -35,6 +35,7 @@ from services.shipping.config import ShippingSettings
 from tests.cards import PRIVATE_KEY, PUBLIC_KEY
 from tests.conftest import MakeDatabase
 from tests.integration.edge.serving import closed_port
+from tests.redis_keys import NAMESPACE
 from tests.waiting import HANGS_SECONDS
 
 AT_ONCE = RestartPolicy(first_delay_seconds=0.001, delay_seconds_max=0.001)
@@ -143,7 +144,7 @@ async def built(name: str, database_url: str, redis_url: str, port: int) -> Asyn
         **dict.fromkeys(peers, f"127.0.0.1:{port}"),
     }
     if name != "psp":
-        given["redis_url"] = redis_url
+        given |= {"redis_url": redis_url, "redis_namespace": NAMESPACE}
     if name == "payment":
         given |= {"psp_url": f"http://127.0.0.1:{port}", "card_private_keys": PRIVATE_KEY}
     if name == "order":

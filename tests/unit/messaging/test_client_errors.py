@@ -12,6 +12,7 @@ from redis.exceptions import RedisError
 from libs.kernel.errors import Unavailable
 from libs.messaging.redis_streams import RedisStreamsBroker
 from tests.integration.messaging.post import said
+from tests.redis_keys import NAMESPACE
 
 STREAM = "orders:order:0"
 
@@ -60,14 +61,14 @@ async def test_every_error_of_the_client_says_unavailable(call: str) -> None:
     assert len(errors) > 30
     for error in errors:
         with pytest.raises(Unavailable):
-            await CALLS[call](RedisStreamsBroker(Redis(connection_pool=BrokenPool(error))))
+            await CALLS[call](RedisStreamsBroker(Redis(connection_pool=BrokenPool(error)), NAMESPACE))
 
 
 @pytest.mark.parametrize("call", CALLS)
 async def test_who_is_cancelled_is_cancelled(call: str) -> None:
     with pytest.raises(asyncio.CancelledError):
-        await CALLS[call](RedisStreamsBroker(Redis(connection_pool=BrokenPool(asyncio.CancelledError()))))
+        await CALLS[call](RedisStreamsBroker(Redis(connection_pool=BrokenPool(asyncio.CancelledError())), NAMESPACE))
 
 
 async def test_a_service_starts_while_the_broker_is_away() -> None:
-    await RedisStreamsBroker(Redis(connection_pool=BrokenPool(ConnectionRefusedError()))).check()
+    await RedisStreamsBroker(Redis(connection_pool=BrokenPool(ConnectionRefusedError())), NAMESPACE).check()

@@ -57,3 +57,10 @@ def test_a_migration_needs_only_the_database_url(monkeypatch: pytest.MonkeyPatch
     set_variables(monkeypatch, DATABASE_URL=URL, HTTP_PORT="not read")
 
     assert load_database_url(LampSettings) == URL
+
+
+def test_a_redis_url_requires_a_namespace(monkeypatch: pytest.MonkeyPatch) -> None:
+    set_variables(monkeypatch, DATABASE_URL=URL, HTTP_PORT=8000, ADMIN_HTTP_PORT=8001, REDIS_URL="redis://host")
+
+    with pytest.raises(InvalidSettingsError, match="LAMP_REDIS_NAMESPACE: required with a Redis URL"):
+        load(LampSettings)
