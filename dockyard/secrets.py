@@ -179,7 +179,7 @@ class Secrets:
     def _wanted(self, service: str, owner: Login) -> Wanted:
         if owner.role != owner.database:
             raise EnvironmentProblem(f"{owner.path}: role and database have one name")
-        return Wanted(service, owner.database, owner.password, FOR_SERVICES[service].migrations)
+        return Wanted(service, owner.database, owner.password)
 
     def _readers(self, owners: Mapping[str, Login]) -> Sequence[tuple[str, Login]]:
         """By service; without those who own what they read."""

@@ -36,8 +36,6 @@ context.set_forkserver_preload(
         "tests.forked_platform",
         "dockyard.cli",
         # Imported only by who needs them.
-        "alembic.operations",
-        "alembic.script",
         "cryptography.hazmat.primitives.asymmetric.rsa",
         "pydantic.v1",
         "opentelemetry.exporter.otlp.proto.grpc.trace_exporter",

@@ -227,7 +227,7 @@ def restart(
 
     from dockyard.asking import running
     from dockyard.local.platform import Platform
-    from dockyard.local.schemas import bring_up_to_date
+    from dockyard.local.schemas import migrate_all
     from libs.kernel.errors import Invalid
 
     platform = running(home)
@@ -237,7 +237,7 @@ def restart(
         raise Invalid(f"{', '.join(sorted(unknown))} is no service; there are {', '.join(NAMES)}")
     # New code may need more than the old one, which lives with that.
     names = which or NAMES
-    uvloop.run(bring_up_to_date({name: platform.database_urls[name] for name in names}, _tell))
+    uvloop.run(migrate_all({name: platform.database_urls[name] for name in names}, _tell))
     pids = {}
     kept = platform.state.running
     for process in [one for name in names for one in platform.replicas(name) if one in kept]:

@@ -1,16 +1,13 @@
 """Each service's own database on a server: made when missing, owned by an ordinary role of its own."""
 
-import asyncio
-from collections.abc import AsyncIterator, Mapping, Sequence
+from collections.abc import AsyncIterator, Sequence
 from contextlib import asynccontextmanager
 from dataclasses import dataclass
-from pathlib import Path
 from urllib.parse import quote, urlsplit, urlunsplit
 
 import asyncpg
 
 from dockyard.local.problems import EnvironmentProblem
-from libs.runtime.migrate import needs_migration
 from libs.runtime.server_urls import WRITE_IT_SO, can_be_taken_apart
 from libs.topology import SERVICES
 
@@ -43,68 +40,45 @@ class Wanted:
     service: str
     name: str
     password: str
-    migrations: Path
-
-
-@dataclass(frozen=True, slots=True)
-class Provided:
-    """The URLs by service, and the services whose schema is not the newest."""
-
-    urls: Mapping[str, str]
-    stale: frozenset[str]
 
 
 def database_name(service: str, suffix: str) -> str:
     return f"dockyard_{service}{suffix}"
 
 
-async def provide(admin_url: str, wanted: Sequence[Wanted], correct: str = CORRECT) -> Provided:
-    """Makes what is missing; when nothing is, that costs one connection a service.
+async def provide(admin_url: str, wanted: Sequence[Wanted], correct: str = CORRECT) -> dict[str, str]:
+    """Create the missing roles and databases, and return the database URLs by service.
 
-    Raises EnvironmentProblem; `correct` is what it advises when the administrator's URL is of no use.
+    Raises:
+        EnvironmentProblem: The server cannot be used. `correct` is the advice in the message.
     """
     if not can_be_taken_apart(admin_url):
         raise EnvironmentProblem(f"the administrator's URL of PostgreSQL {WRITE_IT_SO}")
     urls = {one.service: url_of(admin_url, one.name, one.name, one.password) for one in wanted}
-    stale = await _stale(admin_url, urls, wanted, correct)
-    missing = [one for one in wanted if stale[one.service] is None]
-    if missing:
+    if missing := [one for one in wanted if not await can_be_used(urls[one.service], correct, admin_url)]:
         urls |= await _make(admin_url, missing, correct)
-        stale |= await _stale(admin_url, {one.service: urls[one.service] for one in missing}, missing, correct)
-        unusable = sorted(service for service, found in stale.items() if found is None)
-        if unusable:
-            raise EnvironmentProblem(
-                f"the databases of {', '.join(unusable)} exist but cannot be used with {_shown(admin_url)}: "
-                f"drop them, or {correct}, which has to be their owner's"
-            )
-    return Provided(urls, frozenset(service for service, found in stale.items() if found))
+    if unusable := sorted(
+        [one.service for one in missing if not await can_be_used(urls[one.service], correct, admin_url)]
+    ):
+        raise EnvironmentProblem(
+            f"the databases of {', '.join(unusable)} exist but cannot be used with {_shown(admin_url)}: "
+            f"drop them, or {correct}, which has to be their owner's"
+        )
+    return urls
 
 
-async def _stale(
-    admin_url: str, urls: Mapping[str, str], wanted: Sequence[Wanted], correct: str
-) -> dict[str, bool | None]:
-    """By service whether its schema is behind; None when its database cannot be used at all."""
-    found = await asyncio.gather(*(_is_stale(admin_url, urls[one.service], one.migrations, correct) for one in wanted))
-    return {one.service: stale for one, stale in zip(wanted, found, strict=True)}
+async def can_be_used(url: str, correct: str = CORRECT, admin_url: str = "") -> bool:
+    """Return whether the URL's role can connect to its database.
 
-
-async def _is_stale(admin_url: str, url: str, migrations: Path, correct: str) -> bool | None:
-    try:
-        return await needs_migration(url, migrations)
-    except NOT_MADE:
-        return None
-    except UNREACHABLE as error:
-        raise _unreachable(admin_url, error, correct) from None
-
-
-async def can_be_used(url: str, correct: str = CORRECT) -> bool:
-    """Whether this URL gets into its database. Raises EnvironmentProblem when there is nobody to ask."""
+    Raises:
+        EnvironmentProblem: The server cannot be reached. The message names `admin_url`, if the URL derives from one.
+    """
     try:
         connection = await asyncpg.connect(url, timeout=CONNECT_SECONDS)
     except NOT_MADE:
         return False
     except UNREACHABLE as error:
-        raise _unreachable(url, error, correct) from None
+        raise _unreachable(admin_url or url, error, correct) from None
     await connection.close()
     return True
 

@@ -16,6 +16,7 @@ from dataclasses import replace
 from functools import partial
 
 from dockyard.local import logfiles, orphans, requests, state
+from dockyard.local.databases import Wanted, database_name, provide
 from dockyard.local.home import Home
 from dockyard.local.keeper import Exits, Keeper, ProcessSpec
 from dockyard.local.options import Options
@@ -33,7 +34,8 @@ from dockyard.local.process_specs import (
     traces_endpoint,
     traces_spec,
 )
-from dockyard.local.provisioner import Provisioner, check_redis
+from dockyard.local.provisioner import check_redis, with_secrets
+from dockyard.local.schemas import migrate_all
 from dockyard.local.services import (
     at_offset,
     check_not_set,
@@ -192,13 +194,14 @@ class Supervisor:
         )
 
     async def _provide_databases(self, names: tuple[str, ...]) -> None:
-        provisioner = Provisioner(self._home, self._exits, self._report)
         suffix = (
             f"_{self._state.kept.port_offset}" if self._options.postgres_url and self._state.kept.port_offset else ""
         )
-        kept = self._secure(provisioner.with_secrets(self._state.kept, names))
-        urls = await provisioner.provide(self._state.postgres_url, names, kept.role_passwords, suffix)
-        self._remember(replace(self._state, database_urls=dict(urls)))
+        kept = self._secure(with_secrets(self._state.kept, names))
+        wanted = [Wanted(name, database_name(name, suffix), kept.role_passwords[name]) for name in names]
+        urls = await provide(self._state.postgres_url, wanted)
+        await migrate_all(urls, self._report, None if self._options.postgres_url else self._home.path)
+        self._remember(replace(self._state, database_urls=urls))
 
     async def _start_services(self, group: asyncio.TaskGroup) -> None:
         """Starts all services at once; returns when all are ready."""

@@ -10,9 +10,9 @@ from libs.runtime.database import Database
 
 MEMBERS_DDL = (
     """
-    CREATE TABLE IF NOT EXISTS members (
+    CREATE TABLE members (
         token bigint GENERATED ALWAYS AS IDENTITY PRIMARY KEY,
-        process text NOT NULL,
+        process text COLLATE "C" NOT NULL,
         expires_at timestamptz NOT NULL
     ) WITH (fillfactor = 50)
     """,

@@ -30,6 +30,7 @@ from libs.kernel.errors import CannotStart, DockyardError
 from libs.runtime import failpoints
 from libs.runtime.clock import SystemClock
 from libs.runtime.loops import KeptLoop, Loop, named
+from libs.runtime.migrate import migrate
 from libs.runtime.settings import InvalidSettingsError, ServiceSettings, load, load_database_url
 from libs.telemetry.logs import configure_logging, get_logger
 from libs.telemetry.provider import TracingConfigError, create_tracer_provider
@@ -109,7 +110,7 @@ def main(process: Process[S], arguments: Sequence[str]) -> int:
         if arguments:
             url = load_database_url(process.settings)
             configure_logging(process.name, "INFO")
-            return _run(process.name, lambda: _migrate(url, process.migrations))
+            return _run(process.name, lambda: migrate(url, process.migrations))
         settings = load(process.settings)
         configure_logging(process.name, settings.log_level)
         tracer_provider = create_tracer_provider(process.name)
@@ -123,7 +124,7 @@ def main(process: Process[S], arguments: Sequence[str]) -> int:
         tracer_provider.shutdown()
 
 
-def _run(name: str, work: Callable[[], "Awaitable[None]"]) -> int:
+def _run(name: str, work: Callable[[], Awaitable[object]]) -> int:
     async def run() -> None:
         await work()
 
@@ -143,12 +144,6 @@ def _run(name: str, work: Callable[[], "Awaitable[None]"]) -> int:
 def _say(sentence: str, code: int) -> int:
     sys.stderr.write(sentence + "\n")
     return code
-
-
-async def _migrate(url: str, directory: Path) -> None:
-    from libs.runtime.migrate import migrate  # noqa: PLC0415  (a process that serves never needs Alembic)
-
-    await migrate(url, directory)
 
 
 async def _serve(process: Process[S], settings: S) -> None:

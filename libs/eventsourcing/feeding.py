@@ -24,28 +24,15 @@ from libs.telemetry.logs import get_logger
 PROJECTIONS_DDL = (
     """
     CREATE TABLE projections (
-        name text PRIMARY KEY,
-        transaction_id xid8 NOT NULL,
+        name text COLLATE "C" PRIMARY KEY,
         sequence bigint NOT NULL
     ) WITH (fillfactor = 50)
     """,
-)
-# While events still have the ids of their transactions.
-PROJECTIONS_BY_POSITION_DDL = (
-    # In the order of numbers, a view has all up to the first event that it lacks; what it sees again changes nothing.
-    """
-    UPDATE projections
-       SET sequence = coalesce(
-               (SELECT min(events.sequence) - 1 FROM events
-                 WHERE (events.transaction_id, events.sequence) > (projections.transaction_id, projections.sequence)),
-               (SELECT max(events.sequence) FROM events), 0)
-    """,
-    "ALTER TABLE projections DROP COLUMN transaction_id",
     """
     CREATE TABLE streams_aside (
-        view text NOT NULL,
-        stream_id text NOT NULL,
-        reason text NOT NULL,
+        view text COLLATE "C" NOT NULL,
+        stream_id text COLLATE "C" NOT NULL,
+        reason text COLLATE "C" NOT NULL,
         tries int NOT NULL DEFAULT 1,
         since timestamptz NOT NULL DEFAULT now(),
         retry_at timestamptz NOT NULL,

@@ -33,7 +33,6 @@ NEWEST_NUMBER = "coalesce(pg_sequence_last_value('events_sequence_seq'), 0)"
 NEWEST = text(f"SELECT {NEWEST_NUMBER}")
 
 POSITIONS_DDL = (
-    "ALTER TABLE events DROP COLUMN transaction_id",
     "CREATE UNIQUE INDEX events_by_sequence ON events (sequence)",
     f"""
     CREATE FUNCTION announce_events() RETURNS trigger LANGUAGE plpgsql AS $$

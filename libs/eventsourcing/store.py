@@ -11,31 +11,30 @@ from typing import Any
 import msgspec
 from sqlalchemy import text
 
-from libs.eventsourcing.position import NEWEST, SETTLED, START
+from libs.eventsourcing.position import NEWEST, POSITIONS_DDL, SETTLED, START
 from libs.runtime.connection import Commits, Connection
 from libs.runtime.sql import instants, integers, texts
 
 EVENTS_DDL = (
     """
     CREATE TABLE streams (
-        stream_id text PRIMARY KEY,
+        stream_id text COLLATE "C" PRIMARY KEY,
         version int NOT NULL
     ) WITH (fillfactor = 70)
     """,
     """
     CREATE TABLE events (
-        transaction_id xid8 NOT NULL DEFAULT pg_current_xact_id(),
         sequence bigint GENERATED ALWAYS AS IDENTITY,
-        stream_id text NOT NULL,
+        stream_id text COLLATE "C" NOT NULL,
         version int NOT NULL,
-        type text NOT NULL,
+        type text COLLATE "C" NOT NULL,
         data jsonb NOT NULL,
-        traceparent text NOT NULL,
+        traceparent text COLLATE "C" NOT NULL,
         recorded_at timestamptz NOT NULL,
         PRIMARY KEY (stream_id, version)
     )
     """,
-    "CREATE UNIQUE INDEX events_in_commit_order ON events (transaction_id, sequence)",
+    *POSITIONS_DDL,
 )
 
 # Moves each stream from its expected version on and adds its events; a stream that is elsewhere by now adds nothing

@@ -1,4 +1,4 @@
-"""The tables of messaging, and how those of the first version are replaced.
+"""The tables of the transactional outbox and the inbox.
 
 A sender has `outbox` and `outbox_streams`, a reader `inbox`, `waiting_messages` and `message_actions`.
 """
@@ -8,15 +8,15 @@ OUTBOX_DDL = (
     """
     CREATE TABLE outbox (
         sequence bigint GENERATED ALWAYS AS IDENTITY PRIMARY KEY,
-        stream text NOT NULL,
+        stream text COLLATE "C" NOT NULL,
         number bigint,
-        event_id text NOT NULL,
-        topic text NOT NULL,
-        type text NOT NULL,
-        source text NOT NULL,
-        subject text NOT NULL,
+        event_id text COLLATE "C" NOT NULL,
+        topic text COLLATE "C" NOT NULL,
+        type text COLLATE "C" NOT NULL,
+        source text COLLATE "C" NOT NULL,
+        subject text COLLATE "C" NOT NULL,
         time timestamptz NOT NULL,
-        traceparent text NOT NULL,
+        traceparent text COLLATE "C" NOT NULL,
         data bytea NOT NULL,
         written_at timestamptz NOT NULL DEFAULT now()
     )
@@ -27,10 +27,10 @@ OUTBOX_DDL = (
     # another one that wrote streams of the same names to the same broker before.
     """
     CREATE TABLE outbox_streams (
-        stream text PRIMARY KEY,
+        stream text COLLATE "C" PRIMARY KEY,
         numbered bigint NOT NULL DEFAULT 0,
         read_by_all bigint NOT NULL DEFAULT 0 CHECK (read_by_all <= numbered),
-        writer text NOT NULL DEFAULT gen_random_uuid()::text
+        writer text COLLATE "C" NOT NULL DEFAULT gen_random_uuid()::text
     ) WITH (fillfactor = 50)
     """,
     # Numbers what is committed and has no number yet, the oldest first, so many at most; how many that were.
@@ -84,8 +84,8 @@ INBOX_DDL = (
     # How far each group has read each stream: moved in the transaction of the effects, so each is had once.
     """
     CREATE TABLE inbox (
-        consumer_group text NOT NULL,
-        stream text NOT NULL,
+        consumer_group text COLLATE "C" NOT NULL,
+        stream text COLLATE "C" NOT NULL,
         number bigint NOT NULL DEFAULT 0,
         PRIMARY KEY (consumer_group, stream)
     ) WITH (fillfactor = 50)
@@ -95,17 +95,17 @@ INBOX_DDL = (
     """
     CREATE TABLE waiting_messages (
         place bigint GENERATED ALWAYS AS IDENTITY PRIMARY KEY,
-        consumer_group text NOT NULL,
-        stream text NOT NULL,
+        consumer_group text COLLATE "C" NOT NULL,
+        stream text COLLATE "C" NOT NULL,
         number bigint NOT NULL,
-        event_id text NOT NULL,
-        type text NOT NULL,
-        source text NOT NULL,
-        subject text NOT NULL,
-        time text NOT NULL,
-        traceparent text NOT NULL,
+        event_id text COLLATE "C" NOT NULL,
+        type text COLLATE "C" NOT NULL,
+        source text COLLATE "C" NOT NULL,
+        subject text COLLATE "C" NOT NULL,
+        time text COLLATE "C" NOT NULL,
+        traceparent text COLLATE "C" NOT NULL,
         data bytea NOT NULL,
-        error text NOT NULL,
+        error text COLLATE "C" NOT NULL,
         failures int NOT NULL DEFAULT 0,
         parked boolean NOT NULL DEFAULT false,
         waiting_since timestamptz NOT NULL DEFAULT now()
@@ -116,10 +116,10 @@ INBOX_DDL = (
     """
     CREATE TABLE message_actions (
         action_id bigint GENERATED ALWAYS AS IDENTITY PRIMARY KEY,
-        verb text NOT NULL CHECK (verb IN ('retry', 'skip')),
-        who text NOT NULL CHECK (who <> ''),
-        why text NOT NULL CHECK (why <> ''),
-        proof text NOT NULL CHECK (proof <> '' OR verb <> 'skip'),
+        verb text COLLATE "C" NOT NULL CHECK (verb IN ('retry', 'skip')),
+        who text COLLATE "C" NOT NULL CHECK (who <> ''),
+        why text COLLATE "C" NOT NULL CHECK (why <> ''),
+        proof text COLLATE "C" NOT NULL CHECK (proof <> '' OR verb <> 'skip'),
         at timestamptz NOT NULL DEFAULT now(),
         message jsonb NOT NULL,
         data bytea NOT NULL

@@ -14,34 +14,26 @@ from libs.runtime.sql import binaries, texts
 BARRIER_DDL = (
     """
     CREATE TABLE barrier (
-        transaction_id text NOT NULL,
-        step text NOT NULL,
-        operation text NOT NULL CHECK (operation IN ('do', 'undo')),
+        transaction_id text COLLATE "C" NOT NULL,
+        step text COLLATE "C" NOT NULL,
+        operation text COLLATE "C" NOT NULL CHECK (operation IN ('do', 'undo', 'confirm')),
         fingerprint bytea NOT NULL,
         answer bytea,
-        inserted_by text NOT NULL CHECK (inserted_by IN ('do', 'undo')),
+        inserted_by text COLLATE "C" NOT NULL CHECK (inserted_by IN ('do', 'undo', 'confirm')),
         created_at timestamptz NOT NULL DEFAULT now(),
+        manner text COLLATE "C" NOT NULL DEFAULT 'at-once' CHECK (manner IN ('at-once', 'hold', 'prepare')),
         PRIMARY KEY (transaction_id, step, operation)
     ) WITH (fillfactor = 70)
     """,
-)
-
-# Effects that are held or prepared are confirmed as well, and their rows say which they were.
-CONFIRM_DDL = (
+    # Clients' idempotency keys are purged by age; transactions by the time that their ids begin with.
+    "CREATE INDEX barrier_keys_by_age ON barrier (created_at) WHERE transaction_id LIKE 'key:%'",
+    # The rows of transactions whose id is in the range (after, upto] may have been purged.
     """
-    ALTER TABLE barrier
-     DROP CONSTRAINT barrier_operation_check, DROP CONSTRAINT barrier_inserted_by_check,
-      ADD CONSTRAINT barrier_operation_check CHECK (operation IN ('do', 'undo', 'confirm')),
-      ADD CONSTRAINT barrier_inserted_by_check CHECK (inserted_by IN ('do', 'undo', 'confirm')),
-      ADD COLUMN manner text NOT NULL DEFAULT 'at-once' CHECK (manner IN ('at-once', 'hold', 'prepare'))
+    CREATE TABLE barrier_horizon (
+        after text COLLATE "C" PRIMARY KEY,
+        upto text COLLATE "C" NOT NULL
+    )
     """,
-)
-
-# What ended long ago is forgotten: callers' keys by their age, transactions by the time that their ids begin with.
-FORGETTING_DDL = (
-    "CREATE INDEX IF NOT EXISTS barrier_keys_by_age ON barrier (created_at) WHERE transaction_id LIKE 'key:%'",
-    # Of transactions with ids after the one and up to the other the barrier may have forgotten any row.
-    "CREATE TABLE IF NOT EXISTS barrier_horizon (after text PRIMARY KEY, upto text NOT NULL)",
 )
 
 

@@ -42,6 +42,7 @@ from libs.runtime.connection import Connection
 from libs.runtime.database import Database
 from libs.runtime.failpoints import declare
 from libs.runtime.lookout import PREPARED, Lookout
+from libs.runtime.migrate import check_schema
 from libs.runtime.purge import Purge
 from libs.runtime.request_context import Priority
 from libs.runtime.settings import ParticipantSettings
@@ -232,7 +233,7 @@ class Participant(Generic[S, P]):
         closing.push_async_callback(database.close)
         prompt = Database.open_prompt(settings.database_url, application_name)
         closing.push_async_callback(prompt.close)
-        await database.check_schema(self.migrations)
+        await check_schema(database, self.migrations)
         return database, prompt
 
     def _entrances(self, resources: Resources[S], service: P, loops: Sequence[Loop]) -> Entrances:

@@ -6,16 +6,14 @@ and every path below ends its transaction itself. One that is in the middle of s
 
 from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
 from contextlib import AbstractAsyncContextManager, AbstractContextManager, asynccontextmanager
-from pathlib import Path
 from urllib.parse import unquote, urlsplit
 
 import asyncpg
 from sqlalchemy import TextClause, text
 
-from libs.kernel.errors import CannotStart, InDoubt, Overloaded
+from libs.kernel.errors import InDoubt, Overloaded
 from libs.runtime.connection import Commits, Connection, Overtaken, Row, Rows, Session, Values
 from libs.runtime.database_failures import overtaken, rolled_back, telling_failures
-from libs.runtime.migrate import FOUND, UNORDERED, head, serves
 from libs.runtime.pool import Pool, PoolBusy
 from libs.runtime.request_context import current_request
 from libs.runtime.single_flight import SingleFlight
@@ -48,13 +46,7 @@ ANSWER_SECONDS = STATEMENT_TIMEOUT_MS / 1000 + 2
 CONNECT_SECONDS = 5.0
 POOL_WAIT_SECONDS = 5.0
 
-SCHEMA = text(FOUND)
-ANY_UNORDERED = text(f"SELECT EXISTS ({UNORDERED})")
 ALIVE = text("SELECT 1")
-
-
-class SchemaStale(CannotStart):
-    """The database's schema is not the one this code was written for."""
 
 
 class Database:
@@ -214,28 +206,6 @@ class Database:
         self._questions += 1
         async with self.read() as connection:
             return tuple((await connection.execute(exists(tuple(self._asked)))).one())
-
-    async def check_schema(self, migrations: Path) -> None:
-        """Returns when this code can live with the schema. Raises SchemaStale, Unavailable."""
-        wanted = head(migrations)
-        async with self.read() as connection:
-            try:
-                found, oldest = (await connection.execute(SCHEMA)).one()
-            except asyncpg.UndefinedTableError:
-                found = oldest = None
-            is_unordered = await connection.scalar(ANY_UNORDERED)
-        remedy = f"run `python -m services {migrations.parent.name} migrate`"
-        if found is not None and found > wanted and not serves(found, oldest, wanted):
-            raise SchemaStale(
-                f"the schema of database {self.name} is at {found}, which code before {oldest} cannot live with:"
-                f" start a newer version"
-            )
-        if not serves(found, oldest, wanted):
-            raise SchemaStale(
-                f"the schema of database {self.name} is at {found or 'nothing'}, this code needs {wanted}: {remedy}"
-            )
-        if is_unordered:
-            raise SchemaStale(f"database {self.name} does not sort identifiers by their bytes: {remedy}")
 
     async def close(self) -> None:
         await self._pool.close()

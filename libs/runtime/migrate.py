@@ -1,152 +1,149 @@
-"""Brings a database to the schema its service's code needs, with Alembic, one runner at a time.
+"""Schema migrations with Alembic, and the schema check at start-up.
 
-A migration adds and takes nothing away, so that the code before it goes on while it is rolled out, and can be rolled
-back to. One that does take something away says with `oldest_code` from which revision on code can live with it; the
-database remembers that.
-
-Who waits for a table keeps everybody else from it, so a migration waits for a moment only, and tries again.
+Migrations follow expand and contract. By default a migration only adds, so the previous version of a service keeps
+running on the new schema, during a rolling upgrade and after a rollback. A migration that removes something sets
+`oldest_code` to the oldest revision whose code still works. The database stores that value in the comment of the table
+`alembic_version`, because older code does not have the newer script.
 """
 
-import re
 from pathlib import Path
+
+import asyncpg
+from alembic import command
+from alembic.config import Config
+from alembic.script import ScriptDirectory
+from sqlalchemy import Connection, text
+from sqlalchemy.engine import make_url
+from sqlalchemy.exc import DBAPIError
+from sqlalchemy.ext.asyncio import AsyncEngine, create_async_engine
 
 from libs.kernel.errors import CannotStart
 from libs.runtime.clock import SystemClock
+from libs.runtime.database import Database
+from libs.runtime.database_failures import DEADLOCK, LOCK_TIMEOUT
 
-# Everybody who migrates any database of ours takes this lock first.
+# Serialises the migrations of one database.
 ADVISORY_LOCK = 0x0D0C_5CA1E
+# A statement that waits for a table lock blocks all later queries on that table, so a migration gives up early and
+# retries: for half a minute in total.
 LOCK_TIMEOUT_MS = 2000
-# Half a minute, all in all.
-LOCK_TRIES, LOCK_PAUSE_SECONDS = 10, 1.0
-_REVISION = re.compile(r'^revision = "([^"]+)"$', re.MULTILINE)
-_DOWN_REVISION = re.compile(r'^down_revision = "([^"]+)"$', re.MULTILINE)
-_OLDEST_CODE = re.compile(r'^oldest_code = "([^"]+)"$', re.MULTILINE)
-# The revision, and the oldest one whose code can live with it.
-FOUND = "SELECT version_num, obj_description('alembic_version'::regclass) FROM alembic_version"
-# Prepared transactions keep their tables until somebody decides, also over a restart of the server.
-PREPARED = "SELECT string_agg(gid, ', ') FROM pg_prepared_xacts WHERE database = current_database()"
+LOCK_ATTEMPTS = 10
+LOCK_PAUSE_SECONDS = 1.0
 
-# Identifiers are text, and pages, cursors and locks follow their order: that of their bytes. Where the database has
-# another one, for people's words, these columns do not say yet that theirs is different.
-UNORDERED = """
-    SELECT attrelid::regclass AS table_name, attname AS column_name
-      FROM pg_attribute JOIN pg_class ON pg_class.oid = attrelid
-     WHERE relkind IN ('r', 'p') AND relnamespace = current_schema()::regnamespace
-       AND atttypid = 'text'::regtype AND attcollation = '"default"'::regcollation AND NOT attisdropped
-       AND EXISTS (SELECT FROM pg_database
-                    WHERE datname = current_database()
-                      AND (datcollate NOT IN ('C', 'POSIX') OR to_jsonb(pg_database) ->> 'datlocprovider' = 'i'))
-"""
-SAY_BYTE_ORDER = f"""
-    DO $$
-    DECLARE
-        change text;
-    BEGIN
-        FOR change IN
-            SELECT format('ALTER TABLE %s %s', table_name,
-                          string_agg(format('ALTER COLUMN %I TYPE text COLLATE "C"', column_name), ', '))
-              FROM ({UNORDERED}) AS unordered GROUP BY table_name
-        LOOP
-            EXECUTE change;
-        END LOOP;
-    END
-    $$
-"""  # noqa: S608  (constants)
+_ENVIRONMENT = Path(__file__).parent / "alembic_env"
+_OLDEST_CODE = "oldest_code="
+_IS_MIGRATED = text("SELECT to_regclass('alembic_version') IS NOT NULL")
+_REVISION = text("SELECT version_num, coalesce(obj_description('alembic_version'::regclass), '') FROM alembic_version")
+_PREPARED = text("SELECT string_agg(gid, ', ') FROM pg_prepared_xacts WHERE database = current_database()")
 
 
-def head(directory: Path) -> str:
-    """The newest revision among the scripts in `directory`/versions, without importing any of them."""
-    scripts = _scripts(directory)
-    revisions = {match.group(1) for script in scripts if (match := _REVISION.search(script))}
-    parents = {match.group(1) for script in scripts if (match := _DOWN_REVISION.search(script))}
-    heads = revisions - parents
-    assert len(heads) == 1, f"{directory} has {len(heads)} heads: {sorted(heads)}"
-    return heads.pop()
+class SchemaMismatchError(CannotStart):
+    """This version of the service cannot run on the database's schema."""
 
 
-def _scripts(directory: Path) -> list[str]:
-    return [path.read_text() for path in sorted((directory / "versions").glob("[0-9]*.py"))]
+class PreReleaseSchemaError(SchemaMismatchError):
+    """The database was created before the first release. No migration leads from its schema to the current one."""
 
 
-def oldest_code(directory: Path) -> str:
-    """The oldest revision whose code can live with the newest schema."""
-    found = [match.group(1) for script in _scripts(directory) if (match := _OLDEST_CODE.search(script))]
-    return max(found, default="0001")
+async def check_schema(database: Database, directory: Path) -> None:
+    """Check that this version of a service can run on the database's schema.
 
+    Args:
+        database: The service's database.
+        directory: The service's `migrations` directory.
 
-def serves(found: str | None, oldest: str | None, wanted: str) -> bool:
-    """Whether code that was written for revision `wanted` can live with the one that was found."""
-    if found is None or found <= wanted:
-        return found == wanted
-    return oldest is not None and oldest <= wanted
-
-
-async def needs_migration(url: str, directory: Path) -> bool:
-    """Whether the database at `url` is not as `migrate` leaves it; cheap, imports no Alembic."""
-    import asyncpg  # noqa: PLC0415  (keeps the import of this module free of drivers)
-
-    connection = await asyncpg.connect(url)
-    try:
-        exists = await connection.fetchval("SELECT to_regclass('alembic_version') IS NOT NULL")
-        found, oldest = await connection.fetchrow(FOUND) if exists else (None, None)
-        is_unordered = await connection.fetchval(f"SELECT EXISTS ({UNORDERED})")
-    finally:
-        await connection.close()
-    return not serves(found, oldest, head(directory)) or is_unordered
-
-
-async def migrate(url: str, directory: Path) -> None:
-    """Upgrades the database at `url` to the newest revision, in one transaction; identifiers sort by their bytes.
-
-    One that newer code has migrated already is left as it is. Raises CannotStart while others keep its tables.
+    Raises:
+        SchemaMismatchError: The schema is older than the code, or newer and incompatible with it.
+        Unavailable: The database cannot be reached.
     """
-    import asyncpg  # noqa: PLC0415
-    from alembic.migration import MigrationContext  # noqa: PLC0415  (a service that serves never needs Alembic)
-    from alembic.operations import Operations  # noqa: PLC0415
-    from alembic.script import ScriptDirectory  # noqa: PLC0415
-    from sqlalchemy import Connection, text  # noqa: PLC0415
-    from sqlalchemy.engine import make_url  # noqa: PLC0415
-    from sqlalchemy.exc import DBAPIError  # noqa: PLC0415
-    from sqlalchemy.ext.asyncio import create_async_engine  # noqa: PLC0415
-
-    from libs.runtime.database_failures import DEADLOCK, LOCK_TIMEOUT  # noqa: PLC0415
-
-    scripts = ScriptDirectory(str(directory))
-
-    def upgrade(connection: Connection) -> None:
-        connection.execute(text("SELECT pg_advisory_xact_lock(:lock)"), {"lock": ADVISORY_LOCK})
-        connection.exec_driver_sql(f"SET LOCAL lock_timeout = {LOCK_TIMEOUT_MS}")
-        context = MigrationContext.configure(
-            connection,
-            opts={"fn": lambda revision, _: scripts._upgrade_revs("head", revision)},
+    revisions = [script.revision for script in ScriptDirectory(directory).walk_revisions()]
+    async with database.read() as connection:
+        is_migrated = await connection.scalar(_IS_MIGRATED)
+        found, comment = (await connection.execute(_REVISION)).one() if is_migrated else ("", "")
+    _reject_pre_release(database.name, found, comment, revisions)
+    if not found or found in revisions[1:]:
+        raise SchemaMismatchError(
+            f"database {database.name} has schema revision {found or 'none'}, but this version needs {revisions[0]}:"
+            f" run `python -m services {directory.parent.name} migrate`"
         )
-        if (context.get_current_revision() or "") > head(directory):
-            return
-        with Operations.context(context):
-            context.run_migrations()
-        connection.exec_driver_sql(SAY_BYTE_ORDER)
-        connection.exec_driver_sql(f"COMMENT ON TABLE alembic_version IS '{oldest_code(directory)}'")
+    if found not in revisions and comment.removeprefix(_OLDEST_CODE) not in revisions:
+        raise SchemaMismatchError(
+            f"database {database.name} has schema revision {found}, which is incompatible with this version"
+            f" ({revisions[0]}): start a newer version"
+        )
 
+
+async def migrate(url: str, directory: Path) -> bool:
+    """Upgrade a database to the newest revision, in one transaction. A newer schema is left as it is.
+
+    Args:
+        url: The database's URL.
+        directory: The service's `migrations` directory.
+
+    Returns:
+        Whether the schema was changed.
+
+    Raises:
+        PreReleaseSchemaError: The schema cannot be migrated.
+        CannotStart: Other transactions held the locks that the migration needs during every attempt.
+    """
     engine = create_async_engine(
         make_url(url).set(drivername="postgresql+asyncpg", query={}), async_creator=lambda: asyncpg.connect(url)
     )
     try:
-        for _ in range(LOCK_TRIES):
+        for _ in range(LOCK_ATTEMPTS):
             try:
                 async with engine.begin() as connection:
-                    await connection.run_sync(upgrade)
-                return
+                    return await connection.run_sync(_upgrade, directory)
             except DBAPIError as error:
                 if getattr(error.orig, "sqlstate", "") not in (LOCK_TIMEOUT, DEADLOCK):
                     raise
             await SystemClock().sleep(LOCK_PAUSE_SECONDS)
-        async with engine.connect() as connection:
-            prepared = await connection.scalar(text(PREPARED))
+        raise CannotStart(await _describe_blockers(engine))
     finally:
         await engine.dispose()
-    if prepared:
-        raise CannotStart(
-            f"prepared transactions keep tables that the new schema changes ({prepared}): "
-            "let the version before run until it has ended them"
+
+
+def _upgrade(connection: Connection, directory: Path) -> bool:
+    scripts = list(ScriptDirectory(directory).walk_revisions())  # Newest first.
+    revisions = [script.revision for script in scripts]
+    connection.execute(text("SELECT pg_advisory_xact_lock(:lock)"), {"lock": ADVISORY_LOCK})
+    connection.exec_driver_sql(f"SET LOCAL lock_timeout = {LOCK_TIMEOUT_MS}")
+    if connection.scalar(_IS_MIGRATED):
+        found, comment = connection.execute(_REVISION).one()
+        _reject_pre_release(connection.scalar(text("SELECT current_database()")), found, comment, revisions)
+        if found not in revisions[1:]:
+            return False
+    command.upgrade(_alembic_config(connection, directory), "head")
+    declared = (script.module.oldest_code for script in scripts if hasattr(script.module, "oldest_code"))
+    connection.exec_driver_sql(f"COMMENT ON TABLE alembic_version IS '{_OLDEST_CODE}{next(declared, revisions[-1])}'")
+    return True
+
+
+def _alembic_config(connection: Connection, directory: Path) -> Config:
+    config = Config(attributes={"connection": connection})
+    config.set_main_option("path_separator", "newline")
+    for option, path in (("script_location", _ENVIRONMENT), ("version_locations", directory / "versions")):
+        config.set_main_option(option, str(path).replace("%", "%%"))
+    return config
+
+
+def _reject_pre_release(database: str, found: str, comment: str, revisions: list[str]) -> None:
+    """Recognise a pre-release schema: its revision is a number that this code lacks, and it has no `oldest_code=`."""
+    if found.isdigit() and found not in revisions and not comment.startswith(_OLDEST_CODE):
+        raise PreReleaseSchemaError(
+            f"database {database} has the pre-release schema revision {found}, which cannot be migrated:"
+            " replace it with an empty database (in Compose: `docker compose down --volumes`)"
         )
-    raise CannotStart("others keep tables that the new schema changes: end their transactions (pg_stat_activity)")
+
+
+async def _describe_blockers(engine: AsyncEngine) -> str:
+    # A prepared transaction keeps its locks until its coordinator decides, even across a server restart.
+    async with engine.connect() as connection:
+        prepared = await connection.scalar(_PREPARED)
+    if prepared:
+        return (
+            f"prepared transactions lock tables that the migration changes ({prepared}):"
+            " keep the previous version running until it has ended them"
+        )
+    return "other transactions lock tables that the migration changes: end them (see pg_stat_activity)"

@@ -17,16 +17,16 @@ from libs.telemetry.logs import get_logger
 SAGA_DDL = (
     """
     CREATE TABLE sagas (
-        saga_id text PRIMARY KEY,
-        saga text NOT NULL,
+        saga_id text COLLATE "C" PRIMARY KEY,
+        saga text COLLATE "C" NOT NULL,
         version int NOT NULL,
-        status text NOT NULL DEFAULT 'running' CHECK (status IN ('running', 'undoing', 'parked', 'ended')),
+        status text COLLATE "C" NOT NULL DEFAULT 'running' CHECK (status IN ('running', 'undoing', 'parked', 'ended')),
         input jsonb NOT NULL,
-        traceparent text NOT NULL,
+        traceparent text COLLATE "C" NOT NULL,
         started_at timestamptz NOT NULL,
         updated_at timestamptz NOT NULL,
-        outcome text NOT NULL DEFAULT '',
-        parked_reason text NOT NULL DEFAULT '',
+        outcome text COLLATE "C" NOT NULL DEFAULT '',
+        parked_reason text COLLATE "C" NOT NULL DEFAULT '',
         runner bigint NOT NULL DEFAULT 0
     ) WITH (fillfactor = 70)
     """,
@@ -34,7 +34,7 @@ SAGA_DDL = (
     "CREATE INDEX sagas_parked ON sagas (updated_at) WHERE status = 'parked'",
     """
     CREATE TABLE saga_log (
-        saga_id text NOT NULL,
+        saga_id text COLLATE "C" NOT NULL,
         seq int NOT NULL,
         at timestamptz NOT NULL,
         entry jsonb NOT NULL,

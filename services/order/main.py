@@ -37,6 +37,7 @@ from libs.resilience.rate import Policy
 from libs.resilience.rate_limiter import LocalRateLimiter, RateLimiter, shared_rates
 from libs.runtime.database import Database
 from libs.runtime.lookout import Lookout
+from libs.runtime.migrate import check_schema
 from libs.runtime.request_context import Priority
 from libs.runtime.sealing import Sealer
 from services.order.adapters.availability import InventoryAvailability
@@ -86,7 +87,7 @@ async def build(settings: OrderSettings, safeguards: Safeguards = ALL_SAFEGUARDS
     async with AsyncExitStack() as closing:
         database = Database.open(settings.database_url, settings.database_pool_size, "dockyard-order")
         closing.push_async_callback(database.close)
-        await database.check_schema(MIGRATIONS)
+        await check_schema(database, MIGRATIONS)
 
         # One connection listens to the other processes. Another renews the lease, whatever else there is to do.
         meeting = Database.open(settings.database_url, 2, "dockyard-order-meeting", pool="meeting")

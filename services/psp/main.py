@@ -10,6 +10,7 @@ from libs.edge.serve import Entrances, Process
 from libs.runtime.batching import Batcher
 from libs.runtime.clock import Ids, SystemClock
 from libs.runtime.database import Database
+from libs.runtime.migrate import check_schema
 from services.psp.adapters.postgres import PostgresCharges
 from services.psp.config import PspSettings
 from services.psp.entrypoints.http import CardProcessor, Work, router
@@ -27,7 +28,7 @@ async def build(settings: PspSettings) -> AsyncIterator[Entrances]:
     async with AsyncExitStack() as closing:
         database = Database.open(settings.database_url, settings.database_pool_size, "dockyard-psp")
         closing.push_async_callback(database.close)
-        await database.check_schema(MIGRATIONS)
+        await check_schema(database, MIGRATIONS)
         store = PostgresCharges(database, Ids(clock))
         work = Work(
             Batcher("charges", store.charge, key=lambda one: one.key),

@@ -10,7 +10,7 @@ import pytest_asyncio
 from sqlalchemy import text
 
 from libs.participant.barrier import Claim, Empty, Entry, First, Key, Mismatch, Operation, Replay, Suspended, Unfinished
-from libs.participant.postgres_barrier import BARRIER_DDL, CONFIRM_DDL, FORGETTING_DDL, PostgresBarrier
+from libs.participant.postgres_barrier import BARRIER_DDL, PostgresBarrier
 from libs.runtime.connection import Overtaken
 from libs.runtime.database import Database
 from tests.conftest import MakeDatabase
@@ -70,7 +70,7 @@ class OptimisticPostgres(CommittingPostgres):
 async def postgres(make_database: MakeDatabase) -> AsyncIterator[CommittingPostgres]:
     url = await make_database("barrier")
     connection = await asyncpg.connect(url)
-    for statement in (*BARRIER_DDL, *CONFIRM_DDL, *FORGETTING_DDL):
+    for statement in BARRIER_DDL:
         await connection.execute(statement)
     await connection.close()
     database = Database.open(url, 4, "test")

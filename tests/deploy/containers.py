@@ -16,6 +16,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+from alembic.script import ScriptDirectory
 from packaging.utils import canonicalize_name
 
 from dockyard.local.waiting import wait_until
@@ -101,9 +102,8 @@ def upgraded(docker: Docker, tmp_path_factory: pytest.TempPathFactory) -> str:
         shutil.copy2(ROOT / ".env", tree / ".env")
     for service in SERVICES:
         versions = tree / "services" / service.name / "migrations" / "versions"
-        before = max(path.name[:4] for path in versions.glob("[0-9]*.py"))
-        revision = f"{int(before) + 1:04}"
-        (versions / f"{revision}_next.py").write_text(MIGRATION.format(revision=revision, before=before))
+        before = ScriptDirectory(versions.parent).get_current_head()
+        (versions / "next.py").write_text(MIGRATION.format(revision=NEXT, before=before))
     docker.build(NEXT, tree)
     return NEXT
 

@@ -13,8 +13,7 @@ from dockyard.local.services import at_offset
 from libs.eventsourcing.projection import Projector
 from libs.participant.prepared import Prepared
 from libs.runtime.clock import Ids, SystemClock
-from libs.runtime.database import Database, SchemaStale
-from libs.runtime.migrate import migrate, needs_migration
+from libs.runtime.database import Database
 from libs.saga.postgres_log import PostgresSagaLog
 from libs.topology import NAMES
 from services.inventory.adapters.queries import InventoryQueries
@@ -140,23 +139,15 @@ async def test_charges_are_paged_by_id(make_database: MakeDatabase) -> None:
 
 
 @pytest.mark.parametrize("service", NAMES)
-async def test_no_service_starts_where_identifiers_sort_as_people_do(make_database: MakeDatabase, service: str) -> None:
-    """A restored or an older database, which says nothing of the order of its columns."""
-    migrations = SERVICES[service].migrations
-    url = await make_database(service, migrations)
-    database = Database.open(url, 1, "test")
-    await database.check_schema(migrations)
-    connection = await asyncpg.connect(url)
-    sorts_as_people_do = await connection.fetchval("SELECT 'a' < 'B'")
-    await connection.execute("CREATE TABLE restored (id text PRIMARY KEY)")
+async def test_every_text_column_declares_byte_order(shared_database: MakeDatabase, service: str) -> None:
+    """Pages, cursors and lock order rely on it. Write `text COLLATE "C"` in the migration."""
+    connection = await asyncpg.connect(await shared_database(SERVICES[service].migrations))
+    undeclared = await connection.fetch(
+        """
+        SELECT table_name, column_name FROM information_schema.columns
+         WHERE table_schema = current_schema() AND data_type = 'text' AND collation_name IS DISTINCT FROM 'C'
+        """
+    )
     await connection.close()
-    if not sorts_as_people_do:
-        await database.close()
-        pytest.skip("this server was built without ICU: it sorts by bytes only")
-    with pytest.raises(SchemaStale, match="does not sort identifiers by their bytes: run"):
-        await database.check_schema(migrations)
-    assert await needs_migration(url, migrations)
-    await migrate(url, migrations)
-    await database.check_schema(migrations)
-    assert not await needs_migration(url, migrations)
-    await database.close()
+
+    assert undeclared == []

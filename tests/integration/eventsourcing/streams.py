@@ -6,20 +6,16 @@ from datetime import UTC, datetime
 
 import asyncpg
 
-from libs.eventsourcing.feeding import PROJECTIONS_BY_POSITION_DDL, PROJECTIONS_DDL
-from libs.eventsourcing.position import POSITIONS_DDL, START
+from libs.eventsourcing.feeding import PROJECTIONS_DDL
+from libs.eventsourcing.position import START
 from libs.eventsourcing.store import EVENTS_DDL, Append, Appended, NewEvent, PostgresEventStore, Stretch, WrongVersion
 from libs.runtime.database import Database
 
 NOON = datetime(2026, 1, 31, 12, tzinfo=UTC)
 
 
-FIRST_DDL = (*EVENTS_DDL, *PROJECTIONS_DDL)
-CHANGES_DDL = (*PROJECTIONS_BY_POSITION_DDL, *POSITIONS_DDL)
-
-
 async def make_schema(url: str) -> None:
-    await run(url, *FIRST_DDL, *CHANGES_DDL)
+    await run(url, *EVENTS_DDL, *PROJECTIONS_DDL)
 
 
 async def run(url: str, *statements: str) -> None:

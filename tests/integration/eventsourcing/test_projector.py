@@ -17,9 +17,8 @@ from libs.runtime.clock import SystemClock
 from libs.runtime.connection import Connection
 from libs.runtime.database import Database
 from libs.telemetry import metrics, names
-from tests.conftest import MakeDatabase
 from tests.fakes.manual_clock import ManualClock
-from tests.integration.eventsourcing.streams import CHANGES_DDL, FIRST_DDL, add, run, session, written
+from tests.integration.eventsourcing.streams import add, run, session, written
 from tests.waiting import HANGS_SECONDS, until
 
 TABLE = """
@@ -239,27 +238,6 @@ async def test_a_view_whose_table_is_missing_sets_nobody_aside(url: str, databas
     assert await view.aside() == {}
     await view.projector.step()
     assert await view.shows() == ["a 1"]
-
-
-async def test_a_view_from_before_events_had_one_order_goes_on_at_the_first_event_it_lacks(
-    make_database: MakeDatabase,
-) -> None:
-    """It had followed the ids of transactions: 10, then 15, and not yet 20."""
-    url = await make_database("older")
-    older = """
-        INSERT INTO events (transaction_id, stream_id, version, type, data, traceparent, recorded_at)
-        VALUES ('10', 'a', 1, 'Placed', '{}', '', now()), ('20', 'b', 1, 'Placed', '{}', '', now()),
-               ('15', 'c', 1, 'Placed', '{}', '', now())
-    """
-    has_seen = "INSERT INTO projections VALUES ('shown', '15', 3)"
-    shows = "INSERT INTO shown (stream_id, version, weight) VALUES ('a', 1, 1), ('c', 1, 1)"
-    await run(url, *FIRST_DDL, TABLE, older, has_seen, shows, *CHANGES_DDL)
-    database = Database.open(url, 2, "test")
-    view = View(database)
-    await add(database, "d")
-    await view.projector.step()
-    assert await view.shows() == ["a 1", "c 1", "b 1", "d 1"]
-    await database.close()
 
 
 async def test_two_processes_feed_one_view_in_turns(database: Database, view: View) -> None:

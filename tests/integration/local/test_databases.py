@@ -54,8 +54,8 @@ async def admin(postgres_server: str, unique: str) -> AsyncIterator["asyncpg.Con
 
 
 @pytest.fixture
-def wanted(unique: str, migrations: Path) -> list[Wanted]:
-    return [Wanted(name, f"{unique}_{name}", f"secret-of-{name}", migrations) for name in ("lamps", "desks")]
+def wanted(unique: str) -> list[Wanted]:
+    return [Wanted(name, f"{unique}_{name}", f"secret-of-{name}") for name in ("lamps", "desks")]
 
 
 async def ask(url: str, question: str) -> object:
@@ -71,9 +71,8 @@ async def test_each_service_owns_its_database_and_cannot_see_the_others(
 ) -> None:
     provided = await provide(postgres_server, wanted)
 
-    assert provided.stale == {"lamps", "desks"}
-    assert await ask(provided.urls["lamps"], "SELECT NOT rolsuper FROM pg_roles WHERE rolname = current_user")
-    assert await ask(provided.urls["lamps"], "SHOW lc_collate") == "C" if await _has_lc_collate(admin) else True
+    assert await ask(provided["lamps"], "SELECT NOT rolsuper FROM pg_roles WHERE rolname = current_user")
+    assert await ask(provided["lamps"], "SHOW lc_collate") == "C" if await _has_lc_collate(admin) else True
     lamps, desks = wanted
     with pytest.raises(asyncpg.InsufficientPrivilegeError):
         await asyncpg.connect(url_of(postgres_server, desks.name, lamps.name, lamps.password))
@@ -84,14 +83,14 @@ async def _has_lc_collate(admin: "asyncpg.Connection[asyncpg.Record]") -> bool:
     return bool(await admin.fetchval("SELECT EXISTS (SELECT FROM pg_settings WHERE name = 'lc_collate')"))
 
 
-async def test_what_is_there_is_left_alone_and_its_schema_is_looked_at(
+async def test_existing_databases_are_left_alone(
     admin: "asyncpg.Connection[asyncpg.Record]", postgres_server: str, wanted: list[Wanted], migrations: Path
 ) -> None:
-    urls = (await provide(postgres_server, wanted)).urls
+    urls = await provide(postgres_server, wanted)
     await migrate(urls["lamps"], migrations)
-    again = await provide(postgres_server, wanted)
-    assert again.urls == urls
-    assert again.stale == {"desks"}
+
+    assert await provide(postgres_server, wanted) == urls
+    assert await ask(urls["lamps"], "SELECT count(*) FROM lamps") == 0
 
 
 async def test_a_role_whose_password_was_lost_is_given_ours(
@@ -100,7 +99,7 @@ async def test_a_role_whose_password_was_lost_is_given_ours(
     await provide(postgres_server, wanted)
     another_home = [replace(one, password="new") for one in wanted]
     provided = await provide(postgres_server, another_home)
-    assert await ask(provided.urls["lamps"], "SELECT 1") == 1
+    assert await ask(provided["lamps"], "SELECT 1") == 1
 
 
 async def helper(admin: "asyncpg.Connection[asyncpg.Record]", postgres_server: str, name: str, rights: str) -> str:
@@ -118,8 +117,8 @@ async def test_an_administrator_who_is_no_superuser_will_do(
 ) -> None:
     url = await helper(admin, postgres_server, f"{unique}_z_admin", "CREATEDB CREATEROLE")
     provided = await provide(url, wanted)
-    await migrate(provided.urls["lamps"], migrations)
-    assert await ask(provided.urls["lamps"], "SELECT current_user::text") == f"{unique}_lamps"
+    await migrate(provided["lamps"], migrations)
+    assert await ask(provided["lamps"], "SELECT current_user::text") == f"{unique}_lamps"
 
 
 async def test_without_the_right_to_make_roles_the_urls_user_owns_the_databases(
@@ -131,9 +130,9 @@ async def test_without_the_right_to_make_roles_the_urls_user_owns_the_databases(
 ) -> None:
     url = await helper(admin, postgres_server, f"{unique}_z_maker", "CREATEDB")
     first = await provide(url, wanted)
-    await migrate(first.urls["lamps"], migrations)
-    assert await ask(first.urls["lamps"], "SELECT current_user::text") == f"{unique}_z_maker"
-    assert await provide(url, wanted) == replace(first, stale=frozenset({"desks"}))
+    await migrate(first["lamps"], migrations)
+    assert await ask(first["lamps"], "SELECT current_user::text") == f"{unique}_z_maker"
+    assert await provide(url, wanted) == first
 
 
 async def test_without_the_right_to_make_databases_it_is_said_what_to_do(

@@ -3,6 +3,7 @@
 import json
 import os
 import secrets
+import shutil
 import signal
 import subprocess
 import sys
@@ -210,6 +211,24 @@ async def test_an_instance_keeps_its_data_ports_and_passwords_and_leaves_no_proc
     await connection.close()
 
 
+async def test_a_pre_release_data_directory_is_refused(own: Platform) -> None:
+    own.up(PSP_ONLY)
+    connection = await asyncpg.connect(own.database_urls["psp"])
+    await connection.execute(
+        "UPDATE alembic_version SET version_num = '0001'; COMMENT ON TABLE alembic_version IS NULL"
+    )
+    await connection.close()
+    own.down()
+
+    with pytest.raises(
+        EnvironmentProblem, match="pre-release version, which cannot be migrated: delete that directory"
+    ):
+        own.up(PSP_ONLY)
+
+    shutil.rmtree(own.home.path)
+    own.up(Options(port_offset=own_offset(3), services=("psp",)))
+
+
 def test_two_instances_run_side_by_side(own: Platform, alone: tuple[Platform, Options]) -> None:
     other, options = alone
     own.up(PSP_ONLY)
@@ -268,6 +287,7 @@ def test_a_tethered_instance_ends_with_its_starter(alone: tuple[Platform, Option
     platform, options = alone
     fields = {name: getattr(options, name) for name in ("port_offset", "services", "postgres_url", "redis_url")}
     starter = f"""
+import shutil
 import signal
 from pathlib import Path
 from dockyard.local.options import Options

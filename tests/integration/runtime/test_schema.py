@@ -6,8 +6,9 @@ import asyncpg
 import pytest
 
 from libs.kernel.errors import CannotStart
-from libs.runtime.database import Database, SchemaStale
-from libs.runtime.migrate import migrate, needs_migration
+from libs.runtime.database import Database
+from libs.runtime.migrate import PreReleaseSchemaError, SchemaMismatchError, check_schema, migrate
+from services.psp.main import MIGRATIONS
 from tests.conftest import MakeDatabase
 
 SCRIPT = """
@@ -41,8 +42,7 @@ async def test_code_lives_with_a_newer_schema_and_leaves_it_alone(make_database:
     url = await make_database("lamps")
     await migrate(url, after)
 
-    assert not await needs_migration(url, before)
-    await migrate(url, before)
+    assert not await migrate(url, before)
 
     assert await _revision(url) == "0002"
     await _check(url, before)
@@ -54,7 +54,7 @@ async def test_code_is_told_when_something_it_needs_is_gone(make_database: MakeD
     url = await make_database("lamps")
     await migrate(url, code(tmp_path / "after", 3, rule='oldest_code = "0002"'))
 
-    with pytest.raises(SchemaStale, match="at 0003, which code before 0002 cannot live with: start a newer version"):
+    with pytest.raises(SchemaMismatchError, match=r"revision 0003, which is incompatible .*: start a newer version"):
         await _check(url, before)
     await _check(url, code(tmp_path / "between", 2))
 
@@ -62,14 +62,32 @@ async def test_code_is_told_when_something_it_needs_is_gone(make_database: MakeD
 async def test_an_older_schema_is_migrated_first(make_database: MakeDatabase, tmp_path: Path) -> None:
     after = code(tmp_path / "after", 2)
     url = await make_database("lamps")
-    with pytest.raises(SchemaStale, match="is at nothing, this code needs 0002"):
+    with pytest.raises(SchemaMismatchError, match="revision none, but this version needs 0002"):
         await _check(url, after)
 
     await migrate(url, code(tmp_path / "before", 1))
 
-    assert await needs_migration(url, after)
-    with pytest.raises(SchemaStale, match="is at 0001, this code needs 0002: run"):
+    with pytest.raises(SchemaMismatchError, match="revision 0001, but this version needs 0002: run"):
         await _check(url, after)
+
+    assert await migrate(url, after)
+    assert not await migrate(url, after)
+    await _check(url, after)
+
+
+@pytest.mark.parametrize(("revision", "comment"), [("0001", "NULL"), ("0001", "'0001'"), ("0010", "'0007'")])
+async def test_a_pre_release_database_is_refused(revision: str, comment: str, make_database: MakeDatabase) -> None:
+    url = await make_database("old")
+    connection = await asyncpg.connect(url)
+    await connection.execute(
+        f"CREATE TABLE alembic_version AS SELECT text '{revision}' AS version_num;"
+        f"COMMENT ON TABLE alembic_version IS {comment}"
+    )
+    await connection.close()
+
+    for use in (migrate, _check):
+        with pytest.raises(PreReleaseSchemaError, match="cannot be migrated: replace it with an empty database"):
+            await use(url, MIGRATIONS)
 
 
 @pytest.mark.parametrize("is_prepared", [True, False])
@@ -99,7 +117,7 @@ async def test_a_migration_waits_for_nobody_for_long(
 async def _check(url: str, migrations: Path) -> None:
     database = Database.open(url, 1, "test")
     try:
-        await database.check_schema(migrations)
+        await check_schema(database, migrations)
     finally:
         await database.close()
 

@@ -19,7 +19,7 @@ SERVICE = """
 import asyncio, os, resource, signal, sys
 from contextlib import asynccontextmanager
 from pathlib import Path
-from libs.runtime.database import SchemaStale
+from libs.runtime.migrate import SchemaMismatchError
 from libs.edge.http import create_admin_app, create_app
 from libs.edge.serve import Entrances, Process, main
 from libs.runtime.settings import ServiceSettings
@@ -76,7 +76,7 @@ def run(loop: str, before: str = "true") -> "subprocess.CompletedProcess[str]":
     ("error", "code", "sentence"),
     [
         ("RuntimeError('TCPTransport closed')", 0, ""),
-        ("SchemaStale('the schema is old: migrate it')", 3, "lamp cannot start: the schema is old: migrate it"),
+        ("SchemaMismatchError('the schema is old: migrate it')", 3, "lamp cannot start: the schema is old: migrate it"),
         ("MemoryError()", 1, "lamp cannot go on: it was refused memory; give it more, or less to do at once"),
     ],
 )
@@ -169,7 +169,8 @@ def test_a_leaving_process_gets_no_new_connections_while_its_port_is_still_open(
 
 def test_a_process_may_have_more_open_than_a_shell_gives_it() -> None:
     done = serve(
-        "SchemaStale(str(resource.getrlimit(resource.RLIMIT_NOFILE)))", before="ulimit -Sn 256 && ulimit -Hn 300"
+        "SchemaMismatchError(str(resource.getrlimit(resource.RLIMIT_NOFILE)))",
+        before="ulimit -Sn 256 && ulimit -Hn 300",
     )
     assert "lamp cannot start: (300, 300)\n" in done.stderr
 

@@ -16,7 +16,7 @@ from dockyard.local.account import server_account
 from libs.kernel.errors import Unavailable
 from libs.runtime.clock import SystemClock
 from libs.runtime.database import Database
-from libs.runtime.migrate import migrate, needs_migration
+from libs.runtime.migrate import check_schema, migrate
 from libs.topology import HOST
 from services.psp.main import MIGRATIONS
 from tests.servers import own_postgres
@@ -58,10 +58,9 @@ def secretive(server_directory: Path, certificate: Path) -> Iterator[str]:
 
 async def test_a_url_may_ask_for_the_servers_certificate(secretive: str, certificate: Path) -> None:
     url = f"{secretive}?sslmode=verify-full&sslrootcert={certificate}"
-    assert await needs_migration(url, MIGRATIONS)
     await migrate(url, MIGRATIONS)
     database = Database.open(url, 1, "test")
-    await database.check_schema(MIGRATIONS)
+    await check_schema(database, MIGRATIONS)
     async with database.read() as connection:
         assert await connection.scalar(IS_SECRET)
     await database.close()

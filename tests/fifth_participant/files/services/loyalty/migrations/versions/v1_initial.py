@@ -3,20 +3,18 @@
 from alembic import op
 
 from libs.messaging.schema import INBOX_DDL, OUTBOX_DDL
-from libs.participant.postgres_barrier import BARRIER_DDL, CONFIRM_DDL, FORGETTING_DDL
+from libs.participant.postgres_barrier import BARRIER_DDL
 
-revision = "0001"
+revision = "v1"
 down_revision = None
-branch_labels = None
-depends_on = None
 
 LOYALTY_DDL = (
     """
     CREATE TABLE awards (
-        transaction_id text PRIMARY KEY,
-        customer_id text NOT NULL,
+        transaction_id text COLLATE "C" PRIMARY KEY,
+        customer_id text COLLATE "C" NOT NULL,
         points bigint NOT NULL CHECK (points >= 0),
-        status text NOT NULL CHECK (status IN ('held', 'awarded', 'taken-back')),
+        status text COLLATE "C" NOT NULL CHECK (status IN ('held', 'awarded', 'taken-back')),
         lease_until timestamptz,
         CHECK ((status = 'held') = (lease_until IS NOT NULL))
     ) WITH (fillfactor = 85)
@@ -27,6 +25,6 @@ LOYALTY_DDL = (
 
 
 def upgrade() -> None:
-    for statements in (OUTBOX_DDL, INBOX_DDL, BARRIER_DDL, CONFIRM_DDL, FORGETTING_DDL, LOYALTY_DDL):
+    for statements in (OUTBOX_DDL, INBOX_DDL, BARRIER_DDL, LOYALTY_DDL):
         for statement in statements:
             op.execute(statement)

@@ -1,0 +1,123 @@
+"""The initial schema: event store, sagas, read models, operator actions, outbox, inbox and barrier."""
+
+from alembic import op
+
+from libs.coordination.postgres_leases import MEMBERS_DDL
+from libs.eventsourcing.feeding import PROJECTIONS_DDL
+from libs.eventsourcing.store import EVENTS_DDL
+from libs.messaging.schema import INBOX_DDL, OUTBOX_DDL
+from libs.participant.postgres_barrier import BARRIER_DDL
+from libs.saga.postgres_log import SAGA_DDL
+
+revision = "v1"
+down_revision = None
+
+READ_MODELS_DDL = (
+    """
+    CREATE TABLE order_view (
+        order_id text COLLATE "C" PRIMARY KEY,
+        customer_id text COLLATE "C" NOT NULL,
+        status text COLLATE "C" NOT NULL,
+        reason text COLLATE "C" NOT NULL,
+        coordination text COLLATE "C" NOT NULL,
+        lines jsonb NOT NULL,
+        total_minor bigint NOT NULL,
+        currency text COLLATE "C" NOT NULL,
+        ship_to jsonb NOT NULL,
+        placed_at timestamptz NOT NULL,
+        updated_at timestamptz NOT NULL,
+        version int NOT NULL
+    ) WITH (fillfactor = 80)
+    """,
+    # Order ids sort by time: newest first is a backward scan of either index.
+    "CREATE INDEX order_view_by_customer ON order_view (customer_id, order_id)",
+    """
+    CREATE TABLE catalogue (
+        sku text COLLATE "C" PRIMARY KEY,
+        name text COLLATE "C" NOT NULL,
+        price_minor bigint NOT NULL,
+        currency text COLLATE "C" NOT NULL,
+        revision bigint NOT NULL,
+        available bigint,
+        available_at timestamptz
+    )
+    """,
+)
+
+CHOREOGRAPHIES_DDL = (
+    """
+    CREATE TABLE choreographies (
+        order_id text COLLATE "C" PRIMARY KEY,
+        traceparent text COLLATE "C" NOT NULL,
+        status text COLLATE "C" NOT NULL CHECK (status IN ('running', 'withdrawn', 'parked', 'ended')),
+        started_at timestamptz NOT NULL,
+        moved_at timestamptz NOT NULL,
+        deadline_at timestamptz NOT NULL,
+        last_event text COLLATE "C" NOT NULL DEFAULT '',
+        parked_reason text COLLATE "C" NOT NULL DEFAULT '',
+        CONSTRAINT choreographies_parked_why CHECK ((status = 'parked') = (parked_reason <> ''))
+    ) WITH (fillfactor = 70)
+    """,
+    "CREATE INDEX choreographies_due ON choreographies (deadline_at) WHERE status IN ('running', 'withdrawn')",
+    # The participants' events of each checkout, and its parking. The order's own events are in its stream.
+    """
+    CREATE TABLE choreography_log (
+        order_id text COLLATE "C" NOT NULL,
+        number bigint GENERATED ALWAYS AS IDENTITY,
+        at timestamptz NOT NULL,
+        event text COLLATE "C" NOT NULL,
+        detail text COLLATE "C" NOT NULL,
+        PRIMARY KEY (order_id, number)
+    )
+    """,
+)
+
+OPERATIONS_DDL = (
+    """
+    CREATE TABLE operator_actions (
+        action_id text COLLATE "C" PRIMARY KEY,
+        idempotency_key text COLLATE "C" NOT NULL,
+        fingerprint bytea NOT NULL,
+        transaction_id text COLLATE "C" NOT NULL,
+        verb text COLLATE "C" NOT NULL CHECK (verb IN ('retry', 'skip', 'compensate', 'end')),
+        step text COLLATE "C" NOT NULL,
+        who text COLLATE "C" NOT NULL CHECK (who <> ''),
+        why text COLLATE "C" NOT NULL CHECK (why <> ''),
+        proof text COLLATE "C" NOT NULL CHECK (proof <> '' OR verb <> 'skip'),
+        outcome text COLLATE "C" NOT NULL,
+        refused boolean NOT NULL,
+        at timestamptz NOT NULL,
+        forced boolean NOT NULL DEFAULT false,
+        records text COLLATE "C" NOT NULL DEFAULT ''
+    )
+    """,
+    "CREATE INDEX operator_actions_by_transaction ON operator_actions (transaction_id, action_id)",
+    # A rejected action does not use up its idempotency key.
+    "CREATE UNIQUE INDEX operator_actions_once ON operator_actions (idempotency_key) WHERE NOT refused",
+    """
+    CREATE UNIQUE INDEX operator_actions_refused ON operator_actions (idempotency_key, fingerprint, outcome)
+     WHERE refused
+    """,
+    # For the operators' lists. The last predicate refers only to a column that never changes, which keeps updates of
+    # the view cheap.
+    "CREATE INDEX sagas_parked_by_id ON sagas (saga_id) WHERE status = 'parked'",
+    "CREATE INDEX choreographies_by_id ON choreographies (order_id) WHERE status <> 'ended'",
+    "CREATE INDEX order_view_naive ON order_view (order_id) WHERE coordination = 'naive'",
+)
+
+
+def upgrade() -> None:
+    for statements in (
+        EVENTS_DDL,
+        PROJECTIONS_DDL,
+        SAGA_DDL,
+        MEMBERS_DDL,
+        OUTBOX_DDL,
+        INBOX_DDL,
+        BARRIER_DDL,
+        READ_MODELS_DDL,
+        CHOREOGRAPHIES_DDL,
+        OPERATIONS_DDL,
+    ):
+        for statement in statements:
+            op.execute(statement)

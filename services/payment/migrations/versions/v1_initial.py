@@ -1,0 +1,84 @@
+"""The initial schema: accounts, payments, the ledger, outbox, inbox and barrier."""
+
+from alembic import op
+
+from libs.messaging.schema import INBOX_DDL, OUTBOX_DDL
+from libs.participant.postgres_barrier import BARRIER_DDL
+
+revision = "v1"
+down_revision = None
+
+PAYMENT_DDL = (
+    """
+    CREATE TABLE accounts (
+        account_id text COLLATE "C" PRIMARY KEY,
+        name text COLLATE "C" NOT NULL,
+        opened_at timestamptz NOT NULL DEFAULT now()
+    )
+    """,
+    # `refund_wanted`: a refund was requested while the charge was in flight. `announced`: the outcome is published.
+    """
+    CREATE TABLE payments (
+        payment_id text COLLATE "C" PRIMARY KEY,
+        transaction_id text COLLATE "C" NOT NULL,
+        step text COLLATE "C" NOT NULL,
+        account_id text COLLATE "C" NOT NULL REFERENCES accounts,
+        amount_minor bigint NOT NULL CHECK (amount_minor > 0),
+        currency text COLLATE "C" NOT NULL,
+        card_token text COLLATE "C" NOT NULL,
+        status text COLLATE "C" NOT NULL CHECK (status IN (
+            'charging', 'authorising', 'authorised', 'capturing', 'charged', 'declined',
+            'voiding', 'voided', 'refunding', 'refunded')),
+        created_at timestamptz NOT NULL,
+        decline_code text COLLATE "C" NOT NULL DEFAULT '',
+        processor_reference text COLLATE "C" NOT NULL DEFAULT '',
+        refund_wanted boolean NOT NULL DEFAULT false,
+        lease_until timestamptz,
+        announced boolean NOT NULL DEFAULT false,
+        UNIQUE (transaction_id, step),
+        CONSTRAINT payments_authorised_until
+            CHECK ((status IN ('authorising', 'authorised')) = (lease_until IS NOT NULL))
+    ) WITH (fillfactor = 70)
+    """,
+    """
+    CREATE INDEX payments_unfinished ON payments (created_at)
+     WHERE status IN ('charging', 'authorising', 'capturing', 'voiding', 'refunding')
+    """,
+    "CREATE INDEX payments_authorised ON payments (lease_until) WHERE status = 'authorised'",
+    # The double-entry ledger. One statement writes both postings of an entry, and the audit checks that every entry
+    # sums to zero; a deferred constraint trigger for that doubled the cost of an entry (25 µs more). Balances are
+    # computed as sums, so there is no hot row.
+    """
+    CREATE TABLE postings (
+        posting_id bigint GENERATED ALWAYS AS IDENTITY PRIMARY KEY,
+        entry_id text COLLATE "C" NOT NULL,
+        account text COLLATE "C" NOT NULL,
+        amount_minor bigint NOT NULL CHECK (amount_minor <> 0),
+        currency text COLLATE "C" NOT NULL,
+        memo text COLLATE "C" NOT NULL,
+        payment_id text COLLATE "C" NOT NULL REFERENCES payments,
+        posted_at timestamptz NOT NULL DEFAULT now(),
+        UNIQUE (entry_id, account)
+    )
+    """,
+    "CREATE INDEX postings_by_account ON postings (account, posting_id)",
+    # Events to publish as soon as the payment provider has settled a charge or refund.
+    """
+    CREATE TABLE owed_events (
+        transaction_id text COLLATE "C" NOT NULL,
+        step text COLLATE "C" NOT NULL,
+        operation text COLLATE "C" NOT NULL CHECK (operation IN ('do', 'undo')),
+        cause text COLLATE "C" NOT NULL,
+        data bytea NOT NULL,
+        traceparent text COLLATE "C" NOT NULL,
+        owed_since timestamptz NOT NULL DEFAULT now(),
+        PRIMARY KEY (transaction_id, step, operation)
+    )
+    """,
+)
+
+
+def upgrade() -> None:
+    for statements in (OUTBOX_DDL, INBOX_DDL, BARRIER_DDL, PAYMENT_DDL):
+        for statement in statements:
+            op.execute(statement)

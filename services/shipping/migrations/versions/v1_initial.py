@@ -1,0 +1,63 @@
+"""The initial schema: carriers, their capacity, shipments, outbox, inbox and barrier."""
+
+from alembic import op
+
+from libs.messaging.schema import INBOX_DDL, OUTBOX_DDL
+from libs.participant.postgres_barrier import BARRIER_DDL
+
+revision = "v1"
+down_revision = None
+
+SHIPPING_DDL = (
+    """
+    CREATE TABLE carriers (
+        carrier_id text COLLATE "C" PRIMARY KEY,
+        name text COLLATE "C" NOT NULL
+    )
+    """,
+    """
+    CREATE TABLE carrier_zones (
+        carrier_id text COLLATE "C" NOT NULL REFERENCES carriers,
+        zone text COLLATE "C" NOT NULL,
+        parcels_per_day int NOT NULL CHECK (parcels_per_day >= 0),
+        PRIMARY KEY (carrier_id, zone)
+    )
+    """,
+    """
+    CREATE TABLE capacity_days (
+        carrier_id text COLLATE "C" NOT NULL,
+        zone text COLLATE "C" NOT NULL,
+        ship_date date NOT NULL,
+        booked int NOT NULL CHECK (booked >= 0),
+        promised int NOT NULL,
+        CONSTRAINT capacity_days_promised CHECK (booked <= promised),
+        PRIMARY KEY (carrier_id, zone, ship_date),
+        FOREIGN KEY (carrier_id, zone) REFERENCES carrier_zones
+    ) WITH (fillfactor = 20)
+    """,
+    """
+    CREATE TABLE shipments (
+        shipment_id text COLLATE "C" PRIMARY KEY,
+        transaction_id text COLLATE "C" NOT NULL UNIQUE,
+        carrier_id text COLLATE "C" NOT NULL,
+        zone text COLLATE "C" NOT NULL,
+        ship_date date NOT NULL,
+        parcels int NOT NULL,
+        address jsonb NOT NULL,
+        status text COLLATE "C" NOT NULL CHECK (status IN ('held', 'booked', 'released', 'dispatched', 'cancelled')),
+        label text COLLATE "C" NOT NULL,
+        booked_at timestamptz NOT NULL,
+        lease_until timestamptz,
+        CONSTRAINT shipments_held_until CHECK ((status = 'held') = (lease_until IS NOT NULL))
+    ) WITH (fillfactor = 85)
+    """,
+    # Only a hold has a lease, so this index need not refer to the status, and a change of status alone can be a
+    # heap-only update.
+    "CREATE INDEX shipments_held ON shipments (lease_until) WHERE lease_until IS NOT NULL",
+)
+
+
+def upgrade() -> None:
+    for statements in (OUTBOX_DDL, INBOX_DDL, BARRIER_DDL, SHIPPING_DDL):
+        for statement in statements:
+            op.execute(statement)
