@@ -211,7 +211,7 @@ bench: $(CLI) ## Measure finished orders per second, latency and CPU per order
 	$(BIN)/dockyard bench $(ARGS)
 
 .PHONY: bench-attacks
-bench-attacks: $(STAMP) ## Measure what an ordinary caller notices of a hostile one; ARGS=unread names some attacks
+bench-attacks: $(STAMP) ## Measure what an ordinary caller notices of a hostile one; ARGS=headers names some attacks
 	$(BIN)/python -m tests.attacks $(ARGS)
 
 .PHONY: bench-traces

@@ -61,7 +61,6 @@ NULL_OBJECTS: Mapping[str, Mapping[str, Any]] = {
     "limit": {},
     "rates": {},
     # Still disabled through `libs.runtime.ablation`.
-    "patience": {},
 }
 
 

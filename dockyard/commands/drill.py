@@ -20,7 +20,6 @@ SAYS = {
     "breaker": "Let the card processor take every request and answer none.",
     "retry-storm": "Let every payment fail, and everybody ask again.",
     "metastable": "Send a short rush of customers who come back for what they did not get.",
-    "slow-client": "Hold thousands of connections and streams without using them.",
     "noisy-neighbour": "Let one customer order more than the platform can do.",
     "rolling-restart": "Give every service a new process while customers order.",
     "kill": "Kill one process after the other, of services that have two.",

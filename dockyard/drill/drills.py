@@ -11,7 +11,6 @@ from dockyard.drill.overload import OVERLOAD
 from dockyard.drill.recovery import RECOVERY
 from dockyard.drill.retry_storm import RETRY_STORM
 from dockyard.drill.rolling_restart import ROLLING_RESTART
-from dockyard.drill.slow_client import SLOW_CLIENT
 
 DRILLS: Mapping[str, Drill] = {
     one.name: one
@@ -20,7 +19,6 @@ DRILLS: Mapping[str, Drill] = {
         BREAKER,
         RETRY_STORM,
         METASTABLE,
-        SLOW_CLIENT,
         NOISY_NEIGHBOUR,
         ROLLING_RESTART,
         KILL,

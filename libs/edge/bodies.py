@@ -1,23 +1,16 @@
-"""What a request's body may be, before and while it becomes objects: small, plain JSON, and strictly of its types."""
+"""Base classes for request and response bodies, and a route class that parses JSON strictly."""
 
 import json
-import re
-from collections.abc import Callable, Coroutine
-from typing import Annotated, Any
+from collections.abc import Callable, Coroutine, Iterable
+from typing import Annotated, Any, Self
 
-from fastapi import Request, Response
-from fastapi.exceptions import RequestValidationError
-from fastapi.routing import APIRoute, _effective_route_context_var
+from fastapi import HTTPException, Request, Response
+from fastapi.routing import APIRoute
 from pydantic import BaseModel, ConfigDict, StringConstraints
-from starlette.exceptions import HTTPException
 
-from libs.edge.short_way import short_way
 from libs.kernel.errors import Invalid
 from libs.kernel.fields import FIELDS
 
-# Everybody waits while a body is read: a few milliseconds with these limits. The largest order has 100 lines, 10 KiB;
-# routes that take more say so by `max_body_size`.
-BYTES_MAX = 64 * 1024
 # No object of ours has more fields than this, by far. Each one too many would cost an error of its own.
 KEYS_MAX = 32
 # 1,000 products with their prices have 2,001.
@@ -33,6 +26,17 @@ class Body(BaseModel):
     """A request's body, or a part of it: no field that we do not know, no text for a number."""
 
     model_config = ConfigDict(extra="forbid", strict=True)
+
+
+class ResponseBody(BaseModel):
+    """A response body, or a part of one. `model_validate` accepts any object that has its fields as attributes."""
+
+    model_config = ConfigDict(from_attributes=True)
+
+    @classmethod
+    def from_each(cls, objects: Iterable[object]) -> list[Self]:
+        """Convert each of the objects to this model."""
+        return [cls.model_validate(one) for one in objects]
 
 
 def limits(field: str) -> StringConstraints:
@@ -91,48 +95,24 @@ def _constant(name: str) -> Any:
     raise Invalid(f"{name} is not JSON", code=UNREADABLE)
 
 
-class _Strict(Request):
-    """A request whose body is read by `read_json`. Of what is raised here the framework keeps only its own errors."""
+class _StrictJsonRequest(Request):
+    """A request whose body is parsed by `read_json`."""
 
     async def json(self) -> Any:
         try:
             return read_json(await self.body())
         except Invalid as error:
+            # FastAPI replaces any other exception by a generic message.
             raise HTTPException(400, error.message) from None
 
 
 class Route(APIRoute):
-    """A route whose bodies are read strictly."""
+    """A route class that rejects ambiguous JSON (duplicate keys, NaN) and JSON that is expensive to validate."""
 
     def get_route_handler(self) -> Callable[[Request], Coroutine[Any, Any, Response]]:
-        handle, takes_body = super().get_route_handler(), self.body_field is not None
-        # Whoever includes a router may ask for more than its routes do, of everybody: who they are, for instance.
-        find, answer = short_way(_effective_route_context_var.get() or self), self.endpoint
-        known = {parameter.alias for parameter in self.dependant.query_params}
-        bytes_max = self.max_body_size or BYTES_MAX
+        handler = super().get_route_handler()
 
-        async def strictly(request: Request) -> Response:
-            if unknown := request.query_params.keys() - known:
-                raise RequestValidationError([_unknown(name) for name in sorted(unknown)])
-            read = _Strict(request.scope, request.receive)
-            if takes_body and (body := await read.body()):
-                if len(body) > bytes_max:
-                    raise HTTPException(413, f"a body has at most {bytes_max} bytes here")
-                if not _is_json(read):
-                    raise HTTPException(415, "a body is JSON: say so with Content-Type: application/json")
-            is_overridden = bool(request.app.dependency_overrides)
-            if find is not None and not is_overridden and (found := await find(read)) is not None:
-                answered: Response = await answer(**found)
-                return answered
-            return await handle(read)
+        async def strict_handler(request: Request) -> Response:
+            return await handler(_StrictJsonRequest(request.scope, request.receive))
 
-        return strictly
-
-
-def _unknown(name: str) -> dict[str, Any]:
-    return {"type": "extra_forbidden", "loc": ("query", name), "msg": "there is no such parameter"}
-
-
-def _is_json(request: Request) -> bool:
-    kind = request.headers.get("content-type", "").partition(";")[0].strip().lower()
-    return kind == "application/json" or re.fullmatch(r"application/[^/]+\+json", kind) is not None
+        return strict_handler

@@ -3,9 +3,9 @@
 import hashlib
 import os
 import re
-from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Iterable, Sequence
 from contextlib import nullcontext
-from functools import cached_property, lru_cache
+from functools import lru_cache
 from typing import Annotated, Any
 
 import msgspec
@@ -15,10 +15,10 @@ from fastapi.routing import iter_route_contexts
 from pydantic import BaseModel
 from starlette.exceptions import HTTPException
 from starlette.requests import ClientDisconnect
-from starlette.types import ASGIApp, Message, Receive, Scope, Send
+from starlette.types import ASGIApp, Lifespan, Message, Receive, Scope, Send
 
-from libs.edge.admission import OPERATIONS, request_priority, waited_seconds
-from libs.edge.http_conventions import HttpConventions
+from libs.edge.http_conventions import HttpConventions, route_path
+from libs.edge.http_limits import MAX_BODY_BYTES
 from libs.edge.openapi import complete
 from libs.edge.pages import LINKS, Links, pages
 from libs.edge.problems import (
@@ -33,7 +33,7 @@ from libs.kernel.errors import DockyardError, Unavailable
 from libs.kernel.fields import FIELDS
 from libs.runtime import behind
 from libs.runtime.clock import SystemClock
-from libs.runtime.request_context import NOBODY, REQUEST, Priority, RequestContext, serving
+from libs.runtime.request_context import NOBODY, PRIORITY, REQUEST, Priority, RequestContext, priority_of, serving
 from libs.telemetry import metrics
 from libs.telemetry.logs import get_logger
 from libs.telemetry.tracing import unsampled_trace, use_context
@@ -60,12 +60,25 @@ Ready = Callable[[], Awaitable[None]]
 Router = APIRouter
 
 
-def create_app(service: str, description: str, router: APIRouter, ready: Sequence[Ready] = ()) -> FastAPI:
-    """The service's HTTP application for its callers: its own routes behind the entrance they all share.
+def create_app(
+    service: str,
+    description: str,
+    router: APIRouter,
+    ready: Sequence[Ready] = (),
+    *,
+    lifespan: Lifespan[FastAPI] | None = None,
+) -> FastAPI:
+    """Create a service's public FastAPI application, with problem details, metrics, health checks and `/docs`.
 
-    `ready` are awaited by /readyz and raise what keeps the service from being useful.
+    Args:
+        service: The service's name.
+        description: One sentence for the OpenAPI document.
+        router: The service's routes.
+        ready: Checks that `/readyz` awaits. Each raises if the service cannot work.
+        lifespan: A FastAPI lifespan, which runs around serving.
     """
-    return _application(service, description, LINKS, [router, _health(ready)], Priority.NORMAL)
+    routers = [router, _health(ready), APIRouter(lifespan=lifespan)]
+    return _application(service, description, LINKS, routers, Priority.NORMAL)
 
 
 def create_admin_app(service: str, ready: Sequence[Ready] = (), routers: Iterable[APIRouter] = ()) -> FastAPI:
@@ -82,8 +95,8 @@ def _application(
         title=f"Dockyard {service}",
         description=description,
         version="1",
-        # The framework would write the document anew for everybody who asks.
-        openapi_url=None,
+        max_body_size=MAX_BODY_BYTES,
+        # FastAPI's own pages load scripts from a CDN; `pages` serves them from this process.
         docs_url=None,
         redoc_url=None,
         # A redirect would lead wherever the request's Host header says.
@@ -95,7 +108,6 @@ def _application(
     )
     for router in routers:
         app.include_router(router)
-    app.add_api_route("/openapi.json", app.show_document, include_in_schema=False)
     app.include_router(pages(service, description, links))
     app.add_exception_handler(DockyardError, on_dockyard_error)
     app.add_exception_handler(RequestValidationError, on_validation_error)
@@ -107,13 +119,9 @@ def _application(
 
 
 class _Application(FastAPI):
-    @cached_property
-    def document(self) -> bytes:
-        """The framework's document, completed; made once."""
-        return msgspec.json.encode(complete(self.openapi()))
-
-    async def show_document(self) -> Response:
-        return Response(self.document, media_type="application/json")
+    def openapi(self) -> dict[str, Any]:
+        """Return FastAPI's OpenAPI document with the error responses added."""
+        return self.openapi_schema or complete(super().openapi())
 
 
 def _health(ready: Sequence[Ready]) -> APIRouter:
@@ -160,7 +168,7 @@ class _Entrance:
         if scope["type"] != "http":
             await self._app(scope, receive, send)
             return
-        began = _monotonic() - waited_seconds(scope)
+        began = _monotonic()
         request = _request_of(scope, self._priority, began)
         with use_context(unsampled_trace()) if _is_probe(scope) else nullcontext(), serving(request):
             status = await self._serve(scope, receive, send)
@@ -181,12 +189,12 @@ class _Entrance:
             await self._app(scope, receive, watched_send)
         except ClientDisconnect:
             status = CLIENT_LEFT
-        except Exception:  # the outermost loop of a request: nothing internal leaves, everything is logged once
+        except Exception:  # the outermost loop of a request: the error is logged and never shown to the client
+            if status:
+                raise  # the response has begun, so the server logs the error and closes the connection
             log.exception("request failed", extra={"method": scope["method"], "path": scope["path"]})
-            # Once the answer has begun all we can do is leave it unfinished: the server then drops the connection.
-            if not status:
-                answer = problem_response(500, "internal", "the error is logged under this trace id", scope["path"])
-                await answer(scope, receive, watched_send)
+            response = problem_response(500, "internal", "the error is logged under this trace id", scope)
+            await response(scope, receive, watched_send)
         return status
 
 
@@ -197,9 +205,12 @@ def _request_of(scope: Scope, priority: Priority, now: float) -> RequestContext:
     """
     extensions = scope.get("extensions")
     ordinary: RequestContext = extensions.get(REQUEST, NOBODY) if extensions else NOBODY
-    until, priority = ordinary.until, request_priority(scope, priority)
+    until = ordinary.until
     for name, value in scope["headers"]:
-        if name == b"prefer" and scope["method"] in _SAFE and (seconds := prefer_wait(value.decode("latin-1"))):
+        if name == PRIORITY.encode():
+            # A client can only lower its priority.
+            priority = max(priority, priority_of(value.decode("latin-1")))
+        elif name == b"prefer" and scope["method"] in _SAFE and (seconds := prefer_wait(value.decode("latin-1"))):
             until = now + seconds
     if until == ordinary.until and priority is ordinary.priority:
         return ordinary
@@ -221,7 +232,7 @@ def _expect_requests(app: FastAPI) -> None:
     """Every operation begins with a count of zero: of what it answers when all is well, and of our failures."""
     for route in iter_route_contexts(app.routes):
         path = route.path or ""
-        if path.startswith(OPERATIONS):
+        if path.startswith("/v1/"):
             for method in route.methods or ():
                 metrics.HTTP_SECONDS.labels(method, path)
                 for status in (route.status_code or 200, 500, 503):
@@ -230,7 +241,7 @@ def _expect_requests(app: FastAPI) -> None:
 
 def _is_probe(scope: Scope) -> bool:
     """Return whether the request is a health check or a metrics scrape. These are not traced."""
-    return scope["path"] in _PROBES
+    return route_path(scope) in _PROBES
 
 
 def _route(scope: Scope) -> str:
@@ -275,8 +286,3 @@ def fingerprint(method: str, path: str, body: BaseModel) -> bytes:
     """
     canonical = msgspec.json.encode(body.model_dump(mode="json", exclude_defaults=True), order="sorted")
     return hashlib.sha256(b"\0".join((method.encode(), path.encode(), canonical))).digest()
-
-
-def json_response(body: Any, status: int = 200, headers: Mapping[str, str] | None = None) -> Response:
-    """An answer encoded by msgspec: dataclasses and datetimes as they are."""
-    return Response(msgspec.json.encode(body), status, dict(headers or {}), "application/json")

@@ -1,36 +1,54 @@
-"""What every address has in common, whatever stands behind it."""
-
-from collections.abc import Awaitable
+"""HTTP conventions that apply to every route."""
 
 from starlette.types import ASGIApp, Receive, Scope, Send
 
 from libs.edge.problems import problem_response
 
+# FastAPI's `Header()` reads only the first line of a repeated header. Two different idempotency keys, once combined,
+# are not a valid key.
+_COMBINED_HEADERS = (b"prefer", b"idempotency-key")
+
+
+def route_path(scope: Scope) -> str:
+    """Return the path of a request without the `root_path` prefix of a proxy."""
+    path: str = scope["path"]
+    return path.removeprefix(scope.get("root_path", ""))
+
 
 class HttpConventions:
-    """Answers HEAD as GET (RFC 9110 §9.3.2), and 404 to an address with a slash at its end.
-
-    The server that sends the answer to a HEAD leaves its body away.
-    """
+    """ASGI middleware that serves HEAD like GET, combines repeated headers and returns 404 for a trailing slash."""
 
     def __init__(self, app: ASGIApp) -> None:
         self._app = app
 
-    # No coroutine of its own: every request passes here.
-    def __call__(self, scope: Scope, receive: Receive, send: Send) -> Awaitable[None]:
+    async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
         if scope["type"] != "http":
-            return self._app(scope, receive, send)
-        path: str = scope["path"]
+            await self._app(scope, receive, send)
+            return
+        _combine_repeated_headers(scope)
+        path = route_path(scope)
         if path.endswith("/") and path != "/":
-            # A route whose last part may have slashes would take it for an empty name.
-            answer = problem_response(404, "no-such-path", "nothing is here, and no address ends in a slash", path)
-            return answer(scope, receive, send)
-        return self._get(scope, receive, send) if scope["method"] == "HEAD" else self._app(scope, receive, send)
+            # A `{name:path}` parameter would match it as an empty name.
+            response = problem_response(404, "no-such-path", "no path ends in a slash", scope)
+            await response(scope, receive, send)
+        elif scope["method"] == "HEAD":
+            await self._serve_as_get(scope, receive, send)
+        else:
+            await self._app(scope, receive, send)
 
-    async def _get(self, scope: Scope, receive: Receive, send: Send) -> None:
-        # The server reads the method in its own scope when it sends, so that one stays HEAD.
+    async def _serve_as_get(self, scope: Scope, receive: Receive, send: Send) -> None:
+        # The server still sees HEAD in its own scope, so it leaves out the body (RFC 9110 §9.3.2).
         get = {**scope, "method": "GET"}
         try:
             await self._app(get, receive, send)
         finally:
             scope["route"] = get.get("route")
+
+
+def _combine_repeated_headers(scope: Scope) -> None:
+    """Join the distinct values of a repeated header with commas (RFC 9110 §5.3)."""
+    for combined in _COMBINED_HEADERS:
+        values = [value for name, value in scope["headers"] if name == combined]
+        if len(values) > 1:
+            others = [(name, value) for name, value in scope["headers"] if name != combined]
+            scope["headers"] = [*others, (combined, b", ".join(dict.fromkeys(values)))]

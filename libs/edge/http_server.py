@@ -1,69 +1,134 @@
-"""How every service is served over HTTP."""
+"""The HTTP server: stock uvicorn, running in the service's event loop beside gRPC (ADR 36)."""
 
 import asyncio
-from collections.abc import Iterator
-from contextlib import contextmanager, suppress
+import signal
+import socket
+from collections.abc import Sequence
+from dataclasses import dataclass
+from typing import Literal
 
 import uvicorn
-from starlette.types import ASGIApp
+from starlette.middleware.cors import CORSMiddleware
+from starlette.types import ASGIApp, Message, Receive, Scope, Send
 
-from libs.edge.admission import Admission
 from libs.edge.certificates import Certificates
-from libs.edge.http_protocol import IDLE_SECONDS_MAX, ORDINARY, HttpProtocol, Patience, http_protocol
+from libs.edge.http_limits import MAX_HEADER_BYTES, RequestLimitsMiddleware
 from libs.edge.listening import HTTP_BACKLOG
+from libs.kernel.errors import CannotStart
+
+# Longer than the 60 seconds of common load balancers, so that they close an idle connection first.
+KEEP_ALIVE_SECONDS = 75
+STARTUP_POLL_SECONDS = 0.002
 
 
-class HttpServer(uvicorn.Server):
-    """Uvicorn, but the process's signals belong to us, and an idle one wakes once a second, not ten times."""
+@dataclass(frozen=True, slots=True)
+class HttpOptions:
+    """Options of one HTTP server.
 
-    def __init__(self, config: uvicorn.Config) -> None:
-        super().__init__(config)
+    Attributes:
+        drain_seconds: How long a stopping server waits for requests in flight.
+        body_timeout_seconds: How long a client may take to send a request body.
+        parser: uvicorn's HTTP implementation. `httptools` is faster but does not limit the size of headers.
+        root_path: The path prefix that a proxy strips, such as `/shop`.
+        forwarded_allow_ips: Comma-separated proxies whose `X-Forwarded-For` and `X-Forwarded-Proto` are trusted.
+        cors_origins: Origins that may call the API from a browser. Empty disables CORS.
+        certificates: Enables mutual TLS.
+    """
+
+    drain_seconds: float = 10.0
+    body_timeout_seconds: float = 30.0
+    parser: Literal["h11", "httptools"] = "h11"
+    root_path: str = ""
+    forwarded_allow_ips: str = "127.0.0.1"
+    cors_origins: Sequence[str] = ()
+    certificates: Certificates | None = None
+
+
+class HttpServer:
+    """A uvicorn server for one application on a socket that is already bound."""
+
+    def __init__(self, app: ASGIApp, listener: socket.socket, options: HttpOptions) -> None:
+        app = RequestLimitsMiddleware(app, options.body_timeout_seconds)
+        if options.cors_origins:
+            # Around the whole application, so that a browser can read error responses too.
+            app = CORSMiddleware(
+                app, options.cors_origins, allow_methods=["*"], allow_headers=["*"], expose_headers=["*"]
+            )
+        self._keep_alive = _KeepAliveMiddleware(app)
+        self._listener = listener
+        self._server = uvicorn.Server(_config(self._keep_alive, options))
         self._stopped = asyncio.Event()
 
-    async def main_loop(self) -> None:
-        while not await self.on_tick(0):  # renews the date that answers carry
-            with suppress(TimeoutError):
-                async with asyncio.timeout(1.0):
-                    await self._stopped.wait()
+    async def start(self, group: asyncio.TaskGroup) -> None:
+        """Run the server as a task of `group`."""
+        handlers = {number: signal.getsignal(number) for number in (signal.SIGINT, signal.SIGTERM)}
+        group.create_task(self._serve())
+        await asyncio.sleep(0)
+        # uvicorn has now installed signal handlers that stop it at once. The process decides when to stop instead.
+        for number, handler in handlers.items():
+            if signal.getsignal(number) is not handler:
+                signal.signal(number, handler)
 
-    def stop(self) -> None:
-        self.should_exit = True
-        self._stopped.set()
+    async def wait_until_started(self) -> None:
+        """Wait until the server accepts requests.
 
-    @contextmanager
-    def capture_signals(self) -> Iterator[None]:
-        yield
+        Raises:
+            CannotStart: The application's lifespan failed.
+        """
+        while not self._server.started:
+            if self._stopped.is_set():
+                raise CannotStart("the application's lifespan failed at startup; the log has the error")
+            await asyncio.sleep(STARTUP_POLL_SECONDS)
 
-    def stop_listening(self) -> None:
-        for server in self.servers:
-            server.close()
+    def disable_keep_alive(self) -> None:
+        """Close each connection after its next response, so that clients reconnect to another process."""
+        self._keep_alive.enabled = False
 
-    def part(self) -> None:
-        """The next answer on each connection is its last."""
-        protocol = self.config.http_protocol_class
-        assert issubclass(protocol, HttpProtocol)
-        protocol.parts = True
+    async def stop(self) -> None:
+        """Stop accepting connections, wait for requests in flight, and end the application's lifespan."""
+        self._server.should_exit = True
+        await self._stopped.wait()
+
+    async def _serve(self) -> None:
+        try:
+            await self._server.serve(sockets=[self._listener])
+        except SystemExit:  # how uvicorn reports a failed lifespan
+            self._listener.close()
+        finally:
+            self._stopped.set()
 
 
-def http_config(
-    app: ASGIApp,
-    drain_seconds: float,
-    patience: Patience = ORDINARY,
-    certificates: Certificates | None = None,
-    admission: Admission | None = None,
-) -> uvicorn.Config:
-    """How every service is served over HTTP: to whom `admission` lets in, and with certificates to who shows one."""
+def _config(app: ASGIApp, options: HttpOptions) -> uvicorn.Config:
+    certificates = options.certificates
     return uvicorn.Config(
         app,
-        http=http_protocol(patience, admission),
+        http=options.parser,
+        h11_max_incomplete_event_size=MAX_HEADER_BYTES,
         ws="none",
+        lifespan="on",
         backlog=HTTP_BACKLOG,
-        lifespan="off",
         log_config=None,
         access_log=False,
-        proxy_headers=False,
         server_header=False,
-        timeout_keep_alive=IDLE_SECONDS_MAX,
-        timeout_graceful_shutdown=max(int(drain_seconds), 1),
+        root_path=options.root_path,
+        forwarded_allow_ips=options.forwarded_allow_ips,
+        timeout_keep_alive=KEEP_ALIVE_SECONDS,
+        timeout_graceful_shutdown=max(int(options.drain_seconds), 1),
         ssl_context_factory=(lambda *_: certificates.for_http_server()) if certificates else None,
     )
+
+
+class _KeepAliveMiddleware:
+    """ASGI middleware that adds `Connection: close` to every response while `enabled` is false."""
+
+    def __init__(self, app: ASGIApp) -> None:
+        self._app = app
+        self.enabled = True
+
+    async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
+        async def send_with_header(message: Message) -> None:
+            if not self.enabled and message["type"] == "http.response.start":
+                message = {**message, "headers": [*message.get("headers", ()), (b"connection", b"close")]}
+            await send(message)
+
+        await self._app(scope, receive, send_with_header)

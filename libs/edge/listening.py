@@ -13,11 +13,10 @@ import grpc
 
 from libs.edge.certificates import Certificates
 from libs.kernel.errors import CannotStart
-from libs.runtime.ablation import without
 
 # Callers that are not accepted yet; Linux has no more for each port unless it is told to (net.core.somaxconn).
 HTTP_BACKLOG = 4096
-# Whoever connects and says nothing stays with the system for about so long, where he costs next to nothing (Linux).
+# Linux keeps a connection that sends nothing in the kernel for about this long (TCP_DEFER_ACCEPT).
 SILENT_SECONDS = 10
 # What this process has open, on Linux and on macOS.
 DESCRIPTORS = Path("/dev/fd")
@@ -36,7 +35,7 @@ def bind_http(host: str, port: int, *, shares_port: bool) -> socket.socket:
     listener.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
     if shares_port:
         listener.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEPORT, 1)
-    if hasattr(socket, "TCP_DEFER_ACCEPT") and not without("patience"):
+    if hasattr(socket, "TCP_DEFER_ACCEPT"):
         listener.setsockopt(socket.IPPROTO_TCP, socket.TCP_DEFER_ACCEPT, SILENT_SECONDS)
     try:
         listener.bind((host, port))
@@ -57,25 +56,19 @@ def take_silent(listener: socket.socket) -> None:
         listener.setsockopt(socket.IPPROTO_TCP, socket.TCP_DEFER_ACCEPT, 0)
 
 
-def hand_over(port: int) -> bool:
+def hand_over(port: int) -> None:
     """Send new connections on a shared port to the process that began to listen after this one.
 
     Closing a listener resets the connections in its accept queue, so the queue must stop filling first. If no other
-    process listens, connections keep coming here.
-
-    Returns:
-        Whether the system supports this. Only Linux does.
+    process listens, connections keep coming here. Only Linux supports this; elsewhere it does nothing.
     """
     if sys.platform != "linux":
-        return False
+        return
     program = ctypes.create_string_buffer(CHOOSE_SECOND_LISTENER)
     sock_fprog = struct.pack("HP", 1, ctypes.addressof(program))
-    try:
+    with suppress(OSError):
         for listener in _listeners(port):
             listener.setsockopt(socket.SOL_SOCKET, SO_ATTACH_REUSEPORT_CBPF, sock_fprog)
-    except OSError:
-        return False
-    return True
 
 
 def bind_grpc(server: grpc.aio.Server, host: str, port: int, certificates: Certificates | None) -> None:

@@ -3,11 +3,10 @@
 from datetime import datetime
 from typing import Annotated, Literal
 
-from fastapi import APIRouter, Query, Response
-from pydantic import BaseModel, Field
+from fastapi import APIRouter, Query
+from pydantic import Field
 
-from libs.edge.bodies import Body, PageToken, Route, limits, optional
-from libs.edge.http import json_response
+from libs.edge.bodies import Body, PageToken, ResponseBody, Route, limits, optional
 from libs.edge.messages import (
     PARKED,
     WAITING,
@@ -48,7 +47,7 @@ class SkipMessageIn(RetryMessageIn):
     ]
 
 
-class MessageOut(BaseModel):
+class MessageOut(ResponseBody):
     message_id: str
     consumer_group: str
     subject: str
@@ -61,7 +60,7 @@ class MessageOut(BaseModel):
     age_seconds: float
 
 
-class MessageActionOut(BaseModel):
+class MessageActionOut(ResponseBody):
     action_id: str
     verb: Literal["retry", "skip"]
     message_id: str
@@ -74,12 +73,12 @@ class MessageActionOut(BaseModel):
     at: datetime
 
 
-class MessagePageOut(BaseModel):
+class MessagePageOut(ResponseBody):
     messages: list[MessageOut]
     next_page_token: str
 
 
-class MessageActionPageOut(BaseModel):
+class MessageActionPageOut(ResponseBody):
     actions: list[MessageActionOut]
     next_page_token: str
 
@@ -87,34 +86,38 @@ class MessageActionPageOut(BaseModel):
 def message_router(desk: WaitingMessages) -> APIRouter:
     routes = APIRouter(prefix="/v1/messages", tags=["messages"], route_class=Route)
 
-    @routes.get("", response_model=MessagePageOut)
+    @routes.get("")
     async def list_messages(
         state: State = "",
         page_size: PageSize = PAGE_SIZE,
         page_token: PageToken = "",
-    ) -> Response:
+    ) -> MessagePageOut:
         """Messages that were read and are not applied yet, in the order in which they were set aside."""
         found = await desk.page(
             checked_state(state), page_size, decode_page_token(page_token, "messages", state, is_key=is_number)
         )
         after = found[-1].message_id if len(found) == page_size else ""
-        return json_response({"messages": found, "next_page_token": encode_page_token(after, "messages", state)})
+        return MessagePageOut(
+            messages=MessageOut.from_each(found), next_page_token=encode_page_token(after, "messages", state)
+        )
 
-    @routes.get("/actions", response_model=MessageActionPageOut)
-    async def list_message_actions(page_size: PageSize = PAGE_SIZE, page_token: PageToken = "") -> Response:
+    @routes.get("/actions")
+    async def list_message_actions(page_size: PageSize = PAGE_SIZE, page_token: PageToken = "") -> MessageActionPageOut:
         """What operators did to messages, newest first."""
         found = await desk.actions(page_size, decode_page_token(page_token, "message-actions", is_key=is_number))
         before = found[-1].action_id if len(found) == page_size else ""
-        return json_response({"actions": found, "next_page_token": encode_page_token(before, "message-actions")})
+        return MessageActionPageOut(
+            actions=MessageActionOut.from_each(found), next_page_token=encode_page_token(before, "message-actions")
+        )
 
-    @routes.post("/{message_id}/retry", response_model=MessageActionOut)
-    async def retry_message(message_id: MessageId, body: RetryMessageIn) -> Response:
+    @routes.post("/{message_id}/retry")
+    async def retry_message(message_id: MessageId, body: RetryMessageIn) -> MessageActionOut:
         """Lets a parked message try again; what waits behind it follows once it is applied."""
-        return json_response(await desk.retry(message_id, Reason(body.by, body.why)))
+        return MessageActionOut.model_validate(await desk.retry(message_id, Reason(body.by, body.why)))
 
-    @routes.post("/{message_id}/skip", response_model=MessageActionOut)
-    async def skip_message(message_id: MessageId, body: SkipMessageIn) -> Response:
+    @routes.post("/{message_id}/skip")
+    async def skip_message(message_id: MessageId, body: SkipMessageIn) -> MessageActionOut:
         """Gives a parked message up for good, on a proof; it is kept with the action."""
-        return json_response(await desk.skip(message_id, Reason(body.by, body.why, body.proof)))
+        return MessageActionOut.model_validate(await desk.skip(message_id, Reason(body.by, body.why, body.proof)))
 
     return routes

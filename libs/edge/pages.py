@@ -11,9 +11,8 @@ from importlib.resources import files
 from pathlib import Path
 from typing import Annotated, Any
 
-import msgspec
-from fastapi import APIRouter, Header, Response
-from fastapi.responses import FileResponse
+from fastapi import APIRouter, Depends, Header, Request, Response
+from fastapi.responses import FileResponse, JSONResponse
 
 from libs.edge.problem_types import PROBLEM_TYPES, Advice, ProblemType
 from libs.edge.problems import TITLES
@@ -49,7 +48,14 @@ _ASSETS: Mapping[str, tuple[Path, str]] = {
     "swagger-ui.css": (_SWAGGER_UI, "text/css"),
 }
 
+
+async def _root_path(request: Request) -> str:
+    return str(request.scope.get("root_path", ""))
+
+
 Accept = Annotated[str, Header()]
+# The prefix of every link: the path under which a proxy shows the service.
+Root = Annotated[str, Depends(_root_path)]
 
 
 def pages(service: str, description: str, links: Links) -> APIRouter:
@@ -58,14 +64,14 @@ def pages(service: str, description: str, links: Links) -> APIRouter:
     about = {"service": service, "description": description, "version": version("dockyard")}
 
     @routes.get("/")
-    async def show_entrance(accept: Accept = "") -> Response:
+    async def show_entrance(root: Root, accept: Accept = "") -> Response:
         if prefers_json(accept):
-            return _json({**about, "links": {name: path for name, (path, _) in links.items()}})
-        return _page(f"Dockyard {service}", _entrance(about, links))
+            return _json({**about, "links": {name: root + path for name, (path, _) in links.items()}})
+        return _page(root, f"Dockyard {service}", _entrance(root, about, links))
 
     @routes.get("/docs")
-    async def show_docs() -> Response:
-        return _html(f"Dockyard {service}: API", "swagger-ui.css", _DOCS)
+    async def show_docs(root: Root) -> Response:
+        return _html(root, f"Dockyard {service}: API", "swagger-ui.css", _DOCS.format(root=root))
 
     @routes.get("/docs/{name}")
     async def show_asset(name: str) -> Response:
@@ -76,17 +82,19 @@ def pages(service: str, description: str, links: Links) -> APIRouter:
         return FileResponse(folder / name, media_type=media_type, headers=headers)
 
     @routes.get("/problems")
-    async def list_problems(accept: Accept = "") -> Response:
+    async def list_problems(root: Root, accept: Accept = "") -> Response:
         if prefers_json(accept):
-            return _json({"problems": [_told(code, problem) for code, problem in sorted(PROBLEM_TYPES.items())]})
-        return _page("Problems", _table(PROBLEM_TYPES))
+            return _json({"problems": [_told(root, code, problem) for code, problem in sorted(PROBLEM_TYPES.items())]})
+        return _page(root, "Problems", _table(root, PROBLEM_TYPES))
 
     @routes.get("/problems/{code}")
-    async def show_problem(code: str, accept: Accept = "") -> Response:
+    async def show_problem(code: str, root: Root, accept: Accept = "") -> Response:
         problem = PROBLEM_TYPES.get(code)
         if problem is None:
             raise NotFound(f"there is no problem {code[:64]!r}")
-        return _json(_told(code, problem)) if prefers_json(accept) else _page(f"Problem {code}", _explained(problem))
+        if prefers_json(accept):
+            return _json(_told(root, code, problem))
+        return _page(root, f"Problem {code}", _explained(root, problem))
 
     return routes
 
@@ -105,23 +113,23 @@ def _weighted(media_range: str) -> tuple[str, float]:
 
 
 def _json(body: Any) -> Response:
-    return Response(msgspec.json.encode(body), media_type="application/json", headers={**SECURITY, "Vary": "Accept"})
+    return JSONResponse(body, headers={**SECURITY, "Vary": "Accept"})
 
 
-def _page(title: str, body: str) -> Response:
+def _page(root: str, title: str, body: str) -> Response:
     """`title` is text, `body` is HTML."""
-    return _html(title, "page.css", f"<h1>{escape(title)}</h1>\n{body}")
+    return _html(root, title, "page.css", f"<h1>{escape(title)}</h1>\n{body}")
 
 
-def _html(title: str, style: str, body: str) -> Response:
+def _html(root: str, title: str, style: str, body: str) -> Response:
     html = f"""<!doctype html>
 <html lang="en">
 <head>
 <meta charset="utf-8">
 <meta name="viewport" content="width=device-width, initial-scale=1">
 <title>{escape(title)}</title>
-<link rel="icon" href="/docs/favicon-32x32.png">
-<link rel="stylesheet" href="/docs/{style}">
+<link rel="icon" href="{root}/docs/favicon-32x32.png">
+<link rel="stylesheet" href="{root}/docs/{style}">
 </head>
 <body>
 {body}
@@ -132,24 +140,24 @@ def _html(title: str, style: str, body: str) -> Response:
 
 
 _DOCS = """<div id="swagger-ui"></div>
-<noscript>This page needs JavaScript; <a href="/openapi.json">the document behind it</a> does not.</noscript>
-<script src="/docs/swagger-ui-bundle.js"></script>
-<script src="/docs/docs.js"></script>"""
+<noscript>This page needs JavaScript; <a href="{root}/openapi.json">the document behind it</a> does not.</noscript>
+<script src="{root}/docs/swagger-ui-bundle.js"></script>
+<script src="{root}/docs/docs.js"></script>"""
 
 
-def _entrance(about: Mapping[str, str], links: Links) -> str:
-    listed = "\n".join(f'<li><a href="{path}">{path}</a>: {meaning}</li>' for path, meaning in links.values())
+def _entrance(root: str, about: Mapping[str, str], links: Links) -> str:
+    listed = "\n".join(f'<li><a href="{root}{path}">{path}</a>: {meaning}</li>' for path, meaning in links.values())
     return f"<p>{escape(about['description'])} Version {escape(about['version'])}.</p>\n<ul>\n{listed}\n</ul>"
 
 
-def _told(code: str, problem: ProblemType) -> dict[str, Any]:
+def _told(root: str, code: str, problem: ProblemType) -> dict[str, Any]:
     answers = [{"status": advice.status, "next_step": advice.next_step} for advice in problem.all_advice]
-    return {"type": f"/problems/{code}", "code": code, "meaning": problem.meaning, "answers": answers}
+    return {"type": f"{root}/problems/{code}", "code": code, "meaning": problem.meaning, "answers": answers}
 
 
-def _explained(problem: ProblemType) -> str:
+def _explained(root: str, problem: ProblemType) -> str:
     answers = "\n".join(_answer(advice) for advice in problem.all_advice)
-    more = '<footer><a href="/problems">All problems</a></footer>'
+    more = f'<footer><a href="{root}/problems">All problems</a></footer>'
     return f"<p>{_prose(problem.meaning)}</p>\n<dl>\n{answers}\n</dl>\n{more}"
 
 
@@ -157,14 +165,14 @@ def _answer(advice: Advice) -> str:
     return f"<dt>{advice.status}: {escape(TITLES[advice.status])}</dt>\n<dd>{_prose(advice.next_step)}</dd>"
 
 
-def _table(problems: Mapping[str, ProblemType]) -> str:
-    rows = "\n".join(_row(code, problem) for code, problem in sorted(problems.items()))
+def _table(root: str, problems: Mapping[str, ProblemType]) -> str:
+    rows = "\n".join(_row(root, code, problem) for code, problem in sorted(problems.items()))
     return f"<table>\n<tr><th>code</th><th>status</th><th>meaning</th></tr>\n{rows}\n</table>"
 
 
-def _row(code: str, problem: ProblemType) -> str:
+def _row(root: str, code: str, problem: ProblemType) -> str:
     statuses = ", ".join(sorted({str(advice.status) for advice in problem.all_advice}))
-    link = f'<a href="/problems/{code}"><code>{code}</code></a>'
+    link = f'<a href="{root}/problems/{code}"><code>{code}</code></a>'
     return f"<tr><td>{link}</td><td>{statuses}</td><td>{_prose(problem.meaning)}</td></tr>"
 
 

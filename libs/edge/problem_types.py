@@ -104,8 +104,8 @@ _REQUESTS: Mapping[str, ProblemType] = {
     "not-found": ProblemType("There is nothing with this id.", LOOK_ELSEWHERE),
     "page-token-invalid": ProblemType("The page_token is not one that an earlier page gave out.", CORRECT),
     "position-invalid": ProblemType("The position to read after is not one that a write gave out.", CORRECT),
-    "request-unfinished": ProblemType("The rest of the request did not come in time.", SEND_FASTER),
-    "request-unreadable": ProblemType("What came is not HTTP/1.1.", CORRECT),
+    "request-timeout": ProblemType("The request body did not arrive in time.", SEND_FASTER),
+    "malformed-request": ProblemType("The request has both Content-Length and Transfer-Encoding.", CORRECT),
 }
 
 _STATE: Mapping[str, ProblemType] = {

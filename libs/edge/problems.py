@@ -12,6 +12,7 @@ from opentelemetry import trace
 from pydantic import BaseModel
 from starlette.exceptions import HTTPException
 from starlette.routing import Match
+from starlette.types import Scope
 
 from libs.kernel.errors import (
     Conflict,
@@ -54,7 +55,9 @@ STATUS: Mapping[type[DockyardError], int] = {
 
 TITLES: Mapping[int, str] = {
     400: "The request is malformed",
+    401: "Authentication is required",
     402: "The payment was refused",
+    403: "Permission is denied",
     404: "There is no such thing",
     405: "That method is not supported here",
     408: "The request did not come in time",
@@ -72,6 +75,7 @@ TITLES: Mapping[int, str] = {
 TOO_LARGE = "body-too-large"
 _FRAMEWORK_CODES: Mapping[int, str] = {
     400: "body-unreadable",
+    408: "request-timeout",
     413: TOO_LARGE,
     415: "media-type-not-supported",
 }
@@ -102,19 +106,19 @@ def problem_response(
     status: int,
     code: str,
     detail: str,
-    path: str,
+    scope: Scope,
     *,
     details: Mapping[str, str] | None = None,
     errors: Sequence[FieldProblem] = (),
     headers: Mapping[str, str] | None = None,
 ) -> Response:
-    """An error as an HTTP answer; `path` is the request's, decoded."""
+    """Build a problem details response to the request with the given ASGI scope."""
     body = {
-        "type": f"/problems/{code}",
+        "type": f"{scope.get('root_path', '')}/problems/{code}",
         "title": TITLES.get(status, "Error"),
         "status": status,
         "detail": detail,
-        "instance": quote(path),
+        "instance": quote(scope["path"]),
         "code": code,
         "trace_id": current_ids()[0],
         **({"details": dict(details)} if details else {}),
@@ -133,21 +137,24 @@ async def on_dockyard_error(request: Request, error: Exception) -> Response:
     if status_of(error) == 500:
         raise error  # a bug of ours: logged and answered like every other, by the entrance
     add_error_event(trace.get_current_span(), names.REJECTED, error.code, error.message)
-    return problem_of(error, request.scope["path"])
+    return problem_of(error, request.scope)
 
 
-def problem_of(error: DockyardError, path: str) -> Response:
+def problem_of(error: DockyardError, scope: Scope) -> Response:
     """The error as an HTTP answer, with when to ask again where that is known."""
     retry = retry_after(error)
     headers = {"Retry-After": str(math.ceil(retry))} if retry else {}
     if isinstance(error, TooOften):
         headers.update(error.details)
-    return problem_response(status_of(error), error.code, error.message, path, details=error.details, headers=headers)
+    return problem_response(status_of(error), error.code, error.message, scope, details=error.details, headers=headers)
 
 
 async def on_validation_error(request: Request, error: Exception) -> Response:
-    """422 for a body or a parameter, but 400 for the idempotency key, as its draft wants."""
+    """Return 422 for an invalid body or parameter, 400 for an invalid idempotency key, 415 for a non-JSON body."""
     assert isinstance(error, RequestValidationError)
+    if isinstance(error.body, bytes) and any(one["loc"][0] == "body" for one in error.errors()):
+        # FastAPI leaves a body unparsed if its Content-Type is not JSON.
+        return problem_response(415, _FRAMEWORK_CODES[415], "send Content-Type: application/json", request.scope)
     found = error.errors()[:FIELD_PROBLEMS_MAX]
     problems = [FieldProblem(pointer=_pointer(one["loc"]), detail=_said_of(one)) for one in found]
     about_key = next((one for one in found if tuple(one["loc"]) == ("header", IDEMPOTENCY_KEY)), None)
@@ -162,7 +169,7 @@ async def on_validation_error(request: Request, error: Exception) -> Response:
     else:
         status, code = 422, "invalid-request"
         detail = "; ".join(f"{problem.pointer}: {problem.detail}" for problem in problems[:3])
-    return problem_response(status, code, detail, request.scope["path"], errors=problems)
+    return problem_response(status, code, detail, request.scope, errors=problems)
 
 
 def _said_of(problem: Mapping[str, Any]) -> str:
@@ -177,19 +184,19 @@ def _said_of(problem: Mapping[str, Any]) -> str:
 async def on_http_exception(request: Request, error: Exception) -> Response:
     """What the framework itself refuses: no such path, method or media type, a body it cannot read."""
     assert isinstance(error, HTTPException)
-    status, path, headers = error.status_code, request.scope["path"], dict(error.headers or {})
+    status, scope, headers = error.status_code, request.scope, dict(error.headers or {})
     match status:
         case 404:
-            return problem_response(404, "no-such-path", "nothing is here", path, headers=headers)
+            return problem_response(404, "no-such-path", "nothing is here", scope, headers=headers)
         case 405:
             allowed = ", ".join(_allowed(request))
             if request.method == "OPTIONS":
                 return Response(status_code=204, headers={"Allow": allowed})
             detail = f"{request.method} is not supported here; these are: {allowed}"
-            return problem_response(405, "method-not-allowed", detail, path, headers={**headers, "Allow": allowed})
+            return problem_response(405, "method-not-allowed", detail, scope, headers={**headers, "Allow": allowed})
         case _:
             code = _FRAMEWORK_CODES.get(status, "http-refused")
-            return problem_response(status, code, str(error.detail), path, headers=headers)
+            return problem_response(status, code, str(error.detail), scope, headers=headers)
 
 
 def _allowed(request: Request) -> list[str]:

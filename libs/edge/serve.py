@@ -11,9 +11,9 @@ import resource
 import signal
 import socket
 import sys
-from collections.abc import Awaitable, Callable, Collection, Iterator, Sequence
-from contextlib import AbstractAsyncContextManager, contextmanager
-from dataclasses import dataclass, field
+from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Iterator, Sequence
+from contextlib import AbstractAsyncContextManager, asynccontextmanager, contextmanager
+from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Generic, TypeVar
 
@@ -22,9 +22,8 @@ import uvloop
 from fastapi import FastAPI
 from opentelemetry import trace
 
-from libs.edge.admission import Admission
 from libs.edge.certificates import Certificates, certificates_in
-from libs.edge.http_server import HttpServer, http_config
+from libs.edge.http_server import HttpOptions, HttpServer
 from libs.edge.listening import bind_grpc, bind_http, hand_over, stop_listening, take_silent
 from libs.kernel.errors import CannotStart, DockyardError
 from libs.runtime import failpoints
@@ -67,8 +66,8 @@ GrpcEntrance = tuple[grpc.aio.Server, Callable[[bool], Awaitable[None]]]
 class Entrances:
     """What a built service consists of.
 
-    `app` and `grpc` are for callers, `admin_app` and `admin_grpc` for operators, on ports of their own. `admission`
-    says whom `app` serves. `loops` run until they are cancelled, and are started again when they end by themselves.
+    `app` and `grpc` are for callers, `admin_app` and `admin_grpc` for operators, on ports of their own.
+    `loops` run until they are cancelled, and are started again when they end by themselves.
     `answer_now` is for callers who wait for something that may take longer than this process has. `drain` finishes what
     was begun, after the entrances closed.
     """
@@ -80,7 +79,6 @@ class Entrances:
     loops: Sequence[Loop] = ()
     answer_now: Callable[[], None] = lambda: None
     drain: Sequence[Callable[[], Awaitable[None]]] = field(default=())
-    admission: Admission | None = None
 
 
 Build = Callable[[S], AbstractAsyncContextManager[Entrances]]
@@ -162,19 +160,16 @@ async def _run_until(
     ending: Ending, settings: ServiceSettings, entrances: Entrances, sockets: Sequence[socket.socket]
 ) -> None:
     certificates = certificates_in(settings.tls_directory)
-    servers = [
-        HttpServer(http_config(entrances.app, settings.drain_seconds, admission=entrances.admission)),
-        HttpServer(http_config(entrances.admin_app, settings.drain_seconds, certificates=certificates)),
-    ]
+    servers = _http_servers(settings, entrances, sockets, certificates)
     grpc_entrances = await _open_grpc(settings, entrances, certificates)
-    async with asyncio.TaskGroup() as group:
-        http = [
-            group.create_task(server.serve(sockets=[listener]))
-            for server, listener in zip(servers, sockets, strict=True)
-        ]
-        loops = [group.create_task(_keep(name, loop, ending)) for name, loop in named(entrances.loops).items()]
+    async with _task_group() as group:
         for _, tell_serving in grpc_entrances:
             await tell_serving(True)
+        for server in servers:
+            await server.start(group)
+        loops = [group.create_task(_keep(name, loop, ending)) for name, loop in named(entrances.loops).items()]
+        for server in servers:
+            await server.wait_until_started()
         _settle_memory()
         log.info("ready", extra={"http_port": settings.http_port, "grpc_port": settings.grpc_port, "pid": os.getpid()})
         await asyncio.wait([ending])
@@ -184,15 +179,42 @@ async def _run_until(
         await _leave(settings, entrances, servers, sockets, ending)
         entrances.answer_now()
         closing = SystemClock().monotonic()
-        for server in servers:
-            server.stop()
-        await asyncio.gather(*(server.stop(settings.drain_seconds) for server, _ in grpc_entrances), *http)
+        await asyncio.gather(
+            *(server.stop() for server in servers),
+            *(server.stop(settings.drain_seconds) for server, _ in grpc_entrances),
+        )
         for loop in loops:
             loop.cancel()
         left = settings.drain_seconds - (SystemClock().monotonic() - closing)
         await _drain(entrances, loops, max(left, LAST_WORDS_SECONDS))
     log.info("stopped")
     ending.result()
+
+
+@asynccontextmanager
+async def _task_group() -> AsyncIterator[asyncio.TaskGroup]:
+    """Open a task group that raises CannotStart unwrapped, so that it is reported in one sentence."""
+    try:
+        async with asyncio.TaskGroup() as group:
+            yield group
+    except* CannotStart as errors:
+        raise errors.exceptions[0] from None
+
+
+def _http_servers(
+    settings: ServiceSettings, entrances: Entrances, sockets: Sequence[socket.socket], certificates: Certificates | None
+) -> Sequence[HttpServer]:
+    """Create the public and the admin server. The settings for proxies and browsers apply to the public one only."""
+    common = HttpOptions(settings.drain_seconds, settings.http_body_timeout_seconds)
+    public = replace(
+        common,
+        parser=settings.http_parser,
+        root_path=settings.root_path,
+        forwarded_allow_ips=settings.forwarded_allow_ips,
+        cors_origins=settings.cors_origins.replace(",", " ").split(),
+    )
+    admin = replace(common, certificates=certificates)
+    return HttpServer(entrances.app, sockets[0], public), HttpServer(entrances.admin_app, sockets[1], admin)
 
 
 async def _leave(
@@ -209,27 +231,23 @@ async def _leave(
     if not failed and not ending.result():
         return
     if settings.shares_ports and not failed:
-        await _leave_ports(settings, servers, sockets)
+        await _leave_ports(settings, sockets)
     for server in servers:
-        server.part()
+        server.disable_keep_alive()
     await asyncio.sleep(settings.leave_seconds)
 
 
-async def _leave_ports(
-    settings: ServiceSettings, servers: Sequence[HttpServer], sockets: Sequence[socket.socket]
-) -> None:
+async def _leave_ports(settings: ServiceSettings, sockets: Sequence[socket.socket]) -> None:
     """Leave shared ports to the next process without resetting connections that are not accepted yet."""
     grpc_ports = [port for port in (settings.grpc_port, settings.admin_grpc_port) if port]
-    handed_over = [hand_over(port) for port in (settings.http_port, settings.admin_http_port, *grpc_ports)]
+    for port in (settings.http_port, settings.admin_http_port, *grpc_ports):
+        hand_over(port)
     for listener in sockets:
         take_silent(listener)
     await asyncio.sleep(SPEAKING_SECONDS)
+    # The HTTP listeners stay open until their servers stop, for clients that are slow to send.
     for port in grpc_ports:
         stop_listening(port)
-    # After a handover the HTTP listeners stay open until the servers stop, for clients that are slow to send.
-    if not all(handed_over):
-        for server in servers:
-            server.stop_listening()
 
 
 async def _open_grpc(

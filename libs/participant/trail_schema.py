@@ -2,9 +2,8 @@
 
 from datetime import datetime
 
-from pydantic import BaseModel
-
 from dockyard_contracts.participant.v1 import participant_pb2
+from libs.edge.bodies import ResponseBody
 from libs.participant.trail import Trail
 
 
@@ -31,14 +30,14 @@ def _unix_ms(at: datetime) -> int:
     return round(at.timestamp() * 1000)
 
 
-class MomentOut(BaseModel):
+class MomentOut(ResponseBody):
     at: datetime
     what: str
     step: str
     detail: str
 
 
-class KeepingOut(BaseModel):
+class KeepingOut(ResponseBody):
     """How long something was kept from others; `until` is null while it still is."""
 
     what: str
@@ -46,7 +45,7 @@ class KeepingOut(BaseModel):
     until: datetime | None
 
 
-class StandingOut(BaseModel):
+class StandingOut(ResponseBody):
     """What was not taken back; until it is final it is only held, authorised or prepared."""
 
     what: str
@@ -54,7 +53,7 @@ class StandingOut(BaseModel):
     final: bool
 
 
-class TrailOut(BaseModel):
+class TrailOut(ResponseBody):
     """What was done for a transaction; `forgotten` when that is not kept any more because it ended long ago."""
 
     transaction_id: str
@@ -64,12 +63,12 @@ class TrailOut(BaseModel):
     forgotten: bool
 
 
-def trail_out(transaction_id: str, trail: Trail) -> dict[str, object]:
-    """The trail as REST answers it."""
-    return {
-        "transaction_id": transaction_id,
-        "moments": trail.moments,
-        "kept": trail.kept,
-        "standing": trail.standing,
-        "forgotten": trail.forgotten,
-    }
+def trail_out(transaction_id: str, trail: Trail) -> TrailOut:
+    """Convert a trail to its REST model."""
+    return TrailOut(
+        transaction_id=transaction_id,
+        moments=MomentOut.from_each(trail.moments),
+        kept=KeepingOut.from_each(trail.kept),
+        standing=StandingOut.from_each(trail.standing),
+        forgotten=trail.forgotten,
+    )

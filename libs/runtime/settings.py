@@ -8,7 +8,7 @@ noticed. Field descriptions are published in docs/configuration.md.
 import os
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any, Literal, TypeVar
 
 from pydantic import Field, ValidationError, ValidationInfo, field_validator
 from pydantic.fields import FieldInfo
@@ -127,6 +127,29 @@ class ServiceSettings(DatabaseSettings):
         ge=1, le=65535, description="Port of `/metrics` and the admin REST API. Do not expose it to clients."
     )
     admin_grpc_port: int = Field(default=0, ge=0, le=65535, description="Port of the admin gRPC API. 0 disables it.")
+    root_path: str = Field(
+        default="",
+        pattern=r"^(/[A-Za-z0-9._~-]+)*$",
+        description="Path prefix that a proxy strips before it forwards to the REST API, such as `/shop`.",
+    )
+    forwarded_allow_ips: str = Field(
+        default="127.0.0.1",
+        description="Comma-separated addresses or networks of the proxies whose `X-Forwarded-For` and"
+        " `X-Forwarded-Proto` are trusted.",
+    )
+    cors_origins: str = Field(
+        default="",
+        description="Comma-separated origins that may call the REST API from a browser, such as"
+        " `https://shop.example`. If empty, CORS is disabled.",
+    )
+    http_body_timeout_seconds: float = Field(
+        default=30, gt=0, le=3600, description="How long a client may take to send a request body."
+    )
+    http_parser: Literal["h11", "httptools"] = Field(
+        default="h11",
+        description="HTTP parser of the REST API. `httptools` needs less CPU but accepts headers of any size: use it"
+        " only behind a proxy that limits them.",
+    )
     tls_directory: str = Field(
         default="",
         description="Directory with `tls.crt`, `tls.key` and `ca.crt`. Enables mutual TLS on the gRPC and admin ports.",

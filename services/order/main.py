@@ -20,7 +20,6 @@ from dockyard_contracts.order.v1 import (
     views_pb2_grpc,
 )
 from libs.coordination.stores import open_leases
-from libs.edge.admission import Admission
 from libs.edge.certificates import certificates_in
 from libs.edge.grpc import create_server
 from libs.edge.http import create_admin_app, create_app
@@ -190,7 +189,6 @@ class OrderService:
     def entrances(self, loops: Sequence[Loop]) -> Entrances:
         """The entrances, and how what they began is ended."""
         connections, ready = self._settings.connections, [self._ordering.database.ping]
-        placing = ("POST", "/v1/orders")
         admin_routes = [
             http_operations.router(self._operations, self._interventions),
             http_views.router(self._rebuild),
@@ -199,11 +197,6 @@ class OrderService:
         return Entrances(
             app=self._app(ready),
             admin_app=create_admin_app("order", ready, admin_routes),
-            admission=Admission(
-                {placing: self._followers.room.check},
-                lambda: self._followers.limit.is_crowded,
-                {placing: http.ImpatientCustomers(self._application)},
-            ),
             grpc=create_server(SERVICES, self._add_services, connections),
             admin_grpc=create_server(ADMIN_SERVICES, self._add_admin_services, connections, Priority.CRITICAL),
             loops=[*loops, self._availability.run],

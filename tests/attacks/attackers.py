@@ -4,21 +4,20 @@ ATTACK HOST PORT` says "ready" once it is at work, and goes on until it is ended
 import asyncio
 import json
 import os
-import socket
 import sys
 from collections.abc import Awaitable, Callable, Iterable, Mapping
 from contextlib import suppress
 
 import uvloop
 
-from dockyard.drill.slow_client import BEAT_SECONDS, hold
 from dockyard.load.http import post
 
 HUGE_BYTES = 60_000_000
 PIECE_BYTES = 1_000_000
 BODIES_PER_SECOND = 6
 NESTED_LEVELS = 100_000
-SLOW, SILENT, DEAF = 500, 500, 200
+# How long an attack runs before it is reported as ready.
+WARM_UP_SECONDS = 2.0
 # An answer is at most waited for as long as this; the attacker has other things to do.
 ANSWER_SECONDS = 5.0
 READY = "ready"
@@ -26,7 +25,6 @@ READY = "ready"
 LINE = {"sku": "lamp", "quantity": 1}
 UNKNOWN_KEYS = {"lines": [LINE | {f"k{number}": 0 for number in range(230)}] * 100}
 EMPTY_LINES = b'{"lines":[' + b"{}," * 79_999 + b"{}]}"
-LARGE_ANSWERS = b"GET /openapi.json HTTP/1.1\r\nHost: a\r\n\r\n" * 5
 
 Attack = Callable[[str, int], Awaitable[None]]
 
@@ -67,49 +65,17 @@ def bodies(body: bytes) -> Attack:
     return attack
 
 
-async def slow_callers(host: str, port: int) -> None:
-    async with asyncio.TaskGroup() as group:
-        for number in range(SLOW + SILENT):
-            group.create_task(hold(host, port, b"GET /healthz HTTP/1.1\r\nA: " if number < SLOW else b""))
-            await asyncio.sleep(BEAT_SECONDS / (SLOW + SILENT))
-
-
-async def deaf_callers(host: str, port: int) -> None:
-    """Ask for more than the systems between them keep, and read none of it."""
-    async with asyncio.TaskGroup() as group:
-        for _ in range(DEAF):
-            group.create_task(_deaf(host, port))
-            await asyncio.sleep(BEAT_SECONDS / DEAF)
-
-
-async def _deaf(host: str, port: int) -> None:
-    loop = asyncio.get_running_loop()
-    while True:
-        with socket.socket() as caller, suppress(OSError):
-            caller.setblocking(False)
-            caller.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 1)
-            await loop.sock_connect(caller, (host, port))
-            await loop.sock_sendall(caller, LARGE_ANSWERS)
-            while True:
-                await asyncio.sleep(BEAT_SECONDS)
-                # Only who writes notices the end of a connection that it does not read.
-                await loop.sock_sendall(caller, LARGE_ANSWERS[:1])
-
-
 ATTACKS: Mapping[str, Attack] = {
     "headers of 60 MB": huge(b"GET /healthz HTTP/1.1\r\nHost: a\r\nA: "),
     "bodies of 60 MB": huge(b"POST /v1/orders HTTP/1.1\r\nHost: a\r\nContent-Length: %d\r\n\r\n" % HUGE_BYTES),
     "unknown keys": bodies(json.dumps(UNKNOWN_KEYS, separators=(",", ":")).encode()),
     "80,000 lines": bodies(EMPTY_LINES),
     "100,000 levels": bodies(b"[" * NESTED_LEVELS),
-    "1,000 slow callers": slow_callers,
-    "answers unread": deaf_callers,
 }
 
 
 async def main(attack: str, host: str, port: int) -> None:
-    # Many callers come one after the other.
-    asyncio.get_running_loop().call_later(BEAT_SECONDS, lambda: print(READY, flush=True))
+    asyncio.get_running_loop().call_later(WARM_UP_SECONDS, lambda: print(READY, flush=True))
     await ATTACKS[attack](host, port)
 
 

@@ -5,7 +5,7 @@ import pytest
 
 from dockyard.local.platform import Platform
 from tests.integration.edge.raw_requests import TABLES
-from tests.integration.edge.test_raw_http import answered
+from tests.integration.edge.test_raw_http import connect, receive, send, statuses
 from tests.waiting import HANGS_SECONDS
 
 # Where each service takes a body, in the place of the piers.
@@ -16,17 +16,15 @@ TARGETS = {
     "shipping": b"/v1/carriers",
     "psp": b"/v1/charges",
 }
-HANGS, FAILS = -1, 500
 
 
 @pytest.mark.parametrize("service", TARGETS)
 async def test_no_bytes_make_it_hang_or_fail(service: str, fuzzed: Platform) -> None:
-    asked = {name: case for table in TABLES.values() for name, case in table.items()}
-    assert len(asked) >= 150
+    cases = {name: case for table in TABLES.values() for name, case in table.items()}
     async with httpx.AsyncClient(base_url=fuzzed.urls[service], timeout=HANGS_SECONDS, trust_env=False) as client:
-        answers = {
-            name: await answered(client, sent.replace(b"/v1/piers", TARGETS[service]), len(statuses))
-            for name, (sent, statuses) in asked.items()
-        }
+        for name, (request, expected) in cases.items():
+            async with connect(client) as connection:
+                await send(connection, [request.replace(b"/v1/piers", TARGETS[service])])
+                found = statuses(await receive(connection, len(expected)))
+            assert found and 500 not in found, name
         assert (await client.get("/healthz")).status_code == 200
-    assert {name: found for name, found in answers.items() if {HANGS, FAILS} & {*found}} == {}

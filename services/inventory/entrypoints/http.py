@@ -2,12 +2,11 @@
 
 from typing import Annotated
 
-from fastapi import APIRouter, Depends, Query, Response
-from pydantic import BaseModel, Field
+from fastapi import APIRouter, Depends, Query
+from pydantic import Field
 
-from libs.edge.bodies import Body, PageToken, Route, limits
-from libs.edge.http import idempotency_key, json_response
-from libs.edge.http_protocol import BODY_BYTES_MAX
+from libs.edge.bodies import Body, PageToken, ResponseBody, Route, limits
+from libs.edge.http import idempotency_key
 from libs.kernel.money import Money
 from libs.participant.trail_schema import TrailOut, trail_out
 from services.inventory.application import Application
@@ -16,6 +15,8 @@ from services.inventory.handlers import DEDUCT_STOCK
 
 PAGE_SIZE_MAX = 1000
 PRODUCTS_MAX = 1000
+# A request with 1,000 products has about 150 KiB.
+MAX_PRODUCTS_BODY_BYTES = 256 * 1024
 RESTOCK = "restock"
 
 Sku = Annotated[str, limits("sku"), Field(description="The product's stock keeping unit (SKU).", examples=["lamp"])]
@@ -76,10 +77,20 @@ class DeductionIn(Body):
     )
 
 
-class ProductOut(BaseModel):
+class MoneyOut(ResponseBody):
+    minor_units: int
+    currency: str
+
+
+class LineOut(ResponseBody):
+    sku: str
+    quantity: int
+
+
+class ProductOut(ResponseBody):
     sku: str
     name: str
-    price: MoneyIn
+    price: MoneyOut
     on_hand: int
     reserved: int
     sold: int
@@ -87,78 +98,78 @@ class ProductOut(BaseModel):
     revision: int
 
 
-class ProductsOut(BaseModel):
+class ProductsOut(ResponseBody):
     products: list[ProductOut]
 
 
-class ProductPageOut(BaseModel):
+class ProductPageOut(ResponseBody):
     products: list[ProductOut]
     next_page_token: str
 
 
-class MovedOut(BaseModel):
+class MovedOut(ResponseBody):
     transaction_id: str
-    lines: list[LineIn]
+    lines: list[LineOut]
 
 
 def router(application: Application) -> APIRouter:
     """The routes of the inventory service."""
     routes = APIRouter(prefix="/v1", tags=["inventory"], route_class=Route)
 
-    @routes.post("/products", status_code=201, response_model=ProductsOut, max_body_size=BODY_BYTES_MAX)
-    async def create_products(body: ProductsIn, key: IdempotencyKey) -> Response:
+    @routes.post("/products", status_code=201, max_body_size=MAX_PRODUCTS_BODY_BYTES)
+    async def create_products(body: ProductsIn, key: IdempotencyKey) -> ProductsOut:
         """Creates products with their first stock; one that exists gets the name and the price, and keeps its stock."""
         products = [
             new_product(one.sku, one.name, Money(one.price.minor_units, one.price.currency), one.on_hand)
             for one in body.products
         ]
-        return json_response({"products": await application.create(key, products)}, 201)
+        return ProductsOut(products=ProductOut.from_each(await application.create(key, products)))
 
-    @routes.get("/products/{sku}", response_model=ProductOut)
-    async def get_product(sku: Sku) -> Response:
+    @routes.get("/products/{sku}")
+    async def get_product(sku: Sku) -> ProductOut:
         """One product with its price and stock."""
-        return json_response(await application.product(sku))
+        return ProductOut.model_validate(await application.product(sku))
 
-    @routes.get("/products", response_model=ProductPageOut)
+    @routes.get("/products")
     async def list_products(
         sku: Annotated[
             list[Sku], Query(default_factory=list, description="only these; those that do not exist are left out")
         ],
         page_size: Annotated[int, Query(ge=1, le=PAGE_SIZE_MAX)] = 100,
         page_token: PageToken = "",
-    ) -> Response:
+    ) -> ProductPageOut:
         """Products by sku."""
         if sku:
-            return json_response({"products": await application.named(sku), "next_page_token": ""})
+            return ProductPageOut(products=ProductOut.from_each(await application.named(sku)), next_page_token="")
         products, following = await application.page(page_token, page_size)
-        return json_response({"products": products, "next_page_token": following})
+        return ProductPageOut(products=ProductOut.from_each(products), next_page_token=following)
 
-    @routes.post("/products/{sku}/receipts", status_code=201, response_model=ProductOut)
-    async def receive_stock(sku: Sku, body: ReceiptIn, key: IdempotencyKey) -> Response:
+    @routes.post("/products/{sku}/receipts", status_code=201)
+    async def receive_stock(sku: Sku, body: ReceiptIn, key: IdempotencyKey) -> ProductOut:
         """Adds a delivery to the stock."""
-        return json_response(await application.receive(key, sku, body.quantity), 201)
+        return ProductOut.model_validate(await application.receive(key, sku, body.quantity))
 
-    @routes.post("/deductions", status_code=201, response_model=MovedOut)
-    async def deduct_stock(body: DeductionIn, key: IdempotencyKey) -> Response:
+    @routes.post("/deductions", status_code=201)
+    async def deduct_stock(body: DeductionIn, key: IdempotencyKey) -> MovedOut:
         """Takes stock for a transaction: all lines or none."""
         lines = [Line(line.sku, line.quantity) for line in body.lines]
         if body.transaction_id is not None:
             await application.keys.bind(key, DEDUCT_STOCK, (body.transaction_id, lines))
         transaction_id = body.transaction_id or f"key:{key}"
         done = await application.deduct(transaction_id, lines)
-        return json_response({"transaction_id": transaction_id, "lines": done.lines}, 201)
+        return MovedOut(transaction_id=transaction_id, lines=LineOut.from_each(done.lines))
 
-    @routes.post("/deductions/{transaction_id:path}/restock", response_model=MovedOut)
-    async def restock(transaction_id: TransactionId, key: IdempotencyKey) -> Response:
+    @routes.post("/deductions/{transaction_id:path}/restock")
+    async def restock(transaction_id: TransactionId, key: IdempotencyKey) -> MovedOut:
         """Puts back what a transaction took; one that took nothing can take nothing afterwards."""
         await application.keys.bind(key, RESTOCK, transaction_id)
         done = await application.restock(transaction_id)
-        return json_response({"transaction_id": transaction_id, "lines": done.lines})
+        return MovedOut(transaction_id=transaction_id, lines=LineOut.from_each(done.lines))
 
-    @routes.get("/transactions/{transaction_id:path}/trail", response_model=TrailOut)
-    async def get_trail(transaction_id: TransactionId) -> Response:
+    @routes.get("/transactions/{transaction_id:path}/trail")
+    async def get_trail(transaction_id: TransactionId) -> TrailOut:
         """What inventory did for a transaction, and how long it kept stock from others meanwhile."""
         trail = await application.trail(transaction_id)
-        return json_response(trail_out(transaction_id, trail))
+        return trail_out(transaction_id, trail)
 
     return routes

@@ -1,25 +1,24 @@
 """The order service over REST."""
 
+import json
 from datetime import datetime
-from typing import Annotated, Any, Literal
+from typing import Annotated, Any
 
-import msgspec
 from fastapi import APIRouter, Depends, Header, Query, Request, Response
-from pydantic import BaseModel, Field
+from pydantic import Field
 
-from libs.edge.admission import waited_seconds
-from libs.edge.bodies import Body, PageToken, Route, limits, optional
+from libs.edge.bodies import Body, PageToken, ResponseBody, Route, limits, optional
 from libs.edge.http import DOCKYARD_AFTER, DOCKYARD_POSITION, fingerprint, idempotency_key, prefer_wait
+from libs.edge.http_conventions import route_path
 from libs.edge.openapi import AnswerHeader, answers
 from libs.edge.page_tokens import PAGE_SIZE_MAX, decode_page_token, encode_page_token
 from libs.eventsourcing.position import parse_position
-from libs.kernel.errors import TooOften
 from libs.kernel.fields import check_instant, check_version, refuse
 from services.order.application import Application, Wanted
 from services.order.application import Request as CallerRequest
 from services.order.domain import COORDINATIONS, LINES_MAX, ORCHESTRATED, QUANTITY_MAX, Address, Line, Status
 from services.order.handlers import Written
-from services.order.read_model import OrderView, Queries, Timelines, view_of
+from services.order.read_model import EntryKind, OrderView, Queries, Timelines, view_of
 
 Sku = Annotated[str, limits("sku"), Field(description="The product's stock keeping unit (SKU).", examples=["lamp"])]
 OrderId = Annotated[
@@ -51,7 +50,7 @@ Coordination = Annotated[str, Field(json_schema_extra={"enum": list(COORDINATION
 POSITION = AnswerHeader(
     DOCKYARD_POSITION, f"what the answer covers: {DOCKYARD_AFTER} with it reads the same, or newer", r"^\d+$"
 )
-LOCATION = AnswerHeader("Location", "the order's address", "^/v1/orders/[A-Za-z0-9._:-]+$")
+LOCATION = AnswerHeader("Location", "the order's address", "^(/.+)?/v1/orders/[A-Za-z0-9._:-]+$")
 RATE = [
     AnswerHeader(
         "RateLimit", "what the customer may still order, and in how many seconds all of it again", "^.+;r=\\d+;t=\\d+$"
@@ -114,18 +113,26 @@ class CancelIn(Body):
 UNEXPLAINED = CancelIn()
 
 
-class MoneyOut(BaseModel):
+class MoneyOut(ResponseBody):
     minor_units: int
     currency: str
 
 
-class LineOut(BaseModel):
+class LineOut(ResponseBody):
     sku: str
     quantity: int
     unit_price: MoneyOut | None
 
 
-class OrderOut(BaseModel):
+class AddressOut(ResponseBody):
+    name: str
+    street: str
+    city: str
+    postcode: str
+    zone: str
+
+
+class OrderOut(ResponseBody):
     order_id: str
     customer_id: str
     status: Status
@@ -133,7 +140,7 @@ class OrderOut(BaseModel):
     coordination: Coordination
     lines: list[LineOut]
     total: MoneyOut
-    ship_to: AddressIn
+    ship_to: AddressOut
     placed_at: datetime
     updated_at: datetime
     version: int
@@ -145,41 +152,41 @@ PLACED = answers(202, 201, model=OrderOut, headers=[POSITION, LOCATION, *RATE])
 CANCELLED = answers(202, 200, model=OrderOut, headers=[POSITION, LOCATION])
 
 
-class OrderPageOut(BaseModel):
+class OrderPageOut(ResponseBody):
     orders: list[OrderOut]
     next_page_token: str
 
 
-class HistoryEventOut(BaseModel):
+class HistoryEventOut(ResponseBody):
     version: int
     type: str
     data: dict[str, Any]
     recorded_at: datetime
 
 
-class HistoryOut(BaseModel):
+class HistoryOut(ResponseBody):
     order_id: str
     events: list[HistoryEventOut]
 
 
-class TimelineEntryOut(BaseModel):
+class TimelineEntryOut(ResponseBody):
     at: datetime
     service: str
     what: str
     step: str
     attempt: int
     detail: str
-    kind: Literal["event", "log", "message", "effect", "unavailable", "forgotten"]
+    kind: EntryKind
 
 
-class KeptOut(BaseModel):
+class KeptOut(ResponseBody):
     what: str
     service: str
     since: datetime
     until: datetime | None
 
 
-class TimelineOut(BaseModel):
+class TimelineOut(ResponseBody):
     order_id: str
     trace_id: str
     coordination: Coordination
@@ -190,44 +197,18 @@ class TimelineOut(BaseModel):
     kept: list[KeptOut]
 
 
-class _Customer(msgspec.Struct):
-    """What of an order says whose it is."""
-
-    customer_id: str
-
-
-class ImpatientCustomers:
-    """Those who order too often, were told so, and do not wait."""
-
-    def __init__(self, application: Application) -> None:
-        self._application = application
-        self._decode = msgspec.json.Decoder(_Customer).decode
-
-    @property
-    def are_any(self) -> bool:
-        return self._application.refuses_customers
-
-    def caller(self, body: bytes) -> str:
-        try:
-            return self._decode(body).customer_id
-        except (msgspec.MsgspecError, UnicodeDecodeError, RecursionError):
-            return ""  # what is wrong with it is said where orders are read
-
-    def refusal(self, caller: str) -> TooOften | None:
-        return self._application.refusal(caller)
-
-
 def router(application: Application, queries: Queries, timelines: Timelines) -> APIRouter:
-    """The routes of the order service. Bodies go out as encoded bytes: the models above describe them."""
+    """Create the public routes of the order service."""
     routes = APIRouter(prefix="/v1", tags=["orders"], route_class=Route)
 
     @routes.post("/orders", status_code=202, responses=PLACED)
     async def place_order(
         request: Request,
+        response: Response,
         order: OrderIn,
         key: Annotated[str, Depends(idempotency_key)],
         prefer: Prefer = "",
-    ) -> Response:
+    ) -> OrderOut:
         """Accepts an order durably and answers 202; with `Prefer: wait=N` answers 201 once the order has ended."""
         wanted = Wanted(
             order.customer_id,
@@ -237,78 +218,77 @@ def router(application: Application, queries: Queries, timelines: Timelines) -> 
             order.coordination,
         )
         placed = await application.place(wanted, _caller_request(request, order, key, prefer))
-        response = _accepted(placed.written, 201 if placed.written.order.decided else 202)
+        response.status_code = 201 if placed.written.order.decided else 202
         response.headers.update(placed.rate.fields)
-        return response
+        return _accepted(request, response, placed.written)
 
-    @routes.get("/orders/{order_id}", response_model=OrderOut, responses=READ)
+    @routes.get("/orders/{order_id}", responses=READ)
     async def get_order(
+        response: Response,
         order_id: OrderId,
         as_of: Annotated[
             str, Query(max_length=40, description="a version (3) or an instant (2026-01-31T12:00:00Z)")
         ] = "",
         after: After = "",
-    ) -> Response:
+    ) -> OrderOut:
         """The order now, or as it was."""
         least = parse_position(after)
-        if as_of:
-            then, position = await _as_of(queries, order_id, as_of)
-            return _json(then, position=position)
-        view, position = await queries.get(order_id, least)
-        return _json(view, position=position)
+        view, position = await (_as_of(queries, order_id, as_of) if as_of else queries.get(order_id, least))
+        response.headers[DOCKYARD_POSITION] = str(position)
+        return OrderOut.model_validate(view)
 
-    @routes.get("/orders", response_model=OrderPageOut, responses=READ)
+    @routes.get("/orders", responses=READ)
     async def list_orders(
+        response: Response,
         customer: Customer = "",
         page_size: Annotated[int, Query(ge=1, le=PAGE_SIZE_MAX)] = 50,
         page_token: PageToken = "",
         after: After = "",
-    ) -> Response:
+    ) -> OrderPageOut:
         """Orders, newest first."""
         before = decode_page_token(page_token, "orders", customer)
         page, position = await queries.page(customer, page_size, before, parse_position(after))
-        body = {"orders": page.orders, "next_page_token": encode_page_token(page.next_before, "orders", customer)}
-        return _json(body, position=position)
+        response.headers[DOCKYARD_POSITION] = str(position)
+        next_page_token = encode_page_token(page.next_before, "orders", customer)
+        return OrderPageOut(orders=OrderOut.from_each(page.orders), next_page_token=next_page_token)
 
-    @routes.get("/orders/{order_id}/history", response_model=HistoryOut, responses=READ)
-    async def order_history(order_id: OrderId) -> Response:
+    @routes.get("/orders/{order_id}/history", responses=READ)
+    async def order_history(order_id: OrderId, response: Response) -> HistoryOut:
         """Every event of the order, oldest first."""
         recorded = await queries.events(order_id)
         events = [
-            {
-                "version": event.version,
-                "type": event.type,
-                "data": msgspec.Raw(event.data.encode()),
-                "recorded_at": event.recorded_at,
-            }
-            for event in recorded
+            HistoryEventOut(version=one.version, type=one.type, data=json.loads(one.data), recorded_at=one.recorded_at)
+            for one in recorded
         ]
-        return _json({"order_id": order_id, "events": events}, position=recorded[-1].position)
+        response.headers[DOCKYARD_POSITION] = str(recorded[-1].position)
+        return HistoryOut(order_id=order_id, events=events)
 
-    @routes.get("/orders/{order_id}/timeline", response_model=TimelineOut, responses=READ)
-    async def order_timeline(order_id: OrderId) -> Response:
+    @routes.get("/orders/{order_id}/timeline", responses=READ)
+    async def order_timeline(order_id: OrderId, response: Response) -> TimelineOut:
         """What every service did for the order and when, in every style, and what an unfinished one waits for."""
         timeline, position = await timelines.of(order_id)
-        return _json(timeline, position=position)
+        response.headers[DOCKYARD_POSITION] = str(position)
+        return TimelineOut.model_validate(timeline)
 
     @routes.post("/orders/{order_id}/cancel", status_code=202, responses=CANCELLED)
     async def cancel_order(
         request: Request,
+        response: Response,
         order_id: OrderId,
         key: Annotated[str, Depends(idempotency_key)],
         cancel: CancelIn = UNEXPLAINED,
         prefer: Prefer = "",
-    ) -> Response:
+    ) -> OrderOut:
         """Asks for the order to be taken back, unless the parcel has left: 202, or 200 once it is cancelled."""
         written = await application.cancel(order_id, cancel.reason, _caller_request(request, cancel, key, prefer))
-        return _accepted(written, 200 if written.order.status.value == "cancelled" else 202)
+        response.status_code = 200 if written.order.status is Status.CANCELLED else 202
+        return _accepted(request, response, written)
 
     return routes
 
 
 def _caller_request(request: Request, body: Body, key: str, prefer: str) -> CallerRequest:
-    wait_seconds = max(prefer_wait(prefer) - waited_seconds(request.scope), 0.0)
-    return CallerRequest(key, fingerprint(request.method, request.scope["path"], body), wait_seconds)
+    return CallerRequest(key, fingerprint(request.method, route_path(request.scope), body), prefer_wait(prefer))
 
 
 async def _as_of(queries: Queries, order_id: str, as_of: str) -> tuple[OrderView, int]:
@@ -321,22 +301,11 @@ async def _as_of(queries: Queries, order_id: str, as_of: str) -> tuple[OrderView
     return await queries.as_of(order_id, time=check_instant(time))
 
 
-def _accepted(written: Written, status_code: int) -> Response:
-    return _json(
-        view_of(written.order),
-        status_code=status_code,
-        position=written.order.position,
-        location=f"/v1/orders/{written.order.order_id}",
-    )
-
-
-def _json(body: Any, *, position: int, status_code: int = 200, location: str = "") -> Response:
-    """An answer with the position that its body covers: a read after that shows the same, or newer."""
-    response = Response(msgspec.json.encode(body), status_code=status_code, media_type="application/json")
-    response.headers[DOCKYARD_POSITION] = str(position)
-    if location:
-        response.headers["Location"] = location
-    return response
+def _accepted(request: Request, response: Response, written: Written) -> OrderOut:
+    """Set the headers of an accepted write, and return the order as it was written."""
+    response.headers[DOCKYARD_POSITION] = str(written.order.position)
+    response.headers["Location"] = f"{request.scope.get('root_path', '')}/v1/orders/{written.order.order_id}"
+    return OrderOut.model_validate(view_of(written.order))
 
 
 def _address(address: AddressIn) -> Address:

@@ -3,12 +3,12 @@
 from datetime import datetime
 from typing import Annotated, Literal
 
-from fastapi import APIRouter, Depends, Query, Response
-from pydantic import BaseModel, Field
+from fastapi import APIRouter, Depends, Query
+from pydantic import Field
 from starlette.convertors import PathConvertor, register_url_convertor
 
-from libs.edge.bodies import Body, PageToken, Route, limits, optional
-from libs.edge.http import idempotency_key, json_response
+from libs.edge.bodies import Body, PageToken, ResponseBody, Route, limits, optional
+from libs.edge.http import idempotency_key
 from libs.edge.page_tokens import PAGE_SIZE_MAX, decode_page_token, encode_page_token
 from services.order.operations import (
     STATES,
@@ -81,7 +81,7 @@ class EndIn(VerbIn):
     force: bool = Field(default=False, description="End it even if something is left to compensate.")
 
 
-class TransactionOut(BaseModel):
+class TransactionOut(ResponseBody):
     transaction_id: str
     order_id: str
     style: str
@@ -97,7 +97,7 @@ class TransactionOut(BaseModel):
     step: str
 
 
-class ActionOut(BaseModel):
+class ActionOut(ResponseBody):
     action_id: str
     transaction_id: str
     verb: Verb
@@ -111,22 +111,22 @@ class ActionOut(BaseModel):
     records: str
 
 
-class TransactionPageOut(BaseModel):
+class TransactionPageOut(ResponseBody):
     transactions: list[TransactionOut]
     next_page_token: str
 
 
-class ActionPageOut(BaseModel):
+class ActionPageOut(ResponseBody):
     actions: list[ActionOut]
     next_page_token: str
 
 
-class ShownOut(BaseModel):
+class ShownOut(ResponseBody):
     transaction: TransactionOut
     actions: list[ActionOut]
 
 
-class IntervenedOut(BaseModel):
+class IntervenedOut(ResponseBody):
     action: ActionOut
     transaction: TransactionOut
 
@@ -140,63 +140,64 @@ def router(operations: Operations, interventions: Interventions) -> APIRouter:
 
 
 def _add_views(routes: APIRouter, operations: Operations) -> None:
-    @routes.get("", response_model=TransactionPageOut)
+    @routes.get("")
     async def list_transactions(
         state: StateFilter = "",
         page_size: PageSize = 50,
         page_token: PageToken = "",
-    ) -> Response:
+    ) -> TransactionPageOut:
         """Transactions of every style that have not ended, oldest first."""
         page = await operations.page(state, page_size, decode_page_token(page_token, "transactions", state))
-        return json_response(
-            {
-                "transactions": page.transactions,
-                "next_page_token": encode_page_token(page.next_after, "transactions", state),
-            }
+        return TransactionPageOut(
+            transactions=TransactionOut.from_each(page.transactions),
+            next_page_token=encode_page_token(page.next_after, "transactions", state),
         )
 
     # Before the route that takes anything for an id.
-    @routes.get("/actions", response_model=ActionPageOut)
+    @routes.get("/actions")
     async def list_actions(
         transaction: Annotated[str, optional("transaction_id"), Query(description="empty: every transaction's")] = "",
         page_size: PageSize = 50,
         page_token: PageToken = "",
-    ) -> Response:
+    ) -> ActionPageOut:
         """What operators did, and what they were refused, newest first."""
         page = await operations.actions(transaction, page_size, decode_page_token(page_token, "actions", transaction))
-        return json_response(
-            {"actions": page.actions, "next_page_token": encode_page_token(page.next_before, "actions", transaction)}
+        return ActionPageOut(
+            actions=ActionOut.from_each(page.actions),
+            next_page_token=encode_page_token(page.next_before, "actions", transaction),
         )
 
-    @routes.get("/{transaction_id:transaction}", response_model=ShownOut)
-    async def show_transaction(transaction_id: TransactionId) -> Response:
+    @routes.get("/{transaction_id:transaction}")
+    async def show_transaction(transaction_id: TransactionId) -> ShownOut:
         """One transaction, ended or not, and the newest of what operators did to it."""
         transaction = await operations.get(transaction_id)
         page = await operations.actions(transaction_id, ACTIONS_SHOWN, "")
-        return json_response({"transaction": transaction, "actions": page.actions})
+        return ShownOut(
+            transaction=TransactionOut.model_validate(transaction), actions=ActionOut.from_each(page.actions)
+        )
 
 
 def _add_verbs(routes: APIRouter, interventions: Interventions) -> None:
-    @routes.post("/{transaction_id:path}/retry", response_model=IntervenedOut)
-    async def retry(transaction_id: TransactionId, body: VerbIn, key: IdempotencyKey) -> Response:
+    @routes.post("/{transaction_id:path}/retry")
+    async def retry(transaction_id: TransactionId, body: VerbIn, key: IdempotencyKey) -> IntervenedOut:
         """Lets a parked transaction try again."""
         one = Intervention(key, Verb.RETRY, transaction_id, body.by, body.why)
-        return json_response(await interventions.intervene(one))
+        return IntervenedOut.model_validate(await interventions.intervene(one))
 
-    @routes.post("/{transaction_id:path}/skip", response_model=IntervenedOut)
-    async def skip(transaction_id: TransactionId, body: SkipIn, key: IdempotencyKey) -> Response:
+    @routes.post("/{transaction_id:path}/skip")
+    async def skip(transaction_id: TransactionId, body: SkipIn, key: IdempotencyKey) -> IntervenedOut:
         """Takes a step of a parked transaction as done, or as undone when it goes back, on a proof that is checked."""
         one = Intervention(key, Verb.SKIP, transaction_id, body.by, body.why, body.step, body.proof, body.force)
-        return json_response(await interventions.intervene(one))
+        return IntervenedOut.model_validate(await interventions.intervene(one))
 
-    @routes.post("/{transaction_id:path}/compensate", response_model=IntervenedOut)
-    async def compensate(transaction_id: TransactionId, body: VerbIn, key: IdempotencyKey) -> Response:
+    @routes.post("/{transaction_id:path}/compensate")
+    async def compensate(transaction_id: TransactionId, body: VerbIn, key: IdempotencyKey) -> IntervenedOut:
         """Takes a pending order back, whatever its checkout has done so far."""
         one = Intervention(key, Verb.COMPENSATE, transaction_id, body.by, body.why)
-        return json_response(await interventions.intervene(one))
+        return IntervenedOut.model_validate(await interventions.intervene(one))
 
-    @routes.post("/{transaction_id:path}/end", response_model=IntervenedOut)
-    async def end(transaction_id: TransactionId, body: EndIn, key: IdempotencyKey) -> Response:
+    @routes.post("/{transaction_id:path}/end")
+    async def end(transaction_id: TransactionId, body: EndIn, key: IdempotencyKey) -> IntervenedOut:
         """Ends a parked transaction of which nothing is owed any more; refused with what may be owed."""
         one = Intervention(key, Verb.END, transaction_id, body.by, body.why, proof=body.proof, force=body.force)
-        return json_response(await interventions.intervene(one))
+        return IntervenedOut.model_validate(await interventions.intervene(one))

@@ -1,17 +1,16 @@
 """What can be ordered, over REST."""
 
 from fastapi import APIRouter, Response
-from pydantic import BaseModel, Field
+from pydantic import Field
 
-from libs.edge.bodies import Route
-from libs.edge.http import json_response
+from libs.edge.bodies import ResponseBody, Route
 from services.order.entrypoints.http import MoneyOut, Sku
 from services.order.read_model import Availability
 
 DOCKYARD_STALE = "Dockyard-Stale"
 
 
-class ProductOut(BaseModel):
+class ProductOut(ResponseBody):
     sku: str
     name: str
     price: MoneyOut
@@ -22,18 +21,18 @@ def router(availability: Availability) -> APIRouter:
     """The routes for whoever shows products."""
     routes = APIRouter(prefix="/v1", tags=["products"], route_class=Route)
 
-    @routes.get("/products/{sku}", response_model=ProductOut)
-    async def get_product(sku: Sku) -> Response:
+    @routes.get("/products/{sku}")
+    async def get_product(sku: Sku, response: Response) -> ProductOut:
         """One product and how many of it can be ordered, as inventory says.
 
         While inventory cannot be asked it is as inventory said last: then the answer has `Dockyard-Stale: true`, and
         `Age` in seconds (RFC 9111 §5.1) if it ever said so.
         """
         shown = await availability.of(sku)
-        body = {"sku": shown.sku, "name": shown.name, "price": shown.price, "available": shown.available}
-        headers = {DOCKYARD_STALE: "true"} if shown.is_stale else {}
+        if shown.is_stale:
+            response.headers[DOCKYARD_STALE] = "true"
         if shown.age_seconds is not None:
-            headers["Age"] = str(int(shown.age_seconds))
-        return json_response(body, headers=headers)
+            response.headers["Age"] = str(int(shown.age_seconds))
+        return ProductOut.model_validate(shown)
 
     return routes

@@ -1,18 +1,18 @@
 """The payment service over REST."""
 
 from datetime import datetime
-from typing import Annotated, Any
+from typing import Annotated
 
-from fastapi import APIRouter, Depends, Query, Response
-from pydantic import BaseModel, Field
+from fastapi import APIRouter, Depends, Query
+from pydantic import Field
 
-from libs.edge.bodies import Body, PageToken, Route, limits
-from libs.edge.http import idempotency_key, json_response
+from libs.edge.bodies import Body, PageToken, ResponseBody, Route, limits
+from libs.edge.http import idempotency_key
 from libs.edge.page_tokens import PAGE_SIZE_MAX
 from libs.kernel.money import Money
 from libs.participant.trail_schema import TrailOut, trail_out
 from services.payment.application import Application
-from services.payment.domain import CHARGE, Payment, Status
+from services.payment.domain import CHARGE, Status
 
 REFUND = "refund"
 
@@ -47,7 +47,7 @@ class MoneyIn(Body):
     currency: Annotated[str, limits("currency"), Field(description="ISO 4217 currency code.", examples=["EUR"])]
 
 
-class MoneyOut(BaseModel):
+class MoneyOut(ResponseBody):
     minor_units: int
     currency: str
 
@@ -57,7 +57,7 @@ class AccountIn(Body):
     name: Annotated[str, limits("name"), Field(description="The account holder.", examples=["Ada Lovelace"])]
 
 
-class AccountOut(BaseModel):
+class AccountOut(ResponseBody):
     account_id: str
     name: str
     charged: MoneyOut
@@ -83,7 +83,7 @@ class PaymentIn(Body):
     ]
 
 
-class PaymentOut(BaseModel):
+class PaymentOut(ResponseBody):
     payment_id: str
     transaction_id: str
     account_id: str
@@ -94,13 +94,13 @@ class PaymentOut(BaseModel):
     created_at: datetime
 
 
-class RefundOut(BaseModel):
+class RefundOut(ResponseBody):
     transaction_id: str
     payment_id: str
     amount: MoneyOut | None
 
 
-class PostingOut(BaseModel):
+class PostingOut(ResponseBody):
     posting_id: int
     entry_id: str
     account: str
@@ -110,7 +110,7 @@ class PostingOut(BaseModel):
     posted_at: datetime
 
 
-class StatementOut(BaseModel):
+class StatementOut(ResponseBody):
     postings: list[PostingOut]
     next_page_token: str
 
@@ -119,28 +119,28 @@ def router(application: Application) -> APIRouter:
     """The routes of the payment service."""
     routes = APIRouter(prefix="/v1", tags=["payment"], route_class=Route)
 
-    @routes.post("/accounts", status_code=201, response_model=AccountOut)
-    async def open_account(body: AccountIn, key: IdempotencyKey) -> Response:
+    @routes.post("/accounts", status_code=201)
+    async def open_account(body: AccountIn, key: IdempotencyKey) -> AccountOut:
         """Opens an account, or renames it."""
-        return json_response(await application.open_account(key, body.account_id, body.name), 201)
+        return AccountOut.model_validate(await application.open_account(key, body.account_id, body.name))
 
-    @routes.get("/accounts/{account_id}", response_model=AccountOut)
-    async def get_account(account_id: AccountId) -> Response:
+    @routes.get("/accounts/{account_id}")
+    async def get_account(account_id: AccountId) -> AccountOut:
         """An account and what it has been charged on balance."""
-        return json_response(await application.account(account_id))
+        return AccountOut.model_validate(await application.account(account_id))
 
-    @routes.get("/accounts/{account_id}/postings", response_model=StatementOut)
+    @routes.get("/accounts/{account_id}/postings")
     async def list_postings(
         account_id: AccountId,
         page_size: Annotated[int, Query(ge=1, le=PAGE_SIZE_MAX)] = 50,
         page_token: PageToken = "",
-    ) -> Response:
+    ) -> StatementOut:
         """The account's statement, newest first."""
         found, following = await application.postings(account_id, page_token, page_size)
-        return json_response({"postings": found, "next_page_token": following})
+        return StatementOut(postings=PostingOut.from_each(found), next_page_token=following)
 
-    @routes.post("/payments", status_code=201, response_model=PaymentOut)
-    async def charge(body: PaymentIn, key: IdempotencyKey) -> Response:
+    @routes.post("/payments", status_code=201)
+    async def charge(body: PaymentIn, key: IdempotencyKey) -> PaymentOut:
         """Charges a card, at most once."""
         amount = Money(body.amount.minor_units, body.amount.currency)
         if body.transaction_id is not None:
@@ -148,41 +148,28 @@ def router(application: Application) -> APIRouter:
             await application.keys.bind(key, CHARGE, asked)
         transaction_id = body.transaction_id or f"key:{key}"
         done = await application.charge(transaction_id, body.account_id, amount, body.card_token)
-        return json_response(_body(await application.payment(done.payment_id)), 201)
+        return PaymentOut.model_validate(await application.payment(done.payment_id))
 
-    @routes.get("/payments/{payment_id}", response_model=PaymentOut)
-    async def get_payment(payment_id: PaymentId) -> Response:
+    @routes.get("/payments/{payment_id}")
+    async def get_payment(payment_id: PaymentId) -> PaymentOut:
         """One payment."""
-        return json_response(_body(await application.payment(payment_id)))
+        return PaymentOut.model_validate(await application.payment(payment_id))
 
-    @routes.post("/transactions/{transaction_id:path}/refund", response_model=RefundOut)
-    async def refund(transaction_id: TransactionId, key: IdempotencyKey) -> Response:
+    @routes.post("/transactions/{transaction_id:path}/refund")
+    async def refund(transaction_id: TransactionId, key: IdempotencyKey) -> RefundOut:
         """Gives back what a transaction was charged, or gives up what was only authorised.
 
         One that was not charged cannot be charged afterwards.
         """
         await application.keys.bind(key, REFUND, transaction_id)
         done = await application.refund(transaction_id)
-        return json_response({"transaction_id": transaction_id, "payment_id": done.payment_id, "amount": done.amount})
+        amount = None if done.amount is None else MoneyOut.model_validate(done.amount)
+        return RefundOut(transaction_id=transaction_id, payment_id=done.payment_id, amount=amount)
 
-    @routes.get("/transactions/{transaction_id:path}/trail", response_model=TrailOut)
-    async def get_trail(transaction_id: TransactionId) -> Response:
+    @routes.get("/transactions/{transaction_id:path}/trail")
+    async def get_trail(transaction_id: TransactionId) -> TrailOut:
         """What payment did for a transaction, and how long it kept the customer's money set aside meanwhile."""
         trail = await application.trail(transaction_id)
-        return json_response(trail_out(transaction_id, trail))
+        return trail_out(transaction_id, trail)
 
     return routes
-
-
-def _body(payment: Payment) -> dict[str, Any]:
-    """All but the card."""
-    return {
-        "payment_id": payment.payment_id,
-        "transaction_id": payment.transaction_id,
-        "account_id": payment.account_id,
-        "amount": payment.amount,
-        "status": payment.status,
-        "decline_code": payment.decline_code,
-        "processor_reference": payment.processor_reference,
-        "created_at": payment.created_at,
-    }

@@ -2,16 +2,18 @@
 
 import re
 from collections import OrderedDict
+from contextlib import suppress
 from dataclasses import dataclass
 from typing import Annotated, Any
 
-from fastapi import APIRouter, Depends, Path, Query, Response
+import h11
+from fastapi import APIRouter, Depends, Path, Query, Request, Response
 from opentelemetry import trace
-from pydantic import BaseModel, Field
+from pydantic import Field
 from starlette.types import Receive, Scope, Send
 
-from libs.edge.bodies import Body, Route, limits
-from libs.edge.http import KEY_LETTERS_MAX, idempotency_key, json_response
+from libs.edge.bodies import Body, ResponseBody, Route, limits
+from libs.edge.http import KEY_LETTERS_MAX, idempotency_key
 from libs.edge.openapi import problem
 from libs.edge.page_tokens import decode_page_token, encode_page_token
 from libs.edge.problems import problem_response
@@ -113,7 +115,7 @@ class ReversalIn(Body):
     reference: Reference
 
 
-class ChargeOut(BaseModel):
+class ChargeOut(ResponseBody):
     charge_id: str
     key: str
     reference: str
@@ -124,23 +126,32 @@ class ChargeOut(BaseModel):
     status: Status
 
 
-class RefundOut(BaseModel):
+class RefundOut(ResponseBody):
     key: str
     charge_id: str
     amount_minor: int
 
 
-class ChargePageOut(BaseModel):
+class ChargePageOut(ResponseBody):
     charges: list[ChargeOut]
     next_page_token: str
 
 
+class CardDeclinedError(Exception):
+    """The test card is one that the processor declines."""
+
+
 class HangUp(Response):
-    """Ends the connection without an answer: after an interim one (RFC 9110 §15.2) the server finds nothing to send."""
+    """A response that closes the connection without a final status, as a failing network does.
+
+    ASGI has no message for this. The server closes the connection when a response is started and not completed, and
+    an interim status (RFC 9110 §15.2) starts one without telling the client any result. h11 does not even send it.
+    """
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
         trace.get_current_span().add_event("connection closed without a response")
-        await send({"type": "http.response.start", "status": 103, "headers": [(b"content-length", b"0")]})
+        with suppress(h11.LocalProtocolError):
+            await send({"type": "http.response.start", "status": 103, "headers": [(b"content-length", b"0")]})
 
 
 @dataclass(frozen=True, slots=True)
@@ -169,25 +180,30 @@ class CardProcessor:
         self._slow_seconds = slow_seconds
         self._tries: OrderedDict[str, int] = OrderedDict()
 
-    async def charge(self, request: ChargeRequest) -> Response:
+    async def charge(self, request: ChargeRequest) -> Charge | None:
+        """Charge a card as its test token demands. Returns None if the connection is to be closed without a response.
+
+        Raises:
+            CardDeclinedError: The token is one that is declined.
+        """
         tries = self._count(request.key) if request.card_token != "tok_ok" else 0
         behaviour = conduct(request.card_token, request.key, tries)
         # A failure that the test card asks for is not an error of the simulator. The caller's span records the retry.
         trace.get_current_span().set_status(trace.StatusCode.OK)
         match behaviour:
             case Conduct.CHARGE:
-                return json_response(await self._work.charging.submit(request), 201)
+                return await self._work.charging.submit(request)
             case Conduct.CHARGE_SLOWLY:
                 await self._clock.sleep(self._slow_seconds)
-                return json_response(await self._work.charging.submit(request), 201)
+                return await self._work.charging.submit(request)
             case Conduct.CHARGE_AND_HANG_UP:
                 charge = await self._work.charging.submit(request)
                 log.info("charged, and hanging up before the answer", extra={"charge_id": charge.charge_id})
-                return HangUp()
+                return None
             case Conduct.HANG_UP:
-                return HangUp()
+                return None
             case Conduct.DECLINE:
-                return problem_response(402, *DECLINES[kind_of(request.card_token)], CHARGES)
+                raise CardDeclinedError
             case Conduct.FAIL:
                 raise Unavailable("the processor is having a bad moment")
             case Conduct.RATE_LIMIT:
@@ -217,53 +233,58 @@ def router(processor: CardProcessor) -> APIRouter:
     declined: dict[int | str, dict[str, Any]] = {402: problem(402)}
 
     @routes.post("/charges", status_code=201, response_model=ChargeOut, responses=declined)
-    async def charge(body: ChargeIn, key: IdempotencyKey) -> Response:
+    async def charge(request: Request, body: ChargeIn, key: IdempotencyKey) -> ChargeOut | Response:
         """Charges a card, or sets its money aside, once for each Idempotency-Key.
 
         Normally only the payment service calls this. `dockyard audit` reports any other charge as `orphan-charge`.
         """
         wanted = ChargeRequest(key, body.reference, body.amount_minor, body.currency, body.card_token, body.capture)
         try:
-            return await processor.charge(wanted)
+            charged = await processor.charge(wanted)
+        except CardDeclinedError:
+            return problem_response(402, *DECLINES[kind_of(body.card_token)], request.scope)
         except Invalid as error:
             if error.code != UNKNOWN_CARD:
                 raise
-            return problem_response(422, error.code, error.message, CHARGES)
+            return problem_response(422, error.code, error.message, request.scope)
+        return HangUp() if charged is None else ChargeOut.model_validate(charged)
 
-    @routes.post("/charges/{charge_id}/refunds", status_code=201, response_model=RefundOut)
-    async def refund(body: RefundIn, charge_id: ChargeId, key: IdempotencyKey) -> Response:
+    @routes.post("/charges/{charge_id}/refunds", status_code=201)
+    async def refund(body: RefundIn, charge_id: ChargeId, key: IdempotencyKey) -> RefundOut:
         """Gives money back, once for each Idempotency-Key."""
-        return json_response(await processor.refund(RefundRequest(key, charge_id, body.amount_minor)), 201)
+        return RefundOut.model_validate(await processor.refund(RefundRequest(key, charge_id, body.amount_minor)))
 
-    @routes.post("/charges/{charge_id}/captures", status_code=201, response_model=ChargeOut)
-    async def capture(charge_id: ChargeId) -> Response:
+    @routes.post("/charges/{charge_id}/captures", status_code=201)
+    async def capture(charge_id: ChargeId) -> ChargeOut:
         """Takes the money that an authorisation set aside; a charge is captured once."""
-        return json_response(await processor.end(charge_id, Status.CAPTURED), 201)
+        return ChargeOut.model_validate(await processor.end(charge_id, Status.CAPTURED))
 
-    @routes.post("/charges/{charge_id}/voids", status_code=201, response_model=ChargeOut)
-    async def void(charge_id: ChargeId) -> Response:
+    @routes.post("/charges/{charge_id}/voids", status_code=201)
+    async def void(charge_id: ChargeId) -> ChargeOut:
         """Lets the money go that an authorisation set aside."""
-        return json_response(await processor.end(charge_id, Status.VOIDED), 201)
+        return ChargeOut.model_validate(await processor.end(charge_id, Status.VOIDED))
 
-    @routes.post("/voids", status_code=201, response_model=ChargeOut)
-    async def reverse(body: ReversalIn) -> Response:
+    @routes.post("/voids", status_code=201)
+    async def reverse(body: ReversalIn) -> ChargeOut:
         """Voids what was authorised under a key, whether it has arrived or comes later."""
         wanted = Reversal(body.key, body.reference, body.amount_minor, body.currency)
-        return json_response(await processor.reverse(wanted), 201)
+        return ChargeOut.model_validate(await processor.reverse(wanted))
 
-    @routes.get("/charges", response_model=ChargePageOut)
+    @routes.get("/charges")
     async def list_charges(
         reference: Annotated[str, Query(max_length=TEXT_LETTERS_MAX, pattern="^[!-~]*$")] = "",
         key: Annotated[str, Query(max_length=KEY_LETTERS_MAX, pattern="^[!-~]*$")] = "",
         page_size: Annotated[int, Query(ge=1, le=1000)] = 100,
         page_token: Annotated[str, Query(max_length=200)] = "",
-    ) -> Response:
+    ) -> ChargePageOut:
         """What was charged, and what became of it, page by page: all, by reference, or what one key charged."""
         if key:
-            return json_response({"charges": await processor.store.by_key(key), "next_page_token": ""})
+            return ChargePageOut(charges=ChargeOut.from_each(await processor.store.by_key(key)), next_page_token="")
         after = decode_page_token(page_token, CHARGES, reference, is_key=_is_charge_id)
         charges, following = await processor.store.page(reference, after, page_size)
-        return json_response({"charges": charges, "next_page_token": encode_page_token(following, CHARGES, reference)})
+        return ChargePageOut(
+            charges=ChargeOut.from_each(charges), next_page_token=encode_page_token(following, CHARGES, reference)
+        )
 
     return routes
 

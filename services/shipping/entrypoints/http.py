@@ -1,13 +1,13 @@
 """The shipping service over REST."""
 
 from datetime import date, datetime
-from typing import Annotated, Any
+from typing import Annotated
 
-from fastapi import APIRouter, Depends, Query, Response
-from pydantic import BaseModel, Field
+from fastapi import APIRouter, Depends, Query
+from pydantic import Field
 
-from libs.edge.bodies import Body, PageToken, Route, limits
-from libs.edge.http import idempotency_key, json_response
+from libs.edge.bodies import Body, PageToken, ResponseBody, Route, limits
+from libs.edge.http import idempotency_key
 from libs.edge.page_tokens import PAGE_SIZE_MAX
 from libs.participant.trail_schema import TrailOut, trail_out
 from services.shipping.application import ZONES_MAX, Application
@@ -57,8 +57,19 @@ class CarrierIn(Body):
     )
 
 
-class CarrierPageOut(BaseModel):
-    carriers: list[CarrierIn]
+class ZoneOut(ResponseBody):
+    zone: str
+    parcels_per_day: int
+
+
+class CarrierOut(ResponseBody):
+    carrier_id: str
+    name: str
+    zones: list[ZoneOut]
+
+
+class CarrierPageOut(ResponseBody):
+    carriers: list[CarrierOut]
     next_page_token: str
 
 
@@ -82,7 +93,7 @@ class BookingIn(Body):
     parcels: int = Field(default=1, ge=1, le=PARCELS_MAX, description="The number of parcels.")
 
 
-class ShipmentOut(BaseModel):
+class ShipmentOut(ResponseBody):
     shipment_id: str
     transaction_id: str
     carrier_id: str
@@ -94,7 +105,7 @@ class ShipmentOut(BaseModel):
     booked_at: datetime
 
 
-class CancelledOut(BaseModel):
+class CancelledOut(ResponseBody):
     transaction_id: str
     shipment_id: str
 
@@ -103,79 +114,75 @@ def router(application: Application) -> APIRouter:
     """The routes of the shipping service."""
     routes = APIRouter(prefix="/v1", tags=["shipping"], route_class=Route)
 
-    @routes.post("/carriers", status_code=201, response_model=CarrierIn)
-    async def create_carrier(body: CarrierIn, key: IdempotencyKey) -> Response:
+    @routes.post("/carriers", status_code=201)
+    async def create_carrier(body: CarrierIn, key: IdempotencyKey) -> CarrierOut:
         """Adds a carrier, or changes what it promises."""
         services = [Service(body.carrier_id, one.zone, one.parcels_per_day) for one in body.zones]
         await application.create_carrier(key, body.carrier_id, body.name, services)
-        return json_response(body.model_dump(), 201)
+        return CarrierOut.model_validate(body)
 
-    @routes.get("/carriers", response_model=CarrierPageOut)
+    @routes.get("/carriers")
     async def list_carriers(
         page_size: Annotated[int, Query(ge=1, le=PAGE_SIZE_MAX)] = 50,
         page_token: PageToken = "",
-    ) -> Response:
+    ) -> CarrierPageOut:
         """Carriers with the zones they serve."""
         found, following = await application.carriers(page_token, page_size)
         carriers = [
-            {
-                "carrier_id": carrier_id,
-                "name": name,
-                "zones": [{"zone": one.zone, "parcels_per_day": one.parcels_per_day} for one in services],
-            }
+            CarrierOut(carrier_id=carrier_id, name=name, zones=ZoneOut.from_each(services))
             for carrier_id, name, services in found
         ]
-        return json_response({"carriers": carriers, "next_page_token": following})
+        return CarrierPageOut(carriers=carriers, next_page_token=following)
 
-    @routes.post("/shipments", status_code=201, response_model=ShipmentOut)
-    async def book_shipment(body: BookingIn, key: IdempotencyKey) -> Response:
+    @routes.post("/shipments", status_code=201)
+    async def book_shipment(body: BookingIn, key: IdempotencyKey) -> ShipmentOut:
         """Books a place with a carrier that serves the address's zone."""
         address = Address(**body.address.model_dump())
         if body.transaction_id is not None:
             await application.keys.bind(key, BOOK_SHIPMENT, (body.transaction_id, address, body.parcels))
         done = await application.book(body.transaction_id or f"key:{key}", address, body.parcels)
-        return json_response(_body(await application.shipment(done.shipment_id)), 201)
+        return _shipment_out(await application.shipment(done.shipment_id))
 
-    @routes.get("/shipments/{shipment_id}", response_model=ShipmentOut)
-    async def get_shipment(shipment_id: ShipmentId) -> Response:
+    @routes.get("/shipments/{shipment_id}")
+    async def get_shipment(shipment_id: ShipmentId) -> ShipmentOut:
         """One shipment."""
-        return json_response(_body(await application.shipment(shipment_id)))
+        return _shipment_out(await application.shipment(shipment_id))
 
-    @routes.post("/shipments/{shipment_id}/dispatch", response_model=ShipmentOut)
-    async def dispatch_shipment(shipment_id: ShipmentId, key: IdempotencyKey) -> Response:
+    @routes.post("/shipments/{shipment_id}/dispatch")
+    async def dispatch_shipment(shipment_id: ShipmentId, key: IdempotencyKey) -> ShipmentOut:
         """Hands a released shipment to its carrier."""
-        return json_response(_body(await application.dispatch(key, shipment_id)))
+        return _shipment_out(await application.dispatch(key, shipment_id))
 
-    @routes.post("/bookings/{transaction_id:path}/cancel", response_model=CancelledOut)
-    async def cancel_booking(transaction_id: TransactionId, key: IdempotencyKey) -> Response:
+    @routes.post("/bookings/{transaction_id:path}/cancel")
+    async def cancel_booking(transaction_id: TransactionId, key: IdempotencyKey) -> CancelledOut:
         """Gives a transaction's place back; one that booked nothing can book nothing afterwards."""
         await application.keys.bind(key, CANCEL_BOOKING, transaction_id)
         done = await application.cancel(transaction_id)
-        return json_response({"transaction_id": transaction_id, "shipment_id": done.shipment_id})
+        return CancelledOut(transaction_id=transaction_id, shipment_id=done.shipment_id)
 
-    @routes.get("/transactions/{transaction_id:path}/shipment", response_model=ShipmentOut)
-    async def get_transaction_shipment(transaction_id: TransactionId) -> Response:
+    @routes.get("/transactions/{transaction_id:path}/shipment")
+    async def get_transaction_shipment(transaction_id: TransactionId) -> ShipmentOut:
         """Get the shipment that was booked for a transaction, such as an order."""
-        return json_response(_body(await application.shipment(shipment_id_of(transaction_id))))
+        return _shipment_out(await application.shipment(shipment_id_of(transaction_id)))
 
-    @routes.get("/transactions/{transaction_id:path}/trail", response_model=TrailOut)
-    async def get_trail(transaction_id: TransactionId) -> Response:
+    @routes.get("/transactions/{transaction_id:path}/trail")
+    async def get_trail(transaction_id: TransactionId) -> TrailOut:
         """What shipping did for a transaction, and how long it kept capacity from others meanwhile."""
         trail = await application.trail(transaction_id)
-        return json_response(trail_out(transaction_id, trail))
+        return trail_out(transaction_id, trail)
 
     return routes
 
 
-def _body(shipment: Shipment) -> dict[str, Any]:
-    return {
-        "shipment_id": shipment.shipment_id,
-        "transaction_id": shipment.transaction_id,
-        "carrier_id": shipment.place.carrier_id,
-        "zone": shipment.place.zone,
-        "ship_date": shipment.place.ship_date,
-        "parcels": shipment.place.parcels,
-        "status": shipment.status,
-        "label": shipment.label,
-        "booked_at": shipment.booked_at,
-    }
+def _shipment_out(shipment: Shipment) -> ShipmentOut:
+    return ShipmentOut(
+        shipment_id=shipment.shipment_id,
+        transaction_id=shipment.transaction_id,
+        carrier_id=shipment.place.carrier_id,
+        zone=shipment.place.zone,
+        ship_date=shipment.place.ship_date,
+        parcels=shipment.place.parcels,
+        status=shipment.status,
+        label=shipment.label,
+        booked_at=shipment.booked_at,
+    )

@@ -11,39 +11,33 @@ import grpc
 import httpx
 from starlette.types import ASGIApp
 
-from libs.edge.admission import Admission
 from libs.edge.grpc import create_server
 from libs.edge.grpc_client import channel
-from libs.edge.http_protocol import ORDINARY, Patience
-from libs.edge.http_server import HttpServer, http_config
+from libs.edge.http_server import HttpOptions, HttpServer
 from libs.edge.serve import Entrances, Loop
 from libs.runtime.connections import Connections
 from tests.waiting import HANGS_SECONDS
 
-DRAIN_SECONDS = 5.0
+HTTP_OPTIONS = HttpOptions(drain_seconds=5.0, body_timeout_seconds=HANGS_SECONDS)
 # What each side of an HTTP/2 connection begins with, here with nothing in it.
 SETTINGS = bytes([0, 0, 0, 4, 0, 0, 0, 0, 0])
 ORDINARY_CONNECTIONS = Connections()
 
 
 @asynccontextmanager
-async def serve_http(
-    app: ASGIApp, patience: Patience = ORDINARY, admission: Admission | None = None
-) -> AsyncIterator[httpx.AsyncClient]:
-    """A client of the application, served on a free port as the services serve theirs."""
+async def serve_http(app: ASGIApp, options: HttpOptions = HTTP_OPTIONS) -> AsyncIterator[httpx.AsyncClient]:
+    """Serve the application on a free port as a service does, and yield a client for it."""
     listener = socket.create_server(("127.0.0.1", 0))
-    server = HttpServer(http_config(app, DRAIN_SECONDS, patience, admission=admission))
+    server = HttpServer(app, listener, options)
+    port = listener.getsockname()[1]
     async with asyncio.TaskGroup() as group:
-        # Who connects before it serves waits in the listener's queue.
-        serving = group.create_task(server.serve(sockets=[listener]))
-        port = listener.getsockname()[1]
+        await server.start(group)
+        await server.wait_until_started()
         try:
             async with httpx.AsyncClient(base_url=f"http://127.0.0.1:{port}", timeout=HANGS_SECONDS) as client:
                 yield client
         finally:
-            server.stop()
-            # The group would cancel it for a test that fails, and connections would be left open.
-            await serving
+            await server.stop()
 
 
 @asynccontextmanager
@@ -77,7 +71,9 @@ async def serve_admin(entrances: Entrances) -> AsyncIterator[tuple[httpx.AsyncCl
 
 
 @asynccontextmanager
-async def serve_entrances(entrances: Entrances) -> AsyncIterator[tuple[httpx.AsyncClient, grpc.aio.Channel]]:
+async def serve_entrances(
+    entrances: Entrances, options: HttpOptions = HTTP_OPTIONS
+) -> AsyncIterator[tuple[httpx.AsyncClient, grpc.aio.Channel]]:
     """A client and a channel of a service that runs as its process runs it; what it has begun ends before it does."""
     assert entrances.grpc is not None
     server, _ = entrances.grpc
@@ -88,7 +84,7 @@ async def serve_entrances(entrances: Entrances) -> AsyncIterator[tuple[httpx.Asy
             loops = [group.create_task(_run(loop)) for loop in entrances.loops]
             try:
                 async with (
-                    serve_http(entrances.app, admission=entrances.admission) as client,
+                    serve_http(entrances.app, options) as client,
                     channel(f"127.0.0.1:{port}") as peer,
                 ):
                     yield client, peer

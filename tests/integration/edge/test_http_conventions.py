@@ -65,7 +65,7 @@ async def test_head_is_get_without_the_body(app: FastAPI, path: str) -> None:
         writer.close()
     status, *lines = headers.decode().split("\r\n")
     assert status == "HTTP/1.1 200 OK" and body == b""
-    asked = {name: value for name, _, value in (line.partition(": ") for line in lines)}
+    asked = {name.lower(): value for name, _, value in (line.partition(": ") for line in lines)}
     assert {**asked, "date": ""} == {**got.headers, "date": ""}
 
 

@@ -60,7 +60,7 @@ async def test_the_documentation_shows_the_document_of_this_service(client: http
     scripts = [(await client.get(path)) for path in re.findall(r'<script src="([^"]+)"', page)]
     assert [script.headers["content-type"].partition(";")[0] for script in scripts] == ["text/javascript"] * 2
     viewer, start = (script.text for script in scripts)
-    assert "SwaggerUIBundle" in viewer and 'url: "/openapi.json"' in start
+    assert "SwaggerUIBundle" in viewer and 'url: "openapi.json"' in start
 
 
 async def test_the_documentation_gives_out_no_other_file(client: httpx.AsyncClient) -> None:

@@ -3,6 +3,7 @@
 import asyncio
 from collections.abc import AsyncIterator, Mapping
 from contextlib import asynccontextmanager
+from dataclasses import replace
 from datetime import UTC, datetime
 from functools import partial
 from typing import Any
@@ -17,6 +18,7 @@ from dockyard_contracts.events.v1 import events_pb2
 from dockyard_contracts.kernel.v1 import kernel_pb2
 from dockyard_contracts.order.v1 import order_pb2, order_pb2_grpc
 from libs.edge.grpc_client import call
+from libs.edge.http_server import HttpOptions
 from libs.kernel.errors import Invalid, Overloaded
 from libs.messaging.redis_streams import RedisStreamsBroker
 from libs.messaging.streams import streams_written
@@ -30,7 +32,7 @@ from services.order.domain import COORDINATIONS, NAIVE, ORCHESTRATED, TCC
 from services.order.main import build
 from tests.cards import PUBLIC_KEY
 from tests.conftest import MakeDatabase
-from tests.integration.edge.serving import closed_port, serve_entrances
+from tests.integration.edge.serving import HTTP_OPTIONS, closed_port, serve_entrances
 from tests.integration.order.running_orders import MIGRATIONS, RunningOrders, open_orders
 from tests.neighbours import publish, said
 from tests.redis_keys import NAMESPACE
@@ -43,7 +45,9 @@ HEARD = datetime(2026, 1, 31, 12, tzinfo=UTC)
 
 
 @asynccontextmanager
-async def served(url: str, **settings: Any) -> AsyncIterator[tuple[httpx.AsyncClient, grpc.aio.Channel]]:
+async def served(
+    url: str, http_options: HttpOptions = HTTP_OPTIONS, **settings: Any
+) -> AsyncIterator[tuple[httpx.AsyncClient, grpc.aio.Channel]]:
     """Its participants are away."""
     with closed_port() as port:
         addresses = dict.fromkeys(PEERS, f"127.0.0.1:{port}")
@@ -54,7 +58,10 @@ async def served(url: str, **settings: Any) -> AsyncIterator[tuple[httpx.AsyncCl
             "card_public_key": PUBLIC_KEY,
             **addresses,
         }
-        async with build(OrderSettings(**given, **settings)) as entrances, serve_entrances(entrances) as entered:
+        async with (
+            build(OrderSettings(**given, **settings)) as entrances,
+            serve_entrances(entrances, http_options) as entered,
+        ):
             yield entered
 
 
@@ -80,6 +87,12 @@ async def test_every_style_is_taken_where_all_are_allowed(url: str) -> None:
         for style in COORDINATIONS:
             response = await post(http, style)
             assert (response.status_code, response.json()["coordination"]) == (202, style)
+
+
+async def test_the_location_of_an_order_has_the_root_path(url: str) -> None:
+    async with served(url, http_options=replace(HTTP_OPTIONS, root_path="/shop")) as (http, _):
+        placed = await post(http, "orchestrated")
+    assert placed.headers["Location"] == f"/shop/v1/orders/{placed.json()['order_id']}"
 
 
 async def test_naive_orders_are_refused_unless_they_are_allowed(url: str) -> None:

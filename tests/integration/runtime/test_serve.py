@@ -121,6 +121,22 @@ def test_who_leaves_says_so_while_it_still_answers() -> None:
         service.wait()
 
 
+def test_the_proxy_and_cors_settings_apply_to_the_public_port_only() -> None:
+    port, origin = free_port(), "https://shop.example"
+    environment = environ(port, ROOT_PATH="/shop", CORS_ORIGINS=f"https://other.example, {origin}")
+    admin_port = int(environment["DOCKYARD_LAMP_ADMIN_HTTP_PORT"])
+    waits = SERVICE.format(loop="await asyncio.Event().wait()")
+    with subprocess.Popen([sys.executable, "-c", waits], env=environment) as service:
+        try:
+            assert until(port, "/readyz", 200) and until(admin_port, "/readyz", 200)
+            with httpx.Client(headers={"Origin": origin}, timeout=HANGS_SECONDS, trust_env=False) as client:
+                public, admin = (client.get(f"http://127.0.0.1:{one}/openapi.json") for one in (port, admin_port))
+        finally:
+            service.kill()
+    assert (public.json()["servers"], public.headers["access-control-allow-origin"]) == ([{"url": "/shop"}], origin)
+    assert "servers" not in admin.json() and "access-control-allow-origin" not in admin.headers
+
+
 def test_who_has_connected_may_still_speak_when_the_process_begins_to_leave_its_port() -> None:
     port = free_port()
     # It takes its time, so that this test need not hurry.

@@ -39,10 +39,6 @@ GOOD: dict[str, tuple[dict[str, float | None], dict[str, float | None]]] = {
         {"all is well again after, s": 4, "customers served afterwards, %": 95},
         {"customers served afterwards, %": 10},
     ),
-    "slow-client": (
-        {"others wait times as long": 1.2, "others served, %": 100, "growth of the order service, %": 3},
-        {"others served, %": 10},
-    ),
     "noisy-neighbour": (
         {"others wait times as long": 1.2, "others served, %": 100},
         {"others wait times as long": 8},

@@ -22,7 +22,7 @@ from tests.unit.edge.tree import tree
 
 TABLE = "libs/edge/problem_types.py"
 # Here errors are told that no exception of ours stands behind.
-EDGE = ("libs/edge/problems.py", "libs/edge/http.py", "libs/edge/http_protocol.py")
+EDGE = ("libs/edge/problems.py", "libs/edge/http.py", "libs/edge/http_limits.py")
 KEBAB = re.compile(r"[a-z]+(-[a-z]+)+")
 # Codes that are put together, and what can come of it.
 TEMPLATES: Mapping[str, Sequence[str]] = {

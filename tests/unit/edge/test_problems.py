@@ -72,7 +72,7 @@ def test_every_status_has_its_title() -> None:
 def test_a_problem_says_what_why_where_and_under_which_trace() -> None:
     with in_trace(TRACEPARENT):
         response = problem_response(
-            409, "card-declined", "the bank says no", "/v1/orders/ord 1", details={"bank": "faulty"}
+            409, "card-declined", "the bank says no", {"path": "/v1/orders/ord 1"}, details={"bank": "faulty"}
         )
     assert response.status_code == 409
     assert response.headers["content-type"] == "application/problem+json"
@@ -93,6 +93,6 @@ def test_a_problem_says_what_why_where_and_under_which_trace() -> None:
 @pytest.mark.parametrize("kind", list(STATUS))
 def test_every_error_can_be_told(kind: type[DockyardError]) -> None:
     error = kind("sentence")
-    response = problem_response(status_of(error), error.code, error.message, "/", details=error.details)
+    response = problem_response(status_of(error), error.code, error.message, {"path": "/"}, details=error.details)
     problem = Problem.model_validate_json(bytes(response.body))
     assert (problem.code, problem.detail, problem.status) == (error.code, "sentence", STATUS[kind])
