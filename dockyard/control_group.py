@@ -4,7 +4,7 @@ Drills and tests use it to show what goes wrong without a safeguard. It is not p
 """
 
 import sys
-from collections.abc import Mapping, Sequence
+from collections.abc import Awaitable, Callable, Hashable, Mapping, Sequence
 from dataclasses import replace
 from functools import partial
 from importlib import import_module
@@ -18,6 +18,8 @@ from libs.participant.decision_log import DecisionLog
 from libs.participant.outcomes import Outcome
 from libs.participant.postgres_barrier import PostgresBarrier
 from libs.participant.safeguards import Safeguards
+from libs.resilience.breaker import CircuitBreaker
+from libs.resilience.budget import RetryBudget
 from libs.runtime import ablation
 
 
@@ -44,6 +46,20 @@ class NullInbox(Inbox):
         return True
 
 
+class NullBreaker(CircuitBreaker):
+    """A circuit breaker that never opens."""
+
+    async def call(self, work: Callable[[], Awaitable[Any]], key: Hashable = None) -> Any:
+        return await work()
+
+
+class UnlimitedRetryBudget(RetryBudget):
+    """A retry budget that allows every retry."""
+
+    def try_withdraw(self) -> bool:
+        return True
+
+
 async def cancel_without_logging(log: DecisionLog, transaction_ids: Sequence[str]) -> Mapping[str, Outcome]:
     """Answer "cancel" without recording it, so that the coordinator may still confirm."""
     return dict.fromkeys(transaction_ids, Outcome.CANCEL)
@@ -54,9 +70,8 @@ NULL_OBJECTS: Mapping[str, Mapping[str, Any]] = {
     "barrier": {"barrier": NullBarrier},
     "inbox": {"inbox": NullInbox},
     "decision-log": {"decide": cancel_without_logging},
-    # Still disabled through `libs.runtime.ablation`.
-    "breaker": {},
-    "retry-budget": {},
+    "breaker": {"breaker": NullBreaker},
+    "retry-budget": {"retry_budget": UnlimitedRetryBudget},
     # Still disabled through `libs.runtime.ablation`.
     "limit": {},
     "rates": {},

@@ -7,6 +7,10 @@ from libs.messaging.inbox import Inbox
 from libs.participant.barrier import Barrier
 from libs.participant.decision_log import Decide, cancel_durably
 from libs.participant.postgres_barrier import PostgresBarrier
+from libs.resilience.breaker import BreakerConfig, CircuitBreaker
+from libs.resilience.budget import RetryBudget
+from libs.resilience.call_policy import CALLS_MAX, CallPolicy
+from libs.runtime.clock import Clock
 from libs.runtime.connection import Connection
 
 
@@ -26,6 +30,19 @@ class Safeguards:
 
     decide: Decide = cancel_durably
     """Decides the undecided transactions that a participant asks the coordinator about."""
+
+    breaker: Callable[[str, BreakerConfig | None, Clock], CircuitBreaker] = CircuitBreaker
+    """Creates the circuit breaker for a dependency."""
+
+    retry_budget: Callable[[Clock], RetryBudget] = RetryBudget
+    """Creates the retry budget for a dependency."""
+
+    def call_policy(
+        self, peer: str, clock: Clock, config: BreakerConfig | None = None, calls_max: int = CALLS_MAX
+    ) -> CallPolicy:
+        """Create the policy for calls to a dependency, with this circuit breaker and retry budget."""
+        breaker, budget = self.breaker(peer, config, clock), self.retry_budget(clock)
+        return CallPolicy(peer, clock, breaker=breaker, budget=budget, calls_max=calls_max)
 
 
 ALL_SAFEGUARDS = Safeguards()

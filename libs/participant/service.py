@@ -223,7 +223,9 @@ class Participant(Generic[S, P]):
                 loops += [relay.run, *_consumers(resources, broker, service.events)]
             if settings.coordinator_address:
                 certificates = certificates_in(settings.tls_directory)
-                order = Peer.open("order", settings.coordinator_address, certificates)
+                order = Peer.open(
+                    "order", settings.coordinator_address, certificates, safeguards.call_policy("order", clock)
+                )
                 loops += _inquiries(resources, service, await closing.enter_async_context(order))
             yield self._entrances(resources, service, loops)
 

@@ -1,193 +1,216 @@
-"""A circuit breaker for calls to one dependency: it fails fast while the dependency is unhealthy.
+"""A circuit breaker (Nygard, "Release It!"): calls to an unhealthy dependency fail fast.
 
-pybreaker holds the state (closed, open, half-open). The breaker opens on the failure rate in a sliding window rather
-than on consecutive failures, so it also detects a dependency that fails only some calls. Slow responses count as
-failures. Business rejections and "too many requests" count as successes. A call that timed out only because its own
-deadline was short is ignored.
+pybreaker runs every call and holds the state machine: it rejects calls while open, and a trial call's outcome closes or
+reopens it. This module adds what pybreaker lacks:
 
-See Nygard, "Release It!".
+- It opens on the failure rate in a sliding window. pybreaker counts only consecutive failures.
+- It admits one trial call at a time. pybreaker relies on its lock for that, which `calling()` releases before the block
+  runs, so all concurrent tasks would be trials.
+- It times the open state with the monotonic clock. pybreaker reads the wall clock, which can jump.
 """
 
 import asyncio
+import sys
 from collections import OrderedDict
 from collections.abc import Awaitable, Callable, Hashable
+from contextlib import suppress
 from dataclasses import dataclass
-from typing import TypeVar
+from datetime import timedelta
+from typing import Any, TypeVar
 
+import httpx
 import pybreaker
+from pybreaker import STATE_CLOSED, STATE_HALF_OPEN, STATE_OPEN
 
-from libs.kernel.errors import DockyardError, InDoubt, Overloaded, Unavailable
+from libs.kernel.errors import DockyardError, Overloaded, Unavailable
+from libs.resilience.failures import as_failure
 from libs.runtime.clock import Clock, SystemClock
 from libs.telemetry import metrics
 
-# A peer that is silent for so long is not well; who gives it less time learns nothing from its silence.
-FAIR_SECONDS = 1.0
-# What an error is called whose only cause is that time was up.
-OUT_OF_TIME = frozenset({"deadline-passed", "grpc-deadline-exceeded"})
-
-CLOSED, OPEN, HALF_OPEN = "closed", "open", "half-open"
+# A call that is cancelled or misses its deadline sooner than this says nothing about the dependency.
+CONCLUSIVE_TIMEOUT_SECONDS = 1.0
+DEADLINE_CODES = frozenset({"deadline-passed", "grpc-deadline-exceeded"})
 
 R = TypeVar("R")
 
 
 @dataclass(frozen=True, slots=True)
-class Trip:
-    """What opens a breaker: `failing_share` of the last `subjects_max`, when there are `subjects_min` or more.
+class BreakerConfig:
+    """The thresholds of a circuit breaker.
 
-    What is older than `window_seconds` does not count. An answer after more than `slow_seconds` is a failure. Once
-    open, it refuses for `open_seconds`.
+    Attributes:
+        failure_rate: Share of failed calls in the window at which the breaker opens.
+        calls_min: The breaker stays closed while the window has fewer calls.
+        calls_max: The window keeps at most this many of the latest calls.
+        window_seconds: Older calls leave the window.
+        slow_seconds: A call that succeeds after more than this counts as failed.
+        open_seconds: How long the breaker rejects calls before it admits a trial.
     """
 
-    failing_share: float = 0.5
-    subjects_min: int = 5
-    subjects_max: int = 100
+    failure_rate: float = 0.5
+    calls_min: int = 5
+    calls_max: int = 100
     window_seconds: float = 10.0
     slow_seconds: float = 3.0
     open_seconds: float = 1.0
 
 
-class Window:
-    """How the last call about each subject went, the latest last."""
-
-    def __init__(self, trip: Trip) -> None:
-        self._trip = trip
-        self._last: OrderedDict[Hashable, tuple[float, bool]] = OrderedDict()
-        self._failing = 0
-
-    def note(self, about: Hashable, now: float, *, well: bool) -> None:
-        self._drop(about)
-        self._last[about] = now, well
-        self._failing += not well
-        while len(self._last) > self._trip.subjects_max or self._oldest() <= now - self._trip.window_seconds:
-            self._drop(next(iter(self._last)))
-
-    def clear(self) -> None:
-        self._last.clear()
-        self._failing = 0
-
-    @property
-    def trips(self) -> bool:
-        known = len(self._last)
-        return known >= self._trip.subjects_min and self._failing >= self._trip.failing_share * known
-
-    def _oldest(self) -> float:
-        return next(iter(self._last.values()))[0]
-
-    def _drop(self, about: Hashable) -> None:
-        _, well = self._last.pop(about, (0.0, True))
-        self._failing -= not well
+class _SlowCallError(Exception):
+    """Reports a call that succeeded too slowly to pybreaker, which only counts exceptions as failures."""
 
 
-class Breaker:
-    """Refuses calls to a peer that does not do what it is asked.
+class CircuitBreaker:
+    """The circuit breaker for one dependency.
 
-    Closed, it lets everything through, until the `trip` opens it. When it was open for long enough one call at a time
-    may try, and the first answer closes it again.
+    Failures are those of `as_failure`, and slow calls. Rejections, including "too many requests", are successes.
+
+    Args:
+        peer: The dependency's name in errors and metrics.
+        config: The thresholds. Defaults to `BreakerConfig()`.
+        clock: Defaults to the system clock.
     """
 
-    def __init__(self, peer: str, trip: Trip | None = None, clock: Clock | None = None) -> None:
+    def __init__(self, peer: str, config: BreakerConfig | None = None, clock: Clock | None = None) -> None:
         self._peer = peer
-        self._trip = trip or Trip()
+        self._config = config or BreakerConfig()
         self._clock = clock or SystemClock()
-        self._window = Window(self._trip)
-        self._opened_at = 0.0
-        self._trying = False
-        self._states = pybreaker.CircuitBreaker(listeners=[_Gauge(peer)], name=peer)
+        self._window = _Window(self._config)
+        self._transitions = _Transitions(peer, self._clock, self._window)
+        self._trial_running = False
+        self._circuit = pybreaker.CircuitBreaker(
+            fail_max=sys.maxsize,  # The window opens the breaker,
+            reset_timeout=timedelta(days=365).total_seconds(),  # and `state` ends the open period.
+            exclude=[_is_rejection],
+            listeners=[self._transitions],
+            name=peer,
+            throw_new_error_on_trip=False,
+        )
 
     @property
     def state(self) -> str:
-        """closed, open or half-open."""
-        if self._states.current_state == pybreaker.STATE_CLOSED:
-            return CLOSED
-        return OPEN if self._seconds_left() > 0 else HALF_OPEN
+        """The current state: "closed", "open" or "half-open"."""
+        if self._circuit.current_state == STATE_OPEN and self._open_seconds_left() <= 0:
+            self._circuit.half_open()
+        return self._circuit.current_state
 
-    def check(self) -> str:
-        """The state, when a call may pass in it. Raises Unavailable."""
-        state = self.state
-        if state == OPEN or self._trying:
-            raise self._refusal()
-        return state
+    def check(self) -> None:
+        """Raise `Unavailable` if a call would be rejected now."""
+        if self.state == STATE_OPEN or self._trial_running:
+            raise self._open_error()
 
-    async def call(self, work: Callable[[], Awaitable[R]], about: Hashable = None) -> R:
-        """The work's result. Raises Unavailable, without working, while the breaker is open.
+    async def call(self, work: Callable[[], Awaitable[R]], key: Hashable = None) -> R:
+        """Run `work`, record its outcome and return its result.
 
-        All calls `about` the same subject, a customer for instance, count as one: it may be the subject that is odd.
+        Args:
+            work: Makes one call to the dependency.
+            key: Calls with the same key take one place in the window, so that one customer's failing card cannot open
+                the breaker for all customers. By default every call counts.
+
+        Raises:
+            Unavailable: The breaker is open, and `work` did not run.
         """
-        state = self.check()
-        if state == HALF_OPEN:
-            self._trying = True
-            self._states.half_open()
-        began = self._clock.monotonic()
-        well: bool | None = None
+        if self._trial_running:
+            raise self._open_error()
+        is_trial = self._trial_running = self.state == STATE_HALF_OPEN
+        started = self._clock.monotonic()
+        healthy: bool | None = None
         try:
-            answer = await work()
-            well = self._clock.monotonic() - began <= self._trip.slow_seconds
-            return answer
+            with suppress(_SlowCallError), self._circuit.calling():
+                result = await work()
+                healthy = self._clock.monotonic() - started <= self._config.slow_seconds
+                if not healthy:
+                    raise _SlowCallError
+            return result
+        except pybreaker.CircuitBreakerError:
+            raise self._open_error() from None
         except BaseException as error:
-            well = _is_well(error, self._clock.monotonic() - began)
+            healthy = _is_healthy(error, self._clock.monotonic() - started)
             raise
         finally:
-            if state == HALF_OPEN:
-                self._tried(well)
-            elif well is not None and self.state == CLOSED:
-                # One that began before the breaker opened says nothing about now.
-                self._learn(object() if about is None else about, well)
+            if is_trial:
+                self._end_trial(healthy)
+            elif healthy is not None:
+                self._record(key, healthy)
 
-    def _learn(self, about: Hashable, well: bool) -> None:
-        self._window.note(about, self._clock.monotonic(), well=well)
-        if not well and self._window.trips:
-            self._open()
+    def _end_trial(self, healthy: bool | None) -> None:
+        self._trial_running = False
+        if healthy is None:
+            self._circuit.half_open()  # pybreaker took it for a failure. Let the next call be the trial.
 
-    def _tried(self, well: bool | None) -> None:
-        """Takes note of how the trial went; of one that tells nothing follows that the next call may try."""
-        self._trying = False
-        if well:
-            self._window.clear()
-            self._states.close()
-        elif well is not None:
-            self._open()
+    def _record(self, key: Hashable, healthy: bool) -> None:
+        if self._circuit.current_state != STATE_CLOSED:
+            return  # The call started before the breaker opened.
+        self._window.add(object() if key is None else key, self._clock.monotonic(), healthy=healthy)
+        if not healthy and self._window.exceeds_failure_rate:
+            self._circuit.open()
 
-    def _open(self) -> None:
-        self._opened_at = self._clock.monotonic()
-        self._states.open()
+    def _open_seconds_left(self) -> float:
+        return self._transitions.opened_at + self._config.open_seconds - self._clock.monotonic()
 
-    def _seconds_left(self) -> float:
-        return self._opened_at + self._trip.open_seconds - self._clock.monotonic()
-
-    def _refusal(self) -> Unavailable:
-        left = self._seconds_left()
+    def _open_error(self) -> Unavailable:
+        left = self._open_seconds_left()
         return Unavailable(
-            f"{self._peer} keeps failing; not asking it for a moment",
+            f"the circuit breaker for {self._peer} is open; retry later",
             code="breaker-open",
-            # A trial under way: its outcome is a moment off.
-            retry_after_seconds=left if left > 0 else self._trip.open_seconds,
+            retry_after_seconds=left if left > 0 else self._config.open_seconds,
         )
 
 
-class _Gauge(pybreaker.CircuitBreakerListener):
-    def __init__(self, peer: str) -> None:
+class _Window:
+    """The time and outcome of the latest call for each key, oldest first."""
+
+    def __init__(self, config: BreakerConfig) -> None:
+        self._config = config
+        self._calls: OrderedDict[Hashable, tuple[float, bool]] = OrderedDict()
+
+    def add(self, key: Hashable, now: float, *, healthy: bool) -> None:
+        self._calls[key] = now, healthy
+        self._calls.move_to_end(key)
+        while len(self._calls) > self._config.calls_max or self._oldest() <= now - self._config.window_seconds:
+            self._calls.popitem(last=False)
+
+    def clear(self) -> None:
+        self._calls.clear()
+
+    @property
+    def exceeds_failure_rate(self) -> bool:
+        calls, failures = len(self._calls), sum(not healthy for _, healthy in self._calls.values())
+        return calls >= self._config.calls_min and failures >= self._config.failure_rate * calls
+
+    def _oldest(self) -> float:
+        return next(iter(self._calls.values()))[0]
+
+
+class _Transitions(pybreaker.CircuitBreakerListener):
+    """A listener that updates the gauge and, when the breaker opens, notes the time and clears the window."""
+
+    def __init__(self, peer: str, clock: Clock, window: _Window) -> None:
         self._gauge = metrics.BREAKER_OPEN.labels(peer)
         self._gauge.set(0)
+        self._clock = clock
+        self._window = window
+        self.opened_at = 0.0
 
-    def state_change(
-        self,
-        cb: pybreaker.CircuitBreaker,
-        old_state: pybreaker.CircuitBreakerState | None,
-        new_state: pybreaker.CircuitBreakerState,
-    ) -> None:
-        self._gauge.set(0 if new_state.name == pybreaker.STATE_CLOSED else 1)
+    def state_change(self, cb: pybreaker.CircuitBreaker, old_state: object, new_state: Any) -> None:
+        self._gauge.set(0 if new_state.name == STATE_CLOSED else 1)
+        if new_state.name == STATE_OPEN:
+            self.opened_at = self._clock.monotonic()
+            self._window.clear()
 
 
-def _is_well(error: BaseException, seconds: float) -> bool | None:
-    """Whether the peer is well, as far as this error after so many seconds tells; None when it tells nothing."""
-    match error:
-        case Overloaded():
-            return True
-        case Unavailable() | InDoubt():
-            return None if error.code in OUT_OF_TIME and seconds < FAIR_SECONDS else False
-        case DockyardError():
-            return True
-        case asyncio.CancelledError():
-            return None if seconds < FAIR_SECONDS else False
-        case _:
-            return None  # a mistake of ours
+def _is_rejection(error: BaseException) -> bool:
+    """Return whether the error is the response of a working dependency."""
+    failure = as_failure(error)
+    if failure is None:
+        return isinstance(error, DockyardError | httpx.HTTPStatusError)
+    return isinstance(failure, Overloaded)
+
+
+def _is_healthy(error: BaseException, seconds: float) -> bool | None:
+    """Return whether a call that failed after `seconds` shows a healthy dependency, or None if it is inconclusive."""
+    if _is_rejection(error):
+        return True
+    failure = as_failure(error)
+    if isinstance(error, asyncio.CancelledError) or (failure is not None and failure.code in DEADLINE_CODES):
+        return None if seconds < CONCLUSIVE_TIMEOUT_SECONDS else False
+    return None if failure is None else False

@@ -1,39 +1,36 @@
-"""A retry budget (Finagle, 2014): all callers of a peer together ask again only so much more often than they ask.
+"""A retry budget (Finagle, 2014): a limit on the retries of all calls to one dependency together.
 
-Each retry is sensible by itself. But when everything fails, four tries for each call are four times the load, for a
-peer that has enough to do; and that keeps it down when whatever was wrong is over.
+Without it, four attempts per call put four times the load on a failing dependency, which can keep it from recovering.
 """
 
-from libs.runtime.ablation import without
 from libs.runtime.clock import Clock
 
-# Retries for each call that was wanted; or so many a second, for those who ask seldom.
-SHARE = 0.1
-EACH_SECOND = 3.0
-# How many may be saved up for a moment in which everything fails.
-SAVED_MAX = 10.0
+# The budget grows by this many retries per call or per second, whichever is more.
+RETRIES_PER_CALL = 0.1
+RETRIES_PER_SECOND = 3.0
+BALANCE_MAX = 10.0
 
 
 class RetryBudget:
+    """A token bucket that calls fill and retries drain. It starts full."""
+
     def __init__(self, clock: Clock) -> None:
         self._clock = clock
-        self._left = SAVED_MAX
-        self._earned = 0.0
-        self._looked_at = clock.monotonic()
+        self._balance = BALANCE_MAX
+        self._deposited = 0.0
+        self._updated_at = clock.monotonic()
 
-    def called(self) -> None:
-        """A first try."""
-        self._earned += SHARE
+    def deposit(self) -> None:
+        """Record a call's first attempt."""
+        self._deposited += RETRIES_PER_CALL
 
-    def may_retry(self) -> bool:
-        """Whether another try may follow; then it is paid for."""
-        if without("retry-budget"):
-            return True
+    def try_withdraw(self) -> bool:
+        """Pay for one retry. Return False if the budget is exhausted."""
         now = self._clock.monotonic()
-        earned = max(self._earned, (now - self._looked_at) * EACH_SECOND)
-        self._left = min(self._left + earned, SAVED_MAX)
-        self._earned, self._looked_at = 0.0, now
-        if self._left < 1:
+        earned = max(self._deposited, (now - self._updated_at) * RETRIES_PER_SECOND)
+        self._balance = min(self._balance + earned, BALANCE_MAX)
+        self._deposited, self._updated_at = 0.0, now
+        if self._balance < 1:
             return False
-        self._left -= 1
+        self._balance -= 1
         return True

@@ -1,57 +1,66 @@
-"""The one policy by which a process calls one peer: whether at all, how many at once, how often again, and how long.
-
-Each peer has one, shared by all who call it: a breaker that only some of its callers ask knows half of what it could.
-"""
+"""The policy for calls to one dependency, over HTTP or gRPC: deadline, retries, circuit breaker and bulkhead."""
 
 from collections.abc import Awaitable, Callable, Hashable
 from typing import TypeVar
 
-from libs.resilience.breaker import Breaker, Trip
+from libs.resilience.breaker import CircuitBreaker
 from libs.resilience.budget import RetryBudget
 from libs.resilience.bulkhead import Bulkhead
 from libs.resilience.hedge import Hedge
 from libs.resilience.retry import retrying
-from libs.runtime.ablation import without
 from libs.runtime.clock import Clock, SystemClock
 from libs.runtime.request_context import Priority, current_request
 
-# Calls under way to one peer. Twenty of a hundred commands each are more than any participant does at once.
 CALLS_MAX = 128
 READ_ATTEMPTS_MAX = 3
-# A command that is not answered by then is asked for again: mostly it is answered in some ten milliseconds.
+# A command without a response after this long is hedged. Most take some ten milliseconds.
 LATE_COMMAND_SECONDS = 1.0
 
 R = TypeVar("R")
 
 
 class CallPolicy:
-    """Breaker, bulkhead, retry budget and hedging for one peer."""
+    """The circuit breaker, bulkhead, retry budget and hedging that all of a process's calls to one dependency share.
+
+    `ResilientClient` applies a policy to HTTP requests, and `Peer` to gRPC calls.
+
+    Args:
+        peer: The dependency's name in errors and metrics.
+        clock: Defaults to the system clock.
+        breaker: Defaults to a circuit breaker with the default thresholds.
+        budget: Defaults to a new retry budget.
+        calls_max: The bulkhead's limit on concurrent calls.
+    """
 
     def __init__(
-        self, peer: str, clock: Clock | None = None, *, trip: Trip | None = None, calls_max: int = CALLS_MAX
+        self,
+        peer: str,
+        clock: Clock | None = None,
+        *,
+        breaker: CircuitBreaker | None = None,
+        budget: RetryBudget | None = None,
+        calls_max: int = CALLS_MAX,
     ) -> None:
         self.peer = peer
+        self.calls_max = calls_max
         self._clock = clock or SystemClock()
-        self._breaker = Breaker(peer, trip, self._clock)
-        self._places = Bulkhead(peer, calls_max)
-        self._budget = RetryBudget(self._clock)
-        self._reads = Hedge(self._clock, self._budget.may_retry)
-        self._commands = Hedge(self._clock, self._budget.may_retry, LATE_COMMAND_SECONDS)
+        self._breaker = breaker or CircuitBreaker(peer, clock=self._clock)
+        self._budget = budget or RetryBudget(self._clock)
+        self._bulkhead = Bulkhead(peer, calls_max)
+        self._reads = Hedge(self._clock, self._budget)
+        self._commands = Hedge(self._clock, self._budget, LATE_COMMAND_SECONDS)
 
-    async def attempt(self, work: Callable[[], Awaitable[R]], about: Hashable = None) -> R:
-        """One try. Raises Unavailable, without working, while the breaker is open.
+    async def attempt(self, work: Callable[[], Awaitable[R]], breaker_key: Hashable = None) -> R:
+        """Run `work` once, through the bulkhead and the circuit breaker. A critical request bypasses both.
 
-        What is critical is always tried: it is worth more than the effort that a breaker saves.
+        Raises:
+            Unavailable: The breaker is open or the bulkhead is full, and `work` did not run.
         """
-        if current_request().priority is Priority.CRITICAL or without("breaker"):
+        if current_request().priority is Priority.CRITICAL:
             return await work()
-        self._breaker.check()
-        async with self._places:
-            return await self._breaker.call(work, about)
-
-    async def command(self, work: Callable[[], Awaitable[R]]) -> R:
-        """The answer to what is done once, however often it is asked for: another process may have it if it is late."""
-        return await self._commands.ask(work)
+        self._breaker.check()  # Fail fast instead of waiting for a slot first.
+        async with self._bulkhead:
+            return await self._breaker.call(work, breaker_key)
 
     async def call(
         self,
@@ -60,32 +69,34 @@ class CallPolicy:
         idempotent: bool,
         attempts_max: int,
         seconds_max: float,
-        about: Hashable = None,
+        breaker_key: Hashable = None,
     ) -> R:
-        """Tries until there is an answer, as long as the budget of all callers lets it; see `retrying`.
+        """Run `work` as in `attempt`, with retries. The current request's deadline applies if it is earlier.
 
-        Raises its last error.
+        See `retrying` for the arguments and errors, and `CircuitBreaker.call` for `breaker_key`.
         """
-        return await retrying(
-            lambda: self.attempt(work, about),
-            idempotent=idempotent,
-            attempts_max=attempts_max,
-            seconds_max=seconds_max,
-            budget=self._budget,
-            clock=self._clock,
-        )
+        return await self._retry(lambda: self.attempt(work, breaker_key), idempotent, attempts_max, seconds_max)
 
     async def read(self, work: Callable[[], Awaitable[R]], seconds_max: float) -> R:
-        """The same for what changes nothing: it may be asked twice at once.
+        """Run a call without side effects as in `call`, and hedge it if it is slow.
 
-        A request that is itself a retry is tried once: tries of each hop would multiply.
+        If the current request is itself a retry, there is one attempt, so that retries do not multiply along a chain.
         """
-        request = current_request()
+        attempts_max = READ_ATTEMPTS_MAX if current_request().attempt == 1 else 1
+        return await self._retry(lambda: self._reads.run(lambda: self.attempt(work)), True, attempts_max, seconds_max)
+
+    async def command(self, work: Callable[[], Awaitable[R]]) -> R:
+        """Run an idempotent command, and hedge it if it is slow: another replica of the peer may respond sooner."""
+        return await self._commands.run(work)
+
+    async def _retry(
+        self, work: Callable[[], Awaitable[R]], idempotent: bool, attempts_max: int, seconds_max: float
+    ) -> R:
         return await retrying(
-            lambda: self._reads.ask(lambda: self.attempt(work)),
-            idempotent=True,
-            attempts_max=READ_ATTEMPTS_MAX if request.attempt == 1 else 1,
-            seconds_max=min(seconds_max, request.until - self._clock.monotonic()),
+            work,
+            idempotent=idempotent,
+            attempts_max=attempts_max,
+            seconds_max=min(seconds_max, current_request().until - self._clock.monotonic()),
             budget=self._budget,
             clock=self._clock,
         )

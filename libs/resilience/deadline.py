@@ -1,10 +1,10 @@
-"""A deadline: the moment after which nobody waits for the answer any more."""
+"""A deadline: the time after which the caller no longer waits for a response."""
 
 import msgspec
 
 
 class Deadline(msgspec.Struct, frozen=True, order=True):
-    """In seconds of this process's monotonic clock; between processes travels what is left of it, never a moment."""
+    """A time on this process's monotonic clock, in seconds. Other processes are sent the remaining time instead."""
 
     at: float
 
@@ -13,5 +13,5 @@ class Deadline(msgspec.Struct, frozen=True, order=True):
         return cls(now + seconds)
 
     def remaining_seconds(self, now: float) -> float:
-        """What is left of it; 0 when it has passed."""
+        """Return the time until the deadline, or 0 if it has passed."""
         return max(self.at - now, 0.0)

@@ -1,7 +1,6 @@
-"""Hedged requests (Dean and Barroso, "The Tail at Scale", CACM 2013): a read that is late is asked a second time.
+"""Hedged requests (Dean and Barroso, "The Tail at Scale", CACM 2013): a slow call is sent a second time.
 
-Late is what takes longer than nineteen of twenty did lately; so one of twenty reads is asked twice, and the slowest
-process behind an address does not decide how long they all take.
+A call is slow after the 95th percentile of recent latencies. One slow replica then does not set the tail latency.
 """
 
 import asyncio
@@ -10,74 +9,78 @@ from collections.abc import Awaitable, Callable, Collection
 from typing import TypeVar
 
 from libs.kernel.errors import DockyardError, InDoubt, Unavailable
+from libs.resilience.budget import RetryBudget
 from libs.runtime.clock import Clock
 
-LATE_SHARE = 0.95
+QUANTILE = 0.95
 SAMPLES_MAX = 100
-# Nobody knows what is late before; and it is found out anew after so many more.
+# The delay is recomputed after every so many calls.
 SAMPLES_MIN = 20
 
 R = TypeVar("R")
 
 
 class Hedge:
-    """Learns how long answers of one peer take; `may_ask_again` is asked before each second try.
+    """Hedging for one kind of call to one dependency.
 
-    Nothing is late before `seconds_min`.
+    Args:
+        clock: Measures latencies.
+        budget: Pays for each second call.
+        delay_seconds_min: The lower bound of the delay. If it is 0, the first `SAMPLES_MIN` calls are not hedged.
     """
 
-    def __init__(self, clock: Clock, may_ask_again: Callable[[], bool], seconds_min: float = 0.0) -> None:
+    def __init__(self, clock: Clock, budget: RetryBudget, delay_seconds_min: float = 0.0) -> None:
         self._clock = clock
-        self._may_ask_again = may_ask_again
-        self._seconds: deque[float] = deque(maxlen=SAMPLES_MAX)
-        self._noted = 0
-        self._seconds_min = seconds_min
-        self.late_seconds = seconds_min or None
+        self._budget = budget
+        self._latencies: deque[float] = deque(maxlen=SAMPLES_MAX)
+        self._calls = 0
+        self._delay_seconds_min = delay_seconds_min
+        self._delay_seconds = delay_seconds_min or None
 
-    async def ask(self, ask: Callable[[], Awaitable[R]]) -> R:
-        """The first answer; the last error when there is none."""
-        began = self._clock.monotonic()
-        answer = await (ask() if self.late_seconds is None else self._hedged(ask, self.late_seconds))
-        self._learn(self._clock.monotonic() - began)
-        return answer
+    async def run(self, work: Callable[[], Awaitable[R]]) -> R:
+        """Run `work`, twice if it is slow, and return the first result. Raise an error if there is none."""
+        started = self._clock.monotonic()
+        result = await (work() if self._delay_seconds is None else self._hedged(work, self._delay_seconds))
+        self._record(self._clock.monotonic() - started)
+        return result
 
-    def _learn(self, seconds: float) -> None:
-        self._seconds.append(seconds)
-        self._noted += 1
-        if self._noted % SAMPLES_MIN == 0:
-            late = sorted(self._seconds)[int(LATE_SHARE * len(self._seconds))]
-            self.late_seconds = max(late, self._seconds_min)
+    def _record(self, seconds: float) -> None:
+        self._latencies.append(seconds)
+        self._calls += 1
+        if self._calls % SAMPLES_MIN == 0:
+            slow = sorted(self._latencies)[int(QUANTILE * len(self._latencies))]
+            self._delay_seconds = max(slow, self._delay_seconds_min)
 
-    async def _hedged(self, ask: Callable[[], Awaitable[R]], late_seconds: float) -> R:
+    async def _hedged(self, work: Callable[[], Awaitable[R]], delay_seconds: float) -> R:
         async with asyncio.TaskGroup() as group:
-            first = group.create_task(_outcome(ask))
-            late = group.create_task(self._clock.sleep(late_seconds))
-            await asyncio.wait({first, late}, return_when=asyncio.FIRST_COMPLETED)
-            tries = {first}
-            if not first.done() and self._may_ask_again():
-                tries.add(group.create_task(_outcome(ask)))
-            outcome = await _first_answer(tries)
-            for one in (late, *tries):
-                one.cancel()
+            first = group.create_task(_outcome(work))
+            delay = group.create_task(self._clock.sleep(delay_seconds))
+            await asyncio.wait({first, delay}, return_when=asyncio.FIRST_COMPLETED)
+            calls = {first}
+            if not first.done() and self._budget.try_withdraw():
+                calls.add(group.create_task(_outcome(work)))
+            outcome = await _first_response(calls)
+            for task in (delay, *calls):
+                task.cancel()
         if isinstance(outcome, DockyardError):
             raise outcome
         return outcome
 
 
-async def _outcome(ask: Callable[[], Awaitable[R]]) -> R | DockyardError:
+async def _outcome(work: Callable[[], Awaitable[R]]) -> R | DockyardError:
     try:
-        return await ask()
+        return await work()
     except DockyardError as error:
         return error
 
 
-async def _first_answer(tries: Collection["asyncio.Task[R | DockyardError]"]) -> R | DockyardError:
-    """A refusal is an answer too. Where there is none, what one may have done is not undone by another that did not."""
+async def _first_response(calls: Collection["asyncio.Task[R | DockyardError]"]) -> R | DockyardError:
+    """Return the first result or rejection. If all calls fail, `InDoubt` takes precedence over `Unavailable`."""
     errors: list[Unavailable | InDoubt] = []
-    while tries:
-        done, tries = await asyncio.wait(tries, return_when=asyncio.FIRST_COMPLETED)
-        for one in done:
-            outcome = one.result()
+    while calls:
+        done, calls = await asyncio.wait(calls, return_when=asyncio.FIRST_COMPLETED)
+        for call in done:
+            outcome = call.result()
             if not isinstance(outcome, Unavailable | InDoubt):
                 return outcome
             errors.append(outcome)

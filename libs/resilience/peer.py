@@ -1,55 +1,53 @@
-"""A service of ours as the others call it: the only way out over gRPC."""
+"""The gRPC client for another service of this platform."""
 
 from collections.abc import Awaitable, Callable
-from types import TracebackType
 from typing import Any, Self, TypeVar
 
 from libs.edge.certificates import Certificates
 from libs.edge.grpc_client import call, channel
-from libs.edge.grpc_exchange import Exchange
 from libs.resilience.call_policy import CallPolicy
-from libs.runtime.clock import Clock, SystemClock
+from libs.resilience.deadline import Deadline
+from libs.runtime.clock import SystemClock
 
 R = TypeVar("R")
 
+_monotonic = SystemClock().monotonic
+
 
 class Peer:
-    """A channel, and the one policy for all that is asked over it."""
+    """A gRPC channel and the policy for all calls over it. Closes the channel when used as a context manager.
 
-    def __init__(self, name: str, opened: Any, clock: Clock | None = None) -> None:
+    Args:
+        name: The service's name in errors and metrics.
+        opened: The channel.
+        policy: Defaults to a `CallPolicy` with the default settings.
+    """
+
+    def __init__(self, name: str, opened: Any, policy: CallPolicy | None = None) -> None:
         self.name = name
+        self.policy = policy or CallPolicy(name)
         self._channel = opened
-        self._clock = clock or SystemClock()
-        self.policy = CallPolicy(name, self._clock)
 
     @classmethod
-    def open(cls, name: str, address: str, certificates: Certificates | None) -> Self:
-        """Connects when it is first needed, and again whenever the peer is back."""
-        return cls(name, channel(address, certificates))
+    def open(cls, name: str, address: str, certificates: Certificates | None, policy: CallPolicy | None = None) -> Self:
+        """Create a peer whose channel connects on first use and reconnects after a failure."""
+        return cls(name, channel(address, certificates), policy)
 
     async def __aenter__(self) -> Self:
         return self
 
-    async def __aexit__(
-        self, kind: type[BaseException] | None, error: BaseException | None, where: TracebackType | None
-    ) -> None:
+    async def __aexit__(self, *_: object) -> None:
         await self._channel.close()
 
     def stub(self, kind: Callable[[Any], Any]) -> Any:
-        """The methods of one of the peer's services, for `read` and `send`."""
+        """Create a stub of the given class, whose methods `read` and `send` take."""
         return kind(self._channel)
 
-    def exchange(self, method: Callable[[], Any], request: type) -> Exchange:
-        """For what is sent often: one try for each question, as with `send`."""
-        return Exchange(method, request)
-
     async def read(self, method: Callable[..., Awaitable[R]], request: Any, seconds: float) -> R:
-        """The answer to what changes nothing; asked again when it is lost or late. Raises what the peer raises."""
-        ends_at = self._clock.monotonic() + seconds
-        return await self.policy.read(
-            lambda: call(method, request, max(ends_at - self._clock.monotonic(), 0.0)), seconds
-        )
+        """Make a unary call without side effects under the policy, with retries and hedging, within `seconds`."""
+        deadline = Deadline.after(seconds, _monotonic())
+        return await self.policy.read(lambda: call(method, request, deadline.remaining_seconds(_monotonic())), seconds)
 
     async def send(self, method: Callable[..., Awaitable[R]], request: Any, seconds: float) -> R:
-        """One try, whatever the policy says: for what ends an effect, and for who asks the policy himself."""
+        """Make one unary call that bypasses the policy, such as a call that releases a hold."""
         return await call(method, request, seconds)

@@ -11,8 +11,9 @@ import tenacity
 from msgspec.structs import replace
 from opentelemetry import trace
 
-from libs.kernel.errors import DockyardError, InDoubt, Unavailable
+from libs.kernel.errors import InDoubt, Unavailable, retry_after
 from libs.resilience.budget import RetryBudget
+from libs.resilience.failures import as_failure
 from libs.runtime.clock import Clock, SystemClock
 from libs.runtime.request_context import current_request, serving
 from libs.telemetry import names
@@ -32,61 +33,78 @@ async def retrying(
     budget: RetryBudget | None = None,
     clock: Clock | None = None,
 ) -> R:
-    """The work's result, trying again while it is Unavailable, and while in doubt if the work is idempotent.
+    """Run `work` until it succeeds or no retry is allowed, and return its result or raise its last error.
 
-    `seconds_max` is all the time there is (a deadline's `remaining_seconds`): no attempt begins or goes on after it.
-    An error that says when to come back is not asked earlier. Raises the last error when attempts, time or the budget
-    are used up, InDoubt when time ran out during an attempt, and anything else, a refusal above all, at once.
+    Args:
+        work: Makes one attempt.
+        idempotent: If true, every failure of `as_failure` is retried. Otherwise only `Unavailable` is.
+        attempts_max: The number of attempts, including the first.
+        seconds_max: The deadline for all attempts and delays together.
+        first_delay_seconds: The upper bound of the first random delay. It doubles with each retry.
+        delay_seconds_max: The limit of that bound. A failure's `Retry-After` can make a delay longer.
+        budget: The budget that pays for the retries. Unlimited by default.
+        clock: Defaults to the system clock.
+
+    Raises:
+        Unavailable: No attempt had an effect.
+        InDoubt: The deadline passed, or an attempt may have had an effect, even if a later one was `Unavailable`.
     """
     if seconds_max <= 0:
-        raise Unavailable("there is no time left to try", code="deadline-passed")
+        raise Unavailable("the deadline passed before the first attempt", code="deadline-passed")
     clock = clock or SystemClock()
     ends_at = clock.monotonic() + seconds_max
     if budget is not None:
-        budget.called()
-    limit = asyncio.timeout(seconds_max)
+        budget.deposit()
+    jitter = tenacity.wait_random_exponential(first_delay_seconds, delay_seconds_max)
+    retry = tenacity.AsyncRetrying(
+        sleep=clock.sleep,
+        retry=tenacity.retry_if_exception(lambda error: _is_retryable(error, idempotent)),
+        wait=lambda state: max(jitter(state), _failure(state).retry_after_seconds or 0.0),
+        stop=lambda state: (
+            state.attempt_number >= attempts_max
+            or clock.monotonic() + state.upcoming_sleep >= ends_at
+            or (budget is not None and not budget.try_withdraw())
+        ),
+        before_sleep=_record_retry,
+        reraise=True,
+    )
     try:
-        async with limit:
-            try:
-                return await work()  # mostly that is all, and there is nothing to count
-            except (Unavailable, InDoubt) as error:
-                first = error
-            jitter = tenacity.wait_random_exponential(first_delay_seconds, delay_seconds_max)
-            retry = tenacity.AsyncRetrying(
-                sleep=clock.sleep,
-                retry=tenacity.retry_if_exception_type((Unavailable, InDoubt) if idempotent else Unavailable),
-                wait=lambda state: max(jitter(state), _asked_to_wait(state)),
-                stop=lambda state: (
-                    state.attempt_number >= attempts_max
-                    or clock.monotonic() + state.upcoming_sleep >= ends_at
-                    or (budget is not None and not budget.may_retry())
-                ),
-                before_sleep=_record_retry,
-                reraise=True,
-            )
-            # A loop, for tenacity called with a plain function that returns an awaitable would not await it.
-            async for attempt in retry:
-                number = attempt.retry_state.attempt_number
-                with attempt:
-                    if number == 1:
-                        raise first
-                    # The calls of a retry say that they are one; those of the first try were their request's.
-                    with serving(replace(current_request(), attempt=number)):
-                        return await work()
+        async with asyncio.timeout(seconds_max) as deadline:
+            return await _run(retry, work)
     except TimeoutError as error:
-        if not limit.expired():
+        if not deadline.expired():
             raise
-        raise InDoubt(f"no answer within {seconds_max:g} seconds", code="deadline-passed") from error
+        raise InDoubt(f"no response within {seconds_max:g} seconds", code="deadline-passed") from error
+
+
+async def _run(retry: tenacity.AsyncRetrying, work: Callable[[], Awaitable[R]]) -> R:
+    request, in_doubt = current_request(), False
+    try:
+        async for attempt in retry:
+            number = attempt.retry_state.attempt_number
+            # The context tells the next service that this is a retry, so that it does not multiply the attempts.
+            with attempt, serving(request if number == 1 else replace(request, attempt=number)):
+                return await work()
+            outcome = attempt.retry_state.outcome
+            in_doubt |= outcome is not None and isinstance(as_failure(outcome.exception()), InDoubt)
+    except Unavailable as error:
+        if not in_doubt:
+            raise
+        raise InDoubt(error.message, code=error.code, retry_after_seconds=retry_after(error)) from error
     raise AssertionError("tenacity ends with a result or an error")
+
+
+def _is_retryable(error: BaseException, idempotent: bool) -> bool:
+    return as_failure(error) is not None if idempotent else isinstance(error, Unavailable)
+
+
+def _failure(state: tenacity.RetryCallState) -> Unavailable | InDoubt:
+    failure = as_failure(state.outcome.exception() if state.outcome else None)
+    assert failure is not None, "only failures are retried"
+    return failure
 
 
 def _record_retry(state: tenacity.RetryCallState) -> None:
     span = trace.get_current_span()
-    if state.outcome is not None and isinstance(error := state.outcome.exception(), DockyardError):
-        record_error(span, error)
+    record_error(span, _failure(state))
     span.add_event(names.RETRY, {names.ATTEMPT: state.attempt_number + 1})
-
-
-def _asked_to_wait(state: tenacity.RetryCallState) -> float:
-    error = state.outcome.exception() if state.outcome is not None else None
-    return (error.retry_after_seconds or 0.0) if isinstance(error, DockyardError) else 0.0

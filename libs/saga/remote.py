@@ -8,7 +8,7 @@ from typing import Any
 import msgspec
 
 from dockyard_contracts.participant.v1 import participant_pb2
-from libs.edge.grpc_exchange import NoSuchStream, StreamLost
+from libs.edge.grpc_exchange import Exchange, NoSuchStream, StreamLost
 from libs.kernel.errors import DockyardError, InDoubt, Locked, Refused, Unavailable
 from libs.participant.barrier import Manner, Operation
 from libs.participant.wire import MANNERS, OPERATIONS
@@ -263,7 +263,7 @@ class _Lines:
         self._peer = peer
         self._clock = clock
         self._skew = metrics.CLOCK_SKEW_SECONDS.labels(peer.name)
-        self._taking, self._ending = (peer.exchange(stub.Execute, contract.stream_request) for _ in range(2))
+        self._taking, self._ending = (Exchange(stub.Execute, contract.stream_request) for _ in range(2))
         self._batch, self._batch_request = stub.ExecuteBatch, contract.request
 
     async def ask(self, commands: Sequence[Any], seconds: float) -> Sequence[Any]:

@@ -103,7 +103,9 @@ async def build(settings: OrderSettings, safeguards: Safeguards = ALL_SAFEGUARDS
         )
         ordering = Ordering.of(database, leases, settings, safeguards)
         peers = {
-            name: await closing.enter_async_context(Peer.open(name, settings.addresses[name], certificates))
+            name: await closing.enter_async_context(
+                Peer.open(name, settings.addresses[name], certificates, safeguards.call_policy(name, ordering.clock))
+            )
             for name in CONTRACTS
         }
         runners = Runners.of(ordering, peers, settings)

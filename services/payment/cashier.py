@@ -7,17 +7,17 @@ from contextlib import AbstractContextManager, contextmanager, suppress
 from datetime import timedelta
 from typing import TypeVar
 
+from msgspec.structs import replace
 from opentelemetry.trace import Span, SpanKind
 
 from libs.kernel.errors import DockyardError, InDoubt, Refused, Unavailable
 from libs.participant.barrier import Operation
 from libs.participant.commands import batch_key
 from libs.participant.terms import AT_ONCE, Terms
-from libs.resilience.breaker import Trip
-from libs.resilience.call_policy import CallPolicy
 from libs.runtime.batching import Batcher
 from libs.runtime.clock import Clock
 from libs.runtime.failpoints import declare, failpoint
+from libs.runtime.request_context import current_request, serving
 from libs.runtime.single_flight import SingleFlight
 from libs.telemetry import names
 from libs.telemetry.logs import get_logger
@@ -40,13 +40,10 @@ from services.payment.commands import (
 )
 from services.payment.domain import Declined, Payment, Status, Verdict, operation_under_way
 from services.payment.handlers import Ask, Done, PaymentHandlers
-from services.payment.ports import Processor, UnfinishedPayments
+from services.payment.ports import Processor, StillOwed, UnfinishedPayments
 
-# One round of tries; whoever asked may ask again, and a round under way is joined.
-ATTEMPTS_MAX = 4
+# The deadline for one call to the provider, with its retries. A repeated command joins the call in flight.
 ROUND_SECONDS_MAX = 8.0
-# Customers and not calls: a card that misbehaves fails its owner, a processor that is down everybody.
-TRIP = Trip(subjects_min=10)
 # Payments that a dead process left behind are carried on so many at a time.
 RESUME_ROWS_MAX = 32
 
@@ -67,14 +64,10 @@ log = get_logger(__name__)
 R = TypeVar("R")
 
 
-class StillOwed(InDoubt):
-    """The processor said no to what cannot be left as it is: somebody has to look."""
-
-
 class Cashier:
     """Every charge, capture and refund happens at most once, however often and from wherever it is asked for."""
 
-    def __init__(self, handlers: PaymentHandlers, processor: Processor, clock: Clock, calls_in_flight_max: int) -> None:
+    def __init__(self, handlers: PaymentHandlers, processor: Processor, clock: Clock) -> None:
         self._beginning: Batcher[Begin, Done | Ask] = Batcher(
             "begin payments",
             handlers.begin_promptly,
@@ -93,7 +86,6 @@ class Cashier:
         self._asking = 0
         self._processor = processor
         self._clock = clock
-        self._policy = CallPolicy("card processor", clock, trip=TRIP, calls_max=calls_in_flight_max)
         self._running: SingleFlight[Done] = SingleFlight("card processor")
         # How long each refused payment waits before it is carried on, and until when.
         self._put_off: dict[str, tuple[float, float]] = {}
@@ -199,19 +191,10 @@ class Cashier:
             return await self._settling.submit(SettleCharge(command.entry.key, payment, verdict))
 
     async def _verdict(self, payment: Payment, seconds_max: float, *, doubtful: bool) -> Verdict:
-        """What the processor says of a charge. A refusal decides only where no earlier try may have charged."""
+        """Return the provider's verdict. A rejection is a decline only if no earlier call may have charged."""
         ask = self._processor.authorise if payment.status is Status.AUTHORISING else self._processor.charge
-
-        async def asked() -> Verdict:
-            nonlocal doubtful
-            try:
-                return await ask(payment)
-            except InDoubt:
-                doubtful = True
-                raise
-
         try:
-            return await self._ask(payment, asked, seconds_max)
+            return await self._ask(payment, ask, seconds_max)
         except Refused as refusal:
             if doubtful:
                 raise _still_owed(refusal) from refusal
@@ -262,17 +245,16 @@ class Cashier:
     async def _insist(self, payment: Payment, work: Callable[[Payment], Awaitable[None]]) -> None:
         """Has done what the processor may not refuse: a no leaves it owed."""
         try:
-            await self._ask(payment, lambda: work(payment), ROUND_SECONDS_MAX)
+            await self._ask(payment, work, ROUND_SECONDS_MAX)
         except Refused as refusal:
             raise _still_owed(refusal) from refusal
 
-    async def _ask(self, payment: Payment, work: Callable[[], Awaitable[R]], seconds_max: float) -> R:
+    async def _ask(self, payment: Payment, work: Callable[[Payment], Awaitable[R]], seconds_max: float) -> R:
         failpoint(CALL_BEFORE)
         self._asking += 1
         try:
-            answer = await self._policy.call(
-                work, idempotent=True, attempts_max=ATTEMPTS_MAX, seconds_max=seconds_max, about=payment.account_id
-            )
+            with serving(replace(current_request(), until=self._clock.monotonic() + seconds_max)):
+                answer = await work(payment)
         finally:
             self._asking -= 1
         failpoint(CALL_AFTER)

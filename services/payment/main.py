@@ -7,7 +7,7 @@ from dockyard_contracts.payment.v1 import payment_pb2, payment_pb2_grpc
 from libs.participant.request_keys import RequestKeys
 from libs.participant.role import Role
 from libs.participant.service import Participant, Resources
-from services.payment.adapters.processor import HttpProcessor
+from services.payment.adapters.processor import BREAKER, HttpProcessor
 from services.payment.adapters.queries import BACKLOG, PaymentQueries
 from services.payment.adapters.unit_of_work import PaymentUnitOfWork
 from services.payment.application import Application
@@ -31,7 +31,7 @@ class PaymentService:
     def __init__(self, resources: Resources[PaymentSettings], processor: Processor) -> None:
         clock, wanted = resources.clock, resources.settings
         self.units = units = resources.units(partial(PaymentUnitOfWork, clock=clock, ids=resources.ids))
-        self.cashier = Cashier(PaymentHandlers(units), processor, clock, wanted.psp_calls_in_flight_max)
+        self.cashier = Cashier(PaymentHandlers(units), processor, clock)
         captures = resources.preparations(units, prepare, prepared_before)
         resources.drain.append(self.cashier.drain)
         self.role = Role(self.cashier.execute, ChargePreparations(self.cashier, captures), ending)
@@ -48,7 +48,8 @@ class PaymentService:
 
 def assemble(resources: Resources[PaymentSettings]) -> PaymentService:
     own = resources.settings
-    processor = HttpProcessor(own.psp_url, own.card_private_keys, own.psp_timeout_seconds, own.psp_calls_in_flight_max)
+    policy = resources.safeguards.call_policy("card processor", resources.clock, BREAKER, own.psp_calls_in_flight_max)
+    processor = HttpProcessor(own.psp_url, own.card_private_keys, own.psp_timeout_seconds, policy)
     resources.closing.push_async_callback(processor.close)
     return PaymentService(resources, processor)
 

@@ -11,17 +11,22 @@ from typing import Protocol
 import msgspec
 
 from libs.choreography.events import Reaction
-from libs.kernel.errors import Refused
+from libs.kernel.errors import InDoubt, Refused
 from libs.kernel.money import Money
 from libs.participant.barrier import Barrier, Key
 from libs.participant.trail import Trail
 from services.payment.domain import LedgerEntry, Payment, Verdict
 
 
-class Processor(Protocol):
-    """The card processor. Every call is idempotent under the payment's id.
+class StillOwed(InDoubt):
+    """The provider rejected a request that must succeed or that may have moved money. An operator has to check."""
 
-    They raise Unavailable when nothing happened, InDoubt when it may have.
+
+class Processor(Protocol):
+    """The payment provider. Every call is idempotent under the payment's id.
+
+    A call retries transient failures until the current request's deadline. It then raises `Unavailable` if no attempt
+    had an effect, and `InDoubt` if one may have. A rejection is `Refused`, or `StillOwed` after an attempt in doubt.
     """
 
     async def charge(self, payment: Payment) -> Verdict:

@@ -8,10 +8,10 @@ from random import Random  # noqa: TID251  (drawn from a seed)
 import pytest
 
 from libs.kernel.errors import Unavailable
-from libs.resilience.breaker import CLOSED, Breaker, Trip
+from libs.resilience.breaker import BreakerConfig, CircuitBreaker
 from tests.fakes.manual_clock import ManualClock
 
-TRIP = Trip()
+CONFIG = BreakerConfig()
 ANSWER_SECONDS = 0.005
 
 
@@ -33,7 +33,7 @@ class Peer:
 
     def __init__(self, per_second: float, seed: int = 1) -> None:
         self.clock = ManualClock()
-        self.breaker = Breaker("bank", TRIP, self.clock)
+        self.breaker = CircuitBreaker("bank", CONFIG, self.clock)
         self.failing = 0.0
         self.answer_seconds = ANSWER_SECONDS
         self._pause_seconds = 1 / per_second
@@ -58,7 +58,7 @@ class Peer:
         return seen
 
     def is_open(self) -> bool:
-        return self.breaker.state != CLOSED
+        return self.breaker.state != "closed"
 
 
 @pytest.mark.parametrize("per_second", [2, 50, 1000])
@@ -74,18 +74,18 @@ async def test_a_peer_that_is_gone_is_asked_about_once_a_second_and_again_as_soo
     per_second: float,
 ) -> None:
     peer = Peer(per_second)
-    await peer.serve(TRIP.window_seconds)
+    await peer.serve(CONFIG.window_seconds)
     peer.failing = 1.0
     noticed = await peer.serve(60, until=peer.is_open)
     # Half of the window, or as long as it lasts.
-    assert noticed.failed <= min(TRIP.subjects_max, TRIP.window_seconds * per_second) / 2 + 1
+    assert noticed.failed <= min(CONFIG.calls_max, CONFIG.window_seconds * per_second) / 2 + 1
     gone = await peer.serve(60)
     assert gone.answered == 0
-    assert 30 <= gone.failed <= 60 / TRIP.open_seconds
+    assert 30 <= gone.failed <= 60 / CONFIG.open_seconds
     peer.failing = 0.0
     began = peer.clock.monotonic()
     await peer.serve(60, until=lambda: not peer.is_open())
-    assert peer.clock.monotonic() - began <= TRIP.open_seconds + 2 / per_second
+    assert peer.clock.monotonic() - began <= CONFIG.open_seconds + 2 / per_second
     assert (await peer.serve(5)).refused == 0
 
 
@@ -104,8 +104,8 @@ async def test_a_peer_that_answers_all_too_late_is_left_alone() -> None:
         for _ in range(100):
             group.create_task(peer.breaker.call(answers.wait))
         await asyncio.sleep(0)
-        peer.clock.advance(TRIP.slow_seconds * 1.1)
+        peer.clock.advance(CONFIG.slow_seconds * 1.1)
         answers.set()
     assert peer.is_open()
-    await peer.serve(2 * TRIP.open_seconds)
+    await peer.serve(2 * CONFIG.open_seconds)
     assert not peer.is_open()

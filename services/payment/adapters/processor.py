@@ -1,61 +1,63 @@
-"""The card processor over HTTP.
-
-The client is aiohttp's: with dozens of calls under way httpx's connection pool costs more than the order (ADR 0006).
-"""
+"""The HTTP adapter for the payment provider."""
 
 from collections.abc import Mapping
 from enum import Enum, auto
+from http.cookiejar import CookieJar, DefaultCookiePolicy
 from urllib.parse import quote
 
-import aiohttp
+import httpx
 import msgspec
-from opentelemetry import baggage, propagate
 
 from libs.kernel.errors import DockyardError, InDoubt, Refused, Unavailable
-from libs.runtime.proxies import proxy_for
+from libs.resilience.breaker import BreakerConfig
+from libs.resilience.call_policy import CallPolicy
+from libs.resilience.failures import retry_after_seconds
+from libs.resilience.http_client import BREAKER_KEY, EARLIER_ATTEMPT_IN_DOUBT, ResilientClient
 from libs.runtime.sealing import CannotOpen, Opener, is_sealed
 from services.payment.domain import Charged, Declined, GivenUp, Payment, Verdict
+from services.payment.ports import StillOwed
 
 CREATED = frozenset({200, 201})
-# What an authorisation is told whose void came first.
+# The code of the response to an authorisation whose void arrived first.
 VOIDED = "charge-voided"
 CARD_DECLINED, UNKNOWN_CARD, REQUEST_REFUSED = "card-declined", "unknown-card", "processor-refused"
 CARD_UNREADABLE = "card-unreadable"
 UNREACHABLE, ANSWER_LOST = "processor-unreachable", "processor-answer-lost"
 
 
-class Meaning(Enum):
-    """What an answer that is no charge says about the request it answers."""
+class ResponseClass(Enum):
+    """What a response other than a charge says about its request."""
 
-    # It can never be done, whoever repeats it and whenever: so an earlier try was not done either.
-    NO = auto()
-    # It was not done, by a rule that an earlier try may not have met.
-    NOT_THIS_TIME = auto()
-    # It was not done, and may be done later.
-    NOT_NOW = auto()
-    # It may have been done.
-    OPEN = auto()
+    # The request can never succeed, so no earlier attempt did.
+    DECLINED = auto()
+    # This attempt was rejected, but an earlier one may have succeeded.
+    REJECTED = auto()
+    # This attempt was not processed, and a later one may succeed.
+    UNAVAILABLE = auto()
+    IN_DOUBT = auto()
 
 
-# By the first of these that fits: status and code, status, class of status.
-BY_CODE: Mapping[tuple[int, str], Meaning] = {
-    # As the draft on Idempotency-Key has it: the first request is still being worked on; or the key did something else.
-    (409, ""): Meaning.OPEN,
-    (409, "still-running"): Meaning.OPEN,
-    (422, "idempotency-key-reused"): Meaning.OPEN,
+# The first table that matches decides.
+BY_CODE: Mapping[tuple[int, str], ResponseClass] = {
+    # From the Idempotency-Key draft: the first request is still in progress, or the key was used for another request.
+    (409, ""): ResponseClass.IN_DOUBT,
+    (409, "still-running"): ResponseClass.IN_DOUBT,
+    (422, "idempotency-key-reused"): ResponseClass.IN_DOUBT,
 }
-BY_STATUS: Mapping[int, Meaning] = {
-    **dict.fromkeys((400, 402, 411, 413, 414, 415, 422, 431), Meaning.NO),
-    # Not about this card: our credentials, our haste, our number of requests, the processor's own trouble.
-    **dict.fromkeys((401, 407, 408, 425, 429, 503), Meaning.NOT_NOW),
+BY_STATUS: Mapping[int, ResponseClass] = {
+    **dict.fromkeys((400, 402, 411, 413, 414, 415, 422, 431), ResponseClass.DECLINED),
+    # These concern our credentials, our request rate or the provider's state, not the card.
+    **dict.fromkeys((401, 407, 408, 425, 429, 503), ResponseClass.UNAVAILABLE),
 }
-BY_CLASS: Mapping[int, Meaning] = {4: Meaning.NOT_THIS_TIME}
-# Connections that nobody used for so long are closed.
-IDLE_SECONDS = 30.0
+BY_STATUS_CLASS: Mapping[int, ResponseClass] = {4: ResponseClass.REJECTED}
+
+# The breaker counts customers, not calls: a faulty card fails one customer, an outage fails all.
+BREAKER = BreakerConfig(calls_min=10)
+ATTEMPTS_MAX = 4
 CONNECT_SECONDS_MAX = 1.0
-# A charge is 200 bytes, a problem 300.
-ANSWER_BYTES_MAX = 64 * 1024
-# A processor that asks for more patience is asked again after this; the caller has long been told to wait.
+# A charge has about 200 bytes, a problem 300.
+RESPONSE_BYTES_MAX = 64 * 1024
+# The delay that payment's callers are told: the provider's `Retry-After` up to a limit, or a default.
 RETRY_AFTER_SECONDS_MAX = 60.0
 RETRY_AFTER_SECONDS = 0.2
 
@@ -79,64 +81,78 @@ class _RefundIn(msgspec.Struct):
     amount_minor: int
 
 
-class _Answer(msgspec.Struct):
-    """As much of the processor's answers as we look at: a charge, or a problem (RFC 9457)."""
+class _Body(msgspec.Struct):
+    """The fields that payment reads from a charge or a problem (RFC 9457)."""
 
-    http_status: int = 0
     charge_id: str = ""
     code: str = ""
     detail: str = ""
-    retry_after_seconds: float = RETRY_AFTER_SECONDS
 
 
-_encode = msgspec.json.Encoder().encode
-_decode = msgspec.json.Decoder(_Answer).decode
+class _Reply(msgspec.Struct):
+    """The provider's last response to a request, with its decoded body."""
+
+    response: httpx.Response
+    body: _Body
 
 
 class HttpProcessor:
-    """Everything under the payment's id, so that asking twice charges once.
+    """The `Processor` port over HTTP. Idempotency keys derive from the payment's id, so a retry never charges twice.
 
-    What was sealed for any of the `card_keys` can be read; commas between them. How many ask at once is their policy's:
-    who waited here for a connection would leave in doubt what never began.
+    Args:
+        url: The provider's base URL.
+        card_keys: The private keys that decrypt card tokens, separated by commas.
+        timeout_seconds: The timeout of one attempt.
+        policy: The circuit breaker, bulkhead and retry budget for the provider.
     """
 
-    def __init__(self, url: str, card_keys: str, timeout_seconds: float, calls_in_flight_max: int) -> None:
-        self._charges = f"{url.rstrip('/')}/v1/charges"
-        self._voids = f"{url.rstrip('/')}/v1/voids"
+    def __init__(self, url: str, card_keys: str, timeout_seconds: float, policy: CallPolicy) -> None:
         self._cards = Opener(card_keys.split(","))
-        self._session = aiohttp.ClientSession(
-            connector=aiohttp.TCPConnector(limit=calls_in_flight_max, keepalive_timeout=IDLE_SECONDS),
-            timeout=aiohttp.ClientTimeout(
-                total=timeout_seconds, sock_connect=min(CONNECT_SECONDS_MAX, timeout_seconds / 2)
-            ),
-            # Looked up once: `trust_env=True` would do it in a thread for every request.
-            proxy=proxy_for(url),
-            cookie_jar=aiohttp.DummyCookieJar(),
-            auto_decompress=False,
-            raise_for_status=False,
+        self._client = ResilientClient(
+            url,
+            policy,
+            attempts_max=ATTEMPTS_MAX,
+            deadline_seconds=ATTEMPTS_MAX * timeout_seconds,
+            response_bytes_max=RESPONSE_BYTES_MAX,
+            timeout=httpx.Timeout(timeout_seconds, connect=min(CONNECT_SECONDS_MAX, timeout_seconds / 2)),
+            headers={"Content-Type": "application/json", "Accept-Encoding": "identity"},
+            # All customers share this client, so it accepts no cookies.
+            cookies=CookieJar(DefaultCookiePolicy(allowed_domains=())),
         )
 
     async def close(self) -> None:
-        await self._session.close()
+        await self._client.aclose()
 
     async def charge(self, payment: Payment) -> Verdict:
-        answer = await self._charge(payment, capture=True)
-        return _charged(answer) or _declined(answer)
+        reply = await self._charge(payment, capture=True)
+        return _charged(reply) or _declined(reply)
 
     async def authorise(self, payment: Payment) -> Verdict:
-        answer = await self._charge(payment, capture=False)
-        if answer.http_status == 409 and answer.code == VOIDED:
+        reply = await self._charge(payment, capture=False)
+        if reply.response.status_code == 409 and reply.body.code == VOIDED:
             return GivenUp()
-        return _charged(answer) or _declined(answer)
+        return _charged(reply) or _declined(reply)
 
-    async def _charge(self, payment: Payment, *, capture: bool) -> _Answer:
-        """The token is read here and nowhere else. Raises Refused for a card that cannot be read."""
+    async def capture(self, payment: Payment) -> None:
+        await self._change(payment, "capture", f"{_charge_path(payment)}/captures", None)
+
+    async def void(self, payment: Payment) -> None:
+        """Void by the authorisation's idempotency key, which works even if the authorisation has not arrived yet."""
+        amount = payment.amount
+        body = _ReversalIn(payment.payment_id, amount.minor_units, amount.currency, payment.payment_id)
+        await self._change(payment, "void", "/v1/voids", body)
+
+    async def refund(self, payment: Payment) -> None:
+        await self._change(payment, "refund", f"{_charge_path(payment)}/refunds", _RefundIn(payment.amount.minor_units))
+
+    async def _charge(self, payment: Payment, *, capture: bool) -> _Reply:
+        """Request a charge. This is the only place where the card token is in plain text."""
         amount, token = payment.amount, self._token(payment)
         body = _ChargeIn(amount.minor_units, amount.currency, token, payment.payment_id, capture)
-        answer = await self._post(self._charges, payment.payment_id, _encode(body))
-        # What the processor says goes on to others, and it may repeat what it was asked.
-        answer.detail = answer.detail.replace(token, "…")
-        return answer
+        reply = await self._post(payment, "/v1/charges", payment.payment_id, body)
+        # The detail is passed on to callers, and the provider may have echoed the token.
+        reply.body.detail = reply.body.detail.replace(token, "…")
+        return reply
 
     def _token(self, payment: Payment) -> str:
         if not is_sealed(payment.card):
@@ -146,91 +162,74 @@ class HttpProcessor:
         except CannotOpen as error:
             raise Refused(f"the card cannot be read: {error}", code=CARD_UNREADABLE) from error
 
-    async def capture(self, payment: Payment) -> None:
-        url = f"{self._charges}/{quote(payment.processor_reference, safe='')}/captures"
-        answer = await self._post(url, f"{payment.payment_id}/capture", b"")
-        if _charged(answer) is None:
-            raise _failure(answer)
+    async def _change(self, payment: Payment, operation: str, path: str, body: msgspec.Struct | None) -> None:
+        reply = await self._post(payment, path, f"{payment.payment_id}/{operation}", body)
+        if _charged(reply) is None:
+            raise _failure(reply)
 
-    async def void(self, payment: Payment) -> None:
-        """By the authorisation's key: then it does not matter whether it has arrived."""
-        amount = payment.amount
-        body = _ReversalIn(payment.payment_id, amount.minor_units, amount.currency, payment.payment_id)
-        answer = await self._post(self._voids, f"{payment.payment_id}/void", _encode(body))
-        if _charged(answer) is None:
-            raise _failure(answer)
-
-    async def refund(self, payment: Payment) -> None:
-        url = f"{self._charges}/{quote(payment.processor_reference, safe='')}/refunds"
-        answer = await self._post(url, f"{payment.payment_id}/refund", _encode(_RefundIn(payment.amount.minor_units)))
-        if _charged(answer) is None:
-            raise _failure(answer)
-
-    async def _post(self, url: str, key: str, body: bytes) -> _Answer:
-        """The processor's answer, whatever it says. Raises Unavailable or InDoubt where there is none."""
-        headers = {"Content-Type": "application/json", "Idempotency-Key": key}
-        # The provider is a third party, and baggage may contain customer data.
-        propagate.inject(headers, baggage.clear())
+    async def _post(self, payment: Payment, path: str, key: str, body: msgspec.Struct | None) -> _Reply:
+        """Return the last response, whatever its status. Raise `Unavailable` or `InDoubt` if there is none."""
         try:
-            async with self._session.post(url, data=body, headers=headers, allow_redirects=False) as response:
-                return await _read(response)
-        except (aiohttp.ClientConnectorError, aiohttp.ClientHttpProxyError, aiohttp.ConnectionTimeoutError) as error:
-            raise Unavailable("the card processor cannot be reached", code=UNREACHABLE) from error
-        except (aiohttp.ClientError, TimeoutError, OSError) as error:
-            raise InDoubt("the card processor's answer was lost", code=ANSWER_LOST) from error
+            response = await self._client.post(
+                path,
+                content=b"" if body is None else msgspec.json.encode(body),
+                headers={"Idempotency-Key": key},
+                extensions={BREAKER_KEY: payment.account_id},
+            )
+        except httpx.RequestError as error:
+            raise _without_response(error) from error
+        try:
+            return _Reply(response, msgspec.json.decode(response.content, type=_Body))
+        except msgspec.DecodeError:
+            return _Reply(response, _Body(detail="with an unexpected body"))
 
 
-async def _read(response: aiohttp.ClientResponse) -> _Answer:
-    if (response.content_length or 0) > ANSWER_BYTES_MAX:
-        answer = _Answer(detail="and went on for too long")
-    else:
-        answer = _decoded(await response.read())
-    answer.http_status = response.status
-    answer.retry_after_seconds = _retry_after(response.headers.get("Retry-After", ""))
-    return answer
+def _without_response(error: httpx.RequestError) -> DockyardError:
+    """Return the client's error under payment's own code, so that callers see that the provider is the cause."""
+    if not isinstance(error, DockyardError) or error.code == InDoubt.default_code:
+        return InDoubt(str(error), code=ANSWER_LOST)
+    kind = InDoubt if isinstance(error, InDoubt) else Unavailable
+    if error.code == "peer-unreachable":
+        return kind(error.message, code=UNREACHABLE, retry_after_seconds=error.retry_after_seconds)
+    return kind(error.message, code=error.code, retry_after_seconds=error.retry_after_seconds)
 
 
-def _decoded(body: bytes) -> _Answer:
-    try:
-        return _decode(body)
-    except msgspec.DecodeError:
-        return _Answer(detail="and something that is not JSON")
+def _charge_path(payment: Payment) -> str:
+    return f"/v1/charges/{quote(payment.processor_reference, safe='')}"
 
 
-def _retry_after(header: str) -> float:
-    """In seconds (RFC 9110 §10.2.3); one given as a date is read as a moment."""
-    return min(float(header), RETRY_AFTER_SECONDS_MAX) if header.isdecimal() else RETRY_AFTER_SECONDS
+def _charged(reply: _Reply) -> Charged | None:
+    return Charged(reply.body.charge_id) if reply.response.status_code in CREATED and reply.body.charge_id else None
 
 
-def _charged(answer: _Answer) -> Charged | None:
-    """The charge, if the answer is one."""
-    return Charged(answer.charge_id) if answer.http_status in CREATED and answer.charge_id else None
+def _declined(reply: _Reply) -> Declined:
+    """Return the decline in a reply. Raise the error of `_failure` if the reply is not a decline."""
+    if _classify(reply) is not ResponseClass.DECLINED:
+        raise _failure(reply)
+    if reply.response.status_code == 402 or reply.body.code == UNKNOWN_CARD:
+        return Declined(reply.body.code or CARD_DECLINED, reply.body.detail)
+    return Declined(REQUEST_REFUSED, _describe(reply))
 
 
-def _declined(answer: _Answer) -> Declined:
-    """Raises what `_failure` makes of it when the answer is something else."""
-    if _meaning(answer) is not Meaning.NO:
-        raise _failure(answer)
-    if answer.http_status == 402 or answer.code == UNKNOWN_CARD:
-        return Declined(answer.code or CARD_DECLINED, answer.detail)
-    return Declined(REQUEST_REFUSED, _said(answer))
+def _classify(reply: _Reply) -> ResponseClass:
+    status = reply.response.status_code
+    found = BY_CODE.get((status, reply.body.code)) or BY_STATUS.get(status)
+    return found or BY_STATUS_CLASS.get(status // 100, ResponseClass.IN_DOUBT)
 
 
-def _meaning(answer: _Answer) -> Meaning:
-    status = answer.http_status
-    return BY_CODE.get((status, answer.code)) or BY_STATUS.get(status) or BY_CLASS.get(status // 100) or Meaning.OPEN
+def _failure(reply: _Reply) -> DockyardError:
+    """Return the error for a reply. It is in doubt if this attempt or an earlier one may have moved money."""
+    in_doubt = reply.response.extensions[EARLIER_ATTEMPT_IN_DOUBT]
+    match _classify(reply):
+        case ResponseClass.DECLINED | ResponseClass.REJECTED:
+            return (StillOwed if in_doubt else Refused)(_describe(reply), code=REQUEST_REFUSED)
+        case ResponseClass.UNAVAILABLE:
+            seconds = min(retry_after_seconds(reply.response) or RETRY_AFTER_SECONDS, RETRY_AFTER_SECONDS_MAX)
+            kind = InDoubt if in_doubt else Unavailable
+            return kind(_describe(reply), code="processor-busy", retry_after_seconds=seconds)
+        case ResponseClass.IN_DOUBT:
+            return InDoubt(_describe(reply), code="processor-failed")
 
 
-def _failure(answer: _Answer) -> DockyardError:
-    """Anything that is neither an answer nor a promise that nothing happened leaves it open."""
-    match _meaning(answer):
-        case Meaning.NO | Meaning.NOT_THIS_TIME:
-            return Refused(_said(answer), code=REQUEST_REFUSED)
-        case Meaning.NOT_NOW:
-            return Unavailable(_said(answer), code="processor-busy", retry_after_seconds=answer.retry_after_seconds)
-        case Meaning.OPEN:
-            return InDoubt(_said(answer), code="processor-failed")
-
-
-def _said(answer: _Answer) -> str:
-    return f"the card processor answered {answer.http_status} {answer.detail}".strip()
+def _describe(reply: _Reply) -> str:
+    return f"the card processor answered {reply.response.status_code} {reply.body.detail}".strip()

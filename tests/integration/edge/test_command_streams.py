@@ -11,6 +11,7 @@ import pytest
 import pytest_asyncio
 from grpc_health.v1 import health_pb2, health_pb2_grpc
 
+from dockyard.drill.network import Edge
 from dockyard_contracts.inventory.v1 import inventory_pb2, inventory_pb2_grpc
 from dockyard_contracts.participant.v1 import participant_pb2
 from libs.edge import grpc as server
@@ -251,6 +252,18 @@ async def test_a_command_whose_server_dies_is_sent_to_the_next_one(warehouse: Wa
                 await asyncio.wait(asked, timeout=0.05)
         await dying.stop(0)
     assert lost.asked[0] in warehouse.asked
+
+
+async def test_a_command_succeeds_after_the_network_reset_the_connection(warehouse: Warehouse) -> None:
+    async with serve_grpc(SERVICE, warehouse.add_to) as (address, _):
+        network = Edge(("127.0.0.1", int(address.rpartition(":")[2])))
+        await network.open()
+        async with channel(f"127.0.0.1:{network.port}") as peer:
+            participant = participant_behind(peer)
+            await execute(participant, "before")
+            await network.reset()
+            assert await execute(participant, "after") == {}
+        await network.cut()
 
 
 async def test_a_participant_that_is_not_there_was_not_asked() -> None:

@@ -13,6 +13,7 @@ from libs.participant.barrier import Manner
 from libs.participant.service import Resources
 from libs.participant.terms import Terms
 from libs.resilience.deadline import Deadline
+from libs.runtime.request_context import current_request
 from services.payment.background import BegunPayment
 from services.payment.commands import charging
 from services.payment.config import PaymentSettings
@@ -56,6 +57,7 @@ class ScriptedProcessor:
     voids: set[str] = field(default_factory=set)
     refunds: set[str] = field(default_factory=set)
     moved: Counter[str] = field(default_factory=Counter)
+    deadline: float = math.inf
     heard: asyncio.Condition = field(default_factory=asyncio.Condition)
 
     def __post_init__(self) -> None:
@@ -103,6 +105,7 @@ class ScriptedProcessor:
 
     async def _hear(self, what: str) -> None:
         self.asked[what] += 1
+        self.deadline = current_request().until
         async with self.heard:
             self.heard.notify_all()
         if self.failing:

@@ -9,14 +9,12 @@ from msgspec.structs import replace
 from libs.kernel.errors import DockyardError, InDoubt, Invalid, NotFound, Refused, Unavailable
 from libs.kernel.money import Money
 from libs.participant.barrier import Key, Operation
-from services.payment.cashier import ATTEMPTS_MAX, REFUSED_SECONDS, RESUME_ROWS_MAX, TRIP
+from services.payment.cashier import REFUSED_SECONDS, RESUME_ROWS_MAX
 from services.payment.commands import SettleCharge, charging, taking_back
 from services.payment.domain import Charged, Payment, Verdict, payment_id_of
 from services.payment.handlers import Done
 from tests.conftest import MakeDatabase
-from tests.fakes.manual_clock import ManualClock
 from tests.integration.payment.running_payment import (
-    MIGRATIONS,
     PRICE,
     QuickClock,
     RunningPayment,
@@ -97,18 +95,11 @@ async def test_a_lost_answer_is_asked_for_again_and_charges_once(
     payments: RunningPayment, processor: ScriptedProcessor
 ) -> None:
     processor.lost.append(InDoubt("lost"))
+    with pytest.raises(InDoubt):
+        await payments.charge("t1")
     assert await payments.charge("t1") == DONE
     assert processor.asked[CHARGE] == 2
     assert await books(payments, processor) == (4900, 1)
-
-
-async def test_a_processor_that_says_when_is_not_asked_earlier(
-    payments: RunningPayment, processor: ScriptedProcessor
-) -> None:
-    processor.failing.append(Unavailable("busy", retry_after_seconds=3.0))
-    before = payments.clock.monotonic()
-    await payments.charge("t1")
-    assert payments.clock.monotonic() - before >= 3.0
 
 
 async def test_a_decline_is_final_and_keeps_its_reason(payments: RunningPayment, processor: ScriptedProcessor) -> None:
@@ -123,12 +114,10 @@ async def test_a_decline_is_final_and_keeps_its_reason(payments: RunningPayment,
 async def test_nobody_is_told_that_nothing_happened_to_what_will_be_carried_on(
     payments: RunningPayment, processor: ScriptedProcessor
 ) -> None:
-    processor.failing.extend([Unavailable("down", code="processor-unreachable", retry_after_seconds=0.1)] * 9)
+    processor.failing.append(Unavailable("down", code="processor-unreachable", retry_after_seconds=0.1))
     with pytest.raises(InDoubt) as doubt:
         await payments.charge("t1")
     assert (doubt.value.code, doubt.value.retry_after_seconds) == ("processor-unreachable", 0.1)
-    assert processor.asked[CHARGE] == ATTEMPTS_MAX
-    processor.failing.clear()
     assert await payments.charge("t1") == DONE
 
 
@@ -150,11 +139,12 @@ async def test_what_nobody_waits_for_any_more_is_not_begun(
     assert not processor.asked
 
 
-async def test_a_round_ends_with_its_deadline(payments: RunningPayment, processor: ScriptedProcessor) -> None:
-    processor.failing.extend([Unavailable("busy", retry_after_seconds=2.0)] * 9)
-    with pytest.raises(InDoubt):
-        await payments.pay(payments.payment("t1"), payments.clock.monotonic() + 3)
-    assert processor.asked[CHARGE] == 2
+async def test_the_provider_is_called_with_the_commands_deadline(
+    payments: RunningPayment, processor: ScriptedProcessor
+) -> None:
+    until = payments.clock.monotonic() + 3
+    await payments.pay(payments.payment("t1"), until)
+    assert processor.deadline == pytest.approx(until)
 
 
 async def test_a_refund_waits_for_the_charge_it_takes_back(
@@ -174,7 +164,7 @@ async def test_a_refund_waits_for_the_charge_it_takes_back(
 async def test_a_refund_finds_out_first_whether_anything_was_taken(
     payments: RunningPayment, processor: ScriptedProcessor
 ) -> None:
-    processor.lost.extend([InDoubt("lost")] * ATTEMPTS_MAX)
+    processor.lost.append(InDoubt("lost"))
     with pytest.raises(InDoubt):
         await payments.charge("t1")
     assert await payments.refund("t1") == DONE
@@ -185,7 +175,7 @@ async def test_a_refund_finds_out_first_whether_anything_was_taken(
 async def test_a_refund_of_an_unknown_charge_that_was_declined_gives_back_nothing(
     payments: RunningPayment, processor: ScriptedProcessor
 ) -> None:
-    processor.lost.extend([InDoubt("lost")] * ATTEMPTS_MAX)
+    processor.lost.append(InDoubt("lost"))
     with pytest.raises(InDoubt):
         await payments.charge("t1", "tok_declined")
     assert await payments.refund("t1") == Done()
@@ -196,7 +186,7 @@ async def test_a_refund_whose_answer_is_lost_gives_back_once(
     payments: RunningPayment, processor: ScriptedProcessor
 ) -> None:
     await payments.charge("t1")
-    processor.lost.extend([InDoubt("lost")] * (ATTEMPTS_MAX + 1))
+    processor.lost.append(InDoubt("lost"))
     with pytest.raises(InDoubt):
         await payments.refund("t1")
     assert await payments.status("t1") == "refunding"
@@ -207,7 +197,7 @@ async def test_a_refund_whose_answer_is_lost_gives_back_once(
 async def test_what_is_still_being_taken_back_stands(payments: RunningPayment, processor: ScriptedProcessor) -> None:
     """Whoever proves that nothing is owed is checked against it."""
     await payments.charge("t1")
-    processor.failing.extend([InDoubt("lost")] * ATTEMPTS_MAX)
+    processor.failing.append(InDoubt("lost"))
     with pytest.raises(InDoubt):
         await payments.refund("t1")
     assert [one.what for one in (await payments.queries.trail("t1")).standing] == ["card charged"]
@@ -235,35 +225,6 @@ async def test_what_cannot_be_charged_is_not_begun(payments: RunningPayment, pro
     assert not processor.asked
 
 
-async def test_a_customer_whose_cards_fail_does_not_stop_everybody(
-    make_database: MakeDatabase, processor: ScriptedProcessor
-) -> None:
-    # Time stands still, so that nobody is let through because enough of it passed.
-    async with open_payment(await make_database("payment", MIGRATIONS), processor, StandingClock()) as payments:
-        processor.failing.extend([Unavailable("this card")] * 2 * TRIP.subjects_min * ATTEMPTS_MAX)
-        for number in range(2 * TRIP.subjects_min):
-            with pytest.raises(InDoubt):
-                await payments.charge(f"failing-{number}")
-        processor.failing.clear()
-        assert await payments.pay(replace(payments.payment("t1"), account_id="grace")) == DONE
-
-
-async def test_a_processor_that_fails_everybody_is_left_in_peace_for_a_moment(
-    make_database: MakeDatabase, processor: ScriptedProcessor
-) -> None:
-    # Time stands still, so that the moment does not pass.
-    async with open_payment(await make_database("payment", MIGRATIONS), processor, StandingClock()) as payments:
-        processor.failing.extend([Unavailable("down")] * TRIP.subjects_min * ATTEMPTS_MAX)
-        for number in range(TRIP.subjects_min):
-            with pytest.raises(InDoubt):
-                await payments.pay(replace(payments.payment(f"t{number}"), account_id=f"customer-{number}"))
-        asked = sum(processor.asked.values())
-        with pytest.raises(InDoubt) as refused:
-            await payments.charge("next")
-        assert refused.value.code == "breaker-open"
-        assert sum(processor.asked.values()) == asked
-
-
 async def test_a_card_that_is_turned_away_is_declined_unless_an_earlier_try_may_have_charged(
     payments: RunningPayment, processor: ScriptedProcessor
 ) -> None:
@@ -273,12 +234,10 @@ async def test_a_card_that_is_turned_away_is_declined_unless_an_earlier_try_may_
         await payments.charge("t1")
     assert (declined.value.code, await payments.status("t1")) == ("processor-refused", "declined")
     processor.lost.append(InDoubt("lost"))
-    processor.failing.extend([])
-    async with asyncio.TaskGroup() as group:
-        doubtful = group.create_task(outcome_of(payments.charge("t2")))
-        await processor.until_asked(f"charge {payment_id_of('t2', 'charge')}")
-        processor.failing.append(turned_away)
-    assert (doubtful.result(), await payments.status("t2")) == ("StillOwed processor-refused", "charging")
+    assert await outcome_of(payments.charge("t2")) == "InDoubt in-doubt"
+    processor.failing.append(turned_away)
+    assert await outcome_of(payments.charge("t2")) == "StillOwed processor-refused"
+    assert await payments.status("t2") == "charging"
     assert await payments.charge("t2") == Done(payment_id_of("t2", "charge"), PRICE)
 
 
@@ -303,11 +262,6 @@ async def test_a_refund_that_is_refused_is_asked_for_ever_more_seldom(
         asked.append(processor.asked[REFUND])
     assert asked == [2, 2, 3, 3, 4]
     assert await payments.status("t1") == "refunded"
-
-
-class StandingClock(ManualClock):
-    async def sleep(self, seconds: float) -> None:
-        await asyncio.sleep(0)
 
 
 async def begin(payments: RunningPayment, transaction_id: str, card: str = "tok_ok") -> None:
@@ -381,7 +335,7 @@ class Refusing:
 async def test_money_wanted_back_while_it_was_being_taken_is_given_back_though_nobody_asks_again(
     payments: RunningPayment, processor: ScriptedProcessor
 ) -> None:
-    processor.lost.extend([InDoubt("lost")] * ATTEMPTS_MAX * 2)
+    processor.lost.extend([InDoubt("lost")] * 2)
     with pytest.raises(InDoubt):
         await payments.charge("t1")
     with pytest.raises(InDoubt):

@@ -7,7 +7,6 @@ import pytest
 
 from libs.kernel.errors import InDoubt, Refused
 from libs.participant.barrier import Manner
-from services.payment.cashier import ATTEMPTS_MAX
 from services.payment.commands import capturing, taking_back
 from services.payment.domain import payment_id_of
 from services.payment.handlers import Done
@@ -16,7 +15,7 @@ from tests.integration.payment.running_payment import PRICE, RunningPayment, Scr
 HOLD = Manner.HOLD
 DONE = Done(payment_id_of("t1", "charge"), PRICE)
 AUTHORISE, CAPTURE, VOID = (f"{what} {DONE.payment_id}" for what in ("authorise", "capture", "void"))
-NEVER = [InDoubt("lost")] * ATTEMPTS_MAX
+NEVER = [InDoubt("lost")]
 
 
 async def books(payments: RunningPayment, processor: ScriptedProcessor) -> tuple[int, int]:
@@ -86,18 +85,16 @@ async def test_an_authorisation_that_is_given_up_never_was_a_charge(
 # Answers that are lost.
 
 
-@pytest.mark.parametrize("lost", [1, ATTEMPTS_MAX + 1])
 async def test_a_lost_answer_is_asked_for_again_and_nothing_happens_twice(
-    payments: RunningPayment, processor: ScriptedProcessor, lost: int
+    payments: RunningPayment, processor: ScriptedProcessor
 ) -> None:
     for work, status in (
         (payments.authorise, "authorised"),
         (payments.confirm, "charged"),
     ):
-        processor.lost.extend([InDoubt("lost")] * lost)
-        if lost > ATTEMPTS_MAX:
-            with pytest.raises(InDoubt):
-                await work("t1")
+        processor.lost.append(InDoubt("lost"))
+        with pytest.raises(InDoubt):
+            await work("t1")
         assert await work("t1") == DONE
         assert await payments.status("t1") == status
     assert await books(payments, processor) == (4900, 1)
@@ -110,7 +107,7 @@ async def test_what_may_not_have_arrived_is_given_up_without_asking_again(
     with pytest.raises(InDoubt):
         await payments.authorise("t1")
     assert await payments.refund("t1", manner=HOLD) == DONE
-    assert (await payments.status("t1"), processor.asked[AUTHORISE]) == ("voided", ATTEMPTS_MAX)
+    assert (await payments.status("t1"), processor.asked[AUTHORISE]) == ("voided", 1)
     with pytest.raises(Refused) as refused:
         await payments.authorise("t1")
     assert refused.value.code == "undone-before-done"

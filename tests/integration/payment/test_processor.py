@@ -12,14 +12,17 @@ from msgspec.structs import replace
 
 from libs.kernel.errors import InDoubt, Refused, Unavailable
 from libs.kernel.money import Money
-from services.payment.adapters.processor import ANSWER_BYTES_MAX, HttpProcessor
+from libs.resilience.breaker import CircuitBreaker
+from libs.resilience.call_policy import CallPolicy
+from services.payment.adapters.processor import ATTEMPTS_MAX, BREAKER, RESPONSE_BYTES_MAX, HttpProcessor
 from services.payment.domain import Charged, Declined, GivenUp, Payment, Status, Verdict, payment_id_of
-from services.payment.ports import Processor
+from services.payment.ports import Processor, StillOwed
 from services.psp.domain import Conduct, conduct
 from tests.cards import PRIVATE_KEY, SEALER
 from tests.conftest import MakeDatabase
+from tests.fakes.manual_clock import ManualClock
 from tests.integration.edge.serving import closed_port
-from tests.integration.payment.running_payment import PRICE, ScriptedProcessor
+from tests.integration.payment.running_payment import PRICE, QuickClock, ScriptedProcessor
 from tests.integration.psp.serving import MIGRATIONS, serve_psp
 from tests.tracing import in_trace
 from tests.waiting import HANGS_SECONDS
@@ -42,7 +45,10 @@ def payment(transaction_id: str = "t1", card: str = "tok_ok") -> Payment:
 
 @asynccontextmanager
 async def calling(url: str, *, seconds: float = HANGS_SECONDS, in_flight_max: int = 8) -> AsyncIterator[HttpProcessor]:
-    processor = HttpProcessor(url, PRIVATE_KEY, seconds, in_flight_max)
+    # Retries do not wait, and the breaker never forgets a call or ends its open period.
+    breaker = CircuitBreaker("card processor", BREAKER, ManualClock())
+    policy = CallPolicy("card processor", QuickClock(), breaker=breaker, calls_max=in_flight_max)
+    processor = HttpProcessor(url, PRIVATE_KEY, seconds, policy)
     try:
         yield processor
     finally:
@@ -128,47 +134,24 @@ async def test_an_authorisation_that_arrives_after_its_void_is_none(processor: P
 # What the cards do to the one over HTTP.
 
 
-async def insistent(processor: HttpProcessor, wanted: Payment) -> tuple[list[str], Verdict]:
-    """The errors on the way to a verdict."""
-    errors: list[str] = []
-    while True:
-        try:
-            return errors, await processor.charge(wanted)
-        except (Unavailable, InDoubt) as error:
-            errors.append(type(error).__name__)
-
-
 def transaction_that(first: Conduct) -> str:
     """One whose flaky card begins like this, and then drops the connection or not, as it likes."""
     names = (f"t{number}" for number in range(99))
     return next(name for name in names if conduct("tok_flaky", payment_id_of(name, "charge"), 0) is first)
 
 
-@pytest.mark.parametrize(
-    ("card", "errors"),
-    [
-        ("tok_ok", []),
-        ("tok_slow", []),
-        ("tok_lost_response", ["InDoubt"]),
-        ("tok_rate_limited", ["Unavailable", "Unavailable"]),
-    ],
-)
-async def test_a_card_that_misbehaves_is_charged_in_the_end(
-    psp: httpx.AsyncClient, card: str, errors: list[str]
-) -> None:
+@pytest.mark.parametrize("card", ["tok_ok", "tok_slow", "tok_lost_response", "tok_rate_limited"])
+async def test_a_card_that_misbehaves_is_charged_in_the_end(psp: httpx.AsyncClient, card: str) -> None:
     async with calling(str(psp.base_url)) as processor:
-        met, verdict = await insistent(processor, payment(card=card))
-    assert (met, type(verdict)) == (errors, Charged)
+        assert isinstance(await processor.charge(payment(card=card)), Charged)
     assert len((await psp.get("/v1/charges")).json()["charges"]) == 1
 
 
-@pytest.mark.parametrize(("first", "error"), [(Conduct.FAIL, "Unavailable"), (Conduct.HANG_UP, "InDoubt")])
-async def test_only_an_honest_failure_promises_that_nothing_happened(
-    psp: httpx.AsyncClient, first: Conduct, error: str
-) -> None:
+@pytest.mark.parametrize("first", [Conduct.FAIL, Conduct.HANG_UP])
+async def test_a_flaky_card_is_charged_once(psp: httpx.AsyncClient, first: Conduct) -> None:
     async with calling(str(psp.base_url)) as processor:
-        met, verdict = await insistent(processor, payment(transaction_that(first), "tok_flaky"))
-    assert (met[0], type(verdict)) == (error, Charged)
+        assert isinstance(await processor.charge(payment(transaction_that(first), "tok_flaky")), Charged)
+    assert len((await psp.get("/v1/charges")).json()["charges"]) == 1
 
 
 async def test_a_card_that_does_not_exist_is_declined_for_good(psp: httpx.AsyncClient) -> None:
@@ -246,7 +229,7 @@ async def answering(answer: Answer, heads: list[bytes] | None = None) -> AsyncIt
 
 def saying(status: str, body: str = "", *headers: str) -> Answer:
     async def say(writer: asyncio.StreamWriter) -> None:
-        lines = [f"HTTP/1.1 {status}", f"Content-Length: {len(body)}", *headers, "", body]
+        lines = [f"HTTP/1.1 {status}", f"Content-Length: {len(body)}", "Connection: close", *headers, "", body]
         writer.write("\r\n".join(lines).encode())
         await writer.drain()
 
@@ -274,7 +257,7 @@ async def charge_at(url: str, **limits: float) -> Verdict:
         ((), 0.2),
         (("Retry-After: 7",), 7.0),
         (("Retry-After: 86400",), 60.0),
-        (("Retry-After: Fri, 31 Jan 2026 00:00:00 GMT",), 0.2),
+        (("Retry-After: Fri, 31 Jan 2020 00:00:00 GMT",), 0.2),
         (("Retry-After: -1",), 0.2),
     ],
 )
@@ -335,8 +318,8 @@ async def test_a_decline_without_a_reason_is_a_decline(body: str) -> None:
 
 
 async def test_an_answer_that_goes_on_and_on_is_not_read() -> None:
-    async with answering(saying("201 Created", " " * (ANSWER_BYTES_MAX + 1))) as url:
-        with pytest.raises(InDoubt, match="too long"):
+    async with answering(saying("201 Created", " " * (RESPONSE_BYTES_MAX + 1))) as url:
+        with pytest.raises(InDoubt, match="larger than"):
             await charge_at(url)
 
 
@@ -371,17 +354,48 @@ async def test_a_connection_lost_after_the_request_leaves_it_open() -> None:
         assert lost.value.code == "processor-answer-lost"
 
 
-async def test_an_answer_that_takes_too_long_leaves_it_open() -> None:
-    enough = asyncio.Event()
+@pytest.mark.parametrize(
+    ("first", "then", "error"),
+    [
+        ("503 Unavailable", "403 Forbidden", Refused),
+        ("500 Internal Server Error", "403 Forbidden", StillOwed),
+        ("500 Internal Server Error", "503 Unavailable", InDoubt),
+    ],
+)
+async def test_an_attempt_in_doubt_is_not_settled_by_a_later_error(
+    first: str, then: str, error: type[Exception]
+) -> None:
+    statuses = [first, *[then] * ATTEMPTS_MAX]
 
-    async def wait(writer: asyncio.StreamWriter) -> None:
-        await enough.wait()
+    async def respond(writer: asyncio.StreamWriter) -> None:
+        await saying(statuses.pop(0))(writer)
 
-    async with answering(wait) as url:
-        with pytest.raises(InDoubt):
-            # Long enough to connect: a request that was never sent is not in doubt.
-            await charge_at(url, seconds=2.0)
-        enough.set()
+    async with answering(respond) as url:
+        with pytest.raises(error):
+            await charge_at(url)
+
+
+async def test_the_breaker_opens_when_many_customers_fail_and_not_for_one() -> None:
+    heads: list[bytes] = []
+    async with answering(saying("500 Internal Server Error"), heads) as url, calling(url) as processor:
+        for customer in ["ada"] * 2 * BREAKER.calls_min + [f"c{number}" for number in range(BREAKER.calls_min - 1)]:
+            received = len(heads)
+            with pytest.raises(InDoubt):
+                await processor.charge(replace(payment(), account_id=customer))
+            assert len(heads) > received
+        received = len(heads)
+        with pytest.raises(Unavailable) as rejected:
+            await processor.charge(payment())
+    assert (rejected.value.code, len(heads)) == ("breaker-open", received)
+
+
+async def test_cookies_are_not_sent_back() -> None:
+    heads: list[bytes] = []
+    charged = saying("201 Created", '{"charge_id": "ch_1"}', "Set-Cookie: session=ada")
+    async with answering(charged, heads) as url, calling(url) as processor:
+        for _ in range(2):
+            await processor.charge(payment())
+    assert b"session" not in heads[1]
 
 
 async def test_only_so_many_calls_are_under_way_at_once() -> None:
@@ -396,7 +410,7 @@ async def test_only_so_many_calls_are_under_way_at_once() -> None:
             full.set()
         await go_on.wait()
         under_way -= 1
-        await saying("201 Created", '{"charge_id": "ch_1"}', "Connection: close")(writer)
+        await saying("201 Created", '{"charge_id": "ch_1"}')(writer)
 
     async with answering(count) as url, calling(url, in_flight_max=2) as processor, asyncio.TaskGroup() as group:
         calls = [group.create_task(processor.charge(payment(f"t{number}"))) for number in range(6)]
@@ -424,4 +438,4 @@ async def test_refused_proxy_tunnel_means_that_nothing_was_charged(monkeypatch: 
         monkeypatch.setenv("https_proxy", f"http://127.0.0.1:{server.sockets[0].getsockname()[1]}")
         with pytest.raises(Unavailable) as error:
             await charge_at("https://cards.invalid")
-    assert "403" in str(error.value.__cause__)
+    assert error.value.code == "processor-unreachable"

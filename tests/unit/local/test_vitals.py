@@ -10,7 +10,7 @@ from dockyard.local.platform import Address
 from dockyard.local.status import ProcessStatus, look
 from dockyard.local.vitals import Vitals, read
 from libs.kernel.errors import Unavailable
-from libs.resilience.breaker import Breaker, Trip
+from libs.resilience.breaker import BreakerConfig, CircuitBreaker
 from libs.telemetry import metrics
 
 
@@ -19,7 +19,7 @@ async def down() -> None:
 
 
 async def test_each_breaker_is_told_and_one_that_is_open_is_shown() -> None:
-    quay, crane = (Breaker(peer, Trip(subjects_min=1)) for peer in ("quay", "crane"))
+    quay, crane = (CircuitBreaker(peer, BreakerConfig(calls_min=1)) for peer in ("quay", "crane"))
     assert quay.state == "closed"
     with pytest.raises(Unavailable):
         await crane.call(down)

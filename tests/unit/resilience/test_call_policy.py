@@ -5,7 +5,7 @@ import asyncio
 import pytest
 
 from libs.kernel.errors import DockyardError, InDoubt, Overloaded, Refused, Unavailable
-from libs.resilience.breaker import Trip
+from libs.resilience.breaker import BreakerConfig, CircuitBreaker
 from libs.resilience.bulkhead import Bulkhead
 from libs.resilience.call_policy import READ_ATTEMPTS_MAX, CallPolicy
 from libs.resilience.hedge import SAMPLES_MIN
@@ -50,7 +50,8 @@ class QuickClock(ManualClock):
 
 
 def policy_of(clock: ManualClock, calls_max: int = 8) -> CallPolicy:
-    return CallPolicy("bank", clock, trip=Trip(subjects_min=3, open_seconds=60), calls_max=calls_max)
+    breaker = CircuitBreaker("bank", BreakerConfig(calls_min=3, open_seconds=60), clock)
+    return CallPolicy("bank", clock, breaker=breaker, calls_max=calls_max)
 
 
 async def outcome(policy: CallPolicy, bank: Bank, request: RequestContext) -> int | str:

@@ -80,6 +80,13 @@ async def test_doubt_is_cleared_up_by_asking_again_only_under_the_same_key() -> 
     assert await tried(Peer(InDoubt("no answer")).charge, clock, idempotent=True) == "charged"
 
 
+async def test_a_call_stays_in_doubt_when_its_retry_is_unavailable() -> None:
+    peer = Peer(InDoubt("lost"), Unavailable("down", code="peer-unreachable"))
+    with pytest.raises(InDoubt) as raised:
+        await tried(peer.charge, Impatient(), idempotent=True, attempts_max=2)
+    assert raised.value.code == "peer-unreachable"
+
+
 async def test_attempts_end_with_the_last_error() -> None:
     clock, last = Impatient(), Unavailable("still down")
     peer = Peer(Unavailable("down"), Unavailable("down"), last, Unavailable("never asked"))
@@ -112,7 +119,7 @@ async def test_nobody_sleeps_past_the_deadline() -> None:
 
 async def test_without_time_nothing_is_tried() -> None:
     peer = Peer()
-    with pytest.raises(Unavailable, match="no time left"):
+    with pytest.raises(Unavailable, match="deadline passed"):
         await tried(peer.charge, Impatient(), seconds_max=0.0)
     assert peer.calls == 0
 
