@@ -162,7 +162,7 @@ test-clients: $(STAMP) ## Make clients of the contracts in Go and TypeScript, wh
 	$(BIN)/python -m pytest tests/e2e/clients/examples.py $(ARGS)
 
 .PHONY: test-drills
-test-drills: $(STAMP) ## Run the README's drills in their shortest form
+test-drills: $(STAMP) ## Run every drill with its control group, in its shortest form
 	$(BIN)/python -m pytest tests/e2e/drills.py $(ARGS)
 
 .PHONY: observe-test

@@ -18,9 +18,10 @@ from libs.participant.decision_log import DecisionLog
 from libs.participant.outcomes import Outcome
 from libs.participant.postgres_barrier import PostgresBarrier
 from libs.participant.safeguards import Safeguards
+from libs.resilience.admission import AdmissionController
 from libs.resilience.breaker import CircuitBreaker
 from libs.resilience.budget import RetryBudget
-from libs.runtime import ablation
+from libs.resilience.rate import RateDecision, RatePolicy
 
 
 class NullBarrier(PostgresBarrier):
@@ -60,6 +61,23 @@ class UnlimitedRetryBudget(RetryBudget):
         return True
 
 
+class NullAdmissionController(AdmissionController):
+    """A controller that admits all work at once."""
+
+    def check(self) -> None:
+        pass
+
+    async def acquire(self, key: Hashable) -> None:
+        pass
+
+
+class NullRateLimiter:
+    """A rate limiter that allows every request."""
+
+    async def take(self, policy: RatePolicy, client: str) -> RateDecision:
+        return RateDecision(policy, ahead_us=0)
+
+
 async def cancel_without_logging(log: DecisionLog, transaction_ids: Sequence[str]) -> Mapping[str, Outcome]:
     """Answer "cancel" without recording it, so that the coordinator may still confirm."""
     return dict.fromkeys(transaction_ids, Outcome.CANCEL)
@@ -69,13 +87,11 @@ async def cancel_without_logging(log: DecisionLog, transaction_ids: Sequence[str
 NULL_OBJECTS: Mapping[str, Mapping[str, Any]] = {
     "barrier": {"barrier": NullBarrier},
     "inbox": {"inbox": NullInbox},
+    "limit": {"admission": NullAdmissionController},
+    "rates": {"rate_limiter": NullRateLimiter()},
     "decision-log": {"decide": cancel_without_logging},
     "breaker": {"breaker": NullBreaker},
     "retry-budget": {"retry_budget": UnlimitedRetryBudget},
-    # Still disabled through `libs.runtime.ablation`.
-    "limit": {},
-    "rates": {},
-    # Still disabled through `libs.runtime.ablation`.
 }
 
 
@@ -95,7 +111,6 @@ def main(service: str, names: str) -> int:
     """Run a service without the named safeguards, and return its exit code."""
     process = import_module(f"services.{service}.main").PROCESS
     build = partial(process.build, safeguards=safeguards_without(names))
-    ablation.LEFT_OUT = frozenset(names.split(","))
     print(f"{service} runs without these safeguards: {names}", file=sys.stderr)
     return serve.main(replace(process, build=build), [])
 

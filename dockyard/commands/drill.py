@@ -14,39 +14,39 @@ if TYPE_CHECKING:
     from dockyard.drill.drill import Drill
     from dockyard.drill.report import Report, Run
 
-# What each does, for the list of commands: the drills themselves are imported only when one is run.
-SAYS = {
-    "overload": "Ask for three times as many orders as the platform can do.",
-    "breaker": "Let the card processor take every request and answer none.",
-    "retry-storm": "Let every payment fail, and everybody ask again.",
-    "metastable": "Send a short rush of customers who come back for what they did not get.",
-    "noisy-neighbour": "Let one customer order more than the platform can do.",
-    "rolling-restart": "Give every service a new process while customers order.",
-    "kill": "Kill one process after the other, of services that have two.",
-    "freeze": "Let the busiest process of the order service stand still for longer than its lease.",
-    "partition": "Cut one process of the order service off from its database.",
-    "failover": "Kill the database server, and again when it is back.",
-    "recovery": "Kill the only process of the order service while thousands of orders are under way.",
+# The help texts are here so that listing the commands does not import the drills.
+SUMMARIES = {
+    "overload": "Send orders at three times the platform's capacity.",
+    "breaker": "Make the payment provider accept every request and never respond.",
+    "retry-storm": "Make every call to the payment provider fail.",
+    "metastable": "Send a short load spike of customers that retry.",
+    "noisy-neighbour": "Let one customer send more orders than the platform can handle.",
+    "rolling-restart": "Replace every service's process under load.",
+    "kill": "Kill each process in turn, with two replicas per service.",
+    "freeze": "Freeze the busiest replica of the order service for longer than its lease.",
+    "partition": "Cut one replica of the order service off from its database.",
+    "failover": "Kill the database server, and again after each restart.",
+    "recovery": "Kill the only order process while thousands of orders are in flight.",
 }
-HOW = """
+DETAILS = """
 
-Starts platforms of its own, one after the other, and removes them afterwards: first with what protects it, then, as a
-control group, without. Customers come whether those before them were served or not.
+Runs on a temporary platform, and then on a control group without the protection. The drill passes if the audit is
+clean, its objectives are met and it beats the control group. Latency, goodput and memory budgets are only reported.
 """
 
-SecondsOption = Annotated[float, typer.Option(min=5, max=600, help="How long it lasts.")]
-ControlOption = Annotated[bool, typer.Option(help="Do the same to a platform without its protection.")]
+SecondsOption = Annotated[float, typer.Option(min=5, max=600, help="Duration of the load or fault.")]
+ControlOption = Annotated[bool, typer.Option(help="Also run the control group.")]
 
 
 def register(app: typer.Typer) -> None:
-    drills = typer.Typer(no_args_is_help=True, help="Do to a platform what it is protected from.")
-    for name, says in SAYS.items():
-        _add(drills, name, says)
+    drills = typer.Typer(no_args_is_help=True, help="Run a failure or overload drill.")
+    for name, summary in SUMMARIES.items():
+        _add(drills, name, summary)
     app.add_typer(drills, name="drill")
 
 
-def _add(drills: typer.Typer, name: str, says: str) -> None:
-    @drills.command(name, help=says + HOW, epilog=exits("an objective was missed"))
+def _add(drills: typer.Typer, name: str, summary: str) -> None:
+    @drills.command(name, help=summary + DETAILS, epilog=exits("an objective was missed"))
     def drill(
         seconds: SecondsOption = 30.0,
         control: ControlOption = True,
@@ -58,7 +58,7 @@ def _add(drills: typer.Typer, name: str, says: str) -> None:
         draw = None if plot is None else drawer("dockyard.drill.plot")
         wanted = DRILLS[name]
         found = _run(wanted, seconds, protected=True)
-        other = _run(wanted, seconds, protected=False) if control and wanted.is_compared else None
+        other = _run(wanted, seconds, protected=False) if control and wanted.comparison else None
         report = wanted.report(found, other)
         if draw is not None and plot is not None:
             draw(report, plot)
@@ -76,7 +76,7 @@ def _run(drill: "Drill", seconds: float, *, protected: bool) -> "Run":
     from dockyard.local.own import own_platform
     from libs.runtime.clock import SystemClock
 
-    complain("with its protection" if protected else "without its protection")
+    complain("starting the protected platform" if protected else "starting the control group")
     room_for_connections()
     # A collection that looks at all that was imported takes up to 100 ms, which would count as the platform's latency.
     gc.freeze()
@@ -87,19 +87,22 @@ def _run(drill: "Drill", seconds: float, *, protected: bool) -> "Run":
 def _shown(report: "Report") -> "RenderableType":
     from rich.console import Group
 
+    from dockyard.drill.report import formatted
     from dockyard.tables import Line, Table
 
-    checks = Table("objective", "found", "")
-    for one in report.checks:
-        checks.add_row(one.objective, one.found, "met" if one.met else "missed", style="" if one.met else "red")
-    names = ["with its protection", "without"][: len(report.runs)]
+    tables = []
+    for kind, checks, colour in (("objective", report.objectives, "red"), ("budget", report.budgets, "yellow")):
+        table = Table(kind, "measured", "target", "")
+        for one in checks:
+            table.add_row(
+                one.figure, one.measured, one.target, "met" if one.met else "missed", style="" if one.met else colour
+            )
+        if checks:
+            tables.append(table)
+    names = ["protected", "control group"][: len(report.runs)]
     runs = Table("figure", *names, right=names)
     for figure in report.runs[0].figures:
-        runs.add_row(figure, *(_told(run.figures[figure]) for run in report.runs))
+        runs.add_row(figure, *(formatted(run.figures[figure]) for run in report.runs))
     for outcome in sorted({one for run in report.runs for one in run.outcomes}):
         runs.add_row(f"customers: {outcome}", *(str(run.outcomes.get(outcome, 0)) for run in report.runs))
-    return Group(Line(report.hypothesis, "bold"), checks, runs)
-
-
-def _told(figure: float | None) -> str:
-    return "never" if figure is None else f"{figure:g}"
+    return Group(Line(report.hypothesis, "bold"), runs, *tables, Line("passed" if report.passed else "failed", "bold"))

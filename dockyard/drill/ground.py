@@ -41,21 +41,24 @@ class Ground:
         self.addresses = {name: (one.host, one.http_port) for name, one in platform.addresses.items()}
         self._run = Ids(clock).new("drill")
         self._draws = count()
+        self.full_load_p99_ms = 0.0
 
     async def open(self) -> float:
-        """Fills the shop and measures how many orders a second it can do."""
+        """Load the sample data, measure `full_load_p99_ms`, and return the capacity in orders per second."""
         self.tell("preparing 1,000 products and two carriers")
         await seed(self.addresses, self.clock, run=self._run, stock=STOCK, parcels_per_day=PARCELS_PER_DAY)
-        self.tell("measuring what the platform can do")
-        await self._closed(WARM_UP_SECONDS)
-        capacity = await self._closed(CAPACITY_SECONDS)
-        self.tell(f"{capacity:.0f} orders a second")
+        self.tell("measuring the platform's capacity")
+        await self._full_load(WARM_UP_SECONDS)
+        tally = await self._full_load(CAPACITY_SECONDS)
+        self.full_load_p99_ms = tally.latency_ms(0.99)
+        capacity = len(tally.ended) / CAPACITY_SECONDS
+        self.tell(f"{capacity:.0f} orders/s")
         return capacity
 
-    async def _closed(self, seconds: float) -> float:
+    async def _full_load(self, seconds: float) -> Tally:
         tally, until = Tally(), self.clock.monotonic() + seconds
         await closed_loop([self.addresses["order"]], self.orders(), CUSTOMERS, until, self.clock, tally)
-        return len(tally.ended) / seconds
+        return tally
 
     def draw(self) -> str:
         """A name for one series of orders; no two have the same keys."""

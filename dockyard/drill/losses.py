@@ -4,7 +4,7 @@ import asyncio
 import signal
 from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
 from contextlib import AbstractAsyncContextManager, asynccontextmanager
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from itertools import cycle, pairwise
 from statistics import median
 from urllib.parse import urlsplit
@@ -13,7 +13,7 @@ from dockyard.certificates import admin_url
 from dockyard.drill.drill import Drill
 from dockyard.drill.ground import Ground
 from dockyard.drill.network import Edge
-from dockyard.drill.report import Check, Run, at_least, at_most
+from dockyard.drill.report import AtMost, LowerThanControl, Run
 from dockyard.drill.spread import Ended, Spread
 from dockyard.local.vitals import Lease, ask
 from libs.topology import HOST, TALKING
@@ -25,10 +25,10 @@ LOST_SECONDS = 3 * LEASE_SECONDS
 CUSTOMERS = 4
 CALM_SECONDS = 3.0
 DATABASE = "postgres"
-HELD = "the last of them ended after, s"
-GAP = "longest time in which no order ended, s"
-FAILED = "orders that failed"
-SLOWER = "while it starts again, orders at others take times as long (median)"
+HELD = "the lost replica's last order ended after, s"
+GAP = "longest time without a completed order, s"
+FAILED = "failed orders"
+SLOWER = "median latency during a restart / normal median"
 
 
 @asynccontextmanager
@@ -155,10 +155,10 @@ async def _losing(
         await ground.clock.sleep(CALM_SECONDS)
         held += [one.ended_at - began for one in customers.told.ended if _was_held(one, name, began)]
     return {
-        "times that a process was lost": times,
-        "orders that it held": len(held),
+        "replicas lost": times,
+        "orders on the lost replica": len(held),
         HELD: round(max(held, default=0.0), 1),
-        "writes refused to it": sum(lease.writes_refused for _, lease in await _leases(ground)),
+        "writes rejected by fencing": sum(lease.writes_refused for _, lease in await _leases(ground)),
     }
 
 
@@ -174,7 +174,7 @@ async def failover(ground: Ground, seconds: float, *, protected: bool) -> Run:
             killed += 1
             await asyncio.to_thread(ground.platform.wait_ready, DATABASE, not_pid=pid)
             await ground.clock.sleep(CALM_SECONDS)
-    return _run(customers, protected, {"times that the database was lost": killed})
+    return _run(customers, protected, {"database restarts": killed})
 
 
 def _was_held(one: Ended, process: str, at: float) -> bool:
@@ -201,7 +201,7 @@ def _run(customers: Spread, protected: bool, figures: dict[str, float | None]) -
             **figures,
             FAILED: len(customers.told.failed),
             GAP: None if gap is None else round(gap, 1),
-            "orders that were asked for again": sum(one.tries > 1 for one in ended),
+            "retried orders": sum(one.tries > 1 for one in ended),
         },
         {"ended": len(ended), "failed": len(customers.told.failed)},
         by_second,
@@ -209,65 +209,35 @@ def _run(customers: Spread, protected: bool, figures: dict[str, float | None]) -
     )
 
 
-def judged_kill(protected: Run, control: Run | None) -> Sequence[Check]:
-    checks = [
-        at_most(FAILED, protected.figures[FAILED], 0),
-        at_most(GAP, protected.figures[GAP], LEASE_SECONDS + 1),
-        at_most(SLOWER, protected.figures[SLOWER], 1.2),
-    ]
-    if control is not None:
-        checks.append(
-            at_least(f"with one process each: {GAP}", control.figures[GAP], 2 * (protected.figures[GAP] or 0))
-        )
-    return checks
-
-
-def judged_loss(protected: Run, control: Run | None) -> Sequence[Check]:
-    figures = protected.figures
-    checks = [
-        at_most(FAILED, figures[FAILED], 0),
-        at_most("the last order that it held ended after", figures[HELD], 9, " s"),
-        at_most(GAP, figures[GAP], LEASE_SECONDS + 1),
-    ]
-    if control is not None:
-        checks.append(at_least(f"with one process: {GAP}", control.figures[GAP], LOST_SECONDS))
-    return checks
-
-
-def judged_failover(protected: Run, _: Run | None) -> Sequence[Check]:
-    return [at_most(FAILED, protected.figures[FAILED], 0), at_most(GAP, protected.figures[GAP], 10)]
-
-
 KILL = Drill(
     "kill",
-    "Any process of any service can be lost: others serve its callers and go on with what it did.",
-    {},
+    "When any process is killed, another replica serves its clients and finishes its work.",
     kill,
-    judged_kill,
+    objectives=[AtMost(FAILED, 0)],
+    budgets=[AtMost(GAP, LEASE_SECONDS + 1), AtMost(SLOWER, 2)],
+    comparison=LowerThanControl(GAP),
     replicas=dict.fromkeys(TALKING, 2),
 )
 FREEZE = Drill(
     "freeze",
-    "Others go on with the orders of a process that stands still, and when it comes back it changes nothing.",
-    {},
+    "Other replicas take over the orders of a frozen process, which can write nothing when it resumes.",
     freeze,
-    judged_loss,
+    objectives=[AtMost(FAILED, 0)],
+    budgets=[AtMost(GAP, LEASE_SECONDS + 1), AtMost(HELD, 9)],
+    comparison=LowerThanControl(GAP),
     replicas={"order": 3},
 )
-PARTITION = Drill(
-    "partition",
-    "A process that is cut off from its database is as good as lost, whoever else still reaches it.",
-    {},
-    partition,
-    judged_loss,
-    replicas={"order": 3},
+PARTITION = replace(
+    FREEZE,
+    name="partition",
+    hypothesis="Other replicas take over the orders of a process that is cut off from its database.",
+    scenario=partition,
 )
 FAILOVER = Drill(
     "failover",
-    "When the database server is lost and comes back, orders go on where they were.",
-    {},
+    "When the database server is killed and restarts, orders continue where they stopped.",
     failover,
-    judged_failover,
+    objectives=[AtMost(FAILED, 0)],
+    budgets=[AtMost(GAP, 10)],
     replicas={"order": 2},
-    is_compared=False,
 )

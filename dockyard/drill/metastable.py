@@ -1,63 +1,49 @@
-"""A short rush, and customers who come back for what they did not get: the load outlives its cause.
+"""Drill: after a short load spike, customers' retries can keep the platform overloaded.
 
 Bronson et al., "Metastable Failures in Distributed Systems", HotOS 2021.
 """
 
 import asyncio
-from collections.abc import Sequence
 
 from dockyard.drill.drill import Drill
 from dockyard.drill.ground import Ground
-from dockyard.drill.open_loop import Manners, counted, served_by_second, well_after
-from dockyard.drill.report import Check, Run, at_most
+from dockyard.drill.open_loop import RECOVERED_AFTER, Manners, counted, served_by_second, unserved_percent, well_after
+from dockyard.drill.report import AtMost, LowerThanControl, Run
 
-# Of the capacity: what comes all the time, and what comes besides.
-ORDINARY, RUSH = 0.7, 1.5
-RUSH_SECONDS = 10.0
-# They lose patience after two seconds, and order anew, as somebody does who reloads the page.
+# The steady load and the spike on top of it, as multiples of the capacity.
+STEADY, SPIKE = 0.7, 1.5
+SPIKE_SECONDS = 10.0
+# Customers give up after two seconds and place a new order, as if they had reloaded the page.
 MANNERS = Manners(patience_seconds=2, tries_max=3, again_seconds=1.0)
+UNSERVED = "customers not served after the spike, %"
 
 
 async def run(ground: Ground, seconds: float, *, protected: bool) -> Run:
+    """Apply the spike, and then the steady load alone for `seconds`."""
     capacity = await ground.open()
     customers = ground.customers(manners=MANNERS)
-    ground.tell(f"{ORDINARY * capacity:.0f} customers a second; for {RUSH_SECONDS:.0f} s {RUSH * capacity:.0f} more")
+    ground.tell(f"sending {STEADY * capacity:.0f} customers/s, and {SPIKE * capacity:.0f} more for {SPIKE_SECONDS:g} s")
     async with asyncio.TaskGroup() as group:
-        rush = group.create_task(customers.load(RUSH * capacity, RUSH_SECONDS))
-        during = group.create_task(customers.load(ORDINARY * capacity, RUSH_SECONDS))
-        await ground.clock.sleep(RUSH_SECONDS)
-        ground.tell(f"the rush is over; {seconds:.0f} s of ordinary days")
-        after = await customers.load(ORDINARY * capacity, seconds)
+        spike = group.create_task(customers.load(SPIKE * capacity, SPIKE_SECONDS))
+        during = group.create_task(customers.load(STEADY * capacity, SPIKE_SECONDS))
+        await ground.clock.sleep(SPIKE_SECONDS)
+        ground.tell(f"the spike is over; the steady load continues for {seconds:.0f} s")
+        after = await customers.load(STEADY * capacity, seconds)
     customers.close()
-    sent = [*await rush, *await during]
-    served = sum(one.is_served for one in after) / max(len(after), 1)
+    sent = [*await spike, *await during]
     return Run(
         protected,
-        {
-            "customers served afterwards, %": round(100 * served),
-            "all is well again after, s": well_after(after),
-        },
+        {UNSERVED: unserved_percent(after), RECOVERED_AFTER: well_after(after)},
         counted(after),
-        served_by_second([*sent, *(one.later(RUSH_SECONDS) for one in after)]),
+        served_by_second([*sent, *(one.later(SPIKE_SECONDS) for one in after)]),
     )
-
-
-def judged(protected: Run, control: Run | None) -> Sequence[Check]:
-    found = protected.figures
-    checks = [
-        at_most("all is well again after the rush", found["all is well again after, s"], 20, " s"),
-    ]
-    if control is not None:
-        half = (found["customers served afterwards, %"] or 0) / 2
-        served = control.figures["customers served afterwards, %"]
-        checks.append(at_most("without it, customers served afterwards", served, half, " %"))
-    return checks
 
 
 METASTABLE = Drill(
     "metastable",
-    "When a rush is over the platform recovers by itself, although customers come back for what they did not get.",
-    {"order": "limit"},
+    "The platform recovers from a load spike by itself, although customers retry.",
     run,
-    judged,
+    budgets=[AtMost(RECOVERED_AFTER, 20)],
+    comparison=LowerThanControl(UNSERVED),
+    without={"order": "limit"},
 )

@@ -1,57 +1,56 @@
-"""One customer wants more than the platform can do; the others want what they always want."""
-
-from collections.abc import Sequence
+"""Drill: one customer sends more orders than the platform can handle, while the others keep ordering."""
 
 from dockyard.drill.drill import Drill
 from dockyard.drill.elsewhere import elsewhere
 from dockyard.drill.ground import Ground, orders
-from dockyard.drill.open_loop import OpenLoop, counted, served_by_second
-from dockyard.drill.others import OTHERS, WAIT, hardly_noticed, noticed
-from dockyard.drill.report import Check, Run, at_least
+from dockyard.drill.open_loop import OpenLoop, Outcome, counted, p99_ms, served_by_second, unserved_percent
+from dockyard.drill.report import AtMost, LowerThanControl, Run
 from libs.runtime.clock import SystemClock
 
-# Of the capacity.
-NOISE = 1.2
+# The load of the noisy customer and of all the others, as multiples of the capacity.
+NOISE, OTHERS = 1.2, 0.2
+P99 = "other customers' p99, ms"
+P99_FACTOR = "other customers' p99 / their p99 without noise"
+UNSERVED = "other customers not served, %"
 
 
 async def run(ground: Ground, seconds: float, *, protected: bool) -> Run:
+    """Measure the other customers for `seconds` without the noisy one, and for `seconds` with it."""
     capacity = await ground.open()
     others = ground.customers()
-    calm = await others.load(OTHERS * capacity, seconds)
-    ground.tell(f"one customer wants {NOISE * capacity:.0f} orders a second for {seconds:.0f} s")
-    async with elsewhere(order_loudly, ground.addresses["order"], ground.draw(), NOISE * capacity, seconds) as loud:
+    quiet = await others.load(OTHERS * capacity, seconds)
+    ground.tell(f"one customer sends {NOISE * capacity:.0f} orders/s for {seconds:.0f} s")
+    async with elsewhere(send_noise, ground.addresses["order"], ground.draw(), NOISE * capacity, seconds) as noise:
         sent = await others.load(OTHERS * capacity, seconds)
     others.close()
+    quiet_ms, noisy_ms = p99_ms(quiet, *Outcome), p99_ms(sent, *Outcome)
     return Run(
         protected,
         {
-            **noticed(calm, sent),
-            "his orders served, %": loud.result(),
+            "other customers' p99 without noise, ms": quiet_ms,
+            P99: noisy_ms,
+            P99_FACTOR: round(noisy_ms / quiet_ms, 1),
+            UNSERVED: unserved_percent(sent),
+            "noisy customer's orders not served, %": noise.result(),
         },
         counted(sent),
         served_by_second(sent),
     )
 
 
-async def order_loudly(address: tuple[str, int], draw: str, per_second: float, seconds: float) -> int:
-    """How many percent of one customer's orders are served."""
-    customer = OpenLoop(address, orders(draw, "the-loud-one"), SystemClock())
+async def send_noise(address: tuple[str, int], draw: str, per_second: float, seconds: float) -> float:
+    """Send one customer's orders, and return the percentage that was not served."""
+    customer = OpenLoop(address, orders(draw, "noisy-customer"), SystemClock())
     sent = await customer.load(per_second, seconds)
     customer.close()
-    return round(100 * sum(one.is_served for one in sent) / len(sent))
-
-
-def judged(protected: Run, control: Run | None) -> Sequence[Check]:
-    if control is None:
-        return hardly_noticed(protected)
-    twice = 2 * (protected.figures[WAIT] or 0)
-    return [*hardly_noticed(protected), at_least("without it they wait", control.figures[WAIT], twice, " times")]
+    return unserved_percent(sent)
 
 
 NOISY_NEIGHBOUR = Drill(
     "noisy-neighbour",
-    "Who wants more than a fair share is refused before others wait.",
-    {"order": "rates,limit"},
+    "A customer that exceeds its rate limit is rejected, and the other customers are still served quickly.",
     run,
-    judged,
+    budgets=[AtMost(P99_FACTOR, 3), AtMost(UNSERVED, 1)],
+    comparison=LowerThanControl(P99),
+    without={"order": "rates,limit"},
 )

@@ -30,6 +30,7 @@ ANSWER_SECONDS = 5.0
 IN_TIME_SECONDS = 5.0
 # The share of customers who have to be served before all is well.
 WELL = 0.95
+RECOVERED_AFTER = "recovered after, s"
 # Customers of one such moment come together. The load shares its cores with the platform: to wake up for each of 600
 # a second by itself took a fifth of one.
 MOMENTS_PER_SECOND = 100
@@ -148,6 +149,11 @@ def served_by_second(sent: Sequence[Sent]) -> tuple[int, ...]:
     for one in sent:
         served[int(one.at)] += one.is_served
     return tuple(served)
+
+
+def unserved_percent(sent: Sequence[Sent]) -> float:
+    """Return the percentage of customers that were not served in time."""
+    return round(100 * sum(not one.is_served for one in sent) / len(sent), 1)
 
 
 def well_after(sent: Sequence[Sent]) -> int | None:

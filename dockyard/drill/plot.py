@@ -1,4 +1,4 @@
-"""A drill as a picture: how many customers were served, by the second in which they came."""
+"""A drill as a picture: how many customers were served, by the second of arrival."""
 
 from pathlib import Path
 
@@ -10,12 +10,12 @@ def draw(report: Report, path: Path) -> None:
     figure = sheet(9.0, 4.0)
     axes = figure.subplots()
     for run in report.runs:
-        name, colour = ("with its protection", BLUE) if run.protected else ("without", RED)
+        name, colour = ("protected", BLUE) if run.protected else ("control group", RED)
         axes.plot(run.served, color=colour, label=name)
         for second in run.faults:
             axes.axvline(second, color=colour, linewidth=0.8, linestyle=":")
     axes.set_title(f"{report.drill}: customers served in time", fontsize=10)
-    axes.set_xlabel("second in which they came")
+    axes.set_xlabel("second of arrival")
     axes.set_ylim(bottom=0)
     axes.spines[["top", "right"]].set_visible(False)
     axes.legend(fontsize=8, frameon=False)

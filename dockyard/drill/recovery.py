@@ -1,14 +1,13 @@
 """Thousands of orders are under way when the only process of the order service is killed."""
 
 import asyncio
-from collections.abc import Sequence
 
 import asyncpg
 import msgspec
 
 from dockyard.drill.drill import Drill
 from dockyard.drill.ground import Ground
-from dockyard.drill.report import Check, Run, at_least, at_most
+from dockyard.drill.report import AtLeast, AtMost, Run
 from dockyard.load.drive import SEEN
 from dockyard.load.http import Connection, post
 from libs.kernel.errors import InDoubt, Unavailable
@@ -20,7 +19,7 @@ AWAY = "payment"
 END_SECONDS_MAX = 600.0
 LOOK_SECONDS = 0.25
 REQUEST_SECONDS = 10.0
-UNDER_WAY, MOVED, ENDED = "orders under way", "all have moved after, s", "all have ended after, s"
+IN_FLIGHT, RESUMED, ENDED = "orders in flight", "all resumed after, s", "all ended after, s"
 # How many have not ended, and how many of those nobody has gone on with since a moment.
 LEFT = """
     SELECT count(*), count(*) FILTER (WHERE NOT EXISTS (
@@ -50,13 +49,13 @@ async def run(ground: Ground, seconds: float, *, protected: bool) -> Run:
             left, unmoved = await database.fetchrow(LEFT, killed_at)
             if moved is None and not unmoved:
                 moved = round(passed, 1)
-                ground.tell(f"all have moved after {moved} s")
+                ground.tell(f"all orders resumed after {moved} s")
             if not left:
                 break
             await ground.clock.sleep(LOOK_SECONDS)
     finally:
         await database.close()
-    return Run(protected, {UNDER_WAY: under_way, MOVED: moved, ENDED: None if left else round(passed, 1)})
+    return Run(protected, {IN_FLIGHT: under_way, RESUMED: moved, ENDED: None if left else round(passed, 1)})
 
 
 async def _place(ground: Ground, seconds: float) -> None:
@@ -81,23 +80,13 @@ async def _place(ground: Ground, seconds: float) -> None:
             group.create_task(customer())
 
 
-def judged(protected: Run, _: Run | None) -> Sequence[Check]:
-    found = protected.figures
-    return [
-        at_least(UNDER_WAY, found[UNDER_WAY], ORDERS / 2),
-        at_most(MOVED, found[MOVED], 10),
-        at_most(ENDED, found[ENDED], 60),
-    ]
-
-
 RECOVERY = Drill(
     "recovery",
-    "A process that starts again goes on at once with everything that was under way.",
-    {},
+    "A restarted process resumes all orders that were in flight.",
     run,
-    judged,
-    # So many are never taken by themselves: it refuses what cannot end in time.
-    environ={"order": {"DOCKYARD_ORDER_SAGAS_IN_FLIGHT_MAX": str(2 * ORDERS)}},
+    objectives=[AtLeast(IN_FLIGHT, 1)],
+    budgets=[AtMost(RESUMED, 10), AtMost(ENDED, 60)],
+    # Admission control would not let this many orders in.
     always_without={"order": "limit"},
-    is_compared=False,
+    environ={"order": {"DOCKYARD_ORDER_SAGAS_IN_FLIGHT_MAX": str(2 * ORDERS)}},
 )

@@ -1,4 +1,4 @@
-"""What a drill found: its objectives, the figures behind it, and what customers had second by second."""
+"""The results of a drill: measured figures, and the limits that they are checked against."""
 
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
@@ -6,10 +6,13 @@ from dataclasses import dataclass, field
 
 @dataclass(frozen=True, slots=True)
 class Run:
-    """What came of one platform, with its protection or, as a control group, without.
+    """The measurements from one platform: the protected one or the control group.
 
-    `figures` by their names, which say their units; None is "never". `served`: customers who had what they wanted in
-    time, by the second in which they wanted it. `faults`: the seconds in which something was done to the platform.
+    Attributes:
+        figures: Values by name. A name includes its unit. None means "never".
+        outcomes: The number of customers per outcome.
+        served: The number of customers served in time, by the second in which they arrived.
+        faults: The seconds at which a fault was injected.
     """
 
     protected: bool
@@ -21,34 +24,65 @@ class Run:
 
 @dataclass(frozen=True, slots=True)
 class Check:
-    """An objective, and what came of it."""
+    """A measured figure beside its target."""
 
-    objective: str
-    found: str
+    figure: str
+    measured: str
+    target: str
     met: bool
 
 
 @dataclass(frozen=True, slots=True)
 class Report:
+    """The result of a drill. It has `passed` if it met all its objectives; budgets are for information."""
+
     drill: str
     hypothesis: str
-    checks: Sequence[Check]
+    passed: bool
+    objectives: Sequence[Check]
+    budgets: Sequence[Check]
     runs: Sequence[Run]
 
-    @property
-    def passed(self) -> bool:
-        return all(one.met for one in self.checks)
+
+@dataclass(frozen=True, slots=True)
+class AtMost:
+    """An upper limit for a figure."""
+
+    figure: str
+    limit: float
+
+    def check(self, run: Run) -> Check:
+        """Compare the run's figure with the limit."""
+        value = run.figures[self.figure]
+        return Check(self.figure, formatted(value), f"≤ {self.limit:g}", value is not None and value <= self.limit)
 
 
-def at_most(objective: str, found: float | None, limit: float, unit: str = "") -> Check:
-    """A figure that has an upper limit; None is above every limit."""
-    return Check(f"{objective}: at most {limit:g}{unit}", _told(found, unit), found is not None and found <= limit)
+@dataclass(frozen=True, slots=True)
+class AtLeast:
+    """A lower limit for a figure."""
+
+    figure: str
+    limit: float
+
+    def check(self, run: Run) -> Check:
+        """Compare the run's figure with the limit."""
+        value = run.figures[self.figure]
+        return Check(self.figure, formatted(value), f"≥ {self.limit:g}", value is not None and value >= self.limit)
 
 
-def at_least(objective: str, found: float | None, limit: float, unit: str = "") -> Check:
-    """A figure that has a lower limit; None is below every limit."""
-    return Check(f"{objective}: at least {limit:g}{unit}", _told(found, unit), found is not None and found >= limit)
+@dataclass(frozen=True, slots=True)
+class LowerThanControl:
+    """The figure in which the protected platform must do better than the control group."""
+
+    figure: str
+
+    def check(self, run: Run, control: Run) -> Check:
+        """Compare the figures of the two runs."""
+        value, limit = run.figures[self.figure], control.figures[self.figure]
+        met = value is not None and (limit is None or value < limit)
+        return Check(self.figure, formatted(value), f"< {formatted(limit)} (control group)", met)
 
 
-def _told(found: float | None, unit: str) -> str:
-    return "never" if found is None else f"{found:g}{unit}"
+def formatted(value: float | None) -> str:
+    """Format a figure for display."""
+    return "never" if value is None else f"{value:g}"

@@ -1,24 +1,22 @@
-"""Every payment fails, and everybody asks again."""
-
-from collections.abc import Sequence
+"""Drill: every call to the payment provider fails and is retried."""
 
 from dockyard.drill.drill import Drill
 from dockyard.drill.ground import Ground
 from dockyard.drill.open_loop import Manners, Outcome, counted, served_by_second
 from dockyard.drill.processor import fails, replaced
-from dockyard.drill.report import Check, Run, at_least, at_most
+from dockyard.drill.report import AtMost, LowerThanControl, Run
 
 WANTED = 0.3
-# They do not stay: the order goes on without them.
+# Customers leave after a second, and their orders continue.
 MANNERS = Manners(patience_seconds=1)
-# How much more comes to the processor than customers bring: those whose order is refused at once bring something too.
-FACTOR = "requests for each order that was wanted"
+# Rejected orders count too: they are demand that the provider would otherwise see.
+FACTOR = "provider requests per order sent"
 
 
 async def run(ground: Ground, seconds: float, *, protected: bool) -> Run:
     capacity = await ground.open()
     customers = ground.customers(manners=MANNERS)
-    ground.tell(f"every payment fails for {seconds:.0f} s, {WANTED * capacity:.0f} orders a second are wanted")
+    ground.tell(f"every payment fails for {seconds:.0f} s; sending {WANTED * capacity:.0f} orders/s")
     async with replaced(ground, fails) as processor:
         sent = await customers.load(WANTED * capacity, seconds)
         asked = processor.asked
@@ -27,8 +25,8 @@ async def run(ground: Ground, seconds: float, *, protected: bool) -> Run:
     return Run(
         protected,
         {
-            "orders taken": taken,
-            "requests at the card processor": asked,
+            "orders accepted": taken,
+            "requests to the provider": asked,
             FACTOR: round(asked / max(len(sent), 1), 2),
         },
         counted(sent),
@@ -36,17 +34,11 @@ async def run(ground: Ground, seconds: float, *, protected: bool) -> Run:
     )
 
 
-def judged(protected: Run, control: Run | None) -> Sequence[Check]:
-    checks = [at_most(FACTOR, protected.figures[FACTOR], 1.15)]
-    if control is not None:
-        checks.append(at_least(f"without it: {FACTOR}", control.figures[FACTOR], 2))
-    return checks
-
-
 RETRY_STORM = Drill(
     "retry-storm",
-    "When everything fails, a peer is asked hardly more often than customers want something of it.",
-    {"payment": "breaker,retry-budget"},
+    "When every call to the provider fails, retries add little to its load.",
     run,
-    judged,
+    budgets=[AtMost(FACTOR, 1.15)],
+    comparison=LowerThanControl(FACTOR),
+    without={"payment": "breaker,retry-budget"},
 )

@@ -1,15 +1,15 @@
 """Every service gets a new process while customers order."""
 
 import asyncio
-from collections.abc import Sequence
 
 from dockyard.drill.drill import Drill
 from dockyard.drill.ground import Ground
 from dockyard.drill.open_loop import Outcome, Sent, counted, p99_ms, served_by_second
-from dockyard.drill.report import Check, Run, at_least, at_most
+from dockyard.drill.report import AtMost, LowerThanControl, Run
 from libs.topology import NAMES
 
 WANTED = 0.3
+FAILED = "failed requests"
 
 
 async def run(ground: Ground, seconds: float, *, protected: bool) -> Run:
@@ -35,7 +35,7 @@ async def run(ground: Ground, seconds: float, *, protected: bool) -> Run:
     return Run(
         protected,
         {
-            "requests that failed": sum(one.outcome in {Outcome.FAILED, Outcome.REFUSED} for one in sent),
+            FAILED: sum(one.outcome in {Outcome.FAILED, Outcome.REFUSED} for one in sent),
             "requests": len(sent),
             "p99, ms": p99_ms(sent, *Outcome),
         },
@@ -44,19 +44,10 @@ async def run(ground: Ground, seconds: float, *, protected: bool) -> Run:
     )
 
 
-def judged(protected: Run, control: Run | None) -> Sequence[Check]:
-    checks = [
-        at_most("requests that failed", protected.figures["requests that failed"], 0),
-    ]
-    if control is not None:
-        checks.append(at_least("without it, requests that failed", control.figures["requests that failed"], 1))
-    return checks
-
-
 ROLLING_RESTART = Drill(
     "rolling-restart",
-    "Every process can be replaced while customers order, and none of them notices.",
-    {},
+    "Every process can be replaced under load without a failed request.",
     run,
-    judged,
+    objectives=[AtMost(FAILED, 0)],
+    comparison=LowerThanControl(FAILED),
 )

@@ -23,9 +23,9 @@ from libs.kernel.errors import (
     Mismatch,
     NotFound,
     Overloaded,
+    RateLimitedError,
     Refused,
     StillRunning,
-    TooOften,
     Unavailable,
     retry_after,
 )
@@ -144,7 +144,7 @@ def problem_of(error: DockyardError, scope: Scope) -> Response:
     """The error as an HTTP answer, with when to ask again where that is known."""
     retry = retry_after(error)
     headers = {"Retry-After": str(math.ceil(retry))} if retry else {}
-    if isinstance(error, TooOften):
+    if isinstance(error, RateLimitedError):
         headers.update(error.details)
     return problem_response(status_of(error), error.code, error.message, scope, details=error.details, headers=headers)
 
@@ -155,7 +155,8 @@ async def on_validation_error(request: Request, error: Exception) -> Response:
     if isinstance(error.body, bytes) and any(one["loc"][0] == "body" for one in error.errors()):
         # FastAPI leaves a body unparsed if its Content-Type is not JSON.
         return problem_response(415, _FRAMEWORK_CODES[415], "send Content-Type: application/json", request.scope)
-    found = error.errors()[:FIELD_PROBLEMS_MAX]
+    # A body that a route and its dependency both declare is validated twice.
+    found = list({tuple(one["loc"]): one for one in error.errors()[:FIELD_PROBLEMS_MAX]}.values())
     problems = [FieldProblem(pointer=_pointer(one["loc"]), detail=_said_of(one)) for one in found]
     about_key = next((one for one in found if tuple(one["loc"]) == ("header", IDEMPOTENCY_KEY)), None)
     if about_key is not None:

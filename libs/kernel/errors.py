@@ -10,7 +10,7 @@
     │   └── TransactionExpiredError   too old to run; an earlier attempt may have run: give up
     ├── Unavailable    nothing happened: retry
     │   ├── Overloaded     nothing happened, too much work is waiting: retry after `retry_after_seconds`
-    │   │   └── TooOften       nothing happened, this caller asks for too much: retry after `retry_after_seconds`
+    │   │   └── RateLimitedError  nothing happened, the client is over its quota: retry after `retry_after_seconds`
     │   └── Locked         nothing happened, somebody else keeps a row that is needed: wait for it, then retry
     └── InDoubt        it may have happened: ask, or retry under the same key
 
@@ -108,8 +108,8 @@ class Overloaded(Unavailable):
     default_code = "overloaded"
 
 
-class TooOften(Overloaded):
-    """`details` are what the caller has left, by the names of HTTP's fields for it."""
+class RateLimitedError(Overloaded):
+    """The client exceeded its rate limit. `details` holds the `RateLimit` response headers."""
 
     default_code = "too-often"
 

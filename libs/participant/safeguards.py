@@ -7,9 +7,11 @@ from libs.messaging.inbox import Inbox
 from libs.participant.barrier import Barrier
 from libs.participant.decision_log import Decide, cancel_durably
 from libs.participant.postgres_barrier import PostgresBarrier
+from libs.resilience.admission import AdmissionController
 from libs.resilience.breaker import BreakerConfig, CircuitBreaker
 from libs.resilience.budget import RetryBudget
 from libs.resilience.call_policy import CALLS_MAX, CallPolicy
+from libs.resilience.rate_limiter import RateLimiter
 from libs.runtime.clock import Clock
 from libs.runtime.connection import Connection
 
@@ -27,6 +29,12 @@ class Safeguards:
 
     inbox: Callable[[Connection, str], Inbox] = Inbox
     """Creates a consumer group's inbox, which drops duplicate messages."""
+
+    admission: type[AdmissionController] = AdmissionController
+    """Creates the controller that applies backpressure and the concurrency limit."""
+
+    rate_limiter: RateLimiter | None = None
+    """Replaces the rate limiter that the service would build from its settings."""
 
     decide: Decide = cancel_durably
     """Decides the undecided transactions that a participant asks the coordinator about."""

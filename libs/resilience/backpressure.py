@@ -5,51 +5,38 @@ that has lasted for a minute is likely to last about one more (Lindy's law; Elia
 """
 
 from collections.abc import Mapping
-from dataclasses import dataclass
 
 from libs.kernel.errors import Overloaded
 from libs.telemetry import metrics
 
-COME_BACK_SECONDS_MIN = 1.0
-# Who comes back later than that stays away for longer than most troubles last.
-COME_BACK_SECONDS_MAX = 60.0
-
-
-@dataclass(frozen=True, slots=True)
-class Lag:
-    """What stands still, and for how long."""
-
-    what: str
-    seconds: float
-
-    @property
-    def come_back_seconds(self) -> float:
-        """The best guess at when it will be over."""
-        return min(max(self.seconds, COME_BACK_SECONDS_MIN), COME_BACK_SECONDS_MAX)
-
-
-def worst_lag(ages: Mapping[str, float], allowed: Mapping[str, float]) -> Lag | None:
-    """Of what is further behind than it may be, in seconds, the one that has been so for longest."""
-    late = [Lag(what, ages[what]) for what, seconds in allowed.items() if ages.get(what, 0.0) > seconds]
-    return max(late, key=lambda lag: lag.seconds, default=None)
+RETRY_AFTER_SECONDS_MIN = 1.0
+RETRY_AFTER_SECONDS_MAX = 60.0
 
 
 class Backpressure:
-    """Refuses new work of one kind while anything of what it needs is too far behind. Others keep `ages` up to date."""
+    """A check of the backlogs that new work would add to.
 
-    def __init__(self, name: str, allowed: Mapping[str, float], ages: Mapping[str, float]) -> None:
+    Args:
+        name: The kind of work, for error messages and metrics: ``"orders"``.
+        lag_seconds_max: The highest acceptable lag of each backlog.
+        lag_seconds: The current lag of each backlog. Background tasks keep this mapping up to date.
+    """
+
+    def __init__(self, name: str, lag_seconds_max: Mapping[str, float], lag_seconds: Mapping[str, float]) -> None:
         self._name = name
-        self._allowed = allowed
-        self._ages = ages
-        self._refused = metrics.REFUSED.labels(name)
+        self._lag_seconds_max = lag_seconds_max
+        self._lag_seconds = lag_seconds
+        self._rejected = metrics.REFUSED.labels(name)
 
     def check(self) -> None:
-        """Raises Overloaded, which says when to come back."""
-        lag = worst_lag(self._ages, self._allowed)
-        if lag is not None:
-            self._refused.inc()
+        """Raise `Overloaded` if any backlog lags too far. The error names the one that lags most."""
+        lags = self._lag_seconds
+        late = [(lags[name], name) for name, limit in self._lag_seconds_max.items() if lags.get(name, 0.0) > limit]
+        if late:
+            seconds, backlog = max(late)
+            self._rejected.inc()
             raise Overloaded(
-                f"no new {self._name} at the moment: {lag.what} have waited for {lag.seconds:.0f} s; come back later",
+                f"new {self._name} are rejected because the backlog '{backlog}' lags by {seconds:.0f} s; retry later",
                 code="held-back",
-                retry_after_seconds=lag.come_back_seconds,
+                retry_after_seconds=min(max(seconds, RETRY_AFTER_SECONDS_MIN), RETRY_AFTER_SECONDS_MAX),
             )

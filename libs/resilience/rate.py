@@ -1,108 +1,99 @@
-"""How much one caller may ask for: the generic cell rate algorithm (ITU-T I.371), a leaky bucket that is one number.
+"""The generic cell rate algorithm (GCRA, ITU-T I.371): a leaky bucket whose state is one number per client.
 
-That number is the theoretical arrival time: when a caller who keeps to the rate would have come with all that was asked
-for so far. It may be ahead of now by the policy's window and no more, so that a whole quota may come at once.
+That number is the theoretical arrival time: the time by which a client that keeps to the rate would have sent all its
+requests so far. It may be at most one window ahead of the clock, so a client can use its whole quota at once.
 """
 
 import math
-from collections.abc import Mapping, Sequence
+import re
+from collections.abc import Mapping
+from dataclasses import dataclass
 
-import msgspec
+from libs.kernel.errors import RateLimitedError
+
+MICROSECONDS = 1_000_000
+_POLICY = re.compile(r"([1-9]\d*)/([1-9]\d*)?([smh])")
+_UNIT_SECONDS = {"s": 1, "m": 60, "h": 3600}
 
 
-class Policy(msgspec.Struct, frozen=True):
-    """`quota` in every `window_seconds`, all of it at once if need be.
-
-    With `undelayed` only so many begin at once, and the rest evenly at the policy's rate: traffic shaping.
-    """
+@dataclass(frozen=True, slots=True)
+class RatePolicy:
+    """A limit of `quota` requests per client in `window_seconds`. Requests under one `name` share the quota."""
 
     name: str
     quota: int
     window_seconds: int
-    undelayed: int | None = None
 
-    def __post_init__(self) -> None:
-        assert self.quota >= 1 and self.window_seconds >= 1
+    @classmethod
+    def parse(cls, text: str) -> "RatePolicy":
+        """Parse a policy such as ``"100/10s"``, ``"5/m"`` or ``"1000/24h"``. The text becomes its name.
+
+        Raises:
+            ValueError: The text has another form.
+        """
+        match = _POLICY.fullmatch(text)
+        if match is None:
+            raise ValueError(f"invalid rate limit {text!r}: write requests per window, such as '100/10s' or '5/m'")
+        return cls(text, int(match[1]), int(match[2] or 1) * _UNIT_SECONDS[match[3]])
 
     @property
     def window_us(self) -> int:
-        return self.window_seconds * 1_000_000
+        """The window in microseconds."""
+        return self.window_seconds * MICROSECONDS
 
     @property
-    def field(self) -> str:
-        """As RateLimit-Policy has it (draft-ietf-httpapi-ratelimit-headers)."""
-        return f'"{self.name}";q={self.quota};w={self.window_seconds}'
+    def interval_us(self) -> int:
+        """The time in which the quota for one request is restored, in microseconds."""
+        return max(self.window_us // self.quota, 1)
 
 
-class Left(msgspec.Struct, frozen=True):
-    """What a caller has left of a policy's quota, and in how many seconds it has all of it again."""
+@dataclass(frozen=True, slots=True)
+class RateDecision:
+    """The decision on one request. `ahead_us` is how far the client's arrival time was ahead of the clock before it."""
 
-    policy: Policy
-    quota: int
-    full_after_seconds: float
-
-    @property
-    def delay_seconds(self) -> float:
-        """How long what was granted last waits for its turn; less than the policy's window."""
-        policy = self.policy
-        if policy.undelayed is None:
-            return 0.0
-        return max(self.full_after_seconds - policy.undelayed * policy.window_seconds / policy.quota, 0.0)
+    policy: RatePolicy
+    ahead_us: int
 
     @property
-    def field(self) -> str:
-        """As RateLimit has it; seconds are rounded up, so that nobody comes too early."""
-        return f'"{self.policy.name}";r={self.quota};t={math.ceil(self.full_after_seconds)}'
-
-
-class Verdict(msgspec.Struct, frozen=True):
-    """Whether the caller may, under every policy; if not, after `retry_after_seconds`."""
-
-    left: Sequence[Left]
-    retry_after_seconds: float = 0.0
+    def retry_after_seconds(self) -> float:
+        """The time until a request is allowed; 0 if this one is."""
+        return max(self.ahead_us + self.policy.interval_us - self.policy.window_us, 0) / MICROSECONDS
 
     @property
     def allowed(self) -> bool:
+        """Whether the request is within the quota."""
         return self.retry_after_seconds == 0
 
     @property
-    def delay_seconds(self) -> float:
-        """How long what is allowed waits before it begins."""
-        return max(one.delay_seconds for one in self.left)
+    def reset_us(self) -> int:
+        """The time until the whole quota is available again, in microseconds."""
+        return self.ahead_us + (self.policy.interval_us if self.allowed else 0)
 
     @property
-    def fields(self) -> Mapping[str, str]:
-        """The header fields that tell a caller of it."""
+    def remaining(self) -> int:
+        """How many more requests are allowed now."""
+        return (self.policy.window_us - self.reset_us) // self.policy.interval_us
+
+    @property
+    def headers(self) -> Mapping[str, str]:
+        """The response headers of draft-ietf-httpapi-ratelimit-headers."""
+        policy = self.policy
         return {
-            "RateLimit": ", ".join(one.field for one in self.left),
-            "RateLimit-Policy": ", ".join(one.policy.field for one in self.left),
+            "RateLimit": f'"{policy.name}";r={self.remaining};t={math.ceil(self.reset_us / MICROSECONDS)}',
+            "RateLimit-Policy": f'"{policy.name}";q={policy.quota};w={policy.window_seconds}',
         }
 
-
-def decide(policies: Sequence[Policy], arrivals_us: Sequence[int], now_us: int, cost: int) -> tuple[list[int], Verdict]:
-    """The new theoretical arrival times, and the verdict: under all policies at once, or the times stay as they are."""
-    # None is further ahead than its window, but by a clock that went back since.
-    before = [
-        min(max(arrival, now_us), now_us + policy.window_us)
-        for policy, arrival in zip(policies, arrivals_us, strict=True)
-    ]
-    after = [at + cost * policy.window_us // policy.quota for policy, at in zip(policies, before, strict=True)]
-    late = max(at - now_us - policy.window_us for policy, at in zip(policies, after, strict=True))
-    kept = after if late <= 0 else before
-    return kept, verdict(policies, kept, now_us, late)
+    def raise_if_denied(self) -> None:
+        """Raise `RateLimitedError`, with the retry delay and the headers, unless the request is allowed."""
+        if not self.allowed:
+            raise RateLimitedError(
+                f"rate limit exceeded: at most {self.policy.quota} requests in {self.policy.window_seconds} s",
+                details=self.headers,
+                retry_after_seconds=self.retry_after_seconds,
+            )
 
 
-def verdict(policies: Sequence[Policy], arrivals_us: Sequence[int], now_us: int, late_us: int) -> Verdict:
-    left = [
-        Left(policy, (policy.window_us - (at - now_us)) * policy.quota // policy.window_us, (at - now_us) / 1_000_000)
-        for policy, at in zip(policies, arrivals_us, strict=True)
-    ]
-    return Verdict(left, max(late_us, 0) / 1_000_000)
-
-
-def later(refused: Verdict, seconds: float) -> Verdict:
-    """The refusal as it is so much later, but before the caller may come back."""
-    passed_us = int(seconds * 1_000_000)
-    arrivals_us = [max(round(one.full_after_seconds * 1_000_000) - passed_us, 0) for one in refused.left]
-    late_us = max(round(refused.retry_after_seconds * 1_000_000) - passed_us, 1)
-    return verdict([one.policy for one in refused.left], arrivals_us, 0, late_us)
+def decide(policy: RatePolicy, arrival_us: int, now_us: int) -> RateDecision:
+    """Decide on a request. The client's new arrival time is `now_us` plus the decision's `reset_us`."""
+    # An arrival time is more than one window ahead only if the clock was set back.
+    return RateDecision(policy, min(max(arrival_us - now_us, 0), policy.window_us))

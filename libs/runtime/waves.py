@@ -15,8 +15,6 @@ from statistics import median
 SHARE = 0.4
 # Where there are several processes, the second wave is another one's.
 SHARE_AMONG_OTHERS = 0.75
-# In a flood every free place is taken at once: a wave is this part of all places, or those that are left.
-SHARE_AWAITED = 0.5
 # With less than this waiting and under way here nobody waits: there is time to do each by itself.
 COMPANY_MIN = 3
 # So many have little to gain by more company.
@@ -39,8 +37,6 @@ class Waves:
     def __init__(self, monotonic: Callable[[], float], processes: Callable[[], int] = lambda: 1) -> None:
         self._monotonic = monotonic
         self._processes = processes
-        # How much more work is let in before any ends, where all of that is sure to come.
-        self.awaited: Callable[[], int | None] = lambda: None
         # When each piece of work began, the oldest first.
         self._under_way: OrderedDict[Hashable, float] = OrderedDict()
         self._waiting = 0
@@ -60,11 +56,7 @@ class Waves:
             return among >= COMPANY_MIN and waiting < min(share * among, WAVE_ROWS_ENOUGH)
 
         seconds = self._wait_seconds - waited
-        if (awaited := self.awaited()) is not None:
-            # Whoever was left behind now would wait for a whole wave to end.
-            if not awaited or waiting >= max(share, SHARE_AWAITED) * (waiting + awaited + len(self._under_way)):
-                seconds = 0.0
-        elif not are_too_few(waiting + len(self._under_way)):
+        if not are_too_few(waiting + len(self._under_way)):
             seconds = min(seconds, self._expected_until - now) if are_too_few(self._expected) else 0.0
         self._waiting = waiting if seconds > 0 else 0
         return max(seconds, 0.0)

@@ -8,11 +8,8 @@ from msgspec.structs import replace
 from opentelemetry import trace
 from opentelemetry.context import get_current
 
-from libs.kernel.errors import InDoubt, Invalid, Mismatch, Refused, StillRunning, TooOften, Unavailable
-from libs.resilience.rate import Verdict
-from libs.resilience.rate_limiter import RateLimiter
-from libs.resilience.waiting_room import WaitingRoom
-from libs.runtime.ablation import without
+from libs.kernel.errors import InDoubt, Invalid, Mismatch, Refused, StillRunning, Unavailable
+from libs.resilience.admission import AdmissionController
 from libs.runtime.batching import Batcher
 from libs.runtime.clock import Clock, Ids
 from libs.runtime.sealing import Sealer
@@ -42,13 +39,6 @@ class Wanted(msgspec.Struct, frozen=True):
     coordination: str
 
 
-class Placed(msgspec.Struct, frozen=True):
-    """The order, and what its customer may still ask for."""
-
-    written: Written
-    rate: Verdict
-
-
 class Application:
     """Takes orders and requests to cancel them; orders that nobody would finish only where that is allowed.
 
@@ -65,13 +55,12 @@ class Application:
         clock: Clock,
         ids: Ids,
         sealer: Sealer,
-        room: WaitingRoom,
-        rates: RateLimiter,
+        admission: AdmissionController,
         *,
         allow_naive: bool = False,
     ) -> None:
         self._placing = placing
-        placing.on_dropped = lambda one: room.leave(one.command.order_id)
+        placing.on_dropped = lambda one: admission.release(one.command.order_id)
         self._changing = changing
         self._queries = queries
         self._products = products
@@ -79,45 +68,18 @@ class Application:
         self._clock = clock
         self._ids = ids
         self._sealer = sealer
-        self._room = room
-        self._rates = rates
+        self._admission = admission
         self._allow_naive = allow_naive
         # What is being worked on, by operation and key, with the digest of what was asked.
         self._running: dict[tuple[str, str], bytes] = {}
 
-    async def place(self, wanted: Wanted, request: Request) -> Placed:
-        """Accepts the order, durably; the answer shows it as it is when the wait is over.
+    async def place(self, wanted: Wanted, request: Request) -> Written:
+        """Accept an order durably, and return it as it is when the request's wait is over.
 
-        Many orders of one customer at once begin one after the other, within a second.
-
-        Raises TooOften when the customer orders too much, and Overloaded while more orders are under way than can end
-        in time; nothing happened then.
+        Raises:
+            Overloaded: Admission control rejected the request. Nothing was stored.
         """
-        rate = await self._rates.take(wanted.customer_id)
-        if not rate.allowed and not without("rates"):
-            self._room.turn_back()
-            raise self._too_often(wanted.customer_id, rate)
-        return Placed(await self._place(wanted, request, 0.0 if without("rates") else rate.delay_seconds), rate)
-
-    @property
-    def refuses_customers(self) -> bool:
-        """Whether any customer is to come back later."""
-        return self._rates.refusals.are_any and not without("rates")
-
-    def refusal(self, customer_id: str) -> TooOften | None:
-        """What a customer is told who was to come back later; None when he may ask."""
-        rate = self._rates.refusals.of(customer_id)
-        return None if rate is None else self._too_often(customer_id, rate)
-
-    def _too_often(self, customer_id: str, rate: Verdict) -> TooOften:
-        most = " and ".join(f"{one.policy.quota} in {one.policy.window_seconds} s" for one in rate.left)
-        return TooOften(
-            f"{customer_id} orders too often: at most {most}",
-            details=rate.fields,
-            retry_after_seconds=rate.retry_after_seconds,
-        )
-
-    async def _place(self, wanted: Wanted, request: Request, delay_seconds: float) -> Written:
+        self._admission.check()
         order_id = self._ids.new("ord")
         command = checked(
             PlaceOrder(
@@ -140,7 +102,7 @@ class Application:
         await self._products.complete([line.sku for line in command.lines])
         placing = Placing(command, request.key, request.fingerprint, current_traceparent(), get_current())
         with self._watch.follow(command.order_id, is_new=True) as followed:
-            written = await self._once("place", request, lambda: self._taken(placing, delay_seconds))
+            written = await self._once("place", request, lambda: self._admit_and_store(placing))
             if written.order.status is Status.REJECTED and not written.replayed:
                 # No checkout starts, so there is no step to mark.
                 record_error(trace.get_current_span(), Refused(written.order.reason, code=written.order.reason))
@@ -149,23 +111,21 @@ class Application:
         _describe_in_trace(written.order)
         return written
 
-    async def _taken(self, placing: Placing, delay_seconds: float) -> Written:
-        """Its place is free again once it is decided, or at once when no order came of it."""
-        order_id, keeps_place = placing.command.order_id, False
-        if delay_seconds:
-            await self._clock.sleep(delay_seconds)
-        await self._room.enter(order_id)
+    async def _admit_and_store(self, placing: Placing) -> Written:
+        """Store the order under a slot, which it holds until it is decided. A retry or a failure frees it at once."""
+        order_id, keeps_slot = placing.command.order_id, False
+        await self._admission.acquire(order_id)
         try:
             written = await self._placing.submit(placing)
-            keeps_place = not written.replayed
+            keeps_slot = not written.replayed
             return written
         except (InDoubt, asyncio.CancelledError):
-            # It may be written down all the same. If it is not begun, its place is free then; else after a while.
-            keeps_place = True
+            # The order may still be stored. If it is not, the batcher frees the slot, or the slot expires.
+            keeps_slot = True
             raise
         finally:
-            if not keeps_place:
-                self._room.leave(order_id)
+            if not keeps_slot:
+                self._admission.release(order_id)
 
     async def cancel(self, order_id: str, reason: str, request: Request) -> Written:
         """Notes that the customer wants the order taken back; waits until it is, or until that was refused."""

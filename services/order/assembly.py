@@ -12,10 +12,9 @@ from libs.messaging.consumer import Consumer
 from libs.messaging.redis_streams import RedisStreamsBroker
 from libs.messaging.relay import Relay
 from libs.participant.safeguards import ALL_SAFEGUARDS, Safeguards
+from libs.resilience.admission import AdmissionController
 from libs.resilience.backpressure import Backpressure
-from libs.resilience.limit import AdaptiveLimit
 from libs.resilience.peer import Peer
-from libs.resilience.waiting_room import WaitingRoom
 from libs.runtime import behind
 from libs.runtime.batching import Batcher
 from libs.runtime.clock import Ids, SystemClock
@@ -174,51 +173,50 @@ def _is_new(order: Order, styles: Collection[str]) -> bool:
 
 @dataclass(frozen=True, slots=True)
 class Followers:
-    """Whom every order in this process matters to: customers who wait for it, and the limit on orders under way.
-
-    In the `room` orders wait for a place.
-    """
+    """What is told of each order's progress: requests that wait for the order, and admission control."""
 
     watch: OrderWatch
-    limit: AdaptiveLimit
-    room: WaitingRoom
+    admission: AdmissionController
 
     @classmethod
-    def of(cls, settings: OrderSettings, clock: SystemClock) -> "Followers":
-        most, seconds_max = settings.orders_in_flight_max, settings.order_seconds_max
-        limit = AdaptiveLimit("orders", most=most, seconds_max=seconds_max, clock=clock)
-        check_first = Backpressure("orders", BEHIND_MAX, behind.told()).check
-        room = WaitingRoom(limit, most=most, seconds_max=seconds_max, check_first=check_first)
-        return cls(OrderWatch(), limit, room)
+    def of(cls, settings: OrderSettings, clock: SystemClock, safeguards: Safeguards = ALL_SAFEGUARDS) -> "Followers":
+        admission = safeguards.admission(
+            "orders",
+            capacity=settings.orders_in_flight_max,
+            latency_seconds_max=settings.order_seconds_max,
+            clock=clock,
+            backpressure=Backpressure("orders", BEHIND_MAX, behind.told()),
+        )
+        return cls(OrderWatch(), admission)
 
     def committed(self, orders: Iterable[Order]) -> None:
         for order in orders:
             self.watch.committed(order)
             if order.decided:
-                # What is rejected may have been so at once, and tells nothing of a checkout.
-                self.limit.leave(order.order_id, done=order.status is Status.CONFIRMED)
+                # A rejected order may have skipped most of the checkout, so its latency is not typical.
+                self.admission.release(order.order_id, sample=order.status is Status.CONFIRMED)
 
     def others(self, ordering: Ordering, runners: Runners, database: Database) -> OtherProcesses:
         """Those that decide on orders that were taken here, or run those that are cancelled here, and the other way."""
 
         def matters(order_id: str) -> bool:
             return any(
-                order_id in ours for ours in (self.watch.order_ids, self.limit.under_way, runners.executor.saga_ids)
+                order_id in ours for ours in (self.watch.order_ids, self.admission.in_flight, runners.executor.saga_ids)
             )
 
         def are_any() -> bool:
             return bool(ordering.membership.others)
 
         def order_ids() -> Collection[str]:
-            return {*self.watch.order_ids, *map(str, self.limit.under_way), *runners.executor.wanted}
+            return {*self.watch.order_ids, *map(str, self.admission.in_flight), *runners.executor.wanted}
 
         def heard(order: Order) -> None:
             self.watch.committed(order)
             runners.heard([order])
             runners.closer.forget(order.order_id)
             if order.decided:
-                # When exactly it was decided is not known here.
-                self.limit.leave(order.order_id, done=False)
+                # Another replica decided it, so its latency is not known here.
+                self.admission.release(order.order_id)
 
         others = OtherProcesses(ordering.queries, database, are_any, matters, order_ids, heard, ordering.clock)
         self.watch.on_follow = others.follow

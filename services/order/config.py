@@ -57,7 +57,7 @@ class OrderSettings(KeepingSettings):
         default=100,
         ge=1,
         le=100_000,
-        description="Rate limit: orders per customer in ten seconds. A fifth of them may arrive in one second.",
+        description="Rate limit: orders per customer in ten seconds.",
     )
     # Commands that arrive while a batch is under way share the next one. With one at a time the batches are largest:
     # measured 20 % less CPU per order than with three, and lower latency.

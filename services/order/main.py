@@ -1,6 +1,5 @@
 """The order service's process: the only file that knows all of it."""
 
-import math
 from collections.abc import AsyncIterator, Awaitable, Callable, Mapping, Sequence
 from contextlib import AsyncExitStack, asynccontextmanager
 from pathlib import Path
@@ -31,8 +30,9 @@ from libs.messaging.operators import PostgresWaitingMessages
 from libs.messaging.redis_streams import RedisStreamsBroker
 from libs.messaging.relay import Relay
 from libs.participant.safeguards import ALL_SAFEGUARDS, Safeguards
+from libs.resilience.admission_http import add_admission_control
 from libs.resilience.peer import Peer
-from libs.resilience.rate import Policy
+from libs.resilience.rate import RatePolicy
 from libs.resilience.rate_limiter import LocalRateLimiter, RateLimiter, shared_rates
 from libs.runtime.database import Database
 from libs.runtime.lookout import Lookout
@@ -63,11 +63,7 @@ from services.order.entrypoints.grpc_views import ViewServicer
 from services.order.saga import SAGAS
 
 MIGRATIONS = Path(__file__).parent / "migrations"
-# A customer's quota is for so long.
 CUSTOMER_WINDOW_SECONDS = 10
-# No more than this part of it may be taken in a second, and this part of that begins at once: all of it would keep
-# the others waiting.
-CUSTOMER_BURST = 5
 SERVICES = (
     order_pb2.DESCRIPTOR.services_by_name["OrderService"].full_name,
     products_pb2.DESCRIPTOR.services_by_name["ProductService"].full_name,
@@ -110,8 +106,7 @@ async def build(settings: OrderSettings, safeguards: Safeguards = ALL_SAFEGUARDS
         }
         runners = Runners.of(ordering, peers, settings)
         projector, clock = ordering.projector, ordering.clock
-        followers = Followers.of(settings, clock)
-        ordering.waves.awaited = followers.room.awaited
+        followers = Followers.of(settings, clock, safeguards)
         processes = followers.others(ordering, runners, meeting)
         runs = (
             projector,
@@ -123,8 +118,7 @@ async def build(settings: OrderSettings, safeguards: Safeguards = ALL_SAFEGUARDS
         )
         loops: list[Loop] = [*(one.run for one in runs), *(one.run for one in purges(database, settings, clock))]
         others: list[Told] = [ordering.committed]
-        policies = _customer_policies(settings.customer_orders_max)
-        rates: RateLimiter = LocalRateLimiter(policies, clock)
+        rates: RateLimiter = LocalRateLimiter(clock)
         if settings.redis_url:
             broker = RedisStreamsBroker.open(settings.redis_url, settings.redis_namespace)
             closing.push_async_callback(broker.close)
@@ -133,18 +127,10 @@ async def build(settings: OrderSettings, safeguards: Safeguards = ALL_SAFEGUARDS
             others.append(publishing(relay))
             loops += [relay.run, *consumers(ordering, broker)]
             rates = await closing.enter_async_context(
-                shared_rates(settings.redis_url, settings.redis_namespace, "order", policies, clock)
+                shared_rates(settings.redis_url, settings.redis_namespace, "order", clock)
             )
         ordering.units.on_commit = teller(followers, runners, processes, others)
         yield OrderService(ordering, runners, peers, followers, rates, settings).entrances(loops)
-
-
-def _customer_policies(orders_max: int) -> Sequence[Policy]:
-    burst = math.ceil(orders_max / CUSTOMER_BURST)
-    return [
-        Policy("orders", orders_max, CUSTOMER_WINDOW_SECONDS),
-        Policy("burst", burst, 1, undelayed=math.ceil(burst / CUSTOMER_BURST)),
-    ]
 
 
 class OrderService:
@@ -160,6 +146,8 @@ class OrderService:
         settings: OrderSettings,
     ) -> None:
         self._ordering, self._runners, self._followers, self._settings = ordering, runners, followers, settings
+        self._rates = ordering.safeguards.rate_limiter or rates
+        self._order_rate = RatePolicy("orders", settings.customer_orders_max, CUSTOMER_WINDOW_SECONDS)
         database, clock, queries = ordering.database, ordering.clock, ordering.queries
         self._catalogue = CatalogueLookup(database, peers["inventory"], ordering.units.known_prices)
         self._availability = InventoryAvailability(
@@ -174,8 +162,7 @@ class OrderService:
             clock,
             ordering.ids,
             Sealer(settings.card_public_key, clock.monotonic),
-            followers.room,
-            rates,
+            followers.admission,
             allow_naive=settings.allow_naive,
         )
         trails = ParticipantTrails(peers, clock, settings.trail_timeout_seconds)
@@ -216,13 +203,15 @@ class OrderService:
 
     def _app(self, ready: Sequence[Callable[[], Awaitable[None]]]) -> FastAPI:
         routes = APIRouter()
-        routes.include_router(http.router(self._application, self._ordering.queries, self._timelines))
+        routes.include_router(http.router(self._application, self._ordering.queries, self._timelines, self._order_rate))
         routes.include_router(http_products.router(self._availability))
-        return create_app("order", "Takes orders and owns their life.", routes, ready)
+        app = create_app("order", "Takes orders and owns their life.", routes, ready)
+        add_admission_control(app, self._rates, self._followers.admission, reject_early=["POST /v1/orders"])
+        return app
 
     def _add_services(self, server: grpc.aio.Server) -> None:
         queries = self._ordering.queries
-        orders = OrderServicer(self._application, queries, self._timelines)
+        orders = OrderServicer(self._application, queries, self._timelines, self._rates, self._order_rate)
         order_pb2_grpc.add_OrderServiceServicer_to_server(orders, server)
         products_pb2_grpc.add_ProductServiceServicer_to_server(ProductServicer(self._availability), server)
         coordinator = OrderCoordinator(

@@ -1,25 +1,25 @@
-"""Runs the README's drills in their shortest form.
+"""Runs every drill, with its control group, in its shortest form.
 
-Each drill saturates the machine for about a minute, so `make test-drills` runs this file and `make test` does not.
+Each drill saturates the machine for minutes, so `make test-drills` runs this file and `make test` does not.
 """
 
-import json
 import shlex
 import subprocess
 import sys
 
 import pytest
 
-from tests.e2e.test_readme import COMMAND_TIMEOUT_SECONDS, drill_commands
+from dockyard.drill.drills import DRILLS
+from tests.e2e.test_readme import drill_commands
+
+DRILL_TIMEOUT_SECONDS = 1800
+COMMANDS = sorted({*drill_commands().values(), *(f"dockyard drill {name}" for name in DRILLS)})
 
 
-@pytest.mark.parametrize("command", drill_commands().values())
-def test_drill_runs_to_its_report(command: str) -> None:
-    """Whether a drill meets its objectives depends on the machine, so only the report is required."""
-    arguments = [sys.executable, "-m", *shlex.split(command), "--seconds", "5", "--no-control", "--json"]
+@pytest.mark.parametrize("command", COMMANDS)
+def test_drill_passes(command: str) -> None:
+    arguments = [sys.executable, "-m", *shlex.split(command), "--seconds", "5"]
 
-    done = subprocess.run(arguments, capture_output=True, text=True, timeout=COMMAND_TIMEOUT_SECONDS, check=False)
+    done = subprocess.run(arguments, capture_output=True, text=True, timeout=DRILL_TIMEOUT_SECONDS, check=False)
 
-    assert done.stdout, done.stderr
-    (run,) = json.loads(done.stdout)["runs"]
-    assert run["outcomes"], "the drill placed no orders"
+    assert done.returncode == 0, done.stdout + done.stderr

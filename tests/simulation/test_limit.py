@@ -1,8 +1,7 @@
-"""An adaptive limit and its waiting room, before a service whose batches grow with the load: it does nearly all that it
-can, in time.
+"""Admission control in front of a simulated service whose batches grow with the load.
 
-With `n` orders under way one takes 30 ms and 3 ms more for each of them, as measured on the platform; so a service that
-takes everything does no more, but everything late. What is drawn comes from a seed.
+With `n` orders in flight, one takes 30 ms plus 3 ms for each of them, as measured on the platform. So accepting more
+orders adds latency but hardly any throughput. All randomness comes from a seed.
 """
 
 import asyncio
@@ -15,8 +14,8 @@ from statistics import median
 import pytest
 
 from libs.kernel.errors import Overloaded
-from libs.resilience.limit import ALONE_STALE_SECONDS, LEAST, PATIENCE, AdaptiveLimit
-from libs.resilience.waiting_room import NEXT, WaitingRoom
+from libs.resilience.admission import OVERLOAD_QUEUE_SHARE, AdmissionController
+from libs.resilience.limit import LIMIT_MIN, PROBE_INTERVAL_SECONDS, TOLERANCE
 from tests.fakes.crowd import Crowd
 from tests.fakes.manual_clock import ManualClock
 
@@ -27,10 +26,8 @@ CAPACITY = 1 / EACH_SECONDS
 MEASURED = 64 / (ALONE_SECONDS + 64 * EACH_SECONDS)
 MOST = 500
 SLOW_CARD_SECONDS = 5.0
-# Half of those who are taken have waited no longer: for a place, and then for as long as work may take.
-IN_TIME_SECONDS = 1.3 * (NEXT + 1) * PATIENCE * (ALONE_SECONDS + EACH_SECONDS)
-# In a flood nearly all of them have waited no longer: for no place, and among few.
-FLOOD_SECONDS = 1.8 * (ALONE_SECONDS + LEAST * EACH_SECONDS)
+# The median latency of accepted orders: the wait in the short queue, plus the latency target.
+IN_TIME_SECONDS = 1.3 * (OVERLOAD_QUEUE_SHARE + 1) * TOLERANCE * (ALONE_SECONDS + EACH_SECONDS)
 
 
 @dataclass(slots=True)
@@ -59,8 +56,7 @@ class Service(Crowd):
 
     def __init__(self, seed: int = 1, *, slow_cards: float = 0.0, card_seconds: float = SLOW_CARD_SECONDS) -> None:
         self.clock = ManualClock()
-        self.limit = AdaptiveLimit("orders", most=MOST, seconds_max=2.5, clock=self.clock)
-        self.room = WaitingRoom(self.limit, most=MOST, seconds_max=60)
+        self.controller = AdmissionController("orders", capacity=MOST, latency_seconds_max=60, clock=self.clock)
         self.times_slower = 1.0
         self.stands_still = False
         self._slow_cards = slow_cards
@@ -76,8 +72,8 @@ class Service(Crowd):
             await self.arrive(self._drawn(per_second * TICK_SECONDS), seen)
             self._work(seen)
             self.clock.advance(TICK_SECONDS)
-            # The waiting room looks by the true time, of which next to none passes here.
-            self.limit.on_free()
+            # The controller polls in real time, of which almost none passes here.
+            self.controller.release("no such order")
         return seen
 
     async def arrive(self, orders: int, seen: Seen) -> None:
@@ -89,7 +85,7 @@ class Service(Crowd):
     async def _order(self, key: int, seen: Seen) -> None:
         came = self.clock.monotonic()
         try:
-            await self.room.enter(key)
+            await self.controller.acquire(key)
         except Overloaded:
             seen.refused += 1
         else:
@@ -113,16 +109,16 @@ class Service(Crowd):
                     work.waits_until = now + self._card_seconds
             if work.left <= 0 and now >= work.waits_until:
                 del self._under_way[key]
-                self.limit.leave(key)
+                self.controller.release(key, sample=True)
                 seen.seconds.append(now - work.began)
 
 
-async def test_nobody_is_refused_while_there_is_room() -> None:
+async def test_nothing_is_rejected_below_capacity() -> None:
     async with Service() as service:
         assert (await service.serve(60, 0.75 * CAPACITY)).refused == 0
 
 
-async def test_a_burst_is_welcome() -> None:
+async def test_a_short_spike_is_queued_and_served() -> None:
     async with Service() as service:
         await service.serve(5, 10)
         seen = Seen()
@@ -132,7 +128,7 @@ async def test_a_burst_is_welcome() -> None:
 
 
 @pytest.mark.parametrize("times", [1.5, 3, 10])
-async def test_overloaded_it_does_nearly_all_that_it_can_in_time(times: float) -> None:
+async def test_overload_keeps_goodput_near_peak_and_latency_bounded(times: float) -> None:
     async with Service() as service:
         await service.serve(5, times * CAPACITY)
         seen = await service.serve(20, times * CAPACITY)
@@ -141,24 +137,17 @@ async def test_overloaded_it_does_nearly_all_that_it_can_in_time(times: float) -
 
 
 @pytest.mark.parametrize("times", [3.0, 1 / 3])
-async def test_what_a_changed_machine_takes_is_learned_anew_under_load(times: float) -> None:
+async def test_the_limit_follows_a_change_in_machine_speed_under_load(times: float) -> None:
     async with Service() as service:
         await service.serve(20, 3 * CAPACITY)
         service.times_slower = times
-        await service.serve(ALONE_STALE_SECONDS + 5, 3 * CAPACITY / times)
+        await service.serve(PROBE_INTERVAL_SECONDS + 5, 3 * CAPACITY / times)
         seen = await service.serve(20, 3 * CAPACITY / times)
         assert seen.orders / 20 > 0.9 * MEASURED / times
         assert median(seen.seconds) < IN_TIME_SECONDS * times
 
 
-async def test_those_taken_when_a_flood_begins_are_in_time_too() -> None:
-    async with Service() as service:
-        await service.serve(5, 10)
-        seconds = sorted((await service.serve(3, 3 * CAPACITY)).seconds)
-        assert seconds[-len(seconds) // 20] < FLOOD_SECONDS
-
-
-async def test_a_flood_does_not_outlast_its_cause() -> None:
+async def test_rejections_end_with_the_overload() -> None:
     async with Service() as service:
         await service.serve(10, 3 * CAPACITY)
         await service.serve(5, 0.75 * CAPACITY)
@@ -166,16 +155,16 @@ async def test_a_flood_does_not_outlast_its_cause() -> None:
 
 
 @pytest.mark.sweep
-async def test_hours_of_overload_do_not_wear_it_out() -> None:
+async def test_latency_does_not_drift_in_a_long_overload() -> None:
     async with Service() as service:
         # For as long as two estimates hold: each is somewhat off.
-        seconds = 2 * ALONE_STALE_SECONDS
+        seconds = 2 * PROBE_INTERVAL_SECONDS
         first = await service.serve(seconds, 1.5 * CAPACITY)
         await service.serve(300, 1.5 * CAPACITY)
         assert median((await service.serve(seconds, 1.5 * CAPACITY)).seconds) < 1.2 * median(first.seconds)
 
 
-async def test_who_waits_for_a_slow_card_takes_nobody_elses_place() -> None:
+async def test_orders_with_slow_cards_do_not_block_the_slots() -> None:
     async with Service(slow_cards=0.05) as service:
         await service.serve(5, 10)
         await service.serve(10, 3 * CAPACITY)
@@ -184,18 +173,18 @@ async def test_who_waits_for_a_slow_card_takes_nobody_elses_place() -> None:
         assert median(seen.seconds) < IN_TIME_SECONDS
 
 
-async def test_where_every_card_takes_a_second_a_sudden_rush_is_served() -> None:
+async def test_the_limit_grows_quickly_when_the_latency_is_the_providers() -> None:
     async with Service(slow_cards=1.0, card_seconds=1.0) as service:
         await service.serve(20, 2)
         assert (await service.serve(20, CAPACITY / 2)).refused == 0
 
 
-async def test_while_nothing_ends_next_to_nothing_is_taken_and_afterwards_all_is_well() -> None:
+async def test_few_orders_are_admitted_during_a_stall_and_all_afterwards() -> None:
     async with Service() as service:
         await service.serve(10, CAPACITY / 2)
         service.stands_still = True
         await service.serve(10, CAPACITY / 2)
-        assert service.limit.limit <= 2 * LEAST
+        assert len(service.controller.in_flight) <= 2 * LIMIT_MIN
         service.stands_still = False
         await service.serve(10, CAPACITY / 2)
         assert (await service.serve(20, CAPACITY / 2)).refused == 0

@@ -13,6 +13,8 @@ from libs.edge.page_tokens import decode_page_token, encode_page_token, page_siz
 from libs.eventsourcing.position import parse_position
 from libs.kernel.errors import Invalid
 from libs.kernel.fields import check, check_instant, check_version, refuse
+from libs.resilience.rate import RatePolicy
+from libs.resilience.rate_limiter import RateLimiter
 from libs.runtime.messages import message_of
 from services.order.application import Application, Request, Wanted
 from services.order.domain import LINES_MAX, Address, Line
@@ -26,10 +28,19 @@ Context = grpc.aio.ServicerContext[Any, Any]
 class OrderServicer(order_pb2_grpc.OrderServiceServicer):
     """Translates messages to and from the application and the queries."""
 
-    def __init__(self, application: Application, queries: Queries, timelines: Timelines) -> None:
+    def __init__(
+        self,
+        application: Application,
+        queries: Queries,
+        timelines: Timelines,
+        rates: RateLimiter,
+        order_rate: RatePolicy,
+    ) -> None:
         self._application = application
         self._queries = queries
         self._timelines = timelines
+        self._rates = rates
+        self._order_rate = order_rate
 
     async def PlaceOrder(self, request: order_pb2.PlaceOrderRequest, context: Context) -> order_pb2.PlaceOrderResponse:
         wanted = Wanted(
@@ -39,8 +50,9 @@ class OrderServicer(order_pb2_grpc.OrderServiceServicer):
             ship_to=_address(request.ship_to),
             coordination=request.coordination or "orchestrated",
         )
-        placed = await self._application.place(wanted, _request(request, request.idempotency_key, request.wait_seconds))
-        written = placed.written
+        caller_request = _request(request, request.idempotency_key, request.wait_seconds)
+        (await self._rates.take(self._order_rate, wanted.customer_id)).raise_if_denied()
+        written = await self._application.place(wanted, caller_request)
         return message_of(
             order_pb2.PlaceOrderResponse, order=view_of(written.order), position=str(written.order.position)
         )

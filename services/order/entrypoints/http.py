@@ -14,6 +14,9 @@ from libs.edge.openapi import AnswerHeader, answers
 from libs.edge.page_tokens import PAGE_SIZE_MAX, decode_page_token, encode_page_token
 from libs.eventsourcing.position import parse_position
 from libs.kernel.fields import check_instant, check_version, refuse
+from libs.resilience.admission_http import priority, rate_limit
+from libs.resilience.rate import RatePolicy
+from libs.runtime.request_context import Priority
 from services.order.application import Application, Wanted
 from services.order.application import Request as CallerRequest
 from services.order.domain import COORDINATIONS, LINES_MAX, ORCHESTRATED, QUANTITY_MAX, Address, Line, Status
@@ -197,11 +200,18 @@ class TimelineOut(ResponseBody):
     kept: list[KeptOut]
 
 
-def router(application: Application, queries: Queries, timelines: Timelines) -> APIRouter:
+async def customer_id(order: OrderIn) -> str:
+    """Return the customer of a new order, which is the key of its rate limit."""
+    return order.customer_id
+
+
+def router(application: Application, queries: Queries, timelines: Timelines, order_rate: RatePolicy) -> APIRouter:
     """Create the public routes of the order service."""
     routes = APIRouter(prefix="/v1", tags=["orders"], route_class=Route)
+    rate_limited = Depends(rate_limit(order_rate, key=customer_id))
+    normal, sheddable = Depends(priority(Priority.NORMAL)), Depends(priority(Priority.SHEDDABLE))
 
-    @routes.post("/orders", status_code=202, responses=PLACED)
+    @routes.post("/orders", status_code=202, responses=PLACED, dependencies=[rate_limited])
     async def place_order(
         request: Request,
         response: Response,
@@ -217,12 +227,11 @@ def router(application: Application, queries: Queries, timelines: Timelines) -> 
             _address(order.ship_to),
             order.coordination,
         )
-        placed = await application.place(wanted, _caller_request(request, order, key, prefer))
-        response.status_code = 201 if placed.written.order.decided else 202
-        response.headers.update(placed.rate.fields)
-        return _accepted(request, response, placed.written)
+        written = await application.place(wanted, _caller_request(request, order, key, prefer))
+        response.status_code = 201 if written.order.decided else 202
+        return _accepted(request, response, written)
 
-    @routes.get("/orders/{order_id}", responses=READ)
+    @routes.get("/orders/{order_id}", responses=READ, dependencies=[normal])
     async def get_order(
         response: Response,
         order_id: OrderId,
@@ -237,7 +246,7 @@ def router(application: Application, queries: Queries, timelines: Timelines) -> 
         response.headers[DOCKYARD_POSITION] = str(position)
         return OrderOut.model_validate(view)
 
-    @routes.get("/orders", responses=READ)
+    @routes.get("/orders", responses=READ, dependencies=[sheddable])
     async def list_orders(
         response: Response,
         customer: Customer = "",
@@ -252,7 +261,7 @@ def router(application: Application, queries: Queries, timelines: Timelines) -> 
         next_page_token = encode_page_token(page.next_before, "orders", customer)
         return OrderPageOut(orders=OrderOut.from_each(page.orders), next_page_token=next_page_token)
 
-    @routes.get("/orders/{order_id}/history", responses=READ)
+    @routes.get("/orders/{order_id}/history", responses=READ, dependencies=[sheddable])
     async def order_history(order_id: OrderId, response: Response) -> HistoryOut:
         """Every event of the order, oldest first."""
         recorded = await queries.events(order_id)
@@ -263,7 +272,7 @@ def router(application: Application, queries: Queries, timelines: Timelines) -> 
         response.headers[DOCKYARD_POSITION] = str(recorded[-1].position)
         return HistoryOut(order_id=order_id, events=events)
 
-    @routes.get("/orders/{order_id}/timeline", responses=READ)
+    @routes.get("/orders/{order_id}/timeline", responses=READ, dependencies=[sheddable])
     async def order_timeline(order_id: OrderId, response: Response) -> TimelineOut:
         """What every service did for the order and when, in every style, and what an unfinished one waits for."""
         timeline, position = await timelines.of(order_id)

@@ -13,10 +13,10 @@ from dockyard_contracts.order.v1 import order_pb2, order_pb2_grpc
 from libs.edge.grpc_client import call
 from libs.edge.http import create_app
 from libs.kernel.errors import DockyardError
-from libs.resilience.limit import AdaptiveLimit
-from libs.resilience.rate import Policy
+from libs.resilience.admission import AdmissionController
+from libs.resilience.admission_http import add_admission_control
+from libs.resilience.rate import RatePolicy
 from libs.resilience.rate_limiter import LocalRateLimiter
-from libs.resilience.waiting_room import WaitingRoom
 from libs.runtime.batching import Batcher
 from libs.runtime.clock import Clock, Ids, SystemClock
 from libs.saga.postgres_log import PostgresSagaLog
@@ -184,42 +184,34 @@ class Entrances:
 
 @asynccontextmanager
 async def open_entrances(
-    orders: RunningOrders,
-    clock: Clock | None = None,
-    place: Place | None = None,
-    *,
-    orders_max: int = 1000,
-    customer_orders_max: int = 1000,
+    orders: RunningOrders, clock: Clock | None = None, place: Place | None = None
 ) -> AsyncIterator[Entrances]:
-    """Customers hear of what this process commits, and of nothing else. Orders are placed by `place`.
-
-    No more than `orders_max` are under way at once, and a customer has `customer_orders_max` an hour.
-    """
+    """Serve REST and gRPC. Waiting requests see only this process's commits. `place` stores the new orders."""
     clock = clock or SystemClock()
     watch = OrderWatch()
-    limit = AdaptiveLimit("orders", most=orders_max, seconds_max=60, clock=clock)
-    room = WaitingRoom(limit, most=orders_max, seconds_max=60)
+    admission = AdmissionController("orders", capacity=1000, latency_seconds_max=60, clock=clock)
 
     def tell(done: Committed) -> None:
         for order in done.orders:
             watch.committed(order)
             if order.decided:
-                limit.leave(order.order_id)
+                admission.release(order.order_id)
 
     orders.units.on_commit = tell
     placing: Batcher[Placing, Written] = Batcher("test", place or orders.handlers.place, key=lambda one: one.key)
-    rates = LocalRateLimiter([Policy("orders", customer_orders_max, 3600)], clock)
+    rates, rate = LocalRateLimiter(clock), RatePolicy("orders", 1000, 3600)
     application = Application(
-        placing, orders.changing, orders.queries, Everything(), watch, clock, Ids(clock), SEALER, room, rates
+        placing, orders.changing, orders.queries, Everything(), watch, clock, Ids(clock), SEALER, admission
     )
     log = PostgresSagaLog(orders.database, INPUTS)
     timelines = OrderTimelines(orders.database, log, orders.queries, Nobody(), clock)
 
     def add(server: grpc.aio.Server) -> None:
-        servicer = OrderServicer(application, orders.queries, timelines)
+        servicer = OrderServicer(application, orders.queries, timelines, rates, rate)
         order_pb2_grpc.add_OrderServiceServicer_to_server(servicer, server)
 
-    app = create_app("order", "For customers.", http.router(application, orders.queries, timelines))
+    app = create_app("order", "For customers.", http.router(application, orders.queries, timelines, rate))
+    add_admission_control(app, rates, admission)
     async with AsyncExitStack() as closing:
         client = await closing.enter_async_context(serve_http(app))
         _, peer = await closing.enter_async_context(serve_grpc(SERVICE, add))

@@ -10,7 +10,6 @@ from typing import Any
 
 import grpc
 import httpx
-import msgspec
 import pytest
 import pytest_asyncio
 
@@ -24,7 +23,7 @@ from libs.messaging.redis_streams import RedisStreamsBroker
 from libs.messaging.streams import streams_written
 from libs.participant.coordinator import RemoteCoordinator
 from libs.participant.outcomes import Outcome
-from libs.resilience import limit
+from libs.resilience import admission
 from libs.resilience.peer import Peer
 from services.order import main
 from services.order.config import OrderSettings
@@ -38,7 +37,6 @@ from tests.neighbours import publish, said
 from tests.redis_keys import NAMESPACE
 from tests.waiting import HANGS_SECONDS, until
 
-JSON = {"Content-Type": "application/json"}
 HARBOUR = {"name": "Ada", "street": "Quay 1", "city": "Hamburg", "postcode": "20457", "zone": "DE"}
 PEERS = ("inventory_address", "payment_address", "shipping_address")
 HEARD = datetime(2026, 1, 31, 12, tzinfo=UTC)
@@ -136,7 +134,7 @@ async def test_who_waits_for_a_choreographed_order_hears_of_its_end_at_once(url:
 
 
 async def test_who_waits_hears_what_another_process_made_of_the_order_and_its_place_is_free(url: str) -> None:
-    async with served(url, orders_in_flight_max=1) as (http, _), open_orders(url) as other:
+    async with served(url, orders_in_flight_max=1, order_seconds_max=300) as (http, _), open_orders(url) as other:
         async with asyncio.timeout(HANGS_SECONDS / 2), asyncio.TaskGroup() as group:
             waiting = group.create_task(post(http, TCC, f"wait={HANGS_SECONDS}"))
             await until(partial(other.rows, "SELECT stream_id FROM events"))
@@ -170,11 +168,11 @@ async def placed(orders: RunningOrders) -> str:
             await asyncio.sleep(0.01)
 
 
-async def test_while_enough_orders_are_under_way_others_are_refused_before_anything_happens(url: str) -> None:
-    async with served(url, orders_in_flight_max=2) as (http, peer):
+async def test_orders_beyond_capacity_are_rejected_before_validation(url: str) -> None:
+    async with served(url, orders_in_flight_max=2, order_seconds_max=300) as (http, peer):
         for style in COORDINATIONS[:2]:
             assert (await post(http, style)).status_code == 202
-        refused = await http.post("/v1/orders", content=b"nobody reads this")
+        refused = await http.post("/v1/orders", json={"not": "validated"})
         assert (refused.status_code, refused.json()["code"]) == (429, "overloaded")
         assert int(refused.headers["Retry-After"]) >= 1
         with pytest.raises(Overloaded) as error:
@@ -184,11 +182,11 @@ async def test_while_enough_orders_are_under_way_others_are_refused_before_anyth
             assert len(await orders.rows("SELECT DISTINCT stream_id FROM events")) == 2
 
 
-async def test_after_an_order_was_refused_lists_are_too_and_who_waits_for_an_order_sees_it(
+async def test_overload_sheds_lists_and_timelines_but_not_single_orders(
     url: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(limit, "CROWDED_SECONDS", 3600)
-    async with served(url, orders_in_flight_max=1) as (http, _):
+    monkeypatch.setattr(admission, "OVERLOAD_SECONDS", 3600)
+    async with served(url, orders_in_flight_max=1, order_seconds_max=300) as (http, _):
         order_id = (await post(http, TCC)).json()["order_id"]
         assert (await http.get("/v1/orders")).status_code == 200
         assert (await post(http, ORCHESTRATED)).status_code == 429
@@ -199,13 +197,11 @@ async def test_after_an_order_was_refused_lists_are_too_and_who_waits_for_an_ord
         assert (await http.get(f"/v1/orders/{order_id}", headers={"Priority": "u=6"})).status_code == 429
 
 
-async def test_a_customer_who_orders_too_often_is_told_when_to_come_back_and_others_are_served(
-    url: str, monkeypatch: pytest.MonkeyPatch
-) -> None:
+async def test_a_customers_rate_limit_covers_rest_and_grpc(url: str, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(main, "CUSTOMER_WINDOW_SECONDS", 3600)
     async with served(url, customer_orders_max=1) as (http, peer):
         first = await post(http, TCC)
-        assert first.headers["RateLimit-Policy"] == '"orders";q=1;w=3600, "burst";q=1;w=1'
+        assert first.headers["RateLimit-Policy"] == '"orders";q=1;w=3600'
         assert first.headers["RateLimit"].startswith('"orders";r=0;t=')
         refused = await post(http, ORCHESTRATED)
         assert (refused.status_code, refused.json()["code"]) == (429, "too-often")
@@ -217,27 +213,18 @@ async def test_a_customer_who_orders_too_often_is_told_when_to_come_back_and_oth
         await call(stub.PlaceOrder, asked("other", "grace"), HANGS_SECONDS)
 
 
-async def test_who_does_not_wait_as_he_was_told_is_refused_by_his_name_alone_and_everybody_else_is_heard(
-    url: str, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    monkeypatch.setattr(main, "CUSTOMER_WINDOW_SECONDS", 3600)
+async def test_an_invalid_order_uses_no_quota_and_each_error_is_reported_once(url: str) -> None:
     async with served(url, customer_orders_max=1) as (http, _):
-        assert [(await post(http, style)).status_code for style in (TCC, ORCHESTRATED)] == [202, 429]
-        for nothing_else in ({"customer_id": "ada"}, {**wanted(TCC), "lines": None}):
-            again = await http.post("/v1/orders", json=nothing_else)
-            assert (again.status_code, again.json()["code"]) == (429, "too-often")
-            assert 1 <= int(again.headers["Retry-After"]) <= 3600 and "RateLimit" in again.headers
-        headers = {"Idempotency-Key": "grace", **JSON}
-        for unreadable in (b"", b"[]", b'{"customer_id": 5}', b'{"customer_id": "\xff"}', b'{"a":' + b"[" * 20_000):
-            assert (await http.post("/v1/orders", content=unreadable, headers=headers)).status_code in {400, 422}
-        grace = msgspec.json.encode({**wanted(TCC), "customer_id": "grace"})
-        in_pieces = await http.post("/v1/orders", content=pieces(grace), headers=headers)
-        assert in_pieces.status_code == 202
+        invalid = await http.post("/v1/orders", json={**wanted(TCC), "lines": None}, headers={"Idempotency-Key": "k"})
+        assert [error["pointer"] for error in invalid.json()["errors"]] == ["/body/lines"]
+        assert (await post(http, TCC)).status_code == 202
 
 
-async def pieces(body: bytes) -> AsyncIterator[bytes]:
-    for at in range(0, len(body), 50):
-        yield body[at : at + 50]
+async def test_a_retry_finds_its_order_and_keeps_no_slot(url: str) -> None:
+    async with served(url, orders_in_flight_max=2, order_seconds_max=300) as (http, _):
+        order_ids = {(await post(http, TCC)).json()["order_id"] for _ in range(3)}
+        assert len(order_ids) == 1
+        assert (await post(http, ORCHESTRATED)).status_code == 202
 
 
 def asked(key: str, customer_id: str) -> order_pb2.PlaceOrderRequest:

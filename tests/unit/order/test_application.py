@@ -5,14 +5,10 @@ from collections.abc import Awaitable, Callable, Collection, Sequence
 from typing import Any
 
 import pytest
-from msgspec.structs import replace
 
 from libs.kernel.errors import DockyardError, Unavailable
 from libs.kernel.money import Money
-from libs.resilience.limit import AdaptiveLimit
-from libs.resilience.rate import Policy
-from libs.resilience.rate_limiter import LocalRateLimiter
-from libs.resilience.waiting_room import WaitingRoom
+from libs.resilience.admission import AdmissionController
 from libs.runtime.batching import Batcher
 from libs.runtime.clock import Ids
 from services.order.adapters.watch import OrderWatch
@@ -20,7 +16,6 @@ from services.order.application import Application, Request, Wanted
 from services.order.domain import Address, Line, Status, fold, place
 from services.order.handlers import OrderCommand, Placing, Written
 from tests.cards import SEALER
-from tests.fakes.crowd import Crowd
 from tests.fakes.manual_clock import ManualClock
 from tests.waiting import HANGS_SECONDS
 
@@ -67,7 +62,7 @@ async def test_who_leaves_before_his_order_is_begun_keeps_no_place() -> None:
         return [Unavailable("over")] * len(items)
 
     application = application_with(held)
-    places = application._room._limit.under_way
+    places = application._admission.in_flight
     async with asyncio.TaskGroup() as group:
         group.create_task(outcome(application, Request("first", b"")))
         await begun.wait()
@@ -91,43 +86,14 @@ async def test_whose_wait_is_over_hears_what_is_known_though_the_database_stands
 
     async with asyncio.timeout(HANGS_SECONDS):
         placed = await application_with(accepted, Still()).place(WANTED, Request("k", b"asked", wait_seconds=0.01))
-    assert placed.written.order.status is Status.PENDING
+    assert placed.order.status is Status.PENDING
 
 
-async def test_many_orders_of_one_customer_begin_evenly_and_anothers_at_once() -> None:
-    clock, begun = ManualClock(), list[str]()
-
-    async def accepted(items: Sequence[Placing]) -> Sequence[Written | DockyardError]:
-        begun.extend(item.key for item in items)
-        return [Written(fold(place(item.command, {"lamp": Money(1, "EUR")}))) for item in items]
-
-    application = application_with(accepted, clock=clock, undelayed=2)
-
-    async def order(key: str) -> None:
-        await application.place(replace(WANTED, customer_id=key[:3]), Request(key, b"asked"))
-
-    async with Crowd() as crowd:
-        for key in ("ada1", "ada2", "ada3", "ada4", "bob1"):
-            crowd.send(order(key))
-        for expected in (["ada1", "ada2", "bob1"], ["ada3"], ["ada4"]):
-            await crowd.settled()
-            assert begun == expected
-            begun.clear()
-            clock.advance(1)
-
-
-def application_with(
-    handle: Callable[[Sequence[Any]], Awaitable[Any]],
-    queries: Any = None,
-    clock: ManualClock | None = None,
-    undelayed: int | None = None,
-) -> Application:
+def application_with(handle: Callable[[Sequence[Any]], Awaitable[Any]], queries: Any = None) -> Application:
     batcher: Batcher[Any, Written] = Batcher("test", handle)
-    clock = clock or ManualClock()
-    rates = LocalRateLimiter([Policy("orders", 10, 10, undelayed)], clock)
-    limit = AdaptiveLimit("orders", most=10, seconds_max=60, clock=clock)
-    room = WaitingRoom(limit, most=10, seconds_max=60)
-    return Application(batcher, batcher, queries, AllKnown(), OrderWatch(), clock, Ids(clock), SEALER, room, rates)
+    clock = ManualClock()
+    admission = AdmissionController("orders", capacity=10, latency_seconds_max=60, clock=clock)
+    return Application(batcher, batcher, queries, AllKnown(), OrderWatch(), clock, Ids(clock), SEALER, admission)
 
 
 async def outcome(application: Application, request: Request) -> str:

@@ -42,13 +42,6 @@ def test_new_orders_wait_until_they_are_nearly_as_many_as_those_under_way() -> N
     assert next_wave(under_way(16)[0]) == 11
 
 
-@pytest.mark.parametrize(("busy", "wave"), [(0, 24), (24, 24), (45, 3)])
-def test_in_a_flood_a_wave_takes_half_of_the_places_or_all_that_are_left(busy: int, wave: int) -> None:
-    waves, _ = under_way(busy)
-    waves.awaited = iter(range(48 - busy - 1, -1, -1)).__next__
-    assert next_wave(waves) == wave
-
-
 def test_one_of_several_processes_has_one_wave() -> None:
     assert next_wave(under_way(8, processes=3)[0]) == 24
 

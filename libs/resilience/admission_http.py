@@ -1,0 +1,119 @@
+"""Admission control for FastAPI routes. A rejected request gets 429 and `Retry-After`.
+
+Example:
+    add_admission_control(app, rate_limiter, controller, reject_early=["POST /trips"])
+
+    @app.post("/trips", dependencies=[Depends(rate_limit("100/10s"))])
+    async def create_trip(): ...
+
+    @app.get("/trips", dependencies=[Depends(priority(Priority.SHEDDABLE))])
+    async def list_trips(): ...
+"""
+
+from collections.abc import Awaitable, Callable, Collection
+from typing import Annotated
+
+from fastapi import Depends, FastAPI, Request, Response
+from msgspec.structs import replace
+from starlette.types import ASGIApp, Receive, Scope, Send
+
+from libs.edge.http_conventions import route_path
+from libs.edge.problems import problem_of
+from libs.kernel.errors import Overloaded
+from libs.resilience.admission import AdmissionController
+from libs.resilience.rate import RatePolicy
+from libs.resilience.rate_limiter import RateLimiter
+from libs.runtime.request_context import Priority, current_request, enter
+from libs.telemetry import metrics
+
+Dependency = Callable[..., Awaitable[None]]
+
+
+def add_admission_control(
+    app: FastAPI,
+    rate_limiter: RateLimiter,
+    controller: AdmissionController | None = None,
+    *,
+    reject_early: Collection[str] = (),
+) -> None:
+    """Set up an application for the `rate_limit` and `priority` dependencies.
+
+    Args:
+        app: The application, before it serves requests.
+        rate_limiter: Keeps the quotas for `rate_limit`.
+        controller: Tells whether the service is overloaded. Without one, no request is shed.
+        reject_early: The operations that take a slot from the controller, such as ``"POST /trips"``, without path
+            parameters. If the controller would reject them, they are rejected before routing and parsing.
+    """
+    app.state.rate_limiter = rate_limiter
+    app.state.admission_controller = controller
+    if controller is not None:
+        app.add_middleware(_EarlyRejectionMiddleware, controller, reject_early)
+
+
+class _EarlyRejectionMiddleware:
+    """ASGI middleware that makes a rejection cheap, because under overload most requests are rejected."""
+
+    def __init__(self, app: ASGIApp, controller: AdmissionController, operations: Collection[str]) -> None:
+        self._app = app
+        self._controller = controller
+        self._operations = operations
+
+    async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
+        handler = self._app
+        if scope["type"] == "http" and f"{scope['method']} {route_path(scope)}" in self._operations:
+            try:
+                self._controller.check()
+            except Overloaded as error:
+                handler = response = problem_of(error, scope)
+                metrics.HTTP_REQUESTS.labels(scope["method"], route_path(scope), response.status_code).inc()
+        await handler(scope, receive, send)
+
+
+async def client_address(request: Request) -> str:
+    """Return the client's IP address. Behind a trusted proxy, this is the forwarded address."""
+    return request.client.host if request.client else ""
+
+
+def rate_limit(policy: str | RatePolicy, *, key: Callable[..., Awaitable[str] | str] = client_address) -> Dependency:
+    """Create a dependency that limits requests per client, and reports the remaining quota in `RateLimit` headers.
+
+    With a `RedisRateLimiter`, the limit is shared by all replicas, and is per process while Redis is unavailable.
+
+    Args:
+        policy: Requests per window, such as ``"100/10s"``. Routes with the same policy share each client's quota.
+        key: A dependency that returns the identity to limit by. Defaults to the client's IP address.
+
+    Raises:
+        ValueError: The policy cannot be parsed.
+        RateLimitedError: At request time; becomes 429 with ``Retry-After``.
+    """
+    parsed = RatePolicy.parse(policy) if isinstance(policy, str) else policy
+
+    async def limit_rate(request: Request, response: Response, client: Annotated[str, Depends(key)]) -> None:
+        limiter: RateLimiter = request.app.state.rate_limiter
+        decision = await limiter.take(parsed, client)
+        decision.raise_if_denied()
+        response.headers.update(decision.headers)
+
+    return limit_rate
+
+
+def priority(level: Priority) -> Dependency:
+    """Create a dependency that declares a route's priority. Routes without one are `NORMAL` and are never shed.
+
+    The priority travels with the request's calls to other services. A client can lower it with the `Priority` header
+    (RFC 9218), but cannot raise it.
+
+    Raises:
+        Overloaded: At request time, if the request is sheddable and the application's controller is overloaded.
+    """
+
+    async def set_priority(request: Request) -> None:
+        if current_request().priority is not Priority.SHEDDABLE:
+            enter(replace(current_request(), priority=level))
+        controller: AdmissionController | None = getattr(request.app.state, "admission_controller", None)
+        if current_request().priority is Priority.SHEDDABLE and controller is not None and controller.is_overloaded:
+            raise Overloaded("the service is overloaded and rejects low-priority requests; retry later")
+
+    return set_priority

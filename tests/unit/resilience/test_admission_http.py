@@ -1,0 +1,104 @@
+"""Admission control on the routes of an application."""
+
+from collections.abc import AsyncIterator
+from typing import Annotated
+
+import httpx
+import pytest
+import pytest_asyncio
+from fastapi import APIRouter, Depends, Header
+
+from libs.edge.http import create_app
+from libs.resilience.admission import OVERLOAD_SECONDS, AdmissionController
+from libs.resilience.admission_http import add_admission_control, priority, rate_limit
+from libs.resilience.rate_limiter import LocalRateLimiter
+from libs.runtime.request_context import Priority, current_request
+from tests.fakes.manual_clock import ManualClock
+
+
+async def show_priority() -> str:
+    return current_request().priority.name
+
+
+async def tenant(tenant: Annotated[str, Header()]) -> str:
+    return tenant
+
+
+@pytest.fixture
+def clock() -> ManualClock:
+    return ManualClock()
+
+
+@pytest.fixture
+def controller(clock: ManualClock) -> AdmissionController:
+    return AdmissionController("transfers", capacity=1, latency_seconds_max=3600, clock=clock)
+
+
+@pytest_asyncio.fixture
+async def client(clock: ManualClock, controller: AdmissionController) -> AsyncIterator[httpx.AsyncClient]:
+    routes = APIRouter(prefix="/v1")
+    for path, dependencies in {
+        "/accounts/7/balance": [],
+        "/accounts/7": [Depends(priority(Priority.NORMAL))],
+        "/exports/7": [Depends(priority(Priority.SHEDDABLE))],
+        "/refunds": [Depends(priority(Priority.CRITICAL))],
+        "/transfers": [],
+        "/by-address": [Depends(rate_limit("2/10s"))],
+        "/by-tenant": [Depends(rate_limit("1/m", key=tenant))],
+    }.items():
+        routes.add_api_route(path, show_priority, dependencies=dependencies)
+    app = create_app("bank", "Keeps accounts.", routes)
+    add_admission_control(app, LocalRateLimiter(clock), controller, reject_early=["GET /v1/transfers"])
+    async with httpx.AsyncClient(transport=httpx.ASGITransport(app), base_url="http://bank/v1") as client:
+        yield client
+
+
+@pytest.mark.parametrize(
+    ("path", "urgency", "expected"),
+    [
+        ("/accounts/7/balance", "", "NORMAL"),
+        ("/exports/7", "", "SHEDDABLE"),
+        ("/exports/7", "u=0", "SHEDDABLE"),
+        ("/refunds", "", "CRITICAL"),
+        ("/refunds", "u=7", "SHEDDABLE"),
+    ],
+)
+async def test_the_route_declares_the_priority_and_a_client_can_only_lower_it(
+    client: httpx.AsyncClient, path: str, urgency: str, expected: str
+) -> None:
+    assert (await client.get(path, headers={"Priority": urgency})).json() == expected
+
+
+async def test_only_sheddable_requests_are_shed_and_only_during_overload(
+    client: httpx.AsyncClient, controller: AdmissionController, clock: ManualClock
+) -> None:
+    await controller.acquire("running")
+    for path, urgency in (("/transfers", ""), ("/exports/7", ""), ("/accounts/7", "u=6")):
+        rejected = await client.get(path, headers={"Priority": urgency})
+        assert (rejected.status_code, rejected.headers["Retry-After"]) == (429, "1"), path
+    for path in ("/accounts/7/balance", "/accounts/7", "/refunds"):
+        assert (await client.get(path)).status_code == 200, path
+
+    clock.advance(OVERLOAD_SECONDS)
+    assert (await client.get("/exports/7")).status_code == 200
+
+
+async def test_a_client_over_its_rate_is_told_when_to_retry(client: httpx.AsyncClient, clock: ManualClock) -> None:
+    first, _, third = [await client.get("/by-address") for _ in range(3)]
+    assert (first.headers["RateLimit"], first.headers["RateLimit-Policy"]) == ('"2/10s";r=1;t=5', '"2/10s";q=2;w=10')
+    assert (third.status_code, third.headers["Retry-After"]) == (429, "5")
+    assert third.headers["RateLimit"] == '"2/10s";r=0;t=10'
+
+    clock.advance(5)
+    assert (await client.get("/by-address")).status_code == 200
+
+
+async def test_each_key_has_its_own_quota(client: httpx.AsyncClient) -> None:
+    responses = [await client.get("/by-tenant", headers={"Tenant": name}) for name in ("ada", "ada", "grace")]
+    assert [response.status_code for response in responses] == [200, 429, 200]
+
+
+@pytest.mark.parametrize("policy", ["", "100", "0/s", "1/0s", "10/week"])
+def test_an_invalid_policy_is_rejected_when_the_route_is_declared(policy: str) -> None:
+    with pytest.raises(ValueError, match="100/10s"):
+        rate_limit(policy)
