@@ -50,6 +50,9 @@ tracing.install_provider()
 # The tests' own clients must reach the local servers on a machine that has a proxy.
 os.environ["no_proxy"] = no_proxy_with_loopback(os.environ)
 
+# An export that times out loses its spans, and a busy machine can exceed the default of 2 s.
+os.environ["OTEL_EXPORTER_OTLP_TIMEOUT"] = "30"
+
 # By default Hypothesis fails an example that takes over 200 ms, and a test whose data is slow to generate.
 hypothesis.settings.register_profile("untimed", deadline=None, suppress_health_check=[hypothesis.HealthCheck.too_slow])
 hypothesis.settings.load_profile("untimed")

@@ -2,6 +2,13 @@
 
 import asyncio
 from collections.abc import Awaitable, Callable
+from contextlib import suppress
+from typing import TypeVar
+
+from dockyard.local.waiting import wait_until
+from libs.runtime.clock import SystemClock
+
+T = TypeVar("T")
 
 EVERY_SECONDS = 0.01
 # What takes longer hangs: no machine is so busy that anything a test waits for needs it.
@@ -15,3 +22,19 @@ async def until(
     async with asyncio.timeout(seconds):
         while not await found():  # noqa: ASYNC110  (nobody here could set an event)
             await asyncio.sleep(every_seconds)
+
+
+def eventually(check: Callable[[], T]) -> T:
+    """Run `check` until its assertions hold, and return its result. After `HANGS_SECONDS`, raise its last failure.
+
+    Use it for state that another process writes in the background, such as spans, logs and read models. The assertions
+    are then the condition waited for, so the two cannot differ.
+    """
+    results: list[T] = []
+
+    def holds() -> bool:
+        with suppress(AssertionError):
+            results.append(check())
+        return bool(results)
+
+    return results[0] if wait_until(holds, SystemClock(), HANGS_SECONDS) else check()

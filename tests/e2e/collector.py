@@ -1,45 +1,36 @@
-"""What services tell of their traces, taken by the workbench's own receiver, and waited for until a trace is whole."""
+"""An OTLP collector for tests, built on the receiver of `dockyard up`."""
 
 import tempfile
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass
 from pathlib import Path
 
-from dockyard.local.waiting import wait_until
 from dockyard.traces.receiver import receiving
 from dockyard.traces.spans import Span
 from dockyard.traces.store import Requests
 from dockyard.traces.trace import load
-from libs.runtime.clock import SystemClock
-
-# On a busy machine the last of five processes may be late.
-EXPORT_SECONDS = 45.0
 
 
 @dataclass(frozen=True, slots=True)
 class Collector:
-    """Every span that arrived."""
+    """The spans received so far.
+
+    Each process exports on its own timer, so a span of one process implies nothing about those of another. Make all
+    assertions on a trace inside `tests.waiting.eventually`.
+    """
 
     endpoint: str
     requests: Requests
 
-    def trace(self, trace_id: str, *, until: Callable[[list[Span]], bool]) -> list[Span]:
-        """Return a trace's spans, parents first, once `until` accepts them or the exporters have had their time."""
-
-        found: list[Span] = []
-
-        def arrived() -> bool:
-            found[:] = [row.span for row in load(self.requests, trace_id).rows]
-            return until(found)
-
-        wait_until(arrived, SystemClock(), EXPORT_SECONDS)
-        return found
+    def spans(self, trace_id: str) -> list[Span]:
+        """Return the spans of a trace that have arrived, parents first."""
+        return [row.span for row in load(self.requests, trace_id).rows]
 
 
 @contextmanager
 def collecting() -> Iterator[Collector]:
-    """A collector that listens until the block ends."""
+    """Run a collector until the block ends."""
     with tempfile.TemporaryDirectory(prefix="dockyard-traces-") as directory:
         requests = Requests(Path(directory))
         with receiving(requests) as endpoint:

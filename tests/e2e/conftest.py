@@ -11,9 +11,13 @@ from tests.conftest import StartPlatform
 from tests.e2e.collector import Collector, collecting
 from tests.e2e.shop import Shop
 
-# Reads give up after a second or less by default, which a busy machine can exceed.
-LONG_READ_TIMEOUTS = {
-    "order": {"DOCKYARD_ORDER_TRAIL_TIMEOUT_SECONDS": "30", "DOCKYARD_ORDER_READ_YOUR_WRITES_TIMEOUT_SECONDS": "30"}
+# A busy machine can exceed the defaults: a second or less for reads, 30 s for a choreography across a restart.
+LONG_TIMEOUTS = {
+    "order": {
+        "DOCKYARD_ORDER_TRAIL_TIMEOUT_SECONDS": "30",
+        "DOCKYARD_ORDER_READ_YOUR_WRITES_TIMEOUT_SECONDS": "30",
+        "DOCKYARD_ORDER_CHOREOGRAPHY_DEADLINE_SECONDS": "120",
+    },
 }
 
 
@@ -25,7 +29,7 @@ def collector() -> Iterator[Collector]:
 
 @pytest.fixture(scope="package")
 def platform(start_platform: StartPlatform, collector: Collector) -> Iterator[Platform]:
-    with start_platform(Options(otlp_endpoint=collector.endpoint, environ=LONG_READ_TIMEOUTS)) as platform:
+    with start_platform(Options(otlp_endpoint=collector.endpoint, environ=LONG_TIMEOUTS)) as platform:
         yield platform
 
 

@@ -45,7 +45,7 @@ class Shop:
 
     def _prices_known(self) -> bool:
         order = self.place(lines=dict.fromkeys(PRODUCTS, 1), ship_to=ANTARCTICA).json()
-        return bool(order["reason"] != "unknown-product")
+        return bool(order.get("reason") == "zone-not-served")
 
     def close(self) -> None:
         self.client.close()

@@ -11,6 +11,7 @@ from typing import Any
 import pytest
 
 from tests.e2e.shop import Shop, fresh_key
+from tests.waiting import eventually
 
 GENERATOR = Path(sys.prefix, "generator/bin/openapi-python-client")
 pytestmark = [
@@ -77,8 +78,13 @@ def test_an_order_is_placed_read_listed_and_cancelled(shop: Shop, clients: dict[
     shop.eventually(placed.order_id, "confirmed")
     status, read = order.call("orders", "get_order", order_id=placed.order_id)
     assert (status, read.order_id, read.placed_at) == (200, placed.order_id, placed.placed_at)
-    _, page = order.call("orders", "list_orders", customer="generated")
-    assert [one.order_id for one in page.orders] == [placed.order_id]
+
+    # A single order is read from its events while the read model lags. A list is not.
+    def is_listed() -> None:
+        _, page = order.call("orders", "list_orders", customer="generated")
+        assert [one.order_id for one in page.orders] == [placed.order_id]
+
+    eventually(is_listed)
 
     status, cancelled = order.write("orders", "cancel_order", order_id=placed.order_id, prefer="wait=20")
     assert (status, cancelled.status.value) == (200, "cancelled")

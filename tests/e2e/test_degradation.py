@@ -13,7 +13,7 @@ from dockyard_contracts.order.v1 import products_pb2, products_pb2_grpc
 from libs.runtime.clock import SystemClock
 from tests.conftest import StartPlatform
 from tests.e2e.conftest import opened
-from tests.e2e.shop import PRODUCTS, Shop
+from tests.e2e.shop import Shop
 from tests.waiting import HANGS_SECONDS, until
 
 
@@ -23,11 +23,11 @@ def own(start_platform: StartPlatform) -> Iterator[Shop]:
         yield shop
 
 
-async def copied(shop: Shop) -> None:
-    """Returns when the order service has copied what is available."""
+async def copied(shop: Shop, lamps: int) -> None:
+    """Wait until the order service has copied this stock of lamps. An earlier copy may show an order in flight."""
     connection = await asyncpg.connect(shop.platform.database_urls["order"])
-    known = "SELECT count(*) = $1 FROM catalogue WHERE available IS NOT NULL"
-    await until(lambda: connection.fetchval(known, len(PRODUCTS)))
+    known = "SELECT available = $1 FROM catalogue WHERE sku = 'lamp'"
+    await until(lambda: connection.fetchval(known, lamps))
     await connection.close()
 
 
@@ -48,10 +48,13 @@ async def asked_over_grpc(shop: Shop) -> products_pb2.GetProductResponse:
 
 @pytest.mark.parametrize("how", ["silent", "gone"])
 async def test_without_inventory_products_are_shown_and_not_reserved(own: Shop, how: str) -> None:
-    await copied(own)
+    async def is_fresh_over_grpc() -> bool:
+        return not (await asked_over_grpc(own)).stale
+
     available = own.get("inventory", "/v1/products/lamp").json()["on_hand"]
+    await copied(own, available)
     assert wait_until(lambda: shown(own) == (available, False, False), SystemClock(), HANGS_SECONDS)
-    assert not (await asked_over_grpc(own)).stale
+    await until(is_fresh_over_grpc)
 
     waiting = {}
     if how == "gone":

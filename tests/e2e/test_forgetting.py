@@ -14,7 +14,7 @@ from libs.runtime.clock import SystemClock
 from libs.runtime.purge import DAY_SECONDS
 from libs.topology import SERVICES, TALKING
 from tests.conftest import StartPlatform
-from tests.e2e.conftest import opened
+from tests.e2e.conftest import LONG_TIMEOUTS, opened
 from tests.e2e.shop import Shop
 from tests.integration.participant.insides import rows
 from tests.waiting import HANGS_SECONDS, until
@@ -38,6 +38,7 @@ def forgetful(start_platform: StartPlatform) -> Iterator[Shop]:
         for one in SERVICES
         if one.name in TALKING
     }
+    environ["order"] |= LONG_TIMEOUTS["order"]
     # Two of each at the same rows.
     replicas = {"order": 2, "payment": 2}
     with start_platform(Options(environ=environ, replicas=replicas)) as platform, opened(platform) as shop:

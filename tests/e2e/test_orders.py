@@ -9,7 +9,7 @@ import pytest
 from dockyard.local.waiting import wait_until
 from libs.runtime.clock import SystemClock
 from tests.e2e.shop import ANTARCTICA, Shop, fresh_key
-from tests.waiting import HANGS_SECONDS
+from tests.waiting import HANGS_SECONDS, eventually
 
 PROBLEM = "application/problem+json"
 
@@ -151,11 +151,14 @@ def test_a_customers_orders_come_in_pages_newest_first(shop: Shop) -> None:
 
 def test_the_timeline_tells_what_each_service_did(shop: Shop) -> None:
     order = shop.place(ship_to=ANTARCTICA).json()
-    timeline = shop.get("order", f"/v1/orders/{order['order_id']}/timeline").json()
-    told = [(entry["service"], entry["what"]) for entry in timeline["entries"]]
-    assert ("shipping", "book-shipment refused: zone-not-served") in told
-    assert timeline["state"] == "undone"
-    assert timeline["waits_for"] == ""
+
+    def is_complete() -> None:
+        timeline = shop.get("order", f"/v1/orders/{order['order_id']}/timeline").json()
+        entries = [(entry["service"], entry["what"]) for entry in timeline["entries"]]
+        assert ("shipping", "book-shipment refused: zone-not-served") in entries
+        assert (timeline["state"], timeline["waits_for"]) == ("undone", "")
+
+    eventually(is_complete)
 
 
 def test_a_confirmed_order_can_be_cancelled_and_everything_is_given_back(shop: Shop) -> None:
@@ -171,9 +174,7 @@ def test_a_confirmed_order_can_be_cancelled_and_everything_is_given_back(shop: S
 def test_a_parcel_leaves_once_its_order_is_confirmed_and_then_nothing_can_be_cancelled(shop: Shop) -> None:
     order = shop.place().json()
     path = f"/v1/orders/{order['order_id']}"
-    shipment_id = shop.get("order", f"{path}/timeline").json()["entries"]
-    shipment = next(entry["detail"] for entry in shipment_id if entry["what"] == "book-shipment done")
-    shipment_id = dict(part.split("=") for part in shipment.split())["shipment_id"]
+    shipment_id = shop.get("shipping", f"/v1/transactions/{order['order_id']}/shipment").json()["shipment_id"]
 
     def released() -> bool:
         return bool(shop.get("shipping", f"/v1/shipments/{shipment_id}").json()["status"] == "released")

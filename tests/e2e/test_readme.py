@@ -11,10 +11,9 @@ from pathlib import Path
 
 import pytest
 
-from dockyard.local.waiting import wait_until
 from libs.runtime.clock import Ids, SystemClock
 from tests.conftest import own_offset
-from tests.waiting import HANGS_SECONDS
+from tests.waiting import eventually
 
 ROOT = Path(__file__).parents[2]
 BLOCK = re.compile(r"^```sh\n(?P<commands>.*?)^```\n(\n```text\n(?P<output>.*?)^```$)?", re.MULTILINE | re.DOTALL)
@@ -27,6 +26,13 @@ COMMAND_TIMEOUT_SECONDS = 300
 DEPLOYMENT_PROGRAMS = ("docker", "kubectl")
 # Spans and log lines arrive in the background, so the output of these commands grows for a while.
 EVENTUALLY_COMPLETE = ("dockyard trace", "dockyard logs", "dockyard order show")
+# A busy machine can exceed the documented waits for an order.
+LONGER_WAITS = {
+    "order place": "order place --wait 60",
+    "order cancel": "order cancel --wait 60",
+    "wait=10": "wait=60",
+    '"wait_seconds": 10': '"wait_seconds": 25',
+}
 SHORTER_COMMANDS = {"make demo": "make demo ARGS='--orders 60'", "bench --seconds 5": "bench --seconds 1"}
 
 # What each command in the README's table of patterns must print. For `order place`, this includes the order's trace.
@@ -92,20 +98,21 @@ class Shell:
 
     def check(self, commands: Sequence[str], expected: Sequence[str]) -> None:
         """Run the commands, and check that their output contains the expected lines."""
-        outputs = [self.run(command) for command in commands]
+        earlier = "".join(self.run(command) for command in commands[:-1])
 
-        def is_complete() -> bool:
-            outputs[-1] = self.run(commands[-1])
-            return not missing(expected, "".join(outputs))
+        def check_last() -> None:
+            output = earlier + self.run(commands[-1])
+            assert missing(expected, output) == [], "\n".join([*commands, output])
 
-        if missing(expected, "".join(outputs)) and commands[-1].startswith(EVENTUALLY_COMPLETE):
-            wait_until(is_complete, SystemClock(), HANGS_SECONDS)
-        assert missing(expected, "".join(outputs)) == [], "\n".join([*commands, *outputs])
+        if commands[-1].startswith(EVENTUALLY_COMPLETE):
+            eventually(check_last)
+        else:
+            check_last()
 
     def _adapt(self, command: str) -> str:
         command = ADDRESS.sub(lambda match: f"127.0.0.1:{int(match['port']) + self._port_offset}", command)
         replacements = {"dockyard up": f"dockyard up --port-offset {self._port_offset}", "ORDER_ID": self.order_id}
-        for documented, actual in (replacements | SHORTER_COMMANDS).items():
+        for documented, actual in (replacements | LONGER_WAITS | SHORTER_COMMANDS).items():
             command = command.replace(documented, actual)
         return command
 

@@ -2,6 +2,7 @@
 
 import signal
 from collections.abc import Iterator
+from functools import partial
 
 import pytest
 
@@ -14,7 +15,7 @@ from services.order.saga import CHECKOUTS
 from tests.conftest import StartPlatform
 from tests.e2e.conftest import opened
 from tests.e2e.shop import Shop, fresh_key
-from tests.waiting import HANGS_SECONDS
+from tests.waiting import HANGS_SECONDS, eventually
 
 CLOCK = SystemClock()
 STYLES = (*CHECKOUTS, "choreographed")
@@ -53,6 +54,11 @@ def test_a_running_order_hears_of_its_cancellation_whoever_was_told(crowd: Shop)
     crowd.eventually(order_id, "cancelled")
 
 
+def confirms_an_order(shop: Shop, process: str, key: str) -> None:
+    response = shop.post(process, "/v1/orders", shop.body(), key=key, prefer="wait=20")
+    assert response.json()["status"] == "confirmed", response.text
+
+
 def test_others_go_on_with_the_orders_of_a_process_that_stands_still_and_it_changes_nothing(crowd: Shop) -> None:
     for process, elsewhere in ELSEWHERE.items():
         # Its card takes a second and a half.
@@ -66,8 +72,8 @@ def test_others_go_on_with_the_orders_of_a_process_that_stands_still_and_it_chan
             assert wait_until(is_confirmed, CLOCK, HANGS_SECONDS)
         finally:
             crowd.platform.kill(process, signal.SIGCONT)
-        placed = crowd.post(process, "/v1/orders", crowd.body(), prefer="wait=20").json()
-        assert placed["status"] == "confirmed", "it is one of them again"
+        # The process may have to replace connections that timed out, and its lease, before it accepts an order.
+        eventually(partial(confirms_an_order, crowd, process, fresh_key()))
 
 
 async def test_nothing_is_wrong_afterwards(crowd: Shop) -> None:

@@ -2,7 +2,9 @@
 
 import asyncio
 import signal
+from collections import Counter
 from collections.abc import Iterator
+from functools import partial
 
 import httpx
 import pytest
@@ -13,7 +15,7 @@ from dockyard.local.platform import Platform
 from libs.runtime.clock import SystemClock
 from libs.topology import NAMES
 from tests.conftest import StartPlatform
-from tests.e2e.callers import calling
+from tests.e2e.callers import Tally, calling
 from tests.e2e.conftest import opened
 from tests.e2e.shop import Shop
 from tests.waiting import HANGS_SECONDS, until
@@ -48,14 +50,17 @@ async def test_who_waits_for_an_order_that_takes_long_is_answered_when_the_proce
     shop.close()
 
 
+async def every_caller_was_served(tally: Tally, before: Counter[str]) -> bool:
+    return bool(tally.failed) or before.keys() <= (tally.answered - before).keys()
+
+
 @pytest.mark.sweep
 async def test_a_rolling_restart_of_every_service_loses_no_request(renewed: Platform) -> None:
     async with calling(renewed.addresses) as tally:
         for name in NAMES:
-            before = tally.answered.copy()
             await asyncio.to_thread(renewed.renew, name)
+            await until(partial(every_caller_was_served, tally, tally.answered.copy()))
             assert not tally.failed, name
-            assert {caller for caller in tally.answered if name in caller} <= (tally.answered - before).keys()
     assert not tally.failed
     report = await audit_databases(renewed.database_urls, SystemClock(), HANGS_SECONDS, print)
     assert (report.settled, report.violations) == (True, ())

@@ -2,7 +2,8 @@
 
 import json
 import secrets
-from collections.abc import Iterable
+import signal
+from collections.abc import Iterable, Set
 from pathlib import Path
 
 import grpc
@@ -15,11 +16,13 @@ from dockyard.traces.trace import find
 from dockyard_contracts.kernel.v1 import kernel_pb2
 from dockyard_contracts.order.v1 import order_pb2, order_pb2_grpc
 from libs.telemetry import names
+from libs.topology import NAMES
 from tests.conftest import StartPlatform
 from tests.e2e.collector import Collector, collecting
 from tests.e2e.conftest import opened
 from tests.e2e.shop import ANTARCTICA, HARBOUR, Shop
 from tests.integration.local.test_commands import dockyard
+from tests.waiting import eventually
 
 CALLER = "00f067aa0ba902b7"
 STATE = "rojo=00f067aa0ba902b7"
@@ -88,16 +91,24 @@ def paths(spans: Iterable[Span]) -> set[str]:
     return set(map(path, by_id.values()))
 
 
-def trace_with(collector: Collector, trace_id: str, wanted: Iterable[str], root: str = ROOT) -> list[Span]:
-    """Wait until the trace is connected and has these paths below its root, and return its spans."""
+def trace_with(
+    collector: Collector, trace_id: str, wanted: Iterable[str], root: str = ROOT, failed: Set[str] = frozenset()
+) -> list[Span]:
+    """Wait until the trace is connected, has these paths below its root and exactly these failed spans.
+
+    Returns:
+        The spans that have arrived. Only the wanted and the failed spans, and their ancestors, are sure to be there.
+    """
     expected = {f"{root} > {path}" for path in wanted}
 
-    def is_complete(spans: list[Span]) -> bool:
-        return expected <= paths(spans) and all(path.startswith(root) for path in paths(spans))
+    def complete() -> list[Span]:
+        spans = collector.spans(trace_id)
+        assert expected <= paths(spans)
+        assert [path for path in paths(spans) if not path.startswith(root)] == []
+        assert {label(span) for span in spans if span.failure} == failed
+        return spans
 
-    spans = collector.trace(trace_id, until=is_complete)
-    assert is_complete(spans), "\n".join(sorted(paths(spans)))
-    return spans
+    return eventually(complete)
 
 
 def place(shop: Shop, mode: str, card: str = "tok_ok", ship_to: dict[str, str] = HARBOUR) -> tuple[str, str]:
@@ -120,7 +131,6 @@ def test_a_confirmed_order_is_one_trace_without_errors(mode: str, shop: Shop, co
         order_id,
         mode,
     )
-    assert [label(span) for span in (root, *others) if span.failure] == []
     kinds = {(span.name.split()[0], span.kind) for span in others if span.name.startswith(("publish", "process"))}
     assert kinds <= {("publish", "producer"), ("process", "consumer")}
     if mode != "choreographed":
@@ -133,8 +143,7 @@ def test_a_rejected_order_marks_the_failed_step_and_shows_compensation(
 ) -> None:
     failed, compensation = COMPENSATED[mode]
     trace_id, _ = place(shop, mode, ship_to=ANTARCTICA)
-    spans = trace_with(collector, trace_id, [compensation])
-    assert {label(span) for span in spans if span.failure} == failed
+    trace_with(collector, trace_id, [compensation], failed=failed)
 
 
 @pytest.mark.parametrize("card", ["tok_flaky", "tok_lost_response"])
@@ -142,15 +151,18 @@ def test_an_order_that_succeeds_after_retries_has_events_and_no_error(
     card: str, shop: Shop, collector: Collector
 ) -> None:
     trace_id, _ = place(shop, "orchestrated", card)
-    spans = trace_with(collector, trace_id, CONFIRMED["orchestrated"])
-    assert [label(span) for span in spans if span.failure] == []
-    assert names.RETRY in {event for span in spans for event in span.events}
+
+    def has_retry() -> None:
+        assert names.RETRY in {event for span in collector.spans(trace_id) for event in span.events}
+
+    eventually(has_retry)
+    trace_with(collector, trace_id, CONFIRMED["orchestrated"])
 
 
 def test_an_order_that_is_rejected_before_its_checkout_marks_the_request(shop: Shop, collector: Collector) -> None:
     trace_id = secrets.token_hex(16)
     shop.place(lines={"no-such-product": 1}, traceparent=f"00-{trace_id}-{CALLER}-01")
-    root = trace_with(collector, trace_id, ["order: project OrderRejected"])[0]
+    root = trace_with(collector, trace_id, ["order: project OrderRejected"], failed={ROOT})[0]
     assert (root.failure, root.events) == ("unknown-product", (names.REJECTED,))
 
 
@@ -186,17 +198,24 @@ def test_the_cli_names_the_trace_when_spans_go_to_another_collector(
 def test_an_order_keeps_its_trace_when_the_order_service_is_killed(
     mode: str, shop: Shop, collector: Collector, platform: Platform
 ) -> None:
-    placed = shop.place(card="tok_slow", coordination=mode, wait=0)
-    assert placed.status_code == 202, placed.text
+    # Unexported spans die with the process. The paused provider leaves work, and so spans, for the next process.
+    platform.kill("psp", signal.SIGSTOP)
+    try:
+        placed = shop.place(coordination=mode, wait=0)
+        assert placed.status_code == 202, placed.text
+        killed = platform.kill("order")
+    finally:
+        platform.kill("psp", signal.SIGCONT)
     order_id = placed.json()["order_id"]
-    killed = platform.kill("order")
     platform.wait_ready("order", not_pid=killed)
     shop.eventually(order_id, "confirmed")
     trace_id = shop.get("order", f"/v1/orders/{order_id}/timeline").json()["trace_id"]
-    services = {"order", "inventory", "payment", "shipping", "psp"}
-    spans = collector.trace(trace_id, until=lambda found: {span.service for span in found} == services)
-    assert {span.service for span in spans} == services
-    assert [trace.trace_id for trace in find(collector.requests, order_id)] == [trace_id]
+
+    def is_one_trace() -> None:
+        assert {span.service for span in collector.spans(trace_id)} == set(NAMES)
+        assert [trace.trace_id for trace in find(collector.requests, order_id)] == [trace_id]
+
+    eventually(is_one_trace)
 
 
 def test_application_spans_join_the_order_and_only_requests_start_traces(start_platform: StartPlatform) -> None:

@@ -87,7 +87,7 @@ def overheard(redis_url: str) -> Iterator[list[str]]:
     end, heard = secrets.token_hex(8), list[str]()
 
     def listen() -> None:
-        with Redis.from_url(redis_url) as listener, listener.monitor() as monitor:
+        with Redis.from_url(redis_url, socket_timeout=None) as listener, listener.monitor() as monitor:
             listening.set()
             for told in monitor.listen():
                 command = str(told["command"])

@@ -31,4 +31,6 @@ def test_calls_in_a_row_break_the_contract_when_something_goes_wrong(
 
 @pytest.mark.parametrize("case", NAIVE_KEEPS, ids=_named)
 def test_calls_in_a_row_will_do_as_long_as_nothing_goes_wrong(case: Case, trial: Trial) -> None:
+    # Earlier tests restart services. A naive order never retries, so first wait until every participant is reachable.
+    trial.ending(trial.wanted("orchestrated"))
     case(trial, NAIVE)

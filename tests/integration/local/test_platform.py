@@ -27,7 +27,7 @@ from dockyard.local.status import take
 from dockyard.local.waiting import wait_until
 from libs.kernel.errors import NotFound
 from libs.runtime.clock import SystemClock
-from libs.runtime.processes import Identity, identify, is_alive
+from libs.runtime.processes import Identity, identify, is_alive, is_stopped
 from libs.topology import NAMES
 from tests.conftest import StartPlatform, own_offset
 from tests.databases import Administrator
@@ -159,8 +159,12 @@ def test_a_service_that_hangs_is_never_called_ready(whole: Platform) -> None:
 
 def test_a_server_that_is_stopped_is_never_called_ready(own: Platform) -> None:
     own.up(PSP_ONLY)
+    redis = own.running("redis").process
+    assert redis is not None
     own.kill("redis", signal.SIGSTOP)
     try:
+        # A signal takes effect only when its process is next scheduled.
+        assert wait_until(lambda: is_stopped(redis), CLOCK, HANGS_SECONDS)
         phases = {one.name: one.phase for one in take(own, CLOCK).processes}
     finally:
         own.kill("redis", signal.SIGCONT)

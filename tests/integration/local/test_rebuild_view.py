@@ -4,6 +4,7 @@ import asyncio
 import json
 from collections.abc import AsyncIterator
 
+import asyncpg
 import grpc
 import httpx
 import pytest_asyncio
@@ -65,12 +66,15 @@ async def test_one_command_rebuilds_the_view_and_says_how_far_it_got(
 
 
 async def test_who_comes_second_is_told_and_ends_with_1(orders: RunningOrders, entrance: httpx.AsyncClient) -> None:
-    async with orders.database.transaction() as reader:
-        await reader.run("BEGIN")
-        await reader.run("LOCK TABLE order_view IN ACCESS SHARE MODE")
+    # Not a pooled connection, which PostgreSQL closes after a few idle seconds in a transaction.
+    reader = await asyncpg.connect(orders.url)
+    try:
+        await reader.execute("BEGIN; LOCK TABLE order_view IN ACCESS SHARE MODE")
         first = await entrance.post("/v1/views/orders/rebuild", headers={"Idempotency-Key": "first"})
         assert first.json() == {"is_done": False, "position": 1, "newest": 1, "streams_aside": 0}
         code, _, complaint = await run(entrance, "--json")
+    finally:
+        await reader.close()
     assert (code, json.loads(complaint)["error"]["code"]) == (1, "rebuild-running")
 
 

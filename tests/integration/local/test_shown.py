@@ -23,6 +23,7 @@ from dockyard.local.options import Options
 from dockyard.local.platform import Platform
 from tests.conftest import StartPlatform
 from tests.integration.local.test_commands import DOCKYARD, environ
+from tests.waiting import eventually
 
 PIPE = 0
 WIDTHS = (60, 80, 200, PIPE)
@@ -95,16 +96,32 @@ def shop(start_platform: StartPlatform) -> Iterator[Shop]:
         shop = Shop(platform, {})
         assert shop.run("product add lamp --price 49.99 --stock 10").code == 0
         assert shop.run("carrier add gull-post DE=100").code == 0
-        order_id = json.loads(shop.run("order place lamp=2 --json").out)["order_id"]
+        order_id = json.loads(shop.run("order place lamp=2 --wait 60 --json").out)["order_id"]
         trace_id = json.loads(shop.run(f"order show {order_id} --json").out)["timeline"]["trace_id"]
         platform.stop("payment")
         assert shop.run(f"order cancel {order_id} --wait 0", PIPE, "--reason", HOSTILE).code == 4
-        cancellation = json.loads(shop.run("tx list --json").out)["transactions"][0]["transaction_id"]
+        cancellation = eventually(lambda: stalled_cancellation(shop, order_id))
         words = ("--by", "olga", "--why", HOSTILE)
         assert shop.run(f"tx compensate {cancellation}", PIPE, *words).code == 1
         grpc = f"127.0.0.1:{platform.addresses['inventory'].grpc_port}"
         ids = {"order": order_id, "trace": trace_id, "tx": cancellation, "home": str(platform.home.path), "grpc": grpc}
-        yield Shop(platform, ids)
+        shop = Shop(platform, ids)
+        eventually(lambda: shows_background_results(shop))
+        yield shop
+
+
+def stalled_cancellation(shop: Shop, order_id: str) -> str:
+    """Assert that the only unfinished transaction is the order's cancellation, at its refund. Return its id."""
+    transactions = json.loads(shop.run("tx list --json").out)["transactions"]
+    assert [order_id in one["transaction_id"] and "refund" in one["waits_for"] for one in transactions] == [True]
+    return str(transactions[0]["transaction_id"])
+
+
+def shows_background_results(shop: Shop) -> None:
+    """Assert that the read model, the stored spans and the logs have what the tests look for."""
+    for command in ("order list", "trace {order}", "logs {order}"):
+        output = shop.run(command).out
+        assert [one for one in COMMANDS[command] if one.format(**shop.ids) not in output] == []
 
 
 # A command, and what of it must be whole in its output.

@@ -14,6 +14,7 @@ from dockyard.traces.spans import read
 from dockyard.traces.store import Requests
 from libs.telemetry.provider import TracingConfigError, create_tracer_provider
 from libs.topology import HOST
+from tests.waiting import HANGS_SECONDS
 
 Export = Callable[..., list[ExportTraceServiceRequest]]
 
@@ -22,6 +23,7 @@ Export = Callable[..., list[ExportTraceServiceRequest]]
 def without_otel_variables(monkeypatch: pytest.MonkeyPatch) -> None:
     for name in [name for name in os.environ if name.startswith("OTEL_")]:
         monkeypatch.delenv(name)
+    monkeypatch.setenv("OTEL_EXPORTER_OTLP_TIMEOUT", str(HANGS_SECONDS))
 
 
 @pytest.fixture
