@@ -238,13 +238,16 @@ def test_a_role_that_is_not_its_databases_is_told(directory: Path, role: str, sa
         asyncio.run(Secrets(directory).create_databases())
 
 
-def test_a_broker_whose_url_asks_for_what_nobody_knows_is_told() -> None:
-    with pytest.raises(EnvironmentProblem, match="unexpected keyword argument 'colour'"):
-        asyncio.run(check_redis("redis://127.0.0.1:1/0?colour=blue"))
+def test_an_unknown_option_in_the_redis_url_is_named() -> None:
+    with pytest.raises(EnvironmentProblem, match="has the option colour"):
+        asyncio.run(check_redis("redis://127.0.0.1:1/0?colour=blue", "test"))
 
 
 def test_a_servers_password_that_breaks_its_url_is_not_shown() -> None:
-    for refused in (provide("postgresql://me:hunter2/x@db/postgres", []), check_redis("redis://:hunter2/x@redis/0")):
+    for refused in (
+        provide("postgresql://me:hunter2/x@db/postgres", []),
+        check_redis("redis://:hunter2/x@redis/0", "test"),
+    ):
         with pytest.raises(EnvironmentProblem, match="%2F") as raised:
             asyncio.run(refused)
         assert "hunter2" not in str(raised.value)

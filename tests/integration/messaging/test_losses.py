@@ -224,7 +224,7 @@ async def test_chaos_ends_with_each_effect_once_and_in_order(seed: int, post: Po
 
 
 async def _lose_something(redis: Redis, chance: Random) -> None:
-    keys = sorted(await redis.keys("dockyard*"))
+    keys = sorted(await redis.keys())
     key = chance.choice(keys) if keys else b"none"
     match chance.randrange(4):
         case 0:
