@@ -11,7 +11,7 @@ from pydantic import BaseModel, ConfigDict, StringConstraints
 from libs.kernel.errors import Invalid
 from libs.kernel.fields import FIELDS
 
-# No object of ours has more fields than this, by far. Each one too many would cost an error of its own.
+# Far more fields than any request has. Each unknown field would cost a validation error.
 KEYS_MAX = 32
 # 1,000 products with their prices have 2,001.
 OBJECTS_MAX = 2_500
@@ -23,7 +23,7 @@ UNREADABLE = "body-unreadable"
 
 
 class Body(BaseModel):
-    """A request's body, or a part of it: no field that we do not know, no text for a number."""
+    """A request body, or a part of one. Rejects unknown fields and does not convert strings to numbers."""
 
     model_config = ConfigDict(extra="forbid", strict=True)
 
@@ -56,7 +56,7 @@ PageToken = Annotated[str, optional("page_token")]
 
 
 def read_json(body: bytes) -> Any:
-    """The value that the body says. Raises Invalid for what RFC 8259 leaves to chance as well."""
+    """Parse a JSON body. Raises Invalid if it is malformed, too complex, or ambiguous under RFC 8259."""
     try:
         return json.loads(
             body.decode(), object_pairs_hook=_Objects().add, parse_constant=_constant, parse_float=_number

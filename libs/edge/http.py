@@ -1,4 +1,4 @@
-"""The HTTP entrance every service shares: traces, metrics, limits, problems, idempotency keys, page tokens."""
+"""The FastAPI application that every service shares: tracing, metrics, problem details and idempotency keys."""
 
 import hashlib
 import os
@@ -82,7 +82,7 @@ def create_app(
 
 
 def create_admin_app(service: str, ready: Sequence[Ready] = (), routers: Iterable[APIRouter] = ()) -> FastAPI:
-    """The one for its operators and for who watches it, behind the same entrance on another port."""
+    """Create a service's admin application, which also serves `/metrics`."""
     links = {**LINKS, "metrics": ("/metrics", "for Prometheus")}
     about = f"What operators see of {service} and do there."
     return _application(service, about, links, [*routers, _health(ready), _metrics()], Priority.CRITICAL)
@@ -158,7 +158,7 @@ def _metrics() -> APIRouter:
 
 
 class _Entrance:
-    """Around every request: its metrics, and the last answer to whatever went wrong."""
+    """ASGI middleware that sets the request context, records metrics and turns unhandled errors into 500."""
 
     def __init__(self, app: ASGIApp, priority: Priority) -> None:
         self._app = app
@@ -172,11 +172,11 @@ class _Entrance:
         request = _request_of(scope, self._priority, began)
         with use_context(unsampled_trace()) if _is_probe(scope) else nullcontext(), serving(request):
             status = await self._serve(scope, receive, send)
-        # Whatever we said then, nobody heard it.
+        # A request that fails because its client disconnected is not a server error.
         _count(scope, CLIENT_LEFT if request.caller.has_left and status >= 500 else status, began)
 
     async def _serve(self, scope: Scope, receive: Receive, send: Send) -> int:
-        """The status that went out."""
+        """Run the application and return the status of its response."""
         status = 0
 
         async def watched_send(message: Message) -> None:
@@ -199,9 +199,9 @@ class _Entrance:
 
 
 def _request_of(scope: Scope, priority: Priority, now: float) -> RequestContext:
-    """What the caller says of the request: that it matters less than others, and how long a read is waited for.
+    """Build the request context from the `Priority` and `Prefer: wait` headers.
 
-    What is to be done has no deadline: it is taken, and done however long that takes.
+    Only reads get a deadline. An accepted write is completed however long it takes.
     """
     extensions = scope.get("extensions")
     ordinary: RequestContext = extensions.get(REQUEST, NOBODY) if extensions else NOBODY
