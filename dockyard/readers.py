@@ -3,10 +3,9 @@
 from collections.abc import Sequence
 from dataclasses import dataclass, field
 
-import asyncpg
-
-from dockyard.local.databases import CONNECT_SECONDS, administering, make_role
+from dockyard.local.databases import administering, make_role
 from libs.runtime.migrate import ADVISORY_LOCK
+from libs.runtime.postgres import connect
 
 # What the owner lets a reader do, in one transaction in which nobody migrates: every table is there before, or made
 # after, and both can be read.
@@ -32,7 +31,7 @@ async def let_read(admin_url: str, readers: Sequence[Reader], correct: str) -> N
         for name, password in {one.name: one.password for one in readers}.items():
             await make_role(connection, name, password)
     for one in readers:
-        owner = await asyncpg.connect(one.owner_url, timeout=CONNECT_SECONDS)
+        owner = await connect(one.owner_url)
         try:
             async with owner.transaction():
                 await owner.execute("SELECT pg_advisory_xact_lock($1)", ADVISORY_LOCK)

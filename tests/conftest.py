@@ -120,6 +120,7 @@ SKIPS = frozenset(
         "Go is not installed",
         "conda is not installed",
         "etcd is not installed",
+        "PgBouncer is not installed",
         "Prometheus is not installed",
         "needs root",
         "no Docker engine",

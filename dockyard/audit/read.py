@@ -34,11 +34,11 @@ from dockyard.audit.records import (
 )
 from dockyard.audit.tables import Rows, Table
 from libs.kernel.errors import Unavailable
+from libs.runtime.postgres import connect
 from libs.topology import NAMES, TALKING
 
 Connection: TypeAlias = "asyncpg.Connection[asyncpg.Record]"
 
-CONNECT_SECONDS = 10.0
 # The server sorts a ledger of a million payments well within this.
 STATEMENT_SECONDS = 120.0
 
@@ -205,7 +205,7 @@ async def _fill(service: str, database: Connection, tables: list[Rows]) -> None:
 async def _snapshot(service: str, url: str) -> AsyncIterator[Connection]:
     """One transaction that sees the database as it is at its first query."""
     with _telling(service):
-        connection = await asyncpg.connect(url, timeout=CONNECT_SECONDS, command_timeout=STATEMENT_SECONDS)
+        connection = await connect(url, command_timeout=STATEMENT_SECONDS)
     try:
         with _telling(service):
             await connection.transaction(isolation="repeatable_read", readonly=True).start()

@@ -11,15 +11,14 @@ from pathlib import Path
 from types import TracebackType
 from typing import Any, Self
 
-import asyncpg
-
 from dockyard.load.cpu import tree_seconds
 from dockyard.load.measure import Target
 from dockyard.load.metrics import read_metrics, total
+from libs.runtime.postgres import connect
 from libs.runtime.redis_client import open_redis
 from libs.telemetry import names
 
-CONNECT_SECONDS = 10.0
+STATEMENT_SECONDS = 10.0
 NET_DEV = Path("/proc/net/dev")
 LOAD = "load"
 # Nobody else's calls: the health checks of the platform itself are not an order's.
@@ -74,7 +73,7 @@ class Meter:
 
     async def __aenter__(self) -> Self:
         url = self._target.database_urls["order"]
-        self._database = await asyncpg.connect(url, timeout=CONNECT_SECONDS, command_timeout=CONNECT_SECONDS)
+        self._database = await connect(url, command_timeout=STATEMENT_SECONDS)
         return self
 
     async def __aexit__(

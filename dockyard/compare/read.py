@@ -10,9 +10,9 @@ import asyncpg
 
 from dockyard.compare.intervals import Effect, Life
 from libs.kernel.errors import Unavailable
+from libs.runtime.postgres import connect
 from libs.topology import PARTICIPANTS
 
-CONNECT_SECONDS = 10.0
 # Some hundred thousand rows are read in well under this.
 STATEMENT_SECONDS = 120.0
 
@@ -107,7 +107,7 @@ def statement(refused: Collection[str], rows: list[tuple[str, str, int]]) -> Sta
 
 async def _rows(service: str, urls: Mapping[str, str], query: str, *values: Any) -> list[tuple[Any, ...]]:
     try:
-        connection = await asyncpg.connect(urls[service], timeout=CONNECT_SECONDS, command_timeout=STATEMENT_SECONDS)
+        connection = await connect(urls[service], command_timeout=STATEMENT_SECONDS)
         try:
             return [tuple(row) for row in await connection.fetch(query, *values)]
         finally:

@@ -11,8 +11,6 @@ from functools import partial
 from itertools import islice
 from pathlib import Path
 
-import asyncpg
-
 from dockyard.audit.evidence import Violation
 from dockyard.audit.run import audit_databases
 from dockyard.compare.code import lines_of
@@ -30,6 +28,7 @@ from dockyard.load.seed import seed
 from dockyard.local.platform import Platform
 from libs.kernel.errors import NotFound
 from libs.runtime.clock import Clock, Ids
+from libs.runtime.postgres import connect
 
 IDLE_SECONDS = 3.0
 SETTLE_SECONDS = 60.0
@@ -191,7 +190,7 @@ class Comparing:
 
     async def _quiet(self) -> None:
         """Returns when no order moves any more: what a slice left for later is part of its cost."""
-        connection = await asyncpg.connect(self._target.database_urls["order"])
+        connection = await connect(self._target.database_urls["order"])
         try:
             listening = await connection.fetchval("SELECT to_regclass('choreographies') IS NOT NULL")
             until, still_since, last = self._clock.monotonic() + QUIET_SECONDS_MAX, self._clock.monotonic(), None

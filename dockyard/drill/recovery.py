@@ -2,7 +2,6 @@
 
 import asyncio
 
-import asyncpg
 import msgspec
 
 from dockyard.drill.drill import Drill
@@ -11,6 +10,7 @@ from dockyard.drill.report import AtLeast, AtMost, Run
 from dockyard.load.drive import SEEN
 from dockyard.load.http import Connection, post
 from libs.kernel.errors import InDoubt, Unavailable
+from libs.runtime.postgres import connect
 
 ORDERS = 10_000
 PLACING = 64
@@ -34,7 +34,7 @@ async def run(ground: Ground, seconds: float, *, protected: bool) -> Run:
     ground.tell(f"{AWAY} is stopped, and up to {ORDERS:,} orders are placed")
     await asyncio.to_thread(ground.platform.stop, AWAY)
     await _place(ground, seconds)
-    database = await asyncpg.connect(ground.platform.database_urls["order"])
+    database = await connect(ground.platform.database_urls["order"])
     try:
         killed_at = await database.fetchval("SELECT now()")
         under_way, _ = await database.fetchrow(LEFT, killed_at)

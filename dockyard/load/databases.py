@@ -1,4 +1,4 @@
-"""What orders ask of the databases: commits, statements and round trips, as the services' own metrics count them."""
+"""What orders ask of the databases: commits and statements, as the services' own metrics count them."""
 
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
@@ -12,6 +12,7 @@ from dockyard.load.http import Connection
 from dockyard.load.metrics import read_metrics, total
 from dockyard.load.orders import Drawn
 from libs.runtime.clock import Clock
+from libs.runtime.postgres import connect
 from libs.telemetry import names
 
 # Enough for a median.
@@ -29,21 +30,15 @@ ENDED = """
 
 @dataclass(frozen=True, slots=True)
 class DatabaseWork:
-    """What a service, or all of them, had of their databases: so far, or for each order or second.
-
-    `commits` wrote something and waited for the disk. `statements` are queries and writes; several that went as one are
-    one. `round_trips`: how often an answer was waited for, also to what begins and ends a transaction.
-    """
+    """Committed transactions and fixed statements of one service or of all: in total, per order or per second."""
 
     commits: float = 0.0
     statements: float = 0.0
-    round_trips: float = 0.0
 
     def __add__(self, other: "DatabaseWork") -> "DatabaseWork":
         return DatabaseWork(
             round(self.commits + other.commits, 2),
             round(self.statements + other.statements, 2),
-            round(self.round_trips + other.round_trips, 2),
         )
 
     def since(self, earlier: "DatabaseWork", by: float) -> "DatabaseWork":
@@ -51,7 +46,6 @@ class DatabaseWork:
         return DatabaseWork(
             round((self.commits - earlier.commits) / by, 2),
             round((self.statements - earlier.statements) / by, 2),
-            round((self.round_trips - earlier.round_trips) / by, 2),
         )
 
 
@@ -61,7 +55,6 @@ async def read_database_work(admin_urls: Mapping[str, str]) -> Mapping[str, Data
         name: DatabaseWork(
             total(metrics, names.METRIC_DATABASE_COMMITS),
             total(metrics, names.METRIC_DATABASE_STATEMENTS),
-            total(metrics, names.METRIC_DATABASE_ROUND_TRIPS),
         )
         for name, metrics in (await read_metrics(admin_urls)).items()
     }
@@ -75,7 +68,7 @@ async def commits_before_answer(
     Each is placed when nothing of the last one moves any more. What goes on beside the customer's way and ends before
     it counts as well.
     """
-    connection, server = Connection(host, port), await asyncpg.connect(database_url)
+    connection, server = Connection(host, port), await connect(database_url)
     try:
         found = []
         for drawn in islice(orders, ALONE):

@@ -19,6 +19,7 @@ import asyncpg
 
 from dockyard.load.cpu import tree_seconds
 from libs.runtime.clock import Clock
+from libs.runtime.postgres import connect
 
 PRODUCTS = 1000
 # Every tenth is refused by shipping and taken back, as in the bench.
@@ -87,7 +88,7 @@ def summarize(latencies: Sequence[float], seconds: float, cpu_seconds: float) ->
 @asynccontextmanager
 async def temporary_schema(url: str, schema: str, tables: str) -> AsyncIterator[None]:
     """Create a schema, run the `tables` DDL in it, and drop it when the block ends."""
-    owner = await asyncpg.connect(url)
+    owner = await connect(url)
     try:
         await owner.execute(
             f"DROP SCHEMA IF EXISTS {schema} CASCADE; CREATE SCHEMA {schema}; SET search_path = {schema}"

@@ -20,9 +20,9 @@ def draw(ladder: Ladder, path: Path) -> None:
     latencies(latency, [rung.p50_ms for rung in rungs], [rung.p99_ms for rung in rungs], LATENCY_MS_MIN)
     cpu(used, [rung.cpu_ms_by_process for rung in rungs])
     works = [sum(rung.databases_per_order.values(), DatabaseWork()) for rung in rungs]
-    pairs(databases, [work.commits for work in works], [work.round_trips for work in works], "%.1f")
+    pairs(databases, [work.commits for work in works], [work.statements for work in works], "%.1f")
     databases.set_title("databases, per order", fontsize=10)
-    databases.legend(["commits", "round trips"], fontsize=8, frameon=False)
+    databases.legend(["commits", "statements"], fontsize=8, frameon=False)
     for axes in (throughput, latency, used, databases):
         columns(axes, [customers(rung.concurrency, rung.lines).replace(", ", ",\n") for rung in rungs])
     machine = ladder.machine

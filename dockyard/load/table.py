@@ -66,7 +66,6 @@ def _rows(rungs: Sequence[Rung]) -> Mapping[str, Sequence[str]]:
         works = [all_of(rung) for rung in rungs]
         rows["commits per order"] = [f"{work.commits:.1f}" for work in works]
         rows["statements per order"] = [f"{work.statements:.1f}" for work in works]
-        rows["round trips per order"] = [f"{work.round_trips:.1f}" for work in works]
     if floors := [rung.floor for rung in rungs if rung.floor]:
         rows["four bare commits: a second"] = [f"{floor.orders_per_s:.0f}" for floor in floors]
         rows["  latency p50, ms"] = [f"{floor.p50_ms:.1f}" for floor in floors]
@@ -83,7 +82,7 @@ def all_of(figures: Figures) -> DatabaseWork:
 
 
 def _work(work: DatabaseWork) -> str:
-    return f"{work.commits} commits, {work.statements} statements, {work.round_trips} round trips"
+    return f"{work.commits} commits, {work.statements} statements"
 
 
 def _show_idle(table: Table, found: Result | Ladder) -> None:

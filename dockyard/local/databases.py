@@ -8,11 +8,11 @@ from urllib.parse import quote, urlsplit, urlunsplit
 import asyncpg
 
 from dockyard.local.problems import EnvironmentProblem
+from libs.runtime.postgres import CONNECT_ERRORS, connect, describe
 from libs.runtime.server_urls import WRITE_IT_SO, can_be_taken_apart
 from libs.topology import SERVICES
 
 OLDEST_VERSION = 140_000
-CONNECT_SECONDS = 5.0
 # What a database that was not made yet answers: no such database, no such role, another password, may not connect.
 NOT_MADE = (
     asyncpg.InvalidCatalogNameError,
@@ -21,14 +21,6 @@ NOT_MADE = (
     asyncpg.InsufficientPrivilegeError,
 )
 MAY_NOT = asyncpg.InsufficientPrivilegeError
-# Nobody answers, or the URL says something that no client can do.
-UNREACHABLE = (
-    OSError,
-    TimeoutError,
-    asyncpg.PostgresConnectionError,
-    asyncpg.CannotConnectNowError,
-    asyncpg.InterfaceError,
-)
 # Where an administrator's URL comes from, unless somebody says otherwise.
 CORRECT = "correct or unset DOCKYARD_POSTGRES_URL"
 
@@ -74,10 +66,10 @@ async def can_be_used(url: str, correct: str = CORRECT, admin_url: str = "") -> 
         EnvironmentProblem: The server cannot be reached. The message names `admin_url`, if the URL derives from one.
     """
     try:
-        connection = await asyncpg.connect(url, timeout=CONNECT_SECONDS)
+        connection = await connect(url)
     except NOT_MADE:
         return False
-    except UNREACHABLE as error:
+    except CONNECT_ERRORS as error:
         raise _unreachable(admin_url or url, error, correct) from None
     await connection.close()
     return True
@@ -95,8 +87,8 @@ async def _make(admin_url: str, missing: Sequence[Wanted], correct: str) -> dict
 async def administering(admin_url: str, correct: str) -> "AsyncIterator[asyncpg.Connection[asyncpg.Record]]":
     """The administrator's connection for as long as the block lasts. Raises EnvironmentProblem."""
     try:
-        connection = await asyncpg.connect(admin_url, timeout=CONNECT_SECONDS)
-    except (*UNREACHABLE, asyncpg.PostgresError) as error:
+        connection = await connect(admin_url)
+    except CONNECT_ERRORS as error:
         raise _unreachable(admin_url, error, correct) from None
     try:
         yield connection
@@ -169,9 +161,8 @@ def _with_database(admin_url: str, database: str) -> str:
 def _shown(url: str) -> str:
     """A URL without its secret."""
     parts = urlsplit(url)
-    return f"PostgreSQL at {parts.hostname}:{parts.port or 5432} (user {parts.username})"
+    return f"PostgreSQL at {parts.netloc.rpartition('@')[2]} (user {parts.username})"
 
 
 def _unreachable(url: str, error: BaseException, correct: str) -> EnvironmentProblem:
-    reason = str(error) or type(error).__name__
-    return EnvironmentProblem(f"{_shown(url)} cannot be used ({reason}): start it, or {correct}")
+    return EnvironmentProblem(f"{_shown(url)} cannot be used ({describe(error)}): start it, or {correct}")

@@ -203,6 +203,7 @@ _FAILURES: Mapping[str, ProblemType] = {
     "timeout": ProblemType("A service did not answer in time.", FIND_OUT),
     "too-often": ProblemType("The client exceeded its rate limit.", SLOW_DOWN),
     "too-many-prepared": ProblemType("Too many prepared transactions are waiting for their end.", SLOW_DOWN),
+    "two-phase-not-supported": ProblemType("The database server does not allow prepared transactions.", GIVE_UP),
     "unavailable": ProblemType("Something that is needed is not available at the moment.", RETRY),
     "version-conflict": ProblemType("Somebody else changed the same order at the same moment.", RETRY),
 }

@@ -5,10 +5,8 @@ tried again: after a while, and by every process that starts, for that may know 
 """
 
 from collections.abc import Awaitable, Callable, Collection, Sequence
-from contextlib import AbstractAsyncContextManager, nullcontext
 from dataclasses import dataclass
 
-from asyncpg import PostgresError
 from sqlalchemy import Double, bindparam, text
 
 from libs.eventsourcing.position import NEWEST_NUMBER
@@ -16,8 +14,7 @@ from libs.eventsourcing.store import PostgresEventStore, Recorded, Stretch
 from libs.kernel.errors import DockyardError
 from libs.runtime.connection import Connection
 from libs.runtime.database import Database
-from libs.runtime.database_failures import sqlstate
-from libs.runtime.optimism import Optimism
+from libs.runtime.database_failures import DATABASE_ERRORS, sqlstate
 from libs.runtime.sql import Locking, texts
 from libs.telemetry.logs import get_logger
 
@@ -69,11 +66,6 @@ LOCK = Locking(
     texts("names"),
     of="projections",
 )
-# Views that lack an event, also one that somebody is still writing, or that go on without a stream.
-UNFED = f"""
-    SELECT FROM projections
-     WHERE sequence < {NEWEST_NUMBER} OR EXISTS (SELECT FROM streams_aside WHERE view = projections.name)
-"""  # noqa: S608  (a constant)
 SEEN = text(f"SELECT {NEWEST_NUMBER}, state.* FROM ({STATE}) AS state").bindparams(*texts("names"))  # noqa: S608
 ADVANCE = text("UPDATE projections SET sequence = :sequence WHERE name = :name")
 
@@ -117,7 +109,6 @@ class Feeding:
         self._name = name
         self._apply = apply
         self._is_new = True
-        self._optimism = Optimism(f"view {name}")
 
     async def seen(self) -> tuple[Stretch, Aside]:
         """How far the view is, whoever feeds it; who keeps him waiting is his to say."""
@@ -129,14 +120,14 @@ class Feeding:
         """Applies the next events, and tries what was set aside where that is due. Raises what is not one stream's
         fault."""
         try:
-            stretch, aside = await self._advance()
+            stretch, aside = await self._advance(self._apply)
         except DockyardError:
             raise
         except Exception as error:
             if not _is_of_an_event(error):
                 raise
             log.info("events could not be applied together; trying stream by stream", extra={"view": self._name})
-            stretch, aside = await self._advance_in(self._database.transaction(), self._feed_each)
+            stretch, aside = await self._advance(self._feed_each)
         self._is_new = False
         if aside.is_due:
             await self._retry()
@@ -144,25 +135,22 @@ class Feeding:
 
     async def advance_within(self, connection: Connection) -> Stretch:
         """The same as a part of the caller's transaction, which must be able to wait for locks."""
-        stretch, _ = await self._advance_in(nullcontext(connection), self._feed_each)
+        stretch, _ = await self._advance_in(connection, self._feed_each)
         return stretch
 
-    async def _advance(self) -> tuple[Stretch, Aside]:
-        done = await self._optimism.attempt(lambda: self._advance_in(self._database.optimistic(), self._apply))
-        return done.result if done else await self._advance_in(self._database.transaction(), self._apply)
+    async def _advance(self, feed: Apply) -> tuple[Stretch, Aside]:
+        async with self._database.transaction() as connection:
+            return await self._advance_in(connection, feed)
 
-    async def _advance_in(self, opened: AbstractAsyncContextManager[Connection], feed: Apply) -> tuple[Stretch, Aside]:
-        async with opened as connection:
-            position, aside = await self._locked(connection)
-            stretch = await PostgresEventStore(connection).read_after(position, BATCH_ROWS_MAX)
-            without = (
-                await self._which(connection, {event.stream_id for event in stretch.events}) if aside.count else ()
-            )
-            events = [event for event in stretch.events if event.stream_id not in without]
-            if events:
-                await feed(connection, events)
-            if stretch.reached > position:
-                await connection.write(ADVANCE, {"name": self._name, "sequence": stretch.reached})
+    async def _advance_in(self, connection: Connection, feed: Apply) -> tuple[Stretch, Aside]:
+        position, aside = await self._locked(connection)
+        stretch = await PostgresEventStore(connection).read_after(position, BATCH_ROWS_MAX)
+        without = await self._which(connection, {event.stream_id for event in stretch.events}) if aside.count else ()
+        events = [event for event in stretch.events if event.stream_id not in without]
+        if events:
+            await feed(connection, events)
+        if stretch.reached > position:
+            await connection.execute(ADVANCE, {"name": self._name, "sequence": stretch.reached})
         return stretch, aside
 
     async def _locked(self, connection: Connection) -> tuple[int, Aside]:
@@ -193,8 +181,6 @@ class Feeding:
             for stream_id, events in (await PostgresEventStore(connection).load(due)).items():
                 if await self._try(connection, stream_id, [event for event in events if event.position <= position]):
                     await connection.execute(TAKE_BACK, {"name": self._name, "stream_id": stream_id})
-                    # Whoever feeds the view at this moment, and goes on without this stream, must find that out.
-                    await connection.execute(ADVANCE, {"name": self._name, "sequence": position})
                     log.info("stream goes on", extra={"view": self._name, "stream_id": stream_id})
 
     async def _try(self, connection: Connection, stream_id: str, events: Sequence[Recorded]) -> bool:
@@ -214,6 +200,6 @@ class Feeding:
 
 def _is_of_an_event(error: Exception) -> bool:
     """Whether it can be one event's fault: a bug or its data, not a database that is away, busy or of another shape."""
-    if isinstance(error, PostgresError):
+    if isinstance(error, DATABASE_ERRORS):
         return sqlstate(error).startswith(BAD_DATA_STATES)
-    return not isinstance(error, OSError | DockyardError)
+    return not isinstance(error, DockyardError)

@@ -7,7 +7,7 @@ read model is eventually consistent. A client that needs to read its own write w
 import asyncio
 from collections.abc import Callable, Sequence
 
-from libs.eventsourcing.feeding import UNFED, Apply, Aside, Feeding
+from libs.eventsourcing.feeding import Apply, Aside, Feeding
 from libs.eventsourcing.position import START, not_ours
 from libs.eventsourcing.progress import Progress
 from libs.eventsourcing.store import PostgresEventStore, Recorded, Stretch
@@ -16,7 +16,6 @@ from libs.runtime import behind
 from libs.runtime.clock import Clock
 from libs.runtime.connection import Connection
 from libs.runtime.database import Database
-from libs.runtime.stillness import Still
 from libs.telemetry import metrics, names
 from libs.telemetry.logs import get_logger
 from libs.telemetry.tracing import batch_context, restore_context, start_child, use_context
@@ -53,7 +52,6 @@ class Projector:
         self._awaited = 0
         self._moved = asyncio.Condition()
         self._feeding = Feeding(database, name, _traced(name, apply))
-        self._still = Still[tuple[Stretch, Aside]](database, UNFED)
         self._is_idle = False
         self._progress = Progress(clock.monotonic())
         self.position = START
@@ -62,7 +60,6 @@ class Projector:
 
     def nudge(self) -> None:
         """Something was committed: look soon."""
-        self._still.stir()
         self._nudged.set()
 
     async def run(self) -> None:
@@ -93,7 +90,7 @@ class Projector:
         """
         began = self._clock.monotonic()
         seen = await self._fed_by_another()
-        stretch, aside = seen or await self._still.look(self._feeding.advance, is_nothing=_is_nothing)
+        stretch, aside = seen or await self._feeding.advance()
         metrics.PARKED.labels(f"streams without view {self._name}").set(aside.count)
         behind.tell(f"streams set aside by view {self._name}", aside.oldest_seconds, self._clock)
         self._progress.note(began, stretch)
@@ -148,12 +145,6 @@ class Projector:
             await _set_within(self._nudged, IDLE_SECONDS if self._is_idle else POLL_SECONDS)
         self._nudged.clear()
         self._hurried.clear()
-
-
-def _is_nothing(found: tuple[Stretch, Aside]) -> bool:
-    """Whether there is no event that the view lacks."""
-    stretch, aside = found
-    return not (stretch.events or aside.count) and stretch.reached >= stretch.newest
 
 
 async def _set_within(event: asyncio.Event, seconds: float) -> None:

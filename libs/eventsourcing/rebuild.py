@@ -226,7 +226,7 @@ class Rebuild:
         """Whether it was as far as the serving view, and has taken its place. Raises Locked while that is read."""
         await connection.execute(HOLD, {"view": self._view})
         await feeding.advance_within(connection)
-        if not (await connection.execute(TAKE_POSITION)).affected:
+        if not await connection.count(TAKE_POSITION):
             return False
         await connection.execute(FORGET_ASIDE, {"view": self._view})
         await connection.execute(TAKE_ASIDE)

@@ -11,8 +11,8 @@ from typing import Any
 import msgspec
 from sqlalchemy import text
 
-from libs.eventsourcing.position import NEWEST, POSITIONS_DDL, SETTLED, START
-from libs.runtime.connection import Commits, Connection
+from libs.eventsourcing.position import NEWEST, POSITIONS_DDL, SETTLED
+from libs.runtime.connection import Connection
 from libs.runtime.sql import instants, integers, texts
 
 EVENTS_DDL = (
@@ -74,38 +74,6 @@ APPEND = text(
     *texts("stream_ids", "event_stream_ids", "types", "data", "traceparents"),
     *integers("expected", "counts", "versions"),
     *instants("recorded_at"),
-)
-
-# The same in an optimistic transaction, in parts that go together with whatever else it writes.
-OPEN = text(
-    """
-    INSERT INTO streams (stream_id, version)
-    SELECT * FROM unnest(:stream_ids, :versions) AS new (stream_id) ORDER BY stream_id COLLATE "C"
-    """
-).bindparams(*texts("stream_ids"), *integers("versions"))
-AS_EXPECTED = text(
-    """
-    SELECT FROM streams JOIN unnest(:stream_ids, :expected) AS asked (stream_id, expected) USING (stream_id)
-     WHERE streams.version = asked.expected ORDER BY stream_id FOR UPDATE OF streams SKIP LOCKED
-    """
-).bindparams(*texts("stream_ids"), *integers("expected"))
-MOVE = text(
-    """
-    UPDATE streams SET version = moved.version FROM unnest(:stream_ids, :versions) AS moved (stream_id, version)
-     WHERE streams.stream_id = moved.stream_id
-    """
-).bindparams(*texts("stream_ids"), *integers("versions"))
-ADD = text(
-    """
-    INSERT INTO events (stream_id, version, type, data, traceparent, recorded_at)
-    SELECT stream_id, version, type, data::jsonb, traceparent, recorded_at
-      FROM unnest(:event_stream_ids, :versions, :types, :data, :traceparents, :recorded_at)
-           AS new (stream_id, version, type, data, traceparent, recorded_at)
-     ORDER BY stream_id COLLATE "C", version
-    RETURNING stream_id, sequence
-    """
-).bindparams(
-    *texts("event_stream_ids", "types", "data", "traceparents"), *integers("versions"), *instants("recorded_at")
 )
 
 _COLUMNS = "SELECT sequence, stream_id, version, type, data::text, traceparent, recorded_at FROM events"
@@ -172,46 +140,19 @@ class Stretch(msgspec.Struct, frozen=True):
 
 
 class PostgresEventStore:
-    """The event store inside the caller's transaction.
-
-    `positions` has the newest event of each stream that was appended to: of an optimistic one when that is committed.
-    """
+    """The event store inside the caller's transaction."""
 
     def __init__(self, connection: Connection) -> None:
         self._connection = connection
-        self.positions: dict[str, int] = {}
 
     async def append(self, appends: Sequence[Append]) -> Sequence[Appended | WrongVersion]:
         if not appends:
             return []
         assert len({append.stream_id for append in appends}) == len(appends), "a stream appears twice in one append"
         assert all(append.events for append in appends), "an append without events"
-        if self._connection.commits is Commits.AT_END:
-            return await self._append_at_end(appends)
         rows = await self._connection.execute(APPEND, _append_columns(appends))
         positions = {row[0]: row[1] for row in rows}
-        self.positions |= positions
         return [_outcome(append, positions) for append in appends]
-
-    async def _append_at_end(self, appends: Sequence[Append]) -> Sequence[Appended]:
-        """Each finds its stream as expected, or the transaction is overtaken."""
-        known = [append for append in appends if append.expected_version]
-        if known:
-            stream_ids = [append.stream_id for append in known]
-            expected = [append.expected_version for append in known]
-            self._connection.guard(AS_EXPECTED, {"stream_ids": stream_ids, "expected": expected}, len(known))
-            versions = [append.expected_version + len(append.events) for append in known]
-            await self._connection.write(MOVE, {"stream_ids": stream_ids, "versions": versions})
-        new = [append for append in appends if not append.expected_version]
-        if new:
-            opened = {"stream_ids": [one.stream_id for one in new], "versions": [len(one.events) for one in new]}
-            await self._connection.write(OPEN, opened)
-        await self._connection.write(ADD, _event_columns(appends), self._numbered)
-        return [Appended(append.expected_version + len(append.events), START) for append in appends]
-
-    def _numbered(self, added: list[dict[str, Any]]) -> None:
-        for event in added:
-            self.positions[event["stream_id"]] = max(event["sequence"], self.positions.get(event["stream_id"], START))
 
     async def load(self, stream_ids: Collection[str]) -> Mapping[str, Sequence[Recorded]]:
         streams: dict[str, list[Recorded]] = {}

@@ -42,10 +42,6 @@ class Publisher(Protocol):
         """What is there of each of these streams; one of which nothing is known is missing."""
         ...
 
-    async def state(self, streams: Sequence[str]) -> str:
-        """Changes whenever `kept` would answer something else; it costs less."""
-        ...
-
     async def begin(self, stream: str, writer: str, after: int) -> None:
         """Forgets the stream and what was said of it: it is this writer's now, and its next event is `after + 1`."""
         ...

@@ -7,22 +7,21 @@ group is at work. Nothing is acknowledged: the broker is told now and then how f
 import asyncio
 from collections import Counter
 from collections.abc import Callable, Mapping, Sequence
-from contextlib import AbstractAsyncContextManager
 from functools import partial
 
 from libs.messaging.broker import Subscriber
 from libs.messaging.event import Delivery
-from libs.messaging.inbox import Inbox
+from libs.messaging.inbox import AlreadyConsumedError, Inbox
 from libs.messaging.stragglers import AfterCommit, Apply, Stragglers
 from libs.messaging.streams import streams_read, topic_of
 from libs.messaging.topics import read_by
 from libs.messaging.tracing import processing
 from libs.messaging.waiting import WaitingMessages
 from libs.runtime.clock import Clock
-from libs.runtime.connection import Commits, Connection, Overtaken
+from libs.runtime.connection import Connection
 from libs.runtime.database import Database
+from libs.runtime.database_failures import translating_errors
 from libs.runtime.failpoints import declare, failpoint
-from libs.runtime.optimism import Optimism
 from libs.runtime.persistence import again_and_again
 from libs.telemetry import metrics, names
 from libs.telemetry.logs import get_logger
@@ -80,7 +79,6 @@ class Consumer:
         self._clock = clock
         self._concerns = concerns
         self._inbox = inbox
-        self._optimism = Optimism(self.called)
         self.stragglers = Stragglers(database, group, self._effect, clock)
         # How far this process has read; None until the database was asked, also after anything failed.
         self._read: dict[str, int] | None = None
@@ -134,28 +132,21 @@ class Consumer:
             with processing(self._group, deliveries) as traced:
                 try:
                     await self._apply_together(traced)
-                except Overtaken:
+                except AlreadyConsumedError:
                     raise
                 except Exception as error:  # noqa: BLE001  (after any error, each message is retried alone)
                     # If the database is unavailable this fails too, and the same messages are read again.
                     self._tell_aside(traced, error)
                     await self._set_aside(traced, _reason(error))
-        except Overtaken:
+        except AlreadyConsumedError:
             return False
         return True
 
     async def _apply_together(self, deliveries: Sequence[Delivery]) -> None:
-        """Raises Overtaken when the group is not where this process knew it; then nothing was kept."""
-        if not await self._optimism.attempt(lambda: self._apply_in(self._database.optimistic(), deliveries)):
-            await self._apply_in(self._database.transaction(), deliveries)
-
-    async def _apply_in(self, opened: AbstractAsyncContextManager[Connection], deliveries: Sequence[Delivery]) -> None:
-        async with opened as connection:
+        """Claim and apply the deliveries in one transaction. Raises AlreadyConsumedError."""
+        async with self._database.transaction() as connection:
             await self._inbox(connection, self._group).claim(deliveries, self._kept, PATIENCE_MS)
-            if connection.commits is Commits.AT_END:
-                after_commit = await self._apply_claimed(connection, deliveries)
-            else:
-                after_commit = await self._apply_or_set_aside(connection, deliveries)
+            after_commit = await self._apply_or_set_aside(connection, deliveries)
             failpoint(f"consumer.before-commit:{self._group}")
         failpoint(f"consumer.after-commit:{self._group}")
         after_commit()
@@ -163,11 +154,9 @@ class Consumer:
     async def _apply_or_set_aside(self, connection: Connection, deliveries: Sequence[Delivery]) -> Callable[[], None]:
         """In the transaction that has claimed them: who waits for that finds them done, and does not try them again."""
         try:
-            with self._database.telling_failures():
+            with translating_errors(self._database.name):
                 async with connection.savepoint():
                     return await self._apply_claimed(connection, deliveries)
-        except Overtaken:
-            raise
         except Exception as error:  # noqa: BLE001  (as in `_take`)
             self._tell_aside(deliveries, error)
             await WaitingMessages(connection, self._group).add(deliveries, _reason(error))
@@ -197,7 +186,7 @@ class Consumer:
             delivery.span.add_event(names.DEFERRED, {names.ERROR_TYPE: type(error).__name__})
 
     async def _set_aside(self, deliveries: Sequence[Delivery], error: str) -> None:
-        """Raises Overtaken as well."""
+        """Raises AlreadyConsumedError as well."""
         async with self._database.transaction() as connection:
             await self._inbox(connection, self._group).claim(deliveries, self._kept, PATIENCE_MS)
             await WaitingMessages(connection, self._group).add(deliveries, error)

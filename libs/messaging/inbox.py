@@ -5,13 +5,11 @@ process of the group, is known to be done.
 """
 
 from collections.abc import Mapping, Sequence
-from functools import partial
-from typing import Any
 
 from sqlalchemy import Text, bindparam, text
 
 from libs.messaging.event import Delivery
-from libs.runtime.connection import Commits, Connection, Overtaken
+from libs.runtime.connection import Connection
 from libs.runtime.sql import bigints, texts
 
 _GROUP = bindparam("consumer_group", type_=Text)
@@ -44,14 +42,6 @@ CLAIM = text(
     """
 ).bindparams(_GROUP, bindparam("patience_ms", type_=Text), *texts("streams"), *bigints("known", "uptos"))
 
-# Those that are still where the claimant knew them.
-STILL_THERE = text(
-    """
-    SELECT FROM inbox JOIN unnest(:streams, :known) AS read (stream, known) USING (stream)
-     WHERE consumer_group = :consumer_group AND number = known ORDER BY stream FOR UPDATE OF inbox SKIP LOCKED
-    """
-).bindparams(_GROUP, *texts("streams"), *bigints("known"))
-
 # A position never goes back.
 PASS = text(
     """
@@ -63,6 +53,10 @@ PASS = text(
 SKIP = text(
     "UPDATE inbox SET number = :upto WHERE consumer_group = :consumer_group AND stream = :stream AND number = :after"
 )
+
+
+class AlreadyConsumedError(Exception):
+    """Another replica of the consumer group has consumed the messages first."""
 
 
 class Inbox:
@@ -86,32 +80,29 @@ class Inbox:
         return await self._found(list(known)) == known
 
     async def claim(self, deliveries: Sequence[Delivery], known: Mapping[str, int], patience_ms: int) -> None:
-        """Makes all of these the caller's to apply, who knows where the group was.
+        """Advance the group from the `known` positions past these deliveries, and lock its rows.
 
-        Raises Overtaken when another process has applied some of them: the others' positions have moved then, so the
-        caller's transaction must keep nothing. An optimistic one finds out at its end.
+        Raises:
+            AlreadyConsumedError: Another replica has consumed some of them. The caller must roll back.
         """
         uptos = {delivery.stream: delivery.number for delivery in deliveries}
-        wanted: dict[str, Any] = {
+        wanted = {
             "consumer_group": self._group,
             "streams": list(uptos),
             "known": [known[stream] for stream in uptos],
+            "uptos": list(uptos.values()),
+            "patience_ms": str(patience_ms),
         }
-        if self._connection.commits is Commits.AT_END:
-            self._connection.guard(STILL_THERE, wanted, len(uptos))
-            self._connection.at_end(partial(self.pass_over, uptos))
-            return
-        wanted |= {"uptos": list(uptos.values()), "patience_ms": str(patience_ms)}
         if len(await self._connection.execute(CLAIM, wanted)) < len(uptos):
-            raise Overtaken("another process has applied some of these")
+            raise AlreadyConsumedError
 
     async def skip(self, stream: str, after: int, upto: int) -> bool:
         """Goes on behind what is lost for good; whether the group was still there."""
         wanted = {"consumer_group": self._group, "stream": stream, "after": after, "upto": upto}
-        return (await self._connection.execute(SKIP, wanted)).affected == 1
+        return await self._connection.count(SKIP, wanted) == 1
 
     async def pass_over(self, upto: Mapping[str, int]) -> None:
         """Nothing up to these numbers calls for anything any more."""
         if upto:
             wanted = {"consumer_group": self._group, "streams": list(upto), "uptos": list(upto.values())}
-            await self._connection.write(PASS, wanted)
+            await self._connection.execute(PASS, wanted)

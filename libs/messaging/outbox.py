@@ -48,7 +48,7 @@ class Outbox:
     async def add(self, events: Sequence[OutgoingEvent]) -> None:
         if events:
             self.is_written = True
-            await self._connection.write(ADD, columns(events))
+            await self._connection.execute(ADD, columns(events))
 
 
 def columns(events: Sequence[OutgoingEvent]) -> Mapping[str, Sequence[object]]:

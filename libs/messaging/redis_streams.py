@@ -50,16 +50,6 @@ end
 return ends
 """
 
-# What is known of streams and of their notes, as one short word.
-STATE = """
-local known = {}
-for at = 1, #KEYS, 2 do
-    known[at] = redis.pcall('XINFO', 'STREAM', KEYS[at])
-    known[at + 1] = redis.pcall('HGETALL', KEYS[at + 1])
-end
-return redis.sha1hex(cjson.encode(known))
-"""
-
 log = get_logger(__name__)
 
 
@@ -135,11 +125,6 @@ class RedisStreamsBroker:
             and not isinstance(notes, ResponseError)
             and _number(about["last-generated-id"]) < NUMBER_MAX
         }
-
-    async def state(self, streams: Sequence[str]) -> str:
-        keys = [prefix + stream for stream in streams for prefix in (self._stream_prefix, self._notes_prefix)]
-        async with self._mapped():
-            return _text(await self._redis.eval(STATE, len(keys), *keys))
 
     async def begin(self, stream: str, writer: str, after: int) -> None:
         key, notes = self._stream_prefix + stream, self._notes_prefix + stream

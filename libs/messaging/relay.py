@@ -64,22 +64,15 @@ LEDGER = text(
       LEFT JOIN outbox ON outbox.stream = at.stream AND outbox.number = kept.last
     """
 ).bindparams(*texts("streams"), *bigints("lasts"))
-NUMBER = text("SELECT numbered FROM number_outbox(:limit) AS numbered WHERE numbered > 0").execution_options(
-    calls_a_writer=True
-)
-ANY = "SELECT FROM outbox"
+NUMBER = text("SELECT number_outbox(:limit)")
 
 # What comes next in each stream, also of what is numbered only now.
-READ = (
-    text(
-        """
+READ = text(
+    """
     SELECT stream, number, event_id, topic, type, source, subject, time, traceparent, data
       FROM next_of_outbox(:limit, :streams, :afters, :uptos)
     """
-    )
-    .bindparams(*texts("streams"), *bigints("afters", "uptos"))
-    .execution_options(calls_a_writer=True)
-)
+).bindparams(*texts("streams"), *bigints("afters", "uptos"))
 
 # How old the oldest event behind each of these positions is; "" asks for what the relay itself has not published.
 AGES = text(
@@ -173,8 +166,6 @@ class Relay:
         }
         self._purged = dict.fromkeys(self._readers, 0)
         self._look_due = 0.0
-        # The broker's state when there was nothing to publish and nobody behind.
-        self._rest = ""
 
     def nudge(self) -> None:
         """Something was committed: publish now."""
@@ -201,30 +192,18 @@ class Relay:
     async def step(self) -> int:
         """Publishes the next events; returns how many. Raises Unavailable or InDoubt, and may then be repeated."""
         look_due, self._look_due = self._look_due, 0.0  # until this step has succeeded: after an error it looks again
-        rest, self._rest = self._rest, ""
         now = self._clock.monotonic()
         # What another one has published since moved the ends of the streams.
         if looks := now >= look_due or not self._leads():
             look_due = now + LOOK_SECONDS
-            if rest and await self._lasts(rest):
-                self._rest, self._look_due = rest, look_due
-                return 0
-            rest = await self._look()
+            await self._look()
         published = await self._publish_next()
         if not (self._ends or looks):
             # Another one did so though it does not lead, for somebody who waits.
-            rest = await self._look()
+            await self._look()
             published = await self._publish_next()
-        self._rest = "" if published else rest
         self._look_due = look_due if self._ends else 0.0
         return published
-
-    async def _lasts(self, rest: str) -> bool:
-        """Whether there is still nothing to publish, and the broker has lost nothing."""
-        lasts = not await self._database.whether_any(ANY)() and await self._broker.state(list(self._readers)) == rest
-        if lasts:
-            self._tell_ages(dict.fromkeys(("", *(group for group, _ in self._read)), 0.0))
-        return lasts
 
     async def _number(self) -> None:
         async with self._database.read() as connection:
@@ -232,21 +211,16 @@ class Relay:
                 await connection.execute(ENSURE, {"streams": list(self._readers)})
             await connection.execute(NUMBER, {"limit": NUMBERED_ROWS_MAX})
 
-    async def _look(self) -> str:
-        """Compares what the broker keeps with what it must keep, and learns what everybody has read.
-
-        Answers the broker's state before that, or "" if anybody is behind.
-        """
+    async def _look(self) -> None:
+        """Compare the broker's streams with the outbox, and purge what every group has read."""
         await self._number()  # so that what waits has its place and its age, also while the broker is away
-        is_behind = await self._measure()
-        rest = "" if is_behind else await self._broker.state(list(self._readers))
+        await self._measure()
         # In this order: another relay may be at work, and what was published was numbered before.
         found = await self._broker.kept(list(self._readers))
         ledgers = await self._ledgers(found)
         for stream, ledger in ledgers.items():
             self._ends[stream], self._read_by_all[stream] = await self._compare(stream, ledger, found.get(stream))
         await self._forget(self._read_by_all)
-        return rest
 
     async def _compare(self, stream: str, ledger: Ledger, kept: Kept | None) -> tuple[int, int]:
         """Where the stream ends at the broker, and up to where everybody has read it; begins it anew if it must be."""
@@ -260,20 +234,13 @@ class Relay:
         self._read.update({(group, stream): number for group, number in read.items()})
         return kept.last, max(ledger.read_by_all, min(*read.values(), kept.last))
 
-    async def _measure(self) -> bool:
-        """Says how far everybody is behind, by what was known at the last look: also while the broker is away.
-
-        Whether anybody is.
-        """
+    async def _measure(self) -> None:
+        """Report each group's lag from its last known position. This works while the broker is down."""
         at = {("", stream): self._ends.get(stream, 0) for stream in self._readers} | self._read
         readers, streams = [reader for reader, _ in at], [stream for _, stream in at]
         async with self._database.read() as connection:
             wanted = {"readers": readers, "streams": streams, "numbers": list(at.values())}
             ages = {row[0]: row[1] for row in await connection.execute(AGES, wanted)}
-        self._tell_ages(ages)
-        return any(ages.values())
-
-    def _tell_ages(self, ages: Mapping[str, float]) -> None:
         for group, seconds in ages.items():
             behind.tell(f"reader {group}" if group else "outbox", seconds, self._clock)
 
@@ -310,8 +277,8 @@ class Relay:
         await self._broker.forget(old)
         afters = [self._purged[stream] for stream in streams]
         async with self._database.transaction() as connection:
-            purged = await connection.execute(PURGE, {"streams": streams, "afters": afters, "uptos": numbers})
-        metrics.PURGED.labels("outbox").inc(purged.affected)
+            purged = await connection.count(PURGE, {"streams": streams, "afters": afters, "uptos": numbers})
+        metrics.PURGED.labels("outbox").inc(purged)
         self._purged.update(old)
 
     async def _publish_next(self) -> int:

@@ -13,7 +13,6 @@ from libs.runtime import behind
 from libs.runtime.clock import Clock
 from libs.runtime.connection import Connection
 from libs.runtime.database import Database
-from libs.runtime.stillness import Still
 from libs.telemetry import metrics
 from libs.telemetry.logs import get_logger
 
@@ -62,11 +61,9 @@ class Stragglers:
         self._clock = clock
         self._pauses: dict[int, Pause] = {}
         self._nudged = asyncio.Event()
-        self._still = Still[tuple[int, int, float]](database, "SELECT FROM waiting_messages")
 
     def nudge(self) -> None:
         """Something was set aside: look now."""
-        self._still.stir()
         self._nudged.set()
 
     async def round(self) -> None:
@@ -141,15 +138,12 @@ class Stragglers:
 
     async def _measure(self) -> bool:
         """Whether anything waits; how much, and for how long, is a metric."""
-        parked, waiting, seconds = await self._still.look(self._count, is_nothing=lambda found: not any(found))
+        async with self._database.read() as connection:
+            parked, waiting, seconds = await WaitingMessages(connection, self._group).count()
         what = f"messages set aside by {self._group}"
         behind.tell(what, seconds, self._clock)
         metrics.PARKED.labels(what).set(parked)
         return waiting > 0
-
-    async def _count(self) -> tuple[int, int, float]:
-        async with self._database.read() as connection:
-            return await WaitingMessages(connection, self._group).count()
 
     async def _wait(self) -> None:
         """Returns when something was set aside, when a pause is over, or after a while."""

@@ -11,7 +11,7 @@ from msgspec.structs import replace
 from opentelemetry.trace import Span, SpanKind
 
 from libs.messaging.event import Delivery, OutgoingEvent
-from libs.runtime.connection import Overtaken
+from libs.messaging.inbox import AlreadyConsumedError
 from libs.telemetry import names
 from libs.telemetry.tracing import (
     batch_context,
@@ -33,14 +33,14 @@ def start_publish(event: OutgoingEvent) -> tuple[OutgoingEvent, Span]:
 def processing(group: str, deliveries: Sequence[Delivery]) -> Iterator[Sequence[Delivery]]:
     """Open a span `process <type>` for each delivery, and yield the deliveries to hand to the handler.
 
-    If the block raises `Overtaken`, another replica has processed the events, and these spans are not exported.
+    If the block raises `AlreadyConsumedError`, the spans are not exported.
     """
     traced = [_start_process(group, delivery) for delivery in deliveries]
     spans = [delivery.span for delivery in traced]
     try:
         with use_context(batch_context(spans)):
             yield traced
-    except Overtaken:
+    except AlreadyConsumedError:
         spans.clear()
         raise
     except Exception as error:

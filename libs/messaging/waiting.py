@@ -9,7 +9,7 @@ from collections.abc import Collection, Sequence
 from sqlalchemy import BigInteger, Boolean, Integer, Text, bindparam, text
 
 from libs.messaging.event import Delivery
-from libs.runtime.connection import Commits, Connection
+from libs.runtime.connection import Connection
 from libs.runtime.sql import bigints, binaries, texts
 
 _GROUP = bindparam("consumer_group", type_=Text)
@@ -85,11 +85,8 @@ class WaitingMessages:
         self._group = group
 
     async def blocked(self, subjects: Collection[str]) -> set[str]:
-        """Which of these subjects have a message here; an optimistic transaction counts on none."""
+        """Return the subjects that have a waiting message."""
         wanted = {"consumer_group": self._group, "subjects": sorted(subjects)}
-        if self._connection.commits is Commits.AT_END:
-            self._connection.guard(BLOCKED, wanted, 0)
-            return set()
         return set((await self._connection.execute(BLOCKED, wanted)).column())
 
     async def add(self, deliveries: Sequence[Delivery], error: str, *, parked: bool = False) -> None:

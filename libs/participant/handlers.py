@@ -36,7 +36,8 @@ class Handlers(Generic[U, C, D]):
 
     async def execute_promptly(self, commands: Sequence[C]) -> Sequence[D | DockyardError]:
         """The same without waiting: what needs a row that somebody else keeps is Locked, and nothing happened."""
-        return await self.units.promptly("commands", lambda unit: self.execute_in(unit, commands))
+        async with self.units.open_prompt() as unit:
+            return await self.execute_in(unit, commands)
 
     async def join(self, connection: Connection, commands: Sequence[C]) -> Sequence[D | DockyardError]:
         """The same inside somebody else's transaction."""

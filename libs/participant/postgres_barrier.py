@@ -3,12 +3,11 @@
 from collections.abc import Sequence
 from typing import Any
 
-from msgspec.structs import replace
 from sqlalchemy import text
 
 from libs.kernel.errors import Unavailable
 from libs.participant.barrier import Claim, Entry, Key, Operation, Row, check_batch, do_key, read_claim
-from libs.runtime.connection import Commits, Connection
+from libs.runtime.connection import Connection
 from libs.runtime.sql import binaries, texts
 
 BARRIER_DDL = (
@@ -59,20 +58,6 @@ CLAIM = text(
     *texts("transaction_ids", "steps", "operations", "inserted_by", "manners"), *binaries("fingerprints", "answers")
 )
 
-# The same of rows that an optimistic transaction found nobody to have: it fails if somebody has, or may have had.
-ADD = text(
-    f"""
-    INSERT INTO barrier (transaction_id, step, operation, fingerprint, answer, inserted_by, manner)
-    SELECT transaction_id, step, operation, fingerprint, answer,
-           CASE WHEN NOT {is_old("transaction_id")} THEN inserted_by END, manner
-      FROM unnest(:transaction_ids, :steps, :operations, :fingerprints, :answers, :inserted_by, :manners)
-           AS new (transaction_id, step, operation, fingerprint, answer, inserted_by, manner)
-    ORDER BY transaction_id COLLATE "C", step COLLATE "C", operation COLLATE "C"
-    """  # noqa: S608  (constants)
-).bindparams(
-    *texts("transaction_ids", "steps", "operations", "inserted_by", "manners"), *binaries("fingerprints", "answers")
-)
-
 # The rows that were there before.
 EXISTING = text(
     f"""
@@ -93,15 +78,6 @@ ANSWER = text(
     """
 ).bindparams(*texts("transaction_ids", "steps", "operations"), *binaries("answers"))
 
-# Rows that an optimistic transaction relies on.
-STILL_THERE = text(
-    """
-    SELECT FROM barrier JOIN unnest(:transaction_ids, :steps, :operations) AS asked (transaction_id, step, operation)
-           USING (transaction_id, step, operation)
-       FOR KEY SHARE OF barrier
-    """
-).bindparams(*texts("transaction_ids", "steps", "operations"))
-
 FORGET = text(
     """
     DELETE FROM barrier USING unnest(:transaction_ids, :steps, :operations) AS claim (transaction_id, step, operation)
@@ -112,18 +88,10 @@ FORGET = text(
 
 
 class PostgresBarrier:
-    """Claims and answers on the caller's connection, inside the caller's transaction.
-
-    In an optimistic one a claim is what it would be if nothing changed until its end; then its row is written.
-    """
+    """The barrier inside the caller's transaction."""
 
     def __init__(self, connection: Connection) -> None:
         self._connection = connection
-        self._is_optimistic = connection.commits is Commits.AT_END
-        # Rows to be written at the end, with their answers.
-        self._new: dict[Key, tuple[Entry, Operation]] = {}
-        if self._is_optimistic:
-            connection.at_end(self._write)
 
     async def claim(self, entries: Sequence[Entry]) -> Sequence[Claim]:
         if not entries:
@@ -135,13 +103,10 @@ class PostgresBarrier:
             for entry in entries
             if entry.key.operation is Operation.UNDO
         ]
-        if self._is_optimistic:
-            inserted, existing = await self._foreseen(wanted)
-        else:
-            inserted = await self._insert(wanted)
-            existing = await self._existing([entry.key for entry, _ in wanted if entry.key not in inserted])
-            if len(inserted) + len(existing) < len(wanted):
-                raise Unavailable("what the barrier had of it is being forgotten at this moment", code="database-busy")
+        inserted = await self._insert(wanted)
+        existing = await self._existing([entry.key for entry, _ in wanted if entry.key not in inserted])
+        if len(inserted) + len(existing) < len(wanted):
+            raise Unavailable("the idempotency record of this command is being purged; retry", code="database-busy")
         return [
             read_claim(
                 entry,
@@ -155,34 +120,13 @@ class PostgresBarrier:
         ]
 
     async def answer(self, answers: Sequence[tuple[Key, bytes]]) -> None:
-        for key, answer in answers:
-            if key in self._new:
-                entry, operation = self._new[key]
-                self._new[key] = replace(entry, answer=answer), operation
-        known = [(key, answer) for key, answer in answers if key not in self._new]
-        if known:
-            columns = _key_columns([key for key, _ in known])
-            await self._connection.write(ANSWER, {**columns, "answers": [answer for _, answer in known]})
+        if answers:
+            columns = _key_columns([key for key, _ in answers])
+            await self._connection.execute(ANSWER, {**columns, "answers": [answer for _, answer in answers]})
 
     async def forget(self, keys: Sequence[Key]) -> None:
-        if self._is_optimistic:
-            for key in keys:
-                self._new.pop(key, None)
-        elif keys:
-            await self._connection.write(FORGET, _key_columns(keys))
-
-    async def _write(self) -> None:
-        if self._new:
-            await self._connection.write(ADD, _columns(list(self._new.values())))
-
-    async def _foreseen(self, wanted: Sequence[tuple[Entry, Operation]]) -> tuple[dict[Key, bool], dict[Key, Row]]:
-        """What inserting would say. A do that is asked for the first time is the rule: it is not looked for."""
-        looked_for = [entry.key for entry, operation in wanted if operation is not Operation.DO]
-        existing = await self._existing(looked_for)
-        if existing:
-            self._connection.guard(STILL_THERE, _key_columns(list(existing)), len(existing))
-        self._new.update((entry.key, (entry, operation)) for entry, operation in wanted if entry.key not in existing)
-        return {entry.key: False for entry, _ in wanted if entry.key not in existing}, existing
+        if keys:
+            await self._connection.execute(FORGET, _key_columns(keys))
 
     async def _insert(self, wanted: Sequence[tuple[Entry, Operation]]) -> dict[Key, bool]:
         """The rows that are new, and whether their transaction is old."""

@@ -78,6 +78,10 @@ class Preparations(Generic[C, R]):
         """
         return await self._commands.submit(_Wanted(command, until), until=until)
 
+    async def require_support(self) -> None:
+        """Raise Refused if the server does not allow prepared transactions."""
+        await self._prepared.require_support()
+
     async def commit(self, transaction_id: str) -> bool:
         """Makes it final; False when nothing is prepared. Raises Unavailable or InDoubt."""
         return await self._prepared.commit(transaction_id)

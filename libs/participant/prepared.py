@@ -9,15 +9,14 @@ Management in the R* Distributed Database Management System", 1986).
 from collections.abc import Awaitable, Callable, Sequence
 from typing import TypeVar
 
-from asyncpg import PostgresError
+from asyncpg import ObjectNotInPrerequisiteStateError, PostgresError
 from sqlalchemy import text
 
-from libs.kernel.errors import CannotStart, InDoubt, Overloaded, Unavailable
-from libs.runtime.connection import Connection
+from libs.kernel.errors import Overloaded, Refused, Unavailable
+from libs.runtime.connection import Connection, literal
 from libs.runtime.database import LOCK_TIMEOUT_MS, Database
 from libs.runtime.database_failures import sqlstate
 from libs.runtime.failpoints import declare, failpoint
-from libs.runtime.stillness import Still
 
 R = TypeVar("R")
 
@@ -30,8 +29,13 @@ BEFORE_COMMIT, AFTER_COMMIT = "twophase.before-commit", "twophase.after-commit"
 declare(BEFORE_PREPARE, AFTER_PREPARE, BEFORE_COMMIT, AFTER_COMMIT)
 
 MAX_PREPARED = text("SELECT current_setting('max_prepared_transactions')::int")
-EXISTS = text("SELECT EXISTS (SELECT FROM pg_prepared_xacts WHERE gid = :gid AND database = current_database())")
-ANY = "SELECT FROM pg_prepared_xacts WHERE database = current_database()"
+# Sets the transaction's lock timeout, and returns whether an earlier attempt has prepared it.
+START = text(
+    """
+    SELECT EXISTS (SELECT FROM pg_prepared_xacts WHERE gid = :gid AND database = current_database()),
+           set_config('lock_timeout', :lock_timeout_ms, true)
+    """
+)
 # This database's own, oldest first, and whether each is older than that.
 OLDEST = text(
     """
@@ -40,10 +44,6 @@ OLDEST = text(
      ORDER BY prepared LIMIT :limit
     """
 )
-
-
-class CannotPrepare(CannotStart):
-    """The server does not allow prepared transactions; the message says what to set."""
 
 
 class Prepared:
@@ -57,17 +57,16 @@ class Prepared:
         self._database = database
         self._prompt = prompt or database
         self._prefix = f"dockyard/{name}/"
-        self._still = Still[Sequence[tuple[str, bool]]](database, ANY)
 
-    async def check(self) -> None:
-        """Returns when the server allows prepared transactions. Raises CannotPrepare, Unavailable."""
+    async def require_support(self) -> None:
+        """Raise Refused if the server does not allow prepared transactions, which is PostgreSQL's default."""
         async with self._database.read() as connection:
-            allowed = await connection.scalar(MAX_PREPARED)
-        if not allowed:
-            raise CannotPrepare(
-                f"the server of database {self._database.name} has max_prepared_transactions = 0, two-phase commit"
-                " needs it: set max_prepared_transactions = 256 in postgresql.conf and restart the server"
-            )
+            if not await connection.scalar(MAX_PREPARED):
+                raise Refused(
+                    f"the server of database {self._database.name} has max_prepared_transactions = 0;"
+                    " raise it, or use another coordination mode",
+                    code="two-phase-not-supported",
+                )
 
     async def prepare(
         self,
@@ -75,22 +74,40 @@ class Prepared:
         work: Callable[[Connection], Awaitable[tuple[R, bool]]],
         lock_timeout_ms: int = LOCK_TIMEOUT_MS,
     ) -> R | None:
-        """Does the work and votes: True prepares it, False commits it, because a no is final at once.
+        """Run `work` in a transaction, and prepare that if `work` votes yes. A no is committed at once.
 
-        It waits for a row that somebody else keeps for `lock_timeout_ms`; then its coordinator is to try again.
-        None when an earlier try has prepared it. Raises Unavailable when nothing was kept, InDoubt when that is open.
+        Args:
+            transaction_id: The distributed transaction.
+            work: Returns its result and its vote.
+            lock_timeout_ms: How long to wait for a lock before raising `Locked`.
+
+        Returns:
+            The result, or None if an earlier attempt has prepared the transaction.
+
+        Raises:
+            Refused: The server does not allow prepared transactions.
+            Unavailable: Nothing was prepared.
+            InDoubt: The connection was lost while the transaction was being prepared.
         """
         gid = self.gid(transaction_id)
-        async with self._database.read() as connection:
-            if await _exists(connection, gid):
-                return None
-            failpoint(BEFORE_PREPARE)
-            async with connection.left_open(f"SET LOCAL lock_timeout = {lock_timeout_ms}"):
-                answer, yes = await work(connection)
-                ending = f"PREPARE TRANSACTION {_quoted(gid)}" if yes else "COMMIT"
-            await _decided(connection, ending, self._database.name)
-            failpoint(AFTER_PREPARE)
-            return answer
+        try:
+            async with self._database.transaction() as connection:
+                if await connection.scalar(START, {"gid": gid, "lock_timeout_ms": str(lock_timeout_ms)}):
+                    return None
+                failpoint(BEFORE_PREPARE)
+                result, votes_yes = await work(connection)
+                if votes_yes:
+                    connection.prepare_as(gid)
+        except ObjectNotInPrerequisiteStateError as error:
+            await self.require_support()
+            raise Unavailable(f"the transaction could not be prepared: {error}") from error
+        except Unavailable as error:
+            if sqlstate(error.__cause__) == TOO_MANY_PREPARED:
+                message = f"database {self._database.name} has reached max_prepared_transactions"
+                raise Overloaded(message, code="too-many-prepared", retry_after_seconds=0.1) from error
+            raise
+        failpoint(AFTER_PREPARE)
+        return result
 
     async def commit(self, transaction_id: str) -> bool:
         """Makes it final; False when there is nothing prepared under this id. Raises Unavailable or InDoubt."""
@@ -106,18 +123,14 @@ class Prepared:
     async def overdue(self, older_than_seconds: float, limit: int) -> Sequence[str]:
         """Transactions prepared longer ago than this, oldest first."""
         values = {"prefix": self._prefix, "seconds": older_than_seconds, "limit": limit}
-
-        async def look() -> Sequence[tuple[str, bool]]:
-            async with self._database.read() as connection:
-                return await connection.execute(OLDEST, values)
-
-        prepared = await self._still.look(look, is_nothing=lambda found: not found)
+        async with self._database.read() as connection:
+            prepared = await connection.execute(OLDEST, values)
         return [gid.removeprefix(self._prefix) for gid, is_overdue in prepared if is_overdue]
 
     async def _end(self, how: str, transaction_id: str) -> bool:
         try:
             async with self._prompt.read() as connection:
-                await connection.run(f"{how} {_quoted(self.gid(transaction_id))}")
+                await connection.run(f"{how} {literal(self.gid(transaction_id))}")
         except PostgresError as error:
             if sqlstate(error) == UNDEFINED_OBJECT:
                 return False
@@ -129,28 +142,3 @@ class Prepared:
     def gid(self, transaction_id: str) -> str:
         """The server's name for this transaction while it is prepared."""
         return self._prefix + transaction_id
-
-
-async def _exists(connection: Connection, gid: str) -> bool:
-    return bool(await connection.scalar(EXISTS, {"gid": gid}))
-
-
-async def _decided(connection: Connection, ending: str, name: str) -> None:
-    """Ends the open transaction; a connection lost meanwhile leaves open how it ended."""
-    try:
-        await connection.run(ending)
-    except (PostgresError, OSError) as error:
-        connection.discard()
-        if isinstance(error, PostgresError) and sqlstate(error) == TOO_MANY_PREPARED:
-            # The server rolled it back.
-            raise Overloaded(
-                f"{name} keeps as many prepared transactions as max_prepared_transactions allows",
-                code="too-many-prepared",
-                retry_after_seconds=0.1,
-            ) from error
-        raise InDoubt(f"the connection to {name} was lost while a transaction was being prepared") from error
-
-
-def _quoted(gid: str) -> str:
-    """A literal: this statement takes no parameters."""
-    return "'" + gid.replace("'", "''") + "'"

@@ -7,7 +7,6 @@ from sqlalchemy import text
 from libs.participant.prepared import Prepared
 from libs.participant.trail import Trail, Words, read_trail
 from libs.runtime.database import Database
-from libs.runtime.stillness import Still
 
 
 class Holds:
@@ -19,7 +18,6 @@ class Holds:
     def __init__(self, table: str, held: str = "lease_until IS NOT NULL", ours: str = "true") -> None:
         # Of what the barrier remembers: whether nothing in the books came of it.
         self.nothing_came = f"NOT EXISTS (SELECT FROM {table} WHERE {table}.transaction_id = barrier.transaction_id)"
-        self.rows = f"SELECT FROM {table} WHERE {held} AND {ours}"
         # And whether its lease has ended.
         self.oldest = text(
             f"""
@@ -45,7 +43,6 @@ class ParticipantQueries:
         self._holds = holds
         self.nothing_came = holds.nothing_came
         self._prepared = prepared
-        self._still = Still[Sequence[tuple[str, bool]]](database, holds.rows)
 
     async def trail(self, transaction_id: str) -> Trail:
         """What was done for a transaction; nothing for one that is not known."""
@@ -55,10 +52,6 @@ class ParticipantQueries:
 
     async def held_too_long(self, limit: int) -> Sequence[str]:
         """Transactions whose hold's lease has ended, longest ago first."""
-
-        async def look() -> Sequence[tuple[str, bool]]:
-            async with self._database.read() as connection:
-                return await connection.execute(self._holds.oldest, {"limit": limit})
-
-        held = await self._still.look(look, is_nothing=lambda found: not found)
+        async with self._database.read() as connection:
+            held = await connection.execute(self._holds.oldest, {"limit": limit})
         return [transaction_id for transaction_id, is_overdue in held if is_overdue]

@@ -204,7 +204,6 @@ class Participant(Generic[S, P]):
             database, prompt = await self._databases(settings, closing)
             clock = SystemClock()
             prepared = Prepared(database, self.name, prompt)
-            await prepared.check()
             broker = await _broker(settings, closing)
             relay = Relay(database, broker, self.name, clock) if broker else None
             publish = relay.nudge if relay else lambda: None

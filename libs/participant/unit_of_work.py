@@ -1,6 +1,6 @@
 """One transaction of a service's own database, for however many commands arrived together."""
 
-from collections.abc import AsyncIterator, Awaitable, Callable
+from collections.abc import AsyncIterator, Callable
 from contextlib import AbstractAsyncContextManager, asynccontextmanager
 from typing import Generic, TypeVar
 
@@ -9,7 +9,6 @@ from libs.participant.barrier import Barrier
 from libs.runtime.connection import Connection
 from libs.runtime.database import Database
 from libs.runtime.failpoints import failpoint
-from libs.runtime.optimism import Optimism
 
 
 class PostgresUnitOfWork:
@@ -24,7 +23,6 @@ class PostgresUnitOfWork:
 
 
 U = TypeVar("U", bound=PostgresUnitOfWork)
-R = TypeVar("R")
 
 # Makes a service's unit of work on a connection; the last argument says whether it waits for rows.
 Begin = Callable[[Connection, Barrier, bool], U]
@@ -56,25 +54,14 @@ class UnitsOfWork(Generic[U]):
         self._publish = publish
         self._barrier = barrier
         self._before_commit, self._after_commit = commit_failpoints(name)
-        self._name = name
-        self._optimism: dict[str, Optimism] = {}
 
     def open(self) -> AbstractAsyncContextManager[U]:
         """Begins a transaction; leaving without an error commits it."""
         return self._open(self._database.transaction(), waits=True)
 
-    async def promptly(self, what: str, work: Callable[[U], Awaitable[R]]) -> R:
-        """Does the work in a transaction that waits for no row which another one keeps; `what` work is like it.
-
-        Optimistically first, unless that was in vain lately; who was overtaken does it again, holding what it reads.
-        """
-        optimism = self._optimism.get(what) or self._optimism.setdefault(what, Optimism(f"{self._name} {what}"))
-        done = await optimism.attempt(lambda: self._done(work, self._prompt.optimistic()))
-        return done.result if done else await self._done(work, self._prompt.transaction())
-
-    async def _done(self, work: Callable[[U], Awaitable[R]], opened: AbstractAsyncContextManager[Connection]) -> R:
-        async with self._open(opened, waits=False) as unit:
-            return await work(unit)
+    def open_prompt(self) -> AbstractAsyncContextManager[U]:
+        """Begin a transaction that does not wait for rows which other transactions have locked."""
+        return self._open(self._prompt.transaction(), waits=False)
 
     def joining(self, connection: Connection, *, waits: bool = True) -> U:
         """A unit of work inside somebody else's transaction, who decides when it commits."""

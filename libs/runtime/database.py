@@ -1,63 +1,87 @@
-"""One service's PostgreSQL: transactions, reads, and what a failure means to the caller.
+"""A service's PostgreSQL database: a SQLAlchemy engine, its transactions, and what their failures mean."""
 
-A connection goes back to the pool without a word to the server: that would be a second round trip for each transaction,
-and every path below ends its transaction itself. One that is in the middle of something is closed instead.
-"""
-
-from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
-from contextlib import AbstractAsyncContextManager, AbstractContextManager, asynccontextmanager
-from urllib.parse import unquote, urlsplit
+from collections.abc import AsyncIterator, Mapping
+from contextlib import asynccontextmanager
+from typing import Any
 
 import asyncpg
-from sqlalchemy import TextClause, text
+from sqlalchemy import TextClause, event, text
+from sqlalchemy.engine import ExceptionContext
+from sqlalchemy.exc import DisconnectionError
+from sqlalchemy.ext.asyncio import create_async_engine
+from sqlalchemy.pool import ConnectionPoolEntry
 
-from libs.kernel.errors import InDoubt, Overloaded
-from libs.runtime.connection import Commits, Connection, Overtaken, Row, Rows, Session, Values
-from libs.runtime.database_failures import overtaken, rolled_back, telling_failures
-from libs.runtime.pool import Pool, PoolBusy
+from libs.kernel.errors import InDoubt, Unavailable
+from libs.runtime import postgres
+from libs.runtime.clock import SystemClock
+from libs.runtime.connection import Connection, Rows, Values, literal
+from libs.runtime.database_failures import DATABASE_ERRORS, is_connection_lost, is_stale, translating_errors
 from libs.runtime.request_context import current_request
-from libs.runtime.single_flight import SingleFlight
-from libs.runtime.statements import exists
 from libs.telemetry import metrics
 
-# No statement of a service runs longer; a batch takes a few milliseconds.
 STATEMENT_TIMEOUT_MS = 10_000
-# No batch waits longer for another's row.
 LOCK_TIMEOUT_MS = 5_000
-# What must not wait for rows gives up after this: a transaction that nothing holds up ends in a few milliseconds.
+# For work that must not wait for locks. An unblocked transaction ends within a few milliseconds.
 PROMPT_LOCK_TIMEOUT_MS = 100
 PROMPT_CONNECTIONS = 4
-# What a process has locked when it stands still is free again before its lease is over and others take up its orders,
-# and before those give up who wait for the row.
+# Releases a frozen process's locks before its lease expires and before other transactions time out on them.
 IDLE_IN_TRANSACTION_TIMEOUT_MS = 3_000
-# Every statement finds its rows by an index, so it is planned once a connection: a plan for each set of values costs as
-# much as running it. One made while a table was small has to be right when it has grown, so it reads no table whole,
-# nor an index, and it starts no workers.
-PLANS = {
-    "plan_cache_mode": "force_generic_plan",
-    "enable_seqscan": "off",
-    "enable_hashjoin": "off",
-    "enable_mergejoin": "off",
-    "max_parallel_workers_per_gather": "0",
-    "random_page_cost": "1.1",
-}
-# The server ends every statement before this. A server that hangs, or a network that swallows, does not: then we do.
-ANSWER_SECONDS = STATEMENT_TIMEOUT_MS / 1000 + 2
-CONNECT_SECONDS = 5.0
-POOL_WAIT_SECONDS = 5.0
+# The client's own limit, for a server or network that has stopped responding.
+RESPONSE_TIMEOUT_SECONDS = STATEMENT_TIMEOUT_MS / 1000 + 2
+POOL_TIMEOUT_SECONDS = 5.0
+# A connection that was idle for longer is replaced: a NAT gateway or firewall may have dropped it silently.
+IDLE_SECONDS_MAX = 30.0
+# Bounds how long a plan that was made for a small table is reused.
+PREPARED_STATEMENT_SECONDS = 30
 
-ALIVE = text("SELECT 1")
+# What the libraries depend on, whatever the server's defaults are. They are sent with SET because PgBouncer rejects or
+# drops start-up parameters.
+SESSION_SETTINGS = {
+    "default_transaction_isolation": "read committed",
+    "standard_conforming_strings": "on",
+    "statement_timeout": str(STATEMENT_TIMEOUT_MS),
+    "idle_in_transaction_session_timeout": str(IDLE_IN_TRANSACTION_TIMEOUT_MS),
+    "idle_session_timeout": "0",
+}
+# An acknowledged commit must survive a crash. Every other value guarantees that, and is kept.
+COMMIT_DURABLY = (
+    "SELECT set_config('synchronous_commit', 'on', false) WHERE current_setting('synchronous_commit') = 'off'"
+)
+IS_READ_ONLY = text("SELECT current_setting('transaction_read_only')::boolean")
+
+_monotonic = SystemClock().monotonic
 
 
 class Database:
-    """Transactions and reads on one database, through a bounded pool."""
+    """A bounded pool of connections to one writable PostgreSQL server.
 
-    def __init__(self, name: str, pool: Pool) -> None:
-        self.name = name
-        self._pool = pool
-        self._asked: list[str] = []
-        self._asking = SingleFlight[Sequence[bool]]("asking what there is")
-        self._questions = 0
+    When one connection breaks or finds the server read-only, every pooled connection is replaced, so the pool follows
+    a failover.
+
+    Attributes:
+        name: The database's name.
+        engine: The `AsyncEngine`, for work that needs none of the libraries, such as a report.
+    """
+
+    def __init__(self, url: str, pool_size: int, application_name: str, settings: Mapping[str, str]) -> None:
+        self.name = postgres.database_name(url)
+        self._url = url
+        self._application_name = application_name
+        self._settings = settings
+        self._stale_before = 0.0
+        self.engine = create_async_engine(
+            "postgresql+asyncpg://",
+            async_creator=self._connect,
+            isolation_level="READ COMMITTED",
+            pool_size=pool_size,
+            max_overflow=0,
+            pool_timeout=POOL_TIMEOUT_SECONDS,
+            pool_use_lifo=True,
+            hide_parameters=True,
+        )
+        event.listen(self.engine.sync_engine, "checkout", self._on_checkout)
+        event.listen(self.engine.sync_engine, "checkin", self._on_checkin)
+        event.listen(self.engine.sync_engine, "handle_error", self._on_error)
 
     @classmethod
     def open(
@@ -70,150 +94,130 @@ class Database:
         pool: str = "ordinary",
         first_schema: str = "",
     ) -> "Database":
-        """Opens nothing yet: the first use connects. Metrics know the connections by `pool`.
+        """Create the pool. It connects on first use.
 
-        The URL may say whatever PostgreSQL's own programs understand, such as `sslmode`. Tables are looked for in
-        `first_schema` before they are where they always are.
+        Args:
+            url: A libpq URL.
+            pool_size: Maximum number of connections.
+            application_name: Shown in `pg_stat_activity`.
+            lock_timeout_ms: How long a statement waits for a lock before it raises `Locked`.
+            pool: The pool's label in metrics.
+            first_schema: A schema to search before `public`.
         """
-        path = {"search_path": f"{first_schema}, public"} if first_schema else {}
-
-        async def connect() -> Session:
-            driver = await asyncpg.connect(
-                url,
-                timeout=CONNECT_SECONDS,
-                command_timeout=ANSWER_SECONDS,
-                server_settings={
-                    "application_name": application_name,
-                    "statement_timeout": str(STATEMENT_TIMEOUT_MS),
-                    "lock_timeout": str(lock_timeout_ms),
-                    "idle_in_transaction_session_timeout": str(IDLE_IN_TRANSACTION_TIMEOUT_MS),
-                    "jit": "off",
-                    **PLANS,
-                    **path,
-                },
-                record_class=Row,
-            )
-            return Session(driver)
-
-        connections = Pool(connect, pool_size, POOL_WAIT_SECONDS)
+        settings = {**SESSION_SETTINGS, "lock_timeout": str(lock_timeout_ms)}
+        if first_schema:
+            settings["search_path"] = f"{first_schema}, public"
+        database = cls(url, pool_size, application_name, settings)
         metrics.CONNECTIONS_MAX.labels(pool).set(pool_size)
-        metrics.CONNECTIONS.labels(pool).set_function(lambda: connections.used)
-        return cls(unquote(urlsplit(url).path[1:]), connections)
+        metrics.CONNECTIONS.labels(pool).set_function(database._connections_in_use)
+        return database
 
     @classmethod
     def open_prompt(cls, url: str, application_name: str) -> "Database":
-        """Connections of their own for what waits for nobody: there is always one for whoever ends a transaction."""
+        """Create a pool for work that does not wait for locks, so that work which releases locks can always run."""
         return cls.open(
             url, PROMPT_CONNECTIONS, application_name, lock_timeout_ms=PROMPT_LOCK_TIMEOUT_MS, pool="prompt"
         )
 
-    def transaction(self) -> AbstractAsyncContextManager[Connection]:
-        """One transaction: committed when the block ends, rolled back when it raises.
-
-        Raises Unavailable when nothing was kept, InDoubt when the connection was lost during the commit.
-        """
-        return self._transaction(Commits.TRANSACTION)
-
-    def optimistic(self) -> AbstractAsyncContextManager[Connection]:
-        """The same without a lock before its end (Kung and Robinson, "On Optimistic Methods for Concurrency Control",
-        TODS 1981): one statement checks what was read and writes everything.
-
-        Raises Overtaken as well: then nothing was kept, and `transaction` is the way.
-        """
-        return self._transaction(Commits.AT_END)
-
-    def telling_failures(self) -> AbstractContextManager[None]:
-        """Says Unavailable, or Overloaded, where the driver speaks of connections and states."""
-        return telling_failures(self.name)
-
     @asynccontextmanager
-    async def _transaction(self, commits: Commits) -> AsyncIterator[Connection]:
-        with self.telling_failures():
-            async with self._connected(commits) as connection:
-                try:
-                    yield connection
-                    await connection.flush()
-                except BaseException:
-                    await _roll_back(connection)
-                    raise
-                await self._commit(connection)
+    async def transaction(self) -> AsyncIterator[Connection]:
+        """Run the block in one transaction: commit when it ends, roll back when it raises.
 
-    async def _commit(self, connection: Connection) -> None:
-        try:
-            await connection.commit()
-        except (asyncpg.PostgresError, OSError) as error:
-            if not rolled_back(error):
-                connection.discard()
-                raise InDoubt(f"the connection to {self.name} was lost during a commit") from error
-            if connection.commits is Commits.AT_END and overtaken(error):
-                raise Overtaken(str(error)) from error
-            await _roll_back(connection)
-            raise
-
-    @asynccontextmanager
-    async def _connected(self, commits: Commits) -> AsyncIterator[Connection]:
-        try:
-            session = await self._pool.take()
-        except PoolBusy as error:
-            raise Overloaded(f"all connections to {self.name} are busy", retry_after_seconds=1.0) from error
-        connection = Connection(session, commits)
-        try:
-            current_request().check()
+        Raises:
+            Unavailable: Nothing was committed. Retry.
+            InDoubt: The connection was lost during the commit. Retry with the same idempotency key.
+        """
+        async with self.read() as connection:
+            await connection.begin()
             yield connection
-        finally:
-            connection.end()
-            self._pool.give(session)
+            await connection.commit()
 
     @asynccontextmanager
     async def read(self) -> AsyncIterator[Connection]:
-        """A connection that commits each statement by itself. Raises Unavailable."""
-        with self.telling_failures():
-            async with self._connected(Commits.EACH) as connection:
-                yield connection
+        """Yield a connection on which each fixed statement commits by itself. Raises Unavailable."""
+        with translating_errors(self.name):
+            async with self.engine.connect() as pooled:
+                driver = (await pooled.get_raw_connection()).driver_connection
+                connection = Connection(pooled, driver, self._mark_stale)
+                try:
+                    current_request().check()
+                    yield connection
+                except BaseException as error:
+                    await connection.abort(error)
+                    raise
 
     async def change(self, statement: TextClause, values: Values) -> Rows:
-        """What a statement answers that is a transaction by itself.
-
-        Raises Unavailable when nothing was kept, InDoubt when the connection was lost on the way.
-        """
-        with self.telling_failures():
-            async with self._connected(Commits.EACH) as connection:
-                try:
-                    return await connection.execute(statement, values)
-                except (asyncpg.PostgresError, OSError) as error:
-                    if rolled_back(error):
-                        raise
-                    raise InDoubt(f"the connection to {self.name} was lost on the way") from error
+        """Run one fixed statement as its own transaction and return its rows. Raises as `transaction` does."""
+        async with self.read() as connection:
+            try:
+                rows = await connection.execute(statement, values)
+            except DATABASE_ERRORS as error:
+                if is_connection_lost(error):
+                    raise InDoubt(f"the connection to database {self.name} was lost during a write") from error
+                raise
+        metrics.DATABASE_COMMITS.inc()
+        return rows
 
     async def ping(self) -> None:
-        """Returns when the database answers. Raises Unavailable."""
+        """Check that the database accepts writes. Raises Unavailable."""
         async with self.read() as connection:
-            await connection.execute(ALIVE)
+            if await connection.scalar(IS_READ_ONLY):
+                self._mark_stale()
+                raise Unavailable(f"database {self.name} is read-only")
 
-    def whether_any(self, rows: str) -> Callable[[], Awaitable[bool]]:
-        """Asks whether a query has rows. All who ask such a thing at the same moment share one statement."""
-        if rows not in self._asked:
-            self._asked.append(rows)
-        number = self._asked.index(rows)
-
-        async def ask() -> bool:
-            return (await self._asking.run(self._questions, self._ask))[number]
-
-        return ask
-
-    async def _ask(self) -> Sequence[bool]:
-        # Whoever asked before shares the answer; who asks from now on may want to know what is committed from now on.
-        self._questions += 1
-        async with self.read() as connection:
-            return tuple((await connection.execute(exists(tuple(self._asked)))).one())
+    async def check_server(self) -> None:
+        """Check at start-up that the server is usable. Raises CannotStart."""
+        await postgres.check_server(self._url)
 
     async def close(self) -> None:
-        await self._pool.close()
+        """Close the idle connections."""
+        await self.engine.dispose()
 
+    async def _connect(self) -> "asyncpg.Connection[Any]":
+        try:
+            return await self._open_connection()
+        except OSError as error:
+            # This message reaches API clients, so it leaves out the server's address.
+            raise Unavailable(f"database {self.name} cannot be reached") from error
+        except postgres.CONNECT_ERRORS as error:
+            raise Unavailable(f"cannot connect to database {self.name} ({postgres.describe(error)})") from error
 
-async def _roll_back(connection: Connection) -> None:
-    """Leaves nothing open; whatever fails here is less than the error that is being told, and does not hide it."""
-    try:
-        await connection.rollback()
-    except (asyncpg.PostgresError, OSError):
-        connection.discard()
+    async def _open_connection(self) -> "asyncpg.Connection[Any]":
+        driver = await postgres.connect(
+            self._url,
+            target_session_attrs="read-write",
+            command_timeout=RESPONSE_TIMEOUT_SECONDS,
+            max_cached_statement_lifetime=PREPARED_STATEMENT_SECONDS,
+            server_settings={"application_name": self._application_name},
+        )
+        settings = ", ".join(f"set_config('{name}', {literal(value)}, false)" for name, value in self._settings.items())
+        try:
+            await driver.execute(f"SELECT {settings}; {COMMIT_DURABLY}")
+        except BaseException:
+            driver.terminate()
+            raise
+        return driver
+
+    def _on_checkout(self, _dbapi: object, entry: ConnectionPoolEntry, _proxy: object) -> None:
+        """Make the pool replace a connection that is closed, stale, long idle, or left in a transaction."""
+        driver: Any = entry.driver_connection
+        now = _monotonic()
+        is_old = entry.info.setdefault("opened_at", now) < self._stale_before
+        is_idle = now - entry.info.get("returned_at", now) > IDLE_SECONDS_MAX
+        if is_old or is_idle or driver.is_closed() or driver.is_in_transaction():
+            driver.terminate()
+            raise DisconnectionError
+
+    def _on_checkin(self, _dbapi: object, entry: ConnectionPoolEntry) -> None:
+        entry.info["returned_at"] = _monotonic()
+
+    def _on_error(self, context: ExceptionContext) -> None:
+        if is_stale(context.sqlalchemy_exception or context.original_exception):
+            self._mark_stale()
+
+    def _mark_stale(self) -> None:
+        self._stale_before = _monotonic()
+
+    def _connections_in_use(self) -> int:
+        pool: Any = self.engine.pool
+        return int(pool.checkedout())

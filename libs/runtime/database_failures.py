@@ -1,83 +1,71 @@
-"""What a failing database means to the caller: the one table from the driver's errors to ours."""
+"""Maps errors of asyncpg and SQLAlchemy to errors that tell the caller what it may do next."""
 
 from collections.abc import Iterator
 from contextlib import contextmanager
 
-from asyncpg import InvalidCachedStatementError, PostgresError
+from asyncpg import InternalClientError, InvalidCachedStatementError, PostgresError
+from sqlalchemy import exc
 
-from libs.kernel.errors import DockyardError, Locked, Unavailable
+from libs.kernel.errors import DockyardError, Locked, Overloaded, Unavailable
 
-# Wrong password, unknown role, unknown database.
-REFUSED_STATES = ("28", "3D")
-LOCK_TIMEOUT, DEADLOCK = "55P03", "40P01"
-# Serialization failure, deadlock, statement timeout, a server that only reads (it was failed over): the
-# whole transaction may simply be tried again.
-RETRY_STATES = frozenset({"40001", DEADLOCK, "57014", "25006"})
-# A check of what was read, a constraint, a conflict, a lock.
-OVERTAKEN_STATES = ("22012", "23", "40", LOCK_TIMEOUT)
-# No connection, shut down or starting up, idle for too long in a transaction.
+DATABASE_ERRORS = (PostgresError, InternalClientError, exc.DBAPIError, OSError)
+
+# SQLSTATE codes and classes, from appendix A of the PostgreSQL manual.
+LOCK_TIMEOUT, DEADLOCK, READ_ONLY = "55P03", "40P01", "25006"
+# Serialization failure, deadlock, statement timeout.
+RETRY_STATES = ("40001", DEADLOCK, "57014")
+# Connection failure, server shutdown, transaction timeouts.
 LOST_STATES = ("08", "57P", "25P03", "25P04")
-# Out of memory, disk or connections.
+# Out of memory, disk space or connections.
 EXHAUSTED_STATES = ("53",)
 
 
 @contextmanager
-def telling_failures(name: str) -> Iterator[None]:
-    """Says Unavailable, or Locked, where the driver speaks of connections and states."""
+def translating_errors(name: str) -> Iterator[None]:
+    """Raise Unavailable, or a subclass, for a transient failure of database `name`. Other errors pass unchanged."""
     try:
         yield
-    except (PostgresError, OSError) as error:
-        told = failure(name, error)
-        if told is None:
-            raise
-        raise told from error
+    except exc.TimeoutError as error:
+        raise Overloaded(f"all connections to database {name} are busy", retry_after_seconds=1.0) from error
+    except DATABASE_ERRORS as error:
+        if translated := _translate(name, error):
+            raise translated from error
+        raise
 
 
-def failure(name: str, error: PostgresError | OSError) -> DockyardError | None:
-    """What the caller may do about it; None when it is not the world's fault but stays the bug it is.
-
-    Nothing was kept then, because a transaction that fails before its commit keeps nothing; see `rolled_back` for those
-    that fail in it.
-    """
-    if isinstance(error, TimeoutError):
-        return Unavailable(f"database {name} does not answer")
-    if isinstance(error, OSError):
-        return Unavailable(f"database {name} cannot be reached")
-    state = sqlstate(error)
-    if isinstance(error, InvalidCachedStatementError):
-        return Unavailable(f"database {name} was migrated meanwhile", code="database-busy")
+def _translate(name: str, error: BaseException) -> DockyardError | None:
+    state, cause = sqlstate(error), _driver_error(error)
+    if isinstance(cause, TimeoutError):
+        return Unavailable(f"database {name} does not respond")
+    if is_connection_lost(error):
+        return Unavailable(f"the connection to database {name} was lost")
+    if isinstance(cause, InvalidCachedStatementError):
+        return Unavailable(f"database {name} was migrated during the transaction", code="database-busy")
     if state == LOCK_TIMEOUT:
-        return Locked(f"somebody keeps a row of database {name} for long")
-    if state in RETRY_STATES:
-        return Unavailable(f"database {name} asks to try again ({state})", code="database-busy")
-    if state.startswith(REFUSED_STATES):
-        return Unavailable(f"database {name} does not let us in ({error})")
-    if state.startswith((*LOST_STATES, *EXHAUSTED_STATES)):
-        return Unavailable(f"the connection to {name} was lost")
+        return Locked(f"a lock in database {name} was not granted in time")
+    if state.startswith(RETRY_STATES):
+        return Unavailable(f"database {name} aborted the transaction ({state})", code="database-busy")
+    if state.startswith((READ_ONLY, *EXHAUSTED_STATES)):
+        return Unavailable(f"database {name} cannot complete the transaction: {cause.args[0]}")
     return None
 
 
-def rolled_back(error: BaseException) -> bool:
-    """Whether a failed commit is known to have kept nothing: the server said so, and lives. All else is in doubt."""
-    return isinstance(error, PostgresError) and not sqlstate(error).startswith(LOST_STATES)
-
-
-def overtaken(error: BaseException) -> bool:
-    """Whether an optimistic transaction failed because somebody else was faster, or keeps a row: not for a bug."""
-    return isinstance(error, PostgresError) and sqlstate(error).startswith(OVERTAKEN_STATES)
-
-
-def is_lost(error: BaseException) -> bool:
-    """Whether a connection on which this was raised is of no more use.
-
-    Who was cancelled or gave up leaves an answer behind that is still to come. After a migration whatever was prepared
-    has to be prepared anew.
-    """
-    if not isinstance(error, PostgresError):
+def is_connection_lost(error: BaseException) -> bool:
+    """Return whether the connection broke or timed out. A commit that fails this way is in doubt."""
+    if isinstance(error, exc.DBAPIError) and error.connection_invalidated:
         return True
-    return isinstance(error, InvalidCachedStatementError) or sqlstate(error).startswith(LOST_STATES)
+    return isinstance(_driver_error(error), OSError | InternalClientError) or sqlstate(error).startswith(LOST_STATES)
 
 
-def sqlstate(error: PostgresError) -> str:
-    """The server's five letters; "" when it was the driver that failed."""
-    return getattr(error, "sqlstate", None) or ""
+def is_stale(error: BaseException) -> bool:
+    """Return whether the error suggests a failover or a network fault, which affects every pooled connection."""
+    return is_connection_lost(error) or sqlstate(error) == READ_ONLY
+
+
+def sqlstate(error: BaseException | None) -> str:
+    """Return the server's error code, or "" if the error did not come from the server."""
+    return getattr(error and _driver_error(error), "sqlstate", None) or ""
+
+
+def _driver_error(error: BaseException) -> BaseException:
+    return error.driver_exception if isinstance(error, exc.DBAPIError) else error

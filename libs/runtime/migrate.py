@@ -8,19 +8,18 @@ running on the new schema, during a rolling upgrade and after a rollback. A migr
 
 from pathlib import Path
 
-import asyncpg
 from alembic import command
 from alembic.config import Config
 from alembic.script import ScriptDirectory
 from sqlalchemy import Connection, text
-from sqlalchemy.engine import make_url
 from sqlalchemy.exc import DBAPIError
 from sqlalchemy.ext.asyncio import AsyncEngine, create_async_engine
 
 from libs.kernel.errors import CannotStart
+from libs.runtime import postgres
 from libs.runtime.clock import SystemClock
 from libs.runtime.database import Database
-from libs.runtime.database_failures import DEADLOCK, LOCK_TIMEOUT
+from libs.runtime.database_failures import DEADLOCK, LOCK_TIMEOUT, sqlstate
 
 # Serialises the migrations of one database.
 ADVISORY_LOCK = 0x0D0C_5CA1E
@@ -54,8 +53,9 @@ async def check_schema(database: Database, directory: Path) -> None:
 
     Raises:
         SchemaMismatchError: The schema is older than the code, or newer and incompatible with it.
-        Unavailable: The database cannot be reached.
+        CannotStart: The server is not usable.
     """
+    await database.check_server()
     revisions = [script.revision for script in ScriptDirectory(directory).walk_revisions()]
     async with database.read() as connection:
         is_migrated = await connection.scalar(_IS_MIGRATED)
@@ -85,10 +85,13 @@ async def migrate(url: str, directory: Path) -> bool:
 
     Raises:
         PreReleaseSchemaError: The schema cannot be migrated.
-        CannotStart: Other transactions held the locks that the migration needs during every attempt.
+        CannotStart: The server is not usable, or other transactions held the necessary locks during every attempt.
     """
+    await postgres.check_server(url)
     engine = create_async_engine(
-        make_url(url).set(drivername="postgresql+asyncpg", query={}), async_creator=lambda: asyncpg.connect(url)
+        "postgresql+asyncpg://",
+        async_creator=lambda: postgres.connect(url, target_session_attrs="read-write"),
+        isolation_level="READ COMMITTED",
     )
     try:
         for _ in range(LOCK_ATTEMPTS):
@@ -96,7 +99,7 @@ async def migrate(url: str, directory: Path) -> bool:
                 async with engine.begin() as connection:
                     return await connection.run_sync(_upgrade, directory)
             except DBAPIError as error:
-                if getattr(error.orig, "sqlstate", "") not in (LOCK_TIMEOUT, DEADLOCK):
+                if sqlstate(error) not in (LOCK_TIMEOUT, DEADLOCK):
                     raise
             await SystemClock().sleep(LOCK_PAUSE_SECONDS)
         raise CannotStart(await _describe_blockers(engine))

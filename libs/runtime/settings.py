@@ -93,7 +93,9 @@ class DatabaseSettings(Settings):
     """The settings that a migration needs."""
 
     database_url: str = Field(
-        pattern=r"^postgresql://", repr=False, description="URL of the service's own database, `postgresql://…`."
+        pattern=r"^postgres(ql)?://",
+        repr=False,
+        description="libpq URL of the service's own database, `postgresql://…`. See [PostgreSQL](postgresql.md).",
     )
 
     @field_validator("database_url", "redis_url", check_fields=False)

@@ -7,7 +7,7 @@ from typing import Any
 from sqlalchemy import BigInteger, BindParameter, Boolean, Date, Integer, LargeBinary, Text, bindparam, text
 from sqlalchemy.dialects.postgresql import ARRAY, TIMESTAMP
 
-from libs.runtime.connection import Commits, Connection
+from libs.runtime.connection import Connection
 
 Parameters = list[BindParameter[Any]]
 
@@ -41,34 +41,22 @@ def dates(*names: str) -> Parameters:
 
 
 class Locking:
-    """A query whose rows are held until the transaction ends; it orders them, so that nobody waits in a circle.
-
-    An optimistic transaction holds nothing: at its end the rows must be free, and of the same versions.
-    """
+    """A query that locks its rows until the transaction ends. It must order them, to prevent deadlocks."""
 
     def __init__(
         self, query: str, parameters: Parameters, *, of: str, key: Callable[[Any], Any] = itemgetter(0)
     ) -> None:
-        versioned = query.replace("SELECT", f"SELECT {of}.xmin::text::bigint AS row_version,", 1)
-        free = f"SELECT FROM ({versioned} FOR UPDATE OF {of} SKIP LOCKED) AS free WHERE row_version = ANY(:versions)"
-        self._seen = text(query).bindparams(*parameters)
-        self._patient = text(f"{query} FOR UPDATE OF {of}").bindparams(*parameters)
-        self._prompt = text(f"{query} FOR UPDATE OF {of} SKIP LOCKED").bindparams(*parameters)
-        self._versioned = text(versioned).bindparams(*parameters)
-        self._unchanged = text(free).bindparams(*parameters, *bigints("versions"))
+        self._unlocked = text(query).bindparams(*parameters)
+        self._waiting = text(f"{query} FOR UPDATE OF {of}").bindparams(*parameters)
+        self._skipping = text(f"{query} FOR UPDATE OF {of} SKIP LOCKED").bindparams(*parameters)
         self._key = key
 
     async def rows(
         self, connection: Connection, values: Mapping[str, Sequence[Any]], *, waits: bool
     ) -> tuple[Sequence[Any], set[Any]]:
-        """The rows, held; and the keys of those that somebody else keeps, which only who `waits` not is told."""
-        if connection.commits is Commits.AT_END:
-            versioned = await connection.execute(self._versioned, values)
-            versions = [version for version, *_ in versioned]
-            connection.guard(self._unchanged, {**values, "versions": versions}, len(versions))
-            return [row[1:] for row in versioned], set()
-        rows = await connection.execute(self._patient if waits else self._prompt, values)
+        """Return the locked rows and, unless the caller `waits`, the keys of rows that other transactions hold."""
+        rows = await connection.execute(self._waiting if waits else self._skipping, values)
         if waits or len(rows) == len(next(iter(values.values()))):
             return rows, set()
-        seen = await connection.execute(self._seen, values)
-        return rows, {self._key(row) for row in seen} - {self._key(row) for row in rows}
+        existing = await connection.execute(self._unlocked, values)
+        return rows, {self._key(row) for row in existing} - {self._key(row) for row in rows}

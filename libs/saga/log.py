@@ -88,6 +88,14 @@ def status_after(lines: Sequence[LogLine]) -> tuple[str, str, str] | None:
     return None
 
 
+class LogConflictError(Exception):
+    """Another coordinator runs these sagas now, or has written other lines in the same places."""
+
+    def __init__(self, saga_ids: Collection[str]) -> None:
+        super().__init__(*saga_ids)
+        self.saga_ids = saga_ids
+
+
 class SagaLog(Protocol):
     """The promise: what `write` took survives, and of two writers of one saga one finds out."""
 

@@ -8,10 +8,9 @@ from sqlalchemy import text
 
 from libs.runtime.connection import Connection
 from libs.runtime.database import Database
-from libs.runtime.optimism import Optimism
 from libs.runtime.sql import bigints, instants, integers, texts
 from libs.saga.entries import AnyEntry
-from libs.saga.log import RESUMED, RUNNING, UNDOING, Instance, LogLine, Remembered, Tail, status_after
+from libs.saga.log import RESUMED, RUNNING, UNDOING, Instance, LogConflictError, LogLine, Remembered, Tail, status_after
 from libs.telemetry.logs import get_logger
 
 SAGA_DDL = (
@@ -73,22 +72,8 @@ ADD_LINES = text(
     *instants("times"),
 )
 
-# The same where nobody can have written any of them before.
-ADD_NEW_LINES = text(
-    """
-    INSERT INTO saga_log (saga_id, seq, at, entry)
-    SELECT saga_id, seq, at, entry::jsonb
-      FROM unnest(:saga_ids, :seqs, :times, :entries) AS new (saga_id, seq, at, entry)
-    """
-).bindparams(*texts("saga_ids", "entries"), *integers("seqs"), *instants("times"))
-
-# The fence: those of these sagas that their writer may write to. One that is taken over while this is asked has a line
-# of its new runner in the place of ours, so both cannot be kept.
-HELD = text(
-    """
-    SELECT FROM unnest(:saga_ids, :runners) AS ours (saga_id, runner) JOIN sagas USING (saga_id, runner)
-    """
-).bindparams(*texts("saga_ids"), *bigints("runners"))
+# The fence: returns the sagas that their writer no longer runs. A concurrent takeover adds a line with the same number
+# as the writer's, so only one of the two can commit.
 FENCED_OFF = text(
     """
     SELECT saga_id FROM unnest(:saga_ids, :runners) AS ours (saga_id, runner) LEFT JOIN sagas USING (saga_id)
@@ -153,7 +138,7 @@ log = get_logger(__name__)
 async def start_rows(connection: Connection, instances: Sequence[Instance]) -> None:
     """Records new sagas inside the caller's transaction; run them when it has committed."""
     if instances:
-        await connection.write(
+        await connection.execute(
             START,
             {
                 "saga_ids": [instance.saga_id for instance in instances],
@@ -167,31 +152,22 @@ async def start_rows(connection: Connection, instances: Sequence[Instance]) -> N
         )
 
 
-async def add_lines(connection: Connection, tails: Sequence[Tail]) -> set[str]:
-    """Adds the lines and what they make of each saga's status, inside the caller's transaction.
+async def add_lines(connection: Connection, tails: Sequence[Tail]) -> None:
+    """Add the lines and update each saga's status, inside the caller's transaction.
 
-    Or says which sagas have other lines there: then the caller rolls back.
+    Raises:
+        LogConflictError: The caller must roll back.
     """
-    columns = _line_columns(tails)
-    added = await connection.execute(ADD_LINES, columns)
-    if added.affected < len(columns["seqs"]):
-        # Rare: a repeat after a commit in doubt, or two coordinators.
-        overtaken = set((await connection.execute(OVERTAKEN, columns)).column())
-        if overtaken:
-            return overtaken
+    # Sorted, so that two coordinators that write at the same time cannot deadlock.
+    columns = _line_columns(sorted(tails, key=lambda tail: tail.saga_id))
+    if await connection.count(ADD_LINES, columns) < len(columns["seqs"]):
+        # Rare: a retry after a commit in doubt, or a second coordinator.
+        conflicts = (await connection.execute(OVERTAKEN, columns)).column()
+        if conflicts:
+            raise LogConflictError(conflicts)
     if (held := _held(tails)) and (fenced_off := (await connection.execute(FENCED_OFF, held)).column()):
-        return set(fenced_off)
+        raise LogConflictError(fenced_off)
     await _set_status(connection, tails)
-    return set()
-
-
-async def write_new_lines(connection: Connection, tails: Sequence[Tail]) -> None:
-    """The same in an optimistic transaction, which is overtaken if any of the lines is there or may not be written."""
-    if tails:
-        if held := _held(tails):
-            connection.guard(HELD, held, len(held["saga_ids"]))
-        await connection.write(ADD_NEW_LINES, _line_columns(tails))
-        await _set_status(connection, tails)
 
 
 def _held(tails: Sequence[Tail]) -> dict[str, list[Any]]:
@@ -220,7 +196,7 @@ async def _set_status(connection: Connection, tails: Sequence[Tail]) -> None:
         saga_ids, statuses, outcomes, reasons, times, runners = map(list, zip(*changed, strict=True))
         if RESUMED in statuses:
             statuses = await _resolved(connection, saga_ids, statuses)
-        await connection.write(
+        await connection.execute(
             SET_STATUS,
             {
                 "saga_ids": saga_ids,
@@ -249,32 +225,18 @@ class PostgresSagaLog:
     def __init__(self, database: Database, inputs: Mapping[str, type]) -> None:
         self._database = database
         self._inputs = inputs
-        self._optimism = Optimism("saga log")
         self._unreadable: set[tuple[str, int]] = set()
 
     async def write(self, tails: Sequence[Tail]) -> Collection[str]:
-        # In one order everywhere: two coordinators that write at once must not wait for each other.
-        left = sorted(tails, key=lambda tail: tail.saga_id)
-        if not left:
-            return ()
-        return () if await self._optimism.attempt(lambda: self._write_together(left)) else await self._write_each(left)
-
-    async def _write_together(self, tails: Sequence[Tail]) -> None:
-        async with self._database.optimistic() as connection:
-            await write_new_lines(connection, tails)
-
-    async def _write_each(self, left: Sequence[Tail]) -> Collection[str]:
-        """Leaves out the sagas that others write."""
-        overtaken: set[str] = set()
-        async with self._database.transaction() as connection:
-            while left:
-                lost = await add_lines(connection, left)
-                if not lost:
-                    break
-                await connection.rollback()
-                overtaken |= lost
-                left = [tail for tail in left if tail.saga_id not in lost]
-        return overtaken
+        rejected: set[str] = set()
+        while left := [tail for tail in tails if tail.saga_id not in rejected]:
+            try:
+                async with self._database.transaction() as connection:
+                    await add_lines(connection, left)
+                break
+            except LogConflictError as conflict:
+                rejected.update(conflict.saga_ids)
+        return rejected
 
     async def unfinished(self, after: str, limit: int, others: Collection[int] = ()) -> Mapping[str, int]:
         async with self._database.read() as connection:

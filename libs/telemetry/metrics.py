@@ -89,26 +89,13 @@ UNFINISHED = Gauge(
 PARKED = Gauge(names.METRIC_PARKED, "How many of them wait until somebody decides", ("what",), registry=REGISTRY)
 CONNECTIONS = Gauge(names.METRIC_CONNECTIONS, "Connections to the database in use", ("pool",), registry=REGISTRY)
 CONNECTIONS_MAX = Gauge(names.METRIC_CONNECTIONS_MAX, "Connections that a pool may open", ("pool",), registry=REGISTRY)
-DATABASE_COMMITS = Counter(
-    names.METRIC_DATABASE_COMMITS, "Transactions that wrote something and waited for the disk", registry=REGISTRY
-)
-DATABASE_STATEMENTS = Counter(
-    names.METRIC_DATABASE_STATEMENTS, "Queries and writes; several that are sent as one are one", registry=REGISTRY
-)
-DATABASE_ROUND_TRIPS = Counter(
-    names.METRIC_DATABASE_ROUND_TRIPS, "How often an answer of the database was waited for", registry=REGISTRY
-)
+DATABASE_COMMITS = Counter(names.METRIC_DATABASE_COMMITS, "Committed transactions", registry=REGISTRY)
+DATABASE_STATEMENTS = Counter(names.METRIC_DATABASE_STATEMENTS, "Fixed statements that were run", registry=REGISTRY)
 LIMIT = Gauge(names.METRIC_LIMIT, "How much may be under way at once, as learned", ("what",), registry=REGISTRY)
 UNDER_WAY = Gauge(names.METRIC_UNDER_WAY, "How much is under way and holds a place", ("what",), registry=REGISTRY)
 WAITING = Gauge(names.METRIC_WAITING, "How much waits for a place", ("what",), registry=REGISTRY)
 REFUSED = Counter(
     names.METRIC_REFUSED, "What was refused at once because too much was under way", ("what",), registry=REGISTRY
-)
-OPTIMISTIC = Counter(
-    names.METRIC_OPTIMISTIC,
-    "Transactions tried without locks: kept, or overtaken and done again with them",
-    ("what", "outcome"),
-    registry=REGISTRY,
 )
 LOOP_FAILURES = Counter(
     names.METRIC_LOOP_FAILURES, "Errors that ended a loop, which was started again", ("loop",), registry=REGISTRY

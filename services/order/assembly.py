@@ -115,7 +115,6 @@ class Runners:
 
     remote: Sequence[RemoteParticipant]
     executor: Executor
-    closer: OrderCloser
     naive: NaiveRunner
 
     @classmethod
@@ -131,7 +130,6 @@ class Runners:
             **{one.name: one for one in remote},
         }
         in_flight_max = settings.sagas_in_flight_max
-        closer = OrderCloser(ordering.units, own)
         executor = Executor(
             SAGAS,
             everybody,
@@ -139,18 +137,16 @@ class Runners:
             ordering.membership,
             clock,
             in_flight_max=in_flight_max,
-            closer=closer,
+            closer=OrderCloser(ordering.units, own),
         )
         return cls(
             remote,
             executor,
-            closer,
             NaiveRunner(everybody, ordering.changing, clock, in_flight_max),
         )
 
     def committed(self, done: Committed) -> None:
         """Begins what was placed, and stops what is not wanted any more."""
-        self.closer.committed(done.orders)
         self.executor.start(done.sagas)
         for change in done.changes:
             if _is_new(change.after, [NAIVE]):
@@ -213,7 +209,6 @@ class Followers:
         def heard(order: Order) -> None:
             self.watch.committed(order)
             runners.heard([order])
-            runners.closer.forget(order.order_id)
             if order.decided:
                 # Another replica decided it, so its latency is not known here.
                 self.admission.release(order.order_id)

@@ -202,12 +202,6 @@ def opened(event: OrderPlaced) -> Order:
     )
 
 
-def numbered(order: Order, positions: Mapping[str, int]) -> Order:
-    """With the position that its newest event got."""
-    position = positions.get(order.order_id, order.position)
-    return order if position == order.position else replace(order, position=position)
-
-
 def evolve(order: Order, event: Change) -> Order:
     """The order after one more event; a pair missing from the table is a bug."""
     target = TRANSITIONS[order.status].get(type(event))

@@ -84,8 +84,6 @@ class Withdraw(msgspec.Struct, frozen=True):
 # A request whose first try was refused left its claim without an answer: it is decided again.
 FRESH = (First, Unfinished)
 
-NOTHING_BELIEVED: Mapping[str, Order] = {}
-
 OrderCommand = Confirm | EndUnconfirmed | RequestCancel | Withdraw | MarkCancelled | RefuseCancel | Ship
 
 
@@ -107,17 +105,12 @@ class OrderHandlers:
         self._units = units
 
     async def place(self, requests: Sequence[Placing]) -> Sequence[Result]:
-        return _numbered(*await self._units.optimistically("place", lambda unit: place_orders(unit, requests)))
+        async with self._units.open() as unit:
+            return await place_orders(unit, requests)
 
     async def change(self, changes: Sequence[OrderCommand]) -> Sequence[Result]:
-        return _numbered(*await self._units.optimistically("change", lambda unit: change_orders(unit, changes)))
-
-
-def _numbered(results: Sequence[Result], positions: Mapping[str, int]) -> list[Result]:
-    return [
-        replace(result, order=domain.numbered(result.order, positions)) if isinstance(result, Written) else result
-        for result in results
-    ]
+        async with self._units.open() as unit:
+            return await change_orders(unit, changes)
 
 
 async def place_orders(unit: UnitOfWork, requests: Sequence[Placing]) -> list[Result]:
@@ -156,14 +149,8 @@ def _placed(events: Sequence[domain.Event], command: PlaceOrder) -> Order:
     return replace(domain.fold(events), card=command.card)
 
 
-async def change_orders(
-    unit: UnitOfWork, changes: Sequence[OrderCommand], believed: Mapping[str, Order] = NOTHING_BELIEVED
-) -> list[Result]:
-    """Takes each order one step on; a change that was made before changes nothing and answers the same.
-
-    Orders that are `believed` to be so are not read. What then changes one is true, or is not kept; that one needs no
-    change is true of what was believed.
-    """
+async def change_orders(unit: UnitOfWork, changes: Sequence[OrderCommand]) -> list[Result]:
+    """Apply each change to its order. A repeated change has no effect and returns the same result."""
     keyed = [change for change in changes if isinstance(change, RequestCancel)]
     claims = dict(
         zip(
@@ -172,8 +159,7 @@ async def change_orders(
             strict=True,
         )
     )
-    orders = {change.order_id: believed[change.order_id] for change in changes if change.order_id in believed}
-    orders |= await _load(unit, {change.order_id for change in changes} - orders.keys())
+    orders = await _load(unit, {change.order_id for change in changes})
     outcomes = [_decided(change, orders.get(change.order_id), claims) for change in changes]
     appends = [outcome for outcome in outcomes if isinstance(outcome, Appended)]
     stored = iter(await unit.orders.append(appends))

@@ -149,7 +149,7 @@ class OrderService:
         self._rates = ordering.safeguards.rate_limiter or rates
         self._order_rate = RatePolicy("orders", settings.customer_orders_max, CUSTOMER_WINDOW_SECONDS)
         database, clock, queries = ordering.database, ordering.clock, ordering.queries
-        self._catalogue = CatalogueLookup(database, peers["inventory"], ordering.units.known_prices)
+        self._catalogue = CatalogueLookup(database, peers["inventory"])
         self._availability = InventoryAvailability(
             database, peers["inventory"], clock, lambda: ordering.membership.leads("availability")
         )

@@ -4,10 +4,10 @@ Each has one adapter, on PostgreSQL. They are here so that rules can be read wit
 the rules.
 """
 
-from collections.abc import Awaitable, Callable, Collection, Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from contextlib import AbstractAsyncContextManager
 from datetime import datetime
-from typing import Any, Protocol, TypeVar
+from typing import Any, Protocol
 
 import msgspec
 from opentelemetry.context import Context
@@ -18,8 +18,6 @@ from libs.saga.log import Tail
 from services.order.choreography import Stage
 from services.order.domain import Event, Order
 from services.order.saga import Cancellation, Checkout
-
-R = TypeVar("R")
 
 
 class Appended(msgspec.Struct, frozen=True):
@@ -124,7 +122,7 @@ class Catalogue(Protocol):
 
 class Sagas(Protocol):
     async def write(self, tails: Sequence[Tail]) -> None:
-        """Adds lines that nobody can have written before; an optimistic transaction is overtaken if somebody has."""
+        """Add lines to the saga log. Raises LogConflictError if another coordinator has taken over a saga."""
         ...
 
     async def start(self, starts: Sequence[SagaStart]) -> None:
@@ -176,21 +174,6 @@ class UnitOfWork(Protocol):
 class UnitsOfWork(Protocol):
     def open(self) -> AbstractAsyncContextManager[UnitOfWork]:
         """Begins a transaction; leaving without an error commits it, and tells whoever acts on what it did."""
-        ...
-
-    async def optimistically(
-        self, what: str, work: Callable[[UnitOfWork], Awaitable[R]]
-    ) -> tuple[R, Mapping[str, int]]:
-        """Does the work without a lock, and again in a transaction if that was in vain; `what` work is like it.
-
-        Its result, and the position of each changed order's newest event.
-        """
-        ...
-
-    async def without_locks(
-        self, what: str, work: Callable[[UnitOfWork], Awaitable[R]]
-    ) -> tuple[R, Mapping[str, int]] | None:
-        """The same, but None if it was in vain, or would probably be: then nothing happened."""
         ...
 
     def joining(self, connection: Any) -> UnitOfWork:

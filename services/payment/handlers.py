@@ -81,7 +81,8 @@ class PaymentHandlers:
 
     async def begin_promptly(self, commands: Sequence[Begin]) -> Sequence[Begun]:
         """The same; Locked where it would have to wait for somebody else."""
-        return await self._units.promptly("begin", lambda unit: begin(unit, commands))
+        async with self._units.open_prompt() as unit:
+            return await begin(unit, commands)
 
     async def settle(self, commands: Sequence[Settle]) -> Sequence[Done | DockyardError]:
         """Writes down what the processor said, moves the money in the ledger, and keeps the answer."""
@@ -90,7 +91,8 @@ class PaymentHandlers:
 
     async def settle_promptly(self, commands: Sequence[Settle]) -> Sequence[Done | DockyardError]:
         """The same; Locked where it would have to wait for somebody else."""
-        return await self._units.promptly("settle", lambda unit: settle(unit, commands))
+        async with self._units.open_prompt() as unit:
+            return await settle(unit, commands)
 
 
 async def begin(unit: UnitOfWork, commands: Sequence[Begin]) -> list[Begun]:
@@ -163,7 +165,7 @@ def _begun(known: Payment | None, decision: Decision, *, announced: bool = False
 
 
 async def settle(unit: UnitOfWork, commands: Sequence[Settle]) -> list[Done | DockyardError]:
-    known = await unit.payments.lock_as([command.payment for command in commands])
+    known = await unit.payments.lock({settle_key(command) for command in commands})
     before = [known[settle_key(command)] for command in commands]
     settled = [_settled(command, payment) for command, payment in zip(commands, before, strict=True)]
     # One that is further on already only answers.

@@ -62,10 +62,6 @@ class Payments(Protocol):
         """The payments of these (transaction, step) pairs, held until the transaction ends."""
         ...
 
-    async def lock_as(self, seen: Sequence[Payment]) -> Mapping[tuple[str, str], Payment]:
-        """The same of payments that were as these when they were last seen. Who locks nothing relies on that."""
-        ...
-
     async def add(self, new: Sequence[NewPayment]) -> None:
         """Adds new payments, opening the accounts that do not exist yet."""
         ...

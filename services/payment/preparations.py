@@ -20,6 +20,8 @@ class ChargePreparations:
 
     async def prepare(self, command: Begin, until: float) -> Done:
         """Votes yes with an answer. Raises Refused, and Unavailable or InDoubt when the same may be asked again."""
+        # A rejected step is not compensated, so it must be rejected before the card is authorised.
+        await self._captures.require_support()
         await self._cashier.execute(command, Terms(deadline=Deadline(until)))
         try:
             return await self._captures.prepare(command, until)

@@ -11,7 +11,6 @@ from sqlalchemy import text
 
 from libs.participant.barrier import Claim, Empty, Entry, First, Key, Mismatch, Operation, Replay, Suspended, Unfinished
 from libs.participant.postgres_barrier import BARRIER_DDL, PostgresBarrier
-from libs.runtime.connection import Overtaken
 from libs.runtime.database import Database
 from tests.conftest import MakeDatabase
 from tests.fakes.barrier import MemoryBarrier
@@ -54,18 +53,6 @@ class CommittingPostgres:
             return bool(await connection.scalar(text("SELECT EXISTS (SELECT FROM pg_locks WHERE NOT granted)")))
 
 
-class OptimisticPostgres(CommittingPostgres):
-    """Claims without a lock, as the participants do first."""
-
-    async def claim(self, entries: Sequence[Entry]) -> Sequence[Claim]:
-        try:
-            async with self.database.optimistic() as connection:
-                claims = await PostgresBarrier(connection).claim(entries)
-        except Overtaken:
-            return await super().claim(entries)
-        return claims
-
-
 @pytest_asyncio.fixture
 async def postgres(make_database: MakeDatabase) -> AsyncIterator[CommittingPostgres]:
     url = await make_database("barrier")
@@ -79,16 +66,11 @@ async def postgres(make_database: MakeDatabase) -> AsyncIterator[CommittingPostg
 
 
 @pytest.fixture
-def optimistic(postgres: CommittingPostgres) -> OptimisticPostgres:
-    return OptimisticPostgres(postgres.database)
-
-
-@pytest.fixture
 def memory() -> MemoryBarrier:
     return MemoryBarrier()
 
 
-@pytest.fixture(params=["memory", "postgres", "optimistic"])
+@pytest.fixture(params=["memory", "postgres"])
 def barrier(request: pytest.FixtureRequest) -> Barriers:
     found: Barriers = request.getfixturevalue(request.param)
     return found
@@ -97,21 +79,6 @@ def barrier(request: pytest.FixtureRequest) -> Barriers:
 async def one(barrier: Barriers, key: Key, fingerprint: bytes = b"asked") -> Claim:
     (claim,) = await barrier.claim([Entry(key, fingerprint)])
     return claim
-
-
-async def test_an_undo_whose_do_was_let_go_meanwhile_is_overtaken(postgres: CommittingPostgres) -> None:
-    """It would leave nothing behind that keeps the do from running later."""
-    await one(postgres, DO)
-
-    async def undo() -> None:
-        async with postgres.database.optimistic() as connection:
-            assert await PostgresBarrier(connection).claim([Entry(UNDO, b"asked")]) == [Unfinished()]
-            await postgres.forget([DO])
-
-    with pytest.raises(Overtaken):
-        await undo()
-    assert await one(postgres, UNDO) == Empty()
-    assert await one(postgres, DO) == Suspended()
 
 
 async def test_the_first_has_the_effect_and_a_repeat_gets_its_answer(barrier: Barriers) -> None:

@@ -76,24 +76,6 @@ async def test_what_is_there_already_is_not_added_again(broker: Broker) -> None:
     assert await read(broker) == [(1, "a"), (2, "b")]
 
 
-async def test_whatever_is_kept_anew_or_forgotten_changes_the_state(broker: Broker) -> None:
-    async def state() -> str:
-        found = await broker.state([STREAM, OTHER])
-        assert found == await broker.state([STREAM, OTHER]), "it changes by itself"
-        return found
-
-    states = [await state()]
-    await broker.begin(STREAM, "w", 0)
-    states.append(await state())
-    await broker.add({STREAM: (0, events("a", "b"))})
-    states.append(await state())
-    await broker.tell("readers", {STREAM: 1})
-    states.append(await state())
-    await broker.begin(STREAM, "w", 2)
-    states.append(await state())
-    assert len(set(states)) == len(states)
-
-
 async def test_who_waits_for_several_streams_is_given_what_was_added_to_them_together(broker: Broker) -> None:
     """Were he woken for each of them, he would work once for each."""
     for stream in (STREAM, OTHER):

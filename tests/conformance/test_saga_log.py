@@ -35,6 +35,7 @@ from libs.saga.entries import (
 from libs.saga.log import ENDED, PARKED, RUNNING, UNDOING, Instance, LogLine, SagaLog, Tail
 from libs.saga.postgres_log import SAGA_DDL, PostgresSagaLog, start_rows
 from tests.fakes.saga_log import MemorySagaLog
+from tests.transactions import rolled_back
 from tests.waiting import HANGS_SECONDS
 
 MakeDatabase = Callable[..., Awaitable[str]]
@@ -348,12 +349,11 @@ async def test_two_writers_at_once_do_not_wait_for_each_other_for_ever(database:
     await _starter(database)([instance(name) for name in names])
     mine = [tail(name, Started(), TakenUp("mine")) for name in names]
     other = [tail(name, Started(), TakenUp("other")) for name in reversed(names)]
-    async with asyncio.timeout(HANGS_SECONDS), asyncio.TaskGroup() as group, database.transaction() as connection:
+    async with asyncio.timeout(HANGS_SECONDS), asyncio.TaskGroup() as group, rolled_back(database) as connection:
         await connection.execute(text("INSERT INTO saga_log VALUES ('o25', 1, now(), '{}')"))
         writers = [group.create_task(log.write(tails)) for tails in (mine, other)]
         while await _waiting(database) < len(writers):
             pass
-        await connection.rollback()
     lost = [set(writer.result()) for writer in writers]
     assert not lost[0] & lost[1] and lost[0] | lost[1] == set(names)
 

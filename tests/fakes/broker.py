@@ -30,9 +30,6 @@ class MemoryBroker:
         self._streams: dict[str, _Stream] = {}
         self._added = asyncio.Condition()
 
-    async def state(self, streams: Sequence[str]) -> str:
-        return repr(await self.kept(streams))
-
     async def kept(self, streams: Sequence[str]) -> Mapping[str, Kept]:
         return {name: _kept(self._streams[name]) for name in streams if name in self._streams}
 

@@ -103,11 +103,11 @@ class PostgresProducts:
 
     async def save_stock(self, products: Sequence[Product]) -> None:
         if products:
-            await self._connection.write(SAVE_STOCK, _stock_columns(products))
+            await self._connection.execute(SAVE_STOCK, _stock_columns(products))
 
     async def relist(self, products: Sequence[Product]) -> None:
         if products:
-            await self._connection.write(RELIST, _listing_columns(products))
+            await self._connection.execute(RELIST, _listing_columns(products))
 
     async def add(self, products: Sequence[Product]) -> None:
         if not products:
@@ -175,7 +175,7 @@ class PostgresDeductions:
 
     async def add(self, new: Sequence[NewDeduction]) -> None:
         if new:
-            await self._connection.write(
+            await self._connection.execute(
                 ADD_DEDUCTIONS,
                 {
                     "transaction_ids": [one.deduction.transaction_id for one in new],
@@ -194,7 +194,7 @@ class PostgresDeductions:
 
     async def save_statuses(self, deductions: Sequence[Deduction]) -> None:
         if deductions:
-            await self._connection.write(
+            await self._connection.execute(
                 SAVE_STATUSES,
                 {
                     "transaction_ids": [deduction.transaction_id for deduction in deductions],

@@ -1,14 +1,12 @@
 """The copy of inventory's catalogue: kept by its events, and by asking for what a new order names and it lacks."""
 
 import asyncio
-from collections.abc import Collection, Iterable, Mapping, Sequence
-from typing import Any
+from collections.abc import Collection, Iterable, Sequence
 
 from sqlalchemy import text
 
 from dockyard_contracts.inventory.v1 import inventory_pb2, inventory_pb2_grpc
 from libs.kernel.errors import InDoubt, Unavailable
-from libs.kernel.money import Money
 from libs.resilience.peer import Peer
 from libs.runtime.batching import Batcher
 from libs.runtime.connection import Connection
@@ -20,7 +18,7 @@ from services.order.ports import ListedProduct
 ASK_SECONDS = 2.0
 # Orders whose products are asked for in one call: with a hundred lines each, as many as inventory tells at once.
 ORDERS_PER_CALL_MAX = 50
-# Prices that a process remembers: about 15 MB.
+# How many products a process remembers as present in the copy.
 KNOWN_MAX = 50_000
 # So many products a process learns of at once: who asks for one is followed by others who ask for its neighbours.
 NEIGHBOURS = 500
@@ -38,12 +36,12 @@ UPSERT_PRODUCTS = text(
 ).bindparams(*texts("sku", "name", "currency"), *bigints("price_minor", "revision"))
 # The price of each of these products, as far as the copy knows.
 PRICES = text("SELECT sku, price_minor, currency FROM catalogue WHERE sku = ANY(:skus)").bindparams(*texts("skus"))
-# The same with those that come behind the first one.
-PRICES_AROUND = text(
+# Those of these products that the copy has, and the products that follow the first one.
+SKUS_AROUND = text(
     """
-    SELECT sku, price_minor, currency FROM catalogue WHERE sku = ANY(:skus)
+    SELECT sku FROM catalogue WHERE sku = ANY(:skus)
      UNION ALL
-    (SELECT sku, price_minor, currency FROM catalogue WHERE sku > :first ORDER BY sku LIMIT :neighbours)
+    (SELECT sku FROM catalogue WHERE sku > :first ORDER BY sku LIMIT :neighbours)
     """
 ).bindparams(*texts("skus"))
 
@@ -64,35 +62,6 @@ async def keep(connection: Connection, products: Iterable[ListedProduct]) -> Non
         )
 
 
-class KnownPrices:
-    """Prices that a process has read in the copy. They may have changed since: who relies on one makes sure."""
-
-    def __init__(self) -> None:
-        self._prices: dict[str, Money] = {}
-
-    def __contains__(self, sku: str) -> bool:
-        return sku in self._prices
-
-    def of(self, skus: Collection[str]) -> Mapping[str, Money] | None:
-        """None when one of them is not known."""
-        try:
-            return {sku: self._prices[sku] for sku in skus}
-        except KeyError:
-            return None
-
-    def learn(self, rows: Collection[Sequence[Any]]) -> Mapping[str, Money]:
-        """Rows of PRICES."""
-        prices = {sku: Money(price_minor, currency) for sku, price_minor, currency in rows}
-        self._prices.update(prices)
-        if len(self._prices) > KNOWN_MAX:
-            self._prices = dict(prices)
-        return prices
-
-    def forget(self, skus: Iterable[str]) -> None:
-        for sku in skus:
-            self._prices.pop(sku, None)
-
-
 class CatalogueLookup:
     """Completes the copy by what new orders name.
 
@@ -101,14 +70,12 @@ class CatalogueLookup:
     is not remembered: it may in a moment.
     """
 
-    def __init__(
-        self, database: Database, inventory: Peer, known: KnownPrices, *, ask_seconds: float = ASK_SECONDS
-    ) -> None:
+    def __init__(self, database: Database, inventory: Peer, *, ask_seconds: float = ASK_SECONDS) -> None:
         self._database = database
         self._ask_seconds = ask_seconds
         self._inventory = inventory
         self._stub = inventory.stub(inventory_pb2_grpc.InventoryServiceStub)
-        self._known = known
+        self._known: set[str] = set()
         self._looking: Batcher[Collection[str], Collection[str]] = Batcher("look for products", self._look)
         self._asking: Batcher[Collection[str], Collection[str]] = Batcher(
             "ask for products", self._ask, batch_rows_max=ORDERS_PER_CALL_MAX
@@ -133,8 +100,8 @@ class CatalogueLookup:
         """Of each order's products, those that the copy lacks."""
         skus = sorted(set().union(*wanted))
         async with self._database.read() as connection:
-            found = await connection.execute(PRICES_AROUND, {"skus": skus, "first": skus[0], "neighbours": NEIGHBOURS})
-            self._known.learn(found)
+            found = await connection.execute(SKUS_AROUND, {"skus": skus, "first": skus[0], "neighbours": NEIGHBOURS})
+        self._remember(found.column())
         return self._absent(wanted)
 
     async def _ask(self, wanted: Sequence[Collection[str]]) -> Sequence[Collection[str]]:
@@ -143,9 +110,13 @@ class CatalogueLookup:
         products = (await self._inventory.read(self._stub.ListProducts, request, self._ask_seconds)).products
         async with self._database.transaction() as connection:
             await keep(connection, products)
-            found = await connection.execute(PRICES, {"skus": [product.sku for product in products]})
-        self._known.learn(found)
+        self._remember([product.sku for product in products])
         return self._absent(wanted)
+
+    def _remember(self, skus: Collection[str]) -> None:
+        self._known.update(skus)
+        if len(self._known) > KNOWN_MAX:
+            self._known = set(skus)
 
     def _absent(self, wanted: Sequence[Collection[str]]) -> Sequence[Collection[str]]:
         return [[sku for sku in skus if sku not in self._known] for skus in wanted]

@@ -74,8 +74,6 @@ OVERDUE = text(
        FOR UPDATE SKIP LOCKED
     """
 ).bindparams(bindparam("limit", type_=Integer))
-# Those that have a deadline.
-LISTENING = "SELECT FROM choreographies WHERE status IN ('running', 'withdrawn')"
 # Whether the next deadline has passed; nothing where nobody has one.
 IS_OVERDUE = text(
     """
@@ -105,7 +103,7 @@ class PostgresChoreographies:
 
     async def begin(self, starts: Sequence[ChoreographyStart]) -> None:
         if starts:
-            await self._connection.write(
+            await self._connection.execute(
                 BEGIN,
                 {
                     "order_ids": [start.order_id for start in starts],
@@ -121,7 +119,7 @@ class PostgresChoreographies:
 
     async def turn(self, turns: Sequence[ChoreographyTurn]) -> None:
         if turns:
-            await self._connection.write(
+            await self._connection.execute(
                 TURN,
                 {
                     "order_ids": [turn.order_id for turn in turns],
@@ -137,8 +135,8 @@ class PostgresChoreographies:
             return
         columns = {"order_ids": [one.order_id for one in heard], "events": [one.event for one in heard]}
         await self.lock(columns["order_ids"])
-        await self._connection.write(MOVE, {**columns, **self._patience})
-        await self._connection.write(NOTE, {**columns, "details": [one.detail for one in heard]})
+        await self._connection.execute(MOVE, {**columns, **self._patience})
+        await self._connection.execute(NOTE, {**columns, "details": [one.detail for one in heard]})
 
     async def overdue(self, limit: int) -> Sequence[Overdue]:
         """Locks those whose deadline has passed, longest ago first."""
@@ -149,6 +147,6 @@ class PostgresChoreographies:
         """Leaves each of these orders' checkouts to an operator, for this reason."""
         if reasons:
             order_ids, why = [list(column) for column in zip(*reasons, strict=True)]
-            await self._connection.write(PARK, {"order_ids": order_ids, "reasons": why})
+            await self._connection.execute(PARK, {"order_ids": order_ids, "reasons": why})
             parked = {"order_ids": order_ids, "events": ["Parked"] * len(order_ids), "details": why}
-            await self._connection.write(NOTE, parked)
+            await self._connection.execute(NOTE, parked)

@@ -12,7 +12,7 @@ from libs.runtime.connection import Connection
 from libs.runtime.database import Database
 from libs.runtime.failpoints import failpoint
 from libs.saga.entries import Skipped
-from libs.saga.log import UNDOING, LogLine, Tail
+from libs.saga.log import UNDOING, LogConflictError, LogLine, Tail
 from libs.saga.postgres_log import add_lines
 from libs.telemetry.logs import get_logger
 from libs.telemetry.tracing import current_traceparent
@@ -232,8 +232,7 @@ def _say(what: str, action: Action) -> None:
 
 async def _kept(connection: Connection, one: Intervention, wanted: Action) -> Action | None:
     """What an earlier request under this key did; None when this is the first. Raises Mismatch."""
-    claimed = await connection.execute(CLAIM, _row(one, wanted))
-    if claimed.affected:
+    if await connection.count(CLAIM, _row(one, wanted)):
         return None
     fingerprint, *kept = (await connection.execute(KEPT, {"key": one.key})).one()
     if fingerprint != one.fingerprint:
@@ -248,8 +247,10 @@ async def _add_line(connection: Connection, one: Intervention, subject: SagaSubj
         return ""
     remembered = subject.remembered
     tail = Tail(remembered.instance.saga_id, [LogLine(remembered.lines[-1].seq + 1, at, entry)])
-    if await add_lines(connection, [tail]):
-        raise _overtaken()
+    try:
+        await add_lines(connection, [tail])
+    except LogConflictError:
+        raise _overtaken() from None
     return entry.step if isinstance(entry, Skipped) else ""
 
 

@@ -1,12 +1,10 @@
 """Transactions of the order service on PostgreSQL: event streams, catalogue copy, sagas, outbox, barrier."""
 
-from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Mapping, Sequence
-from contextlib import AbstractAsyncContextManager, asynccontextmanager
+from collections.abc import AsyncIterator, Callable, Collection, Mapping, Sequence
+from contextlib import asynccontextmanager
 from dataclasses import dataclass, field
-from typing import TypeVar
 
 from msgspec.structs import replace
-from sqlalchemy import text
 
 from libs.eventsourcing.store import Append, NewEvent, PostgresEventStore, Recorded, WrongVersion
 from libs.eventsourcing.store import Appended as Stored
@@ -15,33 +13,20 @@ from libs.messaging.outbox import Outbox
 from libs.participant.barrier import Barrier
 from libs.participant.postgres_barrier import PostgresBarrier
 from libs.runtime.clock import Clock, Ids
-from libs.runtime.connection import Commits, Connection
+from libs.runtime.connection import Connection
 from libs.runtime.database import Database
 from libs.runtime.failpoints import declare, failpoint
-from libs.runtime.optimism import Optimism
-from libs.runtime.sql import bigints, texts
-from libs.runtime.stillness import Still
 from libs.saga.log import Instance, Tail
-from libs.saga.postgres_log import start_rows, write_new_lines
-from services.order.adapters.catalogue import PRICES, KnownPrices, keep
-from services.order.adapters.choreographies import IS_OVERDUE, LISTENING, PostgresChoreographies
+from libs.saga.postgres_log import add_lines, start_rows
+from services.order.adapters.catalogue import PRICES, keep
+from services.order.adapters.choreographies import IS_OVERDUE, PostgresChoreographies
 from services.order.adapters.codec import CODEC, UNREADABLE, integration_events, order_of
 from services.order.choreography import DEADLINE_SECONDS
-from services.order.domain import Order, numbered
+from services.order.domain import Order
 from services.order.ports import Appended, ListedProduct, SagaStart
 from services.order.saga import SAGAS
 
-R = TypeVar("R")
-
 declare("order.commit.before", "order.commit.after")
-
-# Those of these prices that are still so.
-STILL_SO = text(
-    """
-    SELECT FROM catalogue JOIN unnest(:skus, :prices, :currencies) AS known (sku, price_minor, currency)
-           USING (sku, price_minor, currency)
-    """
-).bindparams(*texts("skus", "currencies"), *bigints("prices"))
 
 
 @dataclass(slots=True)
@@ -62,10 +47,6 @@ class PostgresOrders:
         self._store = PostgresEventStore(connection)
         self._ids = ids
         self._committed = committed
-
-    @property
-    def positions(self) -> Mapping[str, int]:
-        return self._store.positions
 
     async def load(self, order_ids: Collection[str]) -> Mapping[str, Order]:
         streams = await self._store.load(sorted(order_ids))
@@ -112,28 +93,16 @@ def _stored(order: Order, outcome: Stored | WrongVersion) -> Order | None:
 
 
 class PostgresCatalogue:
-    """An optimistic transaction relies on the prices that are `known`, and fails if one has changed."""
+    """The local copy of the catalogue, inside the caller's transaction."""
 
-    def __init__(self, connection: Connection, known: KnownPrices) -> None:
+    def __init__(self, connection: Connection) -> None:
         self._connection = connection
-        self._known = known
 
     async def prices(self, skus: Collection[str]) -> Mapping[str, Money]:
-        if not skus:
-            return {}
-        wanted = sorted(skus)
-        if self._connection.commits is Commits.AT_END and (prices := self._known.of(wanted)) is not None:
-            columns = {
-                "skus": wanted,
-                "prices": [price.minor_units for price in prices.values()],
-                "currencies": [price.currency for price in prices.values()],
-            }
-            self._connection.guard(STILL_SO, columns, len(wanted))
-            return prices
-        return self._known.learn(await self._connection.execute(PRICES, {"skus": wanted}))
+        rows = await self._connection.execute(PRICES, {"skus": list(skus)}) if skus else ()
+        return {sku: Money(price_minor, currency) for sku, price_minor, currency in rows}
 
     async def keep(self, products: Collection[ListedProduct]) -> None:
-        self._known.forget(product.sku for product in products)
         await keep(self._connection, products)
 
 
@@ -167,7 +136,8 @@ class PostgresSagas:
         self._committed.sagas.extend(instances)
 
     async def write(self, tails: Sequence[Tail]) -> None:
-        await write_new_lines(self._connection, tails)
+        if tails:
+            await add_lines(self._connection, tails)
 
 
 class PostgresUnitOfWork:
@@ -180,20 +150,14 @@ class PostgresUnitOfWork:
         ids: Ids,
         deadline_seconds: float,
         runner: int,
-        known_prices: KnownPrices,
         barrier: Barrier,
     ) -> None:
         self.committed = committed = Committed()
         self.orders = PostgresOrders(connection, ids, committed, deadline_seconds)
-        self.catalogue = PostgresCatalogue(connection, known_prices)
+        self.catalogue = PostgresCatalogue(connection)
         self.sagas = PostgresSagas(connection, clock, committed, runner)
         self.choreographies = PostgresChoreographies(connection, deadline_seconds)
         self.barrier = barrier
-
-    @property
-    def positions(self) -> Mapping[str, int]:
-        """Of each order that was changed, its newest event's, once that is committed."""
-        return self.orders.positions
 
 
 class PostgresUnitsOfWork:
@@ -221,37 +185,10 @@ class PostgresUnitsOfWork:
         self._choreography_seconds = choreography_seconds
         self._runner = runner
         self._barrier = barrier
-        self._optimism: dict[str, Optimism] = {}
-        self.known_prices = KnownPrices()
-        self._still = Still[Sequence[bool]](database, LISTENING)
-
-    def open(self) -> AbstractAsyncContextManager[PostgresUnitOfWork]:
-        return self._open(self._database.transaction())
-
-    async def optimistically(
-        self, what: str, work: Callable[[PostgresUnitOfWork], Awaitable[R]]
-    ) -> tuple[R, Mapping[str, int]]:
-        return await self.without_locks(what, work) or await self._done(work, self._database.transaction())
-
-    async def without_locks(
-        self, what: str, work: Callable[[PostgresUnitOfWork], Awaitable[R]]
-    ) -> tuple[R, Mapping[str, int]] | None:
-        optimism = self._optimism.get(what) or self._optimism.setdefault(what, Optimism(f"{what} orders"))
-        done = await optimism.attempt(lambda: self._done(work, self._database.optimistic()))
-        return done.result if done else None
-
-    async def _done(
-        self,
-        work: Callable[[PostgresUnitOfWork], Awaitable[R]],
-        opened: AbstractAsyncContextManager[Connection],
-    ) -> tuple[R, Mapping[str, int]]:
-        async with self._open(opened) as unit:
-            done = await work(unit)
-        return done, unit.positions
 
     @asynccontextmanager
-    async def _open(self, opened: AbstractAsyncContextManager[Connection]) -> AsyncIterator[PostgresUnitOfWork]:
-        async with opened as connection:
+    async def open(self) -> AsyncIterator[PostgresUnitOfWork]:
+        async with self._database.transaction() as connection:
             unit = self.joining(connection)
             yield unit
             failpoint("order.commit.before")
@@ -266,18 +203,12 @@ class PostgresUnitsOfWork:
             self._ids,
             self._choreography_seconds,
             self._runner(),
-            self.known_prices,
             self._barrier(connection),
         )
 
     def tell(self, unit: PostgresUnitOfWork) -> None:
-        committed = unit.committed
-        committed.orders = [numbered(order, unit.positions) for order in committed.orders]
-        self.on_commit(committed)
+        self.on_commit(unit.committed)
 
     async def is_anything_overdue(self) -> bool:
-        return any(await self._still.look(self._next_deadline, is_nothing=lambda found: not found))
-
-    async def _next_deadline(self) -> Sequence[bool]:
         async with self._database.read() as connection:
-            return (await connection.execute(IS_OVERDUE)).column()
+            return bool(await connection.scalar(IS_OVERDUE))

@@ -74,7 +74,7 @@ async def apply(connection: Connection, events: Sequence[Recorded]) -> None:
     if changed:
         await _update(connection, changed)
     if placed:
-        await connection.write(INSERT, _insert_columns(list(placed.values())))
+        await connection.execute(INSERT, _insert_columns(list(placed.values())))
 
 
 async def _update(connection: Connection, changed: Mapping[str, Sequence[Recorded]]) -> None:
@@ -83,7 +83,7 @@ async def _update(connection: Connection, changed: Mapping[str, Sequence[Recorde
     after = [_after(order_id, *before[order_id], events) for order_id, events in changed.items()]
     columns = zip(*after, strict=True)
     names = ("order_id", "status", "reason", "updated_at", "version")
-    await connection.write(UPDATE, {name: list(values) for name, values in zip(names, columns, strict=True)})
+    await connection.execute(UPDATE, {name: list(values) for name, values in zip(names, columns, strict=True)})
 
 
 def _after(

@@ -7,7 +7,7 @@ from sqlalchemy import text
 from libs.participant.barrier import Barrier
 from libs.participant.unit_of_work import PostgresUnitOfWork
 from libs.runtime.clock import Clock, Ids
-from libs.runtime.connection import Commits, Connection
+from libs.runtime.connection import Connection
 from libs.runtime.sql import Locking, bigints, booleans, instants, integers, texts
 from services.payment.adapters.deferred_events import OwedEvents
 from services.payment.adapters.rows import COLUMNS, payment_of
@@ -24,16 +24,6 @@ LOCK = Locking(
     texts("transaction_ids", "steps"),
     of="payments",
 )
-
-# Those of these payments that are as they were.
-AS_SEEN = text(
-    """
-    SELECT FROM payments
-      JOIN unnest(:payment_ids, :statuses, :refunds_wanted, :announced)
-           AS seen (payment_id, status, refund_wanted, announced) USING (payment_id, status, refund_wanted, announced)
-     ORDER BY payment_id FOR UPDATE OF payments SKIP LOCKED
-    """
-).bindparams(*texts("payment_ids", "statuses"), *booleans("refunds_wanted", "announced"))
 
 # Opens the accounts that are new; in key order, so that two batches never wait in a circle.
 OPEN_ACCOUNTS = text(
@@ -115,28 +105,12 @@ class PostgresPayments:
         payments = [payment_of(*row) for row in rows]
         return {(payment.transaction_id, payment.step): payment for payment in payments}
 
-    async def lock_as(self, seen: Sequence[Payment]) -> Mapping[tuple[str, str], Payment]:
-        payments = {(payment.transaction_id, payment.step): payment for payment in seen}
-        if self._connection.commits is not Commits.AT_END:
-            return await self.lock(payments)
-        self._connection.guard(
-            AS_SEEN,
-            {
-                "payment_ids": [payment.payment_id for payment in seen],
-                "statuses": [payment.status.value for payment in seen],
-                "refunds_wanted": [payment.refund_wanted for payment in seen],
-                "announced": [payment.announced for payment in seen],
-            },
-            len(seen),
-        )
-        return payments
-
     async def add(self, new: Sequence[NewPayment]) -> None:
         if not new:
             return
         payments = [one.payment for one in new]
-        await self._connection.write(OPEN_ACCOUNTS, {"account_ids": [payment.account_id for payment in payments]})
-        await self._connection.write(
+        await self._connection.execute(OPEN_ACCOUNTS, {"account_ids": [payment.account_id for payment in payments]})
+        await self._connection.execute(
             ADD,
             {
                 "payment_ids": [payment.payment_id for payment in payments],
@@ -155,7 +129,7 @@ class PostgresPayments:
 
     async def save(self, payments: Sequence[Payment]) -> None:
         if payments:
-            await self._connection.write(
+            await self._connection.execute(
                 SAVE,
                 {
                     "payment_ids": [payment.payment_id for payment in payments],
@@ -169,7 +143,7 @@ class PostgresPayments:
 
     async def post(self, entries: Sequence[LedgerEntry]) -> None:
         if entries:
-            await self._connection.write(
+            await self._connection.execute(
                 POST,
                 {
                     "entry_ids": [entry.entry_id for entry in entries],

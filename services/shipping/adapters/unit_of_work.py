@@ -165,12 +165,12 @@ class PostgresShipping:
 
     async def count(self, parcels: Mapping[Day, int]) -> None:
         if parcels:
-            await self._connection.write(COUNT, {**_day_columns(parcels), "parcels": list(parcels.values())})
+            await self._connection.execute(COUNT, {**_day_columns(parcels), "parcels": list(parcels.values())})
 
     async def add_shipments(self, new: Sequence[NewShipment]) -> None:
         if new:
             shipments = [one.shipment for one in new]
-            await self._connection.write(
+            await self._connection.execute(
                 ADD_SHIPMENTS,
                 {
                     **_day_columns([shipment.place.day for shipment in shipments]),
@@ -194,7 +194,7 @@ class PostgresShipping:
 
     async def save_statuses(self, shipments: Sequence[Shipment]) -> None:
         if shipments:
-            await self._connection.write(
+            await self._connection.execute(
                 SAVE_STATUSES,
                 {
                     "shipment_ids": [shipment.shipment_id for shipment in shipments],
@@ -204,14 +204,14 @@ class PostgresShipping:
 
     async def release(self, transaction_ids: Collection[str]) -> None:
         """Lets the parcels of confirmed orders leave."""
-        await self._connection.write(RELEASE, {"transaction_ids": sorted(transaction_ids)})
+        await self._connection.execute(RELEASE, {"transaction_ids": sorted(transaction_ids)})
 
     async def lock_shipment(self, shipment_id: str) -> Shipment | None:
         row = (await self._connection.execute(LOCK_SHIPMENT, {"shipment_id": shipment_id})).one_or_none()
         return shipment_of(*row) if row is not None else None
 
     async def dispatch(self, shipment: Shipment, at: datetime, traceparent: str) -> None:
-        await self._connection.write(DISPATCH, {"shipment_id": shipment.shipment_id})
+        await self._connection.execute(DISPATCH, {"shipment_id": shipment.shipment_id})
         message = events_pb2.ShipmentDispatched(
             order_id=shipment.transaction_id,
             shipment_id=shipment.shipment_id,

@@ -13,6 +13,7 @@ from libs.runtime.connection import Connection
 from libs.runtime.database import Database
 from tests.conftest import MakeDatabase
 from tests.integration.eventsourcing.streams import NOON, add, make_schema, seen, session, stretch, written
+from tests.transactions import rolled_back
 
 WRITERS = 6
 TRANSACTIONS = 60
@@ -148,16 +149,15 @@ async def write(database: Database, ledger: Ledger, number: int, chance: Random)
         if chance.random() < 0.5:
             wanted.append(("common", sum(stream_id == "common" for stream_id, _ in ledger.committed)))
         added: set[tuple[str, int]] = set()
-        async with database.transaction() as connection:
+        commits = chance.random() >= 0.2
+        async with database.transaction() if commits else rolled_back(database) as connection:
             for stream_id, version in wanted:
                 event = NewEvent("Placed", b"{}", NOON)
                 (outcome,) = await PostgresEventStore(connection).append([Append(stream_id, version, [event])])
                 if isinstance(outcome, Appended):
                     added.add((stream_id, version + 1))
-            if chance.random() < 0.2:
-                await connection.rollback()
-                added = set()
-        ledger.committed |= added
+        if commits:
+            ledger.committed |= added
     ledger.writing -= 1
 
 

@@ -9,7 +9,6 @@ from asyncpg import UndefinedTableError
 from sqlalchemy import text
 
 from libs.eventsourcing import feeding, projection
-from libs.eventsourcing.feeding import Feeding
 from libs.eventsourcing.projection import Projector
 from libs.eventsourcing.store import Recorded
 from libs.kernel.errors import Invalid, Unavailable
@@ -273,43 +272,3 @@ async def test_operators_see_how_many_streams_a_view_goes_on_without(database: D
     assert told(names.METRIC_PARKED, "streams without view shown") == 1
     assert told(names.METRIC_BEHIND_SECONDS, "streams set aside by view shown") > 0
     assert 0 < told(names.METRIC_BEHIND_SECONDS, "view shown") < 30
-
-
-async def test_who_goes_on_without_a_stream_notices_that_another_process_took_it_back(
-    database: Database, view: View
-) -> None:
-    """Both feed the view, as in a rollout: what the one leaves out must be what is set aside when it commits."""
-    understood, at_work, go_on = False, asyncio.Event(), asyncio.Event()
-    go_on.set()
-
-    async def apply(connection: Connection, events: Sequence[Recorded]) -> None:
-        if not understood and any(event.stream_id == "late" for event in events):
-            raise ValueError("not yet understood")
-        for event in events:
-            await connection.write(SHOW, {"stream_id": event.stream_id, "version": event.version, "weight": 1})
-
-    async def held(connection: Connection, events: Sequence[Recorded]) -> None:
-        at_work.set()
-        await go_on.wait()
-        await apply(connection, events)
-
-    one, other = Feeding(database, "shown", apply), Feeding(database, "shown", held)
-    await add(database, "late")
-    await one.advance()
-    for _ in range(4):  # from the second time on it takes no locks, if that goes well
-        await other.advance()
-    assert [*await view.aside()] == ["late"]
-    understood = True
-    await add(database, "late", "Confirmed", after=1)
-    await add(database, "a")
-    go_on.clear()
-    at_work.clear()
-    async with asyncio.timeout(HANGS_SECONDS), asyncio.TaskGroup() as group:
-        group.create_task(other.advance())
-        await at_work.wait()
-        await due(database)
-        await one._retry()
-        go_on.set()
-    for _ in range(3):
-        await one.advance()
-    assert sorted(await view.shows()) == ["a 1", "late 1", "late 2"]

@@ -9,7 +9,7 @@ from sqlalchemy import text
 from libs.kernel.errors import Unavailable
 from libs.messaging.event import Delivery
 from libs.messaging.stragglers import FAILURES_MAX
-from libs.runtime.connection import Commits, Connection
+from libs.runtime.connection import Connection
 from tests.integration.messaging.post import STOCK, Post, exhausted, ids, numbered
 from tests.integration.messaging.test_order import writer
 
@@ -73,8 +73,7 @@ async def test_a_group_waits_for_a_locked_row_once_however_many_processes_it_has
     waited = []
 
     async def touch(connection: Connection, delivery: Delivery) -> None:
-        if connection.commits is Commits.TRANSACTION:
-            waited.append(delivery.id)
+        waited.append(delivery.id)
         await connection.execute(TOUCH, {"subject": delivery.subject})
 
     post.before = touch

@@ -131,7 +131,7 @@ class OperatedOrders:
         closer = OrderCloser(orders.units, own)
         self.executor = Executor(SAGAS, everybody, self.log, self.membership, clock, closer=closer)
         naive = NaiveRunner(everybody, orders.changing, clock, 10)
-        self.runners = Runners([], self.executor, closer, naive)
+        self.runners = Runners([], self.executor, naive)
         self.reader = OperationsReader(orders.database, SAGAS, self.log, orders.queries, clock)
         self.interventions = PostgresInterventions(
             orders.database, self.reader, orders.units, self.executor, self.clerk, clock

@@ -16,8 +16,7 @@ from libs.kernel.errors import Unavailable
 from libs.resilience.peer import Peer
 from libs.runtime.clock import SystemClock
 from services.inventory.entrypoints.grpc import InventoryServicer
-from services.order.adapters import catalogue
-from services.order.adapters.catalogue import CatalogueLookup, KnownPrices, keep
+from services.order.adapters.catalogue import CatalogueLookup, keep
 from services.order.domain import ORCHESTRATED
 from tests.conftest import MakeDatabase
 from tests.integration.edge.serving import closed_port, serve_grpc
@@ -59,15 +58,13 @@ async def inventory(make_database: MakeDatabase) -> AsyncIterator[Inventory]:
 
 @asynccontextmanager
 async def looking(
-    orders: RunningOrders, inventory: Inventory, ask_seconds: float = HANGS_SECONDS, known: KnownPrices | None = None
+    orders: RunningOrders, inventory: Inventory, ask_seconds: float = HANGS_SECONDS
 ) -> AsyncIterator[CatalogueLookup]:
     def add(server: grpc.aio.Server) -> None:
         inventory_pb2_grpc.add_InventoryServiceServicer_to_server(inventory, server)
 
     async with serve_grpc(SERVICE, add) as (_, peer):
-        lookup = CatalogueLookup(
-            orders.database, Peer("inventory", peer), known or KnownPrices(), ask_seconds=ask_seconds
-        )
+        lookup = CatalogueLookup(orders.database, Peer("inventory", peer), ask_seconds=ask_seconds)
         yield lookup
         await lookup.drain()
 
@@ -98,7 +95,7 @@ async def test_a_product_that_does_not_exist_is_refused_and_may_exist_a_moment_l
 async def test_nobody_is_refused_while_inventory_cannot_be_asked(orders: RunningOrders) -> None:
     with closed_port() as port:
         async with channel(f"127.0.0.1:{port}") as peer:
-            lookup = CatalogueLookup(orders.database, Peer("inventory", peer), KnownPrices())
+            lookup = CatalogueLookup(orders.database, Peer("inventory", peer))
             with pytest.raises(Unavailable):
                 await lookup.complete(["kite"])
             await lookup.complete(["lamp", "rum"])
@@ -154,31 +151,8 @@ async def test_a_price_that_changed_since_it_was_read_is_what_an_order_pays(orde
     assert [order.total.minor_units for order in (before, *changed)] == [9800, 10_000, 10_000, 10_000]
 
 
-async def test_who_asks_for_one_product_learns_the_prices_of_its_neighbours(
-    orders: RunningOrders, inventory: Inventory
-) -> None:
-    known = KnownPrices()
-    async with looking(orders, inventory, known=known) as lookup:
+async def test_an_order_pays_the_price_at_the_time_it_is_placed(orders: RunningOrders, inventory: Inventory) -> None:
+    async with looking(orders, inventory) as lookup:
         await lookup.complete(["lamp"])
-    prices = known.of(["lamp", "rum"])
-    assert prices is not None and prices["lamp"].minor_units == 4900
-    assert known.of(["lamp", "kite"]) is None
-
-
-async def test_a_price_that_changed_since_a_neighbour_was_asked_for_is_what_an_order_pays(
-    orders: RunningOrders, inventory: Inventory
-) -> None:
-    async with looking(orders, inventory, known=orders.units.known_prices) as lookup:
-        await lookup.complete(["kettle"])
     await orders.rows("UPDATE catalogue SET price_minor = 5000 WHERE sku = 'lamp'")
     assert (await orders.place("o1", ORCHESTRATED, "lamp")).total.minor_units == 2 * 5000
-
-
-def test_who_asks_for_what_is_known_makes_nobody_forget(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(catalogue, "KNOWN_MAX", 3)
-    known = KnownPrices()
-    for rows in ([("a", 1, "EUR"), ("b", 1, "EUR"), ("c", 1, "EUR")], [("b", 1, "EUR"), ("c", 2, "EUR")]):
-        known.learn(rows)
-    assert known.of(["a", "b", "c"]) is not None
-    known.learn([("d", 1, "EUR")])
-    assert known.of(["d"]) is not None and known.of(["a"]) is None

@@ -88,22 +88,6 @@ async def test_an_order_that_cannot_be_confirmed_has_no_such_lines(orders: Runni
     assert (await told(orders, "ord_2"))[:2] == ("confirmed", "ended")
 
 
-async def test_an_order_that_has_changed_since_it_was_seen_is_not_confirmed(
-    orders: RunningOrders, closer: OrderCloser
-) -> None:
-    closer.committed([await orders.place("ord_1", ORCHESTRATED)])
-    await orders.cancel("ord_1")
-    assert await closer.close([closing("ord_1")], ()) == []
-    assert await told(orders, "ord_1") == ("pending", "running", 0)
-
-
-async def test_it_keeps_no_other_order_from_being_confirmed(orders: RunningOrders, closer: OrderCloser) -> None:
-    closer.committed([await orders.place(order_id, ORCHESTRATED) for order_id in ("ord_1", "ord_2", "ord_3")])
-    await orders.cancel("ord_2")
-    closings = [closing(order_id) for order_id in ("ord_1", "ord_2", "ord_3")]
-    assert await closer.close(closings, ()) == ["ord_1", "ord_3"]
-
-
 async def test_who_finds_anothers_line_in_its_saga_confirms_nothing(orders: RunningOrders, closer: OrderCloser) -> None:
     await orders.place("ord_1", ORCHESTRATED)
     await orders.rows("""INSERT INTO saga_log VALUES ('ord_1', 2, now(), '{"type": "TakenUp"}')""")
@@ -114,7 +98,8 @@ async def test_who_finds_anothers_line_in_its_saga_confirms_nothing(orders: Runn
 async def test_an_order_is_rejected_with_the_end_of_its_log_and_beside_one_that_is_confirmed(
     orders: RunningOrders, closer: OrderCloser
 ) -> None:
-    closer.committed([await orders.place(order_id, ORCHESTRATED) for order_id in ("ord_1", "ord_2")])
+    for order_id in ("ord_1", "ord_2"):
+        await orders.place(order_id, ORCHESTRATED)
     assert await closer.close([rejecting("ord_1"), closing("ord_2")], ()) == ["ord_1", "ord_2"]
     assert await told(orders, "ord_1") == ("rejected card-declined", "ended", len(BACK))
     assert await told(orders, "ord_2") == ("confirmed", "ended", len(LAST))

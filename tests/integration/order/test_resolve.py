@@ -17,7 +17,6 @@ from libs.saga.definition import Command
 from libs.saga.executor import Executor
 from libs.saga.postgres_log import PostgresSagaLog
 from services.order.assembly import Runners
-from services.order.coordination.closing import OrderCloser
 from services.order.coordination.coordinator import OrderCoordinator
 from services.order.coordination.naive import NaiveRunner
 from services.order.coordination.own_steps import OrderParticipant
@@ -25,6 +24,7 @@ from services.order.domain import CHOREOGRAPHED, COORDINATIONS, TCC, TWO_PHASE
 from services.order.handlers import Confirm, EndUnconfirmed, Ship, change_orders
 from services.order.saga import INPUTS, SAGAS
 from tests.integration.order.running_orders import NOON, TRACE, RunningOrders
+from tests.transactions import rolled_back
 from tests.waiting import HANGS_SECONDS
 
 HOLDING = (TCC, TWO_PHASE)
@@ -112,11 +112,10 @@ async def test_a_confirmation_under_way_that_is_lost_leaves_the_order_to_the_ask
     orders: RunningOrders, replica: RunningOrders
 ) -> None:
     await orders.place("o1", TCC)
-    async with asyncio.TaskGroup() as group, orders.database.transaction() as connection:
+    async with asyncio.TaskGroup() as group, rolled_back(orders.database) as connection:
         await change_orders(orders.units.joining(connection), [Confirm("o1", NOON, TRACE)])
         asked = group.create_task(resolve(replica, "o1"))
         await orders.until_somebody_waits()
-        await connection.rollback()
     assert asked.result() == [CANCEL]
     assert await orders.confirm("o1") == "lease-ended"
 
@@ -209,7 +208,7 @@ async def coordinating(orders: RunningOrders, **first: Callable[[], Awaitable[No
     }
     executor = Executor(SAGAS, everybody, PostgresSagaLog(orders.database, INPUTS), orders.membership, clock)
     naive = NaiveRunner(everybody, orders.changing, clock, 1)
-    orders.units.on_commit = Runners([], executor, OrderCloser(orders.units, own), naive).committed
+    orders.units.on_commit = Runners([], executor, naive).committed
     async with asyncio.TaskGroup() as group:
         running = group.create_task(executor.run())
         yield holder

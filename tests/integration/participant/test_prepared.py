@@ -11,7 +11,7 @@ from sqlalchemy import text
 
 from libs.kernel.errors import DockyardError, InDoubt, Locked, Refused, Unavailable
 from libs.participant.preparations import Preparations
-from libs.participant.prepared import CannotPrepare, Prepared
+from libs.participant.prepared import Prepared
 from libs.runtime.connection import Connection
 from libs.runtime.database import Database
 from libs.runtime.sql import Locking, texts
@@ -85,7 +85,7 @@ async def test_work_that_fails_keeps_nothing(database: Database, prepared: Prepa
 
 async def test_a_vote_whose_connection_was_lost_is_in_doubt(prepared: Prepared) -> None:
     async def hang_up(connection: Connection) -> tuple[str, bool]:
-        connection._used().driver.terminate()
+        connection._driver.terminate()
         return "lamp", True
 
     with pytest.raises(InDoubt):
@@ -109,10 +109,6 @@ async def test_what_nobody_decides_is_found(database: Database, prepared: Prepar
     await prepared.roll_back("o1")
 
 
-async def test_a_server_that_allows_prepared_transactions_will_do(prepared: Prepared) -> None:
-    await prepared.check()
-
-
 @pytest_asyncio.fixture
 async def reluctant(server_directory: Path) -> AsyncIterator[Database]:
     """A server as PostgreSQL comes: it allows no prepared transactions."""
@@ -122,9 +118,25 @@ async def reluctant(server_directory: Path) -> AsyncIterator[Database]:
         await database.close()
 
 
-async def test_a_server_that_allows_none_is_one_sentence(reluctant: Database) -> None:
-    with pytest.raises(CannotPrepare, match="set max_prepared_transactions = 256"):
-        await Prepared(reluctant, "test").check()
+async def test_a_server_without_prepared_transactions_rejects_the_vote(reluctant: Database) -> None:
+    async def vote_yes(_: Connection) -> tuple[str, bool]:
+        return "lamp", True
+
+    prepared = Prepared(reluctant, "test")
+    with pytest.raises(Refused, match="max_prepared_transactions = 0"):
+        await prepared.prepare("o1", vote_yes)
+    assert await prepared.roll_back("o1") is False
+
+
+async def test_orm_writes_are_prepared_with_the_transaction(database: Database, prepared: Prepared) -> None:
+    async def vote(connection: Connection) -> tuple[str, bool]:
+        await connection.session.execute(text("INSERT INTO votes VALUES ('lamp')"))
+        return "lamp", True
+
+    await prepared.prepare("o1", vote)
+    assert await names(database) == []
+    await prepared.commit("o1")
+    assert await names(database) == ["lamp"]
 
 
 class Ballot:

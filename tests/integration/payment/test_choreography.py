@@ -16,6 +16,7 @@ from tests.fakes.manual_clock import ManualClock
 from tests.integration.participant.subjects import heard
 from tests.integration.payment.running_payment import PRICE, RunningPayment, ScriptedProcessor
 from tests.integration.payment.test_holds import NEVER, books
+from tests.transactions import rolled_back
 from tests.waiting import HANGS_SECONDS
 
 
@@ -189,9 +190,8 @@ async def test_an_answer_that_is_lost_is_said_when_it_is_found(
 
 
 async def test_what_did_not_commit_is_never_asked_of_the_processor(payments: RunningPayment) -> None:
-    async with payments.database.transaction() as connection:
+    async with rolled_back(payments.database) as connection:
         await payments.checkouts.apply(connection, [deducted("o1")])
-        await connection.rollback()
     await payments.hear(deducted("o2"))
     assert [one.payment.transaction_id for one in payments.followed] == ["o2"]
 

@@ -17,8 +17,10 @@ from tests.integration.psp.serving import MIGRATIONS
 async def test_a_refund_that_was_given_is_not_called_impossible_because_nobody_could_look_at_another(
     make_database: MakeDatabase, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    def away() -> AbstractAsyncContextManager[Connection]:
-        raise Unavailable("the database went away")
+    def away_after_the_write() -> AbstractAsyncContextManager[Connection]:
+        if not reads_left:
+            raise Unavailable("the database went away")
+        return reads_left.pop()
 
     database = Database.open(await make_database("psp", MIGRATIONS), 1, "test")
     store = PostgresCharges(database, Ids(SystemClock()))
@@ -27,7 +29,8 @@ async def test_a_refund_that_was_given_is_not_called_impossible_because_nobody_c
     repeated, new = RefundRequest("r1", first.charge_id, 500), RefundRequest("r2", second.charge_id, 500)
     await store.refund([repeated])
     with monkeypatch.context() as patched:
-        patched.setattr(database, "read", away)
+        reads_left = [database.read()]
+        patched.setattr(database, "read", away_after_the_write)
         with pytest.raises(InDoubt):
             await store.refund([repeated, new])
     assert [isinstance(one, Refund) for one in await store.refund([repeated, new])] == [True, True]

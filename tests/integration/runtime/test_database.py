@@ -17,7 +17,6 @@ from libs.runtime import connection as connections
 from libs.runtime import database as databases
 from libs.runtime.connection import Connection
 from libs.runtime.database import Database
-from libs.runtime.statements import compiled
 from libs.telemetry import metrics, names
 from tests.conftest import MakeDatabase
 from tests.integration.edge.serving import closed_port
@@ -131,7 +130,7 @@ async def test_whoever_waits_for_a_row_outlasts_who_stands_still_with_it(make_da
 
 async def add_while_occupied(database: Database) -> None:
     async with database.transaction() as connection:
-        driver = connection._used().driver
+        driver = connection._driver
         asleep = asyncio.gather(driver.execute("SELECT pg_sleep(60)"), return_exceptions=True)
         await asyncio.sleep(0)
         try:
@@ -159,28 +158,34 @@ async def test_a_connection_whose_answer_did_not_come_in_time_is_thrown_away(
         assert await connection.scalar(WHOSE) not in whose
 
 
-@pytest.mark.parametrize(
-    "stumble",
-    [
-        RuntimeError("unable to perform operation on <TCPTransport closed=True>; the handler is closed"),
-        asyncpg.InternalClientError("got result for unknown protocol state 3"),
-        ConnectionResetError("Connection reset by peer"),
-    ],
-    ids=lambda stumble: type(stumble).__name__,
-)
-async def test_a_driver_that_stumbles_over_a_dead_connection_is_unavailable(
-    database: Database, stumble: Exception
-) -> None:
-    class Statement:
-        async def fetch(self, *_: object) -> None:
-            raise stumble
+async def test_a_connection_that_closed_inside_the_transaction_is_unavailable(database: Database) -> None:
+    async def write_after_close() -> None:
+        async with database.transaction() as connection:
+            connection._driver.terminate()
+            await connection.execute(ADD, {"lit": 1})
 
-    async with database.read() as connection:
-        statement: Any = Statement()
-        connection._used().prepared[compiled(ADD).sql] = statement
     with pytest.raises(Unavailable):
+        await write_after_close()
+    assert await lamps(database) == 0
+
+
+@pytest.mark.parametrize("use_session", [False, True])
+async def test_a_cancelled_transaction_commits_nothing_and_frees_its_connection(
+    database: Database, use_session: bool
+) -> None:
+    has_written = asyncio.Event()
+
+    async def write_and_hang() -> None:
         async with database.transaction() as connection:
             await connection.execute(ADD, {"lit": 1})
+            has_written.set()
+            await (connection.session if use_session else connection).execute(text("SELECT pg_sleep(60)"))
+
+    async with asyncio.TaskGroup() as group:
+        task = group.create_task(write_and_hang())
+        await has_written.wait()
+        task.cancel()
+    assert task.cancelled()
     assert await lamps(database) == 0
 
 
@@ -198,7 +203,7 @@ async def test_an_error_that_nobody_heeded_does_not_pass_for_a_commit(database: 
             with suppress(asyncpg.PostgresError):
                 await connection.execute(text("SELECT 1 / 0"))
 
-    with pytest.raises(AssertionError, match="nothing was kept"):
+    with pytest.raises(asyncpg.InFailedSQLTransactionError):
         await go_on_regardless()
     assert await lamps(database) == 0
 
@@ -206,17 +211,19 @@ async def test_an_error_that_nobody_heeded_does_not_pass_for_a_commit(database: 
 async def test_a_connection_is_of_no_use_after_its_block(database: Database) -> None:
     async with database.transaction() as connection:
         await connection.execute(ADD, {"lit": 1})
-    with pytest.raises(asyncpg.InterfaceError, match="block has ended"):
+    with pytest.raises(RuntimeError, match="has ended"):
         await connection.execute(ADD, {"lit": 1})
     assert await lamps(database) == 1
 
 
-async def test_who_finds_every_connection_taken_is_told_so(database: Database, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(database._pool, "_wait_seconds", 0.01)
+async def test_a_full_pool_is_overloaded(make_database: MakeDatabase, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(databases, "POOL_TIMEOUT_SECONDS", 0.01)
+    database = Database.open(await make_database("lamps"), 1, "test")
     async with database.read():
         with pytest.raises(Overloaded, match="busy"):
-            await lamps(database)
-    assert await lamps(database) == 0
+            await database.ping()
+    await database.ping()
+    await database.close()
 
 
 async def test_a_connection_left_in_a_transaction_is_closed(database: Database) -> None:
@@ -229,33 +236,23 @@ async def test_a_connection_left_in_a_transaction_is_closed(database: Database) 
 
 
 async def test_a_migration_under_prepared_statements_is_survived(database: Database) -> None:
-    everything = text("SELECT * FROM lamps")
-    async with database.read() as connection:
-        await connection.execute(everything)
+    async def select_all() -> list[Any]:
+        async with database.transaction() as connection:
+            return await connection.execute(text("SELECT * FROM lamps"))
+
+    await select_all()
     await told(database, "ALTER TABLE lamps ADD COLUMN colour text")
     with pytest.raises(Unavailable, match="migrated"):
-        async with database.read() as connection:
-            await connection.execute(everything)
-    async with database.read() as connection:
-        assert await connection.execute(everything) == []
-
-
-async def test_a_connection_does_not_keep_every_statement_for_ever(
-    database: Database, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    monkeypatch.setattr(connections, "PREPARED_MAX", 5)
-    async with database.read() as connection:
-        for number in range(20):
-            assert await connection.scalar(text(f"SELECT {number}")) == number
-        assert await connection.scalar(text("SELECT count(*) FROM pg_prepared_statements")) <= 6
+        await select_all()
+    assert await select_all() == []
 
 
 async def test_who_listens_notices_that_nobody_is_there_any_more(
     make_database: MakeDatabase, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """A host that vanishes, or a gateway that forgets the connection, says nothing."""
-    monkeypatch.setattr(connections, "SILENT_SECONDS_MAX", 0.05)
-    monkeypatch.setattr(databases, "ANSWER_SECONDS", 0.2)
+    monkeypatch.setattr(connections, "LISTEN_PING_SECONDS", 0.05)
+    monkeypatch.setattr(databases, "RESPONSE_TIMEOUT_SECONDS", 2.0)
     url = urlsplit(await make_database("lamps"))
     assert url.hostname and url.port
     network = Network({("lamp", "database"): (url.hostname, url.port)})

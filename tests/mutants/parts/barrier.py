@@ -58,7 +58,7 @@ BUGS = (
     Bug(
         "an unused claim is not released",
         "libs/participant/postgres_barrier.py",
-        "            await self._connection.write(FORGET, _key_columns(keys))",
+        "            await self._connection.execute(FORGET, _key_columns(keys))",
         "            await self._existing(keys)",
         ("tests/conformance/test_barrier.py::test_a_claim_that_was_forgotten_was_never_made",),
     ),

@@ -29,7 +29,7 @@ def figures(orders_per_s: float, commits: float = 9.0, failed: int = 0) -> Figur
         p99_ms=90.0,
         cpu_ms_per_order=12.0,
         cpu_ms_by_process={"order": 8.0, "load": 4.0},
-        databases_per_order={"order": DatabaseWork(commits, 12.0, 14.0), "psp": DatabaseWork(1.0, 1.0, 1.0)},
+        databases_per_order={"order": DatabaseWork(commits, 12.0), "psp": DatabaseWork(1.0, 1.0)},
         outcomes={"confirmed": 90, "rejected: zone-not-served": 10},
         failed=failed,
     )
@@ -41,7 +41,7 @@ def ladder(failed: int = 0) -> Ladder:
         rung(concurrency, lines, [figures(20.0), figures(70.0, 30.0), figures(40.0, 8.0, failed)], floors)
         for concurrency, lines in RUNGS
     ]
-    return Ladder("tcc", 3, rungs, DatabaseWork(0.1, 4.0, 5.0), 7.0, 0, {}, MACHINE)
+    return Ladder("tcc", 3, rungs, DatabaseWork(0.1, 4.0), 7.0, 0, {}, MACHINE)
 
 
 def text_of(found: Ladder) -> str:
@@ -54,7 +54,7 @@ def text_of(found: Ladder) -> str:
 def test_each_figure_is_the_median_of_its_rounds() -> None:
     found = ladder().rungs[0]
     assert (found.orders_per_s, found.orders_per_s_by_round) == (40.0, (20.0, 70.0, 40.0))
-    assert found.databases_per_order["order"] == DatabaseWork(9.0, 12.0, 14.0)
+    assert found.databases_per_order["order"] == DatabaseWork(9.0, 12.0)
     assert found.floor == Floor(500.0, 2.0, 1.5)
 
 
