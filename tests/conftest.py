@@ -131,7 +131,6 @@ SKIPS = frozenset(
         "read from /proc",
         "the client generator is not installed",
         "the kernel's parent-death signal",
-        "this server was built without ICU",
     }
 )
 

@@ -24,7 +24,7 @@ class Options:
     variables by service; those in `once` reach only its first process, not the one that follows a crash. A process that
     does not answer for `patience_seconds` is ended and started again. With `keeps_traces` a process of ours takes the
     spans of all services, for `dockyard trace`. With `provide_only` the services find everything that they need,
-    databases and servers, and whoever asked starts them. `without` names, per service, the safeguards to disable
+    databases and servers, and the caller starts them. `without` names, per service, the safeguards to disable
     (see `dockyard.control_group`).
     """
 

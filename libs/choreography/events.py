@@ -114,7 +114,6 @@ def checkout_of(event: Any) -> events_pb2.Checkout:
         customer_id=event.customer_id,
         lines=event.lines,
         total=event.total,
-        card_token=event.card_token,
         card=event.card,
         ship_to=event.ship_to,
         time_left_ms=event.time_left_ms,

@@ -10,7 +10,7 @@ PART = Part(
             effect="charge",
             then="PaymentCharged",
             refused="PaymentRefused",
-            forgets=("card", "card_token"),
+            forgets=("card",),
         ),
         Rule(on="ShipmentRefused", effect="refund", then="PaymentRefunded"),
         Rule(on="ShipmentCancelled", effect="refund", then="PaymentRefunded"),

@@ -26,7 +26,7 @@ from google.protobuf import timestamp_pb2 as google_dot_protobuf_dot_timestamp__
 from dockyard_contracts.kernel.v1 import kernel_pb2 as dockyard__contracts_dot_kernel_dot_v1_dot_kernel__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n)dockyard_contracts/events/v1/events.proto\x12\x12\x64ockyard.events.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a)dockyard_contracts/kernel/v1/kernel.proto\"\x85\x03\n\x0bOrderPlaced\x12\x19\n\x08order_id\x18\x01 \x01(\tR\x07orderId\x12\x1f\n\x0b\x63ustomer_id\x18\x02 \x01(\tR\ncustomerId\x12.\n\x05lines\x18\x03 \x03(\x0b\x32\x18.dockyard.kernel.v1.LineR\x05lines\x12/\n\x05total\x18\x04 \x01(\x0b\x32\x19.dockyard.kernel.v1.MoneyR\x05total\x12\x34\n\x07ship_to\x18\x05 \x01(\x0b\x32\x1b.dockyard.kernel.v1.AddressR\x06shipTo\x12\"\n\x0c\x63oordination\x18\x06 \x01(\tR\x0c\x63oordination\x12*\n\x02\x61t\x18\x07 \x01(\x0b\x32\x1a.google.protobuf.TimestampR\x02\x61t\x12\x1d\n\ncard_token\x18\x08 \x01(\tR\tcardToken\x12\x12\n\x04\x63\x61rd\x18\t \x01(\tR\x04\x63\x61rd\x12 \n\x0ctime_left_ms\x18\n \x01(\x03R\ntimeLeftMs\"W\n\x0eOrderConfirmed\x12\x19\n\x08order_id\x18\x01 \x01(\tR\x07orderId\x12*\n\x02\x61t\x18\x02 \x01(\x0b\x32\x1a.google.protobuf.TimestampR\x02\x61t\"n\n\rOrderRejected\x12\x19\n\x08order_id\x18\x01 \x01(\tR\x07orderId\x12\x16\n\x06reason\x18\x02 \x01(\tR\x06reason\x12*\n\x02\x61t\x18\x03 \x01(\x0b\x32\x1a.google.protobuf.TimestampR\x02\x61t\"o\n\x0eOrderCancelled\x12\x19\n\x08order_id\x18\x01 \x01(\tR\x07orderId\x12\x16\n\x06reason\x18\x02 \x01(\tR\x06reason\x12*\n\x02\x61t\x18\x03 \x01(\x0b\x32\x1a.google.protobuf.TimestampR\x02\x61t\"v\n\x0cOrderShipped\x12\x19\n\x08order_id\x18\x01 \x01(\tR\x07orderId\x12\x1f\n\x0bshipment_id\x18\x02 \x01(\tR\nshipmentId\x12*\n\x02\x61t\x18\x03 \x01(\x0b\x32\x1a.google.protobuf.TimestampR\x02\x61t\"\x82\x01\n\rProductListed\x12\x10\n\x03sku\x18\x01 \x01(\tR\x03sku\x12\x12\n\x04name\x18\x02 \x01(\tR\x04name\x12/\n\x05price\x18\x03 \x01(\x0b\x32\x19.dockyard.kernel.v1.MoneyR\x05price\x12\x1a\n\x08revision\x18\x04 \x01(\x03R\x08revision\"\xb1\x01\n\x12ShipmentDispatched\x12\x19\n\x08order_id\x18\x01 \x01(\tR\x07orderId\x12\x1f\n\x0bshipment_id\x18\x02 \x01(\tR\nshipmentId\x12\x1d\n\ncarrier_id\x18\x03 \x01(\tR\tcarrierId\x12\x14\n\x05label\x18\x04 \x01(\tR\x05label\x12*\n\x02\x61t\x18\x05 \x01(\x0b\x32\x1a.google.protobuf.TimestampR\x02\x61t\"\xb2\x02\n\x08\x43heckout\x12\x19\n\x08order_id\x18\x01 \x01(\tR\x07orderId\x12\x1f\n\x0b\x63ustomer_id\x18\x02 \x01(\tR\ncustomerId\x12.\n\x05lines\x18\x03 \x03(\x0b\x32\x18.dockyard.kernel.v1.LineR\x05lines\x12/\n\x05total\x18\x04 \x01(\x0b\x32\x19.dockyard.kernel.v1.MoneyR\x05total\x12\x1d\n\ncard_token\x18\x05 \x01(\tR\tcardToken\x12\x34\n\x07ship_to\x18\x06 \x01(\x0b\x32\x1b.dockyard.kernel.v1.AddressR\x06shipTo\x12\x12\n\x04\x63\x61rd\x18\x07 \x01(\tR\x04\x63\x61rd\x12 \n\x0ctime_left_ms\x18\x08 \x01(\x03R\ntimeLeftMs\"u\n\rStockDeducted\x12\x38\n\x08\x63heckout\x18\x01 \x01(\x0b\x32\x1c.dockyard.events.v1.CheckoutR\x08\x63heckout\x12*\n\x02\x61t\x18\x02 \x01(\x0b\x32\x1a.google.protobuf.TimestampR\x02\x61t\"\x95\x01\n\x0ePaymentCharged\x12\x38\n\x08\x63heckout\x18\x01 \x01(\x0b\x32\x1c.dockyard.events.v1.CheckoutR\x08\x63heckout\x12\x1d\n\npayment_id\x18\x02 \x01(\tR\tpaymentId\x12*\n\x02\x61t\x18\x03 \x01(\x0b\x32\x1a.google.protobuf.TimestampR\x02\x61t\"x\n\x0eShipmentBooked\x12\x19\n\x08order_id\x18\x01 \x01(\tR\x07orderId\x12\x1f\n\x0bshipment_id\x18\x02 \x01(\tR\nshipmentId\x12*\n\x02\x61t\x18\x03 \x01(\x0b\x32\x1a.google.protobuf.TimestampR\x02\x61t\"\x83\x01\n\x0cStockRefused\x12\x19\n\x08order_id\x18\x01 \x01(\tR\x07orderId\x12\x12\n\x04\x63ode\x18\x02 \x01(\tR\x04\x63ode\x12\x18\n\x07message\x18\x03 \x01(\tR\x07message\x12*\n\x02\x61t\x18\x04 \x01(\x0b\x32\x1a.google.protobuf.TimestampR\x02\x61t\"\x85\x01\n\x0ePaymentRefused\x12\x19\n\x08order_id\x18\x01 \x01(\tR\x07orderId\x12\x12\n\x04\x63ode\x18\x02 \x01(\tR\x04\x63ode\x12\x18\n\x07message\x18\x03 \x01(\tR\x07message\x12*\n\x02\x61t\x18\x04 \x01(\x0b\x32\x1a.google.protobuf.TimestampR\x02\x61t\"\x86\x01\n\x0fShipmentRefused\x12\x19\n\x08order_id\x18\x01 \x01(\tR\x07orderId\x12\x12\n\x04\x63ode\x18\x02 \x01(\tR\x04\x63ode\x12\x18\n\x07message\x18\x03 \x01(\tR\x07message\x12*\n\x02\x61t\x18\x04 \x01(\x0b\x32\x1a.google.protobuf.TimestampR\x02\x61t\"\x88\x01\n\x11\x43heckoutWithdrawn\x12\x19\n\x08order_id\x18\x01 \x01(\tR\x07orderId\x12\x12\n\x04\x63ode\x18\x02 \x01(\tR\x04\x63ode\x12\x18\n\x07message\x18\x03 \x01(\tR\x07message\x12*\n\x02\x61t\x18\x04 \x01(\x0b\x32\x1a.google.protobuf.TimestampR\x02\x61t\"\x88\x01\n\x11ShipmentCancelled\x12\x19\n\x08order_id\x18\x01 \x01(\tR\x07orderId\x12\x12\n\x04\x63ode\x18\x02 \x01(\tR\x04\x63ode\x12\x18\n\x07message\x18\x03 \x01(\tR\x07message\x12*\n\x02\x61t\x18\x04 \x01(\x0b\x32\x1a.google.protobuf.TimestampR\x02\x61t\"\x86\x01\n\x0fPaymentRefunded\x12\x19\n\x08order_id\x18\x01 \x01(\tR\x07orderId\x12\x12\n\x04\x63ode\x18\x02 \x01(\tR\x04\x63ode\x12\x18\n\x07message\x18\x03 \x01(\tR\x07message\x12*\n\x02\x61t\x18\x04 \x01(\x0b\x32\x1a.google.protobuf.TimestampR\x02\x61t\"\x84\x01\n\rStockReturned\x12\x19\n\x08order_id\x18\x01 \x01(\tR\x07orderId\x12\x12\n\x04\x63ode\x18\x02 \x01(\tR\x04\x63ode\x12\x18\n\x07message\x18\x03 \x01(\tR\x07message\x12*\n\x02\x61t\x18\x04 \x01(\x0b\x32\x1a.google.protobuf.TimestampR\x02\x61tb\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n)dockyard_contracts/events/v1/events.proto\x12\x12\x64ockyard.events.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a)dockyard_contracts/kernel/v1/kernel.proto\"\xf8\x02\n\x0bOrderPlaced\x12\x19\n\x08order_id\x18\x01 \x01(\tR\x07orderId\x12\x1f\n\x0b\x63ustomer_id\x18\x02 \x01(\tR\ncustomerId\x12.\n\x05lines\x18\x03 \x03(\x0b\x32\x18.dockyard.kernel.v1.LineR\x05lines\x12/\n\x05total\x18\x04 \x01(\x0b\x32\x19.dockyard.kernel.v1.MoneyR\x05total\x12\x34\n\x07ship_to\x18\x05 \x01(\x0b\x32\x1b.dockyard.kernel.v1.AddressR\x06shipTo\x12\"\n\x0c\x63oordination\x18\x06 \x01(\tR\x0c\x63oordination\x12*\n\x02\x61t\x18\x07 \x01(\x0b\x32\x1a.google.protobuf.TimestampR\x02\x61t\x12\x12\n\x04\x63\x61rd\x18\t \x01(\tR\x04\x63\x61rd\x12 \n\x0ctime_left_ms\x18\n \x01(\x03R\ntimeLeftMsJ\x04\x08\x08\x10\tR\ncard_token\"W\n\x0eOrderConfirmed\x12\x19\n\x08order_id\x18\x01 \x01(\tR\x07orderId\x12*\n\x02\x61t\x18\x02 \x01(\x0b\x32\x1a.google.protobuf.TimestampR\x02\x61t\"n\n\rOrderRejected\x12\x19\n\x08order_id\x18\x01 \x01(\tR\x07orderId\x12\x16\n\x06reason\x18\x02 \x01(\tR\x06reason\x12*\n\x02\x61t\x18\x03 \x01(\x0b\x32\x1a.google.protobuf.TimestampR\x02\x61t\"o\n\x0eOrderCancelled\x12\x19\n\x08order_id\x18\x01 \x01(\tR\x07orderId\x12\x16\n\x06reason\x18\x02 \x01(\tR\x06reason\x12*\n\x02\x61t\x18\x03 \x01(\x0b\x32\x1a.google.protobuf.TimestampR\x02\x61t\"v\n\x0cOrderShipped\x12\x19\n\x08order_id\x18\x01 \x01(\tR\x07orderId\x12\x1f\n\x0bshipment_id\x18\x02 \x01(\tR\nshipmentId\x12*\n\x02\x61t\x18\x03 \x01(\x0b\x32\x1a.google.protobuf.TimestampR\x02\x61t\"\x82\x01\n\rProductListed\x12\x10\n\x03sku\x18\x01 \x01(\tR\x03sku\x12\x12\n\x04name\x18\x02 \x01(\tR\x04name\x12/\n\x05price\x18\x03 \x01(\x0b\x32\x19.dockyard.kernel.v1.MoneyR\x05price\x12\x1a\n\x08revision\x18\x04 \x01(\x03R\x08revision\"\xb1\x01\n\x12ShipmentDispatched\x12\x19\n\x08order_id\x18\x01 \x01(\tR\x07orderId\x12\x1f\n\x0bshipment_id\x18\x02 \x01(\tR\nshipmentId\x12\x1d\n\ncarrier_id\x18\x03 \x01(\tR\tcarrierId\x12\x14\n\x05label\x18\x04 \x01(\tR\x05label\x12*\n\x02\x61t\x18\x05 \x01(\x0b\x32\x1a.google.protobuf.TimestampR\x02\x61t\"\xa5\x02\n\x08\x43heckout\x12\x19\n\x08order_id\x18\x01 \x01(\tR\x07orderId\x12\x1f\n\x0b\x63ustomer_id\x18\x02 \x01(\tR\ncustomerId\x12.\n\x05lines\x18\x03 \x03(\x0b\x32\x18.dockyard.kernel.v1.LineR\x05lines\x12/\n\x05total\x18\x04 \x01(\x0b\x32\x19.dockyard.kernel.v1.MoneyR\x05total\x12\x34\n\x07ship_to\x18\x06 \x01(\x0b\x32\x1b.dockyard.kernel.v1.AddressR\x06shipTo\x12\x12\n\x04\x63\x61rd\x18\x07 \x01(\tR\x04\x63\x61rd\x12 \n\x0ctime_left_ms\x18\x08 \x01(\x03R\ntimeLeftMsJ\x04\x08\x05\x10\x06R\ncard_token\"u\n\rStockDeducted\x12\x38\n\x08\x63heckout\x18\x01 \x01(\x0b\x32\x1c.dockyard.events.v1.CheckoutR\x08\x63heckout\x12*\n\x02\x61t\x18\x02 \x01(\x0b\x32\x1a.google.protobuf.TimestampR\x02\x61t\"\x95\x01\n\x0ePaymentCharged\x12\x38\n\x08\x63heckout\x18\x01 \x01(\x0b\x32\x1c.dockyard.events.v1.CheckoutR\x08\x63heckout\x12\x1d\n\npayment_id\x18\x02 \x01(\tR\tpaymentId\x12*\n\x02\x61t\x18\x03 \x01(\x0b\x32\x1a.google.protobuf.TimestampR\x02\x61t\"x\n\x0eShipmentBooked\x12\x19\n\x08order_id\x18\x01 \x01(\tR\x07orderId\x12\x1f\n\x0bshipment_id\x18\x02 \x01(\tR\nshipmentId\x12*\n\x02\x61t\x18\x03 \x01(\x0b\x32\x1a.google.protobuf.TimestampR\x02\x61t\"\x83\x01\n\x0cStockRefused\x12\x19\n\x08order_id\x18\x01 \x01(\tR\x07orderId\x12\x12\n\x04\x63ode\x18\x02 \x01(\tR\x04\x63ode\x12\x18\n\x07message\x18\x03 \x01(\tR\x07message\x12*\n\x02\x61t\x18\x04 \x01(\x0b\x32\x1a.google.protobuf.TimestampR\x02\x61t\"\x85\x01\n\x0ePaymentRefused\x12\x19\n\x08order_id\x18\x01 \x01(\tR\x07orderId\x12\x12\n\x04\x63ode\x18\x02 \x01(\tR\x04\x63ode\x12\x18\n\x07message\x18\x03 \x01(\tR\x07message\x12*\n\x02\x61t\x18\x04 \x01(\x0b\x32\x1a.google.protobuf.TimestampR\x02\x61t\"\x86\x01\n\x0fShipmentRefused\x12\x19\n\x08order_id\x18\x01 \x01(\tR\x07orderId\x12\x12\n\x04\x63ode\x18\x02 \x01(\tR\x04\x63ode\x12\x18\n\x07message\x18\x03 \x01(\tR\x07message\x12*\n\x02\x61t\x18\x04 \x01(\x0b\x32\x1a.google.protobuf.TimestampR\x02\x61t\"\x88\x01\n\x11\x43heckoutWithdrawn\x12\x19\n\x08order_id\x18\x01 \x01(\tR\x07orderId\x12\x12\n\x04\x63ode\x18\x02 \x01(\tR\x04\x63ode\x12\x18\n\x07message\x18\x03 \x01(\tR\x07message\x12*\n\x02\x61t\x18\x04 \x01(\x0b\x32\x1a.google.protobuf.TimestampR\x02\x61t\"\x88\x01\n\x11ShipmentCancelled\x12\x19\n\x08order_id\x18\x01 \x01(\tR\x07orderId\x12\x12\n\x04\x63ode\x18\x02 \x01(\tR\x04\x63ode\x12\x18\n\x07message\x18\x03 \x01(\tR\x07message\x12*\n\x02\x61t\x18\x04 \x01(\x0b\x32\x1a.google.protobuf.TimestampR\x02\x61t\"\x86\x01\n\x0fPaymentRefunded\x12\x19\n\x08order_id\x18\x01 \x01(\tR\x07orderId\x12\x12\n\x04\x63ode\x18\x02 \x01(\tR\x04\x63ode\x12\x18\n\x07message\x18\x03 \x01(\tR\x07message\x12*\n\x02\x61t\x18\x04 \x01(\x0b\x32\x1a.google.protobuf.TimestampR\x02\x61t\"\x84\x01\n\rStockReturned\x12\x19\n\x08order_id\x18\x01 \x01(\tR\x07orderId\x12\x12\n\x04\x63ode\x18\x02 \x01(\tR\x04\x63ode\x12\x18\n\x07message\x18\x03 \x01(\tR\x07message\x12*\n\x02\x61t\x18\x04 \x01(\x0b\x32\x1a.google.protobuf.TimestampR\x02\x61tb\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -34,39 +34,39 @@ _builder.BuildTopDescriptorsAndMessages(DESCRIPTOR, 'dockyard_contracts.events.v
 if not _descriptor._USE_C_DESCRIPTORS:
   DESCRIPTOR._loaded_options = None
   _globals['_ORDERPLACED']._serialized_start=142
-  _globals['_ORDERPLACED']._serialized_end=531
-  _globals['_ORDERCONFIRMED']._serialized_start=533
-  _globals['_ORDERCONFIRMED']._serialized_end=620
-  _globals['_ORDERREJECTED']._serialized_start=622
-  _globals['_ORDERREJECTED']._serialized_end=732
-  _globals['_ORDERCANCELLED']._serialized_start=734
-  _globals['_ORDERCANCELLED']._serialized_end=845
-  _globals['_ORDERSHIPPED']._serialized_start=847
-  _globals['_ORDERSHIPPED']._serialized_end=965
-  _globals['_PRODUCTLISTED']._serialized_start=968
-  _globals['_PRODUCTLISTED']._serialized_end=1098
-  _globals['_SHIPMENTDISPATCHED']._serialized_start=1101
-  _globals['_SHIPMENTDISPATCHED']._serialized_end=1278
-  _globals['_CHECKOUT']._serialized_start=1281
-  _globals['_CHECKOUT']._serialized_end=1587
-  _globals['_STOCKDEDUCTED']._serialized_start=1589
-  _globals['_STOCKDEDUCTED']._serialized_end=1706
-  _globals['_PAYMENTCHARGED']._serialized_start=1709
-  _globals['_PAYMENTCHARGED']._serialized_end=1858
-  _globals['_SHIPMENTBOOKED']._serialized_start=1860
-  _globals['_SHIPMENTBOOKED']._serialized_end=1980
-  _globals['_STOCKREFUSED']._serialized_start=1983
-  _globals['_STOCKREFUSED']._serialized_end=2114
-  _globals['_PAYMENTREFUSED']._serialized_start=2117
-  _globals['_PAYMENTREFUSED']._serialized_end=2250
-  _globals['_SHIPMENTREFUSED']._serialized_start=2253
-  _globals['_SHIPMENTREFUSED']._serialized_end=2387
-  _globals['_CHECKOUTWITHDRAWN']._serialized_start=2390
-  _globals['_CHECKOUTWITHDRAWN']._serialized_end=2526
-  _globals['_SHIPMENTCANCELLED']._serialized_start=2529
-  _globals['_SHIPMENTCANCELLED']._serialized_end=2665
-  _globals['_PAYMENTREFUNDED']._serialized_start=2668
-  _globals['_PAYMENTREFUNDED']._serialized_end=2802
-  _globals['_STOCKRETURNED']._serialized_start=2805
-  _globals['_STOCKRETURNED']._serialized_end=2937
+  _globals['_ORDERPLACED']._serialized_end=518
+  _globals['_ORDERCONFIRMED']._serialized_start=520
+  _globals['_ORDERCONFIRMED']._serialized_end=607
+  _globals['_ORDERREJECTED']._serialized_start=609
+  _globals['_ORDERREJECTED']._serialized_end=719
+  _globals['_ORDERCANCELLED']._serialized_start=721
+  _globals['_ORDERCANCELLED']._serialized_end=832
+  _globals['_ORDERSHIPPED']._serialized_start=834
+  _globals['_ORDERSHIPPED']._serialized_end=952
+  _globals['_PRODUCTLISTED']._serialized_start=955
+  _globals['_PRODUCTLISTED']._serialized_end=1085
+  _globals['_SHIPMENTDISPATCHED']._serialized_start=1088
+  _globals['_SHIPMENTDISPATCHED']._serialized_end=1265
+  _globals['_CHECKOUT']._serialized_start=1268
+  _globals['_CHECKOUT']._serialized_end=1561
+  _globals['_STOCKDEDUCTED']._serialized_start=1563
+  _globals['_STOCKDEDUCTED']._serialized_end=1680
+  _globals['_PAYMENTCHARGED']._serialized_start=1683
+  _globals['_PAYMENTCHARGED']._serialized_end=1832
+  _globals['_SHIPMENTBOOKED']._serialized_start=1834
+  _globals['_SHIPMENTBOOKED']._serialized_end=1954
+  _globals['_STOCKREFUSED']._serialized_start=1957
+  _globals['_STOCKREFUSED']._serialized_end=2088
+  _globals['_PAYMENTREFUSED']._serialized_start=2091
+  _globals['_PAYMENTREFUSED']._serialized_end=2224
+  _globals['_SHIPMENTREFUSED']._serialized_start=2227
+  _globals['_SHIPMENTREFUSED']._serialized_end=2361
+  _globals['_CHECKOUTWITHDRAWN']._serialized_start=2364
+  _globals['_CHECKOUTWITHDRAWN']._serialized_end=2500
+  _globals['_SHIPMENTCANCELLED']._serialized_start=2503
+  _globals['_SHIPMENTCANCELLED']._serialized_end=2639
+  _globals['_PAYMENTREFUNDED']._serialized_start=2642
+  _globals['_PAYMENTREFUNDED']._serialized_end=2776
+  _globals['_STOCKRETURNED']._serialized_start=2779
+  _globals['_STOCKRETURNED']._serialized_end=2911
 # @@protoc_insertion_point(module_scope)

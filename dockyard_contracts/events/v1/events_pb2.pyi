@@ -35,14 +35,11 @@ class OrderPlaced(_message.Message):
     SHIP_TO_FIELD_NUMBER: _builtins.int
     COORDINATION_FIELD_NUMBER: _builtins.int
     AT_FIELD_NUMBER: _builtins.int
-    CARD_TOKEN_FIELD_NUMBER: _builtins.int
     CARD_FIELD_NUMBER: _builtins.int
     TIME_LEFT_MS_FIELD_NUMBER: _builtins.int
     order_id: _builtins.str
     customer_id: _builtins.str
     coordination: _builtins.str
-    card_token: _builtins.str
-    """Only in messages that are older than `card`."""
     card: _builtins.str
     """For the choreographed checkout only: the card's token, sealed for payment and for this order."""
     time_left_ms: _builtins.int
@@ -69,13 +66,12 @@ class OrderPlaced(_message.Message):
         ship_to: _kernel_pb2.Address | None = ...,
         coordination: _builtins.str = ...,
         at: _timestamp_pb2.Timestamp | None = ...,
-        card_token: _builtins.str = ...,
         card: _builtins.str = ...,
         time_left_ms: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["at", b"at", "ship_to", b"ship_to", "total", b"total"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["at", b"at", "card", b"card", "card_token", b"card_token", "coordination", b"coordination", "customer_id", b"customer_id", "lines", b"lines", "order_id", b"order_id", "ship_to", b"ship_to", "time_left_ms", b"time_left_ms", "total", b"total"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["at", b"at", "card", b"card", "coordination", b"coordination", "customer_id", b"customer_id", "lines", b"lines", "order_id", b"order_id", "ship_to", b"ship_to", "time_left_ms", b"time_left_ms", "total", b"total"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -257,14 +253,11 @@ class Checkout(_message.Message):
     CUSTOMER_ID_FIELD_NUMBER: _builtins.int
     LINES_FIELD_NUMBER: _builtins.int
     TOTAL_FIELD_NUMBER: _builtins.int
-    CARD_TOKEN_FIELD_NUMBER: _builtins.int
     SHIP_TO_FIELD_NUMBER: _builtins.int
     CARD_FIELD_NUMBER: _builtins.int
     TIME_LEFT_MS_FIELD_NUMBER: _builtins.int
     order_id: _builtins.str
     customer_id: _builtins.str
-    card_token: _builtins.str
-    """Only in messages that are older than `card`."""
     card: _builtins.str
     """As in OrderPlaced; until the card is charged."""
     time_left_ms: _builtins.int
@@ -282,14 +275,13 @@ class Checkout(_message.Message):
         customer_id: _builtins.str = ...,
         lines: _abc.Iterable[_kernel_pb2.Line] | None = ...,
         total: _kernel_pb2.Money | None = ...,
-        card_token: _builtins.str = ...,
         ship_to: _kernel_pb2.Address | None = ...,
         card: _builtins.str = ...,
         time_left_ms: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["ship_to", b"ship_to", "total", b"total"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["card", b"card", "card_token", b"card_token", "customer_id", b"customer_id", "lines", b"lines", "order_id", b"order_id", "ship_to", b"ship_to", "time_left_ms", b"time_left_ms", "total", b"total"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["card", b"card", "customer_id", b"customer_id", "lines", b"lines", "order_id", b"order_id", "ship_to", b"ship_to", "time_left_ms", b"time_left_ms", "total", b"total"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -435,11 +435,8 @@ class ChargeCard(_message.Message):
 
     ACCOUNT_ID_FIELD_NUMBER: _builtins.int
     AMOUNT_FIELD_NUMBER: _builtins.int
-    CARD_TOKEN_FIELD_NUMBER: _builtins.int
     CARD_FIELD_NUMBER: _builtins.int
     account_id: _builtins.str
-    card_token: _builtins.str
-    """From callers that are older than `card`."""
     card: _builtins.str
     """The card's token, sealed for payment and for this transaction; or the token itself, from whoever has it."""
     @_builtins.property
@@ -449,12 +446,11 @@ class ChargeCard(_message.Message):
         *,
         account_id: _builtins.str = ...,
         amount: _kernel_pb2.Money | None = ...,
-        card_token: _builtins.str = ...,
         card: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["amount", b"amount"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["account_id", b"account_id", "amount", b"amount", "card", b"card", "card_token", b"card_token"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["account_id", b"account_id", "amount", b"amount", "card", b"card"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -31,8 +31,10 @@ def effects(clock: Clock) -> Effects[Begin]:
     def charge(reaction: Reaction) -> Begin:
         checkout = reaction.event.checkout
         amount = Money(checkout.total.minor_units, checkout.total.currency)
-        card = checkout.card or checkout.card_token
-        return charging(new_payment(reaction.order_id, checkout.customer_id, amount, card, clock.now(), announced=True))
+        payment = new_payment(
+            reaction.order_id, checkout.customer_id, amount, checkout.card, clock.now(), announced=True
+        )
+        return charging(payment)
 
     def refund(reaction: Reaction) -> Begin:
         return taking_back(reaction.order_id, announced=True)

@@ -100,9 +100,8 @@ class PaymentServicer(payment_pb2_grpc.PaymentServiceServicer):
             case "charge", participant_pb2.OPERATION_DO:
                 charge = command.charge
                 amount = Money(charge.amount.minor_units, charge.amount.currency)
-                card = charge.card or charge.card_token
                 done = await self._application.charge(
-                    key.transaction_id, charge.account_id, amount, card, key.step, terms
+                    key.transaction_id, charge.account_id, amount, charge.card, key.step, terms
                 )
                 return message_of(payment_pb2.Result, charged=done)
             case "capture", participant_pb2.OPERATION_CONFIRM:

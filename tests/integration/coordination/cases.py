@@ -192,7 +192,7 @@ def _withdrawn_before_it_began(trial: Trial, order_id: str) -> None:
         customer_id="ada",
         lines=[kernel_pb2.Line(sku="lamp", quantity=1)],
         total=kernel_pb2.Money(minor_units=4900, currency="EUR"),
-        card_token="tok_ok",
+        card="tok_ok",
         ship_to=kernel_pb2.Address(**HARBOUR),
     )
     for late in (

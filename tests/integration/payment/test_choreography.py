@@ -77,16 +77,6 @@ async def test_who_ships_is_told_of_no_card(payments: RunningPayment) -> None:
     assert (checkout.customer_id, checkout.card) == ("ada", "")
 
 
-async def test_a_checkout_from_before_cards_were_sealed_is_charged(
-    payments: RunningPayment, processor: ScriptedProcessor
-) -> None:
-    event = events_pb2.StockDeducted.FromString(deducted("o1", card="").data)
-    event.checkout.card_token = "tok_ok"
-    await payments.hear(heard(event))
-    await payments.follow()
-    assert (await payments.status("o1"), await books(payments, processor)) == ("charged", (4900, 1))
-
-
 async def test_who_is_declined_hears_why_and_the_others_are_charged(
     payments: RunningPayment, processor: ScriptedProcessor
 ) -> None:

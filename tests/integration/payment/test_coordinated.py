@@ -241,7 +241,7 @@ async def test_a_checkout_is_charged_and_refunded_over_the_broker(
     make_database: MakeDatabase, psp: httpx.AsyncClient, clean_redis: str
 ) -> None:
     total = kernel_pb2.Money(minor_units=4900, currency="EUR")
-    checkout = events_pb2.Checkout(order_id="o1", customer_id="ada", total=total, card_token="tok_lost_response")
+    checkout = events_pb2.Checkout(order_id="o1", customer_id="ada", total=total, card="tok_lost_response")
     database = await make_database("payment", MIGRATIONS)
     broker = RedisStreamsBroker.open(clean_redis, NAMESPACE)
     settings = {"redis_url": clean_redis, "redis_namespace": NAMESPACE, "resume_after_seconds": 3600.0}

@@ -149,7 +149,7 @@ def _command(
     if operation == CONFIRM:
         return payment_pb2.Command(context=context, capture=payment_pb2.CaptureCharge())
     amount = kernel_pb2.Money(minor_units=4900, currency="EUR")
-    charge = payment_pb2.ChargeCard(account_id="ada", amount=amount, card_token="tok_ok")
+    charge = payment_pb2.ChargeCard(account_id="ada", amount=amount, card="tok_ok")
     return payment_pb2.Command(context=context, charge=charge)
 
 

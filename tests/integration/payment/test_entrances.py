@@ -320,7 +320,7 @@ async def test_a_card_that_was_sealed_for_another_order_is_refused_for_good(paym
 async def test_a_command_that_makes_no_sense_is_its_own_problem(payment: Served) -> None:
     both = payment_pb2.Command(
         context=participant_pb2.CommandContext(transaction_id="t1", step="charge", operation=UNDO),
-        charge=payment_pb2.ChargeCard(account_id="ada", amount=EUR_49, card_token="tok_ok"),
+        charge=payment_pb2.ChargeCard(account_id="ada", amount=EUR_49, card="tok_ok"),
     )
     words = await batch(
         payment,
