@@ -14,7 +14,7 @@ STOCK = "deduct-stock"
 STEPS = (STOCK, "charge", "book-shipment")
 DO, UNDO, CONFIRM = "do", "undo", "confirm"
 AT_ONCE = "at-once"
-CONFIRMED, UNCONFIRMED = "confirmed", "unconfirmed"
+CONFIRMED = "confirmed"
 
 
 @dataclass(frozen=True, slots=True)

@@ -13,7 +13,7 @@ from typing import Any
 import grpc
 
 from libs.edge.grpc_errors import call_error
-from libs.kernel.errors import DockyardError, InDoubt, Unavailable
+from libs.kernel.errors import DockyardError, InDoubt
 
 STREAMS = 2
 # A stream takes no more questions then: processes that are new have their share, and those that leave have none.
@@ -29,10 +29,6 @@ class StreamLost(InDoubt):
     """The stream ended before the answer: the same may be asked again over another one."""
 
     default_code = "stream-lost"
-
-
-class NoSuchStream(Unavailable):
-    """The peer is of a version that does not know this method."""
 
 
 class _Asked:
@@ -201,7 +197,5 @@ def _give_up(answer: "asyncio.Future[Any]") -> None:
 
 
 def _meaning(error: grpc.aio.AioRpcError) -> DockyardError:
-    if error.code() is grpc.StatusCode.UNIMPLEMENTED:
-        return NoSuchStream(error.details() or "no such method")
     meant = call_error(error)
     return StreamLost("the connection ended before the answer") if isinstance(meant, InDoubt) else meant

@@ -8,7 +8,7 @@ from typing import Any
 import msgspec
 
 from dockyard_contracts.participant.v1 import participant_pb2
-from libs.edge.grpc_exchange import Exchange, NoSuchStream, StreamLost
+from libs.edge.grpc_exchange import Exchange, StreamLost
 from libs.kernel.errors import DockyardError, InDoubt, Locked, Refused, Unavailable
 from libs.participant.barrier import Manner, Operation
 from libs.participant.wire import MANNERS, OPERATIONS
@@ -260,23 +260,14 @@ class _Lines:
 
     def __init__(self, peer: Peer, contract: Contract, clock: Clock) -> None:
         stub = peer.stub(contract.stub)
-        self._peer = peer
         self._clock = clock
         self._skew = metrics.CLOCK_SKEW_SECONDS.labels(peer.name)
         self._taking, self._ending = (Exchange(stub.Execute, contract.stream_request) for _ in range(2))
-        self._batch, self._batch_request = stub.ExecuteBatch, contract.request
 
     async def ask(self, commands: Sequence[Any], seconds: float) -> Sequence[Any]:
         asked_at = self._clock.unix_ms()
         takes = commands[0].context.operation == participant_pb2.OPERATION_DO
-        try:
-            results, answered_at = await (self._taking if takes else self._ending).ask(commands, seconds)
-        except NoSuchStream:
-            # The participant runs the previous version, during a rolling upgrade.
-            response = await self._peer.send(self._batch, self._batch_request(commands=commands), seconds)
-            results, answered_at = response.results, response.answered_at_unix_ms
-            if len(results) != len(commands):
-                raise InDoubt(f"{len(commands)} commands sent, {len(results)} results came back") from None
+        results, answered_at = await (self._taking if takes else self._ending).ask(commands, seconds)
         if answered_at:
             ours = (asked_at + self._clock.unix_ms()) / 2
             self._skew.set((answered_at - ours) / 1000)

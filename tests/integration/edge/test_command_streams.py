@@ -24,7 +24,7 @@ from libs.kernel.errors import DockyardError, InDoubt, Invalid, Unavailable
 from libs.participant import command_stream
 from libs.participant.command_stream import CommandStream
 from libs.participant.terms import Terms
-from libs.participant.wire import COMMANDS_MAX, execute_batch
+from libs.participant.wire import COMMANDS_MAX
 from libs.resilience.deadline import Deadline
 from libs.resilience.peer import Peer
 from libs.runtime.clock import Clock, SystemClock
@@ -68,26 +68,6 @@ class Warehouse:
             inventory_pb2.ExecuteResponse.SerializeToString,
         )
         server.add_generic_rpc_handlers([grpc.method_handlers_generic_handler(SERVICE, {"Execute": execute})])
-
-
-class OldWarehouse:
-    """One of the version before: it knows batches, and no streams. It may forget somebody's answer."""
-
-    def __init__(self, forgotten: int = 0) -> None:
-        self._new = Warehouse()
-        self._forgotten = forgotten
-
-    async def _execute(self, request: Any, context: Any) -> inventory_pb2.ExecuteBatchResponse:
-        results = await execute_batch(request.commands, self._new.execute, inventory_pb2.Result)
-        return inventory_pb2.ExecuteBatchResponse(results=results[self._forgotten :])
-
-    def add_to(self, server: grpc.aio.Server) -> None:
-        execute: Any = grpc.unary_unary_rpc_method_handler(
-            self._execute,
-            inventory_pb2.ExecuteBatchRequest.FromString,
-            inventory_pb2.ExecuteBatchResponse.SerializeToString,
-        )
-        server.add_generic_rpc_handlers([grpc.method_handlers_generic_handler(SERVICE, {"ExecuteBatch": execute})])
 
 
 @pytest_asyncio.fixture
@@ -270,13 +250,6 @@ async def test_a_participant_that_is_not_there_was_not_asked() -> None:
     with closed_port() as port:
         async with channel(f"127.0.0.1:{port}") as peer:
             assert type(await outcome(ask(exchange_with(peer), "a"))) is Unavailable
-
-
-async def test_a_participant_of_the_version_before_is_sent_batches() -> None:
-    async with serve_grpc(SERVICE, OldWarehouse().add_to) as (_, peer):
-        assert await execute(participant_behind(peer), "a") == {}
-    async with serve_grpc(SERVICE, OldWarehouse(forgotten=1).add_to) as (_, peer):
-        assert type(await outcome(execute(participant_behind(peer), "a"))) is InDoubt
 
 
 async def test_how_far_a_peers_clock_is_ahead_is_measured_and_changes_nothing() -> None:
