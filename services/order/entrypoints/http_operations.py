@@ -5,7 +5,7 @@ from typing import Annotated, Literal
 
 from fastapi import APIRouter, Depends, Query
 from pydantic import Field
-from starlette.convertors import PathConvertor, register_url_convertor
+from starlette.convertors import Convertor, register_url_convertor
 
 from libs.edge.bodies import Body, PageToken, ResponseBody, Route, limits, optional
 from libs.edge.http import idempotency_key
@@ -35,13 +35,19 @@ PageSize = Annotated[int, Query(ge=1, le=PAGE_SIZE_MAX)]
 IdempotencyKey = Annotated[str, Depends(idempotency_key)]
 
 
-class _Transaction(PathConvertor):
-    """An id, which may have slashes, but not the address of a verb: that has no GET."""
+class _TransactionIdConvertor(Convertor[str]):
+    """Matches a transaction id, which may contain slashes, but not the path of an operator action."""
 
     regex = rf"(?!.*/(?:{'|'.join(Verb)})$).*"
 
+    def convert(self, value: str) -> str:
+        return value
 
-register_url_convertor("transaction", _Transaction())
+    def to_string(self, value: str) -> str:
+        return value
+
+
+register_url_convertor("transaction", _TransactionIdConvertor())
 
 
 class VerbIn(Body):
