@@ -11,10 +11,10 @@ from redis.asyncio import Redis
 
 from dockyard.local.ports import free_port
 from libs.resilience.rate import MICROSECONDS, RatePolicy, decide
-from libs.resilience.rate_limiter import LocalRateLimiter, RedisRateLimiter
+from libs.resilience.rate_limiter import LocalRateLimiter, RedisRateLimiter, shared_rates
 from libs.runtime.clock import SystemClock
 from tests.fakes.manual_clock import ManualClock
-from tests.waiting import HANGS_SECONDS
+from tests.waiting import HANGS_SECONDS, until
 
 # No quota is restored while a test runs.
 SCARCE = RatePolicy("scarce", 40, 400_000)
@@ -62,6 +62,17 @@ async def test_the_redis_script_decides_like_the_local_limiter(redis: Redis) -> 
 
     assert decisions == [await local.take(*request) for request in requests]
     await shared.drain()
+
+
+async def test_quotas_are_stored_in_the_namespace_of_the_installation(redis: Redis, clean_redis: str) -> None:
+    async with shared_rates(clean_redis, "staging", "order", SystemClock()) as limiter:
+
+        async def reached_redis() -> bool:
+            await limiter.take(SCARCE, "ada")
+            return bool(await redis.keys())
+
+        await until(reached_redis)
+    assert await redis.keys() == [b"staging:rate:order:scarce:ada"]
 
 
 async def test_replicas_share_one_quota(redis: Redis) -> None:
