@@ -25,6 +25,9 @@ DEPLOY_TOOLS := $(VENV)/deploy/bin/kubectl
 PEERS := $(VENV)/peers/bin/granian
 RESTATE_VERSION := 1.8.1
 
+# The environment of `make test-minimum`. It is resolved afresh each time, so it is not pinned or hashed.
+MINIMUM := $(VENV)/minimum
+
 SOURCES := libs services dockyard dockyard_contracts proto tests
 # The tests start processes while gRPC runs in theirs: its fork handlers may abort a child before it becomes a server.
 export GRPC_ENABLE_FORK_SUPPORT := false
@@ -197,6 +200,13 @@ compose-test: $(STAMP) $(DEPLOY_TOOLS) ## Upgrade and roll back every service in
 .PHONY: test-unit
 test-unit: $(STAMP) ## Run the tests that start no process and open no socket
 	$(BIN)/python -m pytest tests/unit tests/transcripts tests/simulation $(ARGS)
+
+.PHONY: test-minimum
+test-minimum: $(UV) ## Run the unit tests with the lowest versions that pyproject.toml allows
+	@$(PYTHON) -m venv --clear --without-pip $(MINIMUM)
+	$(UV_PIP) install --quiet --python $(MINIMUM) --resolution lowest-direct --all-extras -r pyproject.toml
+	@$(UV_PIP) install --quiet --python $(MINIMUM) --no-deps --no-build-isolation --editable .
+	$(MINIMUM)/bin/python -m pytest tests/unit $(ARGS)
 
 .PHONY: transcripts
 transcripts: $(STAMP) ## Rewrite the expected parts of tests/transcripts; the diff is the review
