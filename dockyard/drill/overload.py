@@ -30,7 +30,8 @@ async def run(ground: Ground, seconds: float, *, protected: bool) -> Run:
         sent = await overload
     customers.close()
     goodput = sum(one.is_served and one.at + one.seconds <= seconds for one in sent) / seconds
-    accepted_ms = p99_ms(sent, Outcome.ENDED, Outcome.PENDING)
+    # Requests that timed out count too: leaving them out would flatter an overloaded platform.
+    accepted_ms = p99_ms(sent, Outcome.ENDED, Outcome.PENDING, Outcome.FAILED)
     return Run(
         protected,
         {
