@@ -25,10 +25,10 @@ WINDOW_SECONDS = 0.25
 SAMPLES_MIN = 10
 # Latency counts as no-load latency if no more work than this was in flight.
 NO_LOAD_IN_FLIGHT_MAX = 2
-# How often the no-load latency is probed during overload: with an estimate, and until there is one.
+# A probe admits almost nothing, so it is rare and short. On a slow machine it ends with only a few samples.
 PROBE_INTERVAL_SECONDS = 30.0
-FIRST_PROBE_INTERVAL_SECONDS = 5.0
 PROBE_SECONDS_MAX = 1.0
+NO_LOAD_SAMPLES_MIN = 3
 
 
 @dataclass(slots=True)
@@ -65,7 +65,7 @@ class AdaptiveLimit:
 
     @property
     def limit(self) -> int:
-        """How much work may be in flight now."""
+        """The number of slots now."""
         probing = self._clock.monotonic() < self._probe_until
         return int(min(self._limit, NO_LOAD_IN_FLIGHT_MAX) if probing else self._limit)
 
@@ -103,8 +103,7 @@ class AdaptiveLimit:
         """Lower the limit briefly to measure the no-load latency, unless the estimate is recent."""
         now = self._clock.monotonic()
         if now >= self._next_probe_at:
-            has_estimate = self._no_load_seconds < math.inf
-            self._next_probe_at = now + (PROBE_INTERVAL_SECONDS if has_estimate else FIRST_PROBE_INTERVAL_SECONDS)
+            self._next_probe_at = now + PROBE_INTERVAL_SECONDS
             self._no_load_samples.clear()
             # The work in flight has to finish or expire first.
             self._probe_until = now + EXPIRY_FACTOR * self._target_seconds + PROBE_SECONDS_MAX
@@ -124,8 +123,9 @@ class AdaptiveLimit:
 
     def _sample_no_load(self, seconds: float, now: float) -> None:
         self._no_load_samples.append(seconds)
-        if len(self._no_load_samples) >= SAMPLES_MIN:
+        if len(self._no_load_samples) >= NO_LOAD_SAMPLES_MIN:
             self._no_load_seconds = median(self._no_load_samples)
+        if len(self._no_load_samples) >= SAMPLES_MIN:
             self._next_probe_at = now + PROBE_INTERVAL_SECONDS
             self._probe_until = now
 

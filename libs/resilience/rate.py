@@ -71,7 +71,7 @@ class RateDecision:
 
     @property
     def remaining(self) -> int:
-        """How many more requests are allowed now."""
+        """The number of further requests that are allowed now."""
         return (self.policy.window_us - self.reset_us) // self.policy.interval_us
 
     @property

@@ -169,7 +169,7 @@ def _is_new(order: Order, styles: Collection[str]) -> bool:
 
 @dataclass(frozen=True, slots=True)
 class Followers:
-    """What is told of each order's progress: requests that wait for the order, and admission control."""
+    """The listeners to each order's progress: requests that wait for the order, and admission control."""
 
     watch: OrderWatch
     admission: AdmissionController

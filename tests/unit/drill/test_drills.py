@@ -1,4 +1,4 @@
-"""What makes a drill pass or fail."""
+"""The rules by which a drill passes or fails."""
 
 from dataclasses import replace
 from pathlib import Path
