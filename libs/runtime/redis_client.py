@@ -143,5 +143,5 @@ def is_misconfiguration(error: BaseException | None) -> bool:
 
 def describe(redis: Redis) -> str:
     """Name the client's server for a message, without credentials."""
-    options = redis.get_connection_kwargs()
+    options = redis.connection_pool.connection_kwargs
     return f"Redis at {options.get('path') or '{}:{}'.format(options.get('host'), options.get('port', 6379))}"
