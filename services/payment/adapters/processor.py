@@ -26,7 +26,7 @@ UNREACHABLE, ANSWER_LOST = "processor-unreachable", "processor-answer-lost"
 
 
 class ResponseClass(Enum):
-    """What a response other than a charge says about its request."""
+    """The outcome of a request, according to a response other than a charge."""
 
     # The request can never succeed, so no earlier attempt did.
     DECLINED = auto()
@@ -108,6 +108,8 @@ class HttpProcessor:
 
     def __init__(self, url: str, card_keys: str, timeout_seconds: float, policy: CallPolicy) -> None:
         self._cards = Opener(card_keys.split(","))
+        # Parsed once: joining a path to the base URL is about a tenth of the cost of a call.
+        self._charges = httpx.URL(f"{url.rstrip('/')}/v1/charges")
         self._client = ResilientClient(
             url,
             policy,
@@ -149,7 +151,7 @@ class HttpProcessor:
         """Request a charge. This is the only place where the card token is in plain text."""
         amount, token = payment.amount, self._token(payment)
         body = _ChargeIn(amount.minor_units, amount.currency, token, payment.payment_id, capture)
-        reply = await self._post(payment, "/v1/charges", payment.payment_id, body)
+        reply = await self._post(payment, self._charges, payment.payment_id, body)
         # The detail is passed on to callers, and the provider may have echoed the token.
         reply.body.detail = reply.body.detail.replace(token, "…")
         return reply
@@ -167,11 +169,11 @@ class HttpProcessor:
         if _charged(reply) is None:
             raise _failure(reply)
 
-    async def _post(self, payment: Payment, path: str, key: str, body: msgspec.Struct | None) -> _Reply:
+    async def _post(self, payment: Payment, url: httpx.URL | str, key: str, body: msgspec.Struct | None) -> _Reply:
         """Return the last response, whatever its status. Raise `Unavailable` or `InDoubt` if there is none."""
         try:
             response = await self._client.post(
-                path,
+                url,
                 content=b"" if body is None else msgspec.json.encode(body),
                 headers={"Idempotency-Key": key},
                 extensions={BREAKER_KEY: payment.account_id},
