@@ -7,6 +7,7 @@ import asyncio
 from collections.abc import Awaitable, Callable
 from typing import TypeVar
 
+import httpx
 import tenacity
 from msgspec.structs import replace
 from opentelemetry import trace
@@ -68,8 +69,9 @@ async def retrying(
         before_sleep=_record_retry,
         reraise=True,
     )
+    deadline = asyncio.timeout(seconds_max)
     try:
-        async with asyncio.timeout(seconds_max) as deadline:
+        async with deadline:
             return await _run(retry, work)
     except TimeoutError as error:
         if not deadline.expired():
@@ -83,10 +85,13 @@ async def _run(retry: tenacity.AsyncRetrying, work: Callable[[], Awaitable[R]]) 
         async for attempt in retry:
             number = attempt.retry_state.attempt_number
             # The context tells the next service that this is a retry, so that it does not multiply the attempts.
-            with attempt, serving(request if number == 1 else replace(request, attempt=number)):
-                return await work()
-            outcome = attempt.retry_state.outcome
-            in_doubt |= outcome is not None and isinstance(as_failure(outcome.exception()), InDoubt)
+            context = request if number == 1 else replace(request, attempt=number)
+            with attempt, serving(context):
+                try:
+                    return await work()
+                except (InDoubt, httpx.HTTPError) as error:
+                    in_doubt |= isinstance(as_failure(error), InDoubt)
+                    raise
     except Unavailable as error:
         if not in_doubt:
             raise

@@ -186,7 +186,7 @@ class HttpProcessor:
             return _Reply(response, _Body(detail="with an unexpected body"))
 
 
-def _without_response(error: httpx.RequestError) -> DockyardError:
+def _without_response(error: Exception) -> DockyardError:
     """Return the client's error under payment's own code, so that callers see that the provider is the cause."""
     if not isinstance(error, DockyardError) or error.code == InDoubt.default_code:
         return InDoubt(str(error), code=ANSWER_LOST)
