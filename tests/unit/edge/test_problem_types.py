@@ -62,7 +62,7 @@ def strings(source: ast.Module) -> Iterator[str]:
 
 def everywhere() -> Iterator[tuple[str, str]]:
     for path, source in modules("libs", "services"):
-        if "/migrations/" not in path:
+        if "/migrations/" not in path and "/alembic_env/" not in path:
             module = import_module(path.removesuffix(".py").replace("/", "."))
             yield from raised(module, source)
 
