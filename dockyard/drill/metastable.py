@@ -7,7 +7,7 @@ import asyncio
 
 from dockyard.drill.drill import Drill
 from dockyard.drill.ground import Ground
-from dockyard.drill.open_loop import RECOVERED_AFTER, Manners, counted, served_by_second, unserved_percent, well_after
+from dockyard.drill.open_loop import RECOVERED_AFTER, Manners, Outcome, counted, served_by_second, well_after
 from dockyard.drill.report import AtMost, LowerThanControl, Run
 
 # The steady load and the spike on top of it, as multiples of the capacity.
@@ -15,11 +15,13 @@ STEADY, SPIKE = 0.7, 1.5
 SPIKE_SECONDS = 10.0
 # Customers give up after two seconds and place a new order, as if they had reloaded the page.
 MANNERS = Manners(patience_seconds=2, tries_max=3, again_seconds=1.0)
-UNSERVED = "customers not served after the spike, %"
+# The spike's own customers keep retrying for this long after it.
+RETRIES_SECONDS = MANNERS.tries_max * (MANNERS.patience_seconds + MANNERS.again_seconds)
+GAVE_UP = "customers that gave up after the spike, %"
 
 
 async def run(ground: Ground, seconds: float, *, protected: bool) -> Run:
-    """Apply the spike, and then the steady load alone for `seconds`."""
+    """Apply the spike, and then the steady load until `seconds` after the last retry of the spike."""
     capacity = await ground.open()
     customers = ground.customers(manners=MANNERS)
     ground.tell(f"sending {STEADY * capacity:.0f} customers/s, and {SPIKE * capacity:.0f} more for {SPIKE_SECONDS:g} s")
@@ -27,13 +29,14 @@ async def run(ground: Ground, seconds: float, *, protected: bool) -> Run:
         spike = group.create_task(customers.load(SPIKE * capacity, SPIKE_SECONDS))
         during = group.create_task(customers.load(STEADY * capacity, SPIKE_SECONDS))
         await ground.clock.sleep(SPIKE_SECONDS)
-        ground.tell(f"the spike is over; the steady load continues for {seconds:.0f} s")
-        after = await customers.load(STEADY * capacity, seconds)
+        ground.tell(f"the spike is over; the steady load continues for {RETRIES_SECONDS + seconds:.0f} s")
+        after = await customers.load(STEADY * capacity, RETRIES_SECONDS + seconds)
     customers.close()
     sent = [*await spike, *await during]
+    gave_up = sum(one.outcome is not Outcome.ENDED for one in after)
     return Run(
         protected,
-        {UNSERVED: unserved_percent(after), RECOVERED_AFTER: well_after(after)},
+        {GAVE_UP: round(100 * gave_up / len(after), 1), RECOVERED_AFTER: well_after(after)},
         counted(after),
         served_by_second([*sent, *(one.later(SPIKE_SECONDS) for one in after)]),
     )
@@ -44,6 +47,6 @@ METASTABLE = Drill(
     "The platform recovers from a load spike by itself, although customers retry.",
     run,
     budgets=[AtMost(RECOVERED_AFTER, 20)],
-    comparison=LowerThanControl(UNSERVED),
+    comparison=LowerThanControl(GAVE_UP),
     without={"order": "limit"},
 )
