@@ -8,12 +8,15 @@ from dockyard.drill.report import AtMost, LowerThanControl, Run
 
 WANTED = 0.3
 MANNERS = Manners(patience_seconds=1)
+# At a low order rate the breaker opens only when the successes before the outage have left its window of 10 seconds.
+OUTAGE_SECONDS_MIN = 20.0
 AFTER_SECONDS = 20.0
 REQUESTS = "requests to the provider"
 CONCURRENT_REQUESTS = "most concurrent requests to the provider"
 
 
 async def run(ground: Ground, seconds: float, *, protected: bool) -> Run:
+    seconds = max(seconds, OUTAGE_SECONDS_MIN)
     capacity = await ground.open()
     leaving, staying = ground.customers(manners=MANNERS), ground.customers()
     ground.tell(f"the provider hangs for {seconds:.0f} s; sending {WANTED * capacity:.0f} orders/s")
