@@ -6,11 +6,11 @@ BUGS = (
     Bug(
         "the barrier checks before it inserts",
         "libs/participant/postgres_barrier.py",
-        "            inserted = await self._insert(wanted)\n",
+        "        inserted = await self._insert(wanted)\n",
         "\n"
-        "            known = await self._existing([entry.key for entry, _ in wanted])\n"
-        "            inserted = dict.fromkeys({entry.key for entry, _ in wanted} - known.keys(), False)\n"
-        "            await self._insert([(entry, by) for entry, by in wanted if entry.key in inserted])\n",
+        "        known = await self._existing([entry.key for entry, _ in wanted])\n"
+        "        inserted = dict.fromkeys({entry.key for entry, _ in wanted} - known.keys(), False)\n"
+        "        await self._insert([(entry, by) for entry, by in wanted if entry.key in inserted])\n",
         (
             "tests/conformance/test_barrier.py::test_of_two_transactions_at_once_one_has_the_effect_and_the_other_its_answer",
         ),
@@ -18,11 +18,11 @@ BUGS = (
     Bug(
         "a compensation does not block its late action",
         "libs/participant/postgres_barrier.py",
-        "            inserted = await self._insert(wanted)\n",
+        "        inserted = await self._insert(wanted)\n",
         "\n"
-        "            undone = [entry.key for entry, _ in wanted[len(entries) :]]\n"
-        "            inserted = await self._insert(wanted[: len(entries)])\n"
-        "            inserted |= dict.fromkeys(set(undone) - (await self._existing(undone)).keys(), False)\n",
+        "        undone = [entry.key for entry, _ in wanted[len(entries) :]]\n"
+        "        inserted = await self._insert(wanted[: len(entries)])\n"
+        "        inserted |= dict.fromkeys(set(undone) - (await self._existing(undone)).keys(), False)\n",
         ("tests/conformance/test_barrier.py::test_an_undo_that_comes_first_is_empty_and_its_do_never_runs",),
     ),
     Bug(
@@ -61,13 +61,6 @@ BUGS = (
         "            await self._connection.execute(FORGET, _key_columns(keys))",
         "            await self._existing(keys)",
         ("tests/conformance/test_barrier.py::test_a_claim_that_was_forgotten_was_never_made",),
-    ),
-    Bug(
-        "a compensation relies on an action that may roll back",
-        "libs/participant/postgres_barrier.py",
-        "        if existing:\n",
-        "        if not existing:\n",
-        ("tests/conformance/test_barrier.py::test_an_undo_whose_do_was_let_go_meanwhile_is_overtaken",),
     ),
     Bug(
         "a purged action runs again",
