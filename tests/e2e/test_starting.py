@@ -45,7 +45,7 @@ def test_a_database_that_is_not_there_is_one_sentence(service: str) -> None:
     ended = start(service, {"DATABASE_URL": NOBODY})
     assert ended.returncode == 3
     assert f"{service} cannot start: " in ended.stderr
-    assert "cannot be reached" in ended.stderr
+    assert "cannot connect to database" in ended.stderr
     assert "Traceback" not in ended.stderr
     assert "secret-word" not in ended.stderr
 
@@ -64,8 +64,8 @@ async def test_a_database_that_does_not_let_us_in_is_one_sentence(
     }[wrong].geturl()
     ended = start(service, {"DATABASE_URL": url})
     assert ended.returncode == 3
-    assert "does not let us in" in ended.stderr
-    assert "check its database_url" in ended.stderr
+    assert ("does not exist" if wrong == "database" else "password authentication failed") in ended.stderr
+    assert "check the database URL" in ended.stderr
     assert "Traceback" not in ended.stderr
     assert "secret-word" not in ended.stderr
 

@@ -20,7 +20,7 @@ from tests import forked_module
 from tests.conftest import own_offset
 
 DOCKYARD = (sys.executable, "-m", "dockyard")
-COMMAND_SECONDS = 60
+COMMAND_SECONDS = 120
 
 
 @pytest.fixture

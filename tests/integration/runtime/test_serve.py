@@ -124,7 +124,7 @@ def test_who_leaves_says_so_while_it_still_answers() -> None:
 def test_the_proxy_and_cors_settings_apply_to_the_public_port_only() -> None:
     port, origin = free_port(), "https://shop.example"
     environment = environ(port, ROOT_PATH="/shop", CORS_ORIGINS=f"https://other.example, {origin}")
-    admin_port = int(environment["DOCKYARD_LAMP_ADMIN_HTTP_PORT"])
+    admin_port = int(environment["DOCKYARD_SERVICE_ADMIN_HTTP_PORT"])
     waits = SERVICE.format(loop="await asyncio.Event().wait()")
     with subprocess.Popen([sys.executable, "-c", waits], env=environment) as service:
         try:
