@@ -1,4 +1,4 @@
-"""What orders ask of the databases: commits and statements, as the services' own metrics count them."""
+"""Commits and statements per order, read from the services' metrics."""
 
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
