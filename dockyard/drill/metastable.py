@@ -10,11 +10,13 @@ from dockyard.drill.ground import Ground
 from dockyard.drill.open_loop import RECOVERED_AFTER, Manners, Outcome, counted, served_by_second, well_after
 from dockyard.drill.report import AtMost, LowerThanControl, Run
 
-# The steady load and the spike on top of it, as multiples of the capacity.
-STEADY, SPIKE = 0.7, 1.5
+# The steady load and the spike on top of it, as multiples of the capacity. Rejections cost CPU too, so a steady load
+# above the goodput under overload can keep even the protected platform overloaded.
+STEADY, SPIKE = 0.5, 2.0
 SPIKE_SECONDS = 10.0
-# Customers give up after two seconds and place a new order, as if they had reloaded the page.
-MANNERS = Manners(patience_seconds=2, tries_max=3, again_seconds=1.0)
+# Customers give up after five seconds and place a new order, as if they had reloaded the page. Admission control helps
+# only clients that wait as long as its queue timeout and latency target together, which are 2.5 s each by default.
+MANNERS = Manners(patience_seconds=5, tries_max=3, again_seconds=1.0)
 # The spike's own customers keep retrying for this long after it.
 RETRIES_SECONDS = MANNERS.tries_max * (MANNERS.patience_seconds + MANNERS.again_seconds)
 GAVE_UP = "customers that gave up after the spike, %"
