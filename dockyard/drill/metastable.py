@@ -7,7 +7,7 @@ import asyncio
 
 from dockyard.drill.drill import Drill
 from dockyard.drill.ground import Ground
-from dockyard.drill.open_loop import RECOVERED_AFTER, Manners, Outcome, counted, served_by_second, well_after
+from dockyard.drill.open_loop import RECOVERED_AFTER, Manners, counted, served_by_second, unserved_percent, well_after
 from dockyard.drill.report import AtMost, LowerThanControl, Run
 
 # The steady load and the spike on top of it, as multiples of the capacity. Rejections cost CPU too, so a steady load
@@ -19,7 +19,7 @@ SPIKE_SECONDS = 10.0
 MANNERS = Manners(patience_seconds=5, tries_max=3, again_seconds=1.0)
 # The spike's own customers keep retrying for this long after it.
 RETRIES_SECONDS = MANNERS.tries_max * (MANNERS.patience_seconds + MANNERS.again_seconds)
-GAVE_UP = "customers that gave up after the spike, %"
+UNSERVED = "customers not served in time after the spike, %"
 
 
 async def run(ground: Ground, seconds: float, *, protected: bool) -> Run:
@@ -35,10 +35,9 @@ async def run(ground: Ground, seconds: float, *, protected: bool) -> Run:
         after = await customers.load(STEADY * capacity, RETRIES_SECONDS + seconds)
     customers.close()
     sent = [*await spike, *await during]
-    gave_up = sum(one.outcome is not Outcome.ENDED for one in after)
     return Run(
         protected,
-        {GAVE_UP: round(100 * gave_up / len(after), 1), RECOVERED_AFTER: well_after(after)},
+        {UNSERVED: unserved_percent(after), RECOVERED_AFTER: well_after(after)},
         counted(after),
         served_by_second([*sent, *(one.later(SPIKE_SECONDS) for one in after)]),
     )
@@ -49,6 +48,6 @@ METASTABLE = Drill(
     "The platform recovers from a load spike by itself, although customers retry.",
     run,
     budgets=[AtMost(RECOVERED_AFTER, 20)],
-    comparison=LowerThanControl(GAVE_UP),
+    comparison=LowerThanControl(UNSERVED),
     without={"order": "limit"},
 )

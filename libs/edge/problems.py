@@ -197,7 +197,9 @@ async def on_http_exception(request: Request, error: Exception) -> Response:
             return problem_response(405, "method-not-allowed", detail, scope, headers={**headers, "Allow": allowed})
         case _:
             code = _FRAMEWORK_CODES.get(status, "http-refused")
-            return problem_response(status, code, str(error.detail), scope, headers=headers)
+            given: object = error.detail  # FastAPI allows any JSON value, but a problem's detail is a string.
+            detail = given if isinstance(given, str) else msgspec.json.encode(given).decode()
+            return problem_response(status, code, detail, scope, headers=headers)
 
 
 def _allowed(request: Request) -> list[str]:

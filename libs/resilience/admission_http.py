@@ -78,6 +78,9 @@ async def client_address(request: Request) -> str:
 def rate_limit(policy: str | RatePolicy, *, key: Callable[..., Awaitable[str] | str] = client_address) -> Dependency:
     """Create a dependency that limits requests per client, and reports the remaining quota in `RateLimit` headers.
 
+    The application needs `add_admission_control`. As with any FastAPI dependency, the headers are not added to a
+    `Response` object that a route returns itself.
+
     With a `RedisRateLimiter`, the limit is shared by all replicas, and is per process while Redis is unavailable.
 
     Args:
@@ -91,7 +94,9 @@ def rate_limit(policy: str | RatePolicy, *, key: Callable[..., Awaitable[str] | 
     parsed = RatePolicy.parse(policy) if isinstance(policy, str) else policy
 
     async def limit_rate(request: Request, response: Response, client: Annotated[str, Depends(key)]) -> None:
-        limiter: RateLimiter = request.app.state.rate_limiter
+        limiter: RateLimiter | None = getattr(request.app.state, "rate_limiter", None)
+        if limiter is None:
+            raise RuntimeError("rate_limit needs a rate limiter: call add_admission_control(app, …) at start-up")
         decision = await limiter.take(parsed, client)
         decision.raise_if_denied()
         response.headers.update(decision.headers)

@@ -94,8 +94,6 @@ class _PolicyTransport(httpx.AsyncBaseTransport):
         propagate.inject(request.headers, baggage.clear())
         try:
             return await self._send_with_retries(request)
-        except httpx.HTTPStatusError as error:
-            return error.response
         except (Unavailable, InDoubt) as error:
             kind = HttpInDoubtError if isinstance(error, InDoubt) else HttpUnavailableError
             raise kind(error.message, code=error.code, retry_after_seconds=error.retry_after_seconds) from error
@@ -105,9 +103,11 @@ class _PolicyTransport(httpx.AsyncBaseTransport):
 
     async def _send_with_retries(self, request: httpx.Request) -> httpx.Response:
         in_doubt = False
+        response: httpx.Response | None = None
 
         async def attempt() -> httpx.Response:
-            nonlocal in_doubt
+            nonlocal in_doubt, response
+            response = None
             try:
                 response = await self._pool.send(request, self._bytes_max, lambda head: _is_streamed(request, head))
                 response.extensions[EARLIER_ATTEMPT_IN_DOUBT] = in_doubt
@@ -116,13 +116,19 @@ class _PolicyTransport(httpx.AsyncBaseTransport):
                 in_doubt |= isinstance(as_failure(error), InDoubt)
                 raise
 
-        return await self._policy.call(
-            attempt,
-            idempotent=request.method in IDEMPOTENT_METHODS or bool(request.headers.get("Idempotency-Key")),
-            attempts_max=self._attempts_max if _has_body_in_memory(request) else 1,
-            seconds_max=self._deadline_seconds,
-            breaker_key=request.extensions.get(BREAKER_KEY),
-        )
+        try:
+            return await self._policy.call(
+                attempt,
+                idempotent=request.method in IDEMPOTENT_METHODS or bool(request.headers.get("Idempotency-Key")),
+                attempts_max=self._attempts_max if _has_body_in_memory(request) else 1,
+                seconds_max=self._deadline_seconds,
+                breaker_key=request.extensions.get(BREAKER_KEY),
+            )
+        except (httpx.HTTPStatusError, Unavailable, InDoubt):
+            # The last attempt's response also stands if the policy rejected the retry after it.
+            if response is None:
+                raise
+            return response
 
 
 def _is_streamed(request: httpx.Request, response: httpx.Response) -> bool:

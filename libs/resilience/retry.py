@@ -38,7 +38,8 @@ async def retrying(
 
     Args:
         work: Makes one attempt.
-        idempotent: If true, every failure of `as_failure` is retried. Otherwise only `Unavailable` is.
+        idempotent: If true, every failure of `as_failure` is retried. Otherwise only `Unavailable` is. An open
+            circuit breaker is never retried.
         attempts_max: The number of attempts, including the first.
         seconds_max: The deadline for all attempts and delays together.
         first_delay_seconds: The upper bound of the first random delay. It doubles with each retry.
@@ -100,7 +101,10 @@ async def _run(retry: tenacity.AsyncRetrying, work: Callable[[], Awaitable[R]]) 
 
 
 def _is_retryable(error: BaseException, idempotent: bool) -> bool:
-    return as_failure(error) is not None if idempotent else isinstance(error, Unavailable)
+    failure = as_failure(error)
+    if failure is None or failure.code == "breaker-open":  # An open breaker must fail fast.
+        return False
+    return idempotent or isinstance(error, Unavailable)
 
 
 def _failure(state: tenacity.RetryCallState) -> Unavailable | InDoubt:

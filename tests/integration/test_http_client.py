@@ -268,3 +268,13 @@ async def test_a_request_in_flight_survives_the_replacement_of_the_connections(s
             await client.post("/")
         replaced.set()
     assert in_flight.result().text == "slow"
+
+
+async def test_an_open_breaker_fails_fast_and_keeps_the_last_response(server: Server) -> None:
+    server.script = [status(500)]
+    server.breaker = CircuitBreaker("server", BreakerConfig(calls_min=1, open_seconds=5), server.clock)
+    async with server.client() as client:
+        assert (await client.get("/")).status_code == 500
+        with pytest.raises(HttpUnavailableError, match="circuit breaker for server is open"):
+            await client.get("/")
+    assert len(server.bodies) == 1

@@ -15,6 +15,7 @@ from libs.resilience.peer import Peer
 from libs.runtime.batching import Batcher
 from libs.runtime.clock import Clock
 from libs.runtime.database import Database
+from libs.runtime.persistence import again_and_again
 from libs.runtime.sql import bigints, texts
 from services.order.read_model import ProductView
 
@@ -85,10 +86,12 @@ class InventoryAvailability:
         return ProductView(sku, product.name, Money(product.price.minor_units, product.price.currency), product.on_hand)
 
     async def run(self) -> None:
-        while True:
-            if self._leads():
-                await self.copy()
-            await self._clock.sleep(COPY_EVERY_SECONDS)
+        await again_and_again(self._round, self._clock, "copying availability", {})
+
+    async def _round(self) -> None:
+        if self._leads():
+            await self.copy()
+        await self._clock.sleep(COPY_EVERY_SECONDS)
 
     async def copy(self) -> None:
         """Copies what is available of those products of which that is known for longest."""
