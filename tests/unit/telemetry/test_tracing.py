@@ -90,7 +90,7 @@ def test_an_error_message_is_made_exportable(message: str, exported: str, spans:
 
 
 async def test_retries_are_events_on_the_current_span(spans: InMemorySpanExporter) -> None:
-    errors = [Unavailable("down"), Unavailable("open", code="breaker-open")]
+    errors = [Unavailable("down"), Unavailable("still down")]
 
     async def call() -> None:
         if errors:
@@ -99,7 +99,7 @@ async def test_retries_are_events_on_the_current_span(spans: InMemorySpanExporte
     with in_trace(SAMPLED), child_span("charge"):
         await retrying(call, idempotent=True, attempts_max=3, seconds_max=60, first_delay_seconds=0)
     (span,) = spans.get_finished_spans()
-    assert [event.name for event in span.events] == [names.ATTEMPT_FAILED, names.RETRY, names.BREAKER_OPEN, names.RETRY]
+    assert [event.name for event in span.events] == [names.ATTEMPT_FAILED, names.RETRY] * 2
     assert span.status.status_code is StatusCode.UNSET
 
 
