@@ -48,8 +48,25 @@ CODES: Mapping[type[DockyardError], int] = {
     DockyardError: code_pb2.INTERNAL,
 }
 
+# Sent in `ErrorInfo.metadata["kind"]`. These names are part of the API: they must not follow a class rename.
+WIRE_NAMES: Mapping[type[DockyardError], str] = {
+    Invalid: "invalid-request",
+    NotFound: "not-found",
+    Conflict: "conflict",
+    StillRunning: "request-in-progress",
+    Mismatch: "idempotency-key-reused",
+    Refused: "rejected",
+    Unavailable: "unavailable",
+    Overloaded: "overloaded",
+    Locked: "lock-timeout",
+    InDoubt: "in-doubt",
+    DockyardError: "internal",
+}
+
 # How an error of ours is recognised on the other side. A bug of the peer's is not among them: it may have happened.
-_CLASSES: Mapping[str, type[DockyardError]] = {kind.__name__: kind for kind in CODES if kind is not DockyardError}
+_CLASSES: Mapping[str, type[DockyardError]] = {
+    name: kind for kind, name in WIRE_NAMES.items() if kind is not DockyardError
+}
 
 # What a status without our details means: only these say for certain that nothing happened. (RESOURCE_EXHAUSTED does
 # not: an answer that was too large to receive has it as well.)
@@ -78,11 +95,11 @@ def code_of(error: DockyardError) -> int:
 
 def rich_status(error: DockyardError) -> status_pb2.Status:
     """The error with everything it says, as google.rpc.Status with ErrorInfo, RetryInfo and BadRequest."""
-    kind = next(kind for kind in type(error).__mro__ if kind in CODES)
+    kind = next(WIRE_NAMES[kind] for kind in type(error).__mro__ if kind in WIRE_NAMES)
     message = _shortened(error.message)
     metadata = {key: _shortened(value) for key, value in error.details.items()}
     details: list[Any] = [
-        error_details_pb2.ErrorInfo(reason=error.code, domain=ERROR_DOMAIN, metadata={**metadata, KIND: kind.__name__})
+        error_details_pb2.ErrorInfo(reason=error.code, domain=ERROR_DOMAIN, metadata={**metadata, KIND: kind})
     ]
     if seconds := retry_after(error):
         delay = duration_pb2.Duration()

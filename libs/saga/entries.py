@@ -20,15 +20,20 @@ class FaultKind(StrEnum):
     IN_DOUBT = "in-doubt"
 
 
-class Entry(msgspec.Struct, frozen=True, tag=True):
-    """A line of a saga's log."""
+class Entry(msgspec.Struct, frozen=True, tag_field="type"):
+    """Base class of saga log entries. Each subclass sets an explicit `tag`, which is stored as the entry's `type`."""
+
+    @property
+    def wire_name(self) -> str:
+        """The name under which this entry is stored."""
+        return str(self.__struct_config__.tag)
 
 
-class Started(Entry, frozen=True):
+class Started(Entry, frozen=True, tag="Started"):
     pass
 
 
-class TakenUp(Entry, frozen=True):
+class TakenUp(Entry, frozen=True, tag="TakenUp"):
     """Another process carries on here: what was done after the line before is not known. Durable before it does.
 
     The name makes this line differ from a rival's in the same place, so that only one of them can write on.
@@ -37,18 +42,18 @@ class TakenUp(Entry, frozen=True):
     by: str
 
 
-class StepDone(Entry, frozen=True):
+class StepDone(Entry, frozen=True, tag="StepDone"):
     step: str
     result: Any = None
 
 
-class StepRefused(Entry, frozen=True):
+class StepRefused(Entry, frozen=True, tag="StepRefused"):
     step: str
     code: str
     message: str
 
 
-class StepFailed(Entry, frozen=True):
+class StepFailed(Entry, frozen=True, tag="StepFailed"):
     """A try of a do that got no answer; it may be tried again.
 
     `waits`: if nobody was there, the saga has time to wait for them, and this does not count as a try.
@@ -61,13 +66,13 @@ class StepFailed(Entry, frozen=True):
     waits: bool = False
 
 
-class PivotDecided(Entry, frozen=True):
+class PivotDecided(Entry, frozen=True, tag="PivotDecided"):
     """From here on the pivot may have been sent. Durable before it is."""
 
     step: str
 
 
-class UndoDecided(Entry, frozen=True):
+class UndoDecided(Entry, frozen=True, tag="UndoDecided"):
     """From here on nothing is done any more, only undone. Durable before the first undo is sent."""
 
     step: str
@@ -75,39 +80,39 @@ class UndoDecided(Entry, frozen=True):
     message: str
 
 
-class UndoDone(Entry, frozen=True):
+class UndoDone(Entry, frozen=True, tag="UndoDone"):
     step: str
     result: Any = None
 
 
-class UndoFailed(Entry, frozen=True):
+class UndoFailed(Entry, frozen=True, tag="UndoFailed"):
     step: str
     attempt: int
     message: str
     kind: FaultKind = FaultKind.IN_DOUBT
 
 
-class CancelRequested(Entry, frozen=True):
+class CancelRequested(Entry, frozen=True, tag="CancelRequested"):
     """Somebody wants the saga to go back; the code says who: its customer, or an operator."""
 
     reason: str
     code: str = CANCEL_REQUESTED
 
 
-class Parked(Entry, frozen=True):
+class Parked(Entry, frozen=True, tag="Parked"):
     """Nobody goes on by himself: the reason says which step needs an operator."""
 
     reason: str
 
 
-class Resumed(Entry, frozen=True):
+class Resumed(Entry, frozen=True, tag="Resumed"):
     """An operator lets a parked saga try again."""
 
     by: str
     why: str
 
 
-class Skipped(Entry, frozen=True):
+class Skipped(Entry, frozen=True, tag="Skipped"):
     """An operator proves that a step of a parked saga was done, or undone if it goes back: it counts as that.
 
     Nothing is sent for it any more, and the saga goes on.
@@ -119,14 +124,14 @@ class Skipped(Entry, frozen=True):
     proof: str
 
 
-class EndForced(Entry, frozen=True):
+class EndForced(Entry, frozen=True, tag="EndForced"):
     """An operator ends a parked saga as it stands: nothing more is done, nothing is undone."""
 
     by: str
     why: str
 
 
-class Ended(Entry, frozen=True):
+class Ended(Entry, frozen=True, tag="Ended"):
     outcome: str
 
 

@@ -413,7 +413,7 @@ class Executor:
         context = self._caller.context(run.instance, before, step, operation, 1)
         tail = Tail(run.instance.saga_id, lines, run.runner)
         run.step_by_step = True  # whatever comes of it, this was the try
-        places = [f"write:{type(entry).__name__}" for entry in entries if not isinstance(entry, StepDone | UndoDone)]
+        places = [f"write:{entry.wire_name}" for entry in entries if not isinstance(entry, StepDone | UndoDone)]
         places.append(f"call:{step.name}.{operation}")
         for place in places:
             failpoint(f"saga.before-{place}")
@@ -438,7 +438,7 @@ class Executor:
 
     async def _record(self, run: _Run, entry: AnyEntry) -> None:
         """Notes the line and returns when it is durable, and all lines before it."""
-        what = type(entry).__name__
+        what = entry.wire_name
         self._note(run, entry)
         failpoint(f"saga.before-write:{what}")
         if isinstance(entry, Ended):

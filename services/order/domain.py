@@ -125,16 +125,18 @@ Change = (
 )
 Event = OrderPlaced | Change
 
-EVENT_TYPES: tuple[type[Event], ...] = (
-    OrderPlaced,
-    OrderConfirmed,
-    OrderRejected,
-    CancelRequested,
-    CheckoutWithdrawn,
-    CancelRefused,
-    OrderCancelled,
-    OrderShipped,
-)
+# Stored in the event store and shown by the API. These names must not follow a class rename.
+EVENT_NAMES: Mapping[type[Event], str] = {
+    OrderPlaced: "OrderPlaced",
+    OrderConfirmed: "OrderConfirmed",
+    OrderRejected: "OrderRejected",
+    CancelRequested: "CancelRequested",
+    CheckoutWithdrawn: "CheckoutWithdrawn",
+    CancelRefused: "CancelRefused",
+    OrderCancelled: "OrderCancelled",
+    OrderShipped: "OrderShipped",
+}
+EVENT_TYPES: tuple[type[Event], ...] = tuple(EVENT_NAMES)
 
 TRANSITIONS: Mapping[Status, Mapping[type[Change], Status]] = {
     Status.PENDING: {

@@ -9,6 +9,7 @@ from libs.saga import timeline
 from libs.saga.log import Remembered
 from services.order.choreography import BACKWARD, HEARD, Stage
 from services.order.domain import (
+    EVENT_NAMES,
     NAIVE,
     UNMOVED_SECONDS,
     CancelRefused,
@@ -161,7 +162,7 @@ def _of_calls(order: Order, moved: datetime, now: datetime) -> Standing:
 
 
 def _event_entry(one: Occurrence) -> TimelineEntry:
-    return TimelineEntry(one.at, "order", type(one.event).__name__, detail=_why(one.event), kind=EntryKind.EVENT)
+    return TimelineEntry(one.at, "order", EVENT_NAMES[type(one.event)], detail=_why(one.event), kind=EntryKind.EVENT)
 
 
 def _why(event: Event) -> str:
@@ -211,5 +212,5 @@ def _said(events: Sequence[Occurrence]) -> Iterator[TimelineEntry]:
         if isinstance(event, OrderConfirmed | OrderRejected | OrderCancelled):
             return
         if isinstance(event, OrderPlaced | CheckoutWithdrawn | CancelRequested):
-            name = OrderPlaced.__name__ if isinstance(event, OrderPlaced) else CheckoutWithdrawn.__name__
+            name = EVENT_NAMES[OrderPlaced if isinstance(event, OrderPlaced) else CheckoutWithdrawn]
             yield TimelineEntry(one.at, "order", f"said {name}", kind=EntryKind.MESSAGE)

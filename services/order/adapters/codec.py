@@ -19,7 +19,7 @@ from libs.runtime.messages import message_of, timestamp
 from services.order import domain
 from services.order.ports import Appended
 
-CODEC: EventCodec[domain.Event] = EventCodec({event.__name__: event for event in domain.EVENT_TYPES})
+CODEC: EventCodec[domain.Event] = EventCodec({name: event for event, name in domain.EVENT_NAMES.items()})
 ORDERS_TOPIC = "orders"
 SOURCE = "/services/order"
 # What is raised of events that this process does not know: a newer one may have written them.

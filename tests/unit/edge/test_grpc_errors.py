@@ -156,7 +156,7 @@ def test_details_that_cannot_be_read_are_none(trailer: bytes) -> None:
 
 def test_the_details_of_somebody_else_are_not_ours() -> None:
     status = rich_status(Refused("no"))
-    info = error_details_pb2.ErrorInfo(reason="QUOTA", domain="googleapis.com", metadata={"kind": "Refused"})
+    info = error_details_pb2.ErrorInfo(reason="QUOTA", domain="googleapis.com", metadata={"kind": "rejected"})
     status.details[0].Pack(info)
     assert type(call_error(received(status))) is InDoubt
 

@@ -1,0 +1,58 @@
+"""Names that are sent or stored. Changing one breaks peers on another version, or makes stored data unreadable."""
+
+from typing import get_args
+
+from libs.edge.grpc_errors import CODES, WIRE_NAMES
+from libs.saga.entries import AnyEntry
+from services.order.domain import EVENT_NAMES, Event
+
+
+def test_every_error_class_has_a_stable_wire_name() -> None:
+    assert WIRE_NAMES.keys() == CODES.keys()
+    assert list(WIRE_NAMES.values()) == [
+        "invalid-request",
+        "not-found",
+        "conflict",
+        "request-in-progress",
+        "idempotency-key-reused",
+        "rejected",
+        "unavailable",
+        "overloaded",
+        "lock-timeout",
+        "in-doubt",
+        "internal",
+    ]
+
+
+def test_every_saga_log_entry_has_a_stable_tag() -> None:
+    assert [entry.__struct_config__.tag for entry in get_args(AnyEntry)] == [
+        "Started",
+        "TakenUp",
+        "StepDone",
+        "StepRefused",
+        "StepFailed",
+        "PivotDecided",
+        "UndoDecided",
+        "UndoDone",
+        "UndoFailed",
+        "CancelRequested",
+        "Parked",
+        "Resumed",
+        "Skipped",
+        "EndForced",
+        "Ended",
+    ]
+
+
+def test_every_order_event_has_a_stable_name() -> None:
+    assert EVENT_NAMES.keys() == set(get_args(Event))
+    assert list(EVENT_NAMES.values()) == [
+        "OrderPlaced",
+        "OrderConfirmed",
+        "OrderRejected",
+        "CancelRequested",
+        "CheckoutWithdrawn",
+        "CancelRefused",
+        "OrderCancelled",
+        "OrderShipped",
+    ]
