@@ -47,7 +47,7 @@ $(shell $(IS_HERE) || rm -f $(UV))
 help: ## This list
 	@echo 'Dockyard. ARGS="…" adds arguments to demo, bench, up, audit and the tests.'
 	@echo
-	@awk -F ':.*## ' '/^[a-z0-9-]+:.*## / { printf "  make %-13s %s\n", $$1, $$2 }' Makefile
+	@awk -F ':.*## ' '/^[a-z0-9-]+:.*## / { printf "  make %-18s %s\n", $$1, $$2 }' Makefile
 
 .PHONY: install
 install: $(CLI) ## Install the services and the dockyard command into .venv, checked against their hashes
@@ -168,8 +168,8 @@ test-clients: $(STAMP) ## Make clients of the contracts in Go and TypeScript, wh
 test-drills: $(STAMP) ## Run every drill with its control group, in its shortest form
 	$(BIN)/python -m pytest tests/e2e/drills.py $(ARGS)
 
-.PHONY: observe-test
-observe-test: $(STAMP) ## Watch a real platform with a real Jaeger and Prometheus, where Go and Prometheus are installed
+.PHONY: test-observability
+test-observability: $(STAMP) ## Watch a real platform with a real Jaeger and Prometheus, where Go and Prometheus are installed
 	$(BIN)/python -m pytest tests/deploy/observability/observing.py $(ARGS)
 
 .PHONY: images

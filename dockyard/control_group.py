@@ -87,8 +87,8 @@ async def cancel_without_logging(log: DecisionLog, transaction_ids: Sequence[str
 NULL_OBJECTS: Mapping[str, Mapping[str, Any]] = {
     "barrier": {"barrier": NullBarrier},
     "inbox": {"inbox": NullInbox},
-    "limit": {"admission": NullAdmissionController},
-    "rates": {"rate_limiter": NullRateLimiter()},
+    "concurrency-limit": {"admission": NullAdmissionController},
+    "rate-limit": {"rate_limiter": NullRateLimiter()},
     "decision-log": {"decide": cancel_without_logging},
     "breaker": {"breaker": NullBreaker},
     "retry-budget": {"retry_budget": UnlimitedRetryBudget},

@@ -61,11 +61,11 @@ VIEWS = """
 """
 COPIES = "SELECT sku, name, price_minor, currency, revision FROM catalogue"
 LISTINGS = "SELECT sku, name, price_minor, currency, revision FROM products"
-FORCED = "SELECT transaction_id, verb, who, why FROM operator_actions WHERE forced AND NOT refused"
+FORCED = "SELECT transaction_id, verb, who, why FROM operator_actions WHERE forced AND NOT rejected"
 # One of them waits for an operator, and the others of its subject for that one.
 PARKED = """
-    SELECT consumer_group, subject, count(*), (array_agg(error ORDER BY place))[1]
-      FROM waiting_messages GROUP BY consumer_group, subject HAVING bool_or(parked)
+    SELECT consumer_group, subject, count(*), (array_agg(error ORDER BY message_id))[1]
+      FROM deferred_messages GROUP BY consumer_group, subject HAVING bool_or(parked)
 """
 SAGAS = "SELECT saga_id, status, parked_reason FROM sagas"
 CHOREOGRAPHIES = """
@@ -85,7 +85,7 @@ BALANCES = """
      GROUP BY payment_id, transaction_id
 """
 CAPACITIES = """
-    SELECT carrier_id, zone, ship_date::text, booked, promised FROM capacity_days
+    SELECT carrier_id, zone, ship_date::text, booked, capacity FROM capacity_days
 """
 SHIPMENTS = """
     SELECT shipment_id, transaction_id, carrier_id, zone, ship_date::text, status, parcels FROM shipments

@@ -46,7 +46,7 @@ PatienceOption = Annotated[
     typer.Option(
         "--patience",
         min=10,
-        envvar="DOCKYARD_PATIENCE_SECONDS",
+        envvar="DOCKYARD_LIVENESS_TIMEOUT_SECONDS",
         help="Start a process again that has not answered for so many seconds.",
     ),
 ]

@@ -33,7 +33,7 @@ LIVES = """
 # What was done for each order; a do that its undo ruled out never happened.
 EFFECTS = """
     SELECT transaction_id, step, operation, manner, created_at,
-           coalesce(convert_from(answer, 'UTF8')::jsonb->>'code', '') <> ''
+           coalesce(convert_from(result, 'UTF8')::jsonb->>'code', '') <> ''
       FROM barrier
      WHERE transaction_id LIKE 'ord%' AND NOT (operation = 'do' AND inserted_by = 'undo')
      ORDER BY created_at

@@ -49,5 +49,5 @@ METASTABLE = Drill(
     run,
     budgets=[AtMost(RECOVERED_AFTER, 20)],
     comparison=LowerThanControl(UNSERVED),
-    without={"order": "limit"},
+    without={"order": "concurrency-limit"},
 )

@@ -57,5 +57,5 @@ NOISY_NEIGHBOUR = Drill(
     run,
     budgets=[AtMost(P99_FACTOR, 3), AtMost(UNSERVED, 1)],
     comparison=LowerThanControl(P99),
-    without={"order": "rates,limit"},
+    without={"order": "rate-limit,concurrency-limit"},
 )

@@ -57,5 +57,5 @@ OVERLOAD = Drill(
     run,
     budgets=[AtLeast(GOODPUT, 60), AtMost(P99_FACTOR, 3), AtMost(MEMORY, 25), AtMost(RECOVERED_AFTER, 10)],
     comparison=LowerThanControl(P99),
-    without={"order": "limit"},
+    without={"order": "concurrency-limit"},
 )

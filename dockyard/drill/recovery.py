@@ -87,6 +87,6 @@ RECOVERY = Drill(
     objectives=[AtLeast(IN_FLIGHT, 1)],
     budgets=[AtMost(RESUMED, 10), AtMost(ENDED, 60)],
     # Admission control would not let this many orders in.
-    always_without={"order": "limit"},
+    always_without={"order": "concurrency-limit"},
     environ={"order": {"DOCKYARD_ORDER_SAGAS_IN_FLIGHT_MAX": str(2 * ORDERS)}},
 )

@@ -114,7 +114,7 @@ async def open_pool(url: str, schema: str) -> "asyncpg.Pool[asyncpg.Record]":
         max_size=CONNECTIONS_MAX,
         max_inactive_connection_lifetime=IDLE_SECONDS,
         reset=as_it_is,
-        server_settings={"search_path": schema, "application_name": f"dockyard-floor-{os.getpid()}"},
+        server_settings={"search_path": schema, "application_name": f"dockyard-baseline-{os.getpid()}"},
     )
 
 

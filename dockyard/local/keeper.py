@@ -152,7 +152,9 @@ class Keeper:
         ran = self._clock.monotonic() - began
         self._crashes_in_a_row = self._spec.policy.crashes_in_a_row(self._crashes_in_a_row, ran)
         delay = self._spec.policy.delay_seconds(self._crashes_in_a_row, chance())
-        log.warning("restarting", extra={"child": self.name, "exit": how, "ran_seconds": ran, "delay_seconds": delay})
+        log.warning(
+            "restarting", extra={"child_process": self.name, "exit": how, "uptime_seconds": ran, "delay_seconds": delay}
+        )
         self._set("restarting", process=None, last_exit=how, restarts=self.running.restarts + 1)
         await self._clock.sleep(delay)
 
@@ -180,15 +182,19 @@ class Keeper:
                 answered_at = now
             silent = now - answered_at
             if self.running.phase == "hanging" and answers:
-                log.info("answers again", extra={"child": self.name})
+                log.info("answers again", extra={"child_process": self.name})
                 self._set("ready")
             elif self.running.phase == "ready" and self._wanted.is_set() and silent >= self._spec.busy_seconds:
                 log.error(
-                    "does not answer", extra={"child": self.name, "patience_seconds": self._spec.patience_seconds}
+                    "does not answer",
+                    extra={"child_process": self.name, "liveness_timeout_seconds": self._spec.patience_seconds},
                 )
                 self._set("hanging")
             elif self.running.phase == "hanging" and silent >= self._spec.patience_seconds:
-                log.error("ended because it did not answer", extra={"child": self.name, "silent_seconds": silent})
+                log.error(
+                    "ended because it did not answer",
+                    extra={"child_process": self.name, "unresponsive_seconds": silent},
+                )
                 assert self._process is not None
                 await self._end(self._process, self._spec.stop)
 
@@ -211,7 +217,7 @@ class Keeper:
             if await self._spec.ready(process):
                 return True
             if self._clock.monotonic() > deadline:
-                log.error("killed because it did not become ready", extra={"child": self.name})
+                log.error("killed because it did not become ready", extra={"child_process": self.name})
                 process.kill()
                 return False
             await self._clock.sleep(self._spec.ask_seconds)
@@ -249,7 +255,7 @@ class Keeper:
                 async with asyncio.timeout(seconds):
                     await self._exits.of(process)
             except TimeoutError:
-                log.warning("did not stop in time", extra={"child": self.name, "signal": number.name})
+                log.warning("did not stop in time", extra={"child_process": self.name, "signal": number.name})
         process.kill()
         await self._exits.of(process)
 
@@ -276,7 +282,9 @@ class Keeper:
             # The one that is not `_process`: whoever stops everything knows of no other.
             beside = self._spec.spawn()
         except OSError as error:
-            log.warning("no process beside the present one", extra={"child": self.name, "error": error.strerror})
+            log.warning(
+                "no process beside the present one", extra={"child_process": self.name, "error": error.strerror}
+            )
             self._set(self.running.phase, serial=serial)
             return
         try:

@@ -180,8 +180,8 @@ def service_spec(
     """
     module = ["dockyard.control_group", service.name, without] if without else ["services", service.name]
     rolling = {
-        f"{service.prefix}SHARES_PORTS": "true",
-        f"{service.prefix}LEAVE_SECONDS": str(LEAVE_SECONDS),
+        f"{service.prefix}REUSE_PORT": "true",
+        f"{service.prefix}SHUTDOWN_DELAY_SECONDS": str(LEAVE_SECONDS),
         f"{service.prefix}DRAIN_SECONDS": str(DRAIN_SECONDS),
     }
 

@@ -59,7 +59,11 @@ def ask(url: str) -> Vitals | None:
 
 def read(metrics: str) -> Vitals:
     """The vitals among metrics in the Prometheus text format."""
-    labels = {names.METRIC_BEHIND_SECONDS: "what", names.METRIC_PARKED: "what", names.METRIC_BREAKER_OPEN: "peer"}
+    labels = {
+        names.METRIC_BEHIND_SECONDS: "component",
+        names.METRIC_PARKED: "component",
+        names.METRIC_BREAKER_OPEN: "peer",
+    }
     found: dict[str, dict[str, float]] = {name: {} for name in labels}
     lease: dict[str, float] = {}
     for family in text_string_to_metric_families(metrics):

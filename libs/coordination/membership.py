@@ -67,7 +67,7 @@ class Membership:
         token = await self._leases.join(self._process)
         self._lease = Lease(token, self._leases.seconds, asked_at)
         await self._renew()
-        log.info("joined", extra={"token": token, "others": len(self.others)})
+        log.info("joined", extra={"token": token, "peers": len(self.others)})
 
     async def keep(self) -> NoReturn:
         """Renews the lease until it is lost: raises Unavailable then."""

@@ -10,7 +10,7 @@ from libs.runtime.database import Database
 
 MEMBERS_DDL = (
     """
-    CREATE TABLE members (
+    CREATE TABLE replica_leases (
         token bigint GENERATED ALWAYS AS IDENTITY PRIMARY KEY,
         process text COLLATE "C" NOT NULL,
         expires_at timestamptz NOT NULL
@@ -21,7 +21,7 @@ MEMBERS_DDL = (
 _SECONDS = bindparam("seconds", type_=Double)
 JOIN = text(
     """
-    INSERT INTO members (process, expires_at)
+    INSERT INTO replica_leases (process, expires_at)
     VALUES (:process, clock_timestamp() + make_interval(secs => :seconds)) RETURNING token
     """
 ).bindparams(_SECONDS)
@@ -30,16 +30,16 @@ JOIN = text(
 RENEW = text(
     """
     WITH renewed AS (
-        UPDATE members SET expires_at = clock_timestamp() + make_interval(secs => :seconds)
+        UPDATE replica_leases SET expires_at = clock_timestamp() + make_interval(secs => :seconds)
          WHERE token = :token AND expires_at > clock_timestamp() RETURNING token),
-    forgotten AS (DELETE FROM members WHERE expires_at < clock_timestamp() - interval '1 minute')
-    SELECT token, process FROM members
+    forgotten AS (DELETE FROM replica_leases WHERE expires_at < clock_timestamp() - interval '1 minute')
+    SELECT token, process FROM replica_leases
      WHERE expires_at > clock_timestamp() AND EXISTS (SELECT FROM renewed)
        AND (expires_at < clock_timestamp() + make_interval(secs => :seconds_max) OR token = :token)
      ORDER BY token
     """
 ).bindparams(_SECONDS, bindparam("seconds_max", LEASE_SECONDS_MAX, type_=Double))
-LEAVE = text("DELETE FROM members WHERE token = :token")
+LEAVE = text("DELETE FROM replica_leases WHERE token = :token")
 
 
 class PostgresLeases:

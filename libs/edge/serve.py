@@ -147,7 +147,7 @@ def _say(sentence: str, code: int) -> int:
 async def _serve(process: Process[S], settings: S) -> None:
     _ask_for_descriptors()
     sockets = [
-        bind_http(settings.host, port, shares_port=settings.shares_ports)
+        bind_http(settings.host, port, shares_port=settings.reuse_port)
         for port in (settings.http_port, settings.admin_http_port)
     ]
     async with process.build(settings) as entrances:
@@ -230,11 +230,11 @@ async def _leave(
     failed = ending.exception() is not None
     if not failed and not ending.result():
         return
-    if settings.shares_ports and not failed:
+    if settings.reuse_port and not failed:
         await _leave_ports(settings, sockets)
     for server in servers:
         server.disable_keep_alive()
-    await asyncio.sleep(settings.leave_seconds)
+    await asyncio.sleep(settings.shutdown_delay_seconds)
 
 
 async def _leave_ports(settings: ServiceSettings, sockets: Sequence[socket.socket]) -> None:
@@ -281,7 +281,7 @@ async def _keep(name: str, loop: Loop, ending: Ending) -> None:
         with use_context(UNTRACED):
             await KeptLoop(name, loop, SystemClock(), FINAL).run()
     except FINAL as error:
-        log.exception("the process cannot go on", extra={"loop": name})
+        log.exception("the process cannot go on", extra={"task": name})
         if not ending.done():
             ending.set_exception(error)
 

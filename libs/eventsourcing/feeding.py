@@ -26,14 +26,14 @@ PROJECTIONS_DDL = (
     ) WITH (fillfactor = 50)
     """,
     """
-    CREATE TABLE streams_aside (
-        view text COLLATE "C" NOT NULL,
+    CREATE TABLE quarantined_streams (
+        projection text COLLATE "C" NOT NULL,
         stream_id text COLLATE "C" NOT NULL,
         reason text COLLATE "C" NOT NULL,
-        tries int NOT NULL DEFAULT 1,
+        attempts int NOT NULL DEFAULT 1,
         since timestamptz NOT NULL DEFAULT now(),
         retry_at timestamptz NOT NULL,
-        PRIMARY KEY (view, stream_id)
+        PRIMARY KEY (projection, stream_id)
     )
     """,
 )
@@ -58,7 +58,7 @@ STATE = """
       FROM projections CROSS JOIN LATERAL (
             SELECT count(*) AS count, coalesce(extract(epoch FROM now() - min(since)), 0)::float AS seconds,
                    coalesce(min(retry_at) <= now(), false) AS is_due
-              FROM streams_aside WHERE view = projections.name) AS aside
+              FROM quarantined_streams WHERE projection = projections.name) AS aside
      WHERE name = ANY(:names)
 """
 LOCK = Locking(
@@ -69,23 +69,23 @@ LOCK = Locking(
 SEEN = text(f"SELECT {NEWEST_NUMBER}, state.* FROM ({STATE}) AS state").bindparams(*texts("names"))  # noqa: S608
 ADVANCE = text("UPDATE projections SET sequence = :sequence WHERE name = :name")
 
-WHICH = text("SELECT stream_id FROM streams_aside WHERE view = :name AND stream_id = ANY(:stream_ids)").bindparams(
-    *texts("stream_ids")
-)
+WHICH = text(
+    "SELECT stream_id FROM quarantined_streams WHERE projection = :name AND stream_id = ANY(:stream_ids)"
+).bindparams(*texts("stream_ids"))
 SET_ASIDE = text(
     """
-    INSERT INTO streams_aside (view, stream_id, reason, retry_at)
+    INSERT INTO quarantined_streams (projection, stream_id, reason, retry_at)
     VALUES (:name, :stream_id, :reason, now() + interval '1 second')
-    ON CONFLICT (view, stream_id) DO UPDATE
-       SET reason = excluded.reason, tries = streams_aside.tries + 1,
-           retry_at = now() + make_interval(secs => least(2.0 ^ least(streams_aside.tries, 30), :seconds_max))
+    ON CONFLICT (projection, stream_id) DO UPDATE
+       SET reason = excluded.reason, attempts = quarantined_streams.attempts + 1,
+           retry_at = now() + make_interval(secs => least(2.0 ^ least(quarantined_streams.attempts, 30), :seconds_max))
     """
 ).bindparams(bindparam("seconds_max", RETRY_SECONDS_MAX, type_=Double))
 DUE = text(
-    "SELECT stream_id FROM streams_aside WHERE view = :name AND retry_at <= now() ORDER BY retry_at LIMIT :limit"
+    "SELECT stream_id FROM quarantined_streams WHERE projection = :name AND retry_at <= now() ORDER BY retry_at LIMIT :limit"
 )
-ALL_DUE = text("UPDATE streams_aside SET retry_at = now() WHERE view = :name")
-TAKE_BACK = text("DELETE FROM streams_aside WHERE view = :name AND stream_id = :stream_id")
+ALL_DUE = text("UPDATE quarantined_streams SET retry_at = now() WHERE projection = :name")
+TAKE_BACK = text("DELETE FROM quarantined_streams WHERE projection = :name AND stream_id = :stream_id")
 
 # Brings the view up to these events, in order, and leaves alone what it has already. Raises anything at all for an
 # event that it cannot digest.
@@ -126,7 +126,7 @@ class Feeding:
         except Exception as error:
             if not _is_of_an_event(error):
                 raise
-            log.info("events could not be applied together; trying stream by stream", extra={"view": self._name})
+            log.info("events could not be applied together; trying stream by stream", extra={"projection": self._name})
             stretch, aside = await self._advance(self._feed_each)
         self._is_new = False
         if aside.is_due:
@@ -181,7 +181,7 @@ class Feeding:
             for stream_id, events in (await PostgresEventStore(connection).load(due)).items():
                 if await self._try(connection, stream_id, [event for event in events if event.position <= position]):
                     await connection.execute(TAKE_BACK, {"name": self._name, "stream_id": stream_id})
-                    log.info("stream goes on", extra={"view": self._name, "stream_id": stream_id})
+                    log.info("stream goes on", extra={"projection": self._name, "stream_id": stream_id})
 
     async def _try(self, connection: Connection, stream_id: str, events: Sequence[Recorded]) -> bool:
         """Whether these events of one stream could be applied; it is set aside if not."""
@@ -191,7 +191,7 @@ class Feeding:
         except Exception as error:
             if not _is_of_an_event(error):
                 raise
-            log.exception("stream set aside", extra={"view": self._name, "stream_id": stream_id})
+            log.exception("stream set aside", extra={"projection": self._name, "stream_id": stream_id})
             reason = f"{type(error).__name__}: {error}"[:REASON_LETTERS_MAX]
             await connection.execute(SET_ASIDE, {"name": self._name, "stream_id": stream_id, "reason": reason})
             return False

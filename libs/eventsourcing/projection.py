@@ -55,8 +55,8 @@ class Projector:
         self._is_idle = False
         self._progress = Progress(clock.monotonic())
         self.position = START
-        behind.watch(f"view {name}", lambda: self._progress.behind_seconds(clock.monotonic()))
-        behind.watch(f"a writer of events before view {name}", lambda: self._progress.held_seconds(clock.monotonic()))
+        behind.watch(f"projection {name}", lambda: self._progress.behind_seconds(clock.monotonic()))
+        behind.watch(f"event writer blocking projection {name}", lambda: self._progress.held_seconds(clock.monotonic()))
 
     def nudge(self) -> None:
         """Something was committed: look soon."""
@@ -70,14 +70,18 @@ class Projector:
             except (Unavailable, InDoubt) as error:
                 failures += 1
                 if failures == 1:
-                    log.warning("projection waits for its database", extra={"view": self._name, "error": error.message})
+                    log.warning(
+                        "projection waits for its database", extra={"projection": self._name, "error": error.message}
+                    )
             except Exception:  # the outermost loop of a view: a bug in it must not take the writers along
                 failures += 1
                 if failures == 1:
-                    log.exception("projection stands still", extra={"view": self._name, "at": self.position})
+                    log.exception(
+                        "projection stands still", extra={"projection": self._name, "position": self.position}
+                    )
             else:
                 if failures:
-                    log.info("projection goes on", extra={"view": self._name, "failures": failures})
+                    log.info("projection goes on", extra={"projection": self._name, "failures": failures})
                 failures = 0
                 await self._wait(linger=advanced)
                 continue
@@ -91,8 +95,8 @@ class Projector:
         began = self._clock.monotonic()
         seen = await self._fed_by_another()
         stretch, aside = seen or await self._feeding.advance()
-        metrics.PARKED.labels(f"streams without view {self._name}").set(aside.count)
-        behind.tell(f"streams set aside by view {self._name}", aside.oldest_seconds, self._clock)
+        metrics.PARKED.labels(f"quarantined streams of {self._name}").set(aside.count)
+        behind.tell(f"quarantined streams of {self._name}", aside.oldest_seconds, self._clock)
         self._progress.note(began, stretch)
         self._is_idle = stretch.reached >= stretch.newest and not aside.count
         async with self._moved:

@@ -41,7 +41,9 @@ SILENT_SECONDS_MAX = 10.0
 # Readers wait for the tables to change places no longer than this, each time that it is tried.
 READERS_WAIT_MS_MAX = 50
 
-BEGUN, FED, BEFORE_SWAP, AFTER_SWAP = (f"rebuild.{moment}" for moment in ("begun", "fed", "before-swap", "after-swap"))
+BEGUN, FED, BEFORE_SWAP, AFTER_SWAP = (
+    f"rebuild.{moment}" for moment in ("after-start", "after-batch", "before-swap", "after-swap")
+)
 declare(BEGUN, FED, BEFORE_SWAP, AFTER_SWAP)
 
 log = get_logger(__name__)
@@ -90,18 +92,18 @@ COLUMNS = text(
 MAKE = (
     f"CREATE SCHEMA {SCHEMA}",
     f"CREATE TABLE {SCHEMA}.projections (LIKE public.projections INCLUDING ALL)",
-    f"CREATE TABLE {SCHEMA}.streams_aside (LIKE public.streams_aside INCLUDING ALL)",
-    f"CREATE TABLE {SCHEMA}.runs (view text, shape text, run text, moved_at timestamptz)",
+    f"CREATE TABLE {SCHEMA}.quarantined_streams (LIKE public.quarantined_streams INCLUDING ALL)",
+    f"CREATE TABLE {SCHEMA}.runs (view text, shape text, run text, last_progress_at timestamptz)",
 )
 CLEAR = f"DROP SCHEMA {SCHEMA} CASCADE"
 IS_BEGUN = text(f"SELECT to_regclass('{SCHEMA}.runs') IS NOT NULL")
 RUN = text(
     """
-    SELECT view, run, shape, moved_at < now() - make_interval(secs => :silent_seconds_max) AS is_over FROM runs
+    SELECT view, run, shape, last_progress_at < now() - make_interval(secs => :silent_seconds_max) AS is_over FROM runs
     """
 ).bindparams(bindparam("silent_seconds_max", SILENT_SECONDS_MAX, type_=Double))
-BEGIN = text("INSERT INTO runs (view, run, moved_at, shape) VALUES (:view, :run, now(), :shape)")
-GO_ON = text("UPDATE runs SET run = :run, moved_at = now()")
+BEGIN = text("INSERT INTO runs (view, run, last_progress_at, shape) VALUES (:view, :run, now(), :shape)")
+GO_ON = text("UPDATE runs SET run = :run, last_progress_at = now()")
 # Which run has built the table that serves.
 BUILT_BY = text("SELECT obj_description(to_regclass('public.' || quote_ident(:view)), 'pg_class')")
 
@@ -112,13 +114,13 @@ TAKE_POSITION = text(
     ON CONFLICT (name) DO UPDATE SET sequence = excluded.sequence WHERE serving.sequence <= excluded.sequence
     """
 )
-FORGET_ASIDE = text("DELETE FROM public.streams_aside WHERE view = :view")
-TAKE_ASIDE = text("INSERT INTO public.streams_aside SELECT * FROM streams_aside")
+FORGET_ASIDE = text("DELETE FROM public.quarantined_streams WHERE projection = :view")
+TAKE_ASIDE = text("INSERT INTO public.quarantined_streams SELECT * FROM quarantined_streams")
 # Of the new view while it is being built, and of the one that serves when no schema comes before it.
 PROGRESS = text(
     """
     SELECT sequence, coalesce(pg_sequence_last_value('events_sequence_seq'), 0),
-           (SELECT count(*) FROM streams_aside WHERE view = :view)
+           (SELECT count(*) FROM quarantined_streams WHERE projection = :view)
       FROM projections WHERE name = :view
     """
 )
@@ -207,7 +209,7 @@ class Rebuild:
             async with database.transaction() as connection:
                 is_done = await self._take_place(connection, feeding, run)
         except Locked:
-            log.info("a rebuilt view waits for those who read the old one", extra={"view": self._view})
+            log.info("a rebuilt view waits for those who read the old one", extra={"projection": self._view})
             return False
         failpoint(AFTER_SWAP)
         return is_done

@@ -17,7 +17,7 @@ from libs.runtime.sql import instants, integers, texts
 
 EVENTS_DDL = (
     """
-    CREATE TABLE streams (
+    CREATE TABLE event_streams (
         stream_id text COLLATE "C" PRIMARY KEY,
         version int NOT NULL
     ) WITH (fillfactor = 70)
@@ -45,18 +45,18 @@ APPEND = text(
     WITH asked AS (
         SELECT * FROM unnest(:stream_ids, :expected, :counts) AS asked (stream_id, expected, count)
     ), opened AS (
-        INSERT INTO streams (stream_id, version)
+        INSERT INTO event_streams (stream_id, version)
         SELECT stream_id, count FROM asked WHERE expected = 0 ORDER BY stream_id COLLATE "C"
         ON CONFLICT DO NOTHING
         RETURNING stream_id
     ), locked AS (
-        SELECT stream_id FROM streams JOIN asked USING (stream_id)
+        SELECT stream_id FROM event_streams JOIN asked USING (stream_id)
          WHERE asked.expected > 0 ORDER BY stream_id COLLATE "C" FOR UPDATE OF streams
     ), moved AS (
-        UPDATE streams SET version = streams.version + asked.count
+        UPDATE event_streams SET version = event_streams.version + asked.count
           FROM asked JOIN locked USING (stream_id)
-         WHERE streams.stream_id = asked.stream_id AND streams.version = asked.expected
-        RETURNING streams.stream_id
+         WHERE event_streams.stream_id = asked.stream_id AND event_streams.version = asked.expected
+        RETURNING event_streams.stream_id
     ), winners AS (
         SELECT stream_id FROM opened UNION ALL SELECT stream_id FROM moved
     ), added AS (

@@ -9,14 +9,14 @@ from libs.edge.messages import PARKED, WAITING, MessageAction, Reason, WaitingMe
 from libs.kernel.errors import Invalid, NotFound
 from libs.runtime.database import Database
 
-_PLACE = bindparam("place", type_=BigInteger)
+_PLACE = bindparam("message_id", type_=BigInteger)
 _WORDS = [bindparam(name, type_=Text) for name in ("verb", "by", "why", "proof")]
 
 PAGE = text(
     """
-    SELECT place::text, consumer_group, subject, type, event_id, CASE WHEN parked THEN 'parked' ELSE 'waiting' END,
-           error, failures, waiting_since, extract(epoch FROM now() - waiting_since)::float8
-      FROM waiting_messages WHERE place > :after AND parked = ANY(:parked) ORDER BY place LIMIT :limit
+    SELECT message_id::text, consumer_group, subject, type, event_id, CASE WHEN parked THEN 'parked' ELSE 'waiting' END,
+           error, failures, deferred_at, extract(epoch FROM now() - deferred_at)::float8
+      FROM deferred_messages WHERE message_id > :after AND parked = ANY(:parked) ORDER BY message_id LIMIT :limit
     """
 ).bindparams(bindparam("after", type_=BigInteger), bindparam("limit", type_=Integer))
 
@@ -24,25 +24,25 @@ PAGE = text(
 _BY_AND_WHY = """
     INSERT INTO message_actions (verb, who, why, proof, message, data)
     SELECT :verb, :by, :why, :proof, to_jsonb(done) - 'data', done.data FROM done
-    RETURNING action_id::text, verb, message->>'place', message->>'consumer_group', message->>'subject',
+    RETURNING action_id::text, verb, message->>'message_id', message->>'consumer_group', message->>'subject',
               message->>'type', who, why, proof, at
 """
 RETRY = text(
     f"""
     WITH done AS (
-        UPDATE waiting_messages SET parked = false, failures = 0 WHERE place = :place AND parked RETURNING *)
+        UPDATE deferred_messages SET parked = false, failures = 0 WHERE message_id = :message_id AND parked RETURNING *)
     {_BY_AND_WHY}
     """  # noqa: S608  (a constant)
 ).bindparams(_PLACE, *_WORDS)
 SKIP = text(
     f"""
-    WITH done AS (DELETE FROM waiting_messages WHERE place = :place AND parked RETURNING *)
+    WITH done AS (DELETE FROM deferred_messages WHERE message_id = :message_id AND parked RETURNING *)
     {_BY_AND_WHY}
     """  # noqa: S608  (a constant)
 ).bindparams(_PLACE, *_WORDS)
 ACTIONS = text(
     """
-    SELECT action_id::text, verb, message->>'place', message->>'consumer_group', message->>'subject', message->>'type',
+    SELECT action_id::text, verb, message->>'message_id', message->>'consumer_group', message->>'subject', message->>'type',
            who, why, proof, at
       FROM message_actions WHERE action_id < :before ORDER BY action_id DESC LIMIT :limit
     """
@@ -74,7 +74,13 @@ class PostgresWaitingMessages:
         return await self._act(SKIP, "skip", message_id, reason)
 
     async def _act(self, statement: TextClause, verb: str, message_id: str, reason: Reason) -> MessageAction:
-        values = {"place": _number(message_id), "verb": verb, "by": reason.by, "why": reason.why, "proof": reason.proof}
+        values = {
+            "message_id": _number(message_id),
+            "verb": verb,
+            "by": reason.by,
+            "why": reason.why,
+            "proof": reason.proof,
+        }
         rows = await self._rows(statement, values)
         if not rows:
             raise NotFound(f"no message {message_id} is parked")

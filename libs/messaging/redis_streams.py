@@ -26,7 +26,7 @@ NUMBER_MAX = 2**53
 # to which it is trimmed, and the position of each consumer group.
 STREAM_PREFIX, NOTES_PREFIX = "{}:stream:", "{}:notes:"
 PROBE_STREAM = "probe"
-WRITER, FORGOTTEN, GROUP_PREFIX = "writer", "forgotten", "group:"
+WRITER, FORGOTTEN, GROUP_PREFIX = "writer", "trimmed", "group:"
 _ATTRIBUTES = (b"id", b"type", b"source", b"subject", b"time", b"traceparent")
 
 # Adds events behind the one that must be the last, or nothing; answers where the stream ends. A stream that lost its

@@ -58,19 +58,19 @@ ENSURE = text(
 # With the id of the event whose number is that at which the broker's stream ends; "" once it is purged.
 LEDGER = text(
     """
-    SELECT at.stream, writer, numbered, read_by_all, coalesce(event_id, '')
+    SELECT at.stream, writer, last_number, consumed_up_to, coalesce(event_id, '')
       FROM unnest(:streams, :lasts) AS kept (stream, last)
       JOIN outbox_streams AS at USING (stream)
       LEFT JOIN outbox ON outbox.stream = at.stream AND outbox.number = kept.last
     """
 ).bindparams(*texts("streams"), *bigints("lasts"))
-NUMBER = text("SELECT number_outbox(:limit)")
+NUMBER = text("SELECT assign_outbox_numbers(:limit)")
 
 # What comes next in each stream, also of what is numbered only now.
 READ = text(
     """
     SELECT stream, number, event_id, topic, type, source, subject, time, traceparent, data
-      FROM next_of_outbox(:limit, :streams, :afters, :uptos)
+      FROM next_outbox_batch(:limit, :streams, :afters, :uptos)
     """
 ).bindparams(*texts("streams"), *bigints("afters", "uptos"))
 
@@ -90,9 +90,9 @@ AGES = text(
 READ_BY_ALL = text(
     """
     WITH mine AS (SELECT stream FROM outbox_streams WHERE stream = ANY(:streams) ORDER BY stream FOR UPDATE)
-    UPDATE outbox_streams AS at SET read_by_all = reached.number
+    UPDATE outbox_streams AS at SET consumed_up_to = reached.number
       FROM unnest(:streams, :numbers) AS reached (stream, number) JOIN mine USING (stream)
-     WHERE at.stream = reached.stream AND at.read_by_all < reached.number
+     WHERE at.stream = reached.stream AND at.consumed_up_to < reached.number
     """
 ).bindparams(*texts("streams"), *bigints("numbers"))
 
@@ -100,8 +100,8 @@ READ_BY_ALL = text(
 # counts on behind both, and what it is not sure the readers know gets new numbers.
 COUNT_ON = text(
     """
-    UPDATE outbox_streams SET numbered = greatest(numbered, :number), read_by_all = greatest(numbered, :number)
-     WHERE stream = :stream RETURNING numbered
+    UPDATE outbox_streams SET last_number = greatest(last_number, :number), consumed_up_to = greatest(last_number, :number)
+     WHERE stream = :stream RETURNING last_number
     """
 )
 NUMBER_AGAIN = text("UPDATE outbox SET number = NULL WHERE stream = :stream AND number > :after")
@@ -120,14 +120,16 @@ class Ledger:
     """What the sender's database knows of a stream; `newest` is the id of its event where the broker's stream ends."""
 
     writer: str
-    numbered: int
-    read_by_all: int
+    last_number: int
+    consumed_up_to: int
     newest: str = ""
 
     def told_beyond(self, kept: Kept) -> int:
         """Up to where readers may have been told what this database does not know; 0 if they were not."""
-        others = kept.newest and (kept.last > self.numbered or self.newest not in ("", kept.newest))
-        return max(kept.last if others else 0, *(number for number in kept.read.values() if number > self.numbered), 0)
+        others = kept.newest and (kept.last > self.last_number or self.newest not in ("", kept.newest))
+        return max(
+            kept.last if others else 0, *(number for number in kept.read.values() if number > self.last_number), 0
+        )
 
 
 class Relay:
@@ -226,13 +228,13 @@ class Relay:
         """Where the stream ends at the broker, and up to where everybody has read it; begins it anew if it must be."""
         if kept is not None and kept.writer == ledger.writer and (number := ledger.told_beyond(kept)):
             ledger = await self._count_on(stream, ledger, number)
-        if kept is None or not kept.holds(ledger.writer, ledger.read_by_all, ledger.numbered):
+        if kept is None or not kept.holds(ledger.writer, ledger.consumed_up_to, ledger.last_number):
             await self._begin(stream, ledger, kept)
-            return ledger.read_by_all, ledger.read_by_all
+            return ledger.consumed_up_to, ledger.consumed_up_to
         # A group that said nothing has read nothing.
         read = {group: kept.read.get(group, 0) for group in self._readers[stream]}
         self._read.update({(group, stream): number for group, number in read.items()})
-        return kept.last, max(ledger.read_by_all, min(*read.values(), kept.last))
+        return kept.last, max(ledger.consumed_up_to, min(*read.values(), kept.last))
 
     async def _measure(self) -> None:
         """Report each group's lag from its last known position. This works while the broker is down."""
@@ -242,7 +244,7 @@ class Relay:
             wanted = {"readers": readers, "streams": streams, "numbers": list(at.values())}
             ages = {row[0]: row[1] for row in await connection.execute(AGES, wanted)}
         for group, seconds in ages.items():
-            behind.tell(f"reader {group}" if group else "outbox", seconds, self._clock)
+            behind.tell(f"consumer {group}" if group else "outbox", seconds, self._clock)
 
     async def _ledgers(self, found: Mapping[str, Kept]) -> Mapping[str, Ledger]:
         lasts = {stream: found[stream].last if stream in found else 0 for stream in self._readers}
@@ -251,20 +253,20 @@ class Relay:
             return {stream: Ledger(*known) for stream, *known in rows}
 
     async def _begin(self, stream: str, ledger: Ledger, kept: Kept | None) -> None:
-        if ledger.numbered > ledger.read_by_all:
-            extra = {"stream": stream, "after": ledger.read_by_all, "upto": ledger.numbered, "found": str(kept)}
+        if ledger.last_number > ledger.consumed_up_to:
+            extra = {"stream": stream, "after": ledger.consumed_up_to, "upto": ledger.last_number, "found": str(kept)}
             log.warning("the broker lacks messages: they are published again", extra=extra)
-        await self._broker.begin(stream, ledger.writer, ledger.read_by_all)
+        await self._broker.begin(stream, ledger.writer, ledger.consumed_up_to)
 
     async def _count_on(self, stream: str, ledger: Ledger, number: int) -> Ledger:
-        extra = {"stream": stream, "numbered": ledger.numbered, "told": number}
+        extra = {"stream": stream, "last_number": ledger.last_number, "broker_number": number}
         log.error(
             "its readers were told what this database does not know: was it restored? its messages are published again",
             extra=extra,
         )
         async with self._database.transaction() as connection:
             behind_both = await connection.scalar(COUNT_ON, {"stream": stream, "number": number})
-            await connection.execute(NUMBER_AGAIN, {"stream": stream, "after": ledger.read_by_all})
+            await connection.execute(NUMBER_AGAIN, {"stream": stream, "after": ledger.consumed_up_to})
         return Ledger(ledger.writer, behind_both, behind_both)
 
     async def _forget(self, read: Mapping[str, int]) -> None:

@@ -1,6 +1,6 @@
 """The tables of the transactional outbox and the inbox.
 
-A sender has `outbox` and `outbox_streams`, a reader `inbox`, `waiting_messages` and `message_actions`.
+A sender has `outbox` and `outbox_streams`, a reader `inbox`, `deferred_messages` and `message_actions`.
 """
 
 OUTBOX_DDL = (
@@ -22,14 +22,14 @@ OUTBOX_DDL = (
     )
     """,
     "CREATE INDEX outbox_unnumbered ON outbox (sequence) WHERE number IS NULL",
-    "CREATE UNIQUE INDEX outbox_in_order ON outbox (stream, number) WHERE number IS NOT NULL",
+    "CREATE UNIQUE INDEX outbox_by_stream_number ON outbox (stream, number) WHERE number IS NOT NULL",
     # The last number given in each stream, and up to which every reader has read. `writer` tells this table from
     # another one that wrote streams of the same names to the same broker before.
     """
     CREATE TABLE outbox_streams (
         stream text COLLATE "C" PRIMARY KEY,
-        numbered bigint NOT NULL DEFAULT 0,
-        read_by_all bigint NOT NULL DEFAULT 0 CHECK (read_by_all <= numbered),
+        last_number bigint NOT NULL DEFAULT 0,
+        consumed_up_to bigint NOT NULL DEFAULT 0 CHECK (consumed_up_to <= last_number),
         writer text COLLATE "C" NOT NULL DEFAULT gen_random_uuid()::text
     ) WITH (fillfactor = 50)
     """,
@@ -38,7 +38,7 @@ OUTBOX_DDL = (
     # VOLATILE is part of the promise: each statement sees what was committed before it began. So what is numbered here
     # was read after the streams were locked, and nobody else gives the same numbers.
     """
-    CREATE FUNCTION number_outbox(rows_max int) RETURNS bigint LANGUAGE plpgsql VOLATILE AS $$
+    CREATE FUNCTION assign_outbox_numbers(rows_max int) RETURNS bigint LANGUAGE plpgsql VOLATILE AS $$
     DECLARE
         given bigint;
     BEGIN
@@ -51,12 +51,12 @@ OUTBOX_DDL = (
               FROM (SELECT sequence, stream FROM outbox
                      WHERE number IS NULL ORDER BY sequence LIMIT rows_max) AS oldest
         ), numbered AS (
-            UPDATE outbox SET number = at.numbered + fresh.place
+            UPDATE outbox SET number = at.last_number + fresh.place
               FROM fresh JOIN outbox_streams AS at USING (stream)
              WHERE outbox.sequence = fresh.sequence
             RETURNING outbox.stream, outbox.number
         ), moved AS (
-            UPDATE outbox_streams AS at SET numbered = newest.number
+            UPDATE outbox_streams AS at SET last_number = newest.number
               FROM (SELECT stream, max(number) AS number FROM numbered GROUP BY stream) AS newest
              WHERE at.stream = newest.stream
         )
@@ -67,10 +67,10 @@ OUTBOX_DDL = (
     """,
     # Numbers, then answers what comes next in each stream, behind one number and up to another: one question a round.
     """
-    CREATE FUNCTION next_of_outbox(rows_max int, streams text[], afters bigint[], uptos bigint[])
+    CREATE FUNCTION next_outbox_batch(rows_max int, streams text[], afters bigint[], uptos bigint[])
     RETURNS SETOF outbox LANGUAGE plpgsql VOLATILE AS $$
     BEGIN
-        PERFORM number_outbox(rows_max);
+        PERFORM assign_outbox_numbers(rows_max);
         RETURN QUERY
             SELECT outbox.* FROM unnest(streams, afters, uptos) AS next (stream, after, upto)
               JOIN outbox ON outbox.stream = next.stream AND outbox.number > next.after AND outbox.number <= next.upto
@@ -91,10 +91,10 @@ INBOX_DDL = (
     ) WITH (fillfactor = 50)
     """,
     # Messages that could not be applied with the others, and those behind them on the same subject, in order of
-    # `place`. They are tried again one by one; a parked one waits for an operator.
+    # `message_id`. They are tried again one by one; a parked one waits for an operator.
     """
-    CREATE TABLE waiting_messages (
-        place bigint GENERATED ALWAYS AS IDENTITY PRIMARY KEY,
+    CREATE TABLE deferred_messages (
+        message_id bigint GENERATED ALWAYS AS IDENTITY PRIMARY KEY,
         consumer_group text COLLATE "C" NOT NULL,
         stream text COLLATE "C" NOT NULL,
         number bigint NOT NULL,
@@ -108,10 +108,10 @@ INBOX_DDL = (
         error text COLLATE "C" NOT NULL,
         failures int NOT NULL DEFAULT 0,
         parked boolean NOT NULL DEFAULT false,
-        waiting_since timestamptz NOT NULL DEFAULT now()
+        deferred_at timestamptz NOT NULL DEFAULT now()
     )
     """,
-    "CREATE INDEX waiting_messages_by_subject ON waiting_messages (consumer_group, subject, place)",
+    "CREATE INDEX deferred_messages_by_subject ON deferred_messages (consumer_group, subject, message_id)",
     # What operators did to parked messages. A message that was skipped is kept here.
     """
     CREATE TABLE message_actions (

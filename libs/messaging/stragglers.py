@@ -110,7 +110,7 @@ class Stragglers:
                 self._pauses.pop(place, None)
                 return
         except (Unavailable, InDoubt) as error:
-            extra = {"group": self._group, "place": place, "error": error.message}
+            extra = {"group": self._group, "message_id": place, "error": error.message}
             log.info("a message waits for others", extra=extra)
         except Exception as error:  # noqa: BLE001  (the outermost loop of a message: the error is kept beside it)
             await self._blame(place, error)
@@ -134,13 +134,13 @@ class Stragglers:
             waiting = WaitingMessages(connection, self._group)
             parked = await waiting.failed(place, f"{type(error).__name__}: {error}", FAILURES_MAX)
         if parked:
-            log.error("message parked", extra={"group": self._group, "place": place}, exc_info=error)
+            log.error("message parked", extra={"group": self._group, "message_id": place}, exc_info=error)
 
     async def _measure(self) -> bool:
         """Whether anything waits; how much, and for how long, is a metric."""
         async with self._database.read() as connection:
             parked, waiting, seconds = await WaitingMessages(connection, self._group).count()
-        what = f"messages set aside by {self._group}"
+        what = f"deferred messages of {self._group}"
         behind.tell(what, seconds, self._clock)
         metrics.PARKED.labels(what).set(parked)
         return waiting > 0

@@ -13,17 +13,17 @@ from libs.runtime.connection import Connection
 from libs.runtime.sql import bigints, binaries, texts
 
 _GROUP = bindparam("consumer_group", type_=Text)
-_PLACE = bindparam("place", type_=BigInteger)
+_PLACE = bindparam("message_id", type_=BigInteger)
 _COLUMNS = "event_id, type, source, subject, time, traceparent, data, stream, number"
 
 # In the order given: that is the order in which the messages of a subject will be applied.
 ADD = text(
     f"""
-    INSERT INTO waiting_messages (consumer_group, error, parked, {_COLUMNS})
+    INSERT INTO deferred_messages (consumer_group, error, parked, {_COLUMNS})
     SELECT :consumer_group, :error, :parked, {_COLUMNS}
       FROM unnest(:event_ids, :types, :sources, :subjects, :times, :traceparents, :data, :streams, :numbers)
-           WITH ORDINALITY AS new ({_COLUMNS}, place)
-     ORDER BY new.place
+           WITH ORDINALITY AS new ({_COLUMNS}, message_id)
+     ORDER BY new.message_id
     """  # noqa: S608  (the columns are a constant)
 ).bindparams(
     _GROUP,
@@ -34,18 +34,18 @@ ADD = text(
     *bigints("numbers"),
 )
 BLOCKED = text(
-    "SELECT DISTINCT subject FROM waiting_messages WHERE consumer_group = :consumer_group AND subject = ANY(:subjects)"
+    "SELECT DISTINCT subject FROM deferred_messages WHERE consumer_group = :consumer_group AND subject = ANY(:subjects)"
 ).bindparams(_GROUP, *texts("subjects"))
 
 # The first message of each subject, the longest waiting first; what is parked waits for an operator.
 FIRST = text(
     """
-    SELECT place FROM waiting_messages AS one
-     WHERE consumer_group = :consumer_group AND NOT parked AND place <> ALL(:later)
-       AND NOT EXISTS (SELECT FROM waiting_messages AS before
+    SELECT message_id FROM deferred_messages AS one
+     WHERE consumer_group = :consumer_group AND NOT parked AND message_id <> ALL(:later)
+       AND NOT EXISTS (SELECT FROM deferred_messages AS before
                         WHERE (before.consumer_group, before.subject) = (one.consumer_group, one.subject)
-                          AND before.place < one.place)
-     ORDER BY place LIMIT :limit
+                          AND before.message_id < one.message_id)
+     ORDER BY message_id LIMIT :limit
     """
 ).bindparams(_GROUP, bindparam("limit", type_=Integer), *bigints("later"))
 
@@ -53,25 +53,25 @@ FIRST = text(
 # they were.
 TAKE = text(
     """
-    DELETE FROM waiting_messages
-     WHERE place IN (SELECT place FROM waiting_messages
-                      WHERE place = ANY(:places) AND NOT parked ORDER BY place FOR UPDATE SKIP LOCKED)
-    RETURNING place, set_config('lock_timeout', :patience_ms, true),
+    DELETE FROM deferred_messages
+     WHERE message_id IN (SELECT message_id FROM deferred_messages
+                      WHERE message_id = ANY(:places) AND NOT parked ORDER BY message_id FOR UPDATE SKIP LOCKED)
+    RETURNING message_id, set_config('lock_timeout', :patience_ms, true),
               event_id, split_part(stream, ':', 1), type, source, subject, time, traceparent, data, stream, number
     """
 ).bindparams(*bigints("places"), bindparam("patience_ms", type_=Text))
 FAILED = text(
     """
-    UPDATE waiting_messages SET failures = failures + 1, error = :error, parked = failures + 1 >= :failures_max
-     WHERE place = :place
+    UPDATE deferred_messages SET failures = failures + 1, error = :error, parked = failures + 1 >= :failures_max
+     WHERE message_id = :message_id
     RETURNING parked
     """
 ).bindparams(_PLACE, bindparam("error", type_=Text), bindparam("failures_max", type_=Integer))
 COUNT = text(
     """
     SELECT count(*) FILTER (WHERE parked), count(*) FILTER (WHERE NOT parked),
-           coalesce(extract(epoch FROM now() - min(waiting_since) FILTER (WHERE NOT parked)), 0)::float8
-      FROM waiting_messages WHERE consumer_group = :consumer_group
+           coalesce(extract(epoch FROM now() - min(deferred_at) FILTER (WHERE NOT parked)), 0)::float8
+      FROM deferred_messages WHERE consumer_group = :consumer_group
     """
 ).bindparams(_GROUP)
 ERROR_LETTERS_MAX = 1000
@@ -123,9 +123,9 @@ class WaitingMessages:
         """Takes messages out, in order; those that somebody else has are missing."""
         wanted = {"places": list(places), "patience_ms": str(patience_ms)}
         rows = await self._connection.execute(TAKE, wanted)
-        return [Delivery(*row[2:]) for row in sorted(rows, key=lambda row: row.place)]
+        return [Delivery(*row[2:]) for row in sorted(rows, key=lambda row: row.message_id)]
 
     async def failed(self, place: int, error: str, failures_max: int) -> bool:
         """Counts a failure that was the message's own fault; whether it is parked now."""
-        wanted = {"place": place, "error": error[:ERROR_LETTERS_MAX], "failures_max": failures_max}
+        wanted = {"message_id": place, "error": error[:ERROR_LETTERS_MAX], "failures_max": failures_max}
         return bool(await self._connection.scalar(FAILED, wanted))

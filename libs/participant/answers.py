@@ -59,7 +59,9 @@ def settled(claim: Claim, read: Callable[[bytes], Answer[D]], nothing: Answer[D]
         case Suspended():
             return Refused("it was undone before it was done", code="undone-before-done")
         case Expired():
-            return TransactionExpiredError("the transaction is older than TRAILS_KEPT_DAYS; start a new one")
+            return TransactionExpiredError(
+                "the transaction is older than TRANSACTION_HISTORY_RETENTION_DAYS; start a new one"
+            )
         case Empty():
             return nothing
         case OtherRequest():

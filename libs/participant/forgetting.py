@@ -24,8 +24,8 @@ BEGINNING = datetime.fromtimestamp(0, UTC)
 # Whoever finds nothing from now on knows that there may have been something. It never goes back.
 MOVE_HORIZON = text(
     """
-    INSERT INTO barrier_horizon (after, upto) VALUES (:after, :upto)
-    ON CONFLICT (after) DO UPDATE SET upto = greatest(barrier_horizon.upto, excluded.upto)
+    INSERT INTO barrier_purge_watermark (after, upto) VALUES (:after, :upto)
+    ON CONFLICT (after) DO UPDATE SET upto = greatest(barrier_purge_watermark.upto, excluded.upto)
     """
 )
 # Transactions that began between these, and that nobody asked about lately.

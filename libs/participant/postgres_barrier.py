@@ -17,7 +17,7 @@ BARRIER_DDL = (
         step text COLLATE "C" NOT NULL,
         operation text COLLATE "C" NOT NULL CHECK (operation IN ('do', 'undo', 'confirm')),
         fingerprint bytea NOT NULL,
-        answer bytea,
+        result bytea,
         inserted_by text COLLATE "C" NOT NULL CHECK (inserted_by IN ('do', 'undo', 'confirm')),
         created_at timestamptz NOT NULL DEFAULT now(),
         manner text COLLATE "C" NOT NULL DEFAULT 'at-once' CHECK (manner IN ('at-once', 'hold', 'prepare')),
@@ -28,7 +28,7 @@ BARRIER_DDL = (
     "CREATE INDEX barrier_keys_by_age ON barrier (created_at) WHERE transaction_id LIKE 'key:%'",
     # The rows of transactions whose id is in the range (after, upto] may have been purged.
     """
-    CREATE TABLE barrier_horizon (
+    CREATE TABLE barrier_purge_watermark (
         after text COLLATE "C" PRIMARY KEY,
         upto text COLLATE "C" NOT NULL
     )
@@ -38,18 +38,18 @@ BARRIER_DDL = (
 
 def is_old(transaction_id: str) -> str:
     """Whether the barrier may have forgotten rows of the transaction in this column: a condition."""
-    return f"EXISTS (SELECT FROM barrier_horizon WHERE {transaction_id} > after AND {transaction_id} <= upto)"
+    return f"EXISTS (SELECT FROM barrier_purge_watermark WHERE {transaction_id} > after AND {transaction_id} <= upto)"
 
 
 # Claims each row that nobody has; in key order, so two batches never wait for each other in a circle. A do of an old
 # transaction is ruled out, as by its undo.
 CLAIM = text(
     f"""
-    INSERT INTO barrier (transaction_id, step, operation, fingerprint, answer, inserted_by, manner)
-    SELECT transaction_id, step, operation, fingerprint, answer,
+    INSERT INTO barrier (transaction_id, step, operation, fingerprint, result, inserted_by, manner)
+    SELECT transaction_id, step, operation, fingerprint, result,
            CASE WHEN operation = 'do' AND {is_old("transaction_id")} THEN 'undo' ELSE inserted_by END, manner
       FROM unnest(:transaction_ids, :steps, :operations, :fingerprints, :answers, :inserted_by, :manners)
-           AS new (transaction_id, step, operation, fingerprint, answer, inserted_by, manner)
+           AS new (transaction_id, step, operation, fingerprint, result, inserted_by, manner)
     ORDER BY transaction_id COLLATE "C", step COLLATE "C", operation COLLATE "C"
     ON CONFLICT DO NOTHING
     RETURNING transaction_id, step, operation, {is_old("barrier.transaction_id")}
@@ -61,7 +61,7 @@ CLAIM = text(
 # The rows that were there before.
 EXISTING = text(
     f"""
-    SELECT transaction_id, step, operation, fingerprint, answer, inserted_by, {is_old("transaction_id")}
+    SELECT transaction_id, step, operation, fingerprint, result, inserted_by, {is_old("transaction_id")}
       FROM barrier JOIN unnest(:transaction_ids, :steps, :operations) AS asked (transaction_id, step, operation)
            USING (transaction_id, step, operation)
     """  # noqa: S608  (constants)
@@ -70,9 +70,9 @@ EXISTING = text(
 # Keeps what each effect answered.
 ANSWER = text(
     """
-    UPDATE barrier SET answer = given.answer
+    UPDATE barrier SET result = given.result
       FROM unnest(:transaction_ids, :steps, :operations, :answers)
-           AS given (transaction_id, step, operation, answer)
+           AS given (transaction_id, step, operation, result)
      WHERE (barrier.transaction_id, barrier.step, barrier.operation)
          = (given.transaction_id, given.step, given.operation)
     """

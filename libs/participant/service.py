@@ -212,11 +212,13 @@ class Participant(Generic[S, P]):
             )
             service = self.assemble(resources)
             # A request that named no transaction gave its key to what was done, which can be taken back under it.
-            keys = old_keys(database, settings.keys_kept_days, service.queries.nothing_came, kept_for_good=True)
+            keys = old_keys(
+                database, settings.idempotency_key_retention_days, service.queries.nothing_came, kept_for_good=True
+            )
             loops = [
                 *resources.loops,
                 Lookout(database, (*self.backlog, PREPARED), clock).run,
-                Purge("idempotency keys", keys, clock, settings.purge_every_seconds).run,
+                Purge("idempotency keys", keys, clock, settings.purge_interval_seconds).run,
             ]
             if relay and broker:
                 loops += [relay.run, *_consumers(resources, broker, service.events)]
@@ -279,12 +281,14 @@ def _consumers(resources: Resources[S], broker: RedisStreamsBroker, handlers: Se
 def _inquiries(resources: Resources[S], service: Service, order: Peer) -> list[Loop]:
     """Ask the coordinator about what was kept for too long, and about what may be forgotten."""
     settings, coordinator = resources.settings, RemoteCoordinator(order)
-    effects = old_effects(resources.database, coordinator, settings.trails_kept_days, resources.clock)
-    prepared_too_long = partial(resources.prepared.overdue, settings.prepared_patience_seconds)
+    effects = old_effects(resources.database, coordinator, settings.transaction_history_retention_days, resources.clock)
+    prepared_too_long = partial(resources.prepared.overdue, settings.prepared_tx_resolve_after_seconds)
     return [
         *(
-            Inquiry(overdue, service.role.settle, coordinator, resources.clock, settings.inquiry_every_seconds).run
+            Inquiry(
+                overdue, service.role.settle, coordinator, resources.clock, settings.hold_resolve_interval_seconds
+            ).run
             for overdue in (prepared_too_long, service.queries.held_too_long)
         ),
-        Purge("effects", effects, resources.clock, settings.purge_every_seconds).run,
+        Purge("barrier records", effects, resources.clock, settings.purge_interval_seconds).run,
     ]

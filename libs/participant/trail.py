@@ -16,7 +16,7 @@ ROWS_MAX = 100
 # The effects of one transaction in the order in which they were claimed; a do that its undo ruled out never happened.
 EFFECTS = text(
     """
-    SELECT step, operation, manner, created_at, answer FROM barrier
+    SELECT step, operation, manner, created_at, result FROM barrier
      WHERE transaction_id = :transaction_id AND NOT (operation = 'do' AND inserted_by = 'undo')
      ORDER BY created_at, step, operation LIMIT :limit
     """

@@ -125,7 +125,7 @@ class Batcher(Generic[C, R]):
         self._aside: Batcher[C, R] | None = None
         if aside is not None:
             self._aside = Batcher(
-                f"{name}, set aside",
+                f"{name} (waiting for locks)",
                 aside,
                 batch_rows_max=batch_rows_max,
                 queue_rows_max=queue_rows_max,

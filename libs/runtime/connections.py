@@ -22,10 +22,10 @@ class Connections:
     shares_port: bool = False
 
     @classmethod
-    def of(cls, leave_seconds: float, *, shares_port: bool) -> "Connections":
+    def of(cls, shutdown_delay_seconds: float, *, shares_port: bool) -> "Connections":
         """Such that all have ended of themselves when a process that accepts no more has been leaving for so long.
 
         A server that is stopped while a call arrives answers CANCELLED, which no caller repeats (grpc/grpc#41785).
         """
-        seconds = (leave_seconds - PARTING_SECONDS) / JITTER
+        seconds = (shutdown_delay_seconds - PARTING_SECONDS) / JITTER
         return cls(min(seconds, SECONDS_MAX) if seconds >= SECONDS_MIN else SECONDS_MAX, shares_port)

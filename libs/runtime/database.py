@@ -116,7 +116,7 @@ class Database:
     def open_prompt(cls, url: str, application_name: str) -> "Database":
         """Create a pool for work that does not wait for locks, so that work which releases locks can always run."""
         return cls.open(
-            url, PROMPT_CONNECTIONS, application_name, lock_timeout_ms=PROMPT_LOCK_TIMEOUT_MS, pool="prompt"
+            url, PROMPT_CONNECTIONS, application_name, lock_timeout_ms=PROMPT_LOCK_TIMEOUT_MS, pool="short_lock"
         )
 
     @asynccontextmanager

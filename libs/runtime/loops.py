@@ -51,7 +51,7 @@ class KeptLoop:
         self._seen: Counter[str] = Counter()
 
     async def run(self) -> None:
-        behind.watch(f"loop {self._name}", self.failing_seconds)
+        behind.watch(f"task {self._name}", self.failing_seconds)
         metrics.LOOP_FAILURES.labels(self._name)
         while True:
             began = self._clock.monotonic()
@@ -93,7 +93,7 @@ class KeptLoop:
         count = self._seen[kind]
         # The first of its kind, then ever fewer: a peer may be away all night.
         if count & (count - 1) == 0:
-            extra = {"loop": self._name, "error": kind, "count": count}
+            extra = {"task": self._name, "error": kind, "count": count}
             log.error("a loop ended and is started again", extra=extra, exc_info=error)
 
 

@@ -24,9 +24,9 @@ async def again_and_again(
         except (Unavailable, InDoubt) as error:
             failures += 1
             if failures == 1:
-                log.warning("held up", extra={"what": what, **about, "error": error.message})
+                log.warning("held up", extra={"operation": what, **about, "error": error.message})
             await clock.sleep(min(FIRST_PAUSE_SECONDS * 2 ** min(failures - 1, 10), PAUSE_SECONDS_MAX))
             continue
         if failures:
-            log.info("goes on", extra={"what": what, **about, "failures": failures})
+            log.info("goes on", extra={"operation": what, **about, "failures": failures})
         failures = 0

@@ -160,7 +160,7 @@ class ServiceSettings(DatabaseSettings):
         default="INFO", pattern="^(DEBUG|INFO|WARNING|ERROR)$", description="`DEBUG`, `INFO`, `WARNING` or `ERROR`."
     )
     database_pool_size: int = Field(default=8, ge=1, le=100, description="Size of the database connection pool.")
-    leave_seconds: float = Field(
+    shutdown_delay_seconds: float = Field(
         default=0,
         ge=0,
         le=300,
@@ -170,7 +170,7 @@ class ServiceSettings(DatabaseSettings):
     drain_seconds: float = Field(
         default=10.0, gt=0, le=300, description="How long a stopping process waits for work in flight to finish."
     )
-    shares_ports: bool = Field(
+    reuse_port: bool = Field(
         default=False,
         description="Let a new process bind the same ports before this one stops, for restarts without downtime.",
     )
@@ -189,26 +189,26 @@ class ServiceSettings(DatabaseSettings):
     @property
     def connections(self) -> Connections:
         """Those of callers over gRPC."""
-        return Connections.of(self.leave_seconds, shares_port=self.shares_ports)
+        return Connections.of(self.shutdown_delay_seconds, shares_port=self.reuse_port)
 
 
 class KeepingSettings(ServiceSettings):
     """Retention settings, for services that store idempotency keys and timelines."""
 
-    keys_kept_days: float = Field(
+    idempotency_key_retention_days: float = Field(
         default=7,
         gt=0,
         le=3650,
         description="How long an `Idempotency-Key` is stored. Until then, repeating the request has no effect.",
     )
-    trails_kept_days: float = Field(
+    transaction_history_retention_days: float = Field(
         default=90,
         gt=0,
         le=3650,
         description="How long the timeline and deduplication records of a finished order are stored. Must be longer"
         " than any order takes, and the same in all services.",
     )
-    purge_every_seconds: float = Field(
+    purge_interval_seconds: float = Field(
         default=60, gt=0, le=86_400, description="Interval between purges of expired records."
     )
 
@@ -228,14 +228,14 @@ class ParticipantSettings(KeepingSettings):
         description="How long a TCC hold lasts before the service asks the coordinator for the outcome. A command can"
         " override it.",
     )
-    prepared_patience_seconds: float = Field(
+    prepared_tx_resolve_after_seconds: float = Field(
         default=30,
         ge=0,
         le=86_400,
         description="How long a two-phase transaction stays prepared before the service asks the coordinator for the"
         " outcome.",
     )
-    inquiry_every_seconds: float = Field(
+    hold_resolve_interval_seconds: float = Field(
         default=1, gt=0, le=600, description="Interval between checks for expired holds and prepared transactions."
     )
 

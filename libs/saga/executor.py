@@ -96,11 +96,11 @@ class _Run:
     step_by_step: bool = False
 
 
-# What is written while the saga waits for it; "lines" is every batch of lines, whatever is in it.
-WRITES = ("lines", "TakenUp", "PivotDecided", "UndoDecided", "Parked", "Ended")
+# What is written while the saga waits for it; "entries" is every batch of lines, whatever is in it.
+WRITES = ("entries", "TakenUp", "PivotDecided", "UndoDecided", "Parked", "Ended")
 
 # Why a write was refused: the process noticed by itself, or the log did.
-LEASE_OVER, TAKEN_OVER = "lease-over", "taken-over"
+LEASE_OVER, TAKEN_OVER = "lease-expired", "taken-over"
 
 Hook = Callable[[Instance, State], None]
 
@@ -352,7 +352,7 @@ class Executor:
         else:
             self._note(run, Started())
         if run.taken_up:
-            log.info("saga taken up", extra={"saga_id": run.instance.saga_id, "lines": len(lines)})
+            log.info("saga taken up", extra={"saga_id": run.instance.saga_id, "entries": len(lines)})
             await self._record(run, TakenUp(self._name))
 
     async def _act(self, run: _Run, actions: Sequence[Action]) -> None:
@@ -524,11 +524,11 @@ class Executor:
                 closings[saga_id] = _with_lines_before(run.closing, run.unsaved)
             elif run.unsaved:
                 tails[saga_id] = Tail(saga_id, tuple(run.unsaved), run.runner)
-        failpoint("saga.before-write:lines")
+        failpoint("saga.before-write:entries")
         failure, closed = await self._closed(list(closings.values()), list(tails.values()))
         # What the one transaction did not keep has another one, without those who may have been the reason.
         overtaken = await self._log.write(list(tails.values())) if tails and closed is None else ()
-        failpoint("saga.after-write:lines")
+        failpoint("saga.after-write:entries")
         for run in runs:
             if run.instance.saga_id in closings:
                 # That was the try: who was queued again meanwhile must not have another one.

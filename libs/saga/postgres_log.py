@@ -26,7 +26,7 @@ SAGA_DDL = (
         updated_at timestamptz NOT NULL,
         outcome text COLLATE "C" NOT NULL DEFAULT '',
         parked_reason text COLLATE "C" NOT NULL DEFAULT '',
-        runner bigint NOT NULL DEFAULT 0
+        owner_token bigint NOT NULL DEFAULT 0
     ) WITH (fillfactor = 70)
     """,
     "CREATE INDEX sagas_unfinished ON sagas (saga_id) WHERE status IN ('running', 'undoing')",
@@ -45,10 +45,10 @@ SAGA_DDL = (
 # New sagas, in the transaction that decided on them; one that exists stays as it is.
 START = text(
     """
-    INSERT INTO sagas (saga_id, saga, version, input, traceparent, started_at, updated_at, runner)
-    SELECT saga_id, saga, version, input::jsonb, traceparent, started_at, started_at, runner
+    INSERT INTO sagas (saga_id, saga, version, input, traceparent, started_at, updated_at, owner_token)
+    SELECT saga_id, saga, version, input::jsonb, traceparent, started_at, started_at, owner_token
       FROM unnest(:saga_ids, :sagas, :versions, :inputs, :traceparents, :started_at, :runners)
-           AS new (saga_id, saga, version, input, traceparent, started_at, runner)
+           AS new (saga_id, saga, version, input, traceparent, started_at, owner_token)
     ON CONFLICT (saga_id) DO NOTHING
     """
 ).bindparams(
@@ -76,8 +76,8 @@ ADD_LINES = text(
 # as the writer's, so only one of the two can commit.
 FENCED_OFF = text(
     """
-    SELECT saga_id FROM unnest(:saga_ids, :runners) AS ours (saga_id, runner) LEFT JOIN sagas USING (saga_id)
-     WHERE sagas.runner IS DISTINCT FROM ours.runner
+    SELECT saga_id FROM unnest(:saga_ids, :runners) AS ours (saga_id, owner_token) LEFT JOIN sagas USING (saga_id)
+     WHERE sagas.owner_token IS DISTINCT FROM ours.owner_token
     """
 ).bindparams(*texts("saga_ids"), *bigints("runners"))
 
@@ -86,11 +86,11 @@ FENCED_OFF = text(
 SET_STATUS = text(
     """
     UPDATE sagas SET status = coalesce(new.status, sagas.status), outcome = new.outcome,
-                     parked_reason = new.parked_reason, runner = new.runner,
+                     parked_reason = new.parked_reason, owner_token = new.owner_token,
                      updated_at = CASE WHEN new.status IS NULL THEN sagas.updated_at ELSE new.at END,
                      input = CASE new.status WHEN 'ended' THEN input - 'card' ELSE input END
       FROM unnest(:saga_ids, :statuses, :outcomes, :reasons, :times, :runners)
-           AS new (saga_id, status, outcome, parked_reason, at, runner)
+           AS new (saga_id, status, outcome, parked_reason, at, owner_token)
      WHERE sagas.saga_id = new.saga_id
     """
 ).bindparams(*texts("saga_ids", "statuses", "outcomes", "reasons"), *instants("times"), *bigints("runners"))
@@ -113,14 +113,14 @@ GOING_BACK = text(
 # By the partial index of those that are under way.
 UNFINISHED = text(
     """
-    SELECT saga_id, runner FROM sagas
-     WHERE status IN ('running', 'undoing') AND saga_id > :after AND runner <> ALL(:others)
+    SELECT saga_id, owner_token FROM sagas
+     WHERE status IN ('running', 'undoing') AND saga_id > :after AND owner_token <> ALL(:others)
      ORDER BY saga_id LIMIT :limit
     """
 ).bindparams(*bigints("others"))
 BY_ID = text(
     """
-    SELECT saga_id, saga, version, status, input::text, traceparent, started_at, runner FROM sagas
+    SELECT saga_id, saga, version, status, input::text, traceparent, started_at, owner_token FROM sagas
      WHERE saga_id = ANY(:saga_ids) ORDER BY saga_id
     """
 ).bindparams(*texts("saga_ids"))

@@ -90,7 +90,7 @@ class RemoteParticipant:
         self._call = call
         self._clock = clock
         self._taking = self._lane(f"call {name}", self._take, calls_in_flight_max)
-        self._ending = self._lane(f"call {name} to end", self._persist, calls_in_flight_max)
+        self._ending = self._lane(f"call {name} to finish", self._persist, calls_in_flight_max)
         self._deciding = self._lane(f"call {name} to decide", self._persist, WAITING_CALLS_IN_FLIGHT_MAX)
         # A prepare may wait for locks that another order keeps until its own commit: it must not hold that up.
         self._preparing: Batcher[_Sent, dict[str, str]] = Batcher(

@@ -63,7 +63,7 @@ SAGAS_RUNNING = Gauge(names.METRIC_SAGAS_RUNNING, "Sagas being run by this proce
 SAGA_WRITES_REFUSED = Counter(
     names.METRIC_SAGA_WRITES_REFUSED,
     "Writes to the log of a saga that were refused because another process may run it",
-    ("why",),
+    ("reason",),
     registry=REGISTRY,
 )
 LEASE_TOKEN = Gauge(
@@ -81,26 +81,29 @@ CLOCK_SKEW_SECONDS = Gauge(
 BREAKER_OPEN = Gauge(names.METRIC_BREAKER_OPEN, "1 while the breaker refuses calls", ("peer",), registry=REGISTRY)
 # Set through libs.runtime.behind, which lets ages grow.
 BEHIND_SECONDS = Gauge(
-    names.METRIC_BEHIND_SECONDS, "Seconds since it was last known to be up to date", ("what",), registry=REGISTRY
+    names.METRIC_BEHIND_SECONDS, "Seconds since it was last known to be up to date", ("component",), registry=REGISTRY
 )
 UNFINISHED = Gauge(
-    names.METRIC_UNFINISHED, "How many of them are begun and neither ended nor parked", ("what",), registry=REGISTRY
+    names.METRIC_UNFINISHED,
+    "How many of them are begun and neither ended nor parked",
+    ("component",),
+    registry=REGISTRY,
 )
-PARKED = Gauge(names.METRIC_PARKED, "How many of them wait until somebody decides", ("what",), registry=REGISTRY)
+PARKED = Gauge(names.METRIC_PARKED, "How many of them wait until somebody decides", ("component",), registry=REGISTRY)
 CONNECTIONS = Gauge(names.METRIC_CONNECTIONS, "Connections to the database in use", ("pool",), registry=REGISTRY)
 CONNECTIONS_MAX = Gauge(names.METRIC_CONNECTIONS_MAX, "Connections that a pool may open", ("pool",), registry=REGISTRY)
 DATABASE_COMMITS = Counter(names.METRIC_DATABASE_COMMITS, "Committed transactions", registry=REGISTRY)
 DATABASE_STATEMENTS = Counter(names.METRIC_DATABASE_STATEMENTS, "Fixed statements that were run", registry=REGISTRY)
-LIMIT = Gauge(names.METRIC_LIMIT, "How much may be under way at once, as learned", ("what",), registry=REGISTRY)
-UNDER_WAY = Gauge(names.METRIC_UNDER_WAY, "How much is under way and holds a place", ("what",), registry=REGISTRY)
-WAITING = Gauge(names.METRIC_WAITING, "How much waits for a place", ("what",), registry=REGISTRY)
+LIMIT = Gauge(names.METRIC_LIMIT, "How much may be under way at once, as learned", ("component",), registry=REGISTRY)
+UNDER_WAY = Gauge(names.METRIC_UNDER_WAY, "How much is under way and holds a place", ("component",), registry=REGISTRY)
+WAITING = Gauge(names.METRIC_WAITING, "How much waits for a place", ("component",), registry=REGISTRY)
 REFUSED = Counter(
-    names.METRIC_REFUSED, "What was refused at once because too much was under way", ("what",), registry=REGISTRY
+    names.METRIC_REFUSED, "What was refused at once because too much was under way", ("component",), registry=REGISTRY
 )
 LOOP_FAILURES = Counter(
-    names.METRIC_LOOP_FAILURES, "Errors that ended a loop, which was started again", ("loop",), registry=REGISTRY
+    names.METRIC_LOOP_FAILURES, "Errors that ended a loop, which was started again", ("task",), registry=REGISTRY
 )
-PURGED = Counter(names.METRIC_PURGED, "Old records that were deleted", ("what",), registry=REGISTRY)
+PURGED = Counter(names.METRIC_PURGED, "Old records that were deleted", ("component",), registry=REGISTRY)
 
 
 def render() -> bytes:

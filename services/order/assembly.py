@@ -121,7 +121,7 @@ class Runners:
     def of(cls, ordering: Ordering, peers: Mapping[str, Peer], settings: OrderSettings) -> "Runners":
         clock = ordering.clock
         remote = [
-            remote_participant(peer, CONTRACTS[name], clock, settings.calls_in_flight_max)
+            remote_participant(peer, CONTRACTS[name], clock, settings.participant_batches_in_flight_max)
             for name, peer in peers.items()
         ]
         own = OrderParticipant(ordering.changing, clock)
@@ -179,7 +179,7 @@ class Followers:
         admission = safeguards.admission(
             "orders",
             capacity=settings.orders_in_flight_max,
-            latency_seconds_max=settings.order_seconds_max,
+            latency_seconds_max=settings.order_latency_target_seconds,
             clock=clock,
             backpressure=Backpressure("orders", BEHIND_MAX, behind.told()),
         )

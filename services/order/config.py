@@ -35,7 +35,7 @@ class OrderSettings(KeepingSettings):
         le=LEASE_SECONDS_MAX,
         description="How long after a replica's last heartbeat other replicas take over its sagas.",
     )
-    leases_url: str = Field(
+    lease_store_url: str = Field(
         default="",
         pattern=r"^(etcd://[^/]+)?$",
         description="Lease store, `etcd://host:port,…`. If empty, leases are stored in the service's database.",
@@ -46,14 +46,14 @@ class OrderSettings(KeepingSettings):
         le=100_000,
         description="Maximum number of orders that are queued for admission, or admitted and not yet decided.",
     )
-    order_seconds_max: float = Field(
+    order_latency_target_seconds: float = Field(
         default=2.5,
         gt=0,
         le=300,
         description="Latency target of an order. Above it, the concurrency limit shrinks. Also limits the wait for"
         " admission.",
     )
-    customer_orders_max: int = Field(
+    rate_limit_orders_per_10s: int = Field(
         default=100,
         ge=1,
         le=100_000,
@@ -61,7 +61,7 @@ class OrderSettings(KeepingSettings):
     )
     # Commands that arrive while a batch is under way share the next one. With one at a time the batches are largest:
     # measured 20 % less CPU per order than with three, and lower latency.
-    calls_in_flight_max: int = Field(
+    participant_batches_in_flight_max: int = Field(
         default=1,
         ge=1,
         le=64,
@@ -75,7 +75,7 @@ class OrderSettings(KeepingSettings):
         description="How long a choreographed checkout may make no progress before it is compensated. If the"
         " compensation stalls for ten times as long, the order is parked.",
     )
-    trail_timeout_seconds: float = Field(
+    audit_trail_timeout_seconds: float = Field(
         default=0.5, gt=0, le=60, description="How long a timeline waits for each participant's records."
     )
     read_your_writes_timeout_seconds: float = Field(

@@ -85,12 +85,12 @@ async def build(settings: OrderSettings, safeguards: Safeguards = ALL_SAFEGUARDS
         await check_schema(database, MIGRATIONS)
 
         # One connection listens to the other processes. Another renews the lease, whatever else there is to do.
-        meeting = Database.open(settings.database_url, 2, "dockyard-order-meeting", pool="meeting")
+        meeting = Database.open(settings.database_url, 2, "dockyard-order-cluster", pool="cluster")
         closing.push_async_callback(meeting.close)
         certificates = certificates_in(settings.tls_directory)
         leases = await closing.enter_async_context(
             open_leases(
-                settings.leases_url,
+                settings.lease_store_url,
                 settings.lease_seconds,
                 meeting,
                 "order",
@@ -147,7 +147,7 @@ class OrderService:
     ) -> None:
         self._ordering, self._runners, self._followers, self._settings = ordering, runners, followers, settings
         self._rates = ordering.safeguards.rate_limiter or rates
-        self._order_rate = RatePolicy("orders", settings.customer_orders_max, CUSTOMER_WINDOW_SECONDS)
+        self._order_rate = RatePolicy("orders", settings.rate_limit_orders_per_10s, CUSTOMER_WINDOW_SECONDS)
         database, clock, queries = ordering.database, ordering.clock, ordering.queries
         self._catalogue = CatalogueLookup(database, peers["inventory"])
         self._availability = InventoryAvailability(
@@ -165,7 +165,7 @@ class OrderService:
             followers.admission,
             allow_naive=settings.allow_naive,
         )
-        trails = ParticipantTrails(peers, clock, settings.trail_timeout_seconds)
+        trails = ParticipantTrails(peers, clock, settings.audit_trail_timeout_seconds)
         self._timelines = OrderTimelines(database, ordering.saga_log, queries, trails, clock)
         self._operations = OperationsReader(database, SAGAS, ordering.saga_log, queries, clock)
         records = ParticipantRecords(trails)

@@ -148,7 +148,7 @@ class OrderSubject:
     reason: str
     waits_for: str
     started_at: datetime
-    moved_at: datetime
+    last_progress_at: datetime
     is_abandoned: bool
 
 

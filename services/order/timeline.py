@@ -55,7 +55,7 @@ class Choreography:
 
     stage: Stage
     last_event: str
-    moved_at: datetime
+    last_progress_at: datetime
     parked_reason: str
     messages: Sequence[Message] = ()
 
@@ -140,7 +140,7 @@ def _of_saga(saga: Remembered) -> Standing:
 
 
 def _of_choreography(choreography: Choreography, order: Order) -> Standing:
-    last, since = choreography.last_event, choreography.moved_at
+    last, since = choreography.last_event, choreography.last_progress_at
     match choreography.stage:
         case Stage.ENDED:
             return Standing("completed" if order.status in FULFILLED else "undone")

@@ -21,10 +21,10 @@ class BeginCapture(msgspec.Struct, frozen=True):
 
 
 class BeginRefund(msgspec.Struct, frozen=True):
-    """Takes back what there is: a charge is refunded, an authorisation given up. `announced`: somebody waits for it."""
+    """Takes back what there is: a charge is refunded, an authorisation given up. `publish_result`: somebody waits for it."""
 
     entry: Entry
-    announced: bool = False
+    publish_result: bool = False
 
 
 class OpenAccount(msgspec.Struct, frozen=True):
@@ -75,10 +75,10 @@ def capturing(transaction_id: str, step: str = CHARGE, manner: Manner = Manner.A
 
 
 def taking_back(
-    transaction_id: str, step: str = CHARGE, manner: Manner = Manner.AT_ONCE, *, announced: bool = False
+    transaction_id: str, step: str = CHARGE, manner: Manner = Manner.AT_ONCE, *, publish_result: bool = False
 ) -> BeginRefund:
     """The command to take a charge back, however it was made. Raises Invalid."""
-    return BeginRefund(_entry(Key(transaction_id, step, Operation.UNDO), "", manner), announced)
+    return BeginRefund(_entry(Key(transaction_id, step, Operation.UNDO), "", manner), publish_result)
 
 
 def ending(transaction_id: str, operation: Operation, manner: Manner) -> BeginCapture | BeginRefund:

@@ -27,19 +27,19 @@ class PaymentSettings(ParticipantSettings):
     psp_calls_in_flight_max: int = Field(
         default=256, ge=1, le=1000, description="Maximum number of concurrent calls to the payment provider."
     )
-    batch_answer_within_seconds: float = Field(
+    batch_response_timeout_seconds: float = Field(
         default=0.25,
         gt=0,
         le=10,
         description="How long a batch of commands waits for a slow charge before the other results are returned"
         " without it.",
     )
-    resume_after_seconds: float = Field(
+    recovery_min_age_seconds: float = Field(
         default=10.0,
         ge=1,
         le=3600,
         description="Age at which an unfinished payment, left by a crashed process, is resumed.",
     )
-    resume_every_seconds: float = Field(
+    recovery_interval_seconds: float = Field(
         default=5.0, gt=0, le=600, description="Interval between checks for unfinished payments."
     )

@@ -51,9 +51,9 @@ TRANSITIONS: Mapping[Status, frozenset[Status]] = {
 class Payment(msgspec.Struct, frozen=True):
     """`card` is the card processor's token, or seals it for this transaction; it is kept until it was asked for.
 
-    `refund_wanted`: somebody asked for the money back while it was not known whether it had been taken.
+    `refund_requested`: somebody asked for the money back while it was not known whether it had been taken.
 
-    `announced`: what becomes of it is to be said to those who wait for it.
+    `publish_result`: what becomes of it is to be said to those who wait for it.
     """
 
     payment_id: str
@@ -66,8 +66,8 @@ class Payment(msgspec.Struct, frozen=True):
     created_at: datetime
     decline_code: str = ""
     processor_reference: str = ""
-    refund_wanted: bool = False
-    announced: bool = False
+    refund_requested: bool = False
+    publish_result: bool = False
 
 
 class Charged(msgspec.Struct, frozen=True):
@@ -130,11 +130,13 @@ def new_payment(
     *,
     step: str = CHARGE,
     status: Status = Status.CHARGING,
-    announced: bool = False,
+    publish_result: bool = False,
 ) -> Payment:
     """What is about to be charged or, as its status says, authorised."""
     payment_id = payment_id_of(transaction_id, step)
-    return Payment(payment_id, transaction_id, step, account_id, amount, card, status, created_at, announced=announced)
+    return Payment(
+        payment_id, transaction_id, step, account_id, amount, card, status, created_at, publish_result=publish_result
+    )
 
 
 def checked(payment: Payment) -> Payment:
@@ -180,7 +182,7 @@ def take_back(payment: Payment) -> Decision:
         case Status.REFUNDED | Status.VOIDED:
             return Decision(payment, Outcome.DONE)
         case Status.CHARGING | Status.CAPTURING:
-            return Decision(replace(payment, refund_wanted=True))
+            return Decision(replace(payment, refund_requested=True))
         case Status.CHARGED:
             return Decision(moved(payment, Status.REFUNDING))
         case Status.AUTHORISING | Status.AUTHORISED:
@@ -216,7 +218,7 @@ def captured(payment: Payment) -> tuple[Payment, LedgerEntry | None]:
     """The payment after the processor took the money, and its ledger entry; heard again it changes nothing."""
     if payment.status in {Status.CHARGED, Status.REFUNDING, Status.REFUNDED}:
         return payment, None
-    after = moved(payment, Status.REFUNDING if payment.refund_wanted else Status.CHARGED)
+    after = moved(payment, Status.REFUNDING if payment.refund_requested else Status.CHARGED)
     return after, _entry(payment, "charge", debit=_customer(payment), credit=MERCHANT)
 
 
@@ -239,7 +241,7 @@ def was_never_authorised(payment: Payment) -> bool:
 
 def operation_under_way(payment: Payment) -> Operation:
     """Which of the effects on it an unfinished payment is in the middle of."""
-    if payment.refund_wanted or payment.status in {Status.REFUNDING, Status.VOIDING}:
+    if payment.refund_requested or payment.status in {Status.REFUNDING, Status.VOIDING}:
         return Operation.UNDO
     return Operation.CONFIRM if payment.status is Status.CAPTURING else Operation.DO
 

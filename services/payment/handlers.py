@@ -59,7 +59,7 @@ class _Begun(msgspec.Struct, frozen=True):
     payment: Payment | None = None
     new: NewPayment | None = None
     account: OpenAccount | None = None
-    announced: bool = False
+    publish_result: bool = False
 
 
 _read = msgspec.json.Decoder(Answer[Done]).decode
@@ -113,7 +113,7 @@ async def begin(unit: UnitOfWork, commands: Sequence[Begin]) -> list[Begun]:
     await _keep(
         unit,
         [
-            (command.entry.key, one.outcome, one.announced)
+            (command.entry.key, one.outcome, one.publish_result)
             for (command, claim, _), one in zip(claimed, begun, strict=True)
             if isinstance(one.outcome, Answer) and is_kept(claim, one.outcome)
         ],
@@ -141,7 +141,7 @@ def _work(command: Begin, claim: Claim, known: Payment | None) -> _Begun:
             return _Begun(Ask(payment), new=NewPayment(payment, lease_ms))
         case BeginCharge(payment=payment):
             assert known is not None
-            return _begun(known, domain.charge_again(known), announced=payment.announced)
+            return _begun(known, domain.charge_again(known), publish_result=payment.publish_result)
         case BeginCapture():
             try:
                 decision = domain.confirm(known)
@@ -151,16 +151,18 @@ def _work(command: Begin, claim: Claim, known: Payment | None) -> _Begun:
         case BeginRefund() if known is None:
             # What may have been done long ago and left no payment charged nobody either.
             return _Begun(NOT_A_CHARGE if isinstance(claim, First) else NOTHING)
-        case BeginRefund(announced=announced):
+        case BeginRefund(publish_result=publish_result):
             assert known is not None
-            return _begun(known, domain.take_back(known), announced=announced)
+            return _begun(known, domain.take_back(known), publish_result=publish_result)
 
 
-def _begun(known: Payment | None, decision: Decision, *, announced: bool = False) -> _Begun:
-    """The answer, or whom to ask about; `announced`: from now on somebody waits to be told."""
+def _begun(known: Payment | None, decision: Decision, *, publish_result: bool = False) -> _Begun:
+    """The answer, or whom to ask about; `publish_result`: from now on somebody waits to be told."""
     if decision.outcome is not None:
-        return _Begun(ANSWERS.get(decision.outcome) or _done(decision.payment), announced=decision.payment.announced)
-    after = replace(decision.payment, announced=decision.payment.announced or announced)
+        return _Begun(
+            ANSWERS.get(decision.outcome) or _done(decision.payment), publish_result=decision.payment.publish_result
+        )
+    after = replace(decision.payment, publish_result=decision.payment.publish_result or publish_result)
     return _Begun(Ask(after), after if after != known else None)
 
 
@@ -175,7 +177,7 @@ async def settle(unit: UnitOfWork, commands: Sequence[Settle]) -> list[Done | Do
     await _keep(
         unit,
         [
-            (command.key, answer, after.announced)
+            (command.key, answer, after.publish_result)
             for command, answer, (after, _) in zip(commands, answers, settled, strict=True)
         ],
     )
@@ -207,7 +209,7 @@ def _settled_answer(command: Settle, payment: Payment) -> Answer[Done]:
 async def _keep(unit: UnitOfWork, answers: Sequence[tuple[Key, Answer[Done], bool]]) -> None:
     """Keeps each answer, and says it where somebody waits for it."""
     await unit.barrier.answer([(key, msgspec.json.encode(answer)) for key, answer, _ in answers])
-    await unit.announcements.say([(key, _told(answer)) for key, answer, announced in answers if announced])
+    await unit.announcements.say([(key, _told(answer)) for key, answer, publish_result in answers if publish_result])
 
 
 def _told(answer: Answer[Done]) -> str | Refused:

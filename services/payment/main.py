@@ -38,12 +38,14 @@ class PaymentService:
         self.queries = PaymentQueries(resources.database)
         self.application = Application(self.role, self.queries, RequestKeys(units), clock, resources.lease_ms)
         # Payments were written down a little earlier than they are taken on here.
-        self.background = Background(self.cashier.carry_on, clock, wanted.resume_after_seconds / 2)
+        self.background = Background(self.cashier.carry_on, clock, wanted.recovery_min_age_seconds / 2)
         self.checkouts = CheckoutReactor(units, effects(clock), self.background.take_on, resources.publish)
         self.events = [self.checkouts]
-        resume = partial(self.cashier.resume, self.queries, wanted.resume_after_seconds, wanted.resume_every_seconds)
+        resume = partial(
+            self.cashier.resume, self.queries, wanted.recovery_min_age_seconds, wanted.recovery_interval_seconds
+        )
         resources.loops.extend([resume, self.background.run])
-        self.answer_within_seconds = wanted.batch_answer_within_seconds
+        self.answer_within_seconds = wanted.batch_response_timeout_seconds
 
 
 def assemble(resources: Resources[PaymentSettings]) -> PaymentService:

@@ -11,4 +11,6 @@ class PspSettings(ServiceSettings):
 
     model_config = SettingsConfigDict(env_prefix="DOCKYARD_PSP_")
 
-    slow_seconds: float = Field(default=1.5, ge=0, le=60, description="Response delay of the test card `tok_slow`.")
+    slow_card_delay_seconds: float = Field(
+        default=1.5, ge=0, le=60, description="Response delay of the test card `tok_slow`."
+    )

@@ -33,10 +33,10 @@ async def build(settings: PspSettings) -> AsyncIterator[Entrances]:
         work = Work(
             Batcher("charges", store.charge, key=lambda one: one.key),
             Batcher("refunds", store.refund, key=lambda one: one.charge_id),
-            Batcher("endings", store.end, key=lambda one: one.charge_id),
+            Batcher("captures and voids", store.end, key=lambda one: one.charge_id),
             Batcher("reversals", store.reverse, key=lambda one: one.key),
         )
-        processor = CardProcessor(work, store, clock, settings.slow_seconds)
+        processor = CardProcessor(work, store, clock, settings.slow_card_delay_seconds)
         yield Entrances(
             app=create_app("psp", "A card processor that misbehaves on demand.", router(processor), [database.ping]),
             admin_app=create_admin_app("psp", [database.ping]),

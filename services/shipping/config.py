@@ -11,6 +11,6 @@ class ShippingSettings(ParticipantSettings):
 
     model_config = SettingsConfigDict(env_prefix="DOCKYARD_SHIPPING_")
 
-    days_ahead: int = Field(
+    booking_window_days: int = Field(
         default=7, ge=1, le=60, description="Number of days, starting tomorrow, for which a shipment can be booked."
     )

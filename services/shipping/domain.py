@@ -97,9 +97,9 @@ def shipment_id_of(transaction_id: str) -> str:
     return f"shp_{hashlib.sha256(transaction_id.encode()).hexdigest()[:32]}"
 
 
-def days_from(today: date, days_ahead: int) -> list[date]:
+def days_from(today: date, booking_window_days: int) -> list[date]:
     """The days a parcel may leave on: tomorrow first."""
-    return [today + timedelta(days=number) for number in range(1, days_ahead + 1)]
+    return [today + timedelta(days=number) for number in range(1, booking_window_days + 1)]
 
 
 def days_of(services: Iterable[Service], days: Iterable[date]) -> set[Day]:

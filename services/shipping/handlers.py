@@ -92,14 +92,14 @@ def prepared_before(command: Command[Effect]) -> Done:
     return Done(shipment_id_of(transaction_of(command)))
 
 
-async def work(unit: UnitOfWork, commands: Sequence[Command[Effect]], days_ahead: int) -> list[Answered]:
+async def work(unit: UnitOfWork, commands: Sequence[Command[Effect]], booking_window_days: int) -> list[Answered]:
     """In this order everybody locks: shipments, then days."""
     created = await _create(unit, _asked(commands, CreateCarrier))
     dispatched = await _dispatch(unit, _asked(commands, Dispatch))
     ends = await _ends(unit, _asked(commands, End))
     asked = _asked(commands, Book)
     given_back = {end.gives_back.day for end in ends if end.gives_back}
-    there = await _lock_room(unit, list(asked.values()), given_back, days_ahead)
+    there = await _lock_room(unit, list(asked.values()), given_back, booking_window_days)
     answers = created | dispatched | await _end(unit, ends, there) | await _book(unit, asked, there)
     await unit.shipping.count({day: parcels for day, parcels in there.taken.items() if parcels})
     return [answers[number] for number in range(len(commands))]
@@ -201,13 +201,13 @@ async def _book(unit: UnitOfWork, asked: Mapping[int, tuple[Entry, Book]], there
 
 
 async def _lock_room(
-    unit: UnitOfWork, asked: Sequence[tuple[Entry, Book]], given_back: Collection[Day], days_ahead: int
+    unit: UnitOfWork, asked: Sequence[tuple[Entry, Book]], given_back: Collection[Day], booking_window_days: int
 ) -> _Room:
     if not asked:
         left, kept = await unit.shipping.lock_days(given_back)
         return _Room(left=dict(left), kept=kept)
     services = await unit.shipping.services({book.address.zone for _, book in asked})
-    days = days_from(min(book.at for _, book in asked).date(), days_ahead)
+    days = days_from(min(book.at for _, book in asked).date(), booking_window_days)
     match asked:
         case [(Entry(manner=Manner.PREPARE), book)]:
             return _Room(services, days, *await _lock_until_room(unit, book, services, days))

@@ -28,8 +28,8 @@ class ShippingService:
 
     def __init__(self, resources: Resources[ShippingSettings]) -> None:
         units = resources.units(partial(ShippingUnitOfWork, ids=resources.ids))
-        days_ahead = resources.settings.days_ahead
-        self.handlers = Handlers(units, partial(work, days_ahead=days_ahead), Answer[Done], Done())
+        booking_window_days = resources.settings.booking_window_days
+        self.handlers = Handlers(units, partial(work, booking_window_days=booking_window_days), Answer[Done], Done())
         self.role = resources.role(self.handlers, ending, prepared_before)
         self.queries = ShippingQueries(resources.database, resources.prepared)
         self.application = Application(self.role, self.queries, RequestKeys(units), resources.clock, resources.lease_ms)

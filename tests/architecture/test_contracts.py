@@ -36,7 +36,7 @@ LIBRARIES_UPWARDS = (
 )
 # Said here in the architecture's words, not taken from the contracts: a contract that was weakened does not agree.
 NEVER: Mapping[str, Sequence[tuple[str, str]]] = {
-    "houses": [
+    "top-level-layers": [
         ("dockyard_contracts.planted", "libs.kernel.planted"),
         ("libs.runtime.planted", "services.order.adapters.planted"),
         ("libs.runtime.planted", "dockyard.planted"),
@@ -48,7 +48,7 @@ NEVER: Mapping[str, Sequence[tuple[str, str]]] = {
         ("libs.messaging.planted", "libs.eventsourcing.planted"),
         ("libs.eventsourcing.planted", "libs.participant.planted"),
     ],
-    "services-meet-in-contracts": [
+    "independent-services": [
         (f"services.{one}.adapters.planted", f"services.{other}.adapters.planted")
         for one, other in permutations(SERVICES, 2)
     ],
@@ -72,7 +72,7 @@ NEVER: Mapping[str, Sequence[tuple[str, str]]] = {
         ("libs.saga.definition", "opentelemetry"),
         ("libs.participant.barrier", "sqlalchemy"),
     ],
-    "sockets-at-the-edge": [
+    "handlers-without-io": [
         ("services.order.handlers", "sqlalchemy"),
         ("services.order.handlers", "grpc"),
         ("services.order.handlers", "fastapi"),
@@ -155,7 +155,9 @@ def test_a_library_without_a_layer_is_noticed(tree: Tree) -> None:
     assert tree.lint().broken == {"library-layers"}
 
 
-@pytest.mark.parametrize(("contract_id", "allowed"), [("one-edge", "libs.edge"), ("one-broker", "libs.messaging")])
+@pytest.mark.parametrize(
+    ("contract_id", "allowed"), [("network-only-in-edge", "libs.edge"), ("redis-only-in-messaging", "libs.messaging")]
+)
 def test_what_one_library_may_is_forbidden_to_all_others(tree: Tree, contract_id: str, allowed: str) -> None:
     """The kernel is purer than that: `pure-cores` says so. The topology is a list."""
     assert {*CONTRACTS[contract_id]["source_modules"], allowed, "libs.kernel", "libs.topology"} == set(

@@ -133,7 +133,7 @@ async def test_a_database_whose_clock_was_set_back_waits_for_nobody_who_is_lost(
     _, alive = await leases.join("lost"), await leases.join("alive")
     # All that it wrote before lies in its future now.
     async with database.transaction() as connection:
-        await connection.execute(text("UPDATE members SET expires_at = expires_at + interval '1 hour'"))
+        await connection.execute(text("UPDATE replica_leases SET expires_at = expires_at + interval '1 hour'"))
     for _ in range(2):
         assert list(await leases.renew(alive)) == [Member(alive, "alive")]
     await database.close()

@@ -14,7 +14,7 @@ from tests.e2e.shop import Shop
 # A busy machine can exceed the defaults: a second or less for reads, 30 s for a choreography across a restart.
 LONG_TIMEOUTS = {
     "order": {
-        "DOCKYARD_ORDER_TRAIL_TIMEOUT_SECONDS": "30",
+        "DOCKYARD_ORDER_AUDIT_TRAIL_TIMEOUT_SECONDS": "30",
         "DOCKYARD_ORDER_READ_YOUR_WRITES_TIMEOUT_SECONDS": "30",
         "DOCKYARD_ORDER_CHOREOGRAPHY_DEADLINE_SECONDS": "120",
     },

@@ -21,7 +21,7 @@ NAIVE_ORDERS = 200
 DEMO_SECONDS = 300
 # On a busy machine an order of many lines may wait for others for longer than participants are patient with it.
 PATIENT = {
-    service: {f"DOCKYARD_{service.upper()}_PREPARED_PATIENCE_SECONDS": "300"}
+    service: {f"DOCKYARD_{service.upper()}_PREPARED_TX_RESOLVE_AFTER_SECONDS": "300"}
     for service in ("inventory", "payment", "shipping")
 }
 

@@ -32,7 +32,11 @@ FORGOTTEN = {
 @pytest.fixture(scope="module")
 def forgetful(start_platform: StartPlatform) -> Iterator[Shop]:
     days = str(KEPT_SECONDS / DAY_SECONDS)
-    soon = {"KEYS_KEPT_DAYS": days, "TRAILS_KEPT_DAYS": days, "PURGE_EVERY_SECONDS": "0.5"}
+    soon = {
+        "IDEMPOTENCY_KEY_RETENTION_DAYS": days,
+        "TRANSACTION_HISTORY_RETENTION_DAYS": days,
+        "PURGE_INTERVAL_SECONDS": "0.5",
+    }
     environ = {
         one.name: {f"{one.prefix}{name}": value for name, value in soon.items()}
         for one in SERVICES

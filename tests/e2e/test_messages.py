@@ -10,7 +10,7 @@ from dockyard.local.platform import Platform
 from tests.e2e.test_demo import dockyard
 
 PARK = """
-    INSERT INTO waiting_messages
+    INSERT INTO deferred_messages
            (consumer_group, stream, number, event_id, type, source, subject, time, traceparent, data, error, parked)
     VALUES ('nobody', 'orders:order:0', 1, 'evt_1', 'OrderConfirmed', '', 'ord_1', '', '', '', $1, true)
 """

@@ -44,10 +44,10 @@ STREETS = {
 TOLD_STREETS = STREETS | {
     "order.outbox": "told to inventory",
     "inventory.outbox": "told to payment",
-    "payment.owed_events": "kept until the card is charged",
+    "payment.deferred_events": "kept until the card is charged",
     "payment.outbox": "told to shipping",
     "redis": "carries what they tell each other",
-    **{f"{service}.waiting_messages": "told, and not applied yet" for service in NAMES if service != "psp"},
+    **{f"{service}.deferred_messages": "told, and not applied yet" for service in NAMES if service != "psp"},
 }
 
 # No index: writers would wait for each other.

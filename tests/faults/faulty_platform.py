@@ -21,7 +21,9 @@ CUSTOMERS = len(HONEST)
 THINKS_SECONDS = 0.4
 SECONDS = float(os.environ.get("DOCKYARD_FAULT_SECONDS", "3"))
 # What a dead process left behind is looked for more often than in production; nothing that is promised depends on it.
-QUICK: Mapping[str, Mapping[str, str]] = {"payment": {"resume_after_seconds": "1", "resume_every_seconds": "0.5"}}
+QUICK: Mapping[str, Mapping[str, str]] = {
+    "payment": {"recovery_min_age_seconds": "1", "recovery_interval_seconds": "0.5"}
+}
 
 
 @dataclass(slots=True)

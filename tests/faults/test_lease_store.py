@@ -45,7 +45,7 @@ def etcd(server_directory: Path) -> Iterator[Etcd]:
 
 @pytest.fixture
 def platform(start_platform: StartPlatform, etcd: Etcd) -> Iterator[Platform]:
-    leases = {"order": {"DOCKYARD_ORDER_LEASES_URL": etcd.url}}
+    leases = {"order": {"DOCKYARD_ORDER_LEASE_STORE_URL": etcd.url}}
     with start_platform(Options(replicas={"order": 2}, environ=leases)) as platform:
         yield platform
 

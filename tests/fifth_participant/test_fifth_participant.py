@@ -28,7 +28,9 @@ def run(planted: Path, *command: str) -> None:
 
 def test_it_keeps_the_contract_of_every_style(planted: Path) -> None:
     tests = ["tests/integration/coordination/test_loyalty.py", "tests/integration/coordination/test_contract.py"]
-    chosen = [] if os.environ.get("DOCKYARD_WHOLE_CONTRACT") else ["-k", "loyalty or confirms or refused_by_shipping"]
+    chosen = (
+        [] if os.environ.get("DOCKYARD_FULL_CONTRACT_SUITE") else ["-k", "loyalty or confirms or refused_by_shipping"]
+    )
     run(planted, sys.executable, "-m", "pytest", "-p", "no:cacheprovider", *tests, *chosen)
 
 

@@ -9,7 +9,7 @@ spec:
     spec:
       automountServiceAccountToken: false
       enableServiceLinks: false
-      # Longer than a process takes at most: LEAVE_SECONDS, then DRAIN_SECONDS, and a moment to end.
+      # Longer than a process takes at most: SHUTDOWN_DELAY_SECONDS, then DRAIN_SECONDS, and a moment to end.
       terminationGracePeriodSeconds: 40
       # The image's user has a number; any other will do.
       securityContext: {runAsNonRoot: true, seccompProfile: {type: RuntimeDefault}}

@@ -67,7 +67,7 @@ class InventoryAvailability:
         self._clock = clock
         self._away_until = 0.0
         self._all_known_at = -math.inf
-        self._asking: Batcher[str, inventory_pb2.Product | None] = Batcher("ask what is available", self._ask_all)
+        self._asking: Batcher[str, inventory_pb2.Product | None] = Batcher("fetch availability", self._ask_all)
 
     async def of(self, sku: str) -> ProductView:
         """Raises NotFound, and Unavailable for what the copy does not know while inventory is away."""

@@ -76,9 +76,9 @@ class CatalogueLookup:
         self._inventory = inventory
         self._stub = inventory.stub(inventory_pb2_grpc.InventoryServiceStub)
         self._known: set[str] = set()
-        self._looking: Batcher[Collection[str], Collection[str]] = Batcher("look for products", self._look)
+        self._looking: Batcher[Collection[str], Collection[str]] = Batcher("load products", self._look)
         self._asking: Batcher[Collection[str], Collection[str]] = Batcher(
-            "ask for products", self._ask, batch_rows_max=ORDERS_PER_CALL_MAX
+            "fetch products", self._ask, batch_rows_max=ORDERS_PER_CALL_MAX
         )
 
     async def complete(self, skus: Collection[str]) -> None:

@@ -15,7 +15,7 @@ _BACK_SECONDS = bindparam("back_seconds", type_=Double)
 # New ones, in the transaction that places their orders; one that exists stays as it is.
 BEGIN = text(
     """
-    INSERT INTO choreographies (order_id, traceparent, status, started_at, moved_at, deadline_at)
+    INSERT INTO choreographies (order_id, traceparent, status, started_at, last_progress_at, deadline_at)
     SELECT order_id, traceparent, 'running', started_at, statement_timestamp(),
            statement_timestamp() + make_interval(secs => :seconds)
       FROM unnest(:order_ids, :traceparents, :started_at) AS new (order_id, traceparent, started_at)
@@ -33,7 +33,7 @@ MOVE = text(
     """
     UPDATE choreographies
        SET status = CASE status WHEN 'parked' THEN 'withdrawn' ELSE status END, parked_reason = '',
-           last_event = new.event, moved_at = statement_timestamp(),
+           last_event = new.event, last_progress_at = statement_timestamp(),
            deadline_at = statement_timestamp()
                          + make_interval(secs => CASE status WHEN 'running' THEN :seconds ELSE :back_seconds END)
       FROM unnest(:order_ids, :events) AS new (order_id, event)
@@ -57,7 +57,7 @@ TURN = text(
     """
     UPDATE choreographies
        SET status = new.status, parked_reason = '', last_event = coalesce(nullif(new.event, ''), last_event),
-           moved_at = statement_timestamp(),
+           last_progress_at = statement_timestamp(),
            deadline_at = statement_timestamp()
                          + make_interval(secs => CASE new.status WHEN 'running' THEN :seconds ELSE :back_seconds END)
       FROM unnest(:order_ids, :statuses, :events) AS new (order_id, status, event)
@@ -83,7 +83,7 @@ IS_OVERDUE = text(
 )
 PARK = text(
     """
-    UPDATE choreographies SET status = 'parked', parked_reason = new.reason, moved_at = statement_timestamp()
+    UPDATE choreographies SET status = 'parked', parked_reason = new.reason, last_progress_at = statement_timestamp()
       FROM unnest(:order_ids, :reasons) AS new (order_id, reason)
      WHERE choreographies.order_id = new.order_id
     """

@@ -32,7 +32,7 @@ FORGET_CHOREOGRAPHIES = text(
     WITH old AS (
         SELECT order_id FROM choreographies
          WHERE order_id > :after AND order_id < :before AND status = 'ended'
-           AND moved_at < now() - make_interval(secs => :seconds)
+           AND last_progress_at < now() - make_interval(secs => :seconds)
          ORDER BY order_id LIMIT :limit
            FOR UPDATE SKIP LOCKED
     ), heard AS (
@@ -47,7 +47,7 @@ FORGET_CHOREOGRAPHIES = text(
 # A key's answer is the order it stands for; a request that was refused has none.
 IS_DECIDED = """
     (answer IS NULL OR EXISTS (SELECT FROM order_view
-                                WHERE order_id = convert_from(answer, 'UTF8') AND status <> 'pending'))
+                                WHERE order_id = convert_from(result, 'UTF8') AND status <> 'pending'))
 """
 
 
@@ -64,10 +64,10 @@ class OrderEndings:
 
 def purges(database: Database, settings: KeepingSettings, clock: Clock) -> Sequence[Purge]:
     """All that this service deletes by itself."""
-    days = settings.trails_kept_days
+    days = settings.transaction_history_retention_days
     kinds = {
-        "idempotency keys": old_keys(database, settings.keys_kept_days, IS_DECIDED),
+        "idempotency keys": old_keys(database, settings.idempotency_key_retention_days, IS_DECIDED),
         "sagas": by_id(database, FORGET_SAGAS, ORDERS, days, clock),
         "choreographies": by_id(database, FORGET_CHOREOGRAPHIES, ORDERS, days, clock),
     }
-    return [Purge(kind, steps, clock, settings.purge_every_seconds) for kind, steps in kinds.items()]
+    return [Purge(kind, steps, clock, settings.purge_interval_seconds) for kind, steps in kinds.items()]

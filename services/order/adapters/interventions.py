@@ -47,28 +47,28 @@ from services.order.ports import Appended, ChoreographyTurn
 CLAIM = text(
     """
     INSERT INTO operator_actions
-           (action_id, idempotency_key, fingerprint, transaction_id, verb, step, who, why, proof, outcome, refused, at,
+           (action_id, idempotency_key, fingerprint, transaction_id, verb, step, who, why, proof, outcome, rejected, at,
             forced, records)
     VALUES (:action_id, :key, :fingerprint, :transaction_id, :verb, :step, :by, :why, :proof, '', false, :at,
             :forced, :records)
-    ON CONFLICT (idempotency_key) WHERE NOT refused DO NOTHING
+    ON CONFLICT (idempotency_key) WHERE NOT rejected DO NOTHING
     """
 )
 # What was refused, and to whom; the same request refused again for the same reason adds nothing.
 KEEP_REFUSAL = text(
     """
     INSERT INTO operator_actions
-           (action_id, idempotency_key, fingerprint, transaction_id, verb, step, who, why, proof, outcome, refused, at,
+           (action_id, idempotency_key, fingerprint, transaction_id, verb, step, who, why, proof, outcome, rejected, at,
             forced, records)
     VALUES (:action_id, :key, :fingerprint, :transaction_id, :verb, :step, :by, :why, :proof, :outcome, true, :at,
             :forced, :records)
-    ON CONFLICT (idempotency_key, fingerprint, outcome) WHERE refused DO NOTHING
+    ON CONFLICT (idempotency_key, fingerprint, outcome) WHERE rejected DO NOTHING
     """
 )
 KEPT = text(
     """
     SELECT fingerprint, action_id, transaction_id, verb, step, who, why, proof, outcome, at, forced, records
-      FROM operator_actions WHERE idempotency_key = :key AND NOT refused
+      FROM operator_actions WHERE idempotency_key = :key AND NOT rejected
     """
 )
 SET_OUTCOME = text("UPDATE operator_actions SET step = :step, outcome = :outcome WHERE action_id = :action_id")

@@ -47,5 +47,5 @@ UNREAD_SECONDS_MAX = 300.0
 BEHIND_MAX: Mapping[str, float] = {
     "checkouts": 8.0,
     "outbox": UNREAD_SECONDS_MAX,
-    **{f"reader {group}": UNREAD_SECONDS_MAX for groups in streams_written("order").values() for group in groups},
+    **{f"consumer {group}": UNREAD_SECONDS_MAX for groups in streams_written("order").values() for group in groups},
 }

@@ -52,7 +52,7 @@ PAGE = text(
            FROM sagas WHERE status = 'parked' AND :state IN ('', 'parked') AND saga_id > :after
           ORDER BY saga_id LIMIT :limit)
         UNION ALL
-        (SELECT order_id, 'choreographed', status, parked_reason, started_at, moved_at, last_event
+        (SELECT order_id, 'choreographed', status, parked_reason, started_at, last_progress_at, last_event
            FROM choreographies
           WHERE status <> 'ended' AND order_id > :after
             AND :state IN ('', CASE status WHEN 'withdrawn' THEN 'undoing' ELSE status END)
@@ -70,7 +70,7 @@ PAGE = text(
 )
 CHOREOGRAPHY = text(
     """
-    SELECT order_id AS id, status, parked_reason AS reason, started_at, moved_at AS since, last_event AS heard
+    SELECT order_id AS id, status, parked_reason AS reason, started_at, last_progress_at AS since, last_event AS heard
       FROM choreographies WHERE order_id = :order_id
     """
 )
@@ -182,11 +182,11 @@ class OperationsReader:
             order.order_id, order.coordination, status, reason, "", order.placed_at, order.updated_at, False
         )
 
-    def _naive(self, order_id: str, started_at: datetime, moved_at: datetime) -> OrderSubject:
-        if self._is_long_ago(moved_at):
+    def _naive(self, order_id: str, started_at: datetime, last_progress_at: datetime) -> OrderSubject:
+        if self._is_long_ago(last_progress_at):
             reason = "its calls ended without a decision: nobody goes on with it"
-            return OrderSubject(order_id, NAIVE, PARKED, reason, "an operator", started_at, moved_at, True)
-        return OrderSubject(order_id, NAIVE, RUNNING, "", "its calls", started_at, moved_at, False)
+            return OrderSubject(order_id, NAIVE, PARKED, reason, "an operator", started_at, last_progress_at, True)
+        return OrderSubject(order_id, NAIVE, RUNNING, "", "its calls", started_at, last_progress_at, False)
 
     def _heard(self, row: Row) -> OrderSubject:
         status = UNDOING if row.status == "withdrawn" else row.status
@@ -199,8 +199,8 @@ class OperationsReader:
             row.id, CHOREOGRAPHED, status, row.reason, waits_for, row.started_at, row.since, is_abandoned
         )
 
-    def _is_long_ago(self, moved_at: datetime) -> bool:
-        return moved_at < self._clock.now() - self._unmoved
+    def _is_long_ago(self, last_progress_at: datetime) -> bool:
+        return last_progress_at < self._clock.now() - self._unmoved
 
     def _seen(self, subject: Subject) -> Transaction:
         if isinstance(subject, OrderSubject):
@@ -213,8 +213,8 @@ class OperationsReader:
                 reason=subject.reason,
                 waits_for=subject.waits_for,
                 started_at=subject.started_at,
-                since=subject.moved_at,
-                age_seconds=self._age(subject.moved_at),
+                since=subject.last_progress_at,
+                age_seconds=self._age(subject.last_progress_at),
             )
         instance, state = subject.remembered.instance, subject.state
         lines = subject.remembered.lines

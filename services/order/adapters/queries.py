@@ -26,8 +26,8 @@ log = get_logger(__name__)
 
 # Whether the view goes on without the order, and what it shows of it.
 _ORDERS = """
-    SELECT EXISTS (SELECT FROM streams_aside AS aside
-                    WHERE aside.view = :view AND aside.stream_id = view.order_id) AS is_aside,
+    SELECT EXISTS (SELECT FROM quarantined_streams AS aside
+                    WHERE aside.projection = :view AND aside.stream_id = view.order_id) AS is_aside,
            view.order_id, view.customer_id, view.status, view.reason, view.coordination, view.lines, view.total_minor,
            view.currency, view.ship_to, view.placed_at, view.updated_at, view.version,
            coalesce(sagas.parked_reason, choreographies.parked_reason, '') AS parked_reason

@@ -21,7 +21,9 @@ SAGAS_OF_ORDER = text(
      ORDER BY started_at
     """
 )
-CHOREOGRAPHY = text("SELECT status, last_event, moved_at, parked_reason FROM choreographies WHERE order_id = :order_id")
+CHOREOGRAPHY = text(
+    "SELECT status, last_event, last_progress_at, parked_reason FROM choreographies WHERE order_id = :order_id"
+)
 # What was heard, in that order; a checkout has some ten messages.
 MESSAGES_OF_ORDER = text(
     "SELECT at, event, detail FROM choreography_log WHERE order_id = :order_id ORDER BY number LIMIT :limit"
@@ -65,6 +67,6 @@ class OrderTimelines:
             if row is None:
                 return None
             messages = await connection.execute(MESSAGES_OF_ORDER, {"order_id": order_id, "limit": MESSAGES_MAX})
-            stage, last_event, moved_at, parked_reason = row
+            stage, last_event, last_progress_at, parked_reason = row
             heard = [Message(at, event, detail) for at, event, detail in messages]
-            return Choreography(Stage(stage), last_event, moved_at, parked_reason, heard)
+            return Choreography(Stage(stage), last_event, last_progress_at, parked_reason, heard)

@@ -20,7 +20,7 @@ from services.payment.choreography import PART
 # One debt for each effect: who asks again before it has ended gets the one answer.
 OWE = text(
     """
-    INSERT INTO owed_events (transaction_id, step, operation, cause, data, traceparent)
+    INSERT INTO deferred_events (transaction_id, step, operation, cause, data, traceparent)
     SELECT * FROM unnest(:transaction_ids, :steps, :operations, :causes, :data, :traceparents)
                AS new (transaction_id, step, operation)
     ORDER BY transaction_id COLLATE "C", step COLLATE "C", operation COLLATE "C"
@@ -29,9 +29,9 @@ OWE = text(
 ).bindparams(*texts("transaction_ids", "steps", "operations", "causes", "traceparents"), *binaries("data"))
 PAY = text(
     """
-    DELETE FROM owed_events
+    DELETE FROM deferred_events
      USING unnest(:transaction_ids, :steps, :operations) AS ended (transaction_id, step, operation)
-     WHERE (owed_events.transaction_id, owed_events.step, owed_events.operation)
+     WHERE (deferred_events.transaction_id, deferred_events.step, deferred_events.operation)
          = (ended.transaction_id, ended.step, ended.operation)
     RETURNING ended.transaction_id, ended.step, ended.operation, cause, data, traceparent
     """

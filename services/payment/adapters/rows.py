@@ -7,7 +7,7 @@ from services.payment.domain import Payment, Status
 
 COLUMNS = """
     payment_id, transaction_id, step, account_id, amount_minor, currency, card_token, status, created_at,
-    decline_code, processor_reference, refund_wanted, announced
+    decline_code, processor_reference, refund_requested, publish_result
 """
 
 
@@ -23,8 +23,8 @@ def payment_of(  # noqa: PLR0913, PLR0917  (one for each column)
     created_at: datetime,
     decline_code: str,
     processor_reference: str,
-    refund_wanted: bool,
-    announced: bool,
+    refund_requested: bool,
+    publish_result: bool,
 ) -> Payment:
     return Payment(
         payment_id,
@@ -37,6 +37,6 @@ def payment_of(  # noqa: PLR0913, PLR0917  (one for each column)
         created_at,
         decline_code,
         processor_reference,
-        refund_wanted,
-        announced,
+        refund_requested,
+        publish_result,
     )

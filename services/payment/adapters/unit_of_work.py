@@ -39,19 +39,19 @@ OPEN_ACCOUNTS = text(
 ADD = text(
     """
     INSERT INTO payments (payment_id, transaction_id, step, account_id, amount_minor, currency, card_token, status,
-                          created_at, announced, lease_until)
+                          created_at, publish_result, lease_until)
     SELECT payment_id, transaction_id, step, account_id, amount_minor, currency, card_token, status, created_at,
-           announced, now() + lease_ms * interval '1 millisecond'
+           publish_result, now() + lease_ms * interval '1 millisecond'
       FROM unnest(:payment_ids, :transaction_ids, :steps, :account_ids, :amounts, :currencies, :card_tokens, :statuses,
-                  :created_at, :announced, :leases_ms)
+                  :created_at, :publish_result, :leases_ms)
            AS new (payment_id, transaction_id, step, account_id, amount_minor, currency, card_token, status, created_at,
-                   announced, lease_ms)
+                   publish_result, lease_ms)
     """
 ).bindparams(
     *texts("payment_ids", "transaction_ids", "steps", "account_ids", "currencies", "card_tokens", "statuses"),
     *bigints("amounts"),
     *integers("leases_ms"),
-    *booleans("announced"),
+    *booleans("publish_result"),
     *instants("created_at"),
 )
 
@@ -61,14 +61,16 @@ SAVE = text(
     """
     UPDATE payments
        SET status = new.status, decline_code = new.decline_code, processor_reference = new.processor_reference,
-           refund_wanted = new.refund_wanted, announced = new.announced,
+           refund_requested = new.refund_requested, publish_result = new.publish_result,
            lease_until = CASE WHEN new.status IN ('authorising', 'authorised') THEN payments.lease_until END,
            card_token = CASE WHEN new.status IN ('charging', 'authorising') THEN payments.card_token ELSE '' END
-      FROM unnest(:payment_ids, :statuses, :decline_codes, :references, :refunds_wanted, :announced)
-           AS new (payment_id, status, decline_code, processor_reference, refund_wanted, announced)
+      FROM unnest(:payment_ids, :statuses, :decline_codes, :references, :refunds_requested, :publish_result)
+           AS new (payment_id, status, decline_code, processor_reference, refund_requested, publish_result)
      WHERE payments.payment_id = new.payment_id
     """
-).bindparams(*texts("payment_ids", "statuses", "decline_codes", "references"), *booleans("refunds_wanted", "announced"))
+).bindparams(
+    *texts("payment_ids", "statuses", "decline_codes", "references"), *booleans("refunds_requested", "publish_result")
+)
 
 # Both postings of an entry come from one row, so an entry cannot be out of balance.
 POST = text(
@@ -122,7 +124,7 @@ class PostgresPayments:
                 "card_tokens": [payment.card for payment in payments],
                 "statuses": [payment.status.value for payment in payments],
                 "created_at": [payment.created_at for payment in payments],
-                "announced": [payment.announced for payment in payments],
+                "publish_result": [payment.publish_result for payment in payments],
                 "leases_ms": [one.lease_ms for one in new],
             },
         )
@@ -136,8 +138,8 @@ class PostgresPayments:
                     "statuses": [payment.status.value for payment in payments],
                     "decline_codes": [payment.decline_code for payment in payments],
                     "references": [payment.processor_reference for payment in payments],
-                    "refunds_wanted": [payment.refund_wanted for payment in payments],
-                    "announced": [payment.announced for payment in payments],
+                    "refunds_requested": [payment.refund_requested for payment in payments],
+                    "publish_result": [payment.publish_result for payment in payments],
                 },
             )
 

@@ -32,12 +32,12 @@ def effects(clock: Clock) -> Effects[Begin]:
         checkout = reaction.event.checkout
         amount = Money(checkout.total.minor_units, checkout.total.currency)
         payment = new_payment(
-            reaction.order_id, checkout.customer_id, amount, checkout.card, clock.now(), announced=True
+            reaction.order_id, checkout.customer_id, amount, checkout.card, clock.now(), publish_result=True
         )
         return charging(payment)
 
     def refund(reaction: Reaction) -> Begin:
-        return taking_back(reaction.order_id, announced=True)
+        return taking_back(reaction.order_id, publish_result=True)
 
     return {"charge": charge, "refund": refund}
 

@@ -34,7 +34,7 @@ OPEN_DAYS = text(
         SELECT carrier_id, zone, parcels_per_day FROM carrier_zones
          WHERE (carrier_id, zone) IN (SELECT * FROM unnest(:carrier_ids, :zones))
          ORDER BY carrier_id, zone FOR SHARE OF carrier_zones)
-    INSERT INTO capacity_days (carrier_id, zone, ship_date, booked, promised)
+    INSERT INTO capacity_days (carrier_id, zone, ship_date, booked, capacity)
     SELECT carrier_id, zone, ship_date, 0, parcels_per_day
       FROM unnest(:carrier_ids, :zones, :days) AS day (carrier_id, zone, ship_date)
            JOIN promise USING (carrier_id, zone)
@@ -47,7 +47,7 @@ OPEN_DAYS = text(
 # locks as many days as it needs, one after another, waits for nobody who waits for it.
 LOCK_DAYS = Locking(
     """
-    SELECT carrier_id, zone, ship_date, promised - booked
+    SELECT carrier_id, zone, ship_date, capacity - booked
       FROM capacity_days
            JOIN unnest(:carrier_ids, :zones, :days) AS day (carrier_id, zone, ship_date)
            USING (carrier_id, zone, ship_date)
@@ -135,7 +135,7 @@ PROMISE_DAYS = text(
     WITH open AS (
         SELECT carrier_id, zone, ship_date FROM capacity_days
          WHERE carrier_id = :carrier_id AND zone = ANY(:zones) ORDER BY zone, ship_date, carrier_id FOR UPDATE)
-    UPDATE capacity_days AS day SET promised = greatest(day.booked, new.parcels)
+    UPDATE capacity_days AS day SET capacity = greatest(day.booked, new.parcels)
       FROM open JOIN unnest(:zones, :parcels) AS new (zone, parcels) USING (zone)
      WHERE (day.carrier_id, day.zone, day.ship_date) = (open.carrier_id, open.zone, open.ship_date)
     """

@@ -21,16 +21,16 @@ tests:
     interval: 1m
     input_series:
       - {series: 'dockyard_orders_placed_total{coordination="tcc"}', values: "0+60x360"}
-      - {series: 'dockyard_order_seconds_bucket{coordination="tcc", le="5.0"}', values: "0+60x300 18000x60"}
+      - {series: 'dockyard_order_duration_seconds_bucket{coordination="tcc", le="5.0"}', values: "0+60x300 18000x60"}
     alert_rule_test:
-      - {alertname: OrdersLate, eval_time: 5h, exp_alerts: []}
-      - {alertname: OrdersLateForHours, eval_time: 5h, exp_alerts: []}
-      - alertname: OrdersLate
+      - {alertname: OrderLatencyFastBurn, eval_time: 5h, exp_alerts: []}
+      - {alertname: OrderLatencySlowBurn, eval_time: 5h, exp_alerts: []}
+      - alertname: OrderLatencyFastBurn
         eval_time: 5h30m
         exp_alerts:
           - exp_labels: {severity: page}
             exp_annotations: {summary: "50% of the last hour's orders did not end in time"}
-      - alertname: OrdersLateForHours
+      - alertname: OrderLatencySlowBurn
         eval_time: 6h
         exp_alerts:
           - exp_labels: {severity: ticket}
@@ -40,10 +40,10 @@ tests:
     interval: 1m
     input_series:
       - {series: 'dockyard_orders_placed_total{coordination="tcc"}', values: "0+200x360"}
-      - {series: 'dockyard_order_seconds_bucket{coordination="tcc", le="5.0"}', values: "0+199x360"}
+      - {series: 'dockyard_order_duration_seconds_bucket{coordination="tcc", le="5.0"}', values: "0+199x360"}
     alert_rule_test:
-      - {alertname: OrdersLate, eval_time: 6h, exp_alerts: []}
-      - {alertname: OrdersLateForHours, eval_time: 6h, exp_alerts: []}
+      - {alertname: OrderLatencyFastBurn, eval_time: 6h, exp_alerts: []}
+      - {alertname: OrderLatencySlowBurn, eval_time: 6h, exp_alerts: []}
 
   - name: requests that fail, and requests that are refused
     interval: 1m
@@ -53,7 +53,7 @@ tests:
       - {series: 'dockyard_http_requests_total{service="psp", route="/v1/charges", status="422"}', values: "0+90x20"}
       - {series: 'dockyard_http_requests_total{service="psp", route="/readyz", status="503"}', values: "0+90x20"}
     alert_rule_test:
-      - alertname: RequestsFail
+      - alertname: ErrorRateHigh
         eval_time: 15m
         exp_alerts:
           - exp_labels: {severity: page, service: order}
@@ -62,36 +62,36 @@ tests:
   - name: what is behind, what fails and what is parked
     interval: 1m
     input_series:
-      - {series: 'dockyard_behind_seconds{service="order", what="outbox"}', values: "0 4 70 130 190 0"}
-      - {series: 'dockyard_behind_seconds{service="order", what="view order_view"}', values: "0 4 8 0 4 8"}
-      - {series: 'dockyard_behind_seconds{service="order", what="loop Relay"}', values: "0 0 40 100 160 0"}
-      - {series: 'dockyard_parked{service="order", what="sagas"}', values: "0 0 2 2 2 0"}
-      - {series: 'dockyard_parked{service="payment", what="messages"}', values: "0 0 0 0 0 0"}
+      - {series: 'dockyard_lag_seconds{service="order", component="outbox"}', values: "0 4 70 130 190 0"}
+      - {series: 'dockyard_lag_seconds{service="order", component="projection order_view"}', values: "0 4 8 0 4 8"}
+      - {series: 'dockyard_lag_seconds{service="order", component="task Relay"}', values: "0 0 40 100 160 0"}
+      - {series: 'dockyard_parked_items{service="order", component="sagas"}', values: "0 0 2 2 2 0"}
+      - {series: 'dockyard_parked_items{service="payment", component="messages"}', values: "0 0 0 0 0 0"}
     alert_rule_test:
-      - alertname: Behind
+      - alertname: ProcessingLagHigh
         eval_time: 4m
         exp_alerts:
-          - exp_labels: {severity: ticket, service: order, what: outbox}
+          - exp_labels: {severity: ticket, service: order, component: outbox}
             exp_annotations: {summary: "order: outbox is 3m 10s behind"}
-      - alertname: LoopFails
+      - alertname: BackgroundTaskFailing
         eval_time: 4m
         exp_alerts:
-          - exp_labels: {severity: ticket, service: order, what: loop Relay}
-            exp_annotations: {summary: "order: loop Relay has failed again and again for 2m 40s"}
-      - alertname: Parked
+          - exp_labels: {severity: ticket, service: order, component: task Relay}
+            exp_annotations: {summary: "order: task Relay has failed again and again for 2m 40s"}
+      - alertname: ParkedItemsPresent
         eval_time: 4m
         exp_alerts:
-          - exp_labels: {severity: ticket, service: order, what: sagas}
+          - exp_labels: {severity: ticket, service: order, component: sagas}
             exp_annotations: {summary: "order: 2 sagas wait for an operator"}
-      - {alertname: Behind, eval_time: 5m, exp_alerts: []}
-      - {alertname: LoopFails, eval_time: 5m, exp_alerts: []}
-      - {alertname: Parked, eval_time: 5m, exp_alerts: []}
+      - {alertname: ProcessingLagHigh, eval_time: 5m, exp_alerts: []}
+      - {alertname: BackgroundTaskFailing, eval_time: 5m, exp_alerts: []}
+      - {alertname: ParkedItemsPresent, eval_time: 5m, exp_alerts: []}
 
   - name: a peer that is away, connections that are used up, and clocks
     interval: 1m
     input_series:
-      - {series: 'dockyard_breaker_open{service="order", peer="payment"}', values: "0x4 1x15"}
-      - {series: 'dockyard_breaker_open{service="order", peer="shipping"}', values: "0x4 1 0x14"}
+      - {series: 'dockyard_circuit_breaker_open{service="order", peer="payment"}', values: "0x4 1x15"}
+      - {series: 'dockyard_circuit_breaker_open{service="order", peer="shipping"}', values: "0x4 1 0x14"}
       - {series: 'dockyard_database_connections{service="order", pool="ordinary"}', values: "8x20"}
       - {series: 'dockyard_database_connections_max{service="order", pool="ordinary"}', values: "8x20"}
       - {series: 'dockyard_database_connections{service="payment", pool="ordinary"}', values: "4x20"}
@@ -99,17 +99,17 @@ tests:
       - {series: 'dockyard_clock_skew_seconds{service="order", peer="payment"}', values: "-60x20"}
       - {series: 'dockyard_clock_skew_seconds{service="order", peer="shipping"}', values: "0.2x20"}
     alert_rule_test:
-      - alertname: PeerAway
+      - alertname: CircuitBreakerOpen
         eval_time: 15m
         exp_alerts:
           - exp_labels: {severity: ticket, service: order, peer: payment}
             exp_annotations: {summary: order has given up calling payment for now}
-      - alertname: ConnectionsUsedUp
+      - alertname: DatabasePoolExhausted
         eval_time: 15m
         exp_alerts:
           - exp_labels: {severity: ticket, service: order, pool: ordinary}
             exp_annotations: {summary: order uses nearly all of its ordinary connections to its database}
-      - alertname: ClocksApart
+      - alertname: ClockSkewHigh
         eval_time: 15m
         exp_alerts:
           - exp_labels: {severity: ticket, service: order, peer: payment}

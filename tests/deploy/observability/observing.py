@@ -1,6 +1,6 @@
 """The platform is watched as deploy/observability says: by a real collector, Jaeger and Prometheus.
 
-`make observe-test` runs this, and `make test` does not: Jaeger has to be built once, which takes many minutes.
+`make test-observability` runs this, and `make test` does not: Jaeger has to be built once, which takes many minutes.
 """
 
 import json

@@ -1,4 +1,4 @@
-"""What watches the platform speaks of it as it is; `make observe-test` runs the real programs."""
+"""What watches the platform speaks of it as it is; `make test-observability` runs the real programs."""
 
 import re
 
@@ -22,7 +22,7 @@ def test_alerts_and_dashboards_ask_for_metrics_that_exist() -> None:
 def test_a_dashboard_shows_how_long_commands_take() -> None:
     """By the method over which they travel."""
     told = " ".join(path.read_text() for path in (FILES / "dashboards").glob("*.json"))
-    shown = re.findall(r'dockyard_grpc_call_seconds_bucket{method=~\\"([^"\\]+)', told)
+    shown = re.findall(r'dockyard_grpc_call_duration_seconds_bucket{method=~\\"([^"\\]+)', told)
     for contract in CONTRACTS.values():
         request = contract.stream_request.DESCRIPTOR  # type: ignore[attr-defined]
         (service,) = request.file.services_by_name.values()

@@ -17,7 +17,7 @@ SERVICES = Path(__file__).parents[3] / "services"
 # An order of two lamps, confirmed: placed, charged, taken, shipped; and its view.
 CLEAN: Mapping[str, tuple[str, ...]] = {
     "order": (
-        "INSERT INTO streams VALUES ('ord_1', 2)",
+        "INSERT INTO event_streams VALUES ('ord_1', 2)",
         """
         INSERT INTO events (stream_id, version, type, data, traceparent, recorded_at) VALUES
         ('ord_1', 1, 'OrderPlaced', '{"lines": [{"sku": "lamp", "quantity": 2, "unit_price": null}],
@@ -119,7 +119,7 @@ LIES: Mapping[str, tuple[str, str, str]] = {
     "a choreography that everybody forgot": (
         "order",
         """
-        INSERT INTO choreographies (order_id, traceparent, status, started_at, moved_at, deadline_at)
+        INSERT INTO choreographies (order_id, traceparent, status, started_at, last_progress_at, deadline_at)
         VALUES ('ord_1', '', 'running', now(), now(), now() - interval '1 minute')
         """,
         "G1 choreography-overdue ord_1",
@@ -150,7 +150,7 @@ LIES: Mapping[str, tuple[str, str, str]] = {
     ),
     "a day oversold": (
         "shipping",
-        "ALTER TABLE capacity_days DROP CONSTRAINT capacity_days_promised; UPDATE capacity_days SET promised = 0",
+        "ALTER TABLE capacity_days DROP CONSTRAINT capacity_days_not_overbooked; UPDATE capacity_days SET capacity = 0",
         "G5 capacity-oversold gull",
     ),
     "a day miscounted": ("shipping", "UPDATE capacity_days SET booked = 3", "G5 capacity-differs gull"),
@@ -183,7 +183,7 @@ LIES: Mapping[str, tuple[str, str, str]] = {
     "a checkout that goes on after its order": (
         "order",
         """
-        INSERT INTO choreographies (order_id, traceparent, status, started_at, moved_at, deadline_at)
+        INSERT INTO choreographies (order_id, traceparent, status, started_at, last_progress_at, deadline_at)
         VALUES ('ord_1', '', 'running', now(), now(), now() + interval '1 minute')
         """,
         "G1 choreography-left ord_1",
@@ -232,7 +232,7 @@ async def test_a_lie_told_in_sql_is_heard(
 
 async def test_parked_messages_of_every_service_and_forced_words_are_read(databases: dict[str, str]) -> None:
     parked = """
-        INSERT INTO waiting_messages (consumer_group, subject, event_id, stream, number, type, source, time,
+        INSERT INTO deferred_messages (consumer_group, subject, event_id, stream, number, type, source, time,
                                       traceparent, data, error, parked)
         VALUES ('some-group', 'ord_1', 'evt_1', 'orders:order:1', 1, 'OrderConfirmed', '', '', '', '',
                 'ValueError: first', true),
@@ -247,7 +247,7 @@ async def test_parked_messages_of_every_service_and_forced_words_are_read(databa
         databases["order"],
         """
         INSERT INTO operator_actions (action_id, idempotency_key, fingerprint, transaction_id, verb, step, who, why,
-                                      proof, outcome, refused, at, forced)
+                                      proof, outcome, rejected, at, forced)
         VALUES ('act_1', 'k1', '', 'ord_1', 'end', '', 'ada', 'she called', 'trust me', 'done', false, now(), true),
                ('act_2', 'k2', '', 'ord_1', 'end', '', 'ada', 'she called', 'a photo', 'done', false, now(), false)
         """,
@@ -323,7 +323,7 @@ MORE: Mapping[str, tuple[str, ...]] = {
         SELECT 'shp_1' || n, 'ord_1' || n, carrier_id, zone, ship_date, parcels, address, status, label, booked_at
           FROM shipments, generate_series(10, 29) AS n
         """,
-        "UPDATE capacity_days SET booked = 21, promised = 21",
+        "UPDATE capacity_days SET booked = 21, capacity = 21",
     ),
     "psp": (
         """

@@ -265,7 +265,10 @@ def a_hold_outlives_its_lease(trial: Trial, style: str) -> None:
     """A participant's patience ends while the order is undecided: the answer it gets is the order's end."""
     if style in {"tcc", "twophase"}:
         trial.restart(
-            "inventory", hold_lease_seconds="0.2", prepared_patience_seconds="0.2", inquiry_every_seconds="0.1"
+            "inventory",
+            hold_lease_seconds="0.2",
+            prepared_tx_resolve_after_seconds="0.2",
+            hold_resolve_interval_seconds="0.1",
         )
     try:
         # By its end the coordinator has found the new process: nothing is held before that.

@@ -13,7 +13,7 @@ from tests.integration.coordination.trial import Trial
 # Payment recovers sooner than by default. A choreography must outlast several restarts on a busy machine.
 SETTINGS = {
     "order": {"allow_naive": "true", "choreography_deadline_seconds": "120"},
-    "payment": {"resume_after_seconds": "1", "resume_every_seconds": "0.5"},
+    "payment": {"recovery_min_age_seconds": "1", "recovery_interval_seconds": "0.5"},
 }
 
 

@@ -35,8 +35,8 @@ TOPICS_OF_ORDERS = ("orders", "checkouts")
 NOT_DONE = """
     SELECT event_id FROM outbox WHERE number IS NULL
      UNION ALL
-    SELECT event_id FROM waiting_messages WHERE (consumer_group, subject) NOT IN (
-        SELECT consumer_group, subject FROM waiting_messages WHERE parked)
+    SELECT event_id FROM deferred_messages WHERE (consumer_group, subject) NOT IN (
+        SELECT consumer_group, subject FROM deferred_messages WHERE parked)
 """
 
 
@@ -404,7 +404,7 @@ class Trial:
         }
         behind = [f"{service} keeps {row[0]}" for service in TALKING for row in self.rows(service, NOT_DONE)]
         for source in TALKING:
-            written = dict(self.rows(source, "SELECT stream, numbered FROM outbox_streams"))
+            written = dict(self.rows(source, "SELECT stream, last_number FROM outbox_streams"))
             for stream, groups in streams_written(source).items():
                 upto = written.get(stream, 0)
                 late = [group for group in groups if read.get((group, stream), 0) < upto]

@@ -56,7 +56,7 @@ class View:
     async def aside(self) -> dict[str, int]:
         """The streams it goes on without, and how often each was tried."""
         async with self.database.read() as connection:
-            rows = await connection.execute(text("SELECT stream_id, tries FROM streams_aside"))
+            rows = await connection.execute(text("SELECT stream_id, attempts FROM quarantined_streams"))
             return {row[0]: row[1] for row in rows}
 
 
@@ -70,7 +70,7 @@ async def due(database: Database, *, hours: int = 0) -> None:
     """Whatever was set aside is to be tried then."""
     async with database.read() as connection:
         await connection.execute(
-            text("UPDATE streams_aside SET retry_at = now() + make_interval(hours => :hours)"), {"hours": hours}
+            text("UPDATE quarantined_streams SET retry_at = now() + make_interval(hours => :hours)"), {"hours": hours}
         )
 
 
@@ -121,8 +121,8 @@ async def test_a_view_that_somebody_else_feeds_is_not_behind(database: Database,
     clock.advance(3600)
     await view.projector.step()
     assert not await follower.step()
-    for what in ("view shown", "streams set aside by view shown"):
-        assert metrics.REGISTRY.get_sample_value(names.METRIC_BEHIND_SECONDS, {"what": what}) == 0
+    for what in ("projection shown", "quarantined streams of shown"):
+        assert metrics.REGISTRY.get_sample_value(names.METRIC_BEHIND_SECONDS, {"component": what}) == 0
 
 
 async def test_who_stands_in_for_the_leader_goes_on_until_nothing_is_left(
@@ -267,8 +267,8 @@ async def test_operators_see_how_many_streams_a_view_goes_on_without(database: D
     await view.projector.step()
 
     def told(metric: str, what: str) -> float:
-        return metrics.REGISTRY.get_sample_value(metric, {"what": what}) or 0.0
+        return metrics.REGISTRY.get_sample_value(metric, {"component": what}) or 0.0
 
-    assert told(names.METRIC_PARKED, "streams without view shown") == 1
-    assert told(names.METRIC_BEHIND_SECONDS, "streams set aside by view shown") > 0
-    assert 0 < told(names.METRIC_BEHIND_SECONDS, "view shown") < 30
+    assert told(names.METRIC_PARKED, "quarantined streams of shown") == 1
+    assert told(names.METRIC_BEHIND_SECONDS, "quarantined streams of shown") > 0
+    assert 0 < told(names.METRIC_BEHIND_SECONDS, "projection shown") < 30

@@ -262,8 +262,8 @@ async def test_what_is_kept_for_too_long_is_ended_by_asking_the_coordinator(make
         served = serve_inventory(
             await make_database("inventory", MIGRATIONS),
             coordinator_address=address,
-            prepared_patience_seconds=0.0,
-            inquiry_every_seconds=0.01,
+            prepared_tx_resolve_after_seconds=0.0,
+            hold_resolve_interval_seconds=0.01,
         )
         async with served as inventory:
             await list_products(inventory)

@@ -117,7 +117,7 @@ class Post:
 
     async def waiting(self, *, parked: bool) -> list[str]:
         """Events that were set aside, or are parked, in order."""
-        query = "SELECT event_id FROM waiting_messages WHERE parked = $1 ORDER BY place"
+        query = "SELECT event_id FROM deferred_messages WHERE parked = $1 ORDER BY message_id"
         return [str(row[0]) for row in await self.rows(query, parked)]
 
     async def rows(self, query: str, *values: Any) -> list[asyncpg.Record]:

@@ -216,10 +216,10 @@ async def test_a_connection_lost_in_the_middle_of_an_effect_changes_neither_orde
 async def test_what_could_be_neither_applied_nor_set_aside_is_read_again(post: Post) -> None:
     await post.send(*numbered(2))
     await post.publish()
-    await post.rows("ALTER TABLE waiting_messages RENAME TO hidden")
+    await post.rows("ALTER TABLE deferred_messages RENAME TO hidden")
     with pytest.raises(UndefinedTableError):
         await post.readers[STOCK].step(0.01)
-    await post.rows("ALTER TABLE hidden RENAME TO waiting_messages")
+    await post.rows("ALTER TABLE hidden RENAME TO deferred_messages")
     await post.send(*numbered(2, after=2))
     await post.deliver(STOCK)
     assert await post.effects() == ids(numbered(4))

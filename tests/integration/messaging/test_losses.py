@@ -127,7 +127,7 @@ async def test_a_group_whose_database_was_restored_says_what_is_gone_and_goes_on
     await post.send(*numbered(2, after=4))
     await post.deliver()
     assert await post.effects() == ids(numbered(6))
-    ((error,),) = await post.rows("SELECT error FROM waiting_messages WHERE parked")
+    ((error,),) = await post.rows("SELECT error FROM deferred_messages WHERE parked")
     assert error.startswith("messages 2 to 4 of orders:order:")
 
 
@@ -162,7 +162,7 @@ async def test_a_sender_whose_database_was_restored_loses_nothing_that_it_says_f
     """Also if it has said as much as it lost, or more, before anybody looks."""
     await post.send(*numbered(9))
     await post.deliver()
-    await post.rows("UPDATE outbox_streams SET numbered = 3, read_by_all = 3 WHERE numbered = 9")
+    await post.rows("UPDATE outbox_streams SET last_number = 3, consumed_up_to = 3 WHERE last_number = 9")
     post.relay = post.new_relay()
     await post.send(*numbered(said_at_once, after=9))
     for _ in range(2):

@@ -16,7 +16,7 @@ AGE = "UPDATE {} SET {} = now() - interval '1 hour'"
 
 
 def behind(what: str) -> float:
-    value = REGISTRY.get_sample_value(names.METRIC_BEHIND_SECONDS, {"what": what})
+    value = REGISTRY.get_sample_value(names.METRIC_BEHIND_SECONDS, {"component": what})
     assert value is not None, f"nobody tells of {what}"
     return value
 
@@ -26,8 +26,8 @@ async def test_who_has_not_read_is_behind_by_the_age_of_what_comes_next(post: Po
     await post.rows(AGE.format("outbox", "written_at"))
     await post.deliver(STOCK)
     await post.publish()
-    assert behind(f"reader {SHIPPING}") >= HOUR
-    assert behind(f"reader {STOCK}") < HOUR
+    assert behind(f"consumer {SHIPPING}") >= HOUR
+    assert behind(f"consumer {STOCK}") < HOUR
     assert behind("outbox") < HOUR
 
 
@@ -45,9 +45,9 @@ async def test_what_was_set_aside_and_what_is_parked_is_counted(post: Post) -> N
     post.poison = {"e01"}
     await post.send(*numbered(3))
     await post.deliver(STOCK)
-    await post.rows(AGE.format("waiting_messages", "waiting_since"))
+    await post.rows(AGE.format("deferred_messages", "deferred_at"))
     post.readers[STOCK].stragglers.nudge()
     await post.readers[STOCK].stragglers.round()
-    aside = f"messages set aside by {STOCK}"
-    assert REGISTRY.get_sample_value(names.METRIC_PARKED, {"what": aside}) == 1
+    aside = f"deferred messages of {STOCK}"
+    assert REGISTRY.get_sample_value(names.METRIC_PARKED, {"component": aside}) == 1
     assert behind(aside) >= HOUR

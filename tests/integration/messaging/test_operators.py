@@ -77,7 +77,7 @@ async def test_only_what_is_parked_may_be_touched_and_only_with_a_reason(desk: P
 
 
 PLANT = """
-    INSERT INTO waiting_messages
+    INSERT INTO deferred_messages
            (consumer_group, stream, number, event_id, type, source, subject, time, traceparent, data, error, parked)
     SELECT 'some-group', 'orders:order:0', 1, 'e' || number, 'Test', '', 'o' || number, '', '', '', '?', true
       FROM generate_series(1, 3) AS number

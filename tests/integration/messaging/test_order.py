@@ -82,7 +82,7 @@ async def test_relays_that_number_at_once_leave_no_gap_and_give_no_number_twice(
 
     async def number() -> None:
         async with writer(post) as connection:
-            while await connection.fetchval("SELECT number_outbox(7)"):
+            while await connection.fetchval("SELECT assign_outbox_numbers(7)"):
                 pass
 
     async with asyncio.TaskGroup() as group:

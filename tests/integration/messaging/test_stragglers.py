@@ -34,11 +34,11 @@ async def test_what_waits_behind_a_message_follows_it_in_order(post: Post) -> No
     await post.send(*numbered(3))
     await post.deliver(STOCK)
     post.poison = set()
-    await post.rows("UPDATE waiting_messages SET parked = false")
+    await post.rows("UPDATE deferred_messages SET parked = false")
     await post.send(*numbered(2, after=3))
     await post.deliver(STOCK)
     assert await post.effects() == ids(numbered(5))
-    assert await post.rows("SELECT FROM waiting_messages") == []
+    assert await post.rows("SELECT FROM deferred_messages") == []
 
 
 async def test_a_locked_subject_waits_and_its_group_goes_on(post: Post) -> None:

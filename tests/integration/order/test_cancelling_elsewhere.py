@@ -45,7 +45,7 @@ async def process(url: str, *, tells: bool = True) -> AsyncIterator[Process]:
         database, meeting = Database.open(url, 4, "test"), Database.open(url, 2, "test")
         closing.push_async_callback(database.close)
         closing.push_async_callback(meeting.close)
-        settings = OrderSettings.model_construct(sagas_in_flight_max=10, calls_in_flight_max=1)
+        settings = OrderSettings.model_construct(sagas_in_flight_max=10, participant_batches_in_flight_max=1)
         ordering = Ordering.of(database, PostgresLeases(meeting, LEASE_SECONDS), settings)
         peers = {name: await closing.enter_async_context(Peer.open(name, NOWHERE, None)) for name in CONTRACTS}
         runners, followers = Runners.of(ordering, peers, settings), Followers.of(settings, ordering.clock)

@@ -22,7 +22,7 @@ async def test_one_that_moves_in_time_is_left_alone(orders: RunningOrders) -> No
 async def test_its_time_is_the_setting_by_the_databases_clock(orders: RunningOrders) -> None:
     await orders.place("o1")
     ((seconds, ahead),) = await orders.rows(
-        "SELECT extract(epoch FROM deadline_at - moved_at)::float, deadline_at > now() FROM choreographies"
+        "SELECT extract(epoch FROM deadline_at - last_progress_at)::float, deadline_at > now() FROM choreographies"
     )
     assert (seconds, ahead) == (30.0, True)
 
@@ -37,7 +37,9 @@ async def test_one_that_stands_still_is_withdrawn_once_and_everybody_hears_it(or
     assert await orders.events("o1") == ["OrderPlaced", "CheckoutWithdrawn"]
     # It has its time again, and more: nobody waits for it, and whoever is away comes back.
     assert await orders.deadlines.step() == 0
-    ((seconds,),) = await orders.rows("SELECT extract(epoch FROM deadline_at - moved_at)::float FROM choreographies")
+    ((seconds,),) = await orders.rows(
+        "SELECT extract(epoch FROM deadline_at - last_progress_at)::float FROM choreographies"
+    )
     assert seconds == 300.0
 
 

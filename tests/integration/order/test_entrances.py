@@ -134,7 +134,10 @@ async def test_who_waits_for_a_choreographed_order_hears_of_its_end_at_once(url:
 
 
 async def test_who_waits_hears_what_another_process_made_of_the_order_and_its_place_is_free(url: str) -> None:
-    async with served(url, orders_in_flight_max=1, order_seconds_max=300) as (http, _), open_orders(url) as other:
+    async with (
+        served(url, orders_in_flight_max=1, order_latency_target_seconds=300) as (http, _),
+        open_orders(url) as other,
+    ):
         async with asyncio.timeout(HANGS_SECONDS / 2), asyncio.TaskGroup() as group:
             waiting = group.create_task(post(http, TCC, f"wait={HANGS_SECONDS}"))
             await until(partial(other.rows, "SELECT stream_id FROM events"))
@@ -169,7 +172,7 @@ async def placed(orders: RunningOrders) -> str:
 
 
 async def test_orders_beyond_capacity_are_rejected_before_validation(url: str) -> None:
-    async with served(url, orders_in_flight_max=2, order_seconds_max=300) as (http, peer):
+    async with served(url, orders_in_flight_max=2, order_latency_target_seconds=300) as (http, peer):
         for style in COORDINATIONS[:2]:
             assert (await post(http, style)).status_code == 202
         refused = await http.post("/v1/orders", json={"not": "validated"})
@@ -186,7 +189,7 @@ async def test_overload_sheds_lists_and_timelines_but_not_single_orders(
     url: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(admission, "OVERLOAD_SECONDS", 3600)
-    async with served(url, orders_in_flight_max=1, order_seconds_max=300) as (http, _):
+    async with served(url, orders_in_flight_max=1, order_latency_target_seconds=300) as (http, _):
         order_id = (await post(http, TCC)).json()["order_id"]
         assert (await http.get("/v1/orders")).status_code == 200
         assert (await post(http, ORCHESTRATED)).status_code == 429
@@ -199,7 +202,7 @@ async def test_overload_sheds_lists_and_timelines_but_not_single_orders(
 
 async def test_a_customers_rate_limit_covers_rest_and_grpc(url: str, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(main, "CUSTOMER_WINDOW_SECONDS", 3600)
-    async with served(url, customer_orders_max=1) as (http, peer):
+    async with served(url, rate_limit_orders_per_10s=1) as (http, peer):
         first = await post(http, TCC)
         assert first.headers["RateLimit-Policy"] == '"orders";q=1;w=3600'
         assert first.headers["RateLimit"].startswith('"orders";r=0;t=')
@@ -214,14 +217,14 @@ async def test_a_customers_rate_limit_covers_rest_and_grpc(url: str, monkeypatch
 
 
 async def test_an_invalid_order_uses_no_quota_and_each_error_is_reported_once(url: str) -> None:
-    async with served(url, customer_orders_max=1) as (http, _):
+    async with served(url, rate_limit_orders_per_10s=1) as (http, _):
         invalid = await http.post("/v1/orders", json={**wanted(TCC), "lines": None}, headers={"Idempotency-Key": "k"})
         assert [error["pointer"] for error in invalid.json()["errors"]] == ["/body/lines"]
         assert (await post(http, TCC)).status_code == 202
 
 
 async def test_a_retry_finds_its_order_and_keeps_no_slot(url: str) -> None:
-    async with served(url, orders_in_flight_max=2, order_seconds_max=300) as (http, _):
+    async with served(url, orders_in_flight_max=2, order_latency_target_seconds=300) as (http, _):
         order_ids = {(await post(http, TCC)).json()["order_id"] for _ in range(3)}
         assert len(order_ids) == 1
         assert (await post(http, ORCHESTRATED)).status_code == 202

@@ -27,7 +27,7 @@ SETTINGS: dict[str, Any] = {
     **dict.fromkeys(("inventory_address", "payment_address", "shipping_address"), "127.0.0.1:1"),
 }
 KEYS_DAYS, TRAILS_DAYS = 7, 90
-SETTINGS |= {"keys_kept_days": KEYS_DAYS, "trails_kept_days": TRAILS_DAYS}
+SETTINGS |= {"idempotency_key_retention_days": KEYS_DAYS, "transaction_history_retention_days": TRAILS_DAYS}
 
 
 def order(name: str, days_ago: float = TRAILS_DAYS + 1) -> str:
@@ -57,7 +57,7 @@ async def let_pass(orders: RunningOrders, days: float) -> None:
     for table, column in (
         ("barrier", "created_at"),
         ("sagas", "updated_at"),
-        ("choreographies", "moved_at"),
+        ("choreographies", "last_progress_at"),
     ):
         await orders.rows(f"UPDATE {table} SET {column} = now() - $1 * interval '1 day'", days)  # noqa: S608
 
@@ -124,7 +124,7 @@ async def test_a_key_is_free_again_after_its_time_if_its_order_is_decided(orders
     assert (await orders.place(first, TCC)).status == "confirmed"  # answered as before
     await let_pass(orders, KEYS_DAYS + 1)
     assert await purge(orders) == 1
-    assert await orders.rows("SELECT convert_from(answer, 'UTF8') FROM barrier") == [(going_on,)]
+    assert await orders.rows("SELECT convert_from(result, 'UTF8') FROM barrier") == [(going_on,)]
 
 
 async def test_an_order_is_over_when_nobody_goes_on_with_it(orders: RunningOrders) -> None:

@@ -340,7 +340,7 @@ async def test_a_choreography_is_ended_on_the_proof_that_nothing_is_owed(operate
 async def test_a_choreography_that_moves_is_not_ended(operated: OperatedOrders) -> None:
     await operated.orders.place("o1")
     assert await operated.told(Verb.END, "o1", proof=PROOF) == "still-moving"
-    await operated.orders.rows("UPDATE choreographies SET moved_at = now() - interval '1 hour'")
+    await operated.orders.rows("UPDATE choreographies SET last_progress_at = now() - interval '1 hour'")
     assert await operated.told(Verb.END, "o1", proof=PROOF) == "not-withdrawn"
 
 

@@ -35,8 +35,8 @@ def customer(entrances: Entrances, request: pytest.FixtureRequest) -> Customer:
 
 async def placed(orders: RunningOrders) -> str:
     """The id of the only order, as soon as there is one."""
-    await until(lambda: orders.rows("SELECT FROM streams"))
-    ((order_id,),) = await orders.rows("SELECT stream_id FROM streams")
+    await until(lambda: orders.rows("SELECT FROM event_streams"))
+    ((order_id,),) = await orders.rows("SELECT stream_id FROM event_streams")
     return str(order_id)
 
 
@@ -129,7 +129,7 @@ async def test_an_order_that_the_view_goes_on_without_is_read_from_its_events(
     order_id = (await customer.place("key")).order_id
     await orders.projector.step()
     await orders.rows(
-        "INSERT INTO streams_aside (view, stream_id, reason, retry_at)"
+        "INSERT INTO quarantined_streams (projection, stream_id, reason, retry_at)"
         " VALUES ('order_view', $1, 'a bug', now() + interval '1 day')",
         order_id,
     )
@@ -152,7 +152,7 @@ async def test_a_view_that_is_fed_once_more_does_not_go_back(
     for _ in range(2):
         await orders.projector.step()
         assert state(await customer.read(order_id)) == ("confirmed", 2)
-    assert await orders.rows("SELECT FROM streams_aside") == []
+    assert await orders.rows("SELECT FROM quarantined_streams") == []
 
 
 async def test_an_event_that_this_process_does_not_know_keeps_nobody_else_from_the_list(

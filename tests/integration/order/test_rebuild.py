@@ -66,7 +66,9 @@ async def shown(orders: RunningOrders) -> list[OrderView]:
 
 
 async def folded(orders: RunningOrders) -> list[OrderView]:
-    ids = [row[0] for row in await orders.rows('SELECT stream_id FROM streams ORDER BY stream_id COLLATE "C" DESC')]
+    ids = [
+        row[0] for row in await orders.rows('SELECT stream_id FROM event_streams ORDER BY stream_id COLLATE "C" DESC')
+    ]
     found = await orders.queries.folds(ids)
     return [view_of(order) for order_id in ids if (order := found[order_id]) is not None]
 
@@ -158,12 +160,12 @@ async def test_a_damaged_view_is_healed(orders: RunningOrders) -> None:
     await orders.rows("INSERT INTO order_view SELECT 'ord_ghost', 'eve', 'pending', '', 'tcc', '[]', 1, 'EUR',"
                       " ship_to, placed_at, updated_at, 1 FROM order_view LIMIT 1")  # fmt: skip
     await orders.rows(
-        "INSERT INTO streams_aside (view, stream_id, reason, retry_at) VALUES ('order_view', 'ord_a5', 'a bug', now())"
+        "INSERT INTO quarantined_streams (projection, stream_id, reason, retry_at) VALUES ('order_view', 'ord_a5', 'a bug', now())"
     )
     assert await shown(orders) != await folded(orders)
     await rebuilt(orders)
     assert await shown(orders) == await folded(orders)
-    assert await orders.rows("SELECT FROM streams_aside") == []
+    assert await orders.rows("SELECT FROM quarantined_streams") == []
     await taken(orders, "b")
     await caught_up(orders)
     assert await shown(orders) == await folded(orders)
@@ -197,7 +199,7 @@ async def test_of_two_at_once_the_second_is_told_until_the_first_is_silent_for_l
             await rebuild_of(orders.url).go_on("second")
         assert refused.value.code == "rebuild-running"
         assert not (await rebuild_of(orders.url).go_on("first")).is_done
-        await orders.rows("UPDATE rebuilding.runs SET moved_at = moved_at - interval '1 minute'")
+        await orders.rows("UPDATE rebuilding.runs SET last_progress_at = last_progress_at - interval '1 minute'")
         assert not (await rebuild_of(orders.url).go_on("second")).is_done
         with pytest.raises(Conflict):
             await rebuild_of(orders.url).go_on("first")

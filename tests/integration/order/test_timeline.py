@@ -139,7 +139,7 @@ async def room(make_database: MakeDatabase) -> AsyncIterator[Room]:
             http_port=1,
             admin_http_port=1,
             allow_naive=True,
-            trail_timeout_seconds=3,
+            audit_trail_timeout_seconds=3,
             card_public_key=PUBLIC_KEY,
             **addresses,
         )
@@ -271,8 +271,10 @@ async def test_an_unfinished_choreographed_order_says_what_it_waits_for_since_wh
     await room.choreographies(order_id, *heard)
     timeline = await room.timeline(order_id)
     assert (timeline["state"], timeline["waits_for"]) == (state, waits_for)
-    ((moved_at,),) = await room.rows("SELECT moved_at FROM choreographies WHERE order_id = $1", order_id)
-    assert instant(timeline["waits_since"]) == moved_at
+    ((last_progress_at,),) = await room.rows(
+        "SELECT last_progress_at FROM choreographies WHERE order_id = $1", order_id
+    )
+    assert instant(timeline["waits_since"]) == last_progress_at
     messages = [one["what"] for one in timeline["entries"] if one["kind"] == "message"]
     assert messages == [
         "said OrderPlaced", *("parked" if event == "Parked" else f"heard {event}" for event in heard)

@@ -54,7 +54,7 @@ def effects(insides: Insides, orders: Orders) -> Steps:
 
 
 async def purge(subject: Subject, *open_ones: str) -> int:
-    return await Purge("effects", effects(subject.insides, Orders(*open_ones)), CLOCK, 60).step()
+    return await Purge("barrier records", effects(subject.insides, Orders(*open_ones)), CLOCK, 60).step()
 
 
 async def remembered(subject: Subject) -> set[str]:

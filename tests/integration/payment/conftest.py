@@ -39,5 +39,5 @@ async def payment(make_database: MakeDatabase, psp: httpx.AsyncClient) -> AsyncI
 async def hasty_payment(make_database: MakeDatabase, psp: httpx.AsyncClient) -> AsyncIterator[Served]:
     """A slow card is answered "still running"."""
     database = await make_database("payment", MIGRATIONS)
-    async with serve_payment(database, str(psp.base_url), batch_answer_within_seconds=HASTE_SECONDS) as served:
+    async with serve_payment(database, str(psp.base_url), batch_response_timeout_seconds=HASTE_SECONDS) as served:
         yield served

@@ -29,7 +29,7 @@ class Served:
 @asynccontextmanager
 async def serve_payment(database_url: str, psp_url: str, **settings: Any) -> AsyncIterator[Served]:
     """Both entrances of the service, and its loops; a batch is answered when all of it is, however busy the machine."""
-    patient = {"batch_answer_within_seconds": 10.0, **settings}
+    patient = {"batch_response_timeout_seconds": 10.0, **settings}
     wanted = PaymentSettings(
         database_url=database_url,
         http_port=1,

@@ -73,7 +73,7 @@ async def test_what_was_settled_since_somebody_looked_is_not_asked_for_again(
     await payments.cashier.carry_on(seen[0], asked_before=True)
     assert processor.asked[CHARGE] == 1
     assert await payments.refund("t1") == DONE
-    await payments.cashier.carry_on(replace(seen[0], refund_wanted=True))
+    await payments.cashier.carry_on(replace(seen[0], refund_requested=True))
     assert (processor.asked[CHARGE], processor.asked[REFUND]) == (1, 1)
 
 

@@ -51,7 +51,7 @@ def _words(name: str, subject: str, data: bytes) -> str:
 
 
 async def owed(payments: RunningPayment) -> list[tuple[str, int]]:
-    return await payments.rows("SELECT operation || ' ' || transaction_id, 1 FROM owed_events ORDER BY 1")
+    return await payments.rows("SELECT operation || ' ' || transaction_id, 1 FROM deferred_events ORDER BY 1")
 
 
 async def test_the_processor_is_asked_after_the_commit_and_what_came_of_it_is_said_with_it(

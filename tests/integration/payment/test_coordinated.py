@@ -213,8 +213,8 @@ async def test_what_is_kept_for_too_long_is_ended_by_asking_the_coordinator(
             await make_database("payment", MIGRATIONS),
             str(psp.base_url),
             coordinator_address=address,
-            prepared_patience_seconds=0.0,
-            inquiry_every_seconds=0.01,
+            prepared_tx_resolve_after_seconds=0.0,
+            hold_resolve_interval_seconds=0.01,
         )
         async with served as payment:
             names = ["yes-held", "no-held", "yes-prepared", "no-prepared"]
@@ -244,7 +244,7 @@ async def test_a_checkout_is_charged_and_refunded_over_the_broker(
     checkout = events_pb2.Checkout(order_id="o1", customer_id="ada", total=total, card="tok_lost_response")
     database = await make_database("payment", MIGRATIONS)
     broker = RedisStreamsBroker.open(clean_redis, NAMESPACE)
-    settings = {"redis_url": clean_redis, "redis_namespace": NAMESPACE, "resume_after_seconds": 3600.0}
+    settings = {"redis_url": clean_redis, "redis_namespace": NAMESPACE, "recovery_min_age_seconds": 3600.0}
     async with serve_payment(database, str(psp.base_url), **settings) as payment:
         await publish(clean_redis, said(events_pb2.StockDeducted(checkout=checkout)))
         assert await heard(broker, 1) == ["PaymentCharged"]

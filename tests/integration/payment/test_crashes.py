@@ -175,9 +175,9 @@ async def counter(make_database: MakeDatabase, tmp_path: Path) -> AsyncIterator[
         psp_url=psp.url,
         card_private_keys=PRIVATE_KEY,
         # Nobody is to go on with what an earlier crash left behind, unless a test says so.
-        resume_after_seconds="3600",
+        recovery_min_age_seconds="3600",
         # Whoever asks hears how it ended, however slow the machine is.
-        batch_answer_within_seconds="10",
+        batch_response_timeout_seconds="10",
     )
     with psp.running():
         yield Counter(payment, f"127.0.0.1:{grpc_port}", payment_database, psp_database)
@@ -239,7 +239,7 @@ async def test_what_was_begun_is_carried_on_though_nobody_asks_again(counter: Co
         assert await counter.refund("refund") == [0]
         assert process.died()
     assert await counter.unfinished() == len(BEGUN) + 1
-    with counter.payment.running(resume_after_seconds="1", resume_every_seconds="0.1"):
+    with counter.payment.running(recovery_min_age_seconds="1", recovery_interval_seconds="0.1"):
         async with asyncio.timeout(CARRIED_ON_SECONDS):
             while await counter.unfinished():  # noqa: ASYNC110  (see below)
                 await asyncio.sleep(0.05)  # another process's database sets no event of ours
@@ -316,7 +316,7 @@ async def test_what_was_begun_of_a_held_charge_is_carried_on_though_nobody_asks_
         assert process.died()
     begun = {"authorising": "authorising", "capturing": "capturing", "voiding": "voiding", "prepared": "capturing"}
     assert await counter.statuses() == begun
-    with counter.payment.running(resume_after_seconds="1", resume_every_seconds="0.1"):
+    with counter.payment.running(recovery_min_age_seconds="1", recovery_interval_seconds="0.1"):
         async with asyncio.timeout(CARRIED_ON_SECONDS):
             while await counter.unfinished():  # noqa: ASYNC110  (as above)
                 await asyncio.sleep(0.05)

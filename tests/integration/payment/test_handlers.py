@@ -66,7 +66,7 @@ def _told(outcome: Done | Ask | DockyardError) -> str:
             return "nothing"
         case Done():
             return "done"
-        case Ask(payment=Payment(status=Status.CHARGING, refund_wanted=True)):
+        case Ask(payment=Payment(status=Status.CHARGING, refund_requested=True)):
             return "ask charging wanted back"
         case Ask(payment=payment):
             return f"ask {payment.status}"

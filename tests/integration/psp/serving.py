@@ -17,7 +17,9 @@ MIGRATIONS = Path(services.psp.__path__[0]) / "migrations"
 @asynccontextmanager
 async def serve_psp(database_url: str, slow_seconds: float = 0.0) -> AsyncIterator[httpx.AsyncClient]:
     """A client of the processor. Leaving stops it; its database stays."""
-    settings = PspSettings(database_url=database_url, http_port=1, admin_http_port=1, slow_seconds=slow_seconds)
+    settings = PspSettings(
+        database_url=database_url, http_port=1, admin_http_port=1, slow_card_delay_seconds=slow_seconds
+    )
     async with build(settings) as entrances:
         async with serve_http(entrances.app) as client:
             yield client

@@ -33,7 +33,7 @@ ANSWERS: dict[str, tuple[Any, Any, tuple[str, ...], Vitals, dict[str, int]]] = {
                    ('ord_3', 'checkout', 1, 'ended', '{}', '', now(), now() - interval '99 s', '')
             """,
             """
-            INSERT INTO choreographies (order_id, traceparent, status, started_at, moved_at, deadline_at)
+            INSERT INTO choreographies (order_id, traceparent, status, started_at, last_progress_at, deadline_at)
             VALUES ('ord_4', '', 'running', now(), now(), now() + interval '9 s')
             """,
         ),
@@ -91,4 +91,4 @@ async def test_what_is_begun_and_not_ended_is_seen(name: str, make_database: Mak
     }.items() <= seen.behind.items()
     assert expected.parked.items() <= seen.parked.items()
     for what, count in unfinished.items():
-        assert metrics.REGISTRY.get_sample_value(names.METRIC_UNFINISHED, {"what": what}) == count, what
+        assert metrics.REGISTRY.get_sample_value(names.METRIC_UNFINISHED, {"component": what}) == count, what

@@ -106,7 +106,7 @@ def until(port: int, path: str, status: int) -> bool:
 def test_who_leaves_says_so_while_it_still_answers() -> None:
     port = free_port()
     waits = SERVICE.format(loop="await __import__('asyncio').Event().wait()")
-    service = subprocess.Popen([sys.executable, "-c", waits], env=environ(port, LEAVE_SECONDS="300"))
+    service = subprocess.Popen([sys.executable, "-c", waits], env=environ(port, SHUTDOWN_DELAY_SECONDS="300"))
     try:
         assert until(port, "/readyz", 200)
         service.terminate()
@@ -142,7 +142,7 @@ def test_who_has_connected_may_still_speak_when_the_process_begins_to_leave_its_
     # It takes its time, so that this test need not hurry.
     patient = SERVICE.replace("ended = 0", "ended = 0\nfrom libs.edge import serve\nserve.SPEAKING_SECONDS = 300")
     waits = patient.format(loop="await __import__('asyncio').Event().wait()")
-    environment = environ(port, LEAVE_SECONDS="300", SHARES_PORTS="true")
+    environment = environ(port, SHUTDOWN_DELAY_SECONDS="300", REUSE_PORT="true")
     service = subprocess.Popen([sys.executable, "-c", waits], env=environment)
     try:
         assert until(port, "/readyz", 200)
@@ -165,7 +165,7 @@ def test_a_leaving_process_gets_no_new_connections_while_its_port_is_still_open(
     with ExitStack() as stack:
 
         def start() -> "subprocess.Popen[bytes]":
-            process = subprocess.Popen(command, env=environ(port, LEAVE_SECONDS="300", SHARES_PORTS="true"))
+            process = subprocess.Popen(command, env=environ(port, SHUTDOWN_DELAY_SECONDS="300", REUSE_PORT="true"))
             stack.enter_context(process)
             stack.callback(process.kill)
             return process

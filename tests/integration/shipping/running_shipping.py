@@ -58,7 +58,7 @@ class RunningShipping(BatchedInsides[Command[Effect], Done]):
 @asynccontextmanager
 async def open_shipping(url: str) -> AsyncIterator[RunningShipping]:
     """One carrier, one zone."""
-    settings = settings_for(ShippingSettings, url, days_ahead=DAYS_AHEAD)
+    settings = settings_for(ShippingSettings, url, booking_window_days=DAYS_AHEAD)
     async with open_resources("shipping", settings) as resources:
         shipping = RunningShipping(resources)
         carrier = CreateCarrier("gull", "Gull", (Service("gull", "DE", PER_DAY),))

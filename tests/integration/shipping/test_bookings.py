@@ -141,7 +141,7 @@ async def test_no_day_can_hold_more_than_was_promised_whoever_writes_it(shipping
     with pytest.raises(asyncpg.CheckViolationError):
         await shipping.rows("UPDATE capacity_days SET booked = booked + 2")
     with pytest.raises(asyncpg.CheckViolationError):
-        await shipping.rows("UPDATE capacity_days SET promised = 0")
+        await shipping.rows("UPDATE capacity_days SET capacity = 0")
 
 
 def promise(key: str, parcels_per_day: int) -> Command[Effect]:
@@ -151,5 +151,5 @@ def promise(key: str, parcels_per_day: int) -> Command[Effect]:
 
 async def promised(shipping: RunningShipping) -> list[tuple[str, int, int]]:
     """Each day with what is booked and what is promised."""
-    rows = await shipping.rows("SELECT ship_date::text, booked, promised FROM capacity_days ORDER BY ship_date")
+    rows = await shipping.rows("SELECT ship_date::text, booked, capacity FROM capacity_days ORDER BY ship_date")
     return [tuple(row) for row in rows]

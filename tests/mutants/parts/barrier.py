@@ -44,8 +44,8 @@ BUGS = (
     Bug(
         "the result is not stored",
         "libs/participant/postgres_barrier.py",
-        "SET answer = given.answer",
-        "SET answer = barrier.answer",
+        "SET result = given.result",
+        "SET result = barrier.result",
         ("tests/conformance/test_barrier.py::test_the_first_has_the_effect_and_a_repeat_gets_its_answer",),
     ),
     Bug(

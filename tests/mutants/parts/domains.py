@@ -27,7 +27,7 @@ BUGS = (
     Bug(
         "a refund requested during a charge is lost",
         "services/payment/domain.py",
-        "return Decision(replace(payment, refund_wanted=True))",
+        "return Decision(replace(payment, refund_requested=True))",
         "return Decision(payment)",
         ("tests/unit/payment/test_refund_wanted.py::test_money_wanted_back_too_early_goes_straight_on_to_its_refund",),
     ),
@@ -41,7 +41,7 @@ BUGS = (
     Bug(
         "recovery ignores a requested refund",
         "services/payment/domain.py",
-        "if payment.refund_wanted or payment.status in {Status.REFUNDING, Status.VOIDING}:",
+        "if payment.refund_requested or payment.status in {Status.REFUNDING, Status.VOIDING}:",
         "if payment.status in {Status.REFUNDING, Status.VOIDING}:",
         (
             "tests/integration/payment/test_cashier.py::test_money_wanted_back_while_it_was_being_taken_is_given_back_though_nobody_asks_again",

@@ -41,7 +41,7 @@ def processor_at(clock: ManualClock, store: NoStore) -> CardProcessor:
     work = Work(
         Batcher("charges", store.charge),
         Batcher("refunds", store.refund),
-        Batcher("endings", store.end),
+        Batcher("captures and voids", store.end),
         Batcher("reversals", store.reverse),
     )
     return CardProcessor(work, store, clock, 1.5)

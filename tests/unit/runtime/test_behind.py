@@ -6,7 +6,7 @@ from tests.fakes.manual_clock import ManualClock
 
 
 def shown(what: str) -> float | None:
-    return metrics.REGISTRY.get_sample_value(names.METRIC_BEHIND_SECONDS, {"what": what})
+    return metrics.REGISTRY.get_sample_value(names.METRIC_BEHIND_SECONDS, {"component": what})
 
 
 def test_an_age_grows_until_a_new_one_is_told() -> None:

@@ -121,15 +121,15 @@ async def test_what_no_loop_can_heal_is_raised(end: Exception) -> None:
 
 async def test_a_loop_that_keeps_failing_is_seen_until_it_has_run_for_a_while(caplog: pytest.LogCaptureFixture) -> None:
     lighthouse, clock = Lighthouse(*[OSError("no oil")] * 40), ManualClock()
-    labels = {"loop": "lighthouse"}
+    labels = {"task": "lighthouse"}
     before = metrics.REGISTRY.get_sample_value(f"{names.METRIC_LOOP_FAILURES}_total", labels) or 0.0
     with caplog.at_level(logging.ERROR):
         async with kept(lighthouse, clock):
             await moving(clock, lambda: lighthouse.starts == 40)
-            assert behind.standing_still()["loop lighthouse"] >= 30
+            assert behind.standing_still()["task lighthouse"] >= 30
             await moving(clock, lambda: lighthouse.starts == 41)
             clock.advance(2 * POLICY.stable_seconds)
-            assert "loop lighthouse" not in behind.standing_still()
+            assert "task lighthouse" not in behind.standing_still()
     assert metrics.REGISTRY.get_sample_value(f"{names.METRIC_LOOP_FAILURES}_total", labels) == before + 40
     counts = [vars(record)["count"] for record in caplog.records]
     assert counts == [1, 2, 4, 8, 16, 32], "ever fewer lines, each with the count"

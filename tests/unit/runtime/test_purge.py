@@ -48,7 +48,7 @@ async def test_it_rests_as_long_as_it_works_and_counts_what_is_gone() -> None:
         assert attic.records == 10
         await moving(clock, 5)
         assert step.result() == 30
-    assert metrics.REGISTRY.get_sample_value(f"{names.METRIC_PURGED}_total", {"what": "boxes"}) == 30
+    assert metrics.REGISTRY.get_sample_value(f"{names.METRIC_PURGED}_total", {"component": "boxes"}) == 30
 
 
 async def test_one_that_comes_no_further_says_for_how_long_and_goes_on_when_it_can() -> None:

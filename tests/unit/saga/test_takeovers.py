@@ -137,7 +137,7 @@ async def test_what_a_process_left_when_it_stopped_is_taken_up_without_waiting_f
 
 
 async def test_who_was_frozen_for_longer_than_its_lease_writes_nothing() -> None:
-    refused = metrics.SAGA_WRITES_REFUSED.labels("lease-over")
+    refused = metrics.SAGA_WRITES_REFUSED.labels("lease-expired")
     before = refused._value.get()
     async with platform() as p:
         frozen, other = await p.begin(), await p.begin()

@@ -20,7 +20,7 @@ INVENTORY_DDL = (
         sold bigint NOT NULL CHECK (sold >= 0),
         received bigint NOT NULL,
         revision bigint NOT NULL,
-        CONSTRAINT stock_adds_up CHECK (on_hand + reserved + sold = received)
+        CONSTRAINT products_stock_balanced CHECK (on_hand + reserved + sold = received)
     ) WITH (fillfactor = 50)
     """,
     """

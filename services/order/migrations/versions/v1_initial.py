@@ -51,11 +51,11 @@ CHOREOGRAPHIES_DDL = (
         traceparent text COLLATE "C" NOT NULL,
         status text COLLATE "C" NOT NULL CHECK (status IN ('running', 'withdrawn', 'parked', 'ended')),
         started_at timestamptz NOT NULL,
-        moved_at timestamptz NOT NULL,
+        last_progress_at timestamptz NOT NULL,
         deadline_at timestamptz NOT NULL,
         last_event text COLLATE "C" NOT NULL DEFAULT '',
         parked_reason text COLLATE "C" NOT NULL DEFAULT '',
-        CONSTRAINT choreographies_parked_why CHECK ((status = 'parked') = (parked_reason <> ''))
+        CONSTRAINT choreographies_parked_reason CHECK ((status = 'parked') = (parked_reason <> ''))
     ) WITH (fillfactor = 70)
     """,
     "CREATE INDEX choreographies_due ON choreographies (deadline_at) WHERE status IN ('running', 'withdrawn')",
@@ -85,7 +85,7 @@ OPERATIONS_DDL = (
         why text COLLATE "C" NOT NULL CHECK (why <> ''),
         proof text COLLATE "C" NOT NULL CHECK (proof <> '' OR verb <> 'skip'),
         outcome text COLLATE "C" NOT NULL,
-        refused boolean NOT NULL,
+        rejected boolean NOT NULL,
         at timestamptz NOT NULL,
         forced boolean NOT NULL DEFAULT false,
         records text COLLATE "C" NOT NULL DEFAULT ''
@@ -93,10 +93,10 @@ OPERATIONS_DDL = (
     """,
     "CREATE INDEX operator_actions_by_transaction ON operator_actions (transaction_id, action_id)",
     # A rejected action does not use up its idempotency key.
-    "CREATE UNIQUE INDEX operator_actions_once ON operator_actions (idempotency_key) WHERE NOT refused",
+    "CREATE UNIQUE INDEX operator_actions_idempotency_key ON operator_actions (idempotency_key) WHERE NOT rejected",
     """
-    CREATE UNIQUE INDEX operator_actions_refused ON operator_actions (idempotency_key, fingerprint, outcome)
-     WHERE refused
+    CREATE UNIQUE INDEX operator_actions_rejected ON operator_actions (idempotency_key, fingerprint, outcome)
+     WHERE rejected
     """,
     # For the operators' lists. The last predicate refers only to a column that never changes, which keeps updates of
     # the view cheap.

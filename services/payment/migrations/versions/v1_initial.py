@@ -16,7 +16,7 @@ PAYMENT_DDL = (
         opened_at timestamptz NOT NULL DEFAULT now()
     )
     """,
-    # `refund_wanted`: a refund was requested while the charge was in flight. `announced`: the outcome is published.
+    # `refund_requested`: a refund was requested while the charge was in flight. `publish_result`: the outcome is published.
     """
     CREATE TABLE payments (
         payment_id text COLLATE "C" PRIMARY KEY,
@@ -32,9 +32,9 @@ PAYMENT_DDL = (
         created_at timestamptz NOT NULL,
         decline_code text COLLATE "C" NOT NULL DEFAULT '',
         processor_reference text COLLATE "C" NOT NULL DEFAULT '',
-        refund_wanted boolean NOT NULL DEFAULT false,
+        refund_requested boolean NOT NULL DEFAULT false,
         lease_until timestamptz,
-        announced boolean NOT NULL DEFAULT false,
+        publish_result boolean NOT NULL DEFAULT false,
         UNIQUE (transaction_id, step),
         CONSTRAINT payments_authorised_until
             CHECK ((status IN ('authorising', 'authorised')) = (lease_until IS NOT NULL))
@@ -64,14 +64,14 @@ PAYMENT_DDL = (
     "CREATE INDEX postings_by_account ON postings (account, posting_id)",
     # Events to publish as soon as the payment provider has settled a charge or refund.
     """
-    CREATE TABLE owed_events (
+    CREATE TABLE deferred_events (
         transaction_id text COLLATE "C" NOT NULL,
         step text COLLATE "C" NOT NULL,
         operation text COLLATE "C" NOT NULL CHECK (operation IN ('do', 'undo')),
         cause text COLLATE "C" NOT NULL,
         data bytea NOT NULL,
         traceparent text COLLATE "C" NOT NULL,
-        owed_since timestamptz NOT NULL DEFAULT now(),
+        deferred_at timestamptz NOT NULL DEFAULT now(),
         PRIMARY KEY (transaction_id, step, operation)
     )
     """,

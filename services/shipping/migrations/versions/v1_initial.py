@@ -29,8 +29,8 @@ SHIPPING_DDL = (
         zone text COLLATE "C" NOT NULL,
         ship_date date NOT NULL,
         booked int NOT NULL CHECK (booked >= 0),
-        promised int NOT NULL,
-        CONSTRAINT capacity_days_promised CHECK (booked <= promised),
+        capacity int NOT NULL,
+        CONSTRAINT capacity_days_not_overbooked CHECK (booked <= capacity),
         PRIMARY KEY (carrier_id, zone, ship_date),
         FOREIGN KEY (carrier_id, zone) REFERENCES carrier_zones
     ) WITH (fillfactor = 20)
