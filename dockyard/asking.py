@@ -32,7 +32,7 @@ AdminUrlOption = Annotated[
         "--url", envvar="DOCKYARD_ADMIN_URL", help="The order service's entrance for operators; by default this home's."
     ),
 ]
-KeyOption = Annotated[str, typer.Option("--key", help="Idempotency key; by default a new one.")]
+KeyOption = Annotated[str, typer.Option("--idempotency-key", help="Idempotency key; by default a new one.")]
 LimitOption = Annotated[int, typer.Option(min=1, max=PAGE_SIZE_MAX, help="At most so many.")]
 AfterOption = Annotated[str, typer.Option("--after", help="The next page: the token that ended the last one.")]
 

@@ -85,7 +85,13 @@ def do_many(
         with client, ThreadPoolExecutor(AT_ONCE) as pool:
             outcomes = list(pool.map(lambda one: _done(client, verb, one, body, key), found))
     refused = sum("error" in one for one in outcomes)
-    result = {"key": key, "dry_run": dry_run, "done": len(outcomes) - refused, "refused": refused, "outcomes": outcomes}
+    result = {
+        "key": key,
+        "dry_run": dry_run,
+        "done": len(outcomes) - refused,
+        "rejected": refused,
+        "outcomes": outcomes,
+    }
     answer(result, as_json, lambda: _shown(verb, result))
     if refused:
         sys.exit(EXIT_FAILED)
@@ -119,4 +125,4 @@ def _shown(verb: str, result: dict[str, Any]) -> "RenderableType":
         outcome = one.get("error") or one["outcome"]
         table.add_row(one["transaction_id"], one["style"], one["step"], one["reason"], outcome)
     said = f"would {verb} {result['done']}" if result["dry_run"] else f"done {result['done']}"
-    return Group(table, Line(f"{said}, refused {result['refused']}; key {result['key']}"))
+    return Group(table, Line(f"{said}, refused {result['rejected']}; key {result['key']}"))

@@ -1,4 +1,4 @@
-"""`dockyard tx messages`: see what services have read and not applied, and help what is parked."""
+"""`dockyard dead-letters`: see what services have read and not applied, and help what is parked."""
 
 import sys
 from pathlib import Path
@@ -50,7 +50,7 @@ def list_messages(
             silent.append(service)
         else:
             found += [{"service": service, **one} for one in page["messages"]]
-    answer({"messages": found, "silent": silent}, as_json, lambda: _all(found, silent))
+    answer({"messages": found, "unreachable": silent}, as_json, lambda: _all(found, silent))
     if silent:
         sys.exit(EXIT_FAILED)
 

@@ -23,11 +23,11 @@ def g5_ledger_balances(records: Records, evidence: Evidence) -> Iterator[Violati
         if ledger.get(payment.payment_id, 0) != expected:
             said = Money(ledger.get(payment.payment_id, 0), payment.currency)
             message = f"payment is {payment.status}, the ledger says {said}"
-            yield Violation("G5", "ledger-differs", (payment.payment_id,), message)
+            yield Violation("G5", "ledger-mismatch", (payment.payment_id,), message)
         if kept.get(payment.payment_id, 0) != expected:
             said = Money(kept.get(payment.payment_id, 0), payment.currency)
             message = f"payment is {payment.status}, the processor kept {said}"
-            yield Violation("G5", "processor-differs", (payment.payment_id,), message)
+            yield Violation("G5", "provider-mismatch", (payment.payment_id,), message)
 
 
 def g5_stock_adds_up(records: Records, evidence: Evidence) -> Iterator[Violation]:
@@ -40,7 +40,7 @@ def g5_stock_adds_up(records: Records, evidence: Evidence) -> Iterator[Violation
             yield Violation("G5", "stock-lost", (product.sku,), message)
         if product.sold != taken[product.sku]:
             message = f"{product.sold} sold, deductions took {taken[product.sku]}"
-            yield Violation("G5", "sold-differs", (product.sku,), message)
+            yield Violation("G5", "sold-mismatch", (product.sku,), message)
         if product.reserved != held[product.sku]:
             message = f"{product.reserved} reserved, {held[product.sku]} held"
             yield Violation("G5", "reserved-mismatch", (product.sku,), message)
@@ -55,9 +55,9 @@ def g5_capacity_is_not_oversold(records: Records, evidence: Evidence) -> Iterato
         if day.booked > day.parcels_per_day:
             yield Violation("G5", "capacity-oversold", ids, f"{day.booked} of {day.parcels_per_day} booked")
         if day.booked != booked:
-            yield Violation("G5", "capacity-differs", ids, f"{day.booked} counted, {booked} held or live")
+            yield Violation("G5", "capacity-mismatch", ids, f"{day.booked} counted, {booked} held or live")
     for ids, booked in live.items():
-        yield Violation("G5", "capacity-differs", ids, f"none counted, {booked} held or live")
+        yield Violation("G5", "capacity-mismatch", ids, f"none counted, {booked} held or live")
 
 
 # What all transactions together add up to: to be judged when every one has been read.

@@ -16,7 +16,9 @@ def g8_shipping_hears_of_confirmed_orders(records: Records, evidence: Evidence) 
         for shipment in evidence.shipments.get(order.order_id, ()):
             if order.status in KEPT and shipment.status == "booked":
                 ids = (order.order_id, shipment.shipment_id)
-                yield Violation("G8", "release-unheard", ids, f"{order.status}, and its shipment was never released")
+                yield Violation(
+                    "G8", "shipment-not-released", ids, f"{order.status}, and its shipment was never released"
+                )
 
 
 def g8_orders_hear_of_their_parcels(records: Records, evidence: Evidence) -> Iterator[Violation]:
@@ -25,10 +27,10 @@ def g8_orders_hear_of_their_parcels(records: Records, evidence: Evidence) -> Ite
         left = any(one.status == "dispatched" for one in evidence.shipments.get(order.order_id, ()))
         if left and order.status == "confirmed":
             yield Violation(
-                "G8", "departure-unheard", (order.order_id,), "its parcel has left, and it is only confirmed"
+                "G8", "dispatch-not-applied", (order.order_id,), "its parcel has left, and it is only confirmed"
             )
         elif order.status == "shipped" and not left:
-            yield Violation("G8", "departure-invented", (order.order_id,), "shipped, and no parcel has left")
+            yield Violation("G8", "shipped-without-dispatch", (order.order_id,), "shipped, and no parcel has left")
 
 
 def g8_prices_are_inventorys(records: Records, evidence: Evidence) -> Iterator[Violation]:
@@ -37,13 +39,13 @@ def g8_prices_are_inventorys(records: Records, evidence: Evidence) -> Iterator[V
     for listing in records.listings:
         copy = copies.pop(listing.sku, None)
         if copy is None:
-            yield Violation("G8", "product-unheard", (listing.sku,), f"listed at revision {listing.revision}")
+            yield Violation("G8", "product-not-replicated", (listing.sku,), f"listed at revision {listing.revision}")
         elif copy != listing:
             message = f"copied {Money(copy.price_minor, copy.currency)} at {copy.revision}, "
             message += f"listed {Money(listing.price_minor, listing.currency)} at {listing.revision}"
-            yield Violation("G8", "price-differs", (listing.sku,), message)
+            yield Violation("G8", "price-mismatch", (listing.sku,), message)
     for sku in copies:
-        yield Violation("G8", "product-invented", (sku,), "inventory does not list it")
+        yield Violation("G8", "product-not-in-inventory", (sku,), "inventory does not list it")
 
 
 def g10_view_equals_events(records: Records, evidence: Evidence) -> Iterator[Violation]:
@@ -52,12 +54,12 @@ def g10_view_equals_events(records: Records, evidence: Evidence) -> Iterator[Vio
     for order in records.orders:
         view = views.pop(order.order_id, None)
         if view is None:
-            yield Violation("G10", "view-misses-order", (order.order_id,), f"{order.status} at {order.version}")
+            yield Violation("G10", "read-model-missing-order", (order.order_id,), f"{order.status} at {order.version}")
         elif view != order:
             message = f"view {view.status} at {view.version}, events {order.status} at {order.version}"
-            yield Violation("G10", "view-differs", (order.order_id,), message)
+            yield Violation("G10", "read-model-mismatch", (order.order_id,), message)
     for order_id in views:
-        yield Violation("G10", "view-invents-order", (order_id,), "no events")
+        yield Violation("G10", "read-model-unknown-order", (order_id,), "no events")
 
 
 FOLLOWING = (

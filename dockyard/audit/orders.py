@@ -60,7 +60,7 @@ def g1_choreographies_end_with_their_orders(records: Records, evidence: Evidence
         one = evidence.choreographies.get(order.order_id)
         if one is not None and order.status != "pending" and one.status != "ended":
             message = f"the order is {order.status}, and its checkout is {one.status}"
-            yield Violation("G1", "choreography-left", (order.order_id,), message)
+            yield Violation("G1", "choreography-unfinished", (order.order_id,), message)
 
 
 def g2_effects_happen_once(records: Records, evidence: Evidence) -> Iterator[Violation]:
@@ -107,7 +107,7 @@ def _paid(order: OrderRecord, evidence: Evidence) -> Iterator[Violation]:
 def _taken(order: OrderRecord, evidence: Evidence) -> Iterator[Violation]:
     taken = [item for item in evidence.deductions.get(order.order_id, ()) if item.status == "deducted"]
     if len(taken) != 1:
-        yield Violation("G3", "stock-not-taken", (order.order_id,), f"{len(taken)} deductions, expected 1")
+        yield Violation("G3", "stock-not-deducted", (order.order_id,), f"{len(taken)} deductions, expected 1")
     elif dict(taken[0].lines) != dict(order.lines):
         message = f"took {dict(taken[0].lines)}, ordered {dict(order.lines)}"
         yield Violation("G3", "wrong-stock", (order.order_id,), message)
@@ -130,15 +130,15 @@ def _kept(order: OrderRecord, evidence: Evidence) -> Iterator[Violation]:
     for charge in evidence.charges.get(order.order_id, ()):
         if charge.kept_minor:
             message = f"{order.status}, and kept {Money(charge.kept_minor, charge.currency)}"
-            yield Violation("G4", "money-kept", (order.order_id, charge.charge_id), message)
+            yield Violation("G4", "charge-not-refunded", (order.order_id, charge.charge_id), message)
     for deduction in evidence.deductions.get(order.order_id, ()):
         if deduction.status == "deducted":
             message = f"{order.status}, and kept {dict(deduction.lines)}"
-            yield Violation("G4", "stock-kept", (order.order_id,), message)
+            yield Violation("G4", "stock-not-released", (order.order_id,), message)
     for shipment in evidence.shipments.get(order.order_id, ()):
         if shipment.status in LIVE_SHIPMENT:
             message = f"{order.status}, and its shipment is {shipment.status}"
-            yield Violation("G4", "shipment-kept", (order.order_id, shipment.shipment_id), message)
+            yield Violation("G4", "shipment-not-cancelled", (order.order_id, shipment.shipment_id), message)
 
 
 def g4_no_hold_outlives_its_order(records: Records, evidence: Evidence) -> Iterator[Violation]:
@@ -148,7 +148,7 @@ def g4_no_hold_outlives_its_order(records: Records, evidence: Evidence) -> Itera
             guarantee = "G3" if order.status in KEPT else "G4"
             for what, *ids in _held(order, evidence):
                 message = f"the order is {order.status}, and {what}"
-                yield Violation(guarantee, "hold-left", (order.order_id, *ids), message)
+                yield Violation(guarantee, "hold-not-released", (order.order_id, *ids), message)
 
 
 def _held(order: OrderRecord, evidence: Evidence) -> Iterator[tuple[str, ...]]:
@@ -175,10 +175,10 @@ def g4_nothing_stays_prepared(records: Records, evidence: Evidence) -> Iterator[
         order = orders.get(one.transaction_id)
         if one.age_seconds > PREPARED_SECONDS_MAX:
             message = f"prepared in {one.service} for {one.age_seconds:.0f} s"
-            yield Violation("G4", "prepared-left", ids, message)
+            yield Violation("G4", "prepared-not-resolved", ids, message)
         elif order is not None and (order.status != "pending" or evidence.is_abandoned(order)):
             message = f"prepared in {one.service}, and the order is {order.status}"
-            yield Violation("G3" if order.status in KEPT else "G4", "prepared-left", ids, message)
+            yield Violation("G3" if order.status in KEPT else "G4", "prepared-not-resolved", ids, message)
 
 
 def g4_effects_belong_to_orders(records: Records, evidence: Evidence) -> Iterator[Violation]:

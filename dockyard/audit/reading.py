@@ -65,6 +65,6 @@ def _counts(part: Records) -> dict[str, int]:
         "products": len(part.products),
         "shipments": len(part.shipments),
         "prepared": len(part.prepared),
-        "parked_messages": sum(one.count for one in part.parked),
-        "forced_words": len(part.forced),
+        "dead_letters": sum(one.count for one in part.parked),
+        "forced_actions": len(part.forced),
     }

@@ -8,7 +8,7 @@ from dockyard.audit.records import Records
 
 @dataclass(frozen=True, slots=True, order=True)
 class Remark:
-    """`kind` is parked-messages or forced-word; `ids` find what it is about."""
+    """`kind` is dead-letters or forced-action; `ids` find what it is about."""
 
     kind: str
     ids: tuple[str, ...]
@@ -24,11 +24,11 @@ def _parked(records: Records) -> Iterator[Remark]:
     """What a consumer gave up on has no effect until somebody decides, nor has what came after it on its subject."""
     for one in records.parked:
         message = f"{one.service}: {one.count} parked by {one.consumer_group}: {one.error}"
-        yield Remark("parked-messages", (one.subject,), message)
+        yield Remark("dead-letters", (one.subject,), message)
 
 
 def _forced(records: Records) -> Iterator[Remark]:
     """Whatever is wrong with these orders, somebody took the responsibility for it."""
     for one in records.forced:
         message = f"{one.who} said `{one.verb}` against the services' records: {one.why}"
-        yield Remark("forced-word", (one.transaction_id,), message)
+        yield Remark("forced-action", (one.transaction_id,), message)

@@ -28,7 +28,7 @@ Measure = Callable[[P, "Target", "Clock", Callable[[str], None]], Coroutine[Any,
 CONCURRENCY_MAX = 1000
 SERVERS = ("postgres", "redis")
 # Options that say what a ladder decides itself, and those that only a ladder heeds.
-OF_ONE_LOAD, OF_A_LADDER = ("concurrency", "lines", "floor"), ("rounds", "plot")
+OF_ONE_LOAD, OF_A_LADDER = ("concurrency", "lines", "baseline"), ("rounds", "plot")
 
 
 def register(app: typer.Typer) -> None:
@@ -45,13 +45,14 @@ def bench(  # noqa: PLR0913, PLR0917  (whatever a load can differ in)
     seconds: Annotated[float, typer.Option(min=1, max=3600, help="How long to measure, in each turn.")] = 15.0,
     lines: Annotated[Lines, typer.Option(help="Lines of each order: one, or 5 to 15 as in TPC-C.")] = Lines.ONE,
     seed: Annotated[int, typer.Option(help="The same seed draws the same orders.")] = 1,
-    floor: Annotated[
-        bool, typer.Option("--floor", help="Measure four bare commits an order as well, by one process: a yardstick.")
+    baseline: Annotated[
+        bool,
+        typer.Option("--baseline", help="Measure four bare commits an order as well, by one process: a yardstick."),
     ] = False,
-    ladder: Annotated[
+    sweep: Annotated[
         bool,
         typer.Option(
-            "--ladder",
+            "--sweep",
             help="Measure 1, 16 and 64 customers, and 64 with TPC-C's lines, in turns, and the yardstick beside each.",
         ),
     ] = False,
@@ -69,16 +70,16 @@ def bench(  # noqa: PLR0913, PLR0917  (whatever a load can differ in)
     from dockyard.load.ladder import LadderPlan, climb
     from dockyard.load.table import shown
 
-    _check_of_use(context, ladder=ladder)
+    _check_of_use(context, sweep=sweep)
     draw = None if plot is None else drawer("dockyard.load.plot")
     with _target(home, coordination) as target:
-        if floor and "postgres" not in target.pids:
-            raise Invalid("--floor counts the CPU of a PostgreSQL that `dockyard up` has started: leave it out here")
+        if baseline and "postgres" not in target.pids:
+            raise Invalid("--baseline counts the CPU of a PostgreSQL that `dockyard up` has started: leave it out here")
         found: Result | Ladder
-        if ladder:
+        if sweep:
             found = _measured(climb, LadderPlan(coordination, rounds, seconds, seed), target)
         else:
-            found = _measured(run, Plan(coordination, concurrency, seconds, lines, seed, floor), target)
+            found = _measured(run, Plan(coordination, concurrency, seconds, lines, seed, baseline), target)
     if draw is not None and plot is not None:
         draw(found, plot)
         complain(f"drawn into {plot}")
@@ -87,12 +88,12 @@ def bench(  # noqa: PLR0913, PLR0917  (whatever a load can differ in)
         sys.exit(EXIT_FAILED)
 
 
-def _check_of_use(context: typer.Context, *, ladder: bool) -> None:
+def _check_of_use(context: typer.Context, *, sweep: bool) -> None:
     """Raises Invalid for an option that was given and would do nothing."""
-    for name in OF_ONE_LOAD if ladder else OF_A_LADDER:
+    for name in OF_ONE_LOAD if sweep else OF_A_LADDER:
         source = context.get_parameter_source(name)
         if source is not None and source.name == "COMMANDLINE":
-            raise Invalid(f"--{name} does nothing {'with' if ladder else 'without'} --ladder: leave it out")
+            raise Invalid(f"--{name} does nothing {'with' if sweep else 'without'} --sweep: leave it out")
 
 
 @contextmanager

@@ -21,7 +21,7 @@ def register(app: typer.Typer) -> None:
 def compare(
     orders: Annotated[int, typer.Option(min=10, max=ORDERS_MAX, help="How many orders of each style.")] = 2000,
     seed: Annotated[int, typer.Option(help="The same seed draws the same orders, for every style.")] = 1,
-    styles: Annotated[
+    coordination: Annotated[
         str,
         typer.Option(show_default="all", help="Which styles, in the order in which they are shown: tcc,naive."),
     ] = "orchestrated,choreographed,tcc,twophase,naive",
@@ -37,15 +37,15 @@ def compare(
     from dockyard.compare.plan import HONEST, Plan, parse_styles
     from dockyard.compare.table import shown
 
-    plan = Plan(parse_styles(styles), orders, seed)
+    plan = Plan(parse_styles(coordination), orders, seed)
     draw = None if plot is None else drawer("dockyard.compare.plot")
     comparison = _compared(plan, keep)
     if draw is not None and plot is not None:
         draw(comparison, plot)
         complain(f"drawn into {plot}")
     answer(comparison, as_json, lambda: shown(comparison))
-    broken = any(one.coordination in HONEST and not one.kept_its_promise for one in comparison.styles)
-    if broken or comparison.violations_of_nobody:
+    broken = any(one.coordination in HONEST and not one.kept_its_promise for one in comparison.modes)
+    if broken or comparison.unattributed_violations:
         sys.exit(EXIT_FAILED)
 
 

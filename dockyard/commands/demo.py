@@ -53,7 +53,7 @@ def demo(
         story = _played(found, orders, coordination, SystemClock())
     summary = _summary(story, orders)
     answer(summary, as_json, lambda: _shown(story, summary))
-    if summary["ended"] != orders or summary["violations"] or summary["parked"] or story.surprises:
+    if summary["finished"] != orders or summary["violations"] or summary["parked"] or story.surprises:
         sys.exit(EXIT_FAILED)
 
 
@@ -85,7 +85,7 @@ def _summary(story: "Story", orders: int) -> dict[str, Any]:
     return {
         "coordination": story.coordination,
         "placed": len(tally.ended) + len(tally.failed),
-        "ended": len(tally.ended),
+        "finished": len(tally.ended),
         "shipped": story.shipped,
         "parked": story.report.checked.get("parked", 0),
         "violations": len(story.violations),
@@ -93,15 +93,15 @@ def _summary(story: "Story", orders: int) -> dict[str, Any]:
         "kills": len(story.kills),
         "killed": [service for service, _ in story.kills],
         "outcomes": dict(tally.outcomes().most_common()),
-        "surprises": list(story.surprises),
+        "unexpected_outcomes": list(story.surprises),
         "failed": [message for _, message in tally.failed],
-        "asked_again": sum(one.tries > 1 for one in tally.ended),
+        "retried": sum(one.tries > 1 for one in tally.ended),
         "seconds": round(story.seconds, 1),
         "p50_ms": tally.latency_ms(0.5),
         "p99_ms": tally.latency_ms(0.99),
         "settled": story.report.settled,
         "checked": story.report.checked,
-        "found": story.violations,
+        "violation_details": story.violations,
         "orders": orders,
     }
 
@@ -123,7 +123,7 @@ def _shown(story: "Story", summary: dict[str, Any]) -> "RenderableType":
     parts.append(
         Line(
             f"{summary['ended']} of {summary['placed']} orders ended in {summary['seconds']} s "
-            f"(p50 {summary['p50_ms']} ms, p99 {summary['p99_ms']} ms), {summary['asked_again']} after asking again; "
+            f"(p50 {summary['p50_ms']} ms, p99 {summary['p99_ms']} ms), {summary['retried']} after asking again; "
             f"killed on the way: {', '.join(summary['killed']) or 'nobody'}; {summary['parked']} parked"
         )
     )

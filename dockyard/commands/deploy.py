@@ -45,7 +45,7 @@ def create_secrets(
 
     secrets = Secrets(directory)
     new = [str(path) for path in (*secrets.make(Servers(postgres, redis)), *(secrets.certify() if tls else ()))]
-    answer({"directory": str(directory), "new": new}, as_json, lambda: f"{len(new)} new secrets in {directory}")
+    answer({"directory": str(directory), "created": new}, as_json, lambda: f"{len(new)} new secrets in {directory}")
 
 
 def create_databases(directory: DirectoryArgument, as_json: JsonOption = False) -> None:

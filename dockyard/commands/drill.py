@@ -95,14 +95,14 @@ def _shown(report: "Report") -> "RenderableType":
         table = Table(kind, "measured", "target", "")
         for one in checks:
             table.add_row(
-                one.figure, one.measured, one.target, "met" if one.met else "missed", style="" if one.met else colour
+                one.metric, one.measured, one.target, "met" if one.met else "missed", style="" if one.met else colour
             )
         if checks:
             tables.append(table)
     names = ["protected", "control group"][: len(report.runs)]
     runs = Table("figure", *names, right=names)
-    for figure in report.runs[0].figures:
-        runs.add_row(figure, *(formatted(run.figures[figure]) for run in report.runs))
+    for figure in report.runs[0].metrics:
+        runs.add_row(figure, *(formatted(run.metrics[figure]) for run in report.runs))
     for outcome in sorted({one for run in report.runs for one in run.outcomes}):
         runs.add_row(f"customers: {outcome}", *(str(run.outcomes.get(outcome, 0)) for run in report.runs))
     return Group(Line(report.hypothesis, "bold"), runs, *tables, Line("passed" if report.passed else "failed", "bold"))

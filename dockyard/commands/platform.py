@@ -44,7 +44,7 @@ PortOffsetOption = Annotated[
 PatienceOption = Annotated[
     float,
     typer.Option(
-        "--patience",
+        "--liveness-timeout",
         min=10,
         envvar="DOCKYARD_LIVENESS_TIMEOUT_SECONDS",
         help="Start a process again that has not answered for so many seconds.",
@@ -74,7 +74,7 @@ def up(
     home: HomeOption,
     detach: Annotated[bool, typer.Option("--detach", "-d", help="Return when it is ready.")] = False,
     port_offset: PortOffsetOption = None,
-    patience: PatienceOption = 200.0,
+    liveness_timeout: PatienceOption = 200.0,
     replicas: ReplicasOption = "",
     allow_naive: Annotated[
         bool, typer.Option("--allow-naive", help="Take naive orders too, which lose money when anything goes wrong.")
@@ -92,7 +92,7 @@ def up(
     from dockyard.local.platform import Platform
 
     platform = Platform.open(home)
-    options = from_environ(os.environ, port_offset, patience, _replicas(replicas))
+    options = from_environ(os.environ, port_offset, liveness_timeout, _replicas(replicas))
     if allow_naive:
         options = allowing_naive(options)
     if detach or platform.is_up():
@@ -291,9 +291,9 @@ def _status_table(taken: "Status", home: "Home") -> "RenderableType":
 def _waiting(one: "ProcessStatus") -> "Iterator[str]":
     """What is on its way in a service, and what waits until somebody decides."""
     if one.lease and one.lease.members > 1:
-        held = f"lease {one.lease.token}, {one.lease.seconds_left:.1f} s left"
+        held = f"lease {one.lease.token}, {one.lease.remaining_seconds:.1f} s left"
         yield f"{one.name}: one of {one.lease.members} that run sagas, {one.lease.sagas} now ({held})"
-    for what, seconds in one.behind.items():
+    for what, seconds in one.lag_seconds.items():
         if seconds >= BEHIND_SECONDS_SHOWN:
             yield f"{one.name}: {what} {seconds:.0f} s behind"
     for what, count in one.parked.items():

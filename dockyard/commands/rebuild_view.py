@@ -1,4 +1,4 @@
-"""`dockyard rebuild-view`."""
+"""`dockyard rebuild-projection`."""
 
 from collections.abc import Iterator, Mapping
 from typing import Any
@@ -17,7 +17,7 @@ RETRY_SECONDS = 0.25
 
 
 def register(app: typer.Typer) -> None:
-    app.command(epilog=exits("it is not finished, or another run is at it"))(rebuild_view)
+    app.command(name="rebuild-projection", epilog=exits("it is not finished, or another run is at it"))(rebuild_view)
 
 
 def rebuild_view(home: HomeOption, key: KeyOption = "", url: AdminUrlOption = "", as_json: JsonOption = False) -> None:

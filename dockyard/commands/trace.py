@@ -65,7 +65,7 @@ def _collector(home: Path) -> str:
     if home.is_file():
         return "the collector of this deployment"
     found = load(Home(home))
-    return "" if found.otlp_endpoint == traces_endpoint(found.kept) else found.otlp_endpoint
+    return "" if found.otlp_endpoint == traces_endpoint(found.persistent) else found.otlp_endpoint
 
 
 def _trace_id(home: Path, order_id: str) -> str:
@@ -99,8 +99,8 @@ def _described(one: "Trace") -> dict[str, Any]:
 
     return {
         "trace_id": one.trace_id,
-        "began_at": _at(one),
-        "took_ms": (one.ended_ns - one.began_ns) / NS_PER_MS,
+        "started_at": _at(one),
+        "duration_ms": (one.ended_ns - one.began_ns) / NS_PER_MS,
         "spans": [
             {
                 "service": row.span.service,
@@ -108,8 +108,8 @@ def _described(one: "Trace") -> dict[str, Any]:
                 "span_id": row.span.span_id,
                 "parent_id": row.span.parent_id,
                 "depth": row.depth,
-                "at_ms": (row.span.began_ns - one.began_ns) / NS_PER_MS,
-                "took_ms": (row.span.ended_ns - row.span.began_ns) / NS_PER_MS,
+                "offset_ms": (row.span.began_ns - one.began_ns) / NS_PER_MS,
+                "duration_ms": (row.span.ended_ns - row.span.began_ns) / NS_PER_MS,
                 "failure": row.span.failure,
                 "attributes": row.span.attributes,
                 "links": row.span.links,

@@ -34,8 +34,8 @@ def register(app: typer.Typer) -> None:
     transactions.command(name="list")(list_transactions)
     for command in (show, retry, skip, compensate, end, actions):
         transactions.command()(command)
-    transactions.add_typer(messages.commands(), name="messages")
     app.add_typer(transactions, name="tx")
+    app.add_typer(messages.commands(), name="dead-letters")
 
 
 def list_transactions(

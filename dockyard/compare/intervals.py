@@ -49,7 +49,7 @@ class Life:
         return next(found, None)
 
 
-def stock_kept_ms(life: Life) -> float | None:
+def stock_held_ms(life: Life) -> float | None:
     """How long stock was held, or locked in a prepared transaction; 0 when it was taken at once.
 
     None when no record tells: nothing was kept, it still is, or it was prepared and rolled back, which leaves no row.

@@ -55,9 +55,9 @@ class Statement:
     """What customers see of orders that shipping refused: the lines of each, as a text, and how many orders show it."""
 
     orders: int
-    shows: Mapping[str, int]
+    statements: Mapping[str, int]
     lines_per_order: float
-    kept_minor_units: int
+    unrefunded_minor_units: int
 
 
 async def read_lives(database_urls: Mapping[str, str]) -> dict[str, Life]:
@@ -99,9 +99,9 @@ def statement(refused: Collection[str], rows: list[tuple[str, str, int]]) -> Sta
     shows = Counter(", ".join(memos) or "nothing" for memos in lines.values())
     return Statement(
         orders=len(lines),
-        shows=dict(shows.most_common()),
+        statements=dict(shows.most_common()),
         lines_per_order=round(len(rows) / max(len(lines), 1), 2),
-        kept_minor_units=abs(sum(amount for _, _, amount in rows)),
+        unrefunded_minor_units=abs(sum(amount for _, _, amount in rows)),
     )
 
 

@@ -7,7 +7,7 @@ SCHEMA = "dockyard.compare/1"
 
 
 @dataclass(frozen=True, slots=True)
-class Spread:
+class Percentiles:
     """A quantity that every order has for itself: how many orders, median, 99th percentile and largest."""
 
     orders: int
@@ -17,7 +17,7 @@ class Spread:
 
 
 @dataclass(frozen=True, slots=True)
-class Cost:
+class OrderCost:
     """What an order cost: everything from the start of a slice until nothing of it moves any more, by its orders.
 
     `cpu_ms` is user and system time of every process, `cpu_ms_by_process` adds up to it; `load` is the load generator,
@@ -40,26 +40,26 @@ class Cost:
 
 
 @dataclass(frozen=True, slots=True)
-class Refused:
+class RejectedOrders:
     """What the customers of orders that shipping refused see on their statements.
 
-    `shows` counts orders by the memos of their lines, in order ("charge, refund"; "nothing"); `kept_minor_units` is
+    `statements` counts orders by the memos of their lines, in order ("charge, refund"; "nothing"); `unrefunded_minor_units` is
     money that was not given back.
     """
 
     orders: int
-    shows: Mapping[str, int]
+    statements: Mapping[str, int]
     lines_per_order: float
-    kept_minor_units: int
+    unrefunded_minor_units: int
 
 
 @dataclass(frozen=True, slots=True)
-class Faults:
-    """Orders placed while services were killed. `never_ended`: no end while their customers waited."""
+class FaultResult:
+    """Orders placed while services were killed. `unfinished`: no end while their customers waited."""
 
     orders: int
-    ended: int
-    never_ended: int
+    finished: int
+    unfinished: int
     failed: int
     killed: tuple[str, ...]
     seconds: float
@@ -70,7 +70,7 @@ class Faults:
 
 
 @dataclass(frozen=True, slots=True)
-class Code:
+class LineCounts:
     """Lines that are neither blank, nor comment, nor docstring.
 
     `own`: what exists for this style alone; `shared`: what it shares with some of the others, but not with all.
@@ -81,12 +81,12 @@ class Code:
 
 
 @dataclass(frozen=True, slots=True)
-class Style:
+class ModeResult:
     """One style. Undisturbed, unless under `faults`; orders of the warm-up count nowhere but in `warm_up_violations`.
 
     `orders_per_s` is ended orders by the time from a slice's first request to the last end in it, added up over the
     slices; `orders_per_s_by_slice` shows how far they differ. `latency_ms` is from the request to the end of the order,
-    as its customer sees it (`Prefer: wait`). `stock_kept_ms`: how long an order's stock was held for it (tcc) or locked
+    as its customer sees it (`Prefer: wait`). `stock_held_ms`: how long an order's stock was held for it (tcc) or locked
     (twophase); 0 for what is taken at once, which locks it for its own transaction only; a prepared transaction that is
     rolled back leaves no record and is left out. `inconsistent_ms`: from the first visible effect of the outcome to the
     last one that makes all services agree; orders for which they never did are counted in `never_consistent`.
@@ -94,34 +94,34 @@ class Style:
 
     coordination: str
     orders: int
-    ended: int
-    never_ended: int
+    finished: int
+    unfinished: int
     failed: int
     outcomes: Mapping[str, int]
     orders_per_s: float
     orders_per_s_by_slice: tuple[float, ...]
-    latency_ms: Spread
-    cost_per_order: Cost
-    stock_kept_ms: Spread
-    inconsistent_ms: Spread
+    latency_ms: Percentiles
+    cost_per_order: OrderCost
+    stock_held_ms: Percentiles
+    inconsistent_ms: Percentiles
     never_consistent: int
-    refused_by_shipping: Refused
+    rejected_by_shipping: RejectedOrders
     violations: int
     orders_violated: int
     rules: Mapping[str, int]
     warm_up_violations: int
-    faults: Faults
-    lines_of_code: Code
+    faults: FaultResult
+    lines_of_code: LineCounts
 
     @property
     def kept_its_promise(self) -> bool:
         """Every order ended, and the audit found nothing."""
         return not (
-            self.never_ended
+            self.unfinished
             or self.failed
             or self.violations
             or self.warm_up_violations
-            or self.faults.never_ended
+            or self.faults.unfinished
             or self.faults.failed
             or self.faults.violations
         )
@@ -129,16 +129,16 @@ class Style:
 
 @dataclass(frozen=True, slots=True)
 class Comparison:
-    """All of it. `violations_of_nobody` cannot be said to be one style's (a product's totals, for instance)."""
+    """All of it. `unattributed_violations` cannot be said to be one style's (a product's totals, for instance)."""
 
     schema: str
     seed: int
-    orders_per_style: int
+    orders_per_mode: int
     customers: int
     rounds: int
-    refused_share: float
+    rejected_share: float
     seconds: float
     machine: Mapping[str, str | int | float]
     idle_per_s: Mapping[str, float]
-    styles: tuple[Style, ...]
-    violations_of_nobody: int
+    modes: tuple[ModeResult, ...]
+    unattributed_violations: int

@@ -16,10 +16,19 @@ from dockyard.audit.run import audit_databases
 from dockyard.compare.code import lines_of
 from dockyard.compare.counters import Counters, Meter
 from dockyard.compare.drive import Placed, place_all, when
-from dockyard.compare.intervals import Life, inconsistent_ms, quantile, stock_kept_ms
+from dockyard.compare.intervals import Life, inconsistent_ms, quantile, stock_held_ms
 from dockyard.compare.plan import Plan, Slice, patience_seconds, slices
 from dockyard.compare.read import read_lives, read_names, read_statement
-from dockyard.compare.result import SCHEMA, Code, Comparison, Cost, Faults, Refused, Spread, Style
+from dockyard.compare.result import (
+    SCHEMA,
+    Comparison,
+    FaultResult,
+    LineCounts,
+    ModeResult,
+    OrderCost,
+    Percentiles,
+    RejectedOrders,
+)
 from dockyard.load.demo import KILLS, SHARES
 from dockyard.load.machine import describe
 from dockyard.load.measure import PARCELS_PER_DAY, REFUSED_SHARE, STOCK, Target
@@ -94,15 +103,15 @@ class Comparing:
         return Comparison(
             schema=SCHEMA,
             seed=self._plan.seed,
-            orders_per_style=self._plan.orders,
+            orders_per_mode=self._plan.orders,
             customers=self._plan.customers,
             rounds=self._plan.rounds,
-            refused_share=REFUSED_SHARE,
+            rejected_share=REFUSED_SHARE,
             seconds=round(self._clock.monotonic() - began, 1),
             machine=machine,
             idle_per_s=idle,
-            styles=styles,
-            violations_of_nobody=of_nobody,
+            modes=styles,
+            unattributed_violations=of_nobody,
         )
 
     # What is measured.
@@ -209,7 +218,7 @@ class Comparing:
 
     # What came of it.
 
-    async def _judge(self, since: datetime, broken_from: datetime) -> tuple[tuple[Style, ...], int]:
+    async def _judge(self, since: datetime, broken_from: datetime) -> tuple[tuple[ModeResult, ...], int]:
         self._tell("auditing")
         urls = self._target.database_urls
         report = await audit_databases(urls, self._clock, SETTLE_SECONDS, self._tell)
@@ -232,7 +241,9 @@ class Comparing:
                 if one.drawn.twist is Twist.UNSERVED_ZONE and one.status == "rejected"
             ]
             statement = await read_statement(urls, refused)
-            shown = Refused(statement.orders, statement.shows, statement.lines_per_order, statement.kept_minor_units)
+            shown = RejectedOrders(
+                statement.orders, statement.statements, statement.lines_per_order, statement.unrefunded_minor_units
+            )
             styles.append(style_of(style, measured, judged, shown))
         return tuple(styles), len(blamed[NOBODY])
 
@@ -262,39 +273,39 @@ def blame(
     return blamed
 
 
-def style_of(style: str, measured: Measured, judged: Judged, refused: Refused) -> Style:
+def style_of(style: str, measured: Measured, judged: Judged, refused: RejectedOrders) -> ModeResult:
     """The figures of one style."""
     placed, apart = measured.placed, [inconsistent_ms(life) for life in judged.quiet]
-    return Style(
+    return ModeResult(
         coordination=style,
         orders=placed.count,
-        ended=len(placed.ended),
-        never_ended=len(placed.unended),
+        finished=len(placed.ended),
+        unfinished=len(placed.unended),
         failed=len(placed.failed),
         outcomes=dict(placed.outcomes().most_common()),
         orders_per_s=round(len(placed.ended) / max(measured.seconds, MOMENT_SECONDS), 1),
         orders_per_s_by_slice=tuple(round(each, 1) for each in measured.per_second),
         latency_ms=spread([one.seconds * 1000 for one in placed.ended]),
         cost_per_order=cost_of(measured.used, max(len(placed.ended), 1)),
-        stock_kept_ms=spread([ms for life in judged.quiet if (ms := stock_kept_ms(life)) is not None]),
+        stock_held_ms=spread([ms for life in judged.quiet if (ms := stock_held_ms(life)) is not None]),
         inconsistent_ms=spread([ms for ms in apart if ms is not None]),
         never_consistent=sum(ms is None for ms in apart),
-        refused_by_shipping=refused,
+        rejected_by_shipping=refused,
         violations=len(judged.violations),
         orders_violated=_orders(judged.violations),
         rules=_rules(judged.violations),
         warm_up_violations=judged.early,
         faults=faults_of(measured, judged.broken),
-        lines_of_code=Code(*lines_of(style)),
+        lines_of_code=LineCounts(*lines_of(style)),
     )
 
 
-def faults_of(measured: Measured, violations: Sequence[Violation]) -> Faults:
+def faults_of(measured: Measured, violations: Sequence[Violation]) -> FaultResult:
     placed = measured.disturbed
-    return Faults(
+    return FaultResult(
         orders=placed.count,
-        ended=len(placed.ended),
-        never_ended=len(placed.unended),
+        finished=len(placed.ended),
+        unfinished=len(placed.unended),
         failed=len(placed.failed),
         killed=tuple(measured.killed),
         seconds=round(measured.disturbed_seconds, 1),
@@ -313,17 +324,17 @@ def _rules(violations: Sequence[Violation]) -> dict[str, int]:
     return dict(Counter(f"{one.guarantee} {one.rule}" for one in violations).most_common())
 
 
-def spread(values: Sequence[float]) -> Spread:
+def spread(values: Sequence[float]) -> Percentiles:
     """Median, 99th percentile and largest of these values."""
-    return Spread(
+    return Percentiles(
         len(values), round(quantile(values, 0.5), 1), round(quantile(values, 0.99), 1), round(max(values, default=0), 1)
     )
 
 
-def cost_of(used: Counters, by: float) -> Cost:
+def cost_of(used: Counters, by: float) -> OrderCost:
     """What was used, divided."""
     cpu = {name: round(seconds * 1000 / by, 2) for name, seconds in used.cpu_seconds.items()}
-    return Cost(
+    return OrderCost(
         cpu_ms=round(sum(used.cpu_seconds.values()) * 1000 / by, 2),
         cpu_ms_by_process=dict(sorted(cpu.items(), key=lambda one: -one[1])),
         writing_transactions=round(used.transactions / by, 2),

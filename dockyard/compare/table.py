@@ -9,20 +9,20 @@ from rich.table import Table
 from rich.text import Text
 
 from dockyard.compare.plan import HONEST
-from dockyard.compare.result import Comparison, Spread, Style
+from dockyard.compare.result import Comparison, ModeResult, Percentiles
 from dockyard.load.orders import CURRENCY
 from libs.kernel.money import Money
 
-Row = tuple[str, Callable[[Style], str]]
+Row = tuple[str, Callable[[ModeResult], str]]
 
 
-def _shows(style: Style) -> str:
+def _shows(style: ModeResult) -> str:
     """What most of them see."""
-    return next(iter(style.refused_by_shipping.shows), "–")
+    return next(iter(style.rejected_by_shipping.statements), "–")
 
 
 MEASURED: Sequence[Row] = (
-    ("orders ended", lambda one: f"{one.ended}/{one.orders}"),
+    ("orders ended", lambda one: f"{one.finished}/{one.orders}"),
     ("orders per second", lambda one: f"{one.orders_per_s:.0f}"),
     ("  slowest to fastest slice", lambda one: _range(one.orders_per_s_by_slice)),
     ("latency p50/p99, ms", lambda one: _spread(one.latency_ms)),
@@ -35,16 +35,16 @@ MEASURED: Sequence[Row] = (
     ("loopback, KiB", lambda one: f"{one.cost_per_order.loopback_bytes / 1024:.1f}"),
 )
 SEEN: Sequence[Row] = (
-    ("stock kept p50/p99, ms", lambda one: _spread(one.stock_kept_ms)),
+    ("stock kept p50/p99, ms", lambda one: _spread(one.stock_held_ms)),
     ("half done p50/p99, ms", lambda one: _spread(one.inconsistent_ms)),
     ("half done for ever, orders", lambda one: str(one.never_consistent)),
     ("refused: statement shows", _shows),
-    ("  money kept", lambda one: str(Money(one.refused_by_shipping.kept_minor_units, CURRENCY))),
+    ("  money kept", lambda one: str(Money(one.rejected_by_shipping.unrefunded_minor_units, CURRENCY))),
     ("violations (orders)", lambda one: f"{one.violations} ({one.orders_violated})"),
 )
 BROKEN: Sequence[Row] = (
-    ("orders ended", lambda one: f"{one.faults.ended}/{one.faults.orders}"),
-    ("never ended", lambda one: str(one.faults.never_ended)),
+    ("orders ended", lambda one: f"{one.faults.finished}/{one.faults.orders}"),
+    ("never ended", lambda one: str(one.faults.unfinished)),
     ("kills", lambda one: str(len(one.faults.killed))),
     ("violations (orders)", lambda one: f"{one.faults.violations} ({one.faults.orders_violated})"),
 )
@@ -56,9 +56,9 @@ CODE: Sequence[Row] = (
 
 def shown(comparison: Comparison) -> RenderableType:
     """Everything that `--json` says, short."""
-    styles = comparison.styles
+    styles = comparison.modes
     title = (
-        f"{comparison.orders_per_style} orders a style in {comparison.rounds} turns, {comparison.customers} customers"
+        f"{comparison.orders_per_mode} orders a style in {comparison.rounds} turns, {comparison.customers} customers"
     )
     table = Table(title=title, title_justify="left", box=SIMPLE_HEAD, pad_edge=False)
     table.add_column("", no_wrap=True)
@@ -79,17 +79,17 @@ def shown(comparison: Comparison) -> RenderableType:
     return Group(table, Text(_machine(comparison.machine)), *_verdicts(comparison))
 
 
-def _processes(styles: Sequence[Style]) -> Sequence[Row]:
+def _processes(styles: Sequence[ModeResult]) -> Sequence[Row]:
     """CPU by process, the first style's most expensive one first."""
     names = dict.fromkeys(name for style in styles for name in style.cost_per_order.cpu_ms_by_process)
     return [(name, partial(_cpu, name)) for name in names]
 
 
-def _cpu(process: str, style: Style) -> str:
+def _cpu(process: str, style: ModeResult) -> str:
     return f"{style.cost_per_order.cpu_ms_by_process.get(process, 0.0):.2f}"
 
 
-def _spread(spread: Spread) -> str:
+def _spread(spread: Percentiles) -> str:
     return f"{spread.p50:.0f}/{spread.p99:.0f}" if spread.orders else "–"
 
 
@@ -103,10 +103,10 @@ def _machine(machine: Mapping[str, str | int | float]) -> str:
 
 def _verdicts(comparison: Comparison) -> list[Text]:
     found = []
-    for style in comparison.styles:
+    for style in comparison.modes:
         if style.coordination in HONEST and not style.kept_its_promise:
             rules = ", ".join([*style.rules, *style.faults.rules]) or "not every order ended"
             found.append(Text(f"{style.coordination} broke its promise: {rules}", "bold red"))
-    if comparison.violations_of_nobody:
-        found.append(Text(f"{comparison.violations_of_nobody} violations belong to no order", "bold red"))
+    if comparison.unattributed_violations:
+        found.append(Text(f"{comparison.unattributed_violations} violations belong to no order", "bold red"))
     return found or [Text("every style that promises something kept it", "bold green")]

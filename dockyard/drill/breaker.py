@@ -30,11 +30,11 @@ async def run(ground: Ground, seconds: float, *, protected: bool) -> Run:
     return Run(
         protected,
         {
-            "orders accepted": sum(one.outcome in {Outcome.ENDED, Outcome.PENDING} for one in sent),
+            "orders accepted": sum(one.outcome in {Outcome.FINISHED, Outcome.PENDING} for one in sent),
             REQUESTS: asked,
             CONCURRENT_REQUESTS: most,
             RECOVERED_AFTER: well_after(after),
-            "p99 after the outage, ms": p99_ms(after, Outcome.ENDED, Outcome.PENDING),
+            "p99 after the outage, ms": p99_ms(after, Outcome.FINISHED, Outcome.PENDING),
         },
         counted(sent),
         served_by_second([*sent, *(one.later(seconds) for one in after)]),

@@ -52,7 +52,7 @@ class Drill:
     async def run(self, ground: Ground, seconds: float, *, protected: bool) -> Run:
         """Run the scenario, wait until every order has ended, and audit the platform."""
         run = await self.scenario(ground, seconds, protected=protected)
-        return replace(run, figures={**run.figures, VIOLATIONS: await ground.violations()})
+        return replace(run, metrics={**run.metrics, VIOLATIONS: await ground.violations()})
 
     def report(self, protected: Run, control: Run | None) -> Report:
         """Check the measurements against the objectives and the budgets."""

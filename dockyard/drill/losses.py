@@ -158,7 +158,7 @@ async def _losing(
         "replicas lost": times,
         "orders on the lost replica": len(held),
         HELD: round(max(held, default=0.0), 1),
-        "writes rejected by fencing": sum(lease.writes_refused for _, lease in await _leases(ground)),
+        "writes rejected by fencing": sum(lease.writes_fenced for _, lease in await _leases(ground)),
     }
 
 
@@ -203,7 +203,7 @@ def _run(customers: Spread, protected: bool, figures: dict[str, float | None]) -
             GAP: None if gap is None else round(gap, 1),
             "retried orders": sum(one.tries > 1 for one in ended),
         },
-        {"ended": len(ended), "failed": len(customers.told.failed)},
+        {"finished": len(ended), "failed": len(customers.told.failed)},
         by_second,
         [round(max(at - began, 0.0), 1) for at in customers.faults],
     )

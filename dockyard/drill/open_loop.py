@@ -43,9 +43,9 @@ def room_for_connections() -> None:
 
 
 class Outcome(StrEnum):
-    ENDED = "ended"
+    FINISHED = "finished"
     PENDING = "pending"
-    REFUSED = "refused"
+    REJECTED = "rejected"
     FAILED = "failed"
 
 
@@ -59,7 +59,7 @@ class Sent(msgspec.Struct, frozen=True, gc=False):
 
     @property
     def is_served(self) -> bool:
-        return self.outcome is Outcome.ENDED and self.seconds <= IN_TIME_SECONDS
+        return self.outcome is Outcome.FINISHED and self.seconds <= IN_TIME_SECONDS
 
     def later(self, seconds: float) -> "Sent":
         """The same, where another load went before."""
@@ -103,7 +103,7 @@ class OpenLoop:
     async def _customer(self, began: float, at: float, sent: list[Sent]) -> None:
         outcome = await self._order(next(self._orders))
         for _ in range(self._manners.tries_max - 1):
-            if outcome is Outcome.ENDED:
+            if outcome is Outcome.FINISHED:
                 break
             await self._clock.sleep(self._manners.again_seconds)
             outcome = await self._order(next(self._orders))
@@ -123,11 +123,11 @@ class OpenLoop:
         finally:
             self._idle.append(connection)
         if answer.status in REFUSALS:
-            return Outcome.REFUSED
+            return Outcome.REJECTED
         if answer.status >= 400:
             return Outcome.FAILED
         pending = msgspec.json.decode(answer.body, type=Reply).status == "pending"
-        return Outcome.PENDING if pending else Outcome.ENDED
+        return Outcome.PENDING if pending else Outcome.FINISHED
 
     def _connect(self) -> Connection:
         self._open += 1

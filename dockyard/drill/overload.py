@@ -31,18 +31,18 @@ async def run(ground: Ground, seconds: float, *, protected: bool) -> Run:
     customers.close()
     goodput = sum(one.is_served and one.at + one.seconds <= seconds for one in sent) / seconds
     # Requests that timed out count too: leaving them out would flatter an overloaded platform.
-    accepted_ms = p99_ms(sent, Outcome.ENDED, Outcome.PENDING, Outcome.FAILED)
+    accepted_ms = p99_ms(sent, Outcome.FINISHED, Outcome.PENDING, Outcome.FAILED)
     return Run(
         protected,
         {
             "capacity, orders/s": round(capacity, 1),
             "goodput, orders/s": round(goodput, 1),
             GOODPUT: round(100 * goodput / capacity),
-            "p99 at light load, ms": p99_ms(before, Outcome.ENDED),
+            "p99 at light load, ms": p99_ms(before, Outcome.FINISHED),
             "p99 at full load, ms": ground.full_load_p99_ms,
             P99: accepted_ms,
             P99_FACTOR: round(accepted_ms / ground.full_load_p99_ms, 1),
-            "p99 of rejections, ms": p99_ms(sent, Outcome.REFUSED),
+            "p99 of rejections, ms": p99_ms(sent, Outcome.REJECTED),
             MEMORY: memory.growth_percent,
             RECOVERED_AFTER: well_after(after),
         },

@@ -9,14 +9,14 @@ class Run:
     """The measurements from one platform: the protected one or the control group.
 
     Attributes:
-        figures: Values by name. A name includes its unit. None means "never".
+        metrics: Values by name. A name includes its unit. None means "never".
         outcomes: The number of customers per outcome.
         served: The number of customers served in time, by the second in which they arrived.
         faults: The seconds at which a fault was injected.
     """
 
     protected: bool
-    figures: Mapping[str, float | None]
+    metrics: Mapping[str, float | None]
     outcomes: Mapping[str, int] = field(default_factory=dict)
     served: Sequence[int] = ()
     faults: Sequence[float] = ()
@@ -26,7 +26,7 @@ class Run:
 class Check:
     """A measured figure beside its target."""
 
-    figure: str
+    metric: str
     measured: str
     target: str
     met: bool
@@ -48,39 +48,39 @@ class Report:
 class AtMost:
     """An upper limit for a figure."""
 
-    figure: str
+    metric: str
     limit: float
 
     def check(self, run: Run) -> Check:
         """Compare the run's figure with the limit."""
-        value = run.figures[self.figure]
-        return Check(self.figure, formatted(value), f"≤ {self.limit:g}", value is not None and value <= self.limit)
+        value = run.metrics[self.metric]
+        return Check(self.metric, formatted(value), f"≤ {self.limit:g}", value is not None and value <= self.limit)
 
 
 @dataclass(frozen=True, slots=True)
 class AtLeast:
     """A lower limit for a figure."""
 
-    figure: str
+    metric: str
     limit: float
 
     def check(self, run: Run) -> Check:
         """Compare the run's figure with the limit."""
-        value = run.figures[self.figure]
-        return Check(self.figure, formatted(value), f"≥ {self.limit:g}", value is not None and value >= self.limit)
+        value = run.metrics[self.metric]
+        return Check(self.metric, formatted(value), f"≥ {self.limit:g}", value is not None and value >= self.limit)
 
 
 @dataclass(frozen=True, slots=True)
 class LowerThanControl:
     """The figure in which the protected platform must do better than the control group."""
 
-    figure: str
+    metric: str
 
     def check(self, run: Run, control: Run) -> Check:
         """Compare the figures of the two runs."""
-        value, limit = run.figures[self.figure], control.figures[self.figure]
+        value, limit = run.metrics[self.metric], control.metrics[self.metric]
         met = value is not None and (limit is None or value < limit)
-        return Check(self.figure, formatted(value), f"< {formatted(limit)} (control group)", met)
+        return Check(self.metric, formatted(value), f"< {formatted(limit)} (control group)", met)
 
 
 def formatted(value: float | None) -> str:

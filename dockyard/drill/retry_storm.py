@@ -21,7 +21,7 @@ async def run(ground: Ground, seconds: float, *, protected: bool) -> Run:
         sent = await customers.load(WANTED * capacity, seconds)
         asked = processor.asked
     customers.close()
-    taken = sum(one.outcome in {Outcome.ENDED, Outcome.PENDING} for one in sent)
+    taken = sum(one.outcome in {Outcome.FINISHED, Outcome.PENDING} for one in sent)
     return Run(
         protected,
         {

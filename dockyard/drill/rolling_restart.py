@@ -35,7 +35,7 @@ async def run(ground: Ground, seconds: float, *, protected: bool) -> Run:
     return Run(
         protected,
         {
-            FAILED: sum(one.outcome in {Outcome.FAILED, Outcome.REFUSED} for one in sent),
+            FAILED: sum(one.outcome in {Outcome.FAILED, Outcome.REJECTED} for one in sent),
             "requests": len(sent),
             "p99, ms": p99_ms(sent, *Outcome),
         },

@@ -20,12 +20,12 @@ class Plan:
     seconds: float
     lines: Lines
     seed: int
-    floor: bool = False
+    baseline: bool = False
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Result(Figures):
-    """The figures of a run, and what the audit found after it; `floor` is what four commits cost.
+    """The figures of a run, and what the audit found after it; `baseline` is what four commits cost.
 
     `databases_idle_per_s` is what all databases do for nobody: part of what they did for the orders.
     """
@@ -34,11 +34,11 @@ class Result(Figures):
     concurrency: int
     lines: str
     databases_idle_per_s: DatabaseWork
-    commits_before_answer: float | None
+    commits_before_response: float | None
     violations: int
     violations_by_coordination: Mapping[str, int]
     machine: Mapping[str, str | int | float]
-    floor: Floor | None
+    baseline: Floor | None
 
 
 async def run(plan: Plan, target: Target, clock: Clock, tell: Callable[[str], None]) -> Result:
@@ -52,9 +52,9 @@ async def run(plan: Plan, target: Target, clock: Clock, tell: Callable[[str], No
     await bench.load(plan.concurrency, plan.lines, WARM_UP_SECONDS)
     tell(f"measuring for {plan.seconds:.0f} s with {plan.concurrency} customers")
     figures = await bench.measure(plan.concurrency, plan.lines, plan.seconds)
-    before_answer = await bench.commits_before_answer()
+    before_answer = await bench.commits_before_response()
     floor = None
-    if plan.floor:
+    if plan.baseline:
         tell(f"measuring four bare commits an order for {FLOOR_SECONDS:.0f} s")
         floor = await bench.floor(plan.concurrency)
     report = await bench.audit()
@@ -64,9 +64,9 @@ async def run(plan: Plan, target: Target, clock: Clock, tell: Callable[[str], No
         concurrency=plan.concurrency,
         lines=plan.lines.value,
         databases_idle_per_s=idle,
-        commits_before_answer=before_answer,
+        commits_before_response=before_answer,
         violations=len(report.violations),
         violations_by_coordination=report.by_coordination(),
         machine=describe(),
-        floor=floor,
+        baseline=floor,
     )

@@ -60,7 +60,7 @@ async def read_database_work(admin_urls: Mapping[str, str]) -> Mapping[str, Data
     }
 
 
-async def commits_before_answer(
+async def commits_before_response(
     host: str, port: int, orders: Iterator[Drawn], database_url: str, clock: Clock
 ) -> float:
     """How many commits of the whole server lie between a customer's request and its answer: the median of some orders.

@@ -40,14 +40,14 @@ SHARES: Mapping[Twist, float] = {
     Twist.DECLINED_CARD: 0.05,
     Twist.UNSERVED_ZONE: 0.05,
     Twist.LOST_RESPONSE: 0.03,
-    Twist.FLAKY_PROCESSOR: 0.03,
+    Twist.FLAKY_PROVIDER: 0.03,
 }
 
 # How an order must end, by its twist; the audit then checks that what it left behind agrees.
 EXPECTED: Mapping[Twist, tuple[str, frozenset[str]]] = {
     Twist.NONE: ("confirmed", frozenset({""})),
     Twist.LOST_RESPONSE: ("confirmed", frozenset({""})),
-    Twist.FLAKY_PROCESSOR: ("confirmed", frozenset({""})),
+    Twist.FLAKY_PROVIDER: ("confirmed", frozenset({""})),
     Twist.UNKNOWN_ITEM: ("rejected", frozenset({"unknown-product"})),
     Twist.SOLD_OUT: ("rejected", frozenset({"out-of-stock"})),
     Twist.DECLINED_CARD: ("rejected", frozenset({"card-declined"})),

@@ -35,13 +35,13 @@ class LadderPlan:
 class Rung(Figures):
     """Each figure is the median of all rounds; `failed` is how many orders had no end in any of them.
 
-    `floor` is what four bare commits cost in between, where that can be measured.
+    `baseline` is what four bare commits cost in between, where that can be measured.
     """
 
     concurrency: int
     lines: str
     orders_per_s_by_round: tuple[float, ...]
-    floor: Floor | None
+    baseline: Floor | None
 
 
 @dataclass(frozen=True, slots=True)
@@ -50,16 +50,16 @@ class Ladder:
 
     coordination: str
     rounds: int
-    rungs: Sequence[Rung]
+    levels: Sequence[Rung]
     databases_idle_per_s: DatabaseWork
-    commits_before_answer: float | None
+    commits_before_response: float | None
     violations: int
     violations_by_coordination: Mapping[str, int]
     machine: Mapping[str, str | int | float]
 
     @property
     def failed(self) -> int:
-        return sum(rung.failed for rung in self.rungs)
+        return sum(rung.failed for rung in self.levels)
 
 
 async def climb(plan: LadderPlan, target: Target, clock: Clock, tell: Callable[[str], None]) -> Ladder:
@@ -72,7 +72,7 @@ async def climb(plan: LadderPlan, target: Target, clock: Clock, tell: Callable[[
     tell("warming up")
     for concurrency, lines in RUNGS:
         await bench.load(concurrency, lines, WARM_UP_SECONDS)
-    before_answer = await bench.commits_before_answer()
+    before_answer = await bench.commits_before_response()
     measured: list[list[Figures]] = [[] for _ in RUNGS]
     floors: list[list[Floor]] = [[] for _ in RUNGS]
     for turn in range(plan.rounds * len(RUNGS)):
@@ -110,7 +110,7 @@ def rung(concurrency: int, lines: str, rounds: Sequence[Figures], floors: Sequen
         concurrency=concurrency,
         lines=lines,
         orders_per_s_by_round=tuple(one.orders_per_s for one in rounds),
-        floor=middle(floors) if floors else None,
+        baseline=middle(floors) if floors else None,
     )
 
 

@@ -7,7 +7,7 @@ from typing import Any
 
 from dockyard.audit.run import Report, audit_databases
 from dockyard.load.cpu import tree_seconds
-from dockyard.load.databases import DatabaseWork, commits_before_answer, read_database_work
+from dockyard.load.databases import DatabaseWork, commits_before_response, read_database_work
 from dockyard.load.drive import Tally, check_allowed, closed_loop
 from dockyard.load.floor import Floor, run_floor
 from dockyard.load.orders import Draw, Drawn, Lines, Twist
@@ -143,14 +143,14 @@ class Bench:
     async def _database_work(self) -> Mapping[str, DatabaseWork]:
         return await read_database_work(self._target.admin_urls) if self._target.admin_urls else {}
 
-    async def commits_before_answer(self) -> float | None:
+    async def commits_before_response(self) -> float | None:
         """How many commits there are when a customer who is alone has the answer; None where others may commit."""
         if POSTGRES not in self._target.pids:
             return None
         self._tell("counting the commits before an answer")
         host, port = self._target.addresses["order"]
         draw = iter(Draw(self._number, {}, Lines.ONE, f"{self._run}-alone", self._coordination))
-        return await commits_before_answer(host, port, draw, self._target.database_urls["order"], self._clock)
+        return await commits_before_response(host, port, draw, self._target.database_urls["order"], self._clock)
 
     async def floor(self, concurrency: int, seconds: float = FLOOR_SECONDS) -> Floor:
         """What four bare commits an order cost, on the PostgreSQL that `dockyard up` has started."""

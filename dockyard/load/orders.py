@@ -52,13 +52,13 @@ class Twist(StrEnum):
     DECLINED_CARD = "declined-card"
     UNSERVED_ZONE = "unserved-zone"
     LOST_RESPONSE = "lost-response"
-    FLAKY_PROCESSOR = "flaky-processor"
+    FLAKY_PROVIDER = "flaky-provider"
 
 
 CARDS: Mapping[Twist, str] = {
     Twist.DECLINED_CARD: "tok_declined",
     Twist.LOST_RESPONSE: "tok_lost_response",
-    Twist.FLAKY_PROCESSOR: "tok_flaky",
+    Twist.FLAKY_PROVIDER: "tok_flaky",
 }
 
 

@@ -12,10 +12,10 @@ LATENCY_MS_MIN = 1.0
 def draw(ladder: Ladder, path: Path) -> None:
     figure = sheet(11.0, 7.5)
     ((throughput, latency), (used, databases)) = figure.subplots(2, 2)
-    rungs = ladder.rungs
+    rungs = ladder.levels
     rates(throughput, [rung.orders_per_s for rung in rungs], [rung.orders_per_s_by_round for rung in rungs])
     throughput.set_title("orders per second (dots: rounds)", fontsize=10)
-    if floors := [f"{rung.floor.orders_per_s:.0f}" for rung in rungs if rung.floor]:
+    if floors := [f"{rung.baseline.orders_per_s:.0f}" for rung in rungs if rung.baseline]:
         throughput.set_xlabel(f"four bare commits an order: {', '.join(floors)} a second", fontsize=8)
     latencies(latency, [rung.p50_ms for rung in rungs], [rung.p99_ms for rung in rungs], LATENCY_MS_MIN)
     cpu(used, [rung.cpu_ms_by_process for rung in rungs])

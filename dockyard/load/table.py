@@ -29,8 +29,8 @@ def _result(result: Result) -> Table:
         for name, work in result.databases_per_order.items():
             table.add_row("", f"{name}: {_work(work)}")
     _show_idle(table, result)
-    if result.floor:
-        least = result.floor
+    if result.baseline:
+        least = result.baseline
         table.add_row("four bare commits", f"{least.orders_per_s} a second, p50 {least.p50_ms} ms")
         times = round(result.cpu_ms_per_order / least.cpu_ms_per_order, 1)
         table.add_row("", f"{least.cpu_ms_per_order} ms of CPU: an order costs {times} times as much")
@@ -40,9 +40,9 @@ def _result(result: Result) -> Table:
 
 
 def _ladder(ladder: Ladder) -> tuple[Table, Table]:
-    names = [customers(rung.concurrency, rung.lines) for rung in ladder.rungs]
+    names = [customers(rung.concurrency, rung.lines) for rung in ladder.levels]
     figures = Table("", *names, title=f"{ladder.coordination}, medians of {ladder.rounds} rounds", right=names)
-    for name, cells in _rows(ladder.rungs).items():
+    for name, cells in _rows(ladder.levels).items():
         figures.add_row(name, *cells)
     rest = Table("", "")
     _show_idle(rest, ladder)
@@ -66,7 +66,7 @@ def _rows(rungs: Sequence[Rung]) -> Mapping[str, Sequence[str]]:
         works = [all_of(rung) for rung in rungs]
         rows["commits per order"] = [f"{work.commits:.1f}" for work in works]
         rows["statements per order"] = [f"{work.statements:.1f}" for work in works]
-    if floors := [rung.floor for rung in rungs if rung.floor]:
+    if floors := [rung.baseline for rung in rungs if rung.baseline]:
         rows["four bare commits: a second"] = [f"{floor.orders_per_s:.0f}" for floor in floors]
         rows["  latency p50, ms"] = [f"{floor.p50_ms:.1f}" for floor in floors]
         rows["  CPU, ms"] = [f"{floor.cpu_ms_per_order:.2f}" for floor in floors]
@@ -88,8 +88,8 @@ def _work(work: DatabaseWork) -> str:
 def _show_idle(table: Table, found: Result | Ladder) -> None:
     if found.databases_idle_per_s != DatabaseWork():
         table.add_row("  idle, per second", _work(found.databases_idle_per_s))
-    if found.commits_before_answer is not None:
-        table.add_row("  before an answer", f"{found.commits_before_answer:g} commits, for a customer who is alone")
+    if found.commits_before_response is not None:
+        table.add_row("  before an answer", f"{found.commits_before_response:g} commits, for a customer who is alone")
 
 
 def _show_verdict(table: Table, found: Result | Ladder) -> None:

@@ -166,7 +166,7 @@ class Keeper:
             while (code := process.poll()) is None:
                 await self._exits.next()
                 process = self._process or process
-            hung = self.running.phase == "hanging"
+            hung = self.running.phase == "unresponsive"
             watching.cancel()
         return code, f"hung, {_told(code)}" if hung else _told(code)
 
@@ -181,7 +181,7 @@ class Keeper:
             if answers:
                 answered_at = now
             silent = now - answered_at
-            if self.running.phase == "hanging" and answers:
+            if self.running.phase == "unresponsive" and answers:
                 log.info("answers again", extra={"child_process": self.name})
                 self._set("ready")
             elif self.running.phase == "ready" and self._wanted.is_set() and silent >= self._spec.busy_seconds:
@@ -189,8 +189,8 @@ class Keeper:
                     "does not answer",
                     extra={"child_process": self.name, "liveness_timeout_seconds": self._spec.patience_seconds},
                 )
-                self._set("hanging")
-            elif self.running.phase == "hanging" and silent >= self._spec.patience_seconds:
+                self._set("unresponsive")
+            elif self.running.phase == "unresponsive" and silent >= self._spec.patience_seconds:
                 log.error(
                     "ended because it did not answer",
                     extra={"child_process": self.name, "unresponsive_seconds": silent},

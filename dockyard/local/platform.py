@@ -103,7 +103,7 @@ class Platform:
     def _join(self, options: Options) -> None:
         """Returns when the instance that somebody else started is ready, and is the one that is wanted."""
         self._wait(lambda: self.state.phase == "up" or not self.is_up(), READY_SECONDS, "the platform is not ready")
-        found = self.state.kept.port_offset
+        found = self.state.persistent.port_offset
         running = {name for name in self.state.running if name in self.processes}
         if not self.is_up():
             raise EnvironmentProblem(
@@ -148,12 +148,12 @@ class Platform:
     @property
     def services(self) -> Mapping[str, Service]:
         """Every service with its ports, whether it runs or not."""
-        return at_offset(self.state.kept.port_offset)
+        return at_offset(self.state.persistent.port_offset)
 
     @property
     def processes(self) -> Mapping[str, Service]:
         """Every process of every service, by its name, with its ports: those after a service's first are numbered."""
-        kept = self.state.kept
+        kept = self.state.persistent
         return processes(at_offset(kept.port_offset), kept.replica_ports)
 
     def replicas(self, name: str) -> Mapping[str, Service]:
@@ -186,13 +186,13 @@ class Platform:
 
     @property
     def redis_namespace(self) -> str:
-        return self.state.kept.redis_namespace
+        return self.state.persistent.redis_namespace
 
     def environment(self, name: str) -> dict[str, str]:
         """The variables that the platform starts a service with."""
         found = self.state
         urls = found.database_urls[service_of(name)], found.redis_url, found.otlp_endpoint
-        return settings(name, self.processes, *urls, found.kept)
+        return settings(name, self.processes, *urls, found.persistent)
 
     def running(self, name: str) -> Running:
         """How a service or a server is. Raises NotFound."""

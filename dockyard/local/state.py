@@ -45,7 +45,7 @@ class Kept:
 class Running:
     """One process that the supervisor keeps alive.
 
-    `phase` is starting, ready, hanging (it does not answer), restarting or stopped. `since_unix_ms` is the start of the
+    `phase` is starting, ready, unresponsive (it does not answer), restarting or stopped. `since_unix_ms` is the start of the
     present process. `serial` counts the requests (see dockyard.local.requests) that have been fulfilled.
     """
 
@@ -62,7 +62,7 @@ class State:
     """Everything an instance knows about itself."""
 
     format: int = FORMAT
-    kept: Kept = field(default_factory=Kept)
+    persistent: Kept = field(default_factory=Kept)
     # down, starting, up or stopping
     phase: str = "down"
     supervisor: Identity | None = None

@@ -24,7 +24,7 @@ FREE_BYTES_MIN = 1024 * 1024
 class ProcessStatus:
     """One process. CPU seconds and memory are None where they cannot be told.
 
-    `behind` tells in seconds how far its followers are behind what they follow, `parked` what waits until somebody
+    `lag_seconds` tells in seconds how far its followers are behind what they follow, `parked` what waits until somebody
     decides, `breakers` whom it calls and whom of them it leaves alone for a moment ("open"). With a `lease` it runs
     sagas.
     """
@@ -38,7 +38,7 @@ class ProcessStatus:
     last_exit: str
     cpu_seconds: float | None
     rss_bytes: int | None
-    behind: Mapping[str, float]
+    lag_seconds: Mapping[str, float]
     parked: Mapping[str, int]
     breakers: Mapping[str, str]
     lease: Lease | None = None
@@ -74,11 +74,11 @@ def take(platform: Platform, clock: Clock) -> Status:
         _one(name, running, ports[name], vitals.get(name, Vitals()), clock)
         for name, running in sorted(found.running.items())
     )
-    servers = {name: "ours" if name in found.running else "given" for name in ("postgres", "redis")}
+    servers = {name: "managed" if name in found.running else "external" for name in ("postgres", "redis")}
     return Status(
         home=str(platform.home.path),
         phase=phase,
-        port_offset=found.kept.port_offset,
+        port_offset=found.persistent.port_offset,
         supervisor_pid=found.supervisor.pid if found.supervisor and alive else None,
         servers=servers if found.running else {},
         processes=processes,
@@ -95,7 +95,7 @@ def look(path: Path, deployment: Deployment) -> Status:
     processes = tuple(
         ProcessStatus(
             name=name,
-            phase="silent" if told is None else "ready",
+            phase="unreachable" if told is None else "ready",
             pid=None,
             ports=tuple(filter(None, (deployment.services[name].http_port, deployment.services[name].grpc_port))),
             uptime_seconds=0.0,
@@ -103,7 +103,7 @@ def look(path: Path, deployment: Deployment) -> Status:
             last_exit="",
             cpu_seconds=None,
             rss_bytes=None,
-            behind=told.behind if told else {},
+            lag_seconds=told.lag_seconds if told else {},
             parked=told.parked if told else {},
             breakers=told.breakers if told else {},
         )
@@ -117,14 +117,14 @@ def look(path: Path, deployment: Deployment) -> Status:
         servers={},
         processes=processes,
         problems=(
-            *(f"{one.name} does not answer" for one in processes if one.phase == "silent"),
+            *(f"{one.name} does not answer" for one in processes if one.phase == "unreachable"),
             *(said for one in processes for said in _behind(one, "see its log")),
         ),
     )
 
 
 def _may_answer(running: Running | None) -> bool:
-    if running is None or running.process is None or running.phase not in ("ready", "hanging"):
+    if running is None or running.process is None or running.phase not in ("ready", "unresponsive"):
         return False
     return not is_stopped(running.process)
 
@@ -139,7 +139,7 @@ def _ask_all(urls: Mapping[str, str]) -> Mapping[str, Vitals | None]:
 
 def _ports(platform: Platform, found: State) -> dict[str, tuple[int, ...]]:
     services = {name: tuple(one.ports) for name, one in platform.processes.items()}
-    kept = found.kept
+    kept = found.persistent
     servers = {"postgres": kept.postgres_port, "redis": kept.redis_port, "traces": kept.traces_port}
     return {**services, **{name: (port,) for name, port in servers.items()}}
 
@@ -157,7 +157,7 @@ def _one(name: str, running: Running, ports: tuple[int, ...], vitals: Vitals | N
         last_exit=running.last_exit,
         cpu_seconds=round(used.cpu_seconds, 2) if used else None,
         rss_bytes=used.rss_bytes if used else None,
-        behind=vitals.behind if vitals else {},
+        lag_seconds=vitals.lag_seconds if vitals else {},
         parked=vitals.parked if vitals else {},
         breakers=vitals.breakers if vitals else {},
         lease=vitals.lease if vitals else None,
@@ -166,11 +166,11 @@ def _one(name: str, running: Running, ports: tuple[int, ...], vitals: Vitals | N
 
 def _phase(running: Running, process: Identity | None, *, silent: bool) -> str:
     """What is seen now goes before what was written down a moment ago."""
-    if running.phase not in ("ready", "hanging"):
+    if running.phase not in ("ready", "unresponsive"):
         return running.phase
     if process is None:
-        return "ended"
-    return "hanging" if silent or is_stopped(process) else running.phase
+        return "exited"
+    return "unresponsive" if silent or is_stopped(process) else running.phase
 
 
 def _of_instance(platform: Platform, phase: str) -> Iterator[str]:
@@ -183,17 +183,17 @@ def _of_instance(platform: Platform, phase: str) -> Iterator[str]:
 
 def _of_process(one: ProcessStatus) -> Iterator[str]:
     see = f"see `dockyard logs {one.name}`"
-    if one.phase == "hanging":
+    if one.phase == "unresponsive":
         yield (
-            f"{one.name} does not answer: {see}; it is started again when patience ends (`dockyard up --patience`), "
+            f"{one.name} does not answer: {see}; it is started again when patience ends (`dockyard up --liveness-timeout`), "
             f"or now with `kill -9 {one.pid}`"
         )
-    elif one.phase in ("ended", "restarting"):
+    elif one.phase in ("exited", "restarting"):
         yield f"{one.name} ended{f' ({one.last_exit})' if one.last_exit else ''} and is started again: {see}"
     yield from _behind(one, see)
 
 
 def _behind(one: ProcessStatus, see: str) -> Iterator[str]:
-    for what, seconds in one.behind.items():
+    for what, seconds in one.lag_seconds.items():
         if seconds >= STILL_SECONDS:
             yield f"{one.name}: {what} {seconds:.0f} s behind: {see}"

@@ -138,17 +138,17 @@ class Supervisor:
             raise _first(problems) from problems
 
     async def _start(self, group: asyncio.TaskGroup) -> None:
-        offset = self._state.kept.port_offset if self._options.port_offset is None else self._options.port_offset
+        offset = self._state.persistent.port_offset if self._options.port_offset is None else self._options.port_offset
         services = {name: one for name, one in at_offset(offset).items() if name in self._options.services}
         for name in services:
             check_not_set(settings(name, at_offset(offset), "", "", "", Kept()), os.environ)
         claim_ports(services, self._claims)
-        kept = self._state.kept.at_offset(offset)
+        kept = self._state.persistent.at_offset(offset)
         logfiles.bound(self._home.logs)
         self._remember(
             replace(
                 self._state,
-                kept=kept,
+                persistent=kept,
                 phase="starting",
                 supervisor=identify(os.getpid()),
                 otlp_endpoint=self._options.otlp_endpoint,
@@ -159,14 +159,14 @@ class Supervisor:
             self._run(group, loop.__name__, loop)
         await self._start_servers(group)
         ports = replica_ports(self._names, kept.replica_ports, self._claims.take_one)
-        self._remember(replace(self._state, kept=replace(self._state.kept, replica_ports=ports)))
+        self._remember(replace(self._state, persistent=replace(self._state.persistent, replica_ports=ports)))
         await self._provide_databases(tuple(services))
         if not self._options.provide_only:
             await self._start_services(group)
 
     async def _start_servers(self, group: asyncio.TaskGroup) -> None:
         """Starts the servers that were not given, all at once."""
-        options, kept = self._options, self._state.kept
+        options, kept = self._options, self._state.persistent
         if not options.postgres_url:
             check_secrets(self._home, kept)
         kept = self._secure(choose(kept, self._claims))
@@ -195,9 +195,11 @@ class Supervisor:
 
     async def _provide_databases(self, names: tuple[str, ...]) -> None:
         suffix = (
-            f"_{self._state.kept.port_offset}" if self._options.postgres_url and self._state.kept.port_offset else ""
+            f"_{self._state.persistent.port_offset}"
+            if self._options.postgres_url and self._state.persistent.port_offset
+            else ""
         )
-        kept = self._secure(with_secrets(self._state.kept, names))
+        kept = self._secure(with_secrets(self._state.persistent, names))
         wanted = [Wanted(name, database_name(name, suffix), kept.role_passwords[name]) for name in names]
         urls = await provide(self._state.postgres_url, wanted)
         await migrate_all(urls, self._report, None if self._options.postgres_url else self._home.path)
@@ -205,7 +207,7 @@ class Supervisor:
 
     async def _start_services(self, group: asyncio.TaskGroup) -> None:
         """Starts all services at once; returns when all are ready."""
-        kept = self._state.kept
+        kept = self._state.persistent
         everywhere = processes(at_offset(kept.port_offset), kept.replica_ports)
         decided = {
             name: settings(
@@ -255,7 +257,7 @@ class Supervisor:
         self._remember(self._state.with_running(name, running))
         if running.phase == "restarting":
             self._report(f"{name} ended ({running.last_exit}) and is started again")
-        elif running.phase == "hanging":
+        elif running.phase == "unresponsive":
             self._report(f"{name} does not answer")
 
     def _report(self, what: str) -> None:
@@ -277,7 +279,7 @@ class Supervisor:
 
     def _secure(self, kept: Kept) -> Kept:
         """Saves passwords before they are used: data whose password is lost is lost. Raises EnvironmentProblem."""
-        self._state = replace(self._state, kept=kept)
+        self._state = replace(self._state, persistent=kept)
         state.save(self._home, self._state)
         return kept
 

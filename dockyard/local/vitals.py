@@ -25,24 +25,24 @@ ANSWER_SECONDS = 5.0
 class Lease:
     """Under which token a process runs sagas, for how long unless it is renewed, and how many processes do.
 
-    `writes_refused` were to the logs of sagas that others run by now, or may.
+    `writes_fenced` were to the logs of sagas that others run by now, or may.
     """
 
     token: int
-    seconds_left: float
+    remaining_seconds: float
     members: int
     sagas: int
-    writes_refused: int
+    writes_fenced: int
 
 
 @dataclass(frozen=True, slots=True)
 class Vitals:
-    """`behind` in seconds and `parked` in numbers, by what it is; see libs.runtime.behind.
+    """`lag_seconds` in seconds and `parked` in numbers, by what it is; see libs.runtime.behind.
 
     `breakers` are "open" or "closed", by the peer that is called through them.
     """
 
-    behind: Mapping[str, float] = field(default_factory=dict)
+    lag_seconds: Mapping[str, float] = field(default_factory=dict)
     parked: Mapping[str, int] = field(default_factory=dict)
     breakers: Mapping[str, str] = field(default_factory=dict)
     lease: Lease | None = None
@@ -80,6 +80,6 @@ def read(metrics: str) -> Vitals:
     )
 
 
-def _lease(token: float, seconds_left: float, *counts: float) -> Lease | None:
+def _lease(token: float, remaining_seconds: float, *counts: float) -> Lease | None:
     """None where nobody holds one."""
-    return Lease(int(token), round(seconds_left, 2), *map(int, counts)) if token else None
+    return Lease(int(token), round(remaining_seconds, 2), *map(int, counts)) if token else None

@@ -116,7 +116,7 @@ def customers(running: Instance, directory: Path) -> Iterator[list[dict[str, Any
     def order() -> dict[str, Any]:
         command = [sys.executable, "-m", "dockyard", "demo", "--orders", str(ORDERS), "--target", str(target)]
         done = subprocess.run([*command, "--json"], capture_output=True, text=True, check=False)
-        return dict(json.loads(done.stdout)) if done.stdout else {"failed": [done.stderr], "surprises": []}
+        return dict(json.loads(done.stdout)) if done.stdout else {"failed": [done.stderr], "unexpected_outcomes": []}
 
     with ordering(order) as summaries:
         yield summaries
@@ -154,7 +154,7 @@ def roll(running: Instance, version: str) -> None:
 
 def unexpected(summary: Mapping[str, Any]) -> list[str]:
     """Requests without an answer, and orders that ended otherwise than they had to."""
-    return [*summary["failed"], *summary["surprises"]]
+    return [*summary["failed"], *summary["unexpected_outcomes"]]
 
 
 def test_every_service_is_upgraded_and_rolled_back_while_customers_order(
@@ -166,7 +166,7 @@ def test_every_service_is_upgraded_and_rolled_back_while_customers_order(
             roll(running, "local")
         assert [one for summary in summaries for one in unexpected(summary)] == []
         audit = running.dockyard("audit", "--settle-seconds", "90")
-        assert (audit["violations"], audit["checked"]["parked"]) == (0, 0), audit["found"]
+        assert (audit["violations"], audit["checked"]["parked"]) == (0, 0), audit["violation_details"]
         assert audit["checked"]["orders"] >= ORDERS * len(summaries)
 
 
@@ -188,11 +188,11 @@ def test_a_backup_taken_while_customers_order_is_restored_to_a_new_server(docker
         running.restore(tmp_path / "backup.tar")
 
         audit = running.dockyard("audit", "--settle-seconds", "90")
-        assert (audit["violations"], audit["checked"]["parked"]) == (0, 0), audit["found"]
+        assert (audit["violations"], audit["checked"]["parked"]) == (0, 0), audit["violation_details"]
         assert audit["checked"]["orders"] <= ordered
         with customers(running, tmp_path) as summaries:
             pass
-        assert [(each["ended"], each["surprises"]) for each in summaries] == [(ORDERS, [])]
+        assert [(each["finished"], each["unexpected_outcomes"]) for each in summaries] == [(ORDERS, [])]
         assert running.dockyard("audit", "--settle-seconds", "90")["violations"] == 0
 
 
@@ -204,7 +204,7 @@ def test_a_process_of_each_service_is_lost_and_customers_notice_nothing(docker: 
                 running.kill(service)
                 more = len(summaries) + 2
                 assert wait_until(partial(_has, summaries, more), SystemClock(), UP_SECONDS), f"{service} was missed"
-        assert {(*one["failed"], *one["surprises"], one["ended"]) for one in summaries} == {(ORDERS,)}
+        assert {(*one["failed"], *one["unexpected_outcomes"], one["finished"]) for one in summaries} == {(ORDERS,)}
         assert running.dockyard("audit", "--settle-seconds", "90")["violations"] == 0
 
 
@@ -213,7 +213,7 @@ def test_two_instances_run_side_by_side(docker: Docker, tmp_path: Path) -> None:
         for running in (one, two):
             with customers(running, tmp_path) as summaries:
                 pass
-            assert [(each["ended"], each["surprises"]) for each in summaries] == [(ORDERS, [])]
+            assert [(each["finished"], each["unexpected_outcomes"]) for each in summaries] == [(ORDERS, [])]
             # Its own, and the few by which the load finds out whether prices are known; none of the other's.
             assert ORDERS <= running.dockyard("audit")["checked"]["orders"] < 2 * ORDERS
             assert sum(running.memory_mib().values()) < 1024

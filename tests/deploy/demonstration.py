@@ -67,9 +67,11 @@ def main() -> int:
         memory = running.memory_mib()
     tell(f"{summary['ended']} of {ORDERS} orders ended; killed: {', '.join(summary['killed'])}")
     tell(f"peak memory {sum(memory.values()):.0f} MiB: " + ", ".join(f"{n} {mib:.0f}" for n, mib in memory.items()))
-    tell(f"{summary['violations']} violations, {summary['parked']} parked, {len(summary['surprises'])} surprises")
-    well = summary["ended"] == ORDERS and summary["killed"] == list(KILLS.values())
-    return int(not well or bool(summary["violations"] or summary["parked"] or summary["surprises"]))
+    tell(
+        f"{summary['violations']} violations, {summary['parked']} parked, {len(summary['unexpected_outcomes'])} surprises"
+    )
+    well = summary["finished"] == ORDERS and summary["killed"] == list(KILLS.values())
+    return int(not well or bool(summary["violations"] or summary["parked"] or summary["unexpected_outcomes"]))
 
 
 if __name__ == "__main__":

@@ -51,8 +51,8 @@ def test_every_order_ends_as_it_must_though_two_services_are_killed(style: str, 
     done = demo(stage, style)
     assert done.returncode == 0, done.stdout + done.stderr
     said: dict[str, Any] = json.loads(done.stdout)
-    assert (said["coordination"], said["placed"], said["ended"]) == (style, ORDERS, ORDERS)
-    assert (said["violations"], said["parked"], said["surprises"], said["settled"]) == (0, 0, [], True)
+    assert (said["coordination"], said["placed"], said["finished"]) == (style, ORDERS, ORDERS)
+    assert (said["violations"], said["parked"], said["unexpected_outcomes"], said["settled"]) == (0, 0, [], True)
     assert said["killed"] == ["payment", "order"]
     assert said["shipped"] > 0
 
@@ -74,4 +74,4 @@ def test_calls_in_a_row_are_refused_until_they_are_allowed_and_then_lose_money(s
     assert said["violations"] > 0
     assert set(said["violations_by_coordination"]) == {Coordination.NAIVE}
     # Payment was killed at their charge: their stock is taken, and nobody knows of them any more.
-    assert {one["rule"] for one in said["found"]} >= {"abandoned", "stock-kept"}
+    assert {one["rule"] for one in said["violation_details"]} >= {"abandoned", "stock-not-released"}

@@ -1,4 +1,4 @@
-"""`dockyard tx messages` as an operator runs it."""
+"""`dockyard dead-letters` as an operator runs it."""
 
 import asyncio
 import json
@@ -24,7 +24,7 @@ async def _park(url: str) -> None:
 
 
 def messages(platform: Platform, *arguments: str) -> dict[str, Any]:
-    done = dockyard(platform, "tx", "messages", *arguments)
+    done = dockyard(platform, "dead-letters", *arguments)
     assert done.returncode == 0, done.stderr
     return dict(json.loads(done.stdout))
 
@@ -40,8 +40,8 @@ def test_an_operator_finds_a_parked_message_and_skips_it_with_a_proof(platform: 
 
 
 def test_what_is_not_there_is_said_in_a_sentence(platform: Platform) -> None:
-    gone = dockyard(platform, "tx", "messages", "retry", "order", "99", *SAID)
+    gone = dockyard(platform, "dead-letters", "retry", "order", "99", *SAID)
     told = json.loads(gone.stderr)["error"]
     assert (gone.returncode, told["code"], told["detail"]) == (1, "not-found", "no message 99 is parked")
-    unknown = dockyard(platform, "tx", "messages", "retry", "psp", "99", *SAID)
+    unknown = dockyard(platform, "dead-letters", "retry", "psp", "99", *SAID)
     assert (unknown.returncode, "psp applies no messages" in unknown.stderr) == (2, True)

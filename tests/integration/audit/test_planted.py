@@ -88,28 +88,28 @@ LIES: Mapping[str, tuple[str, str, str]] = {
         "UPDATE events SET data = jsonb_set(data, '{total,minor_units}', '1') WHERE version = 1",
         "G3 wrong-amount ord_1",
     ),
-    "stock put back": ("inventory", "UPDATE deductions SET status = 'restocked'", "G3 stock-not-taken ord_1"),
+    "stock put back": ("inventory", "UPDATE deductions SET status = 'restocked'", "G3 stock-not-deducted ord_1"),
     "a shipment cancelled": ("shipping", "UPDATE shipments SET status = 'cancelled'", "G3 no-live-shipment ord_1"),
     "a rejected order that keeps everything": (
         "order",
         "UPDATE events SET type = 'OrderRejected' WHERE version = 2",
-        "G4 money-kept ord_1",
+        "G4 charge-not-refunded ord_1",
     ),
-    "money that was only authorised": ("psp", "UPDATE charges SET status = 'authorised'", "G3 hold-left ord_1"),
+    "money that was only authorised": ("psp", "UPDATE charges SET status = 'authorised'", "G3 hold-not-released ord_1"),
     "an authorisation that was never captured": (
         "payment",
         "UPDATE payments SET status = 'authorised', lease_until = now()",
-        "G3 hold-left ord_1",
+        "G3 hold-not-released ord_1",
     ),
     "stock still held": (
         "inventory",
         "UPDATE deductions SET status = 'held', lease_until = now()",
-        "G3 hold-left ord_1",
+        "G3 hold-not-released ord_1",
     ),
     "a place still held": (
         "shipping",
         "UPDATE shipments SET status = 'held', lease_until = now()",
-        "G3 hold-left ord_1",
+        "G3 hold-not-released ord_1",
     ),
     "more reserved than held": (
         "inventory",
@@ -130,7 +130,7 @@ LIES: Mapping[str, tuple[str, str, str]] = {
         WITH gone AS (DELETE FROM sagas), less AS (DELETE FROM events WHERE version = 2)
         UPDATE events SET data = data || '{"coordination": "naive"}' WHERE version = 1
         """,
-        "G4 money-kept ord_1",
+        "G4 charge-not-refunded ord_1",
     ),
     "an effect without an order": (
         "inventory",
@@ -142,43 +142,47 @@ LIES: Mapping[str, tuple[str, str, str]] = {
         "DELETE FROM postings WHERE account = 'merchant'",
         "G5 entry-unbalanced pay_1/charge",
     ),
-    "a ledger that forgot": ("payment", "DELETE FROM postings", "G5 ledger-differs pay_1"),
+    "a ledger that forgot": ("payment", "DELETE FROM postings", "G5 ledger-mismatch pay_1"),
     "stock from nowhere": (
         "inventory",
         "UPDATE products SET on_hand = on_hand + 1, sold = sold - 1",
-        "G5 sold-differs lamp",
+        "G5 sold-mismatch lamp",
     ),
     "a day oversold": (
         "shipping",
         "ALTER TABLE capacity_days DROP CONSTRAINT capacity_days_not_overbooked; UPDATE capacity_days SET capacity = 0",
         "G5 capacity-oversold gull",
     ),
-    "a day miscounted": ("shipping", "UPDATE capacity_days SET booked = 3", "G5 capacity-differs gull"),
+    "a day miscounted": ("shipping", "UPDATE capacity_days SET booked = 3", "G5 capacity-mismatch gull"),
     "a release that shipping never heard of": (
         "shipping",
         "UPDATE shipments SET status = 'booked'",
-        "G8 release-unheard ord_1",
+        "G8 shipment-not-released ord_1",
     ),
     "a parcel that left unheard": (
         "shipping",
         "UPDATE shipments SET status = 'dispatched'",
-        "G8 departure-unheard ord_1",
+        "G8 dispatch-not-applied ord_1",
     ),
     "an order shipped without a parcel": (
         "order",
         "UPDATE events SET type = 'OrderShipped' WHERE version = 2",
-        "G8 departure-invented ord_1",
+        "G8 shipped-without-dispatch ord_1",
     ),
     "a price that the order service never heard of": (
         "inventory",
         "UPDATE products SET price_minor = 5100, revision = 2",
-        "G8 price-differs lamp",
+        "G8 price-mismatch lamp",
     ),
-    "a product that the order service never heard of": ("order", "DELETE FROM catalogue", "G8 product-unheard lamp"),
+    "a product that the order service never heard of": (
+        "order",
+        "DELETE FROM catalogue",
+        "G8 product-not-replicated lamp",
+    ),
     "a product that nobody sells": (
         "order",
         "INSERT INTO catalogue VALUES ('moon', 'Moon', 1, 'EUR', 1)",
-        "G8 product-invented moon",
+        "G8 product-not-in-inventory moon",
     ),
     "a checkout that goes on after its order": (
         "order",
@@ -186,9 +190,13 @@ LIES: Mapping[str, tuple[str, str, str]] = {
         INSERT INTO choreographies (order_id, traceparent, status, started_at, last_progress_at, deadline_at)
         VALUES ('ord_1', '', 'running', now(), now(), now() + interval '1 minute')
         """,
-        "G1 choreography-left ord_1",
+        "G1 choreography-unfinished ord_1",
     ),
-    "a view that lags": ("order", "UPDATE order_view SET status = 'pending', version = 1", "G10 view-differs ord_1"),
+    "a view that lags": (
+        "order",
+        "UPDATE order_view SET status = 'pending', version = 1",
+        "G10 read-model-mismatch ord_1",
+    ),
 }
 
 
@@ -254,8 +262,8 @@ async def test_parked_messages_of_every_service_and_forced_words_are_read(databa
     )
     found = sorted((await looked_at(databases)).remarks)
     assert [(one.kind, one.ids) for one in found] == [
-        ("forced-word", ("ord_1",)),
-        *[("parked-messages", ("ord_1",))] * 4,
+        ("forced-action", ("ord_1",)),
+        *[("dead-letters", ("ord_1",))] * 4,
     ]
     assert {one.message.partition(":")[0] for one in found[1:]} == {"order", "inventory", "payment", "shipping"}
     assert all(one.message.endswith("2 parked by some-group: ValueError: first") for one in found[1:])
@@ -270,7 +278,7 @@ async def test_a_transaction_left_prepared_is_found_in_any_database(databases: d
         finally:
             await told(url, f"ROLLBACK PREPARED '{gid}'")
         assert [(one.guarantee, one.rule, one.ids, one.coordination) for one in found] == [
-            ("G3", "prepared-left", ("ord_1", gid), "tcc")
+            ("G3", "prepared-not-resolved", ("ord_1", gid), "tcc")
         ]
     assert (await looked_at(databases)).found() == []
 
@@ -354,13 +362,13 @@ async def test_what_is_read_in_small_parts_is_judged_as_a_whole(
         await told(databases[name], lie)
     found = (await looked_at(databases)).found()
     assert {(one.rule, *one.ids, one.coordination) for one in found} == {
-        ("view-misses-order", "ord_117", "tcc"),
-        ("stock-not-taken", "ord_128", "tcc"),
-        ("sold-differs", "lamp", ""),
+        ("read-model-missing-order", "ord_117", "tcc"),
+        ("stock-not-deducted", "ord_128", "tcc"),
+        ("sold-mismatch", "lamp", ""),
         ("entry-unbalanced", "pay_22/charge", "tcc"),
-        ("capacity-differs", "gull", "DE", "2026-02-01", ""),
+        ("capacity-mismatch", "gull", "DE", "2026-02-01", ""),
         ("not-paid-once", "ord_129", "tcc"),
-        ("processor-differs", "pay_11", "tcc"),
+        ("provider-mismatch", "pay_11", "tcc"),
         ("orphan-charge", "ch_129", "pay_nobody", ""),
     }
     assert len(found) == 8

@@ -15,7 +15,7 @@ from tests.integration.coordination.trial import Broken, Trial
 MISSED = {
     "barrier": (PARTICIPANTS, "did what was undone"),
     "inbox": (TALKING, "because a message came twice"),
-    "decision-log": (("order",), "G3 stock-not-taken"),
+    "decision-log": (("order",), "G3 stock-not-deducted"),
 }
 # Without the part, this case of the contract is broken in this style.
 WITHOUT: list[tuple[str, str, Case]] = [

@@ -1,4 +1,4 @@
-"""The yardstick of `dockyard bench --floor` measures something, and leaves nothing behind."""
+"""The yardstick of `dockyard bench --baseline` measures something, and leaves nothing behind."""
 
 import os
 

@@ -158,7 +158,7 @@ async def test_a_process_that_does_not_answer_is_said_to_hang_until_it_does(tmp_
     async with kept(tmp_path / "log", RUNS) as watched:
         first = await watched.until(lambda one: one.phase == "ready")
         watched.answering = False
-        await watched.until(lambda one: one.phase == "hanging")
+        await watched.until(lambda one: one.phase == "unresponsive")
         watched.answering = True
         again = await watched.until(lambda one: one.phase == "ready")
         assert pid(again) == pid(first)
@@ -178,7 +178,7 @@ async def test_a_process_that_goes_on_by_itself_is_not_asked_until_it_is_frozen(
                 await asyncio.sleep(0.02)
         os.kill(pid(first), signal.SIGSTOP)
         watched.answering = False
-        await watched.until(lambda one: one.phase == "hanging")
+        await watched.until(lambda one: one.phase == "unresponsive")
 
 
 async def test_a_process_that_hangs_for_too_long_is_started_again(tmp_path: Path) -> None:
@@ -189,7 +189,7 @@ async def test_a_process_that_hangs_for_too_long_is_started_again(tmp_path: Path
         restarted = await watched.until(lambda one: one.restarts == 1)
         watched.answering = True
         assert restarted.last_exit == "hung, exit code 0", "it was woken to end gently"
-        assert [one.phase for one in watched.said[:4]] == ["starting", "ready", "hanging", "restarting"]
+        assert [one.phase for one in watched.said[:4]] == ["starting", "ready", "unresponsive", "restarting"]
         await watched.until(lambda one: one.phase == "ready")
 
 

@@ -137,7 +137,7 @@ def test_the_environment_it_tells_is_the_one_it_gives(whole: Platform) -> None:
 def test_status_tells_of_every_process(whole: Platform) -> None:
     taken = take(whole, CLOCK)
     assert taken.phase == "up"
-    assert taken.servers == {"postgres": "given", "redis": "given"}
+    assert taken.servers == {"postgres": "external", "redis": "external"}
     assert {one.name: one.pid for one in taken.processes} == {name: whole.pid(name) for name in NAMES}
     order = next(one for one in taken.processes if one.name == "order")
     assert order.ports == tuple(whole.services["order"].ports)
@@ -150,7 +150,7 @@ def test_a_service_that_hangs_is_never_called_ready(whole: Platform) -> None:
         taken = take(whole, CLOCK)
     finally:
         whole.kill("shipping", signal.SIGCONT)
-    assert [one.phase for one in taken.processes if one.name == "shipping"] == ["hanging"]
+    assert [one.phase for one in taken.processes if one.name == "shipping"] == ["unresponsive"]
     assert [
         problem for problem in taken.problems if "shipping does not answer: see `dockyard logs shipping`" in problem
     ]
@@ -168,7 +168,7 @@ def test_a_server_that_is_stopped_is_never_called_ready(own: Platform) -> None:
         phases = {one.name: one.phase for one in take(own, CLOCK).processes}
     finally:
         own.kill("redis", signal.SIGCONT)
-    assert phases == {"postgres": "ready", "psp": "ready", "redis": "hanging"}
+    assert phases == {"postgres": "ready", "psp": "ready", "redis": "unresponsive"}
 
 
 def test_another_start_of_the_same_home_finds_it_up(whole: Platform) -> None:
@@ -209,7 +209,7 @@ async def test_an_instance_keeps_its_data_ports_and_passwords_and_leaves_no_proc
     assert not own.down(), "nothing is left to stop"
 
     assert own.up(PSP_ONLY)
-    assert own.state.kept == first.kept
+    assert own.state.persistent == first.persistent
     connection = await asyncpg.connect(own.database_urls["psp"])
     assert await connection.fetchval("SELECT to_regclass('keepsake') IS NOT NULL")
     await connection.close()
@@ -237,8 +237,8 @@ def test_two_instances_run_side_by_side(own: Platform, alone: tuple[Platform, Op
     other, options = alone
     own.up(PSP_ONLY)
     assert other.up(options)
-    assert take(own, CLOCK).servers == {"postgres": "ours", "redis": "ours"}
-    assert take(other, CLOCK).servers == {"postgres": "given", "redis": "given"}
+    assert take(own, CLOCK).servers == {"postgres": "managed", "redis": "managed"}
+    assert take(other, CLOCK).servers == {"postgres": "external", "redis": "external"}
     other.down()
     assert all(map(is_alive, processes(own)))
     assert httpx.get(f"{own.urls['psp']}/readyz", timeout=HANGS_SECONDS).status_code == 200

@@ -1,4 +1,4 @@
-"""`dockyard rebuild-view` as people and programs run it, and the two entrances at which it is asked for."""
+"""`dockyard rebuild-projection` as people and programs run it, and the two entrances at which it is asked for."""
 
 import asyncio
 import json
@@ -47,7 +47,7 @@ async def run(entrance: httpx.AsyncClient, *arguments: str) -> tuple[int, str, s
     done = await asyncio.to_thread(
         forked_module.run,
         "dockyard",
-        "rebuild-view",
+        "rebuild-projection",
         *arguments,
         environ=environ(DOCKYARD_ADMIN_URL=url),
         seconds=COMMAND_SECONDS,

@@ -129,13 +129,13 @@ COMMANDS: Mapping[str, tuple[str, ...]] = {
     "order list": ("{order}", "99.98"),
     "order show {order}": ("{order}", "OrderPlaced"),
     "order history {order}": ("{order}", "CancelRequested"),
-    "order cancel {order} --key again --wait 0": ("{order}",),
+    "order cancel {order} --idempotency-key again --wait 0": ("{order}",),
     "order place lamp=1 --wait 0 --customer grace-hopper-of-the-navy": ("grace-hopper-of-the-navy", "pending"),
     "tx list": ("{tx}", "cancellation"),
     "tx show {tx}": ("{tx}", "compensate"),
     "tx actions": ("{tx}", "olga"),
-    "tx messages actions order": (),
-    "tx messages list": ("payment does not answer",),
+    "dead-letters actions order": (),
+    "dead-letters list": ("payment does not answer",),
     "product list": ("lamp", "49.99"),
     "product add rope --price 2.50": ("rope", "2.50"),
     "carrier list": ("gull-post", "DE=100"),
@@ -155,7 +155,7 @@ EXIT_CODES = {
     "order place": {4},
     "audit --settle-seconds": {1},
     "status": {0, 1},
-    "tx messages": {0, 1},
+    "dead-letters list": {0, 1},
 }
 
 
@@ -218,7 +218,7 @@ def test_a_home_is_named_for_what_it_is(shop: Shop, tmp_path: Path) -> None:
         (shop.platform.home.state, "describes no deployment"),
         ("", "this is empty"),
     ):
-        for command in ("status", "order list", "product list", "tx messages list", "audit"):
+        for command in ("status", "order list", "product list", "dead-letters list", "audit"):
             code, *told = shop.run(command, PIPE, "--home", str(home))
             assert code and said in " ".join(told), (command, home, told)
 

@@ -61,8 +61,8 @@ async def test_an_operator_finds_what_is_parked_and_helps_it(console: Console) -
     assert [one["transaction_id"] for one in last["transactions"]] == ["o3"]
     skipped = await console.answer("skip", "o1", *SAID, "--proof", "bank statement 7")
     assert (skipped["action"]["step"], skipped["transaction"]["status"]) == ("charge", "undoing")
-    retried = await console.answer("retry", "o2", *SAID, "--key", "k1")
-    again = await console.answer("retry", "o2", *SAID, "--key", "k1")
+    retried = await console.answer("retry", "o2", *SAID, "--idempotency-key", "k1")
+    again = await console.answer("retry", "o2", *SAID, "--idempotency-key", "k1")
     assert again["action"] == retried["action"]
     shown = await console.answer("show", "o1")
     assert [one["verb"] for one in shown["actions"]] == ["skip"]
@@ -89,13 +89,13 @@ async def test_many_are_helped_at_once_and_each_has_its_own_outcome(console: Con
     listed = await console.answer("retry", *SAID, *refunds, "--dry-run")
     assert ({one["outcome"] for one in listed["outcomes"]}, listed["done"]) == ({"would retry"}, 8)
     assert await console.operated.actions() == []
-    first = await console.answer("retry", *SAID, *refunds, "--limit", "5", "--key", "monday")
-    rest = await console.answer("retry", *SAID, *refunds, "--key", "monday")
-    assert (first["done"], rest["done"], rest["refused"]) == (5, 3, 0)
+    first = await console.answer("retry", *SAID, *refunds, "--limit", "5", "--idempotency-key", "monday")
+    rest = await console.answer("retry", *SAID, *refunds, "--idempotency-key", "monday")
+    assert (first["done"], rest["done"], rest["rejected"]) == (5, 3, 0)
     assert len(await console.operated.actions()) == 8
     ended = await console.run("end", *SAID, "--where", "status=parked", "--where", "age=1", "--json")
     refused = json.loads(ended.stdout)
-    assert (ended.returncode, refused["done"], refused["refused"]) == (1, 0, 4)
+    assert (ended.returncode, refused["done"], refused["rejected"]) == (1, 0, 4)
     assert {one["error"].partition(":")[0] for one in refused["outcomes"]} == {"still-owed"}
     nobody = await console.answer("compensate", *SAID, "--where", "customer=nobody")
     assert nobody["outcomes"] == []

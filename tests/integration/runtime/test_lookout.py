@@ -87,8 +87,8 @@ async def test_what_is_begun_and_not_ended_is_seen(name: str, make_database: Mak
     await database.close()
     seen = read(metrics.render().decode())
     assert {
-        what: pytest.approx(seconds, abs=30) for what, seconds in expected.behind.items()
-    }.items() <= seen.behind.items()
+        what: pytest.approx(seconds, abs=30) for what, seconds in expected.lag_seconds.items()
+    }.items() <= seen.lag_seconds.items()
     assert expected.parked.items() <= seen.parked.items()
     for what, count in unfinished.items():
         assert metrics.REGISTRY.get_sample_value(names.METRIC_UNFINISHED, {"component": what}) == count, what

@@ -48,14 +48,14 @@ def test_a_statement_shows_what_was_charged_and_what_was_given_back() -> None:
 
     found = statement(["ord_1", "ord_2", "ord_3"], rows)
 
-    assert found.shows == {"charge, refund": 1, "charge": 1, "nothing": 1}
-    assert (found.orders, found.lines_per_order, found.kept_minor_units) == (3, 1.0, 300)
+    assert found.statements == {"charge, refund": 1, "charge": 1, "nothing": 1}
+    assert (found.orders, found.lines_per_order, found.unrefunded_minor_units) == (3, 1.0, 300)
 
 
 def test_a_violation_is_blamed_on_the_style_of_its_order() -> None:
     lives = {"ord_1": Life("ord_1", "naive", NOON)}
-    kept = Violation("G4", "money-kept", ("ord_1", "ch_1"), "kept 5 EUR")
-    differs = Violation("G5", "ledger-differs", ("pay_1",), "the processor kept 5", "naive")
+    kept = Violation("G4", "charge-not-refunded", ("ord_1", "ch_1"), "kept 5 EUR")
+    differs = Violation("G5", "ledger-mismatch", ("pay_1",), "the processor kept 5", "naive")
     totals = Violation("G5", "stock-lost", ("SKU-0001",), "1 received")
 
     blamed = blame([kept, differs, totals], lives, {"pay_1": "ord_1"})

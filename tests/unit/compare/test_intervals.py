@@ -4,7 +4,7 @@ from datetime import UTC, datetime, timedelta
 
 import pytest
 
-from dockyard.compare.intervals import Effect, Life, inconsistent_ms, quantile, stock_kept_ms
+from dockyard.compare.intervals import Effect, Life, inconsistent_ms, quantile, stock_held_ms
 
 NOON = datetime(2026, 3, 1, 12, tzinfo=UTC)
 STOCK, CHARGE, SHIPMENT = "deduct-stock", "charge", "book-shipment"
@@ -35,7 +35,7 @@ def test_a_saga_is_half_done_from_its_first_effect_to_its_decision() -> None:
     order = life("confirmed", 90, do(STOCK, 10), do(CHARGE, 40), do(SHIPMENT, 70))
 
     assert inconsistent_ms(order) == pytest.approx(80)
-    assert stock_kept_ms(order) == 0
+    assert stock_held_ms(order) == 0
 
 
 def test_a_refused_saga_is_half_done_until_its_last_undo_or_its_rejection() -> None:
@@ -50,7 +50,7 @@ def test_a_held_order_is_half_done_only_from_the_decision_to_the_last_confirm() 
     order = life("confirmed", 50, *held, confirm(STOCK, 60), confirm(CHARGE, 90), confirm(SHIPMENT, 70))
 
     assert inconsistent_ms(order) == pytest.approx(40)
-    assert stock_kept_ms(order) == pytest.approx(50)
+    assert stock_held_ms(order) == pytest.approx(50)
 
 
 def test_a_refused_hold_shows_nothing_half_done() -> None:
@@ -59,7 +59,7 @@ def test_a_refused_hold_shows_nothing_half_done() -> None:
     )
 
     assert inconsistent_ms(order) == 0
-    assert stock_kept_ms(order) == pytest.approx(50)
+    assert stock_held_ms(order) == pytest.approx(50)
 
 
 def test_money_that_nobody_gives_back_is_half_done_for_ever() -> None:
@@ -72,11 +72,11 @@ def test_an_order_that_did_nothing_is_consistent_at_once_and_kept_nothing() -> N
     order = life("unconfirmed", 30, do(STOCK, 10, refused=True))
 
     assert inconsistent_ms(order) == 0
-    assert stock_kept_ms(order) is None
+    assert stock_held_ms(order) is None
 
 
 def test_what_is_still_held_has_no_length_yet() -> None:
-    assert stock_kept_ms(life("", None, do(STOCK, 10, "hold"))) is None
+    assert stock_held_ms(life("", None, do(STOCK, 10, "hold"))) is None
 
 
 def test_a_quantile_is_one_of_the_values() -> None:

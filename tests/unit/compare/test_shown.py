@@ -32,7 +32,7 @@ def test_the_table_has_a_column_for_each_style_and_says_what_customers_see() -> 
 def test_an_honest_style_that_fails_is_named_with_what_it_broke() -> None:
     text = text_of(comparison(failing(style("tcc"))))
 
-    assert "tcc broke its promise: G4 money-kept, G4 stock-kept, G1 abandoned" in text
+    assert "tcc broke its promise: G4 charge-not-refunded, G4 stock-not-released, G1 abandoned" in text
 
 
 def test_a_style_keeps_its_promise_only_with_and_without_faults() -> None:
@@ -47,7 +47,7 @@ def test_the_json_is_the_documented_schema_and_reads_back() -> None:
 
     assert msgspec.json.decode(encoded, type=Comparison) == result
     assert msgspec.json.decode(encoded)["schema"] == "dockyard.compare/1"
-    assert [one["coordination"] for one in msgspec.json.decode(encoded)["styles"]] == list(STYLES)
+    assert [one["coordination"] for one in msgspec.json.decode(encoded)["modes"]] == list(STYLES)
 
 
 def test_the_picture_is_a_png(tmp_path: Path) -> None:

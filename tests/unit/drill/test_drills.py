@@ -37,7 +37,7 @@ def test_a_drill_passes_with_a_clean_audit_its_objectives_and_a_worse_control_gr
 def test_a_missed_objective_fails_the_drill(figure: str, value: float | None) -> None:
     result = report({figure: value})
     assert not result.passed
-    assert [check.figure for check in result.objectives if not check.met] == [figure]
+    assert [check.metric for check in result.objectives if not check.met] == [figure]
 
 
 def test_a_missed_budget_is_reported_and_does_not_fail_the_drill() -> None:

@@ -23,21 +23,21 @@ ORDER = Drawn("key", Twist.NONE, {"coordination": "orchestrated"})
 
 def test_who_is_served_in_time_counts_whatever_became_of_the_others() -> None:
     sent = [
-        Sent(0.1, 0.2, Outcome.ENDED),
-        Sent(0.9, 5.1, Outcome.ENDED),
-        Sent(1.0, 0.1, Outcome.REFUSED),
-        Sent(2.5, 4.9, Outcome.ENDED),
+        Sent(0.1, 0.2, Outcome.FINISHED),
+        Sent(0.9, 5.1, Outcome.FINISHED),
+        Sent(1.0, 0.1, Outcome.REJECTED),
+        Sent(2.5, 4.9, Outcome.FINISHED),
     ]
     assert served_by_second(sent) == (1, 0, 1)
     assert served_by_second([one.later(2) for one in sent]) == (0, 0, 1, 0, 1)
-    assert counted(sent) == {"ended": 3, "refused": 1}
+    assert counted(sent) == {"finished": 3, "rejected": 1}
 
 
 @pytest.mark.parametrize(
     ("served", "after"), [([1, 1, 1], 0), ([0, 0, 1], 2), ([1, 0, 1], 2), ([1, 1, 0], None), ([0], None)]
 )
 def test_all_is_well_from_the_second_on_in_which_everybody_is_served(served: list[int], after: int | None) -> None:
-    sent = [Sent(at, 0.1, Outcome.ENDED if well else Outcome.REFUSED) for at, well in enumerate(served)]
+    sent = [Sent(at, 0.1, Outcome.FINISHED if well else Outcome.REJECTED) for at, well in enumerate(served)]
     assert well_after(sent) == after
 
 
@@ -62,5 +62,5 @@ async def test_customers_come_while_those_before_them_still_wait_and_come_back_w
         customers = OpenLoop(address, repeat(ORDER), SystemClock(), Manners(tries_max=2, again_seconds=0.0))
         sent = await customers.load(per_second=50, seconds=0.1)
         customers.close()
-    assert counted(sent) == {"ended": 5}
+    assert counted(sent) == {"finished": 5}
     assert len(waiting) == 10

@@ -16,7 +16,7 @@ from dockyard.load.orders import Coordination, Draw, Lines
 from dockyard.local.options import Options, allowing_naive
 
 CHECKED = {"orders": 2, "parked": 0}
-LOST = Violation("G4", "money-kept", ("ord_1", "ch_1"), "pending, and kept 250 EUR", "naive")
+LOST = Violation("G4", "charge-not-refunded", ("ord_1", "ch_1"), "pending, and kept 250 EUR", "naive")
 VANISHED = Violation("G5", "stock-lost", ("lamp",), "7 on hand")
 
 
@@ -58,8 +58,8 @@ def test_no_other_style_is_excused(style: str) -> None:
 
 def test_each_kind_of_violation_is_counted_and_shown_once() -> None:
     said = shown(story("naive", *([LOST] * 30), VANISHED))
-    assert said.count("money-kept") == said.count("stock-lost") == 1
-    assert re.search(r"money-kept +naive +30 ", said)
+    assert said.count("charge-not-refunded") == said.count("stock-lost") == 1
+    assert re.search(r"charge-not-refunded +naive +30 ", said)
 
 
 def test_a_terminal_is_not_flooded() -> None:

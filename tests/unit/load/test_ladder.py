@@ -52,10 +52,10 @@ def text_of(found: Ladder) -> str:
 
 
 def test_each_figure_is_the_median_of_its_rounds() -> None:
-    found = ladder().rungs[0]
+    found = ladder().levels[0]
     assert (found.orders_per_s, found.orders_per_s_by_round) == (40.0, (20.0, 70.0, 40.0))
     assert found.databases_per_order["order"] == DatabaseWork(9.0, 12.0)
-    assert found.floor == Floor(500.0, 2.0, 1.5)
+    assert found.baseline == Floor(500.0, 2.0, 1.5)
 
 
 def test_an_outcome_that_a_round_did_not_have_was_had_by_nobody_then() -> None:
@@ -81,7 +81,7 @@ def test_the_picture_is_a_png_and_the_json_reads_back(tmp_path: Path) -> None:
     assert msgspec.json.decode(msgspec.json.encode(ladder()), type=Ladder) == ladder()
 
 
-@pytest.mark.parametrize("arguments", [["--ladder", "--lines", "one"], ["--rounds", "2"], ["--plot", "picture.png"]])
+@pytest.mark.parametrize("arguments", [["--sweep", "--lines", "one"], ["--rounds", "2"], ["--plot", "picture.png"]])
 def test_an_option_that_would_do_nothing_is_refused(arguments: list[str]) -> None:
     done = CliRunner().invoke(application(), ["bench", *arguments])
     assert isinstance(done.exception, Invalid)

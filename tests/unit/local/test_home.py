@@ -60,7 +60,7 @@ def test_only_one_holds_a_home_until_it_lets_go(home: Home) -> None:
 
 
 def test_what_is_remembered_is_remembered_and_nobody_else_may_read_it(home: Home) -> None:
-    saved = State(kept=KEPT, phase="up").with_running("order", Running("ready", Identity(17, "born"), restarts=2))
+    saved = State(persistent=KEPT, phase="up").with_running("order", Running("ready", Identity(17, "born"), restarts=2))
     state.save(home, saved)
     assert state.load(home) == saved
     assert home.state.stat().st_mode & 0o777 == 0o600
@@ -68,13 +68,15 @@ def test_what_is_remembered_is_remembered_and_nobody_else_may_read_it(home: Home
 
 
 def test_a_stopped_instance_keeps_its_passwords_and_forgets_its_processes() -> None:
-    stopped = State(kept=KEPT, phase="up").with_running("order", Running("ready")).stopped()
-    assert stopped.kept == KEPT
+    stopped = State(persistent=KEPT, phase="up").with_running("order", Running("ready")).stopped()
+    assert stopped.persistent == KEPT
     assert (stopped.phase, stopped.running, stopped.supervisor) == ("down", {}, None)
 
 
 def test_secrets_do_not_show_when_printed() -> None:
-    shown = repr(State(kept=KEPT, redis_url="redis://:hidden@h", database_urls={"order": "postgresql://u:hidden@h"}))
+    shown = repr(
+        State(persistent=KEPT, redis_url="redis://:hidden@h", database_urls={"order": "postgresql://u:hidden@h"})
+    )
     assert "hidden" not in shown
 
 
@@ -89,10 +91,10 @@ def test_a_fresh_home_remembers_nothing(tmp_path: Path) -> None:
 
 
 def test_a_state_that_cannot_be_saved_leaves_the_one_before_and_nothing_half(home: Home) -> None:
-    state.save(home, State(kept=KEPT))
+    state.save(home, State(persistent=KEPT))
     with no_room(), pytest.raises(EnvironmentProblem, match=r"state.json cannot be written \(File too large\)"):
         state.save(home, State())
-    assert state.load(home) == State(kept=KEPT)
+    assert state.load(home) == State(persistent=KEPT)
     assert list(home.path.glob("*.new")) == []
 
 

@@ -30,6 +30,6 @@ async def test_each_breaker_is_told_and_one_that_is_open_is_shown() -> None:
 
 
 def test_a_deployment_whose_orders_stand_still_is_not_well(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("dockyard.local.status.ask", lambda _: Vitals(behind={"sagas": 600.0, "outbox": 1.0}))
+    monkeypatch.setattr("dockyard.local.status.ask", lambda _: Vitals(lag_seconds={"sagas": 600.0, "outbox": 1.0}))
     found = look(Path("elsewhere"), Deployment({"order": Address("order", 8101, 9101, "http://order:8121")}))
     assert found.problems == ("order: sagas 600 s behind: see its log",)
