@@ -28,14 +28,14 @@ Fits = Callable[[dict[str, Any], str], bool]
 # What a filter may ask for, each with a word of help.
 FILTERS: Mapping[str, Fits] = {
     "reason": lambda one, text: text in (one["reason"] or one["waits_for"]),
-    "style": lambda one, style: bool(one["style"] == style),
+    "coordination": lambda one, style: bool(one["coordination"] == style),
     "step": lambda one, step: bool(one["step"] == step),
     "customer": lambda one, customer: bool(one["customer_id"] == customer),
     "status": lambda one, status: bool(one["status"] == status),
     "age": lambda one, seconds: bool(one["age_seconds"] >= float(seconds)),
 }
 WHERE_HELP = (
-    "Instead of an id, every transaction that fits: reason=TEXT (a part of it), style=, step=, customer=, status=, "
+    "Instead of an id, every transaction that fits: reason=TEXT (a part of it), coordination=, step=, customer=, status=, "
     "age=SECONDS (at least). Several must all hold."
 )
 
@@ -112,7 +112,7 @@ def _done(client: "httpx.Client", verb: str, one: dict[str, Any], body: dict[str
 
 
 def _named(one: dict[str, Any]) -> dict[str, Any]:
-    return {name: one[name] for name in ("transaction_id", "style", "status", "step", "reason")}
+    return {name: one[name] for name in ("transaction_id", "coordination", "status", "step", "reason")}
 
 
 def _shown(verb: str, result: dict[str, Any]) -> "RenderableType":
@@ -123,6 +123,6 @@ def _shown(verb: str, result: dict[str, Any]) -> "RenderableType":
     table = Table("transaction", "style", "step", "reason", "outcome")
     for one in result["outcomes"]:
         outcome = one.get("error") or one["outcome"]
-        table.add_row(one["transaction_id"], one["style"], one["step"], one["reason"], outcome)
+        table.add_row(one["transaction_id"], one["coordination"], one["step"], one["reason"], outcome)
     said = f"would {verb} {result['done']}" if result["dry_run"] else f"done {result['done']}"
     return Group(table, Line(f"{said}, refused {result['rejected']}; key {result['key']}"))

@@ -33,7 +33,7 @@ def commands() -> typer.Typer:
 
 def list_messages(
     home: HomeOption,
-    state: Annotated[str, typer.Option(help="Only parked or waiting ones.")] = "",
+    state: Annotated[str, typer.Option(help="Only dead-lettered or deferred ones.")] = "",
     limit: Annotated[int, typer.Option(help="How many of each service.")] = 50,
     as_json: JsonOption = False,
 ) -> None:
@@ -64,7 +64,7 @@ def retry(
     as_json: JsonOption = False,
 ) -> None:
     """Let a parked message try again; what waits behind it follows once it is applied."""
-    _do(home, service, message_id, "retry", {"by": by, "why": why}, as_json)
+    _do(home, service, message_id, "retry", {"operator": by, "justification": why}, as_json)
 
 
 def skip(
@@ -77,7 +77,7 @@ def skip(
     as_json: JsonOption = False,
 ) -> None:
     """Give a parked message up for good; it is kept with who did it, why, and the proof."""
-    _do(home, service, message_id, "skip", {"by": by, "why": why, "proof": proof}, as_json)
+    _do(home, service, message_id, "skip", {"operator": by, "justification": why, "evidence": proof}, as_json)
 
 
 def actions(home: HomeOption, service: ServiceArgument, as_json: JsonOption = False) -> None:
@@ -124,6 +124,13 @@ def _actions_table(done: list[dict[str, Any]]) -> "Table":
 
     table = Table("time", "what", "id", "about", "who", "why", "proof")
     for one in done:
-        what = (one["verb"], one["message_id"], one["subject"], one["by"], one["why"], one["proof"])
+        what = (
+            one["action_type"],
+            one["message_id"],
+            one["subject"],
+            one["operator"],
+            one["justification"],
+            one["evidence"],
+        )
         table.add_row(moment(one["at"]), *what)
     return table

@@ -26,7 +26,7 @@ LIVE_SHIPMENT = frozenset({"booked", "released", "dispatched"})
 # Between these a payment may rightly differ from the processor: the answer is still on its way.
 MOVING_PAYMENT = frozenset({"authorising", "charging", "capturing", "voiding", "refunding"})
 CHOREOGRAPHED, NAIVE = "choreographed", "naive"
-UNFINISHED = frozenset({"running", "withdrawn"})
+UNFINISHED = frozenset({"running", "aborted"})
 ORDER_PREFIX = "ord_"
 
 

@@ -102,7 +102,7 @@ PREPARED = """
       FROM pg_prepared_xacts WHERE database = current_database()
 """
 
-_STATUSES = {"running": "running", "undoing": "running", "parked": "parked", "ended": "ended"}
+_STATUSES = {"running": "running", "compensating": "running", "parked": "parked", "ended": "ended"}
 
 
 class _Line(msgspec.Struct):

@@ -110,7 +110,7 @@ def cancel(
     order = _ask_and_wait(base, f"{_path(order_id)}/cancel", key, wait, {"reason": reason})
     if order["status"] != "cancelled":
         last = ask(base, "GET", f"{_path(order_id)}/history")["events"][-1]
-        if last["type"] == "CancelRefused":
+        if last["type"] == "CancelRejected":
             raise Refused(f"{order_id} stays {order['status']}: {last['data']['reason']}", code="cancel-refused")
     answer(order, as_json, lambda: _order_table([order]))
     if order["status"] != "cancelled":
@@ -203,7 +203,7 @@ def _story(order: dict[str, Any], timeline: dict[str, Any], now: datetime) -> "R
     from dockyard.tables import Line
 
     parts: list[RenderableType] = [_order_table([order]), "", _happened(timeline)]
-    if timeline["kept"]:
+    if timeline["holds"]:
         parts += ["", _kept(timeline, now)]
     if timeline["trace_id"]:
         parts.append(Line(f"trace {timeline['trace_id']}: `dockyard trace {order['order_id']}`", "dim"))
@@ -222,10 +222,12 @@ def _happened(timeline: dict[str, Any]) -> "RenderableType":
     title = f"{timeline['coordination']} order, {timeline['state']}; 0 ms is {moment(start)} UTC"
     happened = Table("ms", "service", "what happened", "try", "detail", title=title, right=("ms",))
     for entry in entries:
-        is_missing = entry["kind"] in {"unavailable", "forgotten"}
+        is_missing = entry["kind"] in {"unavailable", "purged"}
         offset = "" if is_missing else f"{_ms(start, entry['at']):,}"
         attempt, detail = str(entry["attempt"] or ""), entry["detail"].replace("=", ": ")
-        happened.add_row(offset, entry["service"], entry["what"], attempt, detail, style="yellow" if is_missing else "")
+        happened.add_row(
+            offset, entry["service"], entry["description"], attempt, detail, style="yellow" if is_missing else ""
+        )
     return happened
 
 
@@ -234,9 +236,9 @@ def _kept(timeline: dict[str, Any], now: datetime) -> "RenderableType":
 
     start = timeline["entries"][0]["at"]
     kept = Table("from ms", "service", "kept from others", "for", title="kept", right=("from ms",))
-    for one in timeline["kept"]:
+    for one in timeline["holds"]:
         lasted = f"{_ms(one['since'], one['until']):,} ms" if one["until"] else f"{_lasted(one['since'], now)}, still"
-        kept.add_row(f"{_ms(start, one['since']):,}", one["service"], one["what"], lasted)
+        kept.add_row(f"{_ms(start, one['since']):,}", one["service"], one["description"], lasted)
     return kept
 
 

@@ -47,7 +47,7 @@ def _steps(base: str, header: Mapping[str, str]) -> Iterator[dict[str, Any]]:
     patient_until, is_done = clock.monotonic(), False
     while not is_done:
         try:
-            found = ask(base, "POST", "/v1/views/orders/rebuild", REQUEST_SECONDS, headers=header)
+            found = ask(base, "POST", "/v1/projections/orders/rebuild", REQUEST_SECONDS, headers=header)
         except (Unavailable, Declined) as error:
             is_passing = isinstance(error, Unavailable) or error.details["status"] == "503"
             if not is_passing or clock.monotonic() > patient_until:
@@ -59,6 +59,6 @@ def _steps(base: str, header: Mapping[str, str]) -> Iterator[dict[str, Any]]:
 
 
 def _shown(found: Mapping[str, Any], seconds: float) -> str:
-    aside = found["streams_aside"]
+    aside = found["quarantined_streams"]
     more = f"; {aside} orders cannot be read by this version, and are shown as far as they can" if aside else ""
     return f"the new view serves, up to event {found['position']:,}, after {seconds} s{more}"

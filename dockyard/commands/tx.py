@@ -40,7 +40,7 @@ def register(app: typer.Typer) -> None:
 
 def list_transactions(
     home: HomeOption,
-    state: Annotated[str, typer.Option(help="Only running, undoing or parked ones.")] = "",
+    state: Annotated[str, typer.Option(help="Only running, compensating or parked ones.")] = "",
     limit: LimitOption = 50,
     after: AfterOption = "",
     url: AdminUrlOption = "",
@@ -74,7 +74,7 @@ def retry(  # noqa: PLR0913, PLR0917  (who, why, and for which)
 ) -> None:
     """Let a parked transaction try again."""
     scope = Scope(transaction_id, where or [], dry_run, limit, key)
-    _do("retry", url or order_admin_url(home), scope, {"by": by, "why": why}, as_json)
+    _do("retry", url or order_admin_url(home), scope, {"operator": by, "justification": why}, as_json)
 
 
 def skip(  # noqa: PLR0913, PLR0917  (what is kept of it)
@@ -93,7 +93,7 @@ def skip(  # noqa: PLR0913, PLR0917  (what is kept of it)
     as_json: JsonOption = False,
 ) -> None:
     """Take a step as done, or as undone when it goes back, on a proof; nothing is sent for it any more."""
-    body = {"by": by, "why": why, "step": step, "proof": proof, "force": force}
+    body = {"operator": by, "justification": why, "step": step, "evidence": proof, "force": force}
     scope = Scope(transaction_id, where or [], dry_run, limit, key)
     _do("skip", url or order_admin_url(home), scope, body, as_json)
 
@@ -112,7 +112,7 @@ def compensate(  # noqa: PLR0913, PLR0917  (who, why, and for which)
 ) -> None:
     """Take a pending order back, whatever its checkout has done so far."""
     scope = Scope(transaction_id, where or [], dry_run, limit, key)
-    _do("compensate", url or order_admin_url(home), scope, {"by": by, "why": why}, as_json)
+    _do("compensate", url or order_admin_url(home), scope, {"operator": by, "justification": why}, as_json)
 
 
 def end(  # noqa: PLR0913, PLR0917  (what is kept of it)
@@ -131,7 +131,13 @@ def end(  # noqa: PLR0913, PLR0917  (what is kept of it)
 ) -> None:
     """End a parked transaction of which nothing is owed any more, as the services' own records show."""
     scope = Scope(transaction_id, where or [], dry_run, limit, key)
-    _do("end", url or order_admin_url(home), scope, {"by": by, "why": why, "proof": proof, "force": force}, as_json)
+    _do(
+        "close",
+        url or order_admin_url(home),
+        scope,
+        {"operator": by, "justification": why, "evidence": proof, "force": force},
+        as_json,
+    )
 
 
 def actions(
@@ -188,7 +194,7 @@ def _table(transactions: list[dict[str, Any]]) -> "Table":
     for one in transactions:
         age, steps = f"{one['age_seconds']:.0f} s", ", ".join(one["skippable"])
         waits = one["reason"] or one["waits_for"]
-        table.add_row(one["transaction_id"], one["style"], one["status"], age, waits, steps)
+        table.add_row(one["transaction_id"], one["coordination"], one["status"], age, waits, steps)
     return table
 
 
@@ -197,8 +203,8 @@ def _actions_table(done: list[dict[str, Any]]) -> "Table":
 
     table = Table("time", "transaction", "what", "who", "why", "proof", "the services' records", "outcome")
     for one in done:
-        what = f"{one['verb']} {one['step']}".strip() + " (forced)" * one["forced"]
-        said = (one["by"], one["why"], one["proof"], one["records"], one["outcome"])
+        what = f"{one['action_type']} {one['step']}".strip() + " (forced)" * one["forced"]
+        said = (one["operator"], one["justification"], one["evidence"], one["records"], one["outcome"])
         table.add_row(moment(one["at"]), one["transaction_id"], what, *said)
     return table
 

@@ -13,7 +13,7 @@ from datetime import datetime
 STOCK = "deduct-stock"
 STEPS = (STOCK, "charge", "book-shipment")
 DO, UNDO, CONFIRM = "do", "undo", "confirm"
-AT_ONCE = "at-once"
+AT_ONCE = "immediate"
 CONFIRMED = "confirmed"
 
 
@@ -23,7 +23,7 @@ class Effect:
 
     step: str
     operation: str
-    manner: str
+    mode: str
     at: datetime
     refused: bool = False
 
@@ -57,7 +57,7 @@ def stock_held_ms(life: Life) -> float | None:
     do = life.done(STOCK)
     if do is None:
         return None
-    if do.manner == AT_ONCE:
+    if do.mode == AT_ONCE:
         return 0.0
     ends = [one.at for one in (life.later(STOCK, CONFIRM), life.later(STOCK, UNDO)) if one is not None]
     return _ms(do.at, min(ends)) if ends else None
@@ -79,7 +79,7 @@ def _agrees(life: Life, step: str) -> bool:
     """Whether the step's last state is what the decision says."""
     do = life.done(step)
     if life.decision == CONFIRMED:
-        return do is not None and (do.manner == AT_ONCE or life.later(step, CONFIRM) is not None)
+        return do is not None and (do.mode == AT_ONCE or life.later(step, CONFIRM) is not None)
     return do is None or life.later(step, UNDO) is not None
 
 
@@ -89,11 +89,11 @@ def _seen(life: Life, step: str) -> Iterable[datetime]:
     if do is None:
         return
     confirm, undo = life.later(step, CONFIRM), life.later(step, UNDO)
-    if do.manner == AT_ONCE:
+    if do.mode == AT_ONCE:
         yield do.at
     if confirm is not None:
         yield confirm.at
-    if undo is not None and (do.manner == AT_ONCE or confirm is not None):
+    if undo is not None and (do.mode == AT_ONCE or confirm is not None):
         yield undo.at
 
 

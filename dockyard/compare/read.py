@@ -32,7 +32,7 @@ LIVES = """
 """
 # What was done for each order; a do that its undo ruled out never happened.
 EFFECTS = """
-    SELECT transaction_id, step, operation, manner, created_at,
+    SELECT transaction_id, step, operation, mode, created_at,
            coalesce(convert_from(result, 'UTF8')::jsonb->>'code', '') <> ''
       FROM barrier
      WHERE transaction_id LIKE 'ord%' AND NOT (operation = 'do' AND inserted_by = 'undo')
@@ -71,9 +71,9 @@ async def read_lives(database_urls: Mapping[str, str]) -> dict[str, Life]:
         for order_id, coordination, placed_at, decided_at, decision in orders
     }
     for rows in effects:
-        for order_id, step, operation, manner, at, refused in rows:
+        for order_id, step, operation, mode, at, refused in rows:
             if order_id in lives:
-                lives[order_id].effects.append(Effect(step, operation, manner, at, refused))
+                lives[order_id].effects.append(Effect(step, operation, mode, at, refused))
     return lives
 
 

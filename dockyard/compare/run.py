@@ -49,8 +49,8 @@ MOMENT_SECONDS = 0.001
 SERVERS = ("postgres", "redis")
 NOBODY = ""
 
-UNDER_WAY = "SELECT count(*) FROM sagas WHERE status IN ('running', 'undoing')"
-LISTENED = "SELECT count(*) FROM choreographies WHERE status IN ('running', 'withdrawn')"
+UNDER_WAY = "SELECT count(*) FROM sagas WHERE status IN ('running', 'compensating')"
+LISTENED = "SELECT count(*) FROM choreographies WHERE status IN ('running', 'aborted')"
 LAST_EVENT = "SELECT pg_sequence_last_value(pg_get_serial_sequence('events', 'sequence')::regclass)"
 
 Tell = Callable[[str], None]

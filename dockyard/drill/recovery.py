@@ -24,7 +24,7 @@ IN_FLIGHT, RESUMED, ENDED = "orders in flight", "all resumed after, s", "all end
 LEFT = """
     SELECT count(*), count(*) FILTER (WHERE NOT EXISTS (
                SELECT FROM saga_log WHERE saga_log.saga_id = sagas.saga_id AND saga_log.at > $1))
-      FROM sagas WHERE status IN ('running', 'undoing')
+      FROM sagas WHERE status IN ('running', 'compensating')
 """
 
 

@@ -81,7 +81,7 @@ class EtcdLeases:
             # The next question begins with somebody else.
             self._endpoints.append(self._endpoints.pop(0))
         kind = InDoubt if is_sent else Unavailable
-        raise kind(f"no etcd of {len(self._endpoints)} answers: {error!r}", code="leases-unavailable") from error
+        raise kind(f"no etcd of {len(self._endpoints)} answers: {error!r}", code="lease-store-unavailable") from error
 
 
 def _text(plain: bytes) -> str:

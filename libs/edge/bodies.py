@@ -19,7 +19,7 @@ OBJECTS_MAX = 2_500
 # From here on a float is not exact (RFC 8259 §6).
 INTEGER_END = 2**53
 
-UNREADABLE = "body-unreadable"
+UNREADABLE = "malformed-body"
 
 
 class Body(BaseModel):

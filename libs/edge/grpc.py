@@ -104,7 +104,7 @@ def _reading(read: Callable[[bytes], Any]) -> Callable[[bytes], Any]:
         try:
             return read(sent)
         except DecodeError:
-            return Invalid("the request is not the message that this method takes", code="body-unreadable")
+            return Invalid("the request is not the message that this method takes", code="malformed-body")
 
     return reading
 

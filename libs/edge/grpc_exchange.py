@@ -39,13 +39,13 @@ class _Asked:
         self.slow: dict[int, asyncio.Future[Any]] = {}
         self.left = count
         # When the peer said it answered, by its own clock.
-        self.answered_at_unix_ms = 0
+        self.responded_at_unix_ms = 0
         self.done: asyncio.Future[None] = asyncio.get_running_loop().create_future()
 
 
 class Exchange:
-    """`ask` sends questions together. `opens` begins a stream of `request` messages with `commands` and `first_number`,
-    whose answers have `results` and their `numbers`, and `slow_numbers` of those that come later.
+    """`ask` sends questions together. `opens` begins a stream of `request` messages with `commands` and `first_sequence`,
+    whose answers have `results` and their `numbers`, and `pending_sequences` of those that come later.
     """
 
     def __init__(self, opens: Opens, request: type) -> None:
@@ -76,7 +76,7 @@ class Exchange:
             stream.forget(range(first, first + len(commands)), asked)
         for answer in asked.slow.values():
             loop.call_at(until, _give_up, answer)
-        return asked.answers, asked.answered_at_unix_ms
+        return asked.answers, asked.responded_at_unix_ms
 
     def _next(self) -> "_Stream":
         now = asyncio.get_running_loop().time()
@@ -125,7 +125,7 @@ class _Stream:
         first = self._numbers
         self._numbers += len(commands)
         self._asked.update((first + at, (asked, at)) for at in range(len(commands)))
-        self._unsent.append(self._request(commands=commands, first_number=first))
+        self._unsent.append(self._request(commands=commands, first_sequence=first))
         self._has_more.set()
         return first
 
@@ -167,12 +167,12 @@ class _Stream:
             self._asked.clear()
 
     def _hear(self, response: Any) -> None:
-        for number in response.slow_numbers:
+        for number in response.pending_sequences:
             asked, at = self._asked.get(number, (None, 0))
             if asked is not None:
                 asked.answers[at] = asked.slow[at] = asyncio.get_running_loop().create_future()
                 self._note(asked, response)
-        for number, result in zip(response.numbers, response.results, strict=False):
+        for number, result in zip(response.sequences, response.results, strict=False):
             asked, at = self._asked.pop(number, (None, 0))
             if asked is None:
                 continue  # nobody waits for it any more
@@ -185,14 +185,14 @@ class _Stream:
     def _note(self, asked: _Asked, response: Any) -> None:
         asked.left -= 1
         if not asked.left and not asked.done.done():
-            asked.answered_at_unix_ms = response.answered_at_unix_ms
+            asked.responded_at_unix_ms = response.responded_at_unix_ms
             asked.done.set_result(None)
 
 
 def _give_up(answer: "asyncio.Future[Any]") -> None:
     """The peer is there, and said that it takes longer."""
     if not answer.done():
-        late = InDoubt("the peer is still at it", code="still-running", retry_after_seconds=STILL_RUNNING_SECONDS)
+        late = InDoubt("the peer is still at it", code="request-in-progress", retry_after_seconds=STILL_RUNNING_SECONDS)
         answer.set_exception(late)
 
 

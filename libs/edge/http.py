@@ -137,7 +137,7 @@ def _health(ready: Sequence[Ready]) -> APIRouter:
         """The service can answer, by the process `pid`. What stands still behind it is named with its seconds, and is
         no reason to send callers elsewhere: they would find the same there."""
         if getattr(request.app.state, "is_leaving", False):
-            raise Unavailable("this process is stopping; ask another", code="leaving")
+            raise Unavailable("this process is stopping; ask another", code="shutting-down")
         for check in ready:
             await check()
         return {"status": "ready", "pid": os.getpid(), "standing_still": behind.standing_still()}

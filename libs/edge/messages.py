@@ -8,13 +8,13 @@ from typing import Protocol
 from libs.kernel.errors import Invalid
 from libs.kernel.fields import check
 
-PARKED, WAITING = "parked", "waiting"
+PARKED, WAITING = "dead-lettered", "deferred"
 # They are counted up in 64 bits.
 ID_DIGITS_MAX = 18
 
 
 @dataclass(frozen=True, slots=True)
-class WaitingMessage:
+class DeferredMessage:
     """`state` is parked when it waits for an operator, waiting when it is tried again or waits behind another one."""
 
     message_id: str
@@ -34,14 +34,14 @@ class MessageAction:
     """What an operator did to a message: to retry it, or to skip it on a proof."""
 
     action_id: str
-    verb: str
+    action_type: str
     message_id: str
     consumer_group: str
     subject: str
     type: str
-    by: str
-    why: str
-    proof: str
+    operator: str
+    justification: str
+    evidence: str
     at: datetime
 
 
@@ -49,19 +49,19 @@ class MessageAction:
 class Reason:
     """Who does it, why, and what shows that nothing is lost by it. Raises Invalid for one that says too little."""
 
-    by: str
-    why: str
-    proof: str = ""
+    operator: str
+    justification: str
+    evidence: str = ""
 
     def __post_init__(self) -> None:
-        check("by", self.by)
-        check("why", self.why)
-        if self.proof:
-            check("proof", self.proof)
+        check("operator", self.operator)
+        check("justification", self.justification)
+        if self.evidence:
+            check("evidence", self.evidence)
 
 
 class WaitingMessages(Protocol):
-    async def page(self, state: str, limit: int, after: str) -> Sequence[WaitingMessage]:
+    async def page(self, state: str, limit: int, after: str) -> Sequence[DeferredMessage]:
         """Messages in this state, or in any for "", in the order in which they were set aside."""
         ...
 

@@ -44,13 +44,15 @@ class MessageServicer(messages_pb2_grpc.MessageServiceServicer):
     async def RetryMessage(  # noqa: N802  (the contract's name)
         self, request: messages_pb2.RetryMessageRequest, context: Context
     ) -> messages_pb2.RetryMessageResponse:
-        action = await self._desk.retry(request.message_id, Reason(request.by, request.why))
+        action = await self._desk.retry(request.message_id, Reason(request.operator, request.justification))
         return message_of(messages_pb2.RetryMessageResponse, action=action)
 
     async def SkipMessage(  # noqa: N802  (the contract's name)
         self, request: messages_pb2.SkipMessageRequest, context: Context
     ) -> messages_pb2.SkipMessageResponse:
-        action = await self._desk.skip(request.message_id, Reason(request.by, request.why, request.proof))
+        action = await self._desk.skip(
+            request.message_id, Reason(request.operator, request.justification, request.evidence)
+        )
         return message_of(messages_pb2.SkipMessageResponse, action=action)
 
     async def ListMessageActions(  # noqa: N802  (the contract's name)

@@ -31,16 +31,20 @@ PageSize = Annotated[int, Query(ge=1, le=PAGE_SIZE_MAX)]
 class RetryMessageIn(Body):
     """Who does it, and why."""
 
-    by: Annotated[str, limits("by"), Field(description="The operator's name, for the audit log.", examples=["ada"])]
-    why: Annotated[
-        str, limits("why"), Field(description="The reason, for the audit log.", examples=["The outage is over."])
+    operator: Annotated[
+        str, limits("operator"), Field(description="The operator's name, for the audit log.", examples=["ada"])
+    ]
+    justification: Annotated[
+        str,
+        limits("justification"),
+        Field(description="The reason, for the audit log.", examples=["The outage is over."]),
     ]
 
 
 class SkipMessageIn(RetryMessageIn):
-    proof: Annotated[
+    evidence: Annotated[
         str,
-        limits("proof"),
+        limits("evidence"),
         Field(
             description="Evidence that skipping the message loses nothing.", examples=["Applied by hand, ticket 4711."]
         ),
@@ -53,7 +57,7 @@ class MessageOut(ResponseBody):
     subject: str
     type: str
     event_id: str
-    state: Literal["parked", "waiting"]
+    state: Literal["dead-lettered", "deferred"]
     error: str
     failures: int
     since: datetime
@@ -62,14 +66,14 @@ class MessageOut(ResponseBody):
 
 class MessageActionOut(ResponseBody):
     action_id: str
-    verb: Literal["retry", "skip"]
+    action_type: Literal["retry", "skip"]
     message_id: str
     consumer_group: str
     subject: str
     type: str
-    by: str
-    why: str
-    proof: str
+    operator: str
+    justification: str
+    evidence: str
     at: datetime
 
 
@@ -113,11 +117,13 @@ def message_router(desk: WaitingMessages) -> APIRouter:
     @routes.post("/{message_id}/retry")
     async def retry_message(message_id: MessageId, body: RetryMessageIn) -> MessageActionOut:
         """Lets a parked message try again; what waits behind it follows once it is applied."""
-        return MessageActionOut.model_validate(await desk.retry(message_id, Reason(body.by, body.why)))
+        return MessageActionOut.model_validate(await desk.retry(message_id, Reason(body.operator, body.justification)))
 
     @routes.post("/{message_id}/skip")
     async def skip_message(message_id: MessageId, body: SkipMessageIn) -> MessageActionOut:
         """Gives a parked message up for good, on a proof; it is kept with the action."""
-        return MessageActionOut.model_validate(await desk.skip(message_id, Reason(body.by, body.why, body.proof)))
+        return MessageActionOut.model_validate(
+            await desk.skip(message_id, Reason(body.operator, body.justification, body.evidence))
+        )
 
     return routes

@@ -86,9 +86,9 @@ ADVICE: Mapping[type[DockyardError], Advice] = {
 
 _REQUESTS: Mapping[str, ProblemType] = {
     "body-too-large": ProblemType("The body is larger than any request needs to be.", SEND_LESS),
-    "body-unreadable": ProblemType("The body is not what its Content-Type says.", CORRECT),
+    "malformed-body": ProblemType("The body is not what its Content-Type says.", CORRECT),
     "headers-too-large": ProblemType("The headers are larger than any request needs them.", SEND_FEWER_HEADERS),
-    "http-refused": ProblemType("HTTP itself refuses the request; the status says why.", CORRECT),
+    "http-rejected": ProblemType("HTTP itself refuses the request; the status says why.", CORRECT),
     "idempotency-key-invalid": ProblemType("An Idempotency-Key is 1 to 255 visible characters.", CORRECT),
     "idempotency-key-missing": ProblemType(
         "This request changes something: give it a header such as `Idempotency-Key: order-17`, a new one for each.",
@@ -110,11 +110,11 @@ _REQUESTS: Mapping[str, ProblemType] = {
 
 _STATE: Mapping[str, ProblemType] = {
     "conflict": ProblemType("The current state does not allow it.", DECIDE),
-    "refused": ProblemType("A rule of the business says no.", GIVE_UP),
-    "still-running": ProblemType("The same request is still being worked on.", ASK_LATER, FIND_OUT),
-    "nothing-held": ProblemType("There is nothing held or prepared under this key to confirm.", GIVE_UP),
+    "rejected": ProblemType("A rule of the business says no.", GIVE_UP),
+    "request-in-progress": ProblemType("The same request is still being worked on.", ASK_LATER, FIND_OUT),
+    "hold-not-found": ProblemType("There is nothing held or prepared under this key to confirm.", GIVE_UP),
     "transaction-expired": ProblemType("The transaction is older than the service's idempotency records.", GIVE_UP),
-    "undone-before-done": ProblemType("It was taken back before it was done, so it is never done.", GIVE_UP),
+    "already-compensated": ProblemType("It was taken back before it was done, so it is never done.", GIVE_UP),
 }
 
 _ORDERS: Mapping[str, ProblemType] = {
@@ -123,7 +123,7 @@ _ORDERS: Mapping[str, ProblemType] = {
     "already-shipped": ProblemType("The parcel has left: the order cannot be cancelled any more.", DECIDE),
     "cancel-requested": ProblemType("The customer asked to cancel before the order was confirmed.", GIVE_UP),
     "checkout-timed-out": ProblemType("The services did not finish the checkout in time; it was given up.", GIVE_UP),
-    "lease-ended": ProblemType("A service waited too long for the decision, so the order was given up.", GIVE_UP),
+    "hold-expired": ProblemType("A service waited too long for the decision, so the order was given up.", GIVE_UP),
     "mixed-currencies": ProblemType("The products of one order are priced in more than one currency.", GIVE_UP),
     "naive-not-allowed": ProblemType("Naive checkouts lose money and are switched off here.", CORRECT),
     "order-cancelled": ProblemType("The order is cancelled.", DECIDE, GIVE_UP),
@@ -140,68 +140,74 @@ _STOCK_AND_PARCELS: Mapping[str, ProblemType] = {
     "not-released": ProblemType("The shipment waits for its order to be confirmed.", DECIDE),
     "out-of-stock": ProblemType("Less is on hand than was asked for; `details` has the product.", GIVE_UP),
     "products-contended": ProblemType("Somebody else is adding the same products.", RETRY),
-    "stock-full": ProblemType("More of the product than we can count would have been received.", GIVE_UP),
+    "stock-overflow": ProblemType("More of the product than we can count would have been received.", GIVE_UP),
     "unknown-product": ProblemType("The catalogue has no such product.", GIVE_UP),
     "zone-not-served": ProblemType("No carrier delivers to this zone.", GIVE_UP),
 }
 
 _MONEY: Mapping[str, ProblemType] = {
     "card-declined": ProblemType("The card's issuer declined it.", PAY_OTHERWISE, GIVE_UP),
-    "card-unreadable": ProblemType("The card was not sealed for this payment; nothing was charged.", GIVE_UP),
+    "card-decryption-failed": ProblemType("The card was not sealed for this payment; nothing was charged.", GIVE_UP),
     "charge-authorised": ProblemType("The money is set aside, neither taken nor let go.", GIVE_UP),
     "charge-captured": ProblemType("The money was taken: it can be refunded, not voided.", GIVE_UP),
     "charge-voided": ProblemType("The charge was voided, and never charges again.", GIVE_UP),
     "insufficient-funds": ProblemType("There is not enough money on the card.", PAY_OTHERWISE, GIVE_UP),
     "not-a-charge": ProblemType("What was done under this key charged nobody.", GIVE_UP),
-    "processor-answer-lost": ProblemType("The card processor's answer did not arrive.", FIND_OUT),
-    "processor-busy": ProblemType("The card processor takes no requests at the moment.", RETRY),
-    "processor-failed": ProblemType("The card processor failed, and did not say what became of the money.", FIND_OUT),
-    "processor-refused": ProblemType("The card processor refuses the request, whatever the card.", GIVE_UP),
-    "processor-unreachable": ProblemType("The card processor cannot be reached.", RETRY),
+    "provider-response-lost": ProblemType("The card processor's answer did not arrive.", FIND_OUT),
+    "provider-busy": ProblemType("The card processor takes no requests at the moment.", RETRY),
+    "provider-failed": ProblemType("The card processor failed, and did not say what became of the money.", FIND_OUT),
+    "provider-rejected": ProblemType("The card processor refuses the request, whatever the card.", GIVE_UP),
+    "provider-unreachable": ProblemType("The card processor cannot be reached.", RETRY),
     "refund-too-large": ProblemType("Less is left of the charge than shall be refunded.", GIVE_UP),
     "unknown-card": ProblemType("The card processor knows no such card.", CORRECT_FIELDS, CORRECT),
 }
 
 _OPERATORS: Mapping[str, ProblemType] = {
     "already-ended": ProblemType("The transaction has ended.", DECIDE),
-    "already-going-back": ProblemType("The transaction is being taken back already.", DECIDE),
+    "already-compensating": ProblemType("The transaction is being taken back already.", DECIDE),
     "compensated-by-operator": ProblemType("An operator had the checkout taken back.", GIVE_UP),
-    "contradicted": ProblemType("A service's record says otherwise; `details` has what each of them says.", DECIDE),
-    "forced-end": ProblemType("An operator ended the checkout.", GIVE_UP),
+    "evidence-contradicted": ProblemType(
+        "A service's record says otherwise; `details` has what each of them says.", DECIDE
+    ),
+    "force-closed": ProblemType("An operator ended the checkout.", GIVE_UP),
     "no-coordinator": ProblemType("Nobody coordinates this checkout, so this cannot be done to it.", DECIDE),
     "not-a-checkout": ProblemType("A cancellation takes an order back already: retry, skip or end it.", DECIDE),
     "not-parked": ProblemType("The transaction goes on by itself; only one that is parked needs an operator.", DECIDE),
     "not-skippable": ProblemType("This step cannot be skipped; `detail` names those that can.", DECIDE),
-    "not-withdrawn": ProblemType("The checkout was not given up: compensate it first.", DECIDE),
-    "overtaken": ProblemType("Somebody else went on with the transaction meanwhile.", DECIDE),
+    "checkout-not-aborted": ProblemType("The checkout was not given up: compensate it first.", DECIDE),
+    "concurrent-update": ProblemType("Somebody else went on with the transaction meanwhile.", DECIDE),
     "rebuild-not-allowed": ProblemType("The database does not let it be built anew; the detail says why.", DECIDE),
     "rebuild-running": ProblemType("Somebody else builds this view anew, or did a moment ago.", DECIDE),
-    "own-step": ProblemType("What is left is the order's own and needs no proof: retry or end it.", DECIDE),
-    "pivot": ProblemType("The transaction waits for the step that decides, which nobody can prove: retry it.", DECIDE),
-    "still-moving": ProblemType("The transaction still moves: wait until it is parked.", DECIDE),
-    "still-owed": ProblemType("Something may still have to be done or undone; `details` has what.", DECIDE),
+    "local-step-not-skippable": ProblemType(
+        "What is left is the order's own and needs no proof: retry or end it.", DECIDE
+    ),
+    "pivot-not-skippable": ProblemType(
+        "The transaction waits for the step that decides, which nobody can prove: retry it.", DECIDE
+    ),
+    "transaction-active": ProblemType("The transaction still moves: wait until it is parked.", DECIDE),
+    "steps-outstanding": ProblemType("Something may still have to be done or undone; `details` has what.", DECIDE),
 }
 
 _FAILURES: Mapping[str, ProblemType] = {
     "breaker-open": ProblemType("A service that is needed failed too often, and is left alone for a while.", RETRY),
     "broker-unavailable": ProblemType("The message broker cannot be used.", RETRY),
     "database-busy": ProblemType("Somebody else keeps a row that is needed, or the database is changing.", RETRY),
-    "deadline-passed": ProblemType("The time that the request had was over.", RETRY, FIND_OUT),
+    "deadline-exceeded": ProblemType("The time that the request had was over.", RETRY, FIND_OUT),
     "empty-result": ProblemType("A service answered without saying what it did.", FIND_OUT),
     "lease-lost": ProblemType("This process was silent for too long: others go on with its orders.", RETRY),
-    "leases-unavailable": ProblemType("Who keeps the leases of processes does not answer.", RETRY),
+    "lease-store-unavailable": ProblemType("Who keeps the leases of processes does not answer.", RETRY),
     "history-unreadable": ProblemType("This history cannot be read here; a newer version may have written it.", RETRY),
     "in-doubt": ProblemType("Nobody knows yet whether it happened.", FIND_OUT),
     "internal": ProblemType("Something went wrong on our side.", REPORT, FIND_OUT),
-    "list-behind": ProblemType("The list does not have the write yet that it was to be read after.", RETRY),
-    "leaving": ProblemType("This process is about to stop.", RETRY),
-    "held-back": ProblemType("Accepted work lags too far behind, so new work is rejected.", SLOW_DOWN),
+    "read-model-stale": ProblemType("The list does not have the write yet that it was to be read after.", RETRY),
+    "shutting-down": ProblemType("This process is about to stop.", RETRY),
+    "backpressure": ProblemType("Accepted work lags too far behind, so new work is rejected.", SLOW_DOWN),
     "overloaded": ProblemType("Too much work is waiting already.", SLOW_DOWN),
     "peer-unreachable": ProblemType("A service that is needed cannot be reached.", RETRY),
-    "saga-overtaken": ProblemType("Another process went on with the same transaction.", DECIDE),
+    "saga-ownership-lost": ProblemType("Another process went on with the same transaction.", DECIDE),
     "stream-lost": ProblemType("The connection to a service ended before its answer.", FIND_OUT),
     "timeout": ProblemType("A service did not answer in time.", FIND_OUT),
-    "too-often": ProblemType("The client exceeded its rate limit.", SLOW_DOWN),
+    "rate-limited": ProblemType("The client exceeded its rate limit.", SLOW_DOWN),
     "too-many-prepared": ProblemType("Too many prepared transactions are waiting for their end.", SLOW_DOWN),
     "two-phase-not-supported": ProblemType("The database server does not allow prepared transactions.", GIVE_UP),
     "unavailable": ProblemType("Something that is needed is not available at the moment.", RETRY),

@@ -74,7 +74,7 @@ TITLES: Mapping[int, str] = {
 
 TOO_LARGE = "body-too-large"
 _FRAMEWORK_CODES: Mapping[int, str] = {
-    400: "body-unreadable",
+    400: "malformed-body",
     408: "request-timeout",
     413: TOO_LARGE,
     415: "media-type-not-supported",
@@ -196,7 +196,7 @@ async def on_http_exception(request: Request, error: Exception) -> Response:
             detail = f"{request.method} is not supported here; these are: {allowed}"
             return problem_response(405, "method-not-allowed", detail, scope, headers={**headers, "Allow": allowed})
         case _:
-            code = _FRAMEWORK_CODES.get(status, "http-refused")
+            code = _FRAMEWORK_CODES.get(status, "http-rejected")
             given: object = error.detail  # FastAPI allows any JSON value, but a problem's detail is a string.
             detail = given if isinstance(given, str) else msgspec.json.encode(given).decode()
             return problem_response(status, code, detail, scope, headers=headers)

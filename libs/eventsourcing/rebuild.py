@@ -128,7 +128,7 @@ PROGRESS = text(
 
 @dataclass(frozen=True, slots=True)
 class Rebuilt:
-    """How far a rebuild is: at event number `position` of `newest`, without `streams_aside` that it could not read.
+    """How far a rebuild is: at event number `position` of `newest`, without `quarantined_streams` that it could not read.
 
     Once it `is_done` the new view serves.
     """
@@ -136,7 +136,7 @@ class Rebuilt:
     is_done: bool
     position: int
     newest: int
-    streams_aside: int
+    quarantined_streams: int
 
 
 class Rebuild:

@@ -67,7 +67,7 @@ class Conflict(DockyardError):
 
 
 class StillRunning(Conflict):
-    default_code = "still-running"
+    default_code = "request-in-progress"
 
 
 # What a caller waits who was not told how long, where asking again is what helps.
@@ -91,7 +91,7 @@ class Mismatch(DockyardError):
 
 
 class Refused(DockyardError):
-    default_code = "refused"
+    default_code = "rejected"
 
 
 class TransactionExpiredError(Refused):
@@ -111,7 +111,7 @@ class Overloaded(Unavailable):
 class RateLimitedError(Overloaded):
     """The client exceeded its rate limit. `details` holds the `RateLimit` response headers."""
 
-    default_code = "too-often"
+    default_code = "rate-limited"
 
 
 class Locked(Unavailable):

@@ -70,8 +70,8 @@ FIELDS: Mapping[str, Text] = {
     "zone": Text(2, r"^[A-Z]{2}$", "an ISO 3166-1 alpha-2 country code in capitals, as DE"),
     **dict.fromkeys(("name", "street", "city", "reason"), _words(200)),
     "postcode": _words(20),
-    "by": _words(100),
-    **dict.fromkeys(("why", "proof"), _words(1000)),
+    "operator": _words(100),
+    **dict.fromkeys(("justification", "evidence"), _words(1000)),
 }
 
 

@@ -5,16 +5,16 @@ from typing import Any
 
 from sqlalchemy import BigInteger, Integer, Text, TextClause, bindparam, text
 
-from libs.edge.messages import PARKED, WAITING, MessageAction, Reason, WaitingMessage
+from libs.edge.messages import PARKED, WAITING, DeferredMessage, MessageAction, Reason
 from libs.kernel.errors import Invalid, NotFound
 from libs.runtime.database import Database
 
 _PLACE = bindparam("message_id", type_=BigInteger)
-_WORDS = [bindparam(name, type_=Text) for name in ("verb", "by", "why", "proof")]
+_WORDS = [bindparam(name, type_=Text) for name in ("action_type", "operator", "justification", "evidence")]
 
 PAGE = text(
     """
-    SELECT message_id::text, consumer_group, subject, type, event_id, CASE WHEN parked THEN 'parked' ELSE 'waiting' END,
+    SELECT message_id::text, consumer_group, subject, type, event_id, CASE WHEN parked THEN 'dead-lettered' ELSE 'deferred' END,
            error, failures, deferred_at, extract(epoch FROM now() - deferred_at)::float8
       FROM deferred_messages WHERE message_id > :after AND parked = ANY(:parked) ORDER BY message_id LIMIT :limit
     """
@@ -23,7 +23,7 @@ PAGE = text(
 # Only the first message of a subject is ever parked: what waits behind it keeps its place.
 _BY_AND_WHY = """
     INSERT INTO message_actions (verb, who, why, proof, message, data)
-    SELECT :verb, :by, :why, :proof, to_jsonb(done) - 'data', done.data FROM done
+    SELECT :action_type, :operator, :justification, :evidence, to_jsonb(done) - 'data', done.data FROM done
     RETURNING action_id::text, verb, message->>'message_id', message->>'consumer_group', message->>'subject',
               message->>'type', who, why, proof, at
 """
@@ -56,10 +56,10 @@ class PostgresWaitingMessages:
     def __init__(self, database: Database) -> None:
         self._database = database
 
-    async def page(self, state: str, limit: int, after: str) -> Sequence[WaitingMessage]:
+    async def page(self, state: str, limit: int, after: str) -> Sequence[DeferredMessage]:
         parked = {PARKED: [True], WAITING: [False]}.get(state, [True, False])
         values = {"after": _number(after or "0"), "parked": parked, "limit": limit}
-        return [WaitingMessage(*row) for row in await self._rows(PAGE, values)]
+        return [DeferredMessage(*row) for row in await self._rows(PAGE, values)]
 
     async def actions(self, limit: int, before: str) -> Sequence[MessageAction]:
         values = {"before": _number(before or str(NUMBER_MAX)), "limit": limit}
@@ -69,17 +69,17 @@ class PostgresWaitingMessages:
         return await self._act(RETRY, "retry", message_id, reason)
 
     async def skip(self, message_id: str, reason: Reason) -> MessageAction:
-        if not reason.proof.strip():
+        if not reason.evidence.strip():
             raise Invalid("a message is skipped on a proof that nothing is lost with it")
         return await self._act(SKIP, "skip", message_id, reason)
 
-    async def _act(self, statement: TextClause, verb: str, message_id: str, reason: Reason) -> MessageAction:
+    async def _act(self, statement: TextClause, action_type: str, message_id: str, reason: Reason) -> MessageAction:
         values = {
             "message_id": _number(message_id),
-            "verb": verb,
-            "by": reason.by,
-            "why": reason.why,
-            "proof": reason.proof,
+            "action_type": action_type,
+            "operator": reason.operator,
+            "justification": reason.justification,
+            "evidence": reason.evidence,
         }
         rows = await self._rows(statement, values)
         if not rows:

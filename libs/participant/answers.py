@@ -57,7 +57,7 @@ def settled(claim: Claim, read: Callable[[bytes], Answer[D]], nothing: Answer[D]
         case Replay(answer=kept):
             return read(kept)
         case Suspended():
-            return Refused("it was undone before it was done", code="undone-before-done")
+            return Refused("it was undone before it was done", code="already-compensated")
         case Expired():
             return TransactionExpiredError(
                 "the transaction is older than TRANSACTION_HISTORY_RETENTION_DAYS; start a new one"

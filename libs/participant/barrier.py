@@ -24,11 +24,11 @@ class Operation(StrEnum):
     CONFIRM = "confirm"
 
 
-class Manner(StrEnum):
+class ExecutionMode(StrEnum):
     """How an effect is had; kept with its row, for whoever tells later what happened."""
 
-    AT_ONCE = "at-once"
-    HOLD = "hold"
+    IMMEDIATE = "immediate"
+    RESERVE = "reserve"
     PREPARE = "prepare"
 
 
@@ -49,7 +49,7 @@ class Entry(msgspec.Struct, frozen=True):
     key: Key
     fingerprint: bytes
     answer: bytes | None = None
-    manner: Manner = Manner.AT_ONCE
+    mode: ExecutionMode = ExecutionMode.IMMEDIATE
 
 
 class First(msgspec.Struct, frozen=True):

@@ -60,7 +60,7 @@ class CommandStream(Generic[R]):
                 async for request in requests:
                     if len(request.commands) > COMMANDS_MAX:
                         raise Invalid(f"a message has at most {COMMANDS_MAX} commands, not {len(request.commands)}")
-                    if not 0 <= request.first_number <= NUMBER_MAX:
+                    if not 0 <= request.first_sequence <= NUMBER_MAX:
                         raise Invalid(f"a command's number is at most {NUMBER_MAX}")
                     await answers.expect(len(request.commands))
                     working.create_task(self._serve(request, answers))
@@ -68,7 +68,7 @@ class CommandStream(Generic[R]):
 
     async def _serve(self, request: Any, answers: "_Answers") -> None:
         loop = asyncio.get_running_loop()
-        began, left = loop.time(), set(range(request.first_number, request.first_number + len(request.commands)))
+        began, left = loop.time(), set(range(request.first_sequence, request.first_sequence + len(request.commands)))
 
         async def one(number: int, command: Any) -> None:
             result = await answer(command, self._execute, self._result)
@@ -137,7 +137,7 @@ class _Answers:
                 slow, self._slow = self._slow, []
                 now = self._clock.unix_ms()
                 await self._write(
-                    self._response(results=results, numbers=numbers, slow_numbers=slow, answered_at_unix_ms=now)
+                    self._response(results=results, sequences=numbers, pending_sequences=slow, responded_at_unix_ms=now)
                 )
                 self._under_way -= len(numbers)
                 self._has_room.set()

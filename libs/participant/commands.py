@@ -7,7 +7,7 @@ import msgspec
 
 from libs.kernel.errors import Invalid
 from libs.kernel.fields import check
-from libs.participant.barrier import Entry, Key, Manner, Operation
+from libs.participant.barrier import Entry, ExecutionMode, Key, Operation
 
 E_co = TypeVar("E_co", covariant=True)
 
@@ -27,7 +27,7 @@ class Command(msgspec.Struct, Generic[E_co], frozen=True):
     effect: E_co
 
 
-def entry_of(key: Key, asked: bytes, manner: Manner = Manner.AT_ONCE) -> Entry:
+def entry_of(key: Key, asked: bytes, mode: ExecutionMode = ExecutionMode.IMMEDIATE) -> Entry:
     """The claim of an effect; `asked` tells a repeat from another request under the same key.
 
     Raises Invalid for a key that no effect can have.
@@ -35,9 +35,13 @@ def entry_of(key: Key, asked: bytes, manner: Manner = Manner.AT_ONCE) -> Entry:
     check("transaction_id", key.transaction_id)
     check("step", key.step)
     # What could never be prepared can be taken back all the same.
-    if key.operation is Operation.DO and manner is Manner.PREPARE and len(key.transaction_id) > PREPARED_LETTERS_MAX:
+    if (
+        key.operation is Operation.DO
+        and mode is ExecutionMode.PREPARE
+        and len(key.transaction_id) > PREPARED_LETTERS_MAX
+    ):
         raise Invalid(f"the transaction_id of what is prepared has at most {PREPARED_LETTERS_MAX} characters")
-    return Entry(key, hashlib.sha256(asked).digest(), manner=manner)
+    return Entry(key, hashlib.sha256(asked).digest(), mode=mode)
 
 
 def transaction_of(command: Claimable) -> str:

@@ -20,7 +20,7 @@ BARRIER_DDL = (
         result bytea,
         inserted_by text COLLATE "C" NOT NULL CHECK (inserted_by IN ('do', 'undo', 'confirm')),
         created_at timestamptz NOT NULL DEFAULT now(),
-        manner text COLLATE "C" NOT NULL DEFAULT 'at-once' CHECK (manner IN ('at-once', 'hold', 'prepare')),
+        mode text COLLATE "C" NOT NULL DEFAULT 'immediate' CHECK (mode IN ('immediate', 'reserve', 'prepare')),
         PRIMARY KEY (transaction_id, step, operation)
     ) WITH (fillfactor = 70)
     """,
@@ -45,11 +45,11 @@ def is_old(transaction_id: str) -> str:
 # transaction is ruled out, as by its undo.
 CLAIM = text(
     f"""
-    INSERT INTO barrier (transaction_id, step, operation, fingerprint, result, inserted_by, manner)
+    INSERT INTO barrier (transaction_id, step, operation, fingerprint, result, inserted_by, mode)
     SELECT transaction_id, step, operation, fingerprint, result,
-           CASE WHEN operation = 'do' AND {is_old("transaction_id")} THEN 'undo' ELSE inserted_by END, manner
+           CASE WHEN operation = 'do' AND {is_old("transaction_id")} THEN 'undo' ELSE inserted_by END, mode
       FROM unnest(:transaction_ids, :steps, :operations, :fingerprints, :answers, :inserted_by, :manners)
-           AS new (transaction_id, step, operation, fingerprint, result, inserted_by, manner)
+           AS new (transaction_id, step, operation, fingerprint, result, inserted_by, mode)
     ORDER BY transaction_id COLLATE "C", step COLLATE "C", operation COLLATE "C"
     ON CONFLICT DO NOTHING
     RETURNING transaction_id, step, operation, {is_old("barrier.transaction_id")}
@@ -149,7 +149,7 @@ def _columns(rows: Sequence[tuple[Entry, Operation]]) -> dict[str, list[Any]]:
         "fingerprints": [entry.fingerprint for entry, _ in rows],
         "answers": [entry.answer for entry, _ in rows],
         "inserted_by": [operation.value for _, operation in rows],
-        "manners": [entry.manner.value for entry, _ in rows],
+        "manners": [entry.mode.value for entry, _ in rows],
     }
 
 

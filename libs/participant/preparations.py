@@ -127,7 +127,7 @@ class Preparations(Generic[C, R]):
         if isinstance(answer, Locked):
             raise answer
         if self._monotonic() >= wanted.until:
-            raise Unavailable("its time was over before it could be prepared", code="deadline-passed")
+            raise Unavailable("its time was over before it could be prepared", code="deadline-exceeded")
         return answer, yes
 
     def _lock_timeout_ms(self, wanted: _Wanted[C]) -> int:

@@ -4,7 +4,7 @@ import math
 
 import msgspec
 
-from libs.participant.barrier import Manner
+from libs.participant.barrier import ExecutionMode
 from libs.resilience.deadline import Deadline
 
 
@@ -16,7 +16,7 @@ class Terms(msgspec.Struct, frozen=True):
     another transaction keeps; otherwise it is told that they are Locked.
     """
 
-    manner: Manner = Manner.AT_ONCE
+    mode: ExecutionMode = ExecutionMode.IMMEDIATE
     lease_ms: int = 0
     deadline: Deadline | None = None
     waits: bool = True

@@ -7,7 +7,7 @@ from datetime import datetime
 import msgspec
 from sqlalchemy import text
 
-from libs.participant.barrier import Manner, Operation
+from libs.participant.barrier import ExecutionMode, Operation
 from libs.participant.postgres_barrier import is_old
 from libs.runtime.connection import Connection
 
@@ -16,7 +16,7 @@ ROWS_MAX = 100
 # The effects of one transaction in the order in which they were claimed; a do that its undo ruled out never happened.
 EFFECTS = text(
     """
-    SELECT step, operation, manner, created_at, result FROM barrier
+    SELECT step, operation, mode, created_at, result FROM barrier
      WHERE transaction_id = :transaction_id AND NOT (operation = 'do' AND inserted_by = 'undo')
      ORDER BY created_at, step, operation LIMIT :limit
     """
@@ -28,10 +28,10 @@ PREPARED = text("SELECT prepared FROM pg_prepared_xacts WHERE gid = :gid AND dat
 
 @dataclass(frozen=True, slots=True)
 class Moment:
-    """`what` in words: "stock held", "card authorised"."""
+    """`description` in words: "stock held", "card authorised"."""
 
     at: datetime
-    what: str
+    description: str
     step: str
     detail: str = ""
 
@@ -40,7 +40,7 @@ class Moment:
 class Keeping:
     """How long something was kept from others; `until` is None while it still is."""
 
-    what: str
+    description: str
     since: datetime
     until: datetime | None
 
@@ -49,27 +49,27 @@ class Keeping:
 class Standing:
     """What was done, or may have been, and was not taken back; until it is final it is only held, or prepared."""
 
-    what: str
+    description: str
     step: str
     final: bool
 
 
 @dataclass(frozen=True, slots=True)
 class Trail:
-    """`forgotten`: what was done, if anything was, is not kept any more; what ended it may be."""
+    """`purged`: what was done, if anything was, is not kept any more; what ended it may be."""
 
-    moments: Sequence[Moment]
-    kept: Sequence[Keeping]
-    standing: Sequence[Standing] = ()
-    forgotten: bool = False
+    events: Sequence[Moment]
+    holds: Sequence[Keeping]
+    active_effects: Sequence[Standing] = ()
+    purged: bool = False
 
 
 @dataclass(frozen=True, slots=True)
 class Words:
-    """How a service speaks of an effect, by operation and manner; and of what it keeps from others meanwhile."""
+    """How a service speaks of an effect, by operation and mode; and of what it keeps from others meanwhile."""
 
-    effects: Mapping[tuple[Operation, Manner], str]
-    kept: Mapping[Manner, str]
+    effects: Mapping[tuple[Operation, ExecutionMode], str]
+    kept: Mapping[ExecutionMode, str]
 
 
 class _Answer(msgspec.Struct):
@@ -83,7 +83,7 @@ class _Answer(msgspec.Struct):
 class _Effect:
     step: str
     operation: Operation
-    manner: Manner
+    mode: ExecutionMode
     at: datetime
     refused: _Answer | None
     answered: bool
@@ -99,22 +99,24 @@ async def read_trail(connection: Connection, transaction_id: str, words: Mapping
     prepared = await connection.scalar(PREPARED, {"gid": gid}) if gid else None
     if prepared is not None:
         step, spoken = next(iter(words.items()))
-        moments.append(Moment(prepared, spoken.effects[Operation.DO, Manner.PREPARE], step))
-        standing.append(Standing(spoken.effects[Operation.DO, Manner.PREPARE], step, final=False))
-        kept.append(Keeping(spoken.kept[Manner.PREPARE], prepared, None))
+        moments.append(Moment(prepared, spoken.effects[Operation.DO, ExecutionMode.PREPARE], step))
+        standing.append(Standing(spoken.effects[Operation.DO, ExecutionMode.PREPARE], step, final=False))
+        kept.append(Keeping(spoken.kept[ExecutionMode.PREPARE], prepared, None))
     is_known = prepared is not None or any(effect.operation is Operation.DO for effect in effects)
     forgotten = not is_known and bool(await connection.scalar(IS_OLD, {"transaction_id": transaction_id}))
     return Trail(sorted(moments, key=lambda moment: moment.at), kept, standing, forgotten)
 
 
-def _effect(step: str, operation: str, manner: str, at: datetime, answer: bytes | None) -> _Effect:
+def _effect(step: str, operation: str, mode: str, at: datetime, answer: bytes | None) -> _Effect:
     kept = msgspec.json.decode(answer, type=_Answer) if answer else _Answer()
     refused = kept if kept.code else None
-    return _Effect(step, Operation(operation), Manner(manner), at, refused, answer is not None)
+    return _Effect(step, Operation(operation), ExecutionMode(mode), at, refused, answer is not None)
 
 
 def _word(effect: _Effect, words: Words) -> str:
-    return words.effects.get((effect.operation, effect.manner)) or words.effects[effect.operation, Manner.AT_ONCE]
+    return (
+        words.effects.get((effect.operation, effect.mode)) or words.effects[effect.operation, ExecutionMode.IMMEDIATE]
+    )
 
 
 def _moment(effect: _Effect, words: Words) -> Moment:
@@ -131,13 +133,13 @@ def _standing(effect: _Effect, effects: Sequence[_Effect], words: Words) -> Stan
     ended = {one.operation for one in effects if one.step == effect.step and one.answered and one.refused is None}
     if Operation.UNDO in ended:
         return None
-    final = effect.manner is Manner.AT_ONCE or Operation.CONFIRM in ended
+    final = effect.mode is ExecutionMode.IMMEDIATE or Operation.CONFIRM in ended
     return Standing(_word(effect, words), effect.step, final and effect.answered)
 
 
 def _keeping(effect: _Effect, effects: Sequence[_Effect], words: Words) -> Keeping | None:
     """From the do until whatever ended it came."""
-    if effect.operation is not Operation.DO or effect.manner is Manner.AT_ONCE or effect.refused is not None:
+    if effect.operation is not Operation.DO or effect.mode is ExecutionMode.IMMEDIATE or effect.refused is not None:
         return None
     ends = [one.at for one in effects if one.step == effect.step and one.operation is not Operation.DO]
-    return Keeping(words.kept[effect.manner], effect.at, min(ends, default=None))
+    return Keeping(words.kept[effect.mode], effect.at, min(ends, default=None))

@@ -9,20 +9,25 @@ from libs.participant.trail import Trail
 
 def trail_message(trail: Trail) -> participant_pb2.Trail:
     return participant_pb2.Trail(
-        moments=[
-            participant_pb2.Moment(at_unix_ms=_unix_ms(one.at), what=one.what, step=one.step, detail=one.detail)
-            for one in trail.moments
+        events=[
+            participant_pb2.TrailEvent(
+                at_unix_ms=_unix_ms(one.at), description=one.description, step=one.step, detail=one.detail
+            )
+            for one in trail.events
         ],
-        kept=[
-            participant_pb2.Keeping(
-                what=one.what,
+        holds=[
+            participant_pb2.HoldInterval(
+                description=one.description,
                 since_unix_ms=_unix_ms(one.since),
                 until_unix_ms=0 if one.until is None else _unix_ms(one.until),
             )
-            for one in trail.kept
+            for one in trail.holds
         ],
-        standing=[participant_pb2.Standing(what=one.what, step=one.step, final=one.final) for one in trail.standing],
-        forgotten=trail.forgotten,
+        active_effects=[
+            participant_pb2.ActiveEffect(description=one.description, step=one.step, final=one.final)
+            for one in trail.active_effects
+        ],
+        purged=trail.purged,
     )
 
 
@@ -30,25 +35,25 @@ def _unix_ms(at: datetime) -> int:
     return round(at.timestamp() * 1000)
 
 
-class MomentOut(ResponseBody):
+class TrailEventOut(ResponseBody):
     at: datetime
-    what: str
+    description: str
     step: str
     detail: str
 
 
-class KeepingOut(ResponseBody):
+class HoldIntervalOut(ResponseBody):
     """How long something was kept from others; `until` is null while it still is."""
 
-    what: str
+    description: str
     since: datetime
     until: datetime | None
 
 
-class StandingOut(ResponseBody):
+class ActiveEffectOut(ResponseBody):
     """What was not taken back; until it is final it is only held, authorised or prepared."""
 
-    what: str
+    description: str
     step: str
     final: bool
 
@@ -57,18 +62,18 @@ class TrailOut(ResponseBody):
     """What was done for a transaction; `forgotten` when that is not kept any more because it ended long ago."""
 
     transaction_id: str
-    moments: list[MomentOut]
-    kept: list[KeepingOut]
-    standing: list[StandingOut]
-    forgotten: bool
+    events: list[TrailEventOut]
+    holds: list[HoldIntervalOut]
+    active_effects: list[ActiveEffectOut]
+    purged: bool
 
 
 def trail_out(transaction_id: str, trail: Trail) -> TrailOut:
     """Convert a trail to its REST model."""
     return TrailOut(
         transaction_id=transaction_id,
-        moments=MomentOut.from_each(trail.moments),
-        kept=KeepingOut.from_each(trail.kept),
-        standing=StandingOut.from_each(trail.standing),
-        forgotten=trail.forgotten,
+        events=TrailEventOut.from_each(trail.events),
+        holds=HoldIntervalOut.from_each(trail.holds),
+        active_effects=ActiveEffectOut.from_each(trail.active_effects),
+        purged=trail.purged,
     )

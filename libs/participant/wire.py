@@ -10,7 +10,7 @@ from opentelemetry.trace import SpanKind
 from dockyard_contracts.participant.v1 import participant_pb2
 from libs.edge.validation import check_fields
 from libs.kernel.errors import DockyardError, InDoubt, Invalid, Locked, Refused, Unavailable, whole_ms
-from libs.participant.barrier import Manner, Operation
+from libs.participant.barrier import ExecutionMode, Operation
 from libs.participant.terms import Terms
 from libs.resilience.deadline import Deadline
 from libs.runtime.clock import SystemClock
@@ -31,21 +31,21 @@ OPERATIONS: Mapping[participant_pb2.Operation.ValueType, Operation] = {
     participant_pb2.OPERATION_UNDO: Operation.UNDO,
     participant_pb2.OPERATION_CONFIRM: Operation.CONFIRM,
 }
-MANNERS: Mapping[participant_pb2.Manner.ValueType, Manner] = {
-    participant_pb2.MANNER_UNSPECIFIED: Manner.AT_ONCE,
-    participant_pb2.MANNER_HOLD: Manner.HOLD,
-    participant_pb2.MANNER_PREPARE: Manner.PREPARE,
+MANNERS: Mapping[participant_pb2.ExecutionMode.ValueType, ExecutionMode] = {
+    participant_pb2.EXECUTION_MODE_UNSPECIFIED: ExecutionMode.IMMEDIATE,
+    participant_pb2.EXECUTION_MODE_RESERVE: ExecutionMode.RESERVE,
+    participant_pb2.EXECUTION_MODE_PREPARE: ExecutionMode.PREPARE,
 }
 # A command's span is named after its step, with one of these verbs in front.
 SPAN_VERBS = {
-    (Manner.AT_ONCE, Operation.CONFIRM): "confirm",
-    (Manner.AT_ONCE, Operation.UNDO): "compensate",
-    (Manner.HOLD, Operation.DO): "try",
-    (Manner.HOLD, Operation.CONFIRM): "confirm",
-    (Manner.HOLD, Operation.UNDO): "cancel",
-    (Manner.PREPARE, Operation.DO): "prepare",
-    (Manner.PREPARE, Operation.CONFIRM): "commit",
-    (Manner.PREPARE, Operation.UNDO): "roll back",
+    (ExecutionMode.IMMEDIATE, Operation.CONFIRM): "confirm",
+    (ExecutionMode.IMMEDIATE, Operation.UNDO): "compensate",
+    (ExecutionMode.RESERVE, Operation.DO): "try",
+    (ExecutionMode.RESERVE, Operation.CONFIRM): "confirm",
+    (ExecutionMode.RESERVE, Operation.UNDO): "cancel",
+    (ExecutionMode.PREPARE, Operation.DO): "prepare",
+    (ExecutionMode.PREPARE, Operation.CONFIRM): "commit",
+    (ExecutionMode.PREPARE, Operation.UNDO): "roll back",
 }
 
 log = get_logger(__name__)
@@ -72,14 +72,14 @@ async def answer(command: Any, execute: Execute[R], result: Callable[..., R]) ->
         return await _one(command, execute)
     except Exception as error:  # noqa: BLE001  (the outermost loop of a command: its neighbours are not concerned)
         told = failure(error)
-        return result(refused=told) if isinstance(told, participant_pb2.Refusal) else result(fault=told)
+        return result(rejected=told) if isinstance(told, participant_pb2.Rejection) else result(fault=told)
 
 
 def terms_of(context: participant_pb2.CommandContext, now: float) -> Terms:
     """The terms of a command that arrived `now`, by our own monotonic clock. Only a do has a deadline."""
     bound = context.operation == participant_pb2.OPERATION_DO and context.time_left_ms > 0
     deadline = Deadline.after(context.time_left_ms / 1000, now) if bound else None
-    return Terms(MANNERS[context.manner], context.lease_ms, deadline, context.may_wait)
+    return Terms(MANNERS[context.mode], context.lease_ms, deadline, context.wait_for_locks)
 
 
 async def _one(command: Any, execute: Execute[R]) -> R:
@@ -88,7 +88,7 @@ async def _one(command: Any, execute: Execute[R]) -> R:
     check_context(context)
     terms = terms_of(context, MONOTONIC())
     enter(_request_of(context, terms))
-    verb = SPAN_VERBS.get((terms.manner, OPERATIONS[context.operation]), "")
+    verb = SPAN_VERBS.get((terms.mode, OPERATIONS[context.operation]), "")
     attributes = {
         names.RPC_SYSTEM: "grpc",
         names.TRANSACTION_ID: context.transaction_id,
@@ -123,15 +123,15 @@ def check_context(context: participant_pb2.CommandContext) -> None:
             raise Invalid(f"a command's {name} has 1 to {TEXT_LETTERS_MAX} characters")
     if context.operation not in OPERATIONS:
         raise Invalid("a command's operation is do, undo or confirm")
-    if context.manner not in MANNERS:
-        raise Invalid("a command's manner is at once, hold or prepare")
+    if context.mode not in MANNERS:
+        raise Invalid("a command's mode is at once, hold or prepare")
     if not 0 <= context.lease_ms <= LEASE_MS_MAX:
         raise Invalid(f"a command's lease_ms is 0 to {LEASE_MS_MAX}")
     if context.time_left_ms < 0:
         raise Invalid("a command's time_left_ms is not negative")
 
 
-def failure(error: Exception) -> participant_pb2.Refusal | participant_pb2.Fault:
+def failure(error: Exception) -> participant_pb2.Rejection | participant_pb2.Fault:
     """An error as the coordinator hears of it: only Unavailable promises that nothing happened."""
     match error:
         case Unavailable():
@@ -160,5 +160,5 @@ def _fault(kind: participant_pb2.FaultKind.ValueType, error: DockyardError) -> p
     )
 
 
-def _refusal(error: DockyardError) -> participant_pb2.Refusal:
-    return participant_pb2.Refusal(code=error.code, message=error.message, details=dict(error.details))
+def _refusal(error: DockyardError) -> participant_pb2.Rejection:
+    return participant_pb2.Rejection(code=error.code, message=error.message, details=dict(error.details))

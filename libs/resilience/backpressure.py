@@ -37,6 +37,6 @@ class Backpressure:
             self._rejected.inc()
             raise Overloaded(
                 f"new {self._name} are rejected because the backlog '{backlog}' lags by {seconds:.0f} s; retry later",
-                code="held-back",
+                code="backpressure",
                 retry_after_seconds=min(max(seconds, RETRY_AFTER_SECONDS_MIN), RETRY_AFTER_SECONDS_MAX),
             )

@@ -29,7 +29,7 @@ from libs.telemetry import metrics
 
 # A call that is cancelled or misses its deadline sooner than this says nothing about the dependency.
 CONCLUSIVE_TIMEOUT_SECONDS = 1.0
-DEADLINE_CODES = frozenset({"deadline-passed", "grpc-deadline-exceeded"})
+DEADLINE_CODES = frozenset({"deadline-exceeded", "grpc-deadline-exceeded"})
 
 R = TypeVar("R")
 

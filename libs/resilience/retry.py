@@ -52,7 +52,7 @@ async def retrying(
         InDoubt: The deadline passed, or an attempt may have had an effect, even if a later one was `Unavailable`.
     """
     if seconds_max <= 0:
-        raise Unavailable("the deadline passed before the first attempt", code="deadline-passed")
+        raise Unavailable("the deadline passed before the first attempt", code="deadline-exceeded")
     clock = clock or SystemClock()
     ends_at = clock.monotonic() + seconds_max
     if budget is not None:
@@ -77,7 +77,7 @@ async def retrying(
     except TimeoutError as error:
         if not deadline.expired():
             raise
-        raise InDoubt(f"no response within {seconds_max:g} seconds", code="deadline-passed") from error
+        raise InDoubt(f"no response within {seconds_max:g} seconds", code="deadline-exceeded") from error
 
 
 async def _run(retry: tenacity.AsyncRetrying, work: Callable[[], Awaitable[R]]) -> R:

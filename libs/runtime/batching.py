@@ -37,7 +37,7 @@ TIMER_SECONDS_MIN = 0.001
 class Coming(InDoubt):
     """Nobody knows yet; `outcome` will be what came of it."""
 
-    default_code = "still-running"
+    default_code = "request-in-progress"
 
     def __init__(self, outcome: "asyncio.Future[Any]") -> None:
         super().__init__("it takes longer than others")
@@ -251,7 +251,7 @@ class Batcher(Generic[C, R]):
                     self.on_dropped(entry.item)  # its submitter has left, and nothing will come of it
                 continue
             if entry.until <= now or entry.request.is_over(now):
-                self._settle(entry, Unavailable("its time was over before its turn came", code="deadline-passed"))
+                self._settle(entry, Unavailable("its time was over before its turn came", code="deadline-exceeded"))
                 continue
             if entry.row in self._busy_rows or (batch and entry.row != batch[0].row):
                 later.append(entry)

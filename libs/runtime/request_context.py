@@ -69,7 +69,7 @@ class RequestContext(msgspec.Struct, frozen=True):
     def check(self) -> None:
         """Raises Unavailable when nobody waits for the answer any more: what was not begun is not begun."""
         if self.caller.has_left or (self.until != math.inf and self.until <= _monotonic()):
-            raise Unavailable("nobody waits for this any more", code="deadline-passed")
+            raise Unavailable("nobody waits for this any more", code="deadline-exceeded")
 
     @property
     def headers(self) -> tuple[tuple[str, str], ...]:

@@ -27,8 +27,10 @@ class Attendance:
             return FaultKind.UNAVAILABLE
         if error.code in SILENCE:
             others_were_answered = self._answered.get(call, began) > began
-            return FaultKind.IN_DOUBT if others_were_answered else FaultKind.NO_ANSWER
+            return FaultKind.IN_DOUBT if others_were_answered else FaultKind.NO_RESPONSE
         # Whoever says when to come back is still at it, or waits for somebody else.
         return (
-            FaultKind.NO_ANSWER if error.retry_after_seconds and not isinstance(error, Refused) else FaultKind.IN_DOUBT
+            FaultKind.NO_RESPONSE
+            if error.retry_after_seconds and not isinstance(error, Refused)
+            else FaultKind.IN_DOUBT
         )

@@ -13,7 +13,7 @@ from libs.runtime.clock import Clock
 from libs.runtime.failpoints import failpoint
 from libs.saga.attendance import Attendance
 from libs.saga.definition import Command, MakeCommand, Saga, Step
-from libs.saga.entries import AnyEntry, FaultKind, StepDone, StepFailed, StepRefused, UndoDone, UndoFailed
+from libs.saga.entries import AnyEntry, FaultKind, StepDone, StepFailed, StepRejected, UndoDone, UndoFailed
 from libs.saga.log import Instance
 from libs.saga.machine import Do, State, Undo
 from libs.telemetry.logs import get_logger
@@ -71,7 +71,7 @@ class Caller:
             result = await self._call(instance, state, step, step.do, context)
         except Refused as refusal:
             self._attendance.answered(f"{step.name}.do", self._clock.monotonic())
-            return StepRefused(step.name, refusal.code, refusal.message)
+            return StepRejected(step.name, refusal.code, refusal.message)
         except DockyardError as error:
             # Whatever else a participant says leaves open what it did.
             kind = self._attendance.fault(f"{step.name}.do", error, began)

@@ -13,7 +13,7 @@ from typing import Any, Final, Literal
 
 import msgspec
 
-from libs.participant.barrier import Manner, Operation
+from libs.participant.barrier import ExecutionMode, Operation
 
 ATTEMPTS_LIMIT = 1000
 SECONDS_LIMIT = 3600.0
@@ -38,7 +38,7 @@ class BadSaga(ValueError):
 
 
 class Command(msgspec.Struct, frozen=True):
-    """What a participant is asked: which effect of its own it is to have, confirm or undo, and in what manner.
+    """What a participant is asked: which effect of its own it is to have, confirm or undo, and in what mode.
 
     The `body` says what is to be had; what ends an effect needs none.
     """
@@ -48,7 +48,7 @@ class Command(msgspec.Struct, frozen=True):
     transaction_id: str
     body: Any = None
     operation: Operation = Operation.DO
-    manner: Manner = Manner.AT_ONCE
+    mode: ExecutionMode = ExecutionMode.IMMEDIATE
 
     def __str__(self) -> str:
         return f"{self.operation} {self.name}"

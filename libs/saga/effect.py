@@ -4,7 +4,7 @@ from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from typing import Any
 
-from libs.participant.barrier import Manner, Operation
+from libs.participant.barrier import ExecutionMode, Operation
 from libs.saga.definition import Command, MakeCommand
 
 
@@ -21,19 +21,19 @@ class Effect:
     wanted: Callable[[Any], Any]
     transaction_of: Callable[[Any], str]
 
-    def do(self, manner: Manner = Manner.AT_ONCE) -> MakeCommand:
+    def do(self, mode: ExecutionMode = ExecutionMode.IMMEDIATE) -> MakeCommand:
         def make(given: Any, _: Mapping[str, Any]) -> Command:
-            return Command(self.participant, self.name, self.transaction_of(given), self.wanted(given), manner=manner)
+            return Command(self.participant, self.name, self.transaction_of(given), self.wanted(given), mode=mode)
 
         return make
 
-    def confirm(self, manner: Manner) -> MakeCommand:
-        return self._end(Operation.CONFIRM, manner)
+    def confirm(self, mode: ExecutionMode) -> MakeCommand:
+        return self._end(Operation.CONFIRM, mode)
 
-    def undo(self, manner: Manner = Manner.AT_ONCE) -> MakeCommand:
-        return self._end(Operation.UNDO, manner)
+    def undo(self, mode: ExecutionMode = ExecutionMode.IMMEDIATE) -> MakeCommand:
+        return self._end(Operation.UNDO, mode)
 
-    def _end(self, operation: Operation, manner: Manner) -> MakeCommand:
+    def _end(self, operation: Operation, mode: ExecutionMode) -> MakeCommand:
         return lambda given, _: Command(
-            self.participant, self.name, self.transaction_of(given), operation=operation, manner=manner
+            self.participant, self.name, self.transaction_of(given), operation=operation, mode=mode
         )

@@ -11,12 +11,12 @@ CANCEL_REQUESTED = "cancel-requested"
 class FaultKind(StrEnum):
     """What a failed try leaves: whether it may have had its effect, and whether time alone may heal it.
 
-    UNAVAILABLE: nothing happened, it may be asked again. NO_ANSWER: it may have happened, nobody was there to say so,
+    UNAVAILABLE: nothing happened, it may be asked again. NO_RESPONSE: it may have happened, nobody was there to say so,
     or it is still being worked on. IN_DOUBT: it may have happened, and who was asked fails this transaction.
     """
 
     UNAVAILABLE = "unavailable"
-    NO_ANSWER = "no-answer"
+    NO_RESPONSE = "no-response"
     IN_DOUBT = "in-doubt"
 
 
@@ -33,13 +33,13 @@ class Started(Entry, frozen=True, tag="Started"):
     pass
 
 
-class TakenUp(Entry, frozen=True, tag="TakenUp"):
+class TakenOver(Entry, frozen=True, tag="TakenOver"):
     """Another process carries on here: what was done after the line before is not known. Durable before it does.
 
     The name makes this line differ from a rival's in the same place, so that only one of them can write on.
     """
 
-    by: str
+    replica: str
 
 
 class StepDone(Entry, frozen=True, tag="StepDone"):
@@ -47,7 +47,7 @@ class StepDone(Entry, frozen=True, tag="StepDone"):
     result: Any = None
 
 
-class StepRefused(Entry, frozen=True, tag="StepRefused"):
+class StepRejected(Entry, frozen=True, tag="StepRejected"):
     step: str
     code: str
     message: str
@@ -108,8 +108,8 @@ class Parked(Entry, frozen=True, tag="Parked"):
 class Resumed(Entry, frozen=True, tag="Resumed"):
     """An operator lets a parked saga try again."""
 
-    by: str
-    why: str
+    operator: str
+    justification: str
 
 
 class Skipped(Entry, frozen=True, tag="Skipped"):
@@ -119,16 +119,16 @@ class Skipped(Entry, frozen=True, tag="Skipped"):
     """
 
     step: str
-    by: str
-    why: str
-    proof: str
+    operator: str
+    justification: str
+    evidence: str
 
 
-class EndForced(Entry, frozen=True, tag="EndForced"):
+class ForceClosed(Entry, frozen=True, tag="ForceClosed"):
     """An operator ends a parked saga as it stands: nothing more is done, nothing is undone."""
 
-    by: str
-    why: str
+    operator: str
+    justification: str
 
 
 class Ended(Entry, frozen=True, tag="Ended"):
@@ -137,9 +137,9 @@ class Ended(Entry, frozen=True, tag="Ended"):
 
 AnyEntry = (
     Started
-    | TakenUp
+    | TakenOver
     | StepDone
-    | StepRefused
+    | StepRejected
     | StepFailed
     | PivotDecided
     | UndoDecided
@@ -149,6 +149,6 @@ AnyEntry = (
     | Parked
     | Resumed
     | Skipped
-    | EndForced
+    | ForceClosed
     | Ended
 )

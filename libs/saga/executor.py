@@ -42,7 +42,7 @@ from libs.saga.entries import (
     Started,
     StepDone,
     StepFailed,
-    TakenUp,
+    TakenOver,
     UndoDone,
     UndoFailed,
 )
@@ -97,7 +97,7 @@ class _Run:
 
 
 # What is written while the saga waits for it; "entries" is every batch of lines, whatever is in it.
-WRITES = ("entries", "TakenUp", "PivotDecided", "UndoDecided", "Parked", "Ended")
+WRITES = ("entries", "TakenOver", "PivotDecided", "UndoDecided", "Parked", "Ended")
 
 # Why a write was refused: the process noticed by itself, or the log did.
 LEASE_OVER, TAKEN_OVER = "lease-expired", "taken-over"
@@ -353,7 +353,7 @@ class Executor:
             self._note(run, Started())
         if run.taken_up:
             log.info("saga taken up", extra={"saga_id": run.instance.saga_id, "entries": len(lines)})
-            await self._record(run, TakenUp(self._name))
+            await self._record(run, TakenOver(self._name))
 
     async def _act(self, run: _Run, actions: Sequence[Action]) -> None:
         first = actions[0]
@@ -571,7 +571,7 @@ class Executor:
         if tail is not None:
             metrics.SAGA_WRITES_REFUSED.labels(TAKEN_OVER).inc()
         run.stale = run.stale or tail is not None
-        return Conflict("another process writes this saga's log", code="saga-overtaken") if run.stale else None
+        return Conflict("another process writes this saga's log", code="saga-ownership-lost") if run.stale else None
 
 
 def _with_lines_before(closing: Closing, unsaved: Sequence[LogLine]) -> Closing:

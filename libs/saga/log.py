@@ -7,11 +7,11 @@ from typing import Any, Protocol
 import msgspec
 from opentelemetry.context import Context
 
-from libs.saga.entries import AnyEntry, Ended, EndForced, Parked, Resumed, Skipped, TakenUp, UndoDecided
+from libs.saga.entries import AnyEntry, Ended, ForceClosed, Parked, Resumed, Skipped, TakenOver, UndoDecided
 from libs.saga.machine import FORCED
 
 RUNNING = "running"
-UNDOING = "undoing"
+COMPENSATING = "compensating"
 PARKED = "parked"
 ENDED = "ended"
 # Not a status: an operator let it go on, and whether it goes on or back the whole log says.
@@ -55,7 +55,7 @@ class Remembered(msgspec.Struct, frozen=True):
 class Tail(msgspec.Struct, frozen=True):
     """Lines to add to one saga's log.
 
-    They are refused unless the `runner` may write there. TakenUp among them makes it so. Without a runner they are an
+    They are refused unless the `runner` may write there. TakenOver among them makes it so. Without a runner they are an
     operator's, and the saga is nobody's afterwards.
     """
 
@@ -65,24 +65,24 @@ class Tail(msgspec.Struct, frozen=True):
 
     @property
     def takes_over(self) -> bool:
-        return any(isinstance(line.entry, TakenUp) for line in self.lines)
+        return any(isinstance(line.entry, TakenOver) for line in self.lines)
 
 
 def status_after(lines: Sequence[LogLine]) -> tuple[str, str, str] | None:
     """The status these lines lead to, with outcome and parked reason; None when they do not change it.
 
-    RESUMED stands for undoing in a log that holds UndoDecided, and for running in any other.
+    RESUMED stands for compensating in a log that holds UndoDecided, and for running in any other.
     """
     for line in reversed(lines):
         match line.entry:
             case Ended(outcome=outcome):
                 return ENDED, outcome, ""
-            case EndForced():
+            case ForceClosed():
                 return ENDED, FORCED, ""
             case Parked(reason=reason):
                 return PARKED, "", reason
             case UndoDecided():
-                return UNDOING, "", ""
+                return COMPENSATING, "", ""
             case Resumed() | Skipped():
                 return RESUMED, "", ""
     return None

@@ -2,13 +2,13 @@
 
 running ──all compensatable steps done──▶ committing ──every step done──▶ ended(completed)
    │ refused, given up, or cancelled          │ the pivot was refused, or certainly not done
-   └────────────────▶ undoing ◀───────────────┘
+   └────────────────▶ compensating ◀───────────────┘
                          └──every done step undone──▶ ended(undone)
-committing, undoing ──a step that must succeed was given up──▶ parked ──an operator──▶ back to where it was
+committing, compensating ──a step that must succeed was given up──▶ parked ──an operator──▶ back to where it was
                                                                      └──an operator──▶ ended(forced)
 
 The log may lag behind: what was sent and answered since its last line is lost with the process that ran the saga.
-Two lines keep that harmless. `TakenUp` marks where another run carries on from a log that may lag; going back from
+Two lines keep that harmless. `TakenOver` marks where another run carries on from a log that may lag; going back from
 there undoes every step that could have been sent. `PivotDecided` is durable before the pivot is sent; without it the
 pivot was never sent, with it nobody turns back before its answer is known.
 
@@ -29,9 +29,9 @@ from libs.saga.entries import (
     AnyEntry,
     CancelRequested,
     Ended,
-    EndForced,
     Entry,
     FaultKind,
+    ForceClosed,
     Parked,
     PivotDecided,
     Resumed,
@@ -39,8 +39,8 @@ from libs.saga.entries import (
     Started,
     StepDone,
     StepFailed,
-    StepRefused,
-    TakenUp,
+    StepRejected,
+    TakenOver,
     UndoDecided,
     UndoDone,
     UndoFailed,
@@ -54,13 +54,13 @@ FORCED = "forced"
 class Phase(StrEnum):
     RUNNING = "running"
     COMMITTING = "committing"
-    UNDOING = "undoing"
+    COMPENSATING = "compensating"
     PARKED_COMMITTING = "parked-committing"
-    PARKED_UNDOING = "parked-undoing"
+    PARKED_COMPENSATING = "parked-compensating"
     ENDED = "ended"
 
 
-_TRIES_OF_DO = (StepDone, StepRefused, StepFailed)
+_TRIES_OF_DO = (StepDone, StepRejected, StepFailed)
 _TRIES_OF_UNDO = (UndoDone, UndoFailed)
 
 
@@ -70,39 +70,39 @@ def _stays(phase: Phase, *entries: type[Entry]) -> dict[type[Entry], Phase]:
 
 TRANSITIONS: Mapping[Phase, Mapping[type[Entry], Phase]] = {
     Phase.RUNNING: {
-        **_stays(Phase.RUNNING, Started, TakenUp, CancelRequested, *_TRIES_OF_DO),
+        **_stays(Phase.RUNNING, Started, TakenOver, CancelRequested, *_TRIES_OF_DO),
         PivotDecided: Phase.COMMITTING,
-        UndoDecided: Phase.UNDOING,
+        UndoDecided: Phase.COMPENSATING,
         Ended: Phase.ENDED,
     },
     Phase.COMMITTING: {
-        **_stays(Phase.COMMITTING, TakenUp, CancelRequested, *_TRIES_OF_DO),
-        UndoDecided: Phase.UNDOING,
+        **_stays(Phase.COMMITTING, TakenOver, CancelRequested, *_TRIES_OF_DO),
+        UndoDecided: Phase.COMPENSATING,
         Parked: Phase.PARKED_COMMITTING,
         Ended: Phase.ENDED,
     },
-    Phase.UNDOING: {
-        **_stays(Phase.UNDOING, TakenUp, CancelRequested, *_TRIES_OF_UNDO),
-        Parked: Phase.PARKED_UNDOING,
+    Phase.COMPENSATING: {
+        **_stays(Phase.COMPENSATING, TakenOver, CancelRequested, *_TRIES_OF_UNDO),
+        Parked: Phase.PARKED_COMPENSATING,
         Ended: Phase.ENDED,
     },
     Phase.PARKED_COMMITTING: {
         **_stays(Phase.PARKED_COMMITTING, CancelRequested),
         Resumed: Phase.COMMITTING,
         Skipped: Phase.COMMITTING,
-        EndForced: Phase.ENDED,
+        ForceClosed: Phase.ENDED,
     },
-    Phase.PARKED_UNDOING: {
-        **_stays(Phase.PARKED_UNDOING, CancelRequested),
-        Resumed: Phase.UNDOING,
-        Skipped: Phase.UNDOING,
-        EndForced: Phase.ENDED,
+    Phase.PARKED_COMPENSATING: {
+        **_stays(Phase.PARKED_COMPENSATING, CancelRequested),
+        Resumed: Phase.COMPENSATING,
+        Skipped: Phase.COMPENSATING,
+        ForceClosed: Phase.ENDED,
     },
     Phase.ENDED: _stays(Phase.ENDED, CancelRequested),
 }
 
 
-Try = StepDone | StepRefused | StepFailed | UndoDone | UndoFailed
+Try = StepDone | StepRejected | StepFailed | UndoDone | UndoFailed
 
 
 class Progress(msgspec.Struct, frozen=True):
@@ -183,7 +183,7 @@ def apply(state: State, entry: AnyEntry) -> State:
         case StepDone(step=step, result=result):
             steps = {**state.steps, step: _after(state.of(step), entry)}
             return replace(state, steps=steps, results={**state.results, step: result})
-        case StepRefused() | StepFailed() | UndoDone() | UndoFailed():
+        case StepRejected() | StepFailed() | UndoDone() | UndoFailed():
             return _with(state, entry)
         case CancelRequested():
             return replace(state, cancel=entry)
@@ -197,13 +197,13 @@ def apply(state: State, entry: AnyEntry) -> State:
             return replace(state, phase=phase, parked=None, steps=_asked_again(state.steps, phase))
         case Skipped(step=step):
             return replace(state, phase=phase, parked=None, steps=_taken_as_done(state, step, phase))
-        case EndForced():
+        case ForceClosed():
             return replace(state, phase=phase, parked=None, outcome=FORCED)
         case Ended(outcome=outcome):
             return replace(state, phase=phase, outcome=outcome)
-        case TakenUp():
+        case TakenOver():
             # What led to going back was durable with the decision: of that nothing lags.
-            return state if phase is Phase.UNDOING else replace(state, lagging=True)
+            return state if phase is Phase.COMPENSATING else replace(state, lagging=True)
         case Started():
             return state
 
@@ -228,7 +228,7 @@ def _after(before: Progress, entry: Try) -> Progress:
     match entry:
         case StepDone():
             return replace(before, done=True)
-        case StepRefused(code=code, message=message):
+        case StepRejected(code=code, message=message):
             return replace(before, refused=True, code=code, message=message)
         case StepFailed(kind=kind, message=message):
             doubt = before.in_doubt or kind is not FaultKind.UNAVAILABLE
@@ -244,16 +244,16 @@ def _after(before: Progress, entry: Try) -> Progress:
 
 def _asked_again(steps: Mapping[str, Progress], phase: Phase) -> Mapping[str, Progress]:
     """The operator's new chance: tries count from the start, and what must succeed may be asked again after a no."""
-    if phase is Phase.UNDOING:
+    if phase is Phase.COMPENSATING:
         return {name: replace(one, undo_failures=0) for name, one in steps.items()}
     return {name: replace(one, failures=0, refused=False) for name, one in steps.items()}
 
 
 def _taken_as_done(state: State, step: str, phase: Phase) -> Mapping[str, Progress]:
     """The operator's proof stands for the answer that never came; the others' tries count from the start."""
-    proven = {"undone": True} if phase is Phase.UNDOING else {"done": True}
+    proven = {"undone": True} if phase is Phase.COMPENSATING else {"done": True}
     before = state.of(step)
-    assert not (before.undone if phase is Phase.UNDOING else before.done), f"{step} needs no proof any more"
+    assert not (before.undone if phase is Phase.COMPENSATING else before.done), f"{step} needs no proof any more"
     steps = _asked_again(state.steps, phase)
     return {**steps, step: replace(steps.get(step, _NOTHING), **proven)}
 
@@ -264,7 +264,7 @@ def skippable(saga: Saga, state: State) -> tuple[str, ...]:
     Never the pivot, and nothing after it while its answer is not known: whoever decides must be asked.
     """
     match state.phase:
-        case Phase.PARKED_UNDOING:
+        case Phase.PARKED_COMPENSATING:
             left = [
                 (step, state.of(step.name).undo_failures >= step.undo_retry.attempts_max)
                 for group in reversed(_reached(saga, state))
@@ -297,9 +297,9 @@ def next_actions(saga: Saga, state: State) -> tuple[Action, ...]:
     match state.phase:
         case Phase.RUNNING | Phase.COMMITTING:
             return _going_on(saga, state)
-        case Phase.UNDOING:
+        case Phase.COMPENSATING:
             return _going_back(saga, state)
-        case Phase.PARKED_COMMITTING | Phase.PARKED_UNDOING | Phase.ENDED:
+        case Phase.PARKED_COMMITTING | Phase.PARKED_COMPENSATING | Phase.ENDED:
             return ()
 
 
@@ -392,7 +392,7 @@ def _reached(saga: Saga, state: State) -> tuple[Group, ...]:
 
 
 def _needs_undo(saga: Saga, step: Step, state: State) -> bool:
-    """Done, or perhaps done: the barrier makes undoing what never happened safe. Refused means not done.
+    """Done, or perhaps done: the barrier makes compensating what never happened safe. Refused means not done.
 
     What was only ever unavailable did not happen, and its participant may be away for long. What opens a saga was there
     before it was asked: its undo closes it.

@@ -10,7 +10,17 @@ from libs.runtime.connection import Connection
 from libs.runtime.database import Database
 from libs.runtime.sql import bigints, instants, integers, texts
 from libs.saga.entries import AnyEntry
-from libs.saga.log import RESUMED, RUNNING, UNDOING, Instance, LogConflictError, LogLine, Remembered, Tail, status_after
+from libs.saga.log import (
+    COMPENSATING,
+    RESUMED,
+    RUNNING,
+    Instance,
+    LogConflictError,
+    LogLine,
+    Remembered,
+    Tail,
+    status_after,
+)
 from libs.telemetry.logs import get_logger
 
 SAGA_DDL = (
@@ -19,7 +29,7 @@ SAGA_DDL = (
         saga_id text COLLATE "C" PRIMARY KEY,
         saga text COLLATE "C" NOT NULL,
         version int NOT NULL,
-        status text COLLATE "C" NOT NULL DEFAULT 'running' CHECK (status IN ('running', 'undoing', 'parked', 'ended')),
+        status text COLLATE "C" NOT NULL DEFAULT 'running' CHECK (status IN ('running', 'compensating', 'parked', 'ended')),
         input jsonb NOT NULL,
         traceparent text COLLATE "C" NOT NULL,
         started_at timestamptz NOT NULL,
@@ -29,7 +39,7 @@ SAGA_DDL = (
         owner_token bigint NOT NULL DEFAULT 0
     ) WITH (fillfactor = 70)
     """,
-    "CREATE INDEX sagas_unfinished ON sagas (saga_id) WHERE status IN ('running', 'undoing')",
+    "CREATE INDEX sagas_unfinished ON sagas (saga_id) WHERE status IN ('running', 'compensating')",
     "CREATE INDEX sagas_parked ON sagas (updated_at) WHERE status = 'parked'",
     """
     CREATE TABLE saga_log (
@@ -114,7 +124,7 @@ GOING_BACK = text(
 UNFINISHED = text(
     """
     SELECT saga_id, owner_token FROM sagas
-     WHERE status IN ('running', 'undoing') AND saga_id > :after AND owner_token <> ALL(:others)
+     WHERE status IN ('running', 'compensating') AND saga_id > :after AND owner_token <> ALL(:others)
      ORDER BY saga_id LIMIT :limit
     """
 ).bindparams(*bigints("others"))
@@ -214,7 +224,7 @@ async def _resolved(connection: Connection, saga_ids: list[str], statuses: list[
     resumed = [saga_id for saga_id, status in zip(saga_ids, statuses, strict=True) if status == RESUMED]
     back = set((await connection.execute(GOING_BACK, {"saga_ids": resumed})).column())
     return [
-        status if status != RESUMED else UNDOING if saga_id in back else RUNNING
+        status if status != RESUMED else COMPENSATING if saga_id in back else RUNNING
         for saga_id, status in zip(saga_ids, statuses, strict=True)
     ]
 

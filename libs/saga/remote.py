@@ -10,7 +10,7 @@ import msgspec
 from dockyard_contracts.participant.v1 import participant_pb2
 from libs.edge.grpc_exchange import Exchange, StreamLost
 from libs.kernel.errors import DockyardError, InDoubt, Locked, Refused, Unavailable
-from libs.participant.barrier import Manner, Operation
+from libs.participant.barrier import ExecutionMode, Operation
 from libs.participant.wire import MANNERS, OPERATIONS
 from libs.resilience.call_policy import CallPolicy
 from libs.resilience.deadline import Deadline
@@ -36,7 +36,7 @@ WAITING_CALLS_IN_FLIGHT_MAX = 64
 VOTING_SHARE = 0.9
 
 SPOKEN_OPERATIONS = {operation: spoken for spoken, operation in OPERATIONS.items()}
-SPOKEN_MANNERS = {manner: spoken for spoken, manner in MANNERS.items()}
+SPOKEN_MANNERS = {mode: spoken for spoken, mode in MANNERS.items()}
 
 
 @dataclass(frozen=True, slots=True)
@@ -130,7 +130,7 @@ class RemoteParticipant:
                 step=command.name,
                 operation=SPOKEN_OPERATIONS[command.operation],
                 attempt=context.attempt,
-                manner=SPOKEN_MANNERS[command.manner],
+                mode=SPOKEN_MANNERS[command.mode],
                 traceparent=trace_context.get("traceparent", ""),
                 tracestate=trace_context.get("tracestate", ""),
                 baggage=trace_context.get("baggage", ""),
@@ -140,7 +140,7 @@ class RemoteParticipant:
         return await self._lane_of(command).submit(_Sent(message, context.deadline), until=context.deadline.at)
 
     def _lane_of(self, command: Command) -> Batcher[_Sent, dict[str, str]]:
-        if command.manner is Manner.PREPARE:
+        if command.mode is ExecutionMode.PREPARE:
             return self._preparing if command.operation is Operation.DO else self._deciding
         return self._taking if command.operation is Operation.DO else self._ending
 
@@ -162,7 +162,7 @@ class RemoteParticipant:
     async def _wait(self, commands: Sequence[_Sent]) -> Sequence[Kept]:
         """Without the breaker: that others keep a lock for long does not mean that the participant fails."""
         for command in commands:
-            command.message.context.may_wait = True
+            command.message.context.wait_for_locks = True
         return await self._execute(commands)
 
     async def _prepare(self, commands: Sequence[_Sent]) -> Sequence[Kept]:
@@ -225,8 +225,8 @@ def _then(coming: Coming, meant: Callable[[Kept], Kept]) -> Coming:
 def _outcome(result: Any) -> Kept:
     kind = result.WhichOneof("result")
     match kind:
-        case "refused":
-            refusal = result.refused
+        case "rejected":
+            refusal = result.rejected
             return Refused(refusal.message, code=refusal.code, details=dict(refusal.details))
         case "fault":
             return _fault(result.fault)

@@ -9,7 +9,7 @@ See Pardon and Pautasso, "Atomic Distributed Transactions: a RESTful Design", 20
 
 from collections.abc import Sequence
 
-from libs.participant.barrier import Manner
+from libs.participant.barrier import ExecutionMode
 from libs.saga.definition import Kind, MakeCommand, Retry, Saga, Step
 from libs.saga.effect import Effect
 
@@ -22,7 +22,7 @@ def try_confirm_cancel(
     A try is repeated as often as `patience` allows before everything is cancelled; confirms and cancels as often as
     `outcome` allows before an operator is asked. Raises BadSaga.
     """
-    hold = Manner.HOLD
+    hold = ExecutionMode.RESERVE
     tries = [
         Step(
             f"hold-{one.subject}",

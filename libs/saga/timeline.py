@@ -10,7 +10,7 @@ from libs.saga.entries import (
     AnyEntry,
     CancelRequested,
     Ended,
-    EndForced,
+    ForceClosed,
     Parked,
     PivotDecided,
     Resumed,
@@ -18,8 +18,8 @@ from libs.saga.entries import (
     Started,
     StepDone,
     StepFailed,
-    StepRefused,
-    TakenUp,
+    StepRejected,
+    TakenOver,
     UndoDecided,
     UndoDone,
     UndoFailed,
@@ -45,13 +45,13 @@ def moments(lines: Sequence[LogLine]) -> list[Moment]:
 
 
 def state_of(lines: Sequence[LogLine]) -> str:
-    """running, undoing, parked, completed, undone or forced."""
+    """running, compensating, parked, completed, undone or forced."""
     state = fold(line.entry for line in lines)
     if state.outcome is not None:
         return state.outcome
     if state.parked is not None:
         return "parked"
-    return "undoing" if state.undo is not None else "running"
+    return "compensating" if state.undo is not None else "running"
 
 
 def waits_for(saga: Saga, lines: Sequence[LogLine]) -> str:
@@ -63,7 +63,7 @@ def waits_for(saga: Saga, lines: Sequence[LogLine]) -> str:
 
 def moved_at(lines: Sequence[LogLine]) -> datetime:
     """When something last happened to it; that another process carries on changes nothing."""
-    return next((line.at for line in reversed(lines) if not isinstance(line.entry, TakenUp)), lines[0].at)
+    return next((line.at for line in reversed(lines) if not isinstance(line.entry, TakenOver)), lines[0].at)
 
 
 def awaited(saga: Saga, lines: Sequence[LogLine]) -> str:
@@ -75,8 +75,8 @@ def awaited(saga: Saga, lines: Sequence[LogLine]) -> str:
         return f"an operator: {state.parked}"
     actions = next_actions(saga, state)
     asked = [state.of(action.step) for action in actions if isinstance(action, Do | Undo)]
-    why = next((f": {one.message}" for one in asked if one.away), "")
-    return " and ".join(_awaited(action) for action in actions) + why
+    cause = next((f": {one.message}" for one in asked if one.away), "")
+    return " and ".join(_awaited(action) for action in actions) + cause
 
 
 def _awaited(action: Action) -> str:
@@ -94,16 +94,16 @@ def _words(entry: AnyEntry) -> tuple[str, str, int, str]:
     match entry:
         case Started():
             return "saga started", "", 0, ""
-        case TakenUp(by=by):
+        case TakenOver(replica=replica):
             return (
                 "carried on by another process",
                 "",
                 0,
-                f"{by}; what was answered since the line before is asked again",
+                f"{replica}; what was answered since the line before is asked again",
             )
         case StepDone(step=step, result=result):
             return f"{step} done", step, 0, _detail(result)
-        case StepRefused(step=step, code=code, message=message):
+        case StepRejected(step=step, code=code, message=message):
             return f"{step} refused: {code}", step, 0, message
         case StepFailed(step=step, attempt=attempt, kind=kind, message=message):
             return f"{step} {kind}", step, attempt, message
@@ -119,12 +119,12 @@ def _words(entry: AnyEntry) -> tuple[str, str, int, str]:
             return code.replace("-", " "), "", 0, reason
         case Parked(reason=reason):
             return "parked", "", 0, reason
-        case Resumed(by=by, why=why):
-            return f"resumed by {by}", "", 0, why
-        case Skipped(step=step, by=by, why=why, proof=proof):
-            return f"{step} skipped by {by}", step, 0, f"{why}; proof: {proof}"
-        case EndForced(by=by, why=why):
-            return f"ended by {by}", "", 0, why
+        case Resumed(operator=operator, justification=justification):
+            return f"resumed by {operator}", "", 0, justification
+        case Skipped(step=step, operator=operator, justification=justification, evidence=evidence):
+            return f"{step} skipped by {operator}", step, 0, f"{justification}; proof: {evidence}"
+        case ForceClosed(operator=operator, justification=justification):
+            return f"ended by {operator}", "", 0, justification
         case Ended(outcome=outcome):
             return f"saga ended: {outcome}", "", 0, ""
 

@@ -53,7 +53,7 @@ class SagaTrace:
         name = f"saga {instance.saga}"
         with use_context(instance.trace_context or restore_context(instance.traceparent)):
             if instance.runner not in {0, runner}:
-                since = max((line.at for line in lines if isinstance(line.entry, entries.TakenUp)), default=None)
+                since = max((line.at for line in lines if isinstance(line.entry, entries.TakenOver)), default=None)
                 self._start(f"{name} (interrupted)", instance.runner, lines, since or instance.started_at).end()
             if lines or instance.runner != runner:
                 self._saga = self._start(f"{name} (resumed)", runner, lines)
@@ -94,7 +94,7 @@ class SagaTrace:
     def record(self, entry: entries.AnyEntry) -> None:
         """Update the spans for a new entry of the saga's log."""
         match entry:
-            case entries.StepDone() | entries.UndoDone() | entries.StepRefused():
+            case entries.StepDone() | entries.UndoDone() | entries.StepRejected():
                 self._steps.pop(entry.step, INVALID_SPAN).end()
             case entries.CancelRequested():
                 add_error_event(self._saga, names.CANCEL_REQUESTED, entry.code, entry.reason)

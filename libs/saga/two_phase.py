@@ -10,7 +10,7 @@ that prepared in different orders could deadlock across databases, where Postgre
 
 from collections.abc import Sequence
 
-from libs.participant.barrier import Manner
+from libs.participant.barrier import ExecutionMode
 from libs.saga.definition import Kind, MakeCommand, Retry, Saga, Step
 from libs.saga.effect import Effect
 
@@ -28,7 +28,7 @@ def two_phase(
     A prepare is tried as often as `vote` allows before the answer is taken to be no; the outcome is repeated as often
     as `outcome` allows before an operator is asked. `AT_ONCE_MAX` run at once. Raises BadSaga.
     """
-    prepare = Manner.PREPARE
+    prepare = ExecutionMode.PREPARE
     prepares = [
         Step(
             f"prepare-{one.subject}",

@@ -42,16 +42,16 @@ class Application:
         self._lease_ms = lease_ms
 
     async def deduct(self, transaction_id: str, lines: Sequence[Line], terms: Terms = AT_ONCE) -> Done:
-        wanted = deduction(transaction_id, lines, terms.manner, terms.lease_ms or self._lease_ms)
+        wanted = deduction(transaction_id, lines, terms.mode, terms.lease_ms or self._lease_ms)
         return await self._role.execute(wanted, terms)
 
     async def confirm(self, transaction_id: str, terms: Terms = AT_ONCE) -> Done:
-        """Makes final what is held or, in that manner, prepared; once."""
-        return await self._role.execute(ending(transaction_id, Operation.CONFIRM, terms.manner), terms)
+        """Makes final what is held or, in that mode, prepared; once."""
+        return await self._role.execute(ending(transaction_id, Operation.CONFIRM, terms.mode), terms)
 
     async def restock(self, transaction_id: str, terms: Terms = AT_ONCE) -> Done:
-        """Puts back what is there, however it was taken; what is prepared only in that manner."""
-        return await self._role.execute(ending(transaction_id, Operation.UNDO, terms.manner), terms)
+        """Puts back what is there, however it was taken; what is prepared only in that mode."""
+        return await self._role.execute(ending(transaction_id, Operation.UNDO, terms.mode), terms)
 
     async def trail(self, transaction_id: str) -> Trail:
         """What was done for a transaction."""

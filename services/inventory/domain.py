@@ -9,7 +9,7 @@ from msgspec.structs import replace
 from libs.kernel.errors import Invalid, Refused
 from libs.kernel.fields import check
 from libs.kernel.money import Money
-from libs.participant.barrier import Manner, Operation
+from libs.participant.barrier import ExecutionMode, Operation
 
 LINES_MAX = 100  # bounds the rows one command locks
 QUANTITY_MAX = 10_000
@@ -25,10 +25,10 @@ class Status(StrEnum):
 
 
 # What a deduction is at first: one that is prepared is seen only when its order is confirmed, and needs no hold then.
-BEGINNINGS: Mapping[Manner, Status] = {
-    Manner.AT_ONCE: Status.DEDUCTED,
-    Manner.HOLD: Status.HELD,
-    Manner.PREPARE: Status.DEDUCTED,
+BEGINNINGS: Mapping[ExecutionMode, Status] = {
+    ExecutionMode.IMMEDIATE: Status.DEDUCTED,
+    ExecutionMode.RESERVE: Status.HELD,
+    ExecutionMode.PREPARE: Status.DEDUCTED,
 }
 # What confirming makes of a deduction; one that was put back meanwhile stays so.
 CONFIRMING: Mapping[Status, Status] = {
@@ -167,7 +167,7 @@ ENDING: Mapping[tuple[Status, Status], Move] = {
 def confirmed(status: Status | None) -> Status:
     """What confirming makes of a deduction; one that was put back meanwhile stays so. Raises Refused for none."""
     if status is None:
-        raise Refused("there is nothing held or prepared to confirm", code="nothing-held")
+        raise Refused("there is nothing held or prepared to confirm", code="hold-not-found")
     return CONFIRMING[status]
 
 
@@ -182,5 +182,5 @@ def receive(product: Product, quantity: int) -> Product:
         raise Invalid(f"1 to {ON_HAND_MAX} pieces can be received, not {quantity}")
     if quantity > ON_HAND_MAX - product.received:
         left = ON_HAND_MAX - product.received
-        raise Refused(f"{left} more pieces of {product.sku} can be received, not {quantity}", code="stock-full")
+        raise Refused(f"{left} more pieces of {product.sku} can be received, not {quantity}", code="stock-overflow")
     return replace(product, on_hand=product.on_hand + quantity, received=product.received + quantity)

@@ -9,7 +9,7 @@ from msgspec.structs import replace
 
 from libs.kernel.errors import DockyardError, Locked, NotFound, Refused
 from libs.participant.answers import Answer, refusal
-from libs.participant.barrier import Entry, Key, Manner, Operation
+from libs.participant.barrier import Entry, ExecutionMode, Key, Operation
 from libs.participant.commands import Command, entry_of, transaction_of
 from services.inventory.domain import (
     BEGINNING,
@@ -63,21 +63,21 @@ Answered = Answer[Done] | DockyardError
 
 
 def deduction(
-    transaction_id: str, lines: Sequence[Line], manner: Manner = Manner.AT_ONCE, lease_ms: int = 0
+    transaction_id: str, lines: Sequence[Line], mode: ExecutionMode = ExecutionMode.IMMEDIATE, lease_ms: int = 0
 ) -> Command[Effect]:
     """The command to take stock: all lines or none. Raises Invalid."""
     wanted = checked(lines)
-    return command(Key(transaction_id, DEDUCT_STOCK, Operation.DO), wanted, Deduct(wanted, lease_ms), manner)
+    return command(Key(transaction_id, DEDUCT_STOCK, Operation.DO), wanted, Deduct(wanted, lease_ms), mode)
 
 
-def ending(transaction_id: str, operation: Operation, manner: Manner = Manner.AT_ONCE) -> Command[Effect]:
+def ending(transaction_id: str, operation: Operation, mode: ExecutionMode = ExecutionMode.IMMEDIATE) -> Command[Effect]:
     """The command to make final what is held or prepared, or to put stock back, however it was taken."""
-    return command(Key(transaction_id, DEDUCT_STOCK, operation), None, End(), manner)
+    return command(Key(transaction_id, DEDUCT_STOCK, operation), None, End(), mode)
 
 
-def command(key: Key, asked: Any, effect: Effect, manner: Manner = Manner.AT_ONCE) -> Command[Effect]:
+def command(key: Key, asked: Any, effect: Effect, mode: ExecutionMode = ExecutionMode.IMMEDIATE) -> Command[Effect]:
     """The effect under its key; `asked` is what tells a repeat from another request."""
-    return Command(entry_of(key, msgspec.json.encode(asked), manner), effect)
+    return Command(entry_of(key, msgspec.json.encode(asked), mode), effect)
 
 
 def prepared_before(command: Command[Effect]) -> Done:
@@ -152,7 +152,7 @@ def _decide(batch: _Batch, entry: Entry, effect: Effect) -> Done:
 
 
 def _begin(batch: _Batch, entry: Entry, effect: Deduct) -> Done:
-    status = BEGINNINGS[entry.manner]
+    status = BEGINNINGS[entry.mode]
     batch.keep(BEGINNING[status](batch.stock, effect.lines))
     begun = Deduction(entry.key.transaction_id, effect.lines, status)
     batch.new.append(NewDeduction(begun, effect.lease_ms if status is Status.HELD else None))

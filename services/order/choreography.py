@@ -10,18 +10,18 @@ PART = Part(
     (
         # Refused when the checkout was withdrawn meanwhile: that has been said already, and goes back the whole way.
         Rule(on="ShipmentBooked", effect="confirm-order"),
-        Rule(on="StockRefused", effect="reject-order"),
+        Rule(on="StockRejected", effect="reject-order"),
         Rule(on="StockReturned", effect="reject-order"),
     ),
 )
 # Said by the order itself: when it is placed; when its customer, its deadline or an operator takes it back.
-BEGINS = ("OrderPlaced", "CheckoutWithdrawn")
+BEGINS = ("OrderPlaced", "CheckoutAborted")
 # All that the others say. What calls for nothing here still shows that the checkout moves, and where to.
 FORWARD = ("StockDeducted", "PaymentCharged", "ShipmentBooked")
 BACKWARD = (
-    "StockRefused",
-    "PaymentRefused",
-    "ShipmentRefused",
+    "StockRejected",
+    "PaymentRejected",
+    "ShipmentRejected",
     "ShipmentCancelled",
     "PaymentRefunded",
     "StockReturned",
@@ -40,7 +40,7 @@ class Stage(StrEnum):
     """Where a checkout that nobody coordinates is, as far as its order has heard."""
 
     RUNNING = "running"
-    WITHDRAWN = "withdrawn"
+    ABORTED = "aborted"
     PARKED = "parked"
     ENDED = "ended"
 
@@ -49,4 +49,4 @@ def stage_of(order: Order) -> Stage:
     """The stage that the order's own events say."""
     if order.decided:
         return Stage.ENDED
-    return Stage.WITHDRAWN if order.withdrawn or order.cancel_requested else Stage.RUNNING
+    return Stage.ABORTED if order.withdrawn or order.cancel_requested else Stage.RUNNING

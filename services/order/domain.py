@@ -97,7 +97,7 @@ class CancelRequested(msgspec.Struct, frozen=True):
     at: datetime
 
 
-class CheckoutWithdrawn(msgspec.Struct, frozen=True):
+class CheckoutAborted(msgspec.Struct, frozen=True):
     """The checkout is given up before it was confirmed: nothing can confirm the order any more."""
 
     code: str
@@ -105,7 +105,7 @@ class CheckoutWithdrawn(msgspec.Struct, frozen=True):
     at: datetime
 
 
-class CancelRefused(msgspec.Struct, frozen=True):
+class CancelRejected(msgspec.Struct, frozen=True):
     reason: str
     at: datetime
 
@@ -121,7 +121,7 @@ class OrderShipped(msgspec.Struct, frozen=True):
 
 
 Change = (
-    OrderConfirmed | OrderRejected | CancelRequested | CheckoutWithdrawn | CancelRefused | OrderCancelled | OrderShipped
+    OrderConfirmed | OrderRejected | CancelRequested | CheckoutAborted | CancelRejected | OrderCancelled | OrderShipped
 )
 Event = OrderPlaced | Change
 
@@ -131,8 +131,8 @@ EVENT_NAMES: Mapping[type[Event], str] = {
     OrderConfirmed: "OrderConfirmed",
     OrderRejected: "OrderRejected",
     CancelRequested: "CancelRequested",
-    CheckoutWithdrawn: "CheckoutWithdrawn",
-    CancelRefused: "CancelRefused",
+    CheckoutAborted: "CheckoutAborted",
+    CancelRejected: "CancelRejected",
     OrderCancelled: "OrderCancelled",
     OrderShipped: "OrderShipped",
 }
@@ -143,16 +143,16 @@ TRANSITIONS: Mapping[Status, Mapping[type[Change], Status]] = {
         OrderConfirmed: Status.CONFIRMED,
         OrderRejected: Status.REJECTED,
         CancelRequested: Status.PENDING,
-        CheckoutWithdrawn: Status.PENDING,
+        CheckoutAborted: Status.PENDING,
         OrderCancelled: Status.CANCELLED,
     },
     Status.CONFIRMED: {
         OrderShipped: Status.SHIPPED,
         CancelRequested: Status.CONFIRMED,
-        CancelRefused: Status.CONFIRMED,
+        CancelRejected: Status.CONFIRMED,
         OrderCancelled: Status.CANCELLED,
     },
-    Status.SHIPPED: {CancelRefused: Status.SHIPPED},
+    Status.SHIPPED: {CancelRejected: Status.SHIPPED},
     Status.REJECTED: {},
     Status.CANCELLED: {},
 }
@@ -214,9 +214,9 @@ def evolve(order: Order, event: Change) -> Order:
             return replace(changed, reason=reason)
         case CancelRequested(reason=reason):
             return replace(changed, cancel_requested=reason)
-        case CheckoutWithdrawn(code=code):
+        case CheckoutAborted(code=code):
             return replace(changed, withdrawn=code)
-        case CancelRefused():
+        case CancelRejected():
             return replace(changed, cancel_requested="")
         case _:
             return changed
@@ -300,11 +300,11 @@ def confirm(order: Order, at: datetime) -> OrderConfirmed | None:
     return OrderConfirmed(at)
 
 
-def withdraw(order: Order, code: str, message: str, at: datetime) -> CheckoutWithdrawn | None:
+def withdraw(order: Order, code: str, message: str, at: datetime) -> CheckoutAborted | None:
     """Gives up the checkout of a pending order; nothing when that was done before. Raises Conflict if it has ended."""
     if order.decided:
         raise Conflict(f"the order is {order.status}", code=f"order-{order.status}")
-    return None if order.withdrawn or order.cancel_requested else CheckoutWithdrawn(code, message, at)
+    return None if order.withdrawn or order.cancel_requested else CheckoutAborted(code, message, at)
 
 
 def end_unconfirmed(order: Order, reason: str, message: str, at: datetime) -> OrderRejected | OrderCancelled | None:
@@ -350,9 +350,9 @@ def cancel(order: Order, at: datetime) -> OrderCancelled | None:
     return OrderCancelled(order.cancel_requested, at)
 
 
-def refuse_cancel(order: Order, reason: str, at: datetime) -> CancelRefused | None:
+def refuse_cancel(order: Order, reason: str, at: datetime) -> CancelRejected | None:
     """The order stays: the parcel had left before the cancellation reached it."""
-    return CancelRefused(reason, at) if order.cancel_requested and order.decided else None
+    return CancelRejected(reason, at) if order.cancel_requested and order.decided else None
 
 
 def ship(order: Order, shipment_id: str, at: datetime) -> OrderShipped | None:

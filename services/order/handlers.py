@@ -199,7 +199,7 @@ def _turns(orders: Mapping[str, Order], results: Sequence[Result]) -> list[Chore
     """Where the choreographed checkouts of changed orders are now."""
     after = [result.order for result in results if isinstance(result, Written) and result.changed]
     return [
-        ChoreographyTurn(order.order_id, stage, "CheckoutWithdrawn" if stage is Stage.WITHDRAWN else "")
+        ChoreographyTurn(order.order_id, stage, "CheckoutAborted" if stage is Stage.ABORTED else "")
         for order in after
         if _is_choreographed(orders[order.order_id])
         for stage in (stage_of(order),)

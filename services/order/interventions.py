@@ -18,32 +18,32 @@ from datetime import datetime
 from libs.kernel.errors import Conflict
 from libs.kernel.fields import check
 from libs.saga.definition import Kind
-from libs.saga.entries import EndForced, Resumed, Skipped
+from libs.saga.entries import ForceClosed, Resumed, Skipped
 from libs.saga.log import ENDED, PARKED
 from libs.saga.machine import Phase, skippable
 from services.order import domain
 from services.order.domain import CHOREOGRAPHED, Order, Status
 from services.order.operations import (
+    ActionType,
     Intervention,
     OrderSubject,
     ProofClaim,
     Record,
     SagaSubject,
     Subject,
-    Verb,
 )
 
 COMPENSATED = "compensated-by-operator"
-FORCED_END = "forced-end"
+FORCED_END = "force-closed"
 
-LogEntry = Resumed | Skipped | EndForced
+LogEntry = Resumed | Skipped | ForceClosed
 
 
 def checked(intervention: Intervention) -> Intervention:
     """The intervention, if it says on what, who, why, and on what proof. Raises Invalid."""
-    for name in ("transaction_id", "by", "why"):
+    for name in ("transaction_id", "operator", "justification"):
         check(name, getattr(intervention, name))
-    for name, needed in (("proof", intervention.verb is Verb.SKIP), ("step", False)):
+    for name, needed in (("evidence", intervention.action_type is ActionType.SKIP), ("step", False)):
         if needed or getattr(intervention, name):
             check(name, getattr(intervention, name))
     return intervention
@@ -54,22 +54,22 @@ def line_for(intervention: Intervention, subject: SagaSubject, order: Order) -> 
 
     Raises Conflict where the saga's table has no place for it, or it could leave something half done.
     """
-    state, by, why = subject.state, intervention.by, intervention.why
+    state, operator, justification = subject.state, intervention.operator, intervention.justification
     if state.phase is Phase.ENDED:
         raise Conflict(f"the transaction has ended: {state.outcome}", code="already-ended")
-    if intervention.verb is Verb.COMPENSATE:
+    if intervention.action_type is ActionType.COMPENSATE:
         return _turned_back(intervention, subject)
     if state.parked is None:
         raise Conflict(f"the transaction is not parked, it waits for {subject.waits_for}", code="not-parked")
-    match intervention.verb:
-        case Verb.RETRY:
-            return Resumed(by, why)
-        case Verb.SKIP:
-            return Skipped(_step_to_skip(intervention, subject), by, why, intervention.proof)
-        case Verb.END:
+    match intervention.action_type:
+        case ActionType.RETRY:
+            return Resumed(operator, justification)
+        case ActionType.SKIP:
+            return Skipped(_step_to_skip(intervention, subject), operator, justification, intervention.evidence)
+        case ActionType.CLOSE:
             if not intervention.force:
                 _expect_nothing_owed(subject, order)
-            return EndForced(by, why)
+            return ForceClosed(operator, justification)
 
 
 def _turned_back(intervention: Intervention, subject: SagaSubject) -> Resumed | None:
@@ -77,10 +77,10 @@ def _turned_back(intervention: Intervention, subject: SagaSubject) -> Resumed | 
     state = subject.state
     if not subject.is_checkout:
         raise Conflict("a cancellation takes an order back already: retry, skip or end it", code="not-a-checkout")
-    if state.phase in {Phase.UNDOING, Phase.PARKED_UNDOING}:
+    if state.phase in {Phase.COMPENSATING, Phase.PARKED_COMPENSATING}:
         what = "retry it, or skip the step it is stuck at" if state.parked is not None else "wait for it"
         raise _going_back_already(what)
-    return Resumed(intervention.by, intervention.why) if state.parked is not None else None
+    return Resumed(intervention.operator, intervention.justification) if state.parked is not None else None
 
 
 def _step_to_skip(intervention: Intervention, subject: SagaSubject) -> str:
@@ -88,9 +88,13 @@ def _step_to_skip(intervention: Intervention, subject: SagaSubject) -> str:
     if intervention.step and intervention.step in may:
         return intervention.step
     if not skippable(subject.saga, subject.state):
-        raise Conflict("it waits for the step that decides, which nobody can prove: retry it", code="pivot")
+        raise Conflict(
+            "it waits for the step that decides, which nobody can prove: retry it", code="pivot-not-skippable"
+        )
     if not may:
-        raise Conflict("what is left is the order's own, which needs no proof: retry or end it", code="own-step")
+        raise Conflict(
+            "what is left is the order's own, which needs no proof: retry or end it", code="local-step-not-skippable"
+        )
     if intervention.step:
         raise Conflict(f"{intervention.step} cannot be skipped; what can: {', '.join(may)}", code="not-skippable")
     return may[0]
@@ -101,7 +105,7 @@ def _expect_nothing_owed(subject: SagaSubject, order: Order) -> None:
     if left:
         raise Conflict(
             f"this may still be owed: {', '.join(left)}; retry it, or skip each with a proof",
-            code="still-owed",
+            code="steps-outstanding",
             details={"owed": ", ".join(left)},
         )
 
@@ -112,7 +116,7 @@ def owed(subject: SagaSubject, order: Order) -> tuple[str, ...]:
     Of a step that decides, and has not answered, the order says how it went if it is the order's own.
     """
     saga, state = subject.saga, subject.state
-    if state.phase is Phase.PARKED_UNDOING:
+    if state.phase is Phase.PARKED_COMPENSATING:
         return tuple(f"undo of {name}" for name in subject.provable)
     others = [step for step in saga.steps if not subject.is_own(step)]
     left = tuple(step.name for step in others if not state.of(step.name).done)
@@ -125,15 +129,15 @@ def owed(subject: SagaSubject, order: Order) -> tuple[str, ...]:
 
 def event_of_saga(intervention: Intervention, subject: SagaSubject, order: Order, at: datetime) -> domain.Change | None:
     """What the intervention means for the order of a saga. Raises Conflict."""
-    match intervention.verb:
-        case Verb.RETRY | Verb.SKIP:
+    match intervention.action_type:
+        case ActionType.RETRY | ActionType.SKIP:
             return None
-        case Verb.COMPENSATE:
-            return _withdrawal(order, intervention.why, at)
-        case Verb.END if subject.is_checkout:
+        case ActionType.COMPENSATE:
+            return _withdrawal(order, intervention.justification, at)
+        case ActionType.CLOSE if subject.is_checkout:
             code = subject.state.undo.code if subject.state.undo is not None else FORCED_END
-            return _settlement(order, code, intervention.why, at)
-        case Verb.END:
+            return _settlement(order, code, intervention.justification, at)
+        case ActionType.CLOSE:
             return _end_of_cancellation(subject, order, at)
 
 
@@ -150,65 +154,66 @@ def event_of_order(
     """What the intervention means for an order whose checkout nobody coordinates. Raises Conflict."""
     if subject.status == ENDED:
         raise Conflict(f"the transaction has ended: {subject.reason}", code="already-ended")
-    if intervention.verb is Verb.END:
+    if intervention.action_type is ActionType.CLOSE:
         if not subject.is_abandoned:
-            raise Conflict(f"the transaction still moves, it waits for {subject.waits_for}", code="still-moving")
+            raise Conflict(f"the transaction still moves, it waits for {subject.waits_for}", code="transaction-active")
         _expect_proof_of_nothing_owed(intervention, order, subject)
-        return _settlement(order, FORCED_END, intervention.why, at)
-    if subject.style != CHOREOGRAPHED or intervention.verb is Verb.SKIP:
-        possible = "retry or compensate it" if subject.style == CHOREOGRAPHED else "end it"
+        return _settlement(order, FORCED_END, intervention.justification, at)
+    if subject.coordination != CHOREOGRAPHED or intervention.action_type is ActionType.SKIP:
+        possible = "retry or compensate it" if subject.coordination == CHOREOGRAPHED else "end it"
         raise Conflict(
-            f"nobody coordinates this checkout: {intervention.verb} cannot be done, {possible}", code="no-coordinator"
+            f"nobody coordinates this checkout: {intervention.action_type} cannot be done, {possible}",
+            code="no-coordinator",
         )
-    if intervention.verb is Verb.RETRY:
+    if intervention.action_type is ActionType.RETRY:
         return _said_again(order, subject, at)
     if order.withdrawn or order.cancel_requested:
         raise _going_back_already("retry it once it is parked")
-    return _withdrawal(order, intervention.why, at)
+    return _withdrawal(order, intervention.justification, at)
 
 
 def _expect_proof_of_nothing_owed(intervention: Intervention, order: Order, subject: OrderSubject) -> None:
     """Whoever hears of the checkout after its end must take it back: so it is withdrawn first where anybody listens."""
-    if subject.style == CHOREOGRAPHED and not (order.withdrawn or order.cancel_requested or order.decided):
-        raise Conflict("its services may still go on with it: compensate it first", code="not-withdrawn")
-    if not intervention.proof:
+    if subject.coordination == CHOREOGRAPHED and not (order.withdrawn or order.cancel_requested or order.decided):
+        raise Conflict("its services may still go on with it: compensate it first", code="checkout-not-aborted")
+    if not intervention.evidence:
         raise Conflict(
             "anything it did may still be owed, and nobody here knows: say what shows that nothing is (proof)",
-            code="still-owed",
+            code="steps-outstanding",
             details={"owed": "whatever stock, charge and booking it has"},
         )
 
 
-def _said_again(order: Order, subject: OrderSubject, at: datetime) -> domain.CheckoutWithdrawn:
+def _said_again(order: Order, subject: OrderSubject, at: datetime) -> domain.CheckoutAborted:
     """Says once more that the checkout is given up: each service answers what it answered before, if it can."""
     if subject.status != PARKED:
         raise Conflict(f"the transaction is not parked, it waits for {subject.waits_for}", code="not-parked")
     code = order.withdrawn or order.cancel_requested
     if not code or order.decided:
-        raise Conflict("the checkout was not given up, there is nothing to say again", code="not-withdrawn")
-    return domain.CheckoutWithdrawn(code, "said again", at)
+        raise Conflict("the checkout was not given up, there is nothing to say again", code="checkout-not-aborted")
+    return domain.CheckoutAborted(code, "said again", at)
 
 
-def _withdrawal(order: Order, why: str, at: datetime) -> domain.CheckoutWithdrawn | None:
+def _withdrawal(order: Order, justification: str, at: datetime) -> domain.CheckoutAborted | None:
     """Keeps a pending order from ever being confirmed; nothing when that is so already. Raises Conflict."""
     if order.status in {Status.CONFIRMED, Status.SHIPPED}:
         raise Conflict(f"the order is {order.status}: cancel it instead", code=f"order-{order.status}")
-    return domain.withdraw(order, COMPENSATED, why, at)
+    return domain.withdraw(order, COMPENSATED, justification, at)
 
 
-def _settlement(order: Order, code: str, why: str, at: datetime) -> domain.Change | None:
+def _settlement(order: Order, code: str, justification: str, at: datetime) -> domain.Change | None:
     """Ends a pending order of whose checkout nothing is left; one that is decided stays as it is."""
-    return None if order.decided else domain.end_unconfirmed(order, code, why, at)
+    return None if order.decided else domain.end_unconfirmed(order, code, justification, at)
 
 
 def claim_of(intervention: Intervention, subject: Subject, step: str, after: Order) -> ProofClaim | None:
     """What must be true elsewhere, if the intervention is to leave nothing half done; `after` is the order then."""
-    match intervention.verb:
-        case Verb.SKIP:
+    match intervention.action_type:
+        case ActionType.SKIP:
             assert isinstance(subject, SagaSubject), "only a saga has steps to skip"
             is_done = subject.is_checkout and subject.state.phase is Phase.PARKED_COMMITTING
             return ProofClaim(is_done, frozenset({subject.participant(subject.saga.step(step))}))
-        case Verb.END:
+        case ActionType.CLOSE:
             return ProofClaim(after.status in {Status.CONFIRMED, Status.SHIPPED})
         case _:
             return None
@@ -221,10 +226,10 @@ def expect_no_contradiction(claim: ProofClaim, records: Sequence[Record]) -> Non
         wanted = "what was done must stand" if claim.stands else "nothing may stand"
         raise Conflict(
             f"{wanted}, but {'; '.join(map(str, others))}; with `force` it is done all the same, and the audit tells",
-            code="contradicted",
+            code="evidence-contradicted",
             details={record.service: str(record) for record in others},
         )
 
 
 def _going_back_already(what: str) -> Conflict:
-    return Conflict(f"the transaction is going back already: {what}", code="already-going-back")
+    return Conflict(f"the transaction is going back already: {what}", code="already-compensating")

@@ -9,14 +9,14 @@ from fastapi import APIRouter, FastAPI
 
 from dockyard_contracts.coordination.v1 import coordination_pb2, coordination_pb2_grpc
 from dockyard_contracts.order.v1 import (
-    operations_pb2,
-    operations_pb2_grpc,
+    admin_pb2,
+    admin_pb2_grpc,
     order_pb2,
     order_pb2_grpc,
     products_pb2,
     products_pb2_grpc,
-    views_pb2,
-    views_pb2_grpc,
+    projections_pb2,
+    projections_pb2_grpc,
 )
 from libs.coordination.stores import open_leases
 from libs.edge.certificates import certificates_in
@@ -59,7 +59,7 @@ from services.order.entrypoints.grpc import OrderServicer
 from services.order.entrypoints.grpc_coordinator import CoordinatorServicer
 from services.order.entrypoints.grpc_operations import TransactionServicer
 from services.order.entrypoints.grpc_products import ProductServicer
-from services.order.entrypoints.grpc_views import ViewServicer
+from services.order.entrypoints.grpc_views import ProjectionServicer
 from services.order.saga import SAGAS
 
 MIGRATIONS = Path(__file__).parent / "migrations"
@@ -70,8 +70,8 @@ SERVICES = (
     coordination_pb2.DESCRIPTOR.services_by_name["CoordinatorService"].full_name,
 )
 ADMIN_SERVICES = (
-    operations_pb2.DESCRIPTOR.services_by_name["TransactionService"].full_name,
-    views_pb2.DESCRIPTOR.services_by_name["ViewService"].full_name,
+    admin_pb2.DESCRIPTOR.services_by_name["TransactionService"].full_name,
+    projections_pb2.DESCRIPTOR.services_by_name["ProjectionService"].full_name,
     MESSAGE_SERVICE,
 )
 
@@ -223,8 +223,8 @@ class OrderService:
 
     def _add_admin_services(self, server: grpc.aio.Server) -> None:
         transactions = TransactionServicer(self._operations, self._interventions)
-        operations_pb2_grpc.add_TransactionServiceServicer_to_server(transactions, server)
-        views_pb2_grpc.add_ViewServiceServicer_to_server(ViewServicer(self._rebuild), server)
+        admin_pb2_grpc.add_TransactionServiceServicer_to_server(transactions, server)
+        projections_pb2_grpc.add_ProjectionServiceServicer_to_server(ProjectionServicer(self._rebuild), server)
         add_messages(server, self._messages)
 
 

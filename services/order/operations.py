@@ -14,24 +14,24 @@ from libs.saga.log import Remembered
 from libs.saga.machine import Phase, State, skippable
 from services.order.saga import CANCELLATION, EFFECTS
 
-REFUSED = "refused"
+REFUSED = "rejected"
 # The participant whose records are here: nobody has to prove what it did.
 OWN = "order"
 # Those whose records show what an order has elsewhere.
 PARTICIPANTS = frozenset(effect.participant for effect in EFFECTS)
 # What a listing may be narrowed to; "" is everything that has not ended.
-STATES = ("", "running", "undoing", "parked")
+STATES = ("", "running", "compensating", "parked")
 
 
-class Verb(StrEnum):
+class ActionType(StrEnum):
     RETRY = "retry"
     SKIP = "skip"
     COMPENSATE = "compensate"
-    END = "end"
+    CLOSE = "close"
 
 
 # What the record says of each verb; of a forced end it says what became of the order.
-OUTCOMES = {Verb.RETRY: "resumed", Verb.SKIP: "skipped", Verb.COMPENSATE: "withdrawn"}
+OUTCOMES = {ActionType.RETRY: "resumed", ActionType.SKIP: "skipped", ActionType.COMPENSATE: "aborted"}
 
 
 @dataclass(frozen=True, slots=True)
@@ -39,18 +39,26 @@ class Intervention:
     """What an operator wants done with one transaction, and why. `key` makes a repeat the same request."""
 
     key: str
-    verb: Verb
+    action_type: ActionType
     transaction_id: str
-    by: str
-    why: str
+    operator: str
+    justification: str
     step: str = ""
-    proof: str = ""
+    evidence: str = ""
     force: bool = False
 
     @property
     def fingerprint(self) -> bytes:
         """Tells a repeat from another request under the same key, whichever entrance it comes through."""
-        asked = (self.verb, self.transaction_id, self.by, self.why, self.step, self.proof, *["force"] * self.force)
+        asked = (
+            self.action_type,
+            self.transaction_id,
+            self.operator,
+            self.justification,
+            self.step,
+            self.evidence,
+            *["force"] * self.force,
+        )
         return hashlib.sha256("\0".join(asked).encode()).digest()
 
 
@@ -63,11 +71,11 @@ class Action:
 
     action_id: str
     transaction_id: str
-    verb: str
+    action_type: str
     step: str
-    by: str
-    why: str
-    proof: str
+    operator: str
+    justification: str
+    evidence: str
     outcome: str
     at: datetime
     forced: bool = False
@@ -78,7 +86,7 @@ class Action:
 class Transaction:
     """One transaction as operators see it.
 
-    `status` is running, undoing, parked or ended; `reason` says why it is parked, or how it ended. `since` is when
+    `status` is running, compensating, parked or ended; `reason` says why it is parked, or how it ended. `since` is when
     something last happened to it. `skippable` are the steps that may be proven, the one it is stuck at first. `step` is
     the one it is at, where a coordinator knows.
 
@@ -87,7 +95,7 @@ class Transaction:
 
     transaction_id: str
     order_id: str
-    style: str
+    coordination: str
     status: str
     phase: str
     reason: str
@@ -131,7 +139,7 @@ class SagaSubject:
 
     def participant(self, step: Step) -> str:
         """The one to whom what is left of the step is up."""
-        make = step.undone_by if self.state.phase is Phase.PARKED_UNDOING and step.undone_by else step.do
+        make = step.undone_by if self.state.phase is Phase.PARKED_COMPENSATING and step.undone_by else step.do
         return make(self.remembered.instance.input, self.state.results).participant
 
 
@@ -143,7 +151,7 @@ class OrderSubject:
     """
 
     order_id: str
-    style: str
+    coordination: str
     status: str
     reason: str
     waits_for: str

@@ -83,7 +83,7 @@ class EntryKind(StrEnum):
     MESSAGE = "message"  # what the order said and heard of a choreographed checkout
     EFFECT = "effect"  # the service's own record
     UNAVAILABLE = "unavailable"  # the service could not be asked: its part is missing
-    FORGOTTEN = "forgotten"  # it was so long ago that this part is not kept any more
+    PURGED = "purged"  # it was so long ago that this part is not kept any more
 
 
 class TimelineEntry(msgspec.Struct, frozen=True):
@@ -91,7 +91,7 @@ class TimelineEntry(msgspec.Struct, frozen=True):
 
     at: datetime
     service: str
-    what: str
+    description: str
     step: str = ""
     attempt: int = 0
     detail: str = ""
@@ -101,7 +101,7 @@ class TimelineEntry(msgspec.Struct, frozen=True):
 class Kept(msgspec.Struct, frozen=True):
     """What a service kept from others for the order; `until` is None while it still does."""
 
-    what: str
+    description: str
     service: str
     since: datetime
     until: datetime | None
@@ -111,7 +111,7 @@ class ServiceTrail(msgspec.Struct, frozen=True):
     """One service's part of a timeline: what it did, or that it could not be asked."""
 
     entries: Sequence[TimelineEntry]
-    kept: Sequence[Kept] = ()
+    holds: Sequence[Kept] = ()
 
 
 class Timeline(msgspec.Struct, frozen=True):
@@ -127,7 +127,7 @@ class Timeline(msgspec.Struct, frozen=True):
     waits_for: str
     waits_since: datetime | None
     entries: tuple[TimelineEntry, ...]
-    kept: tuple[Kept, ...]
+    holds: tuple[Kept, ...]
 
 
 class Queries(Protocol):

@@ -66,7 +66,7 @@ def checkout_of(order: Order) -> Checkout:
 
 
 def _own(command: str) -> MakeCommand:
-    """A step of the order itself, which needs no manner."""
+    """A step of the order itself, which needs no mode."""
     return lambda saga, _: Command("order", command, saga.order_id)
 
 
@@ -112,7 +112,7 @@ CHECKOUT_TWO_PHASE = two_phase("checkout-twophase", PLACE_ORDER, EFFECTS, CONFIR
 CANCELLATION = Saga(
     "cancellation",
     steps=(
-        Step("request-cancel", do=_own("accept-order"), undo=_own("refuse-cancel"), retry=PATIENT),
+        Step("request-cancel", do=_own("accept-order"), undo=_own("reject-cancel"), retry=PATIENT),
         # Refused when the parcel has left: then the order stays and its customer is told.
         Step("cancel-booking", do=BOOK_SHIPMENT.undo(), kind=Kind.PIVOT, retry=PATIENT),
         Step("refund", do=CHARGE.undo(), kind=Kind.RETRIABLE, retry=PATIENT),

@@ -12,9 +12,9 @@ from services.order.domain import (
     EVENT_NAMES,
     NAIVE,
     UNMOVED_SECONDS,
-    CancelRefused,
+    CancelRejected,
     CancelRequested,
-    CheckoutWithdrawn,
+    CheckoutAborted,
     Event,
     Order,
     OrderCancelled,
@@ -29,7 +29,7 @@ from services.order.saga import SAGAS
 
 FULFILLED = frozenset({Status.CONFIRMED, Status.SHIPPED})
 # They have the time at which they were asked for.
-MISSING = frozenset({EntryKind.UNAVAILABLE, EntryKind.FORGOTTEN})
+MISSING = frozenset({EntryKind.UNAVAILABLE, EntryKind.PURGED})
 
 
 @dataclass(frozen=True, slots=True)
@@ -90,7 +90,7 @@ def build_timeline(known: Known, trails: Sequence[ServiceTrail], now: datetime) 
         entries.append(forgotten(now, "order"))
     entries += [entry for trail in trails for entry in trail.entries]
     entries.sort(key=lambda entry: entry.at)
-    kept = sorted((one for trail in trails for one in trail.kept), key=lambda one: one.since)
+    kept = sorted((one for trail in trails for one in trail.holds), key=lambda one: one.since)
     standing = _standing(known, entries, now)
     return Timeline(
         order_id=known.order.order_id,
@@ -100,13 +100,13 @@ def build_timeline(known: Known, trails: Sequence[ServiceTrail], now: datetime) 
         waits_for=standing.waits_for,
         waits_since=standing.since,
         entries=tuple(entries),
-        kept=tuple(kept),
+        holds=tuple(kept),
     )
 
 
 def forgotten(now: datetime, service: str) -> TimelineEntry:
     """In the place of what a service had to tell of an order that ended long ago."""
-    return TimelineEntry(now, service, "not kept any more", kind=EntryKind.FORGOTTEN)
+    return TimelineEntry(now, service, "not kept any more", kind=EntryKind.PURGED)
 
 
 def _is_forgotten(known: Known) -> bool:
@@ -147,9 +147,9 @@ def _of_choreography(choreography: Choreography, order: Order) -> Standing:
         case Stage.PARKED:
             return Standing("parked", f"an operator: {choreography.parked_reason}", since)
         case stage:
-            goes_back = stage is Stage.WITHDRAWN or last in BACKWARD
+            goes_back = stage is Stage.ABORTED or last in BACKWARD
             waits_for = f"what follows {last}" if last else "its first reaction"
-            return Standing("undoing" if goes_back else "running", waits_for, since)
+            return Standing("compensating" if goes_back else "running", waits_for, since)
 
 
 def _of_calls(order: Order, moved: datetime, now: datetime) -> Standing:
@@ -167,9 +167,9 @@ def _event_entry(one: Occurrence) -> TimelineEntry:
 
 def _why(event: Event) -> str:
     match event:
-        case OrderRejected(reason=code, message=message) | CheckoutWithdrawn(code=code, message=message):
+        case OrderRejected(reason=code, message=message) | CheckoutAborted(code=code, message=message):
             return f"{code}: {message}" if message else code
-        case CancelRequested(reason=reason) | CancelRefused(reason=reason) | OrderCancelled(reason=reason):
+        case CancelRequested(reason=reason) | CancelRejected(reason=reason) | OrderCancelled(reason=reason):
             return reason
         case OrderShipped(shipment_id=shipment_id):
             return shipment_id
@@ -201,7 +201,7 @@ def _services(saga: Remembered) -> dict[str, str]:
 
 def _heard(message: Message) -> TimelineEntry:
     """What is no event is what the order did about its checkout: "parked"."""
-    what = f"heard {message.event}" if message.event in HEARD else message.event.lower()
+    what = f"received {message.event}" if message.event in HEARD else message.event.lower()
     return TimelineEntry(message.at, "order", what, detail=message.detail, kind=EntryKind.MESSAGE)
 
 
@@ -211,6 +211,6 @@ def _said(events: Sequence[Occurrence]) -> Iterator[TimelineEntry]:
         event = one.event
         if isinstance(event, OrderConfirmed | OrderRejected | OrderCancelled):
             return
-        if isinstance(event, OrderPlaced | CheckoutWithdrawn | CancelRequested):
-            name = EVENT_NAMES[OrderPlaced if isinstance(event, OrderPlaced) else CheckoutWithdrawn]
-            yield TimelineEntry(one.at, "order", f"said {name}", kind=EntryKind.MESSAGE)
+        if isinstance(event, OrderPlaced | CheckoutAborted | CancelRequested):
+            name = EVENT_NAMES[OrderPlaced if isinstance(event, OrderPlaced) else CheckoutAborted]
+            yield TimelineEntry(one.at, "order", f"published {name}", kind=EntryKind.MESSAGE)

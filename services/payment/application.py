@@ -3,7 +3,7 @@
 from libs.edge.page_tokens import decode_page_token, encode_page_token
 from libs.kernel.fields import check
 from libs.kernel.money import Money
-from libs.participant.barrier import Manner
+from libs.participant.barrier import ExecutionMode
 from libs.participant.request_keys import RequestKeys
 from libs.participant.role import Role
 from libs.participant.terms import AT_ONCE, Terms
@@ -41,17 +41,17 @@ class Application:
         `card` is the card processor's token, or seals it for this transaction. Raises Invalid, Refused, Unavailable or
         InDoubt, as the cashier does.
         """
-        status = Status.CHARGING if terms.manner is Manner.AT_ONCE else Status.AUTHORISING
+        status = Status.CHARGING if terms.mode is ExecutionMode.IMMEDIATE else Status.AUTHORISING
         payment = new_payment(transaction_id, account_id, amount, card, self._clock.now(), step=step, status=status)
-        return await self._role.execute(charging(payment, terms.manner, terms.lease_ms or self._lease_ms), terms)
+        return await self._role.execute(charging(payment, terms.mode, terms.lease_ms or self._lease_ms), terms)
 
     async def confirm(self, transaction_id: str, step: str = CHARGE, terms: Terms = AT_ONCE) -> Done:
-        """Captures what is authorised; what is prepared only in that manner."""
-        return await self._role.execute(capturing(transaction_id, step, terms.manner), terms)
+        """Captures what is authorised; what is prepared only in that mode."""
+        return await self._role.execute(capturing(transaction_id, step, terms.mode), terms)
 
     async def refund(self, transaction_id: str, step: str = CHARGE, terms: Terms = AT_ONCE) -> Done:
-        """Takes back what is there, however it was made; what is prepared only in that manner."""
-        return await self._role.execute(taking_back(transaction_id, step, terms.manner), terms)
+        """Takes back what is there, however it was made; what is prepared only in that mode."""
+        return await self._role.execute(taking_back(transaction_id, step, terms.mode), terms)
 
     async def trail(self, transaction_id: str) -> Trail:
         """What was done for a transaction."""

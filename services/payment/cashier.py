@@ -264,7 +264,7 @@ class Cashier:
         """How long a round may take. Raises Unavailable when nobody waits for it any more."""
         seconds = until - self._clock.monotonic()
         if seconds <= 0:
-            raise Unavailable("the deadline passed before anything was done", code="deadline-passed")
+            raise Unavailable("the deadline passed before anything was done", code="deadline-exceeded")
         return min(seconds, ROUND_SECONDS_MAX)
 
 

@@ -9,10 +9,10 @@ PART = Part(
             on="StockDeducted",
             effect="charge",
             then="PaymentCharged",
-            refused="PaymentRefused",
+            refused="PaymentRejected",
             forgets=("card",),
         ),
-        Rule(on="ShipmentRefused", effect="refund", then="PaymentRefunded"),
+        Rule(on="ShipmentRejected", effect="refund", then="PaymentRefunded"),
         Rule(on="ShipmentCancelled", effect="refund", then="PaymentRefunded"),
     ),
 )

@@ -3,7 +3,7 @@
 import msgspec
 
 from libs.kernel.errors import Invalid
-from libs.participant.barrier import Entry, Key, Manner, Operation
+from libs.participant.barrier import Entry, ExecutionMode, Key, Operation
 from libs.participant.commands import entry_of
 from services.payment.domain import CHARGE, Payment, Verdict, checked
 
@@ -61,43 +61,47 @@ class SettleRefund(msgspec.Struct, frozen=True):
 Settle = SettleCharge | SettleCapture | SettleVoid | SettleRefund
 
 
-def charging(payment: Payment, manner: Manner = Manner.AT_ONCE, lease_ms: int = 0) -> BeginCharge:
+def charging(payment: Payment, mode: ExecutionMode = ExecutionMode.IMMEDIATE, lease_ms: int = 0) -> BeginCharge:
     """The command to charge, or to authorise. Raises Invalid."""
     checked(payment)
     asked = f"{payment.account_id}\0{payment.amount}\0{payment.card}"
     key = Key(payment.transaction_id, payment.step, Operation.DO)
-    return BeginCharge(_entry(key, asked, manner), payment, lease_ms)
+    return BeginCharge(_entry(key, asked, mode), payment, lease_ms)
 
 
-def capturing(transaction_id: str, step: str = CHARGE, manner: Manner = Manner.AT_ONCE) -> BeginCapture:
+def capturing(transaction_id: str, step: str = CHARGE, mode: ExecutionMode = ExecutionMode.IMMEDIATE) -> BeginCapture:
     """The command to take what was authorised. Raises Invalid."""
-    return BeginCapture(_entry(Key(transaction_id, step, Operation.CONFIRM), "", manner))
+    return BeginCapture(_entry(Key(transaction_id, step, Operation.CONFIRM), "", mode))
 
 
 def taking_back(
-    transaction_id: str, step: str = CHARGE, manner: Manner = Manner.AT_ONCE, *, publish_result: bool = False
+    transaction_id: str,
+    step: str = CHARGE,
+    mode: ExecutionMode = ExecutionMode.IMMEDIATE,
+    *,
+    publish_result: bool = False,
 ) -> BeginRefund:
     """The command to take a charge back, however it was made. Raises Invalid."""
-    return BeginRefund(_entry(Key(transaction_id, step, Operation.UNDO), "", manner), publish_result)
+    return BeginRefund(_entry(Key(transaction_id, step, Operation.UNDO), "", mode), publish_result)
 
 
-def ending(transaction_id: str, operation: Operation, manner: Manner) -> BeginCapture | BeginRefund:
+def ending(transaction_id: str, operation: Operation, mode: ExecutionMode) -> BeginCapture | BeginRefund:
     """The command to take what is authorised, or prepared, for good, or to take it back."""
     end = capturing if operation is Operation.CONFIRM else taking_back
-    return end(transaction_id, manner=manner)
+    return end(transaction_id, mode=mode)
 
 
 def opening(key: str, account_id: str, name: str) -> OpenAccount:
     """The command to open an account, or to rename it."""
-    entry = _entry(Key(f"key:{key}", "open-account", Operation.DO), f"{account_id}\0{name}", Manner.AT_ONCE)
+    entry = _entry(Key(f"key:{key}", "open-account", Operation.DO), f"{account_id}\0{name}", ExecutionMode.IMMEDIATE)
     return OpenAccount(entry, account_id, name)
 
 
-def _entry(key: Key, asked: str, manner: Manner) -> Entry:
+def _entry(key: Key, asked: str, mode: ExecutionMode) -> Entry:
     """Raises Invalid."""
-    if manner is not Manner.AT_ONCE and key.step != CHARGE:
+    if mode is not ExecutionMode.IMMEDIATE and key.step != CHARGE:
         raise Invalid(f"the step of what is held or prepared is {CHARGE}")
-    return entry_of(key, asked.encode(), manner)
+    return entry_of(key, asked.encode(), mode)
 
 
 def settle_key(command: Settle) -> tuple[str, str]:

@@ -65,7 +65,7 @@ class Payment(msgspec.Struct, frozen=True):
     status: Status
     created_at: datetime
     decline_code: str = ""
-    processor_reference: str = ""
+    provider_reference: str = ""
     refund_requested: bool = False
     publish_result: bool = False
 
@@ -162,7 +162,7 @@ def charge_again(payment: Payment) -> Decision:
 def confirm(payment: Payment | None) -> Decision:
     """Wants what was authorised for good. Raises Refused where there is none."""
     if payment is None or payment.status is Status.DECLINED:
-        raise Refused("there is nothing held or prepared to confirm", code="nothing-held")
+        raise Refused("there is nothing held or prepared to confirm", code="hold-not-found")
     match payment.status:
         case Status.AUTHORISED:
             return Decision(moved(payment, Status.CAPTURING))
@@ -204,10 +204,10 @@ def judged(payment: Payment, verdict: Verdict) -> tuple[Payment, LedgerEntry | N
         return payment, None
     match verdict:
         case Charged(reference=reference) if payment.status is Status.AUTHORISING:
-            return replace(moved(payment, Status.AUTHORISED), processor_reference=reference), None
+            return replace(moved(payment, Status.AUTHORISED), provider_reference=reference), None
         case Charged(reference=reference):
             after, entry = captured(payment)
-            return replace(after, processor_reference=reference), entry
+            return replace(after, provider_reference=reference), entry
         case Declined(code=code):
             return replace(moved(payment, Status.DECLINED), decline_code=code), None
         case GivenUp():
@@ -236,7 +236,7 @@ def refunded(payment: Payment) -> tuple[Payment, LedgerEntry | None]:
 
 def was_never_authorised(payment: Payment) -> bool:
     """Whether it was given up before the processor said that the money is set aside."""
-    return payment.status in {Status.VOIDING, Status.VOIDED} and not payment.processor_reference
+    return payment.status in {Status.VOIDING, Status.VOIDED} and not payment.provider_reference
 
 
 def operation_under_way(payment: Payment) -> Operation:

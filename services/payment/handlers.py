@@ -65,7 +65,7 @@ class _Begun(msgspec.Struct, frozen=True):
 _read = msgspec.json.Decoder(Answer[Done]).decode
 NOTHING = Answer(Done())
 NOT_A_CHARGE = Answer[Any](code="not-a-charge", message="what was done under this key charged nobody")
-UNDONE = Answer[Any](code="undone-before-done", message="it was undone before it was done")
+UNDONE = Answer[Any](code="already-compensated", message="it was undone before it was done")
 # What else a decision may say than that it is done.
 ANSWERS = {Outcome.NOTHING: NOTHING, Outcome.NEVER: UNDONE}
 

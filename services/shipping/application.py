@@ -39,15 +39,15 @@ class Application:
 
     async def book(self, transaction_id: str, address: Address, parcels: int, terms: Terms = AT_ONCE) -> Done:
         wanted = Book(address, parcels, self._clock.now(), terms.lease_ms or self._lease_ms)
-        return await self._role.execute(booking(transaction_id, wanted, terms.manner), terms)
+        return await self._role.execute(booking(transaction_id, wanted, terms.mode), terms)
 
     async def confirm(self, transaction_id: str, terms: Terms = AT_ONCE) -> Done:
-        """Makes final what is held or, in that manner, prepared; once."""
-        return await self._role.execute(ending(transaction_id, Operation.CONFIRM, terms.manner), terms)
+        """Makes final what is held or, in that mode, prepared; once."""
+        return await self._role.execute(ending(transaction_id, Operation.CONFIRM, terms.mode), terms)
 
     async def cancel(self, transaction_id: str, terms: Terms = AT_ONCE) -> Done:
-        """Takes back what is there, however it was booked; what is prepared only in that manner."""
-        return await self._role.execute(ending(transaction_id, Operation.UNDO, terms.manner), terms)
+        """Takes back what is there, however it was booked; what is prepared only in that mode."""
+        return await self._role.execute(ending(transaction_id, Operation.UNDO, terms.mode), terms)
 
     async def trail(self, transaction_id: str) -> Trail:
         """What was done for a transaction."""

@@ -5,7 +5,7 @@ from libs.choreography.rules import Part, Rule
 PART = Part(
     "shipping",
     (
-        Rule(on="PaymentCharged", effect="book-shipment", then="ShipmentBooked", refused="ShipmentRefused"),
-        Rule(on="CheckoutWithdrawn", effect="cancel-booking", then="ShipmentCancelled"),
+        Rule(on="PaymentCharged", effect="book-shipment", then="ShipmentBooked", refused="ShipmentRejected"),
+        Rule(on="CheckoutAborted", effect="cancel-booking", then="ShipmentCancelled"),
     ),
 )

@@ -9,7 +9,7 @@ import msgspec
 
 from libs.kernel.errors import Invalid, Refused
 from libs.kernel.fields import check
-from libs.participant.barrier import Manner, Operation
+from libs.participant.barrier import ExecutionMode, Operation
 
 PARCELS_MAX = 100
 PARCELS_PER_DAY_MAX = 10**9
@@ -24,10 +24,10 @@ class Status(StrEnum):
 
 
 # What a shipment is at first: one that is prepared is seen only when its order is confirmed, and may leave then.
-BEGINNINGS: Mapping[Manner, Status] = {
-    Manner.AT_ONCE: Status.BOOKED,
-    Manner.HOLD: Status.HELD,
-    Manner.PREPARE: Status.RELEASED,
+BEGINNINGS: Mapping[ExecutionMode, Status] = {
+    ExecutionMode.IMMEDIATE: Status.BOOKED,
+    ExecutionMode.RESERVE: Status.HELD,
+    ExecutionMode.PREPARE: Status.RELEASED,
 }
 # What confirming and cancelling make of a shipment; what has left cannot be cancelled.
 CONFIRMING: Mapping[Status, Status] = {
@@ -136,7 +136,7 @@ def ended(status: Status | None, operation: Operation) -> Status:
     """
     if operation is Operation.CONFIRM:
         if status is None:
-            raise Refused("there is nothing held or prepared to confirm", code="nothing-held")
+            raise Refused("there is nothing held or prepared to confirm", code="hold-not-found")
         return CONFIRMING[status]
     if status is None:
         return Status.CANCELLED

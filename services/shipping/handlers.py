@@ -10,7 +10,7 @@ from msgspec.structs import replace
 
 from libs.kernel.errors import Conflict, DockyardError, Locked, NotFound, Refused
 from libs.participant.answers import Answer, refusal
-from libs.participant.barrier import Entry, Key, Manner, Operation
+from libs.participant.barrier import Entry, ExecutionMode, Key, Operation
 from libs.participant.commands import Command, entry_of, transaction_of
 from services.shipping.domain import (
     BEGINNINGS,
@@ -76,15 +76,15 @@ E = TypeVar("E", bound=Effect)
 NOTHING = Answer(Done())
 
 
-def booking(transaction_id: str, book: Book, manner: Manner = Manner.AT_ONCE) -> Command[Effect]:
+def booking(transaction_id: str, book: Book, mode: ExecutionMode = ExecutionMode.IMMEDIATE) -> Command[Effect]:
     """The command to book. Raises Invalid."""
     asked = msgspec.json.encode((checked_address(book.address), checked_parcels(book.parcels)))
-    return Command(entry_of(Key(transaction_id, BOOK_SHIPMENT, Operation.DO), asked, manner), book)
+    return Command(entry_of(Key(transaction_id, BOOK_SHIPMENT, Operation.DO), asked, mode), book)
 
 
-def ending(transaction_id: str, operation: Operation, manner: Manner = Manner.AT_ONCE) -> Command[Effect]:
+def ending(transaction_id: str, operation: Operation, mode: ExecutionMode = ExecutionMode.IMMEDIATE) -> Command[Effect]:
     """The command to make final what is held or prepared, or to take a booking back, however it was made."""
-    return Command(entry_of(Key(transaction_id, BOOK_SHIPMENT, operation), b"", manner), End())
+    return Command(entry_of(Key(transaction_id, BOOK_SHIPMENT, operation), b"", mode), End())
 
 
 def prepared_before(command: Command[Effect]) -> Done:
@@ -209,7 +209,7 @@ async def _lock_room(
     services = await unit.shipping.services({book.address.zone for _, book in asked})
     days = days_from(min(book.at for _, book in asked).date(), booking_window_days)
     match asked:
-        case [(Entry(manner=Manner.PREPARE), book)]:
+        case [(Entry(mode=ExecutionMode.PREPARE), book)]:
             return _Room(services, days, *await _lock_until_room(unit, book, services, days))
         case _:
             left, kept = await unit.shipping.lock_days(days_of(services, days) | set(given_back))
@@ -236,7 +236,7 @@ def _new_shipment(entry: Entry, book: Book, place: Place) -> NewShipment:
     shipment_id = shipment_id_of(transaction_id)
     label = f"{place.carrier_id.upper()}-{place.ship_date:%Y%m%d}-{shipment_id[-12:].upper()}"
     address = msgspec.json.encode(book.address).decode()
-    status = BEGINNINGS[entry.manner]
+    status = BEGINNINGS[entry.mode]
     shipment = Shipment(shipment_id, transaction_id, place, address, status, label, book.at)
     return NewShipment(shipment, book.lease_ms if status is Status.HELD else None)
 

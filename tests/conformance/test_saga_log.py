@@ -17,8 +17,8 @@ from libs.saga.entries import (
     AnyEntry,
     CancelRequested,
     Ended,
-    EndForced,
     FaultKind,
+    ForceClosed,
     Parked,
     PivotDecided,
     Resumed,
@@ -26,13 +26,13 @@ from libs.saga.entries import (
     Started,
     StepDone,
     StepFailed,
-    StepRefused,
-    TakenUp,
+    StepRejected,
+    TakenOver,
     UndoDecided,
     UndoDone,
     UndoFailed,
 )
-from libs.saga.log import ENDED, PARKED, RUNNING, UNDOING, Instance, LogLine, SagaLog, Tail
+from libs.saga.log import COMPENSATING, ENDED, PARKED, RUNNING, Instance, LogLine, SagaLog, Tail
 from libs.saga.postgres_log import SAGA_DDL, PostgresSagaLog, start_rows
 from tests.fakes.saga_log import MemorySagaLog
 from tests.transactions import rolled_back
@@ -44,10 +44,10 @@ WAITING = text("SELECT count(*) FROM pg_stat_activity WHERE datname = current_da
 
 EVERY_ENTRY: tuple[AnyEntry, ...] = (
     Started(),
-    TakenUp("run_1"),
+    TakenOver("run_1"),
     StepFailed("take", 1, FaultKind.IN_DOUBT, "no answer"),
     StepDone("take", {"lines": [{"sku": "lamp", "quantity": 2}], "größe": None, "sum": 12.5}),
-    StepRefused("charge", "card-declined", "no money"),
+    StepRejected("charge", "card-declined", "no money"),
     PivotDecided("confirm"),
     CancelRequested("changed my mind"),
     UndoDecided("charge", "card-declined", "no money"),
@@ -56,7 +56,7 @@ EVERY_ENTRY: tuple[AnyEntry, ...] = (
     Parked("step tell failed"),
     Resumed("ops", "fixed"),
     Skipped("tell", "ops", "by phone", "ticket 7"),
-    EndForced("ops", "enough"),
+    ForceClosed("ops", "enough"),
     Ended("undone"),
 )
 
@@ -183,9 +183,9 @@ async def test_writing_the_same_lines_again_changes_nothing(subject: Subject) ->
 @pytest.mark.parametrize(
     "rival",
     [
-        tail("o1", Started(), TakenUp("run_2"), Ended("completed")),
+        tail("o1", Started(), TakenOver("run_2"), Ended("completed")),
         tail("o1", Started(), StepDone("take"), Ended("undone")),
-        tail("o1", Started(), TakenUp("run_1"), by=timedelta(microseconds=1)),
+        tail("o1", Started(), TakenOver("run_1"), by=timedelta(microseconds=1)),
     ],
     ids=["another entry", "another result", "another time"],
 )
@@ -193,7 +193,7 @@ async def test_of_two_writers_of_one_saga_the_later_one_finds_out_and_writes_not
     subject: Subject, rival: Tail
 ) -> None:
     await subject.start([instance("o1"), instance("o2")])
-    first = tail("o1", Started(), TakenUp("run_1"), StepDone("take"))
+    first = tail("o1", Started(), TakenOver("run_1"), StepDone("take"))
     await subject.log.write([first])
     assert set(await subject.log.write([rival, tail("o2", Started(), Ended("completed"))])) == {"o1"}
     found = await subject.log.load(["o1", "o2"])
@@ -206,18 +206,18 @@ async def test_of_two_writers_of_one_saga_the_later_one_finds_out_and_writes_not
     ("entries", "status"),
     [
         ((Started(), StepDone("take"), PivotDecided("confirm")), RUNNING),
-        ((Started(), UndoDecided("take", "no", "")), UNDOING),
-        ((Started(), UndoDecided("take", "no", ""), UndoFailed("take", 1, "")), UNDOING),
+        ((Started(), UndoDecided("take", "no", "")), COMPENSATING),
+        ((Started(), UndoDecided("take", "no", ""), UndoFailed("take", 1, "")), COMPENSATING),
         ((Started(), Parked("stuck")), PARKED),
         ((Started(), Parked("stuck"), Resumed("ops", "fixed")), RUNNING),
         ((Started(), Parked("stuck"), Skipped("take", "ops", "by hand", "seen")), RUNNING),
-        ((Started(), UndoDecided("take", "no", ""), Parked("stuck"), Resumed("ops", "fixed")), UNDOING),
+        ((Started(), UndoDecided("take", "no", ""), Parked("stuck"), Resumed("ops", "fixed")), COMPENSATING),
         (
             (Started(), UndoDecided("take", "no", ""), Parked("stuck"), Skipped("take", "ops", "by hand", "seen")),
-            UNDOING,
+            COMPENSATING,
         ),
         ((Started(), Parked("stuck"), Resumed("ops", "fixed"), Parked("stuck")), PARKED),
-        ((Started(), Parked("stuck"), EndForced("ops", "enough")), ENDED),
+        ((Started(), Parked("stuck"), ForceClosed("ops", "enough")), ENDED),
         ((Started(), UndoDecided("take", "no", ""), Ended("undone")), ENDED),
     ],
 )
@@ -258,14 +258,14 @@ async def test_a_saga_that_is_resumed_on_its_way_back_is_still_on_its_way_back(s
     resumed = Resumed("ops", "fixed")
     await subject.log.write([tail("o1", resumed, after=3), tail("o2", resumed, after=2)])
     found = await subject.log.load(["o1", "o2"])
-    assert {name: one.status for name, one in found.items()} == {"o1": UNDOING, "o2": RUNNING}
+    assert {name: one.status for name, one in found.items()} == {"o1": COMPENSATING, "o2": RUNNING}
 
 
 async def test_of_two_operators_one_finds_out(subject: Subject) -> None:
     await subject.start([instance()])
     await subject.log.write([tail("o1", Started(), Parked("stuck"))])
     assert not await subject.log.write([tail("o1", Resumed("ann", "fixed"), after=2)])
-    assert set(await subject.log.write([tail("o1", EndForced("bob", "enough"), after=2)])) == {"o1"}
+    assert set(await subject.log.write([tail("o1", ForceClosed("bob", "enough"), after=2)])) == {"o1"}
     assert (await subject.log.load(["o1"]))["o1"].status == RUNNING
 
 
@@ -280,7 +280,7 @@ async def test_only_who_runs_a_saga_writes_its_log(subject: Subject) -> None:
 async def test_who_takes_a_saga_up_fences_off_who_ran_it(subject: Subject) -> None:
     await subject.start([instance("o1", runner=7), instance("o2", runner=7)])
     assert not await subject.log.write([tail("o1", Started(), StepDone("take"), runner=7)])
-    assert not await subject.log.write([tail("o1", TakenUp("run_2"), after=2, runner=9)])
+    assert not await subject.log.write([tail("o1", TakenOver("run_2"), after=2, runner=9)])
     assert (await subject.log.load(["o1"]))["o1"].instance.runner == 9
     # Whatever it knew of the log, and whatever it wants to write.
     for after in (1, 2, 3):
@@ -289,7 +289,7 @@ async def test_who_takes_a_saga_up_fences_off_who_ran_it(subject: Subject) -> No
     assert not await subject.log.write([tail("o2", Started(), runner=7)])
     assert not await subject.log.write([tail("o1", UndoDecided("take", "no", ""), after=3, runner=9)])
     found = await subject.log.load(["o1"])
-    assert (len(found["o1"].lines), found["o1"].status) == (4, UNDOING)
+    assert (len(found["o1"].lines), found["o1"].status) == (4, COMPENSATING)
 
 
 @pytest.mark.parametrize(
@@ -314,8 +314,8 @@ async def test_what_a_newer_process_wrote_does_not_keep_an_older_one_from_the_ot
 
 async def test_of_two_who_take_one_saga_up_one_has_it(subject: Subject) -> None:
     await subject.start([instance("o1", runner=7)])
-    assert not await subject.log.write([tail("o1", Started(), TakenUp("run_2"), runner=8)])
-    assert set(await subject.log.write([tail("o1", Started(), TakenUp("run_3"), runner=9)])) == {"o1"}
+    assert not await subject.log.write([tail("o1", Started(), TakenOver("run_2"), runner=8)])
+    assert set(await subject.log.write([tail("o1", Started(), TakenOver("run_3"), runner=9)])) == {"o1"}
     assert (await subject.log.load(["o1"]))["o1"].instance.runner == 8
 
 
@@ -336,7 +336,7 @@ async def test_what_an_operator_resumed_is_nobodys(subject: Subject) -> None:
 async def test_a_forced_end_has_an_outcome(database: Database) -> None:
     log = PostgresSagaLog(database, {"checkout": Body})
     await _starter(database)([instance()])
-    await log.write([tail("o1", Started(), Parked("stuck"), EndForced("ops", "enough"))])
+    await log.write([tail("o1", Started(), Parked("stuck"), ForceClosed("ops", "enough"))])
     async with database.read() as connection:
         row = (await connection.execute(text("SELECT status, outcome, parked_reason FROM sagas"))).one()
     assert tuple(row) == ("ended", "forced", "")
@@ -347,8 +347,8 @@ async def test_two_writers_at_once_do_not_wait_for_each_other_for_ever(database:
     log = PostgresSagaLog(database, {"checkout": Body})
     names = [f"o{number:02}" for number in range(50)]
     await _starter(database)([instance(name) for name in names])
-    mine = [tail(name, Started(), TakenUp("mine")) for name in names]
-    other = [tail(name, Started(), TakenUp("other")) for name in reversed(names)]
+    mine = [tail(name, Started(), TakenOver("mine")) for name in names]
+    other = [tail(name, Started(), TakenOver("other")) for name in reversed(names)]
     async with asyncio.timeout(HANGS_SECONDS), asyncio.TaskGroup() as group, rolled_back(database) as connection:
         await connection.execute(text("INSERT INTO saga_log VALUES ('o25', 1, now(), '{}')"))
         writers = [group.create_task(log.write(tails)) for tails in (mine, other)]
@@ -411,7 +411,7 @@ async def test_the_sweep_reads_an_index_and_not_the_table(database: Database, ma
         )
         await connection.execute("ANALYZE sagas")
         plan = await connection.fetch(
-            "EXPLAIN SELECT saga_id FROM sagas WHERE status IN ('running', 'undoing') AND saga_id > '' "
+            "EXPLAIN SELECT saga_id FROM sagas WHERE status IN ('running', 'compensating') AND saga_id > '' "
             "ORDER BY saga_id LIMIT 500"
         )
     finally:

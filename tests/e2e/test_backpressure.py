@@ -34,7 +34,7 @@ async def test_while_payment_stands_still_new_orders_are_refused_and_all_others_
 
     def held_back() -> bool:
         answers.append(own.place(wait=0))
-        return answers[-1].status_code == 429 and answers[-1].json()["code"] == "held-back"
+        return answers[-1].status_code == 429 and answers[-1].json()["code"] == "backpressure"
 
     own.platform.kill("payment", signal.SIGSTOP)
     try:

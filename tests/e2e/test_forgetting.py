@@ -116,4 +116,4 @@ def status(shop: Shop, order_id: str) -> str:
 
 
 def timeline(shop: Shop, order_id: str) -> list[str]:
-    return [one["what"] for one in shop.get("order", f"/v1/orders/{order_id}/timeline").json()["entries"]]
+    return [one["description"] for one in shop.get("order", f"/v1/orders/{order_id}/timeline").json()["entries"]]

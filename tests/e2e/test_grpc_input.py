@@ -13,7 +13,7 @@ from dockyard.reflection import Reflected
 from dockyard_contracts.coordination.v1 import coordination_pb2
 from dockyard_contracts.inventory.v1 import inventory_pb2
 from dockyard_contracts.messages.v1 import messages_pb2
-from dockyard_contracts.order.v1 import operations_pb2, order_pb2, products_pb2, views_pb2
+from dockyard_contracts.order.v1 import admin_pb2, order_pb2, products_pb2, projections_pb2
 from dockyard_contracts.payment.v1 import payment_pb2
 from dockyard_contracts.shipping.v1 import shipping_pb2
 from libs.topology import HOST
@@ -22,14 +22,14 @@ from tests.e2e.grpc_input import GARBAGE, message_of
 CALLS = int(os.environ.get("DOCKYARD_FUZZ_CALLS", "20"))
 CALL_SECONDS = 30.0
 CONTRACTS = {
-    "order": (order_pb2, products_pb2, operations_pb2, views_pb2, coordination_pb2, messages_pb2),
+    "order": (order_pb2, products_pb2, admin_pb2, projections_pb2, coordination_pb2, messages_pb2),
     "inventory": (inventory_pb2, messages_pb2),
     "payment": (payment_pb2, messages_pb2),
     "shipping": (shipping_pb2, messages_pb2),
 }
 FOR_OPERATORS = tuple(
     f"{service.full_name}/"
-    for contract in (operations_pb2, views_pb2, messages_pb2)
+    for contract in (admin_pb2, projections_pb2, messages_pb2)
     for service in contract.DESCRIPTOR.services_by_name.values()
 )
 # The wait is what was asked for.

@@ -31,10 +31,10 @@ def messages(platform: Platform, *arguments: str) -> dict[str, Any]:
 
 def test_an_operator_finds_a_parked_message_and_skips_it_with_a_proof(platform: Platform) -> None:
     asyncio.run(_park(platform.database_urls["shipping"]))
-    (parked,) = messages(platform, "list", "--state", "parked")["messages"]
+    (parked,) = messages(platform, "list", "--state", "dead-lettered")["messages"]
     assert (parked["service"], parked["subject"], parked["error"]) == ("shipping", "ord_1", "it cannot be digested")
     skipped = messages(platform, "skip", "shipping", parked["message_id"], *SAID, "--proof", "the order is a test's")
-    assert (skipped["verb"], skipped["by"]) == ("skip", "olga")
+    assert (skipped["action_type"], skipped["operator"]) == ("skip", "olga")
     assert messages(platform, "list")["messages"] == []
     assert messages(platform, "actions", "shipping")["actions"] == [skipped]
 

@@ -154,7 +154,7 @@ def test_the_timeline_tells_what_each_service_did(shop: Shop) -> None:
 
     def is_complete() -> None:
         timeline = shop.get("order", f"/v1/orders/{order['order_id']}/timeline").json()
-        entries = [(entry["service"], entry["what"]) for entry in timeline["entries"]]
+        entries = [(entry["service"], entry["description"]) for entry in timeline["entries"]]
         assert ("shipping", "book-shipment refused: zone-not-served") in entries
         assert (timeline["state"], timeline["waits_for"]) == ("undone", "")
 

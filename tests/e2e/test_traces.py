@@ -72,7 +72,7 @@ COMPENSATED = {
     ),
     "choreographed": (
         {"shipping: process PaymentCharged"},
-        f"{CHARGED} > shipping: publish ShipmentRefused > payment: process ShipmentRefused > payment: psp refund",
+        f"{CHARGED} > shipping: publish ShipmentRejected > payment: process ShipmentRejected > payment: psp refund",
     ),
 }
 

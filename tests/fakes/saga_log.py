@@ -5,7 +5,18 @@ from collections.abc import Collection, Mapping, Sequence
 from msgspec.structs import replace
 
 from libs.saga.entries import UndoDecided
-from libs.saga.log import ENDED, PARKED, RESUMED, RUNNING, UNDOING, Instance, LogLine, Remembered, Tail, status_after
+from libs.saga.log import (
+    COMPENSATING,
+    ENDED,
+    PARKED,
+    RESUMED,
+    RUNNING,
+    Instance,
+    LogLine,
+    Remembered,
+    Tail,
+    status_after,
+)
 
 
 class MemorySagaLog:
@@ -46,7 +57,7 @@ class MemorySagaLog:
 
     def _where_it_was(self, saga_id: str) -> str:
         goes_back = any(isinstance(line.entry, UndoDecided) for line in self._lines[saga_id].values())
-        return UNDOING if goes_back else RUNNING
+        return COMPENSATING if goes_back else RUNNING
 
     async def unfinished(self, after: str, limit: int, others: Collection[int] = ()) -> Mapping[str, int]:
         ids = sorted(one for one, status in self._status.items() if status not in {ENDED, PARKED} and one > after)

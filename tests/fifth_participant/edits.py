@@ -114,7 +114,7 @@ CONTRACTS: Mapping[str, Contract] = {
   Checkout checkout = 1;
   google.protobuf.Timestamp at = 2;
 }
-message PointsRefused {
+message PointsRejected {
   string order_id = 1;
   string code = 2;
   string message = 3;
@@ -130,8 +130,8 @@ message ShipmentBooked {
 """,
     ),
     Edit(ORDERS_PART, '"PaymentCharged", "ShipmentBooked")', '"PaymentCharged", "PointsAwarded", "ShipmentBooked")'),
-    after(ORDERS_PART, '    "ShipmentCancelled",\n', '    "PointsRefused",\n    "PointsTakenBack",\n'),
-    Edit(PAYMENTS_PART, 'on="ShipmentRefused"', 'on="PointsRefused"'),
+    after(ORDERS_PART, '    "ShipmentCancelled",\n', '    "PointsRejected",\n    "PointsTakenBack",\n'),
+    Edit(PAYMENTS_PART, 'on="ShipmentRejected"', 'on="PointsRejected"'),
     Edit(PAYMENTS_PART, 'on="ShipmentCancelled"', 'on="PointsTakenBack"'),
     Edit("services/shipping/choreography.py", 'on="PaymentCharged"', 'on="PointsAwarded"'),
     # What the audit holds it to.

@@ -58,7 +58,7 @@ class Shop:
             case Replay(answer=kept):
                 return _read(kept)
             case Suspended():
-                raise Refused("it was undone before it was done", code="undone-before-done")
+                raise Refused("it was undone before it was done", code="already-compensated")
             case First(do_answer=do_answer):
                 answer = self._do(key) if key.operation is Operation.DO else self._undo(key, do_answer)
             case Empty():

@@ -2,7 +2,7 @@
 
 saga                       then one step a line: take, charge tries=3, confirm pivot, tell retriable,
                            hold group=g, look nothing-to-undo
-STEP done|refused CODE|unavailable|no-answer|in-doubt      the answer to a do
+STEP done|refused CODE|unavailable|no-response|in-doubt      the answer to a do
 STEP undone|not undone|away                                the answer to an undo
 save                       what was noted so far is written, as happens from time to time
 cancel WHY                 the customer asks to cancel
@@ -24,15 +24,15 @@ from libs.saga.definition import NOTHING_TO_UNDO, Command, Kind, Retry, Saga, St
 from libs.saga.entries import (
     AnyEntry,
     CancelRequested,
-    EndForced,
     FaultKind,
+    ForceClosed,
     Resumed,
     Skipped,
     Started,
     StepDone,
     StepFailed,
-    StepRefused,
-    TakenUp,
+    StepRejected,
+    TakenOver,
     UndoDone,
     UndoFailed,
 )
@@ -65,7 +65,7 @@ class SagaTable:
             case ["crash"]:
                 return self._crash()
             case ["take", "over"]:
-                return self._durably(TakenUp("another process"))
+                return self._durably(TakenOver("another process"))
             case ["resume", who]:
                 return self._durably(Resumed(who, "fixed it"))
             case ["skip", step, who]:
@@ -74,7 +74,7 @@ class SagaTable:
                     return [f"not skipped; may be: {', '.join(may) or 'nothing'}"]
                 return self._durably(Skipped(step, who, "by hand", "seen"))
             case ["force", who]:
-                return self._durably(EndForced(who, "enough"))
+                return self._durably(ForceClosed(who, "enough"))
             case ["cancel", *why]:
                 self._log.append(CancelRequested(" ".join(why)))
                 return [] if self._asked else self._go_on()
@@ -143,8 +143,8 @@ def _entry(asked: Do | Undo, answer: list[str]) -> AnyEntry:
         case Do(step=step), ["done"]:
             return StepDone(step)
         case Do(step=step), ["refused", code]:
-            return StepRefused(step, code, "")
-        case Do(step=step, attempt=attempt), [("unavailable" | "no-answer" | "in-doubt") as kind]:
+            return StepRejected(step, code, "")
+        case Do(step=step, attempt=attempt), [("unavailable" | "no-response" | "in-doubt") as kind]:
             return StepFailed(step, attempt, FaultKind(kind), "")
         case Undo(step=step), ["undone"]:
             return UndoDone(step)

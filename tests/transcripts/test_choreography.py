@@ -24,9 +24,9 @@ def test_a_part_that_is_left_out_is_missed() -> None:
     assert problems((ORDER, INVENTORY, SHIPPING), BEGINS, ()) == [
         "nobody says PaymentCharged, yet somebody waits for it",
         "nobody says PaymentRefunded, yet somebody waits for it",
-        "nobody says PaymentRefused, yet somebody waits for it",
+        "nobody says PaymentRejected, yet somebody waits for it",
         "nobody listens to ShipmentCancelled",
-        "nobody listens to ShipmentRefused",
+        "nobody listens to ShipmentRejected",
         "nobody listens to StockDeducted",
     ]
 

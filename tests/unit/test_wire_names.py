@@ -27,9 +27,9 @@ def test_every_error_class_has_a_stable_wire_name() -> None:
 def test_every_saga_log_entry_has_a_stable_tag() -> None:
     assert [entry.__struct_config__.tag for entry in get_args(AnyEntry)] == [
         "Started",
-        "TakenUp",
+        "TakenOver",
         "StepDone",
-        "StepRefused",
+        "StepRejected",
         "StepFailed",
         "PivotDecided",
         "UndoDecided",
@@ -39,7 +39,7 @@ def test_every_saga_log_entry_has_a_stable_tag() -> None:
         "Parked",
         "Resumed",
         "Skipped",
-        "EndForced",
+        "ForceClosed",
         "Ended",
     ]
 
@@ -51,8 +51,8 @@ def test_every_order_event_has_a_stable_name() -> None:
         "OrderConfirmed",
         "OrderRejected",
         "CancelRequested",
-        "CheckoutWithdrawn",
-        "CancelRefused",
+        "CheckoutAborted",
+        "CancelRejected",
         "OrderCancelled",
         "OrderShipped",
     ]

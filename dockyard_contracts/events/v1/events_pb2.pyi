@@ -367,7 +367,7 @@ class ShipmentBooked(_message.Message):
 Global___ShipmentBooked: _TypeAlias = ShipmentBooked  # noqa: Y015
 
 @_typing.final
-class StockRefused(_message.Message):
+class StockRejected(_message.Message):
     """The answer is no: whoever did something before takes it back."""
 
     DESCRIPTOR: _descriptor.Descriptor
@@ -395,10 +395,10 @@ class StockRefused(_message.Message):
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
-Global___StockRefused: _TypeAlias = StockRefused  # noqa: Y015
+Global___StockRejected: _TypeAlias = StockRejected  # noqa: Y015
 
 @_typing.final
-class PaymentRefused(_message.Message):
+class PaymentRejected(_message.Message):
     DESCRIPTOR: _descriptor.Descriptor
 
     ORDER_ID_FIELD_NUMBER: _builtins.int
@@ -424,10 +424,10 @@ class PaymentRefused(_message.Message):
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
-Global___PaymentRefused: _TypeAlias = PaymentRefused  # noqa: Y015
+Global___PaymentRejected: _TypeAlias = PaymentRejected  # noqa: Y015
 
 @_typing.final
-class ShipmentRefused(_message.Message):
+class ShipmentRejected(_message.Message):
     DESCRIPTOR: _descriptor.Descriptor
 
     ORDER_ID_FIELD_NUMBER: _builtins.int
@@ -453,10 +453,10 @@ class ShipmentRefused(_message.Message):
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
-Global___ShipmentRefused: _TypeAlias = ShipmentRefused  # noqa: Y015
+Global___ShipmentRejected: _TypeAlias = ShipmentRejected  # noqa: Y015
 
 @_typing.final
-class CheckoutWithdrawn(_message.Message):
+class CheckoutAborted(_message.Message):
     """The order gives its checkout up, by its customer's wish or because its deadline passed. It goes back the whole way:
     what was not done is not done any more.
     """
@@ -486,7 +486,7 @@ class CheckoutWithdrawn(_message.Message):
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
-Global___CheckoutWithdrawn: _TypeAlias = CheckoutWithdrawn  # noqa: Y015
+Global___CheckoutAborted: _TypeAlias = CheckoutAborted  # noqa: Y015
 
 @_typing.final
 class ShipmentCancelled(_message.Message):

@@ -507,7 +507,7 @@ class Result(_message.Message):
 
     STOCK_DEDUCTED_FIELD_NUMBER: _builtins.int
     RESTOCKED_FIELD_NUMBER: _builtins.int
-    REFUSED_FIELD_NUMBER: _builtins.int
+    REJECTED_FIELD_NUMBER: _builtins.int
     FAULT_FIELD_NUMBER: _builtins.int
     CONFIRMED_FIELD_NUMBER: _builtins.int
     @_builtins.property
@@ -515,7 +515,7 @@ class Result(_message.Message):
     @_builtins.property
     def restocked(self) -> Global___Restocked: ...
     @_builtins.property
-    def refused(self) -> _participant_pb2.Refusal: ...
+    def rejected(self) -> _participant_pb2.Rejection: ...
     @_builtins.property
     def fault(self) -> _participant_pb2.Fault: ...
     @_builtins.property
@@ -525,15 +525,15 @@ class Result(_message.Message):
         *,
         stock_deducted: Global___StockDeducted | None = ...,
         restocked: Global___Restocked | None = ...,
-        refused: _participant_pb2.Refusal | None = ...,
+        rejected: _participant_pb2.Rejection | None = ...,
         fault: _participant_pb2.Fault | None = ...,
         confirmed: Global___DeductionConfirmed | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["confirmed", b"confirmed", "fault", b"fault", "refused", b"refused", "restocked", b"restocked", "result", b"result", "stock_deducted", b"stock_deducted"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["confirmed", b"confirmed", "fault", b"fault", "rejected", b"rejected", "restocked", b"restocked", "result", b"result", "stock_deducted", b"stock_deducted"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["confirmed", b"confirmed", "fault", b"fault", "refused", b"refused", "restocked", b"restocked", "result", b"result", "stock_deducted", b"stock_deducted"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["confirmed", b"confirmed", "fault", b"fault", "rejected", b"rejected", "restocked", b"restocked", "result", b"result", "stock_deducted", b"stock_deducted"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    _WhichOneofReturnType_result: _TypeAlias = _typing.Literal["stock_deducted", "restocked", "refused", "fault", "confirmed"]  # noqa: Y015
+    _WhichOneofReturnType_result: _TypeAlias = _typing.Literal["stock_deducted", "restocked", "rejected", "fault", "confirmed"]  # noqa: Y015
     _WhichOneofArgType_result: _TypeAlias = _typing.Literal["result", b"result"]  # noqa: Y015
     def WhichOneof(self, oneof_group: _WhichOneofArgType_result) -> _WhichOneofReturnType_result | None: ...
 
@@ -544,9 +544,9 @@ class ExecuteRequest(_message.Message):
     DESCRIPTOR: _descriptor.Descriptor
 
     COMMANDS_FIELD_NUMBER: _builtins.int
-    FIRST_NUMBER_FIELD_NUMBER: _builtins.int
+    FIRST_SEQUENCE_FIELD_NUMBER: _builtins.int
     TRACEPARENT_FIELD_NUMBER: _builtins.int
-    first_number: _builtins.int
+    first_sequence: _builtins.int
     """Of the first command; the others have the numbers behind it. In one stream no two commands have the same."""
     traceparent: _builtins.str
     """Ignored: each command carries its own trace context."""
@@ -556,12 +556,12 @@ class ExecuteRequest(_message.Message):
         self,
         *,
         commands: _abc.Iterable[Global___Command] | None = ...,
-        first_number: _builtins.int = ...,
+        first_sequence: _builtins.int = ...,
         traceparent: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["commands", b"commands", "first_number", b"first_number", "traceparent", b"traceparent"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["commands", b"commands", "first_sequence", b"first_sequence", "traceparent", b"traceparent"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -572,21 +572,21 @@ class ExecuteResponse(_message.Message):
     DESCRIPTOR: _descriptor.Descriptor
 
     RESULTS_FIELD_NUMBER: _builtins.int
-    NUMBERS_FIELD_NUMBER: _builtins.int
-    ANSWERED_AT_UNIX_MS_FIELD_NUMBER: _builtins.int
-    SLOW_NUMBERS_FIELD_NUMBER: _builtins.int
-    answered_at_unix_ms: _builtins.int
+    SEQUENCES_FIELD_NUMBER: _builtins.int
+    RESPONDED_AT_UNIX_MS_FIELD_NUMBER: _builtins.int
+    PENDING_SEQUENCES_FIELD_NUMBER: _builtins.int
+    responded_at_unix_ms: _builtins.int
     """The participant's clock when it answered: for measuring how far clocks are apart, and for nothing else."""
     @_builtins.property
     def results(self) -> _containers.RepeatedCompositeFieldContainer[Global___Result]:
         """In any order."""
 
     @_builtins.property
-    def numbers(self) -> _containers.RepeatedScalarFieldContainer[_builtins.int]:
+    def sequences(self) -> _containers.RepeatedScalarFieldContainer[_builtins.int]:
         """To which command each of them belongs."""
 
     @_builtins.property
-    def slow_numbers(self) -> _containers.RepeatedScalarFieldContainer[_builtins.int]:
+    def pending_sequences(self) -> _containers.RepeatedScalarFieldContainer[_builtins.int]:
         """Commands that take longer than others, as with a slow card: their results come later, and nobody has to wait with
         what is next until then.
         """
@@ -595,13 +595,13 @@ class ExecuteResponse(_message.Message):
         self,
         *,
         results: _abc.Iterable[Global___Result] | None = ...,
-        numbers: _abc.Iterable[_builtins.int] | None = ...,
-        answered_at_unix_ms: _builtins.int = ...,
-        slow_numbers: _abc.Iterable[_builtins.int] | None = ...,
+        sequences: _abc.Iterable[_builtins.int] | None = ...,
+        responded_at_unix_ms: _builtins.int = ...,
+        pending_sequences: _abc.Iterable[_builtins.int] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["answered_at_unix_ms", b"answered_at_unix_ms", "numbers", b"numbers", "results", b"results", "slow_numbers", b"slow_numbers"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["pending_sequences", b"pending_sequences", "responded_at_unix_ms", b"responded_at_unix_ms", "results", b"results", "sequences", b"sequences"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -632,8 +632,8 @@ class ExecuteBatchResponse(_message.Message):
     DESCRIPTOR: _descriptor.Descriptor
 
     RESULTS_FIELD_NUMBER: _builtins.int
-    ANSWERED_AT_UNIX_MS_FIELD_NUMBER: _builtins.int
-    answered_at_unix_ms: _builtins.int
+    RESPONDED_AT_UNIX_MS_FIELD_NUMBER: _builtins.int
+    responded_at_unix_ms: _builtins.int
     """The participant's clock when it answered: for measuring how far clocks are apart, and for nothing else."""
     @_builtins.property
     def results(self) -> _containers.RepeatedCompositeFieldContainer[Global___Result]: ...
@@ -641,11 +641,11 @@ class ExecuteBatchResponse(_message.Message):
         self,
         *,
         results: _abc.Iterable[Global___Result] | None = ...,
-        answered_at_unix_ms: _builtins.int = ...,
+        responded_at_unix_ms: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["answered_at_unix_ms", b"answered_at_unix_ms", "results", b"results"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["responded_at_unix_ms", b"responded_at_unix_ms", "results", b"results"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -25,33 +25,33 @@ _sym_db = _symbol_database.Default()
 from google.protobuf import timestamp_pb2 as google_dot_protobuf_dot_timestamp__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n-dockyard_contracts/messages/v1/messages.proto\x12\x14\x64ockyard.messages.v1\x1a\x1fgoogle/protobuf/timestamp.proto\"\xba\x02\n\x0eWaitingMessage\x12\x1d\n\nmessage_id\x18\x01 \x01(\tR\tmessageId\x12%\n\x0e\x63onsumer_group\x18\x02 \x01(\tR\rconsumerGroup\x12\x18\n\x07subject\x18\x03 \x01(\tR\x07subject\x12\x12\n\x04type\x18\x04 \x01(\tR\x04type\x12\x19\n\x08\x65vent_id\x18\x05 \x01(\tR\x07\x65ventId\x12\x14\n\x05state\x18\x06 \x01(\tR\x05state\x12\x14\n\x05\x65rror\x18\x07 \x01(\tR\x05\x65rror\x12\x1a\n\x08\x66\x61ilures\x18\x08 \x01(\x05R\x08\x66\x61ilures\x12\x30\n\x05since\x18\t \x01(\x0b\x32\x1a.google.protobuf.TimestampR\x05since\x12\x1f\n\x0b\x61ge_seconds\x18\n \x01(\x01R\nageSeconds\"\x98\x02\n\rMessageAction\x12\x1b\n\taction_id\x18\x01 \x01(\tR\x08\x61\x63tionId\x12\x12\n\x04verb\x18\x02 \x01(\tR\x04verb\x12\x1d\n\nmessage_id\x18\x03 \x01(\tR\tmessageId\x12%\n\x0e\x63onsumer_group\x18\x04 \x01(\tR\rconsumerGroup\x12\x18\n\x07subject\x18\x05 \x01(\tR\x07subject\x12\x12\n\x04type\x18\x06 \x01(\tR\x04type\x12\x0e\n\x02\x62y\x18\x07 \x01(\tR\x02\x62y\x12\x10\n\x03why\x18\x08 \x01(\tR\x03why\x12\x14\n\x05proof\x18\t \x01(\tR\x05proof\x12*\n\x02\x61t\x18\n \x01(\x0b\x32\x1a.google.protobuf.TimestampR\x02\x61t\"g\n\x13ListMessagesRequest\x12\x14\n\x05state\x18\x01 \x01(\tR\x05state\x12\x1b\n\tpage_size\x18\x02 \x01(\x05R\x08pageSize\x12\x1d\n\npage_token\x18\x03 \x01(\tR\tpageToken\"\x80\x01\n\x14ListMessagesResponse\x12@\n\x08messages\x18\x01 \x03(\x0b\x32$.dockyard.messages.v1.WaitingMessageR\x08messages\x12&\n\x0fnext_page_token\x18\x02 \x01(\tR\rnextPageToken\"V\n\x13RetryMessageRequest\x12\x1d\n\nmessage_id\x18\x01 \x01(\tR\tmessageId\x12\x0e\n\x02\x62y\x18\x02 \x01(\tR\x02\x62y\x12\x10\n\x03why\x18\x03 \x01(\tR\x03why\"S\n\x14RetryMessageResponse\x12;\n\x06\x61\x63tion\x18\x01 \x01(\x0b\x32#.dockyard.messages.v1.MessageActionR\x06\x61\x63tion\"k\n\x12SkipMessageRequest\x12\x1d\n\nmessage_id\x18\x01 \x01(\tR\tmessageId\x12\x0e\n\x02\x62y\x18\x02 \x01(\tR\x02\x62y\x12\x10\n\x03why\x18\x03 \x01(\tR\x03why\x12\x14\n\x05proof\x18\x04 \x01(\tR\x05proof\"R\n\x13SkipMessageResponse\x12;\n\x06\x61\x63tion\x18\x01 \x01(\x0b\x32#.dockyard.messages.v1.MessageActionR\x06\x61\x63tion\"W\n\x19ListMessageActionsRequest\x12\x1b\n\tpage_size\x18\x01 \x01(\x05R\x08pageSize\x12\x1d\n\npage_token\x18\x02 \x01(\tR\tpageToken\"\x83\x01\n\x1aListMessageActionsResponse\x12=\n\x07\x61\x63tions\x18\x01 \x03(\x0b\x32#.dockyard.messages.v1.MessageActionR\x07\x61\x63tions\x12&\n\x0fnext_page_token\x18\x02 \x01(\tR\rnextPageToken2\xbb\x03\n\x0eMessageService\x12\x65\n\x0cListMessages\x12).dockyard.messages.v1.ListMessagesRequest\x1a*.dockyard.messages.v1.ListMessagesResponse\x12\x65\n\x0cRetryMessage\x12).dockyard.messages.v1.RetryMessageRequest\x1a*.dockyard.messages.v1.RetryMessageResponse\x12\x62\n\x0bSkipMessage\x12(.dockyard.messages.v1.SkipMessageRequest\x1a).dockyard.messages.v1.SkipMessageResponse\x12w\n\x12ListMessageActions\x12/.dockyard.messages.v1.ListMessageActionsRequest\x1a\x30.dockyard.messages.v1.ListMessageActionsResponseb\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n-dockyard_contracts/messages/v1/messages.proto\x12\x14\x64ockyard.messages.v1\x1a\x1fgoogle/protobuf/timestamp.proto\"\xbb\x02\n\x0f\x44\x65\x66\x65rredMessage\x12\x1d\n\nmessage_id\x18\x01 \x01(\tR\tmessageId\x12%\n\x0e\x63onsumer_group\x18\x02 \x01(\tR\rconsumerGroup\x12\x18\n\x07subject\x18\x03 \x01(\tR\x07subject\x12\x12\n\x04type\x18\x04 \x01(\tR\x04type\x12\x19\n\x08\x65vent_id\x18\x05 \x01(\tR\x07\x65ventId\x12\x14\n\x05state\x18\x06 \x01(\tR\x05state\x12\x14\n\x05\x65rror\x18\x07 \x01(\tR\x05\x65rror\x12\x1a\n\x08\x66\x61ilures\x18\x08 \x01(\x05R\x08\x66\x61ilures\x12\x30\n\x05since\x18\t \x01(\x0b\x32\x1a.google.protobuf.TimestampR\x05since\x12\x1f\n\x0b\x61ge_seconds\x18\n \x01(\x01R\nageSeconds\"\xcb\x02\n\rMessageAction\x12\x1b\n\taction_id\x18\x01 \x01(\tR\x08\x61\x63tionId\x12\x1f\n\x0b\x61\x63tion_type\x18\x02 \x01(\tR\nactionType\x12\x1d\n\nmessage_id\x18\x03 \x01(\tR\tmessageId\x12%\n\x0e\x63onsumer_group\x18\x04 \x01(\tR\rconsumerGroup\x12\x18\n\x07subject\x18\x05 \x01(\tR\x07subject\x12\x12\n\x04type\x18\x06 \x01(\tR\x04type\x12\x1a\n\x08operator\x18\x07 \x01(\tR\x08operator\x12$\n\rjustification\x18\x08 \x01(\tR\rjustification\x12\x1a\n\x08\x65vidence\x18\t \x01(\tR\x08\x65vidence\x12*\n\x02\x61t\x18\n \x01(\x0b\x32\x1a.google.protobuf.TimestampR\x02\x61t\"g\n\x13ListMessagesRequest\x12\x14\n\x05state\x18\x01 \x01(\tR\x05state\x12\x1b\n\tpage_size\x18\x02 \x01(\x05R\x08pageSize\x12\x1d\n\npage_token\x18\x03 \x01(\tR\tpageToken\"\x81\x01\n\x14ListMessagesResponse\x12\x41\n\x08messages\x18\x01 \x03(\x0b\x32%.dockyard.messages.v1.DeferredMessageR\x08messages\x12&\n\x0fnext_page_token\x18\x02 \x01(\tR\rnextPageToken\"v\n\x13RetryMessageRequest\x12\x1d\n\nmessage_id\x18\x01 \x01(\tR\tmessageId\x12\x1a\n\x08operator\x18\x02 \x01(\tR\x08operator\x12$\n\rjustification\x18\x03 \x01(\tR\rjustification\"S\n\x14RetryMessageResponse\x12;\n\x06\x61\x63tion\x18\x01 \x01(\x0b\x32#.dockyard.messages.v1.MessageActionR\x06\x61\x63tion\"\x91\x01\n\x12SkipMessageRequest\x12\x1d\n\nmessage_id\x18\x01 \x01(\tR\tmessageId\x12\x1a\n\x08operator\x18\x02 \x01(\tR\x08operator\x12$\n\rjustification\x18\x03 \x01(\tR\rjustification\x12\x1a\n\x08\x65vidence\x18\x04 \x01(\tR\x08\x65vidence\"R\n\x13SkipMessageResponse\x12;\n\x06\x61\x63tion\x18\x01 \x01(\x0b\x32#.dockyard.messages.v1.MessageActionR\x06\x61\x63tion\"W\n\x19ListMessageActionsRequest\x12\x1b\n\tpage_size\x18\x01 \x01(\x05R\x08pageSize\x12\x1d\n\npage_token\x18\x02 \x01(\tR\tpageToken\"\x83\x01\n\x1aListMessageActionsResponse\x12=\n\x07\x61\x63tions\x18\x01 \x03(\x0b\x32#.dockyard.messages.v1.MessageActionR\x07\x61\x63tions\x12&\n\x0fnext_page_token\x18\x02 \x01(\tR\rnextPageToken2\xbb\x03\n\x0eMessageService\x12\x65\n\x0cListMessages\x12).dockyard.messages.v1.ListMessagesRequest\x1a*.dockyard.messages.v1.ListMessagesResponse\x12\x65\n\x0cRetryMessage\x12).dockyard.messages.v1.RetryMessageRequest\x1a*.dockyard.messages.v1.RetryMessageResponse\x12\x62\n\x0bSkipMessage\x12(.dockyard.messages.v1.SkipMessageRequest\x1a).dockyard.messages.v1.SkipMessageResponse\x12w\n\x12ListMessageActions\x12/.dockyard.messages.v1.ListMessageActionsRequest\x1a\x30.dockyard.messages.v1.ListMessageActionsResponseb\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
 _builder.BuildTopDescriptorsAndMessages(DESCRIPTOR, 'dockyard_contracts.messages.v1.messages_pb2', _globals)
 if not _descriptor._USE_C_DESCRIPTORS:
   DESCRIPTOR._loaded_options = None
-  _globals['_WAITINGMESSAGE']._serialized_start=105
-  _globals['_WAITINGMESSAGE']._serialized_end=419
-  _globals['_MESSAGEACTION']._serialized_start=422
-  _globals['_MESSAGEACTION']._serialized_end=702
-  _globals['_LISTMESSAGESREQUEST']._serialized_start=704
-  _globals['_LISTMESSAGESREQUEST']._serialized_end=807
-  _globals['_LISTMESSAGESRESPONSE']._serialized_start=810
-  _globals['_LISTMESSAGESRESPONSE']._serialized_end=938
-  _globals['_RETRYMESSAGEREQUEST']._serialized_start=940
-  _globals['_RETRYMESSAGEREQUEST']._serialized_end=1026
-  _globals['_RETRYMESSAGERESPONSE']._serialized_start=1028
-  _globals['_RETRYMESSAGERESPONSE']._serialized_end=1111
-  _globals['_SKIPMESSAGEREQUEST']._serialized_start=1113
-  _globals['_SKIPMESSAGEREQUEST']._serialized_end=1220
-  _globals['_SKIPMESSAGERESPONSE']._serialized_start=1222
-  _globals['_SKIPMESSAGERESPONSE']._serialized_end=1304
-  _globals['_LISTMESSAGEACTIONSREQUEST']._serialized_start=1306
-  _globals['_LISTMESSAGEACTIONSREQUEST']._serialized_end=1393
-  _globals['_LISTMESSAGEACTIONSRESPONSE']._serialized_start=1396
-  _globals['_LISTMESSAGEACTIONSRESPONSE']._serialized_end=1527
-  _globals['_MESSAGESERVICE']._serialized_start=1530
-  _globals['_MESSAGESERVICE']._serialized_end=1973
+  _globals['_DEFERREDMESSAGE']._serialized_start=105
+  _globals['_DEFERREDMESSAGE']._serialized_end=420
+  _globals['_MESSAGEACTION']._serialized_start=423
+  _globals['_MESSAGEACTION']._serialized_end=754
+  _globals['_LISTMESSAGESREQUEST']._serialized_start=756
+  _globals['_LISTMESSAGESREQUEST']._serialized_end=859
+  _globals['_LISTMESSAGESRESPONSE']._serialized_start=862
+  _globals['_LISTMESSAGESRESPONSE']._serialized_end=991
+  _globals['_RETRYMESSAGEREQUEST']._serialized_start=993
+  _globals['_RETRYMESSAGEREQUEST']._serialized_end=1111
+  _globals['_RETRYMESSAGERESPONSE']._serialized_start=1113
+  _globals['_RETRYMESSAGERESPONSE']._serialized_end=1196
+  _globals['_SKIPMESSAGEREQUEST']._serialized_start=1199
+  _globals['_SKIPMESSAGEREQUEST']._serialized_end=1344
+  _globals['_SKIPMESSAGERESPONSE']._serialized_start=1346
+  _globals['_SKIPMESSAGERESPONSE']._serialized_end=1428
+  _globals['_LISTMESSAGEACTIONSREQUEST']._serialized_start=1430
+  _globals['_LISTMESSAGEACTIONSREQUEST']._serialized_end=1517
+  _globals['_LISTMESSAGEACTIONSRESPONSE']._serialized_start=1520
+  _globals['_LISTMESSAGEACTIONSRESPONSE']._serialized_end=1651
+  _globals['_MESSAGESERVICE']._serialized_start=1654
+  _globals['_MESSAGESERVICE']._serialized_end=2097
 # @@protoc_insertion_point(module_scope)

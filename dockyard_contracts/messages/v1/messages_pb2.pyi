@@ -20,7 +20,7 @@ else:
 DESCRIPTOR: _descriptor.FileDescriptor
 
 @_typing.final
-class WaitingMessage(_message.Message):
+class DeferredMessage(_message.Message):
     DESCRIPTOR: _descriptor.Descriptor
 
     MESSAGE_ID_FIELD_NUMBER: _builtins.int
@@ -41,7 +41,7 @@ class WaitingMessage(_message.Message):
     type: _builtins.str
     event_id: _builtins.str
     state: _builtins.str
-    """parked: it waits for an operator. waiting: it is tried again, or waits behind another one of its subject."""
+    """dead-lettered: it waits for an operator. deferred: it is tried again, or waits behind another one of its subject."""
     error: _builtins.str
     failures: _builtins.int
     age_seconds: _builtins.float
@@ -67,51 +67,51 @@ class WaitingMessage(_message.Message):
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
-Global___WaitingMessage: _TypeAlias = WaitingMessage  # noqa: Y015
+Global___DeferredMessage: _TypeAlias = DeferredMessage  # noqa: Y015
 
 @_typing.final
 class MessageAction(_message.Message):
     DESCRIPTOR: _descriptor.Descriptor
 
     ACTION_ID_FIELD_NUMBER: _builtins.int
-    VERB_FIELD_NUMBER: _builtins.int
+    ACTION_TYPE_FIELD_NUMBER: _builtins.int
     MESSAGE_ID_FIELD_NUMBER: _builtins.int
     CONSUMER_GROUP_FIELD_NUMBER: _builtins.int
     SUBJECT_FIELD_NUMBER: _builtins.int
     TYPE_FIELD_NUMBER: _builtins.int
-    BY_FIELD_NUMBER: _builtins.int
-    WHY_FIELD_NUMBER: _builtins.int
-    PROOF_FIELD_NUMBER: _builtins.int
+    OPERATOR_FIELD_NUMBER: _builtins.int
+    JUSTIFICATION_FIELD_NUMBER: _builtins.int
+    EVIDENCE_FIELD_NUMBER: _builtins.int
     AT_FIELD_NUMBER: _builtins.int
     action_id: _builtins.str
-    verb: _builtins.str
+    action_type: _builtins.str
     """retry or skip."""
     message_id: _builtins.str
     consumer_group: _builtins.str
     subject: _builtins.str
     type: _builtins.str
-    by: _builtins.str
-    why: _builtins.str
-    proof: _builtins.str
+    operator: _builtins.str
+    justification: _builtins.str
+    evidence: _builtins.str
     @_builtins.property
     def at(self) -> _timestamp_pb2.Timestamp: ...
     def __init__(
         self,
         *,
         action_id: _builtins.str = ...,
-        verb: _builtins.str = ...,
+        action_type: _builtins.str = ...,
         message_id: _builtins.str = ...,
         consumer_group: _builtins.str = ...,
         subject: _builtins.str = ...,
         type: _builtins.str = ...,
-        by: _builtins.str = ...,
-        why: _builtins.str = ...,
-        proof: _builtins.str = ...,
+        operator: _builtins.str = ...,
+        justification: _builtins.str = ...,
+        evidence: _builtins.str = ...,
         at: _timestamp_pb2.Timestamp | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["at", b"at"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["action_id", b"action_id", "at", b"at", "by", b"by", "consumer_group", b"consumer_group", "message_id", b"message_id", "proof", b"proof", "subject", b"subject", "type", b"type", "verb", b"verb", "why", b"why"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["action_id", b"action_id", "action_type", b"action_type", "at", b"at", "consumer_group", b"consumer_group", "evidence", b"evidence", "justification", b"justification", "message_id", b"message_id", "operator", b"operator", "subject", b"subject", "type", b"type"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -125,7 +125,7 @@ class ListMessagesRequest(_message.Message):
     PAGE_SIZE_FIELD_NUMBER: _builtins.int
     PAGE_TOKEN_FIELD_NUMBER: _builtins.int
     state: _builtins.str
-    """parked or waiting; empty means both."""
+    """dead-lettered or deferred; empty means both."""
     page_size: _builtins.int
     page_token: _builtins.str
     def __init__(
@@ -151,11 +151,11 @@ class ListMessagesResponse(_message.Message):
     NEXT_PAGE_TOKEN_FIELD_NUMBER: _builtins.int
     next_page_token: _builtins.str
     @_builtins.property
-    def messages(self) -> _containers.RepeatedCompositeFieldContainer[Global___WaitingMessage]: ...
+    def messages(self) -> _containers.RepeatedCompositeFieldContainer[Global___DeferredMessage]: ...
     def __init__(
         self,
         *,
-        messages: _abc.Iterable[Global___WaitingMessage] | None = ...,
+        messages: _abc.Iterable[Global___DeferredMessage] | None = ...,
         next_page_token: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
@@ -171,21 +171,21 @@ class RetryMessageRequest(_message.Message):
     DESCRIPTOR: _descriptor.Descriptor
 
     MESSAGE_ID_FIELD_NUMBER: _builtins.int
-    BY_FIELD_NUMBER: _builtins.int
-    WHY_FIELD_NUMBER: _builtins.int
+    OPERATOR_FIELD_NUMBER: _builtins.int
+    JUSTIFICATION_FIELD_NUMBER: _builtins.int
     message_id: _builtins.str
-    by: _builtins.str
-    why: _builtins.str
+    operator: _builtins.str
+    justification: _builtins.str
     def __init__(
         self,
         *,
         message_id: _builtins.str = ...,
-        by: _builtins.str = ...,
-        why: _builtins.str = ...,
+        operator: _builtins.str = ...,
+        justification: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["by", b"by", "message_id", b"message_id", "why", b"why"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["justification", b"justification", "message_id", b"message_id", "operator", b"operator"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -216,25 +216,25 @@ class SkipMessageRequest(_message.Message):
     DESCRIPTOR: _descriptor.Descriptor
 
     MESSAGE_ID_FIELD_NUMBER: _builtins.int
-    BY_FIELD_NUMBER: _builtins.int
-    WHY_FIELD_NUMBER: _builtins.int
-    PROOF_FIELD_NUMBER: _builtins.int
+    OPERATOR_FIELD_NUMBER: _builtins.int
+    JUSTIFICATION_FIELD_NUMBER: _builtins.int
+    EVIDENCE_FIELD_NUMBER: _builtins.int
     message_id: _builtins.str
-    by: _builtins.str
-    why: _builtins.str
-    proof: _builtins.str
+    operator: _builtins.str
+    justification: _builtins.str
+    evidence: _builtins.str
     """What shows that nothing is lost with it."""
     def __init__(
         self,
         *,
         message_id: _builtins.str = ...,
-        by: _builtins.str = ...,
-        why: _builtins.str = ...,
-        proof: _builtins.str = ...,
+        operator: _builtins.str = ...,
+        justification: _builtins.str = ...,
+        evidence: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["by", b"by", "message_id", b"message_id", "proof", b"proof", "why", b"why"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["evidence", b"evidence", "justification", b"justification", "message_id", b"message_id", "operator", b"operator"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -379,13 +379,13 @@ class TimelineEntry(_message.Message):
 
     AT_FIELD_NUMBER: _builtins.int
     SERVICE_FIELD_NUMBER: _builtins.int
-    WHAT_FIELD_NUMBER: _builtins.int
+    DESCRIPTION_FIELD_NUMBER: _builtins.int
     STEP_FIELD_NUMBER: _builtins.int
     ATTEMPT_FIELD_NUMBER: _builtins.int
     DETAIL_FIELD_NUMBER: _builtins.int
     KIND_FIELD_NUMBER: _builtins.int
     service: _builtins.str
-    what: _builtins.str
+    description: _builtins.str
     """What happened: "charge done", "charge refused card-declined", "undo decided"."""
     step: _builtins.str
     attempt: _builtins.int
@@ -393,7 +393,7 @@ class TimelineEntry(_message.Message):
     kind: _builtins.str
     """Where it is known from: "event" (the order's own), "log" (its coordinator's), "message" (said or heard by the order),
     "effect" (the service's own record), "unavailable" (the service could not be asked: its part is missing), or
-    "forgotten" (it was so long ago that its part is not kept any more).
+    "purged" (it was so long ago that its part is not kept any more).
     """
     @_builtins.property
     def at(self) -> _timestamp_pb2.Timestamp: ...
@@ -402,7 +402,7 @@ class TimelineEntry(_message.Message):
         *,
         at: _timestamp_pb2.Timestamp | None = ...,
         service: _builtins.str = ...,
-        what: _builtins.str = ...,
+        description: _builtins.str = ...,
         step: _builtins.str = ...,
         attempt: _builtins.int = ...,
         detail: _builtins.str = ...,
@@ -410,23 +410,23 @@ class TimelineEntry(_message.Message):
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["at", b"at"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["at", b"at", "attempt", b"attempt", "detail", b"detail", "kind", b"kind", "service", b"service", "step", b"step", "what", b"what"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["at", b"at", "attempt", b"attempt", "description", b"description", "detail", b"detail", "kind", b"kind", "service", b"service", "step", b"step"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___TimelineEntry: _TypeAlias = TimelineEntry  # noqa: Y015
 
 @_typing.final
-class Kept(_message.Message):
+class HoldInterval(_message.Message):
     """How long a service kept something from others for the order: stock held, money authorised, rows locked."""
 
     DESCRIPTOR: _descriptor.Descriptor
 
-    WHAT_FIELD_NUMBER: _builtins.int
+    DESCRIPTION_FIELD_NUMBER: _builtins.int
     SERVICE_FIELD_NUMBER: _builtins.int
     SINCE_FIELD_NUMBER: _builtins.int
     UNTIL_FIELD_NUMBER: _builtins.int
-    what: _builtins.str
+    description: _builtins.str
     service: _builtins.str
     @_builtins.property
     def since(self) -> _timestamp_pb2.Timestamp: ...
@@ -437,18 +437,18 @@ class Kept(_message.Message):
     def __init__(
         self,
         *,
-        what: _builtins.str = ...,
+        description: _builtins.str = ...,
         service: _builtins.str = ...,
         since: _timestamp_pb2.Timestamp | None = ...,
         until: _timestamp_pb2.Timestamp | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["since", b"since", "until", b"until"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["service", b"service", "since", b"since", "until", b"until", "what", b"what"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["description", b"description", "service", b"service", "since", b"since", "until", b"until"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
-Global___Kept: _TypeAlias = Kept  # noqa: Y015
+Global___HoldInterval: _TypeAlias = HoldInterval  # noqa: Y015
 
 @_typing.final
 class GetOrderTimelineRequest(_message.Message):
@@ -477,7 +477,7 @@ class GetOrderTimelineResponse(_message.Message):
     WAITS_FOR_FIELD_NUMBER: _builtins.int
     ENTRIES_FIELD_NUMBER: _builtins.int
     COORDINATION_FIELD_NUMBER: _builtins.int
-    KEPT_FIELD_NUMBER: _builtins.int
+    HOLDS_FIELD_NUMBER: _builtins.int
     WAITS_SINCE_FIELD_NUMBER: _builtins.int
     POSITION_FIELD_NUMBER: _builtins.int
     TRACE_ID_FIELD_NUMBER: _builtins.int
@@ -491,7 +491,7 @@ class GetOrderTimelineResponse(_message.Message):
     @_builtins.property
     def entries(self) -> _containers.RepeatedCompositeFieldContainer[Global___TimelineEntry]: ...
     @_builtins.property
-    def kept(self) -> _containers.RepeatedCompositeFieldContainer[Global___Kept]: ...
+    def holds(self) -> _containers.RepeatedCompositeFieldContainer[Global___HoldInterval]: ...
     @_builtins.property
     def waits_since(self) -> _timestamp_pb2.Timestamp:
         """For an unfinished one: since when it waits."""
@@ -503,14 +503,14 @@ class GetOrderTimelineResponse(_message.Message):
         waits_for: _builtins.str = ...,
         entries: _abc.Iterable[Global___TimelineEntry] | None = ...,
         coordination: _builtins.str = ...,
-        kept: _abc.Iterable[Global___Kept] | None = ...,
+        holds: _abc.Iterable[Global___HoldInterval] | None = ...,
         waits_since: _timestamp_pb2.Timestamp | None = ...,
         position: _builtins.str = ...,
         trace_id: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["waits_since", b"waits_since"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["coordination", b"coordination", "entries", b"entries", "kept", b"kept", "position", b"position", "state", b"state", "trace_id", b"trace_id", "waits_for", b"waits_for", "waits_since", b"waits_since"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["coordination", b"coordination", "entries", b"entries", "holds", b"holds", "position", b"position", "state", b"state", "trace_id", b"trace_id", "waits_for", b"waits_for", "waits_since", b"waits_since"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

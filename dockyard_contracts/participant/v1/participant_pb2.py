@@ -24,35 +24,35 @@ _sym_db = _symbol_database.Default()
 
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n3dockyard_contracts/participant/v1/participant.proto\x12\x17\x64ockyard.participant.v1\"\xac\x03\n\x0e\x43ommandContext\x12%\n\x0etransaction_id\x18\x01 \x01(\tR\rtransactionId\x12\x12\n\x04step\x18\x02 \x01(\tR\x04step\x12@\n\toperation\x18\x03 \x01(\x0e\x32\".dockyard.participant.v1.OperationR\toperation\x12 \n\x0btraceparent\x18\x04 \x01(\tR\x0btraceparent\x12\x18\n\x07\x61ttempt\x18\x06 \x01(\x05R\x07\x61ttempt\x12\x37\n\x06manner\x18\x07 \x01(\x0e\x32\x1f.dockyard.participant.v1.MannerR\x06manner\x12\x19\n\x08lease_ms\x18\x08 \x01(\x05R\x07leaseMs\x12 \n\x0ctime_left_ms\x18\t \x01(\x03R\ntimeLeftMs\x12\x19\n\x08may_wait\x18\n \x01(\x08R\x07mayWait\x12\x1e\n\ntracestate\x18\x0b \x01(\tR\ntracestate\x12\x18\n\x07\x62\x61ggage\x18\x0c \x01(\tR\x07\x62\x61ggageJ\x04\x08\x05\x10\x06R\x10\x64\x65\x61\x64line_unix_ms\"\xbc\x01\n\x07Refusal\x12\x12\n\x04\x63ode\x18\x01 \x01(\tR\x04\x63ode\x12\x18\n\x07message\x18\x02 \x01(\tR\x07message\x12G\n\x07\x64\x65tails\x18\x03 \x03(\x0b\x32-.dockyard.participant.v1.Refusal.DetailsEntryR\x07\x64\x65tails\x1a:\n\x0c\x44\x65tailsEntry\x12\x10\n\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n\x05value\x18\x02 \x01(\tR\x05value:\x02\x38\x01\"\xb0\x01\n\x05\x46\x61ult\x12\x36\n\x04kind\x18\x01 \x01(\x0e\x32\".dockyard.participant.v1.FaultKindR\x04kind\x12\x12\n\x04\x63ode\x18\x02 \x01(\tR\x04\x63ode\x12\x18\n\x07message\x18\x03 \x01(\tR\x07message\x12$\n\x0eretry_after_ms\x18\x04 \x01(\x05R\x0cretryAfterMs\x12\x1b\n\twaits_for\x18\x05 \x01(\tR\x08waitsFor\"f\n\x06Moment\x12\x1c\n\nat_unix_ms\x18\x01 \x01(\x03R\x08\x61tUnixMs\x12\x12\n\x04what\x18\x02 \x01(\tR\x04what\x12\x12\n\x04step\x18\x03 \x01(\tR\x04step\x12\x16\n\x06\x64\x65tail\x18\x04 \x01(\tR\x06\x64\x65tail\"e\n\x07Keeping\x12\x12\n\x04what\x18\x01 \x01(\tR\x04what\x12\"\n\rsince_unix_ms\x18\x02 \x01(\x03R\x0bsinceUnixMs\x12\"\n\runtil_unix_ms\x18\x03 \x01(\x03R\x0buntilUnixMs\"H\n\x08Standing\x12\x12\n\x04what\x18\x01 \x01(\tR\x04what\x12\x12\n\x04step\x18\x02 \x01(\tR\x04step\x12\x14\n\x05\x66inal\x18\x03 \x01(\x08R\x05\x66inal\"\xd5\x01\n\x05Trail\x12\x39\n\x07moments\x18\x01 \x03(\x0b\x32\x1f.dockyard.participant.v1.MomentR\x07moments\x12\x34\n\x04kept\x18\x02 \x03(\x0b\x32 .dockyard.participant.v1.KeepingR\x04kept\x12=\n\x08standing\x18\x03 \x03(\x0b\x32!.dockyard.participant.v1.StandingR\x08standing\x12\x1c\n\tforgotten\x18\x04 \x01(\x08R\tforgotten*c\n\tOperation\x12\x19\n\x15OPERATION_UNSPECIFIED\x10\x00\x12\x10\n\x0cOPERATION_DO\x10\x01\x12\x12\n\x0eOPERATION_UNDO\x10\x02\x12\x15\n\x11OPERATION_CONFIRM\x10\x03*E\n\x06Manner\x12\x16\n\x12MANNER_UNSPECIFIED\x10\x00\x12\x0f\n\x0bMANNER_HOLD\x10\x01\x12\x12\n\x0eMANNER_PREPARE\x10\x02*\\\n\tFaultKind\x12\x1a\n\x16\x46\x41ULT_KIND_UNSPECIFIED\x10\x00\x12\x1a\n\x16\x46\x41ULT_KIND_UNAVAILABLE\x10\x01\x12\x17\n\x13\x46\x41ULT_KIND_IN_DOUBT\x10\x02\x62\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n3dockyard_contracts/participant/v1/participant.proto\x12\x17\x64ockyard.participant.v1\"\xba\x03\n\x0e\x43ommandContext\x12%\n\x0etransaction_id\x18\x01 \x01(\tR\rtransactionId\x12\x12\n\x04step\x18\x02 \x01(\tR\x04step\x12@\n\toperation\x18\x03 \x01(\x0e\x32\".dockyard.participant.v1.OperationR\toperation\x12 \n\x0btraceparent\x18\x04 \x01(\tR\x0btraceparent\x12\x18\n\x07\x61ttempt\x18\x06 \x01(\x05R\x07\x61ttempt\x12:\n\x04mode\x18\x07 \x01(\x0e\x32&.dockyard.participant.v1.ExecutionModeR\x04mode\x12\x19\n\x08lease_ms\x18\x08 \x01(\x05R\x07leaseMs\x12 \n\x0ctime_left_ms\x18\t \x01(\x03R\ntimeLeftMs\x12$\n\x0ewait_for_locks\x18\n \x01(\x08R\x0cwaitForLocks\x12\x1e\n\ntracestate\x18\x0b \x01(\tR\ntracestate\x12\x18\n\x07\x62\x61ggage\x18\x0c \x01(\tR\x07\x62\x61ggageJ\x04\x08\x05\x10\x06R\x10\x64\x65\x61\x64line_unix_ms\"\xc0\x01\n\tRejection\x12\x12\n\x04\x63ode\x18\x01 \x01(\tR\x04\x63ode\x12\x18\n\x07message\x18\x02 \x01(\tR\x07message\x12I\n\x07\x64\x65tails\x18\x03 \x03(\x0b\x32/.dockyard.participant.v1.Rejection.DetailsEntryR\x07\x64\x65tails\x1a:\n\x0c\x44\x65tailsEntry\x12\x10\n\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n\x05value\x18\x02 \x01(\tR\x05value:\x02\x38\x01\"\xb0\x01\n\x05\x46\x61ult\x12\x36\n\x04kind\x18\x01 \x01(\x0e\x32\".dockyard.participant.v1.FaultKindR\x04kind\x12\x12\n\x04\x63ode\x18\x02 \x01(\tR\x04\x63ode\x12\x18\n\x07message\x18\x03 \x01(\tR\x07message\x12$\n\x0eretry_after_ms\x18\x04 \x01(\x05R\x0cretryAfterMs\x12\x1b\n\twaits_for\x18\x05 \x01(\tR\x08waitsFor\"x\n\nTrailEvent\x12\x1c\n\nat_unix_ms\x18\x01 \x01(\x03R\x08\x61tUnixMs\x12 \n\x0b\x64\x65scription\x18\x02 \x01(\tR\x0b\x64\x65scription\x12\x12\n\x04step\x18\x03 \x01(\tR\x04step\x12\x16\n\x06\x64\x65tail\x18\x04 \x01(\tR\x06\x64\x65tail\"x\n\x0cHoldInterval\x12 \n\x0b\x64\x65scription\x18\x01 \x01(\tR\x0b\x64\x65scription\x12\"\n\rsince_unix_ms\x18\x02 \x01(\x03R\x0bsinceUnixMs\x12\"\n\runtil_unix_ms\x18\x03 \x01(\x03R\x0buntilUnixMs\"Z\n\x0c\x41\x63tiveEffect\x12 \n\x0b\x64\x65scription\x18\x01 \x01(\tR\x0b\x64\x65scription\x12\x12\n\x04step\x18\x02 \x01(\tR\x04step\x12\x14\n\x05\x66inal\x18\x03 \x01(\x08R\x05\x66inal\"\xe7\x01\n\x05Trail\x12;\n\x06\x65vents\x18\x01 \x03(\x0b\x32#.dockyard.participant.v1.TrailEventR\x06\x65vents\x12;\n\x05holds\x18\x02 \x03(\x0b\x32%.dockyard.participant.v1.HoldIntervalR\x05holds\x12L\n\x0e\x61\x63tive_effects\x18\x03 \x03(\x0b\x32%.dockyard.participant.v1.ActiveEffectR\ractiveEffects\x12\x16\n\x06purged\x18\x04 \x01(\x08R\x06purged*c\n\tOperation\x12\x19\n\x15OPERATION_UNSPECIFIED\x10\x00\x12\x10\n\x0cOPERATION_DO\x10\x01\x12\x12\n\x0eOPERATION_UNDO\x10\x02\x12\x15\n\x11OPERATION_CONFIRM\x10\x03*g\n\rExecutionMode\x12\x1e\n\x1a\x45XECUTION_MODE_UNSPECIFIED\x10\x00\x12\x1a\n\x16\x45XECUTION_MODE_RESERVE\x10\x01\x12\x1a\n\x16\x45XECUTION_MODE_PREPARE\x10\x02*\\\n\tFaultKind\x12\x1a\n\x16\x46\x41ULT_KIND_UNSPECIFIED\x10\x00\x12\x1a\n\x16\x46\x41ULT_KIND_UNAVAILABLE\x10\x01\x12\x17\n\x13\x46\x41ULT_KIND_IN_DOUBT\x10\x02\x62\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
 _builder.BuildTopDescriptorsAndMessages(DESCRIPTOR, 'dockyard_contracts.participant.v1.participant_pb2', _globals)
 if not _descriptor._USE_C_DESCRIPTORS:
   DESCRIPTOR._loaded_options = None
-  _globals['_REFUSAL_DETAILSENTRY']._loaded_options = None
-  _globals['_REFUSAL_DETAILSENTRY']._serialized_options = b'8\001'
-  _globals['_OPERATION']._serialized_start=1378
-  _globals['_OPERATION']._serialized_end=1477
-  _globals['_MANNER']._serialized_start=1479
-  _globals['_MANNER']._serialized_end=1548
-  _globals['_FAULTKIND']._serialized_start=1550
-  _globals['_FAULTKIND']._serialized_end=1642
+  _globals['_REJECTION_DETAILSENTRY']._loaded_options = None
+  _globals['_REJECTION_DETAILSENTRY']._serialized_options = b'8\001'
+  _globals['_OPERATION']._serialized_start=1469
+  _globals['_OPERATION']._serialized_end=1568
+  _globals['_EXECUTIONMODE']._serialized_start=1570
+  _globals['_EXECUTIONMODE']._serialized_end=1673
+  _globals['_FAULTKIND']._serialized_start=1675
+  _globals['_FAULTKIND']._serialized_end=1767
   _globals['_COMMANDCONTEXT']._serialized_start=81
-  _globals['_COMMANDCONTEXT']._serialized_end=509
-  _globals['_REFUSAL']._serialized_start=512
-  _globals['_REFUSAL']._serialized_end=700
-  _globals['_REFUSAL_DETAILSENTRY']._serialized_start=642
-  _globals['_REFUSAL_DETAILSENTRY']._serialized_end=700
-  _globals['_FAULT']._serialized_start=703
-  _globals['_FAULT']._serialized_end=879
-  _globals['_MOMENT']._serialized_start=881
-  _globals['_MOMENT']._serialized_end=983
-  _globals['_KEEPING']._serialized_start=985
-  _globals['_KEEPING']._serialized_end=1086
-  _globals['_STANDING']._serialized_start=1088
-  _globals['_STANDING']._serialized_end=1160
-  _globals['_TRAIL']._serialized_start=1163
-  _globals['_TRAIL']._serialized_end=1376
+  _globals['_COMMANDCONTEXT']._serialized_end=523
+  _globals['_REJECTION']._serialized_start=526
+  _globals['_REJECTION']._serialized_end=718
+  _globals['_REJECTION_DETAILSENTRY']._serialized_start=660
+  _globals['_REJECTION_DETAILSENTRY']._serialized_end=718
+  _globals['_FAULT']._serialized_start=721
+  _globals['_FAULT']._serialized_end=897
+  _globals['_TRAILEVENT']._serialized_start=899
+  _globals['_TRAILEVENT']._serialized_end=1019
+  _globals['_HOLDINTERVAL']._serialized_start=1021
+  _globals['_HOLDINTERVAL']._serialized_end=1141
+  _globals['_ACTIVEEFFECT']._serialized_start=1143
+  _globals['_ACTIVEEFFECT']._serialized_end=1233
+  _globals['_TRAIL']._serialized_start=1236
+  _globals['_TRAIL']._serialized_end=1467
 # @@protoc_insertion_point(module_scope)

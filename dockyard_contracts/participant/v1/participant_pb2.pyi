@@ -39,29 +39,29 @@ OPERATION_UNDO: Operation.ValueType  # 2
 OPERATION_CONFIRM: Operation.ValueType  # 3
 Global___Operation: _TypeAlias = Operation  # noqa: Y015
 
-class _Manner:
+class _ExecutionMode:
     ValueType = _typing.NewType("ValueType", _builtins.int)
     V: _TypeAlias = ValueType  # noqa: Y015
 
-class _MannerEnumTypeWrapper(_enum_type_wrapper._EnumTypeWrapper[_Manner.ValueType], _builtins.type):
+class _ExecutionModeEnumTypeWrapper(_enum_type_wrapper._EnumTypeWrapper[_ExecutionMode.ValueType], _builtins.type):
     DESCRIPTOR: _descriptor.EnumDescriptor
-    MANNER_UNSPECIFIED: _Manner.ValueType  # 0
+    EXECUTION_MODE_UNSPECIFIED: _ExecutionMode.ValueType  # 0
     """At once, and taken back by a compensation: sagas."""
-    MANNER_HOLD: _Manner.ValueType  # 1
+    EXECUTION_MODE_RESERVE: _ExecutionMode.ValueType  # 1
     """Held until it is confirmed or undone: TCC. A hold whose lease has ended asks the coordinator what became of it."""
-    MANNER_PREPARE: _Manner.ValueType  # 2
+    EXECUTION_MODE_PREPARE: _ExecutionMode.ValueType  # 2
     """Prepared in the participant's database until it is confirmed or undone: two-phase commit."""
 
-class Manner(_Manner, metaclass=_MannerEnumTypeWrapper):
-    """How an effect is had. All commands about one effect name the same manner."""
+class ExecutionMode(_ExecutionMode, metaclass=_ExecutionModeEnumTypeWrapper):
+    """How an effect is had. All commands about one effect name the same mode."""
 
-MANNER_UNSPECIFIED: Manner.ValueType  # 0
+EXECUTION_MODE_UNSPECIFIED: ExecutionMode.ValueType  # 0
 """At once, and taken back by a compensation: sagas."""
-MANNER_HOLD: Manner.ValueType  # 1
+EXECUTION_MODE_RESERVE: ExecutionMode.ValueType  # 1
 """Held until it is confirmed or undone: TCC. A hold whose lease has ended asks the coordinator what became of it."""
-MANNER_PREPARE: Manner.ValueType  # 2
+EXECUTION_MODE_PREPARE: ExecutionMode.ValueType  # 2
 """Prepared in the participant's database until it is confirmed or undone: two-phase commit."""
-Global___Manner: _TypeAlias = Manner  # noqa: Y015
+Global___ExecutionMode: _TypeAlias = ExecutionMode  # noqa: Y015
 
 class _FaultKind:
     ValueType = _typing.NewType("ValueType", _builtins.int)
@@ -97,10 +97,10 @@ class CommandContext(_message.Message):
     OPERATION_FIELD_NUMBER: _builtins.int
     TRACEPARENT_FIELD_NUMBER: _builtins.int
     ATTEMPT_FIELD_NUMBER: _builtins.int
-    MANNER_FIELD_NUMBER: _builtins.int
+    MODE_FIELD_NUMBER: _builtins.int
     LEASE_MS_FIELD_NUMBER: _builtins.int
     TIME_LEFT_MS_FIELD_NUMBER: _builtins.int
-    MAY_WAIT_FIELD_NUMBER: _builtins.int
+    WAIT_FOR_LOCKS_FIELD_NUMBER: _builtins.int
     TRACESTATE_FIELD_NUMBER: _builtins.int
     BAGGAGE_FIELD_NUMBER: _builtins.int
     transaction_id: _builtins.str
@@ -110,14 +110,14 @@ class CommandContext(_message.Message):
     """W3C Trace Context of the command, kept apart from its batch neighbours'."""
     attempt: _builtins.int
     """1 for the first try."""
-    manner: Global___Manner.ValueType
+    mode: Global___ExecutionMode.ValueType
     lease_ms: _builtins.int
     """How long after the do a hold or a prepared effect waits before it asks the coordinator. 0 means the participant's own."""
     time_left_ms: _builtins.int
     """How long the caller still listens, counted from when the call arrives. 0 means for ever. A do whose time is over
     when its turn comes is not begun: nothing happened. An undo and a confirm are not bound by it.
     """
-    may_wait: _builtins.bool
+    wait_for_locks: _builtins.bool
     """Whether the command may wait for rows that another transaction keeps. Otherwise it is told at once that nothing
     happened and what it would wait for (Fault.waits_for), so that its neighbours in the batch do not wait as well.
     """
@@ -132,23 +132,23 @@ class CommandContext(_message.Message):
         operation: Global___Operation.ValueType = ...,
         traceparent: _builtins.str = ...,
         attempt: _builtins.int = ...,
-        manner: Global___Manner.ValueType = ...,
+        mode: Global___ExecutionMode.ValueType = ...,
         lease_ms: _builtins.int = ...,
         time_left_ms: _builtins.int = ...,
-        may_wait: _builtins.bool = ...,
+        wait_for_locks: _builtins.bool = ...,
         tracestate: _builtins.str = ...,
         baggage: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["attempt", b"attempt", "baggage", b"baggage", "lease_ms", b"lease_ms", "manner", b"manner", "may_wait", b"may_wait", "operation", b"operation", "step", b"step", "time_left_ms", b"time_left_ms", "traceparent", b"traceparent", "tracestate", b"tracestate", "transaction_id", b"transaction_id"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["attempt", b"attempt", "baggage", b"baggage", "lease_ms", b"lease_ms", "mode", b"mode", "operation", b"operation", "step", b"step", "time_left_ms", b"time_left_ms", "traceparent", b"traceparent", "tracestate", b"tracestate", "transaction_id", b"transaction_id", "wait_for_locks", b"wait_for_locks"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___CommandContext: _TypeAlias = CommandContext  # noqa: Y015
 
 @_typing.final
-class Refusal(_message.Message):
+class Rejection(_message.Message):
     """The answer is no, and asking again will not change it."""
 
     DESCRIPTOR: _descriptor.Descriptor
@@ -194,7 +194,7 @@ class Refusal(_message.Message):
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
-Global___Refusal: _TypeAlias = Refusal  # noqa: Y015
+Global___Rejection: _TypeAlias = Rejection  # noqa: Y015
 
 @_typing.final
 class Fault(_message.Message):
@@ -231,17 +231,17 @@ class Fault(_message.Message):
 Global___Fault: _TypeAlias = Fault  # noqa: Y015
 
 @_typing.final
-class Moment(_message.Message):
+class TrailEvent(_message.Message):
     """What one service did for a transaction, and when: a line of a timeline."""
 
     DESCRIPTOR: _descriptor.Descriptor
 
     AT_UNIX_MS_FIELD_NUMBER: _builtins.int
-    WHAT_FIELD_NUMBER: _builtins.int
+    DESCRIPTION_FIELD_NUMBER: _builtins.int
     STEP_FIELD_NUMBER: _builtins.int
     DETAIL_FIELD_NUMBER: _builtins.int
     at_unix_ms: _builtins.int
-    what: _builtins.str
+    description: _builtins.str
     """"stock held", "card authorised", "shipment booked", ..."""
     step: _builtins.str
     detail: _builtins.str
@@ -249,101 +249,101 @@ class Moment(_message.Message):
         self,
         *,
         at_unix_ms: _builtins.int = ...,
-        what: _builtins.str = ...,
+        description: _builtins.str = ...,
         step: _builtins.str = ...,
         detail: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["at_unix_ms", b"at_unix_ms", "detail", b"detail", "step", b"step", "what", b"what"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["at_unix_ms", b"at_unix_ms", "description", b"description", "detail", b"detail", "step", b"step"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
-Global___Moment: _TypeAlias = Moment  # noqa: Y015
+Global___TrailEvent: _TypeAlias = TrailEvent  # noqa: Y015
 
 @_typing.final
-class Keeping(_message.Message):
+class HoldInterval(_message.Message):
     """How long something was kept from others: rows locked by a prepared transaction, stock held, capacity held, money
     authorised. `until_unix_ms` is 0 while it still is.
     """
 
     DESCRIPTOR: _descriptor.Descriptor
 
-    WHAT_FIELD_NUMBER: _builtins.int
+    DESCRIPTION_FIELD_NUMBER: _builtins.int
     SINCE_UNIX_MS_FIELD_NUMBER: _builtins.int
     UNTIL_UNIX_MS_FIELD_NUMBER: _builtins.int
-    what: _builtins.str
+    description: _builtins.str
     since_unix_ms: _builtins.int
     until_unix_ms: _builtins.int
     def __init__(
         self,
         *,
-        what: _builtins.str = ...,
+        description: _builtins.str = ...,
         since_unix_ms: _builtins.int = ...,
         until_unix_ms: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["since_unix_ms", b"since_unix_ms", "until_unix_ms", b"until_unix_ms", "what", b"what"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["description", b"description", "since_unix_ms", b"since_unix_ms", "until_unix_ms", b"until_unix_ms"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
-Global___Keeping: _TypeAlias = Keeping  # noqa: Y015
+Global___HoldInterval: _TypeAlias = HoldInterval  # noqa: Y015
 
 @_typing.final
-class Standing(_message.Message):
+class ActiveEffect(_message.Message):
     """What was done, or may have been, and was not taken back. Until it is final it is only held, authorised or prepared."""
 
     DESCRIPTOR: _descriptor.Descriptor
 
-    WHAT_FIELD_NUMBER: _builtins.int
+    DESCRIPTION_FIELD_NUMBER: _builtins.int
     STEP_FIELD_NUMBER: _builtins.int
     FINAL_FIELD_NUMBER: _builtins.int
-    what: _builtins.str
+    description: _builtins.str
     step: _builtins.str
     final: _builtins.bool
     def __init__(
         self,
         *,
-        what: _builtins.str = ...,
+        description: _builtins.str = ...,
         step: _builtins.str = ...,
         final: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["final", b"final", "step", b"step", "what", b"what"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["description", b"description", "final", b"final", "step", b"step"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
-Global___Standing: _TypeAlias = Standing  # noqa: Y015
+Global___ActiveEffect: _TypeAlias = ActiveEffect  # noqa: Y015
 
 @_typing.final
 class Trail(_message.Message):
     DESCRIPTOR: _descriptor.Descriptor
 
-    MOMENTS_FIELD_NUMBER: _builtins.int
-    KEPT_FIELD_NUMBER: _builtins.int
-    STANDING_FIELD_NUMBER: _builtins.int
-    FORGOTTEN_FIELD_NUMBER: _builtins.int
-    forgotten: _builtins.bool
+    EVENTS_FIELD_NUMBER: _builtins.int
+    HOLDS_FIELD_NUMBER: _builtins.int
+    ACTIVE_EFFECTS_FIELD_NUMBER: _builtins.int
+    PURGED_FIELD_NUMBER: _builtins.int
+    purged: _builtins.bool
     """What was done for the transaction, if anything was, is not kept any more: it ended long ago."""
     @_builtins.property
-    def moments(self) -> _containers.RepeatedCompositeFieldContainer[Global___Moment]: ...
+    def events(self) -> _containers.RepeatedCompositeFieldContainer[Global___TrailEvent]: ...
     @_builtins.property
-    def kept(self) -> _containers.RepeatedCompositeFieldContainer[Global___Keeping]: ...
+    def holds(self) -> _containers.RepeatedCompositeFieldContainer[Global___HoldInterval]: ...
     @_builtins.property
-    def standing(self) -> _containers.RepeatedCompositeFieldContainer[Global___Standing]: ...
+    def active_effects(self) -> _containers.RepeatedCompositeFieldContainer[Global___ActiveEffect]: ...
     def __init__(
         self,
         *,
-        moments: _abc.Iterable[Global___Moment] | None = ...,
-        kept: _abc.Iterable[Global___Keeping] | None = ...,
-        standing: _abc.Iterable[Global___Standing] | None = ...,
-        forgotten: _builtins.bool = ...,
+        events: _abc.Iterable[Global___TrailEvent] | None = ...,
+        holds: _abc.Iterable[Global___HoldInterval] | None = ...,
+        active_effects: _abc.Iterable[Global___ActiveEffect] | None = ...,
+        purged: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["forgotten", b"forgotten", "kept", b"kept", "moments", b"moments", "standing", b"standing"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["active_effects", b"active_effects", "events", b"events", "holds", b"holds", "purged", b"purged"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

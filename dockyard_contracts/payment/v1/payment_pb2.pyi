@@ -99,14 +99,14 @@ class Payment(_message.Message):
     AMOUNT_FIELD_NUMBER: _builtins.int
     STATUS_FIELD_NUMBER: _builtins.int
     DECLINE_CODE_FIELD_NUMBER: _builtins.int
-    PROCESSOR_REFERENCE_FIELD_NUMBER: _builtins.int
+    PROVIDER_REFERENCE_FIELD_NUMBER: _builtins.int
     CREATED_AT_FIELD_NUMBER: _builtins.int
     payment_id: _builtins.str
     transaction_id: _builtins.str
     account_id: _builtins.str
     status: Global___PaymentStatus.ValueType
     decline_code: _builtins.str
-    processor_reference: _builtins.str
+    provider_reference: _builtins.str
     @_builtins.property
     def amount(self) -> _kernel_pb2.Money: ...
     @_builtins.property
@@ -120,12 +120,12 @@ class Payment(_message.Message):
         amount: _kernel_pb2.Money | None = ...,
         status: Global___PaymentStatus.ValueType = ...,
         decline_code: _builtins.str = ...,
-        processor_reference: _builtins.str = ...,
+        provider_reference: _builtins.str = ...,
         created_at: _timestamp_pb2.Timestamp | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["amount", b"amount", "created_at", b"created_at"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["account_id", b"account_id", "amount", b"amount", "created_at", b"created_at", "decline_code", b"decline_code", "payment_id", b"payment_id", "processor_reference", b"processor_reference", "status", b"status", "transaction_id", b"transaction_id"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["account_id", b"account_id", "amount", b"amount", "created_at", b"created_at", "decline_code", b"decline_code", "payment_id", b"payment_id", "provider_reference", b"provider_reference", "status", b"status", "transaction_id", b"transaction_id"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -603,7 +603,7 @@ class Result(_message.Message):
 
     CHARGED_FIELD_NUMBER: _builtins.int
     REFUNDED_FIELD_NUMBER: _builtins.int
-    REFUSED_FIELD_NUMBER: _builtins.int
+    REJECTED_FIELD_NUMBER: _builtins.int
     FAULT_FIELD_NUMBER: _builtins.int
     CAPTURED_FIELD_NUMBER: _builtins.int
     @_builtins.property
@@ -611,7 +611,7 @@ class Result(_message.Message):
     @_builtins.property
     def refunded(self) -> Global___Refunded: ...
     @_builtins.property
-    def refused(self) -> _participant_pb2.Refusal: ...
+    def rejected(self) -> _participant_pb2.Rejection: ...
     @_builtins.property
     def fault(self) -> _participant_pb2.Fault: ...
     @_builtins.property
@@ -621,15 +621,15 @@ class Result(_message.Message):
         *,
         charged: Global___Charged | None = ...,
         refunded: Global___Refunded | None = ...,
-        refused: _participant_pb2.Refusal | None = ...,
+        rejected: _participant_pb2.Rejection | None = ...,
         fault: _participant_pb2.Fault | None = ...,
         captured: Global___Captured | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["captured", b"captured", "charged", b"charged", "fault", b"fault", "refunded", b"refunded", "refused", b"refused", "result", b"result"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["captured", b"captured", "charged", b"charged", "fault", b"fault", "refunded", b"refunded", "rejected", b"rejected", "result", b"result"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["captured", b"captured", "charged", b"charged", "fault", b"fault", "refunded", b"refunded", "refused", b"refused", "result", b"result"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["captured", b"captured", "charged", b"charged", "fault", b"fault", "refunded", b"refunded", "rejected", b"rejected", "result", b"result"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    _WhichOneofReturnType_result: _TypeAlias = _typing.Literal["charged", "refunded", "refused", "fault", "captured"]  # noqa: Y015
+    _WhichOneofReturnType_result: _TypeAlias = _typing.Literal["charged", "refunded", "rejected", "fault", "captured"]  # noqa: Y015
     _WhichOneofArgType_result: _TypeAlias = _typing.Literal["result", b"result"]  # noqa: Y015
     def WhichOneof(self, oneof_group: _WhichOneofArgType_result) -> _WhichOneofReturnType_result | None: ...
 
@@ -640,9 +640,9 @@ class ExecuteRequest(_message.Message):
     DESCRIPTOR: _descriptor.Descriptor
 
     COMMANDS_FIELD_NUMBER: _builtins.int
-    FIRST_NUMBER_FIELD_NUMBER: _builtins.int
+    FIRST_SEQUENCE_FIELD_NUMBER: _builtins.int
     TRACEPARENT_FIELD_NUMBER: _builtins.int
-    first_number: _builtins.int
+    first_sequence: _builtins.int
     """Of the first command; the others have the numbers behind it. In one stream no two commands have the same."""
     traceparent: _builtins.str
     """Ignored: each command carries its own trace context."""
@@ -652,12 +652,12 @@ class ExecuteRequest(_message.Message):
         self,
         *,
         commands: _abc.Iterable[Global___Command] | None = ...,
-        first_number: _builtins.int = ...,
+        first_sequence: _builtins.int = ...,
         traceparent: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["commands", b"commands", "first_number", b"first_number", "traceparent", b"traceparent"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["commands", b"commands", "first_sequence", b"first_sequence", "traceparent", b"traceparent"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -668,21 +668,21 @@ class ExecuteResponse(_message.Message):
     DESCRIPTOR: _descriptor.Descriptor
 
     RESULTS_FIELD_NUMBER: _builtins.int
-    NUMBERS_FIELD_NUMBER: _builtins.int
-    ANSWERED_AT_UNIX_MS_FIELD_NUMBER: _builtins.int
-    SLOW_NUMBERS_FIELD_NUMBER: _builtins.int
-    answered_at_unix_ms: _builtins.int
+    SEQUENCES_FIELD_NUMBER: _builtins.int
+    RESPONDED_AT_UNIX_MS_FIELD_NUMBER: _builtins.int
+    PENDING_SEQUENCES_FIELD_NUMBER: _builtins.int
+    responded_at_unix_ms: _builtins.int
     """The participant's clock when it answered: for measuring how far clocks are apart, and for nothing else."""
     @_builtins.property
     def results(self) -> _containers.RepeatedCompositeFieldContainer[Global___Result]:
         """In any order."""
 
     @_builtins.property
-    def numbers(self) -> _containers.RepeatedScalarFieldContainer[_builtins.int]:
+    def sequences(self) -> _containers.RepeatedScalarFieldContainer[_builtins.int]:
         """To which command each of them belongs."""
 
     @_builtins.property
-    def slow_numbers(self) -> _containers.RepeatedScalarFieldContainer[_builtins.int]:
+    def pending_sequences(self) -> _containers.RepeatedScalarFieldContainer[_builtins.int]:
         """Commands that take longer than others, as with a slow card: their results come later, and nobody has to wait with
         what is next until then.
         """
@@ -691,13 +691,13 @@ class ExecuteResponse(_message.Message):
         self,
         *,
         results: _abc.Iterable[Global___Result] | None = ...,
-        numbers: _abc.Iterable[_builtins.int] | None = ...,
-        answered_at_unix_ms: _builtins.int = ...,
-        slow_numbers: _abc.Iterable[_builtins.int] | None = ...,
+        sequences: _abc.Iterable[_builtins.int] | None = ...,
+        responded_at_unix_ms: _builtins.int = ...,
+        pending_sequences: _abc.Iterable[_builtins.int] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["answered_at_unix_ms", b"answered_at_unix_ms", "numbers", b"numbers", "results", b"results", "slow_numbers", b"slow_numbers"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["pending_sequences", b"pending_sequences", "responded_at_unix_ms", b"responded_at_unix_ms", "results", b"results", "sequences", b"sequences"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -728,8 +728,8 @@ class ExecuteBatchResponse(_message.Message):
     DESCRIPTOR: _descriptor.Descriptor
 
     RESULTS_FIELD_NUMBER: _builtins.int
-    ANSWERED_AT_UNIX_MS_FIELD_NUMBER: _builtins.int
-    answered_at_unix_ms: _builtins.int
+    RESPONDED_AT_UNIX_MS_FIELD_NUMBER: _builtins.int
+    responded_at_unix_ms: _builtins.int
     """The participant's clock when it answered: for measuring how far clocks are apart, and for nothing else."""
     @_builtins.property
     def results(self) -> _containers.RepeatedCompositeFieldContainer[Global___Result]: ...
@@ -737,11 +737,11 @@ class ExecuteBatchResponse(_message.Message):
         self,
         *,
         results: _abc.Iterable[Global___Result] | None = ...,
-        answered_at_unix_ms: _builtins.int = ...,
+        responded_at_unix_ms: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["answered_at_unix_ms", b"answered_at_unix_ms", "results", b"results"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["responded_at_unix_ms", b"responded_at_unix_ms", "results", b"results"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -5,7 +5,7 @@ from collections.abc import Mapping, Sequence
 from sqlalchemy import text
 
 from libs.kernel.errors import NotFound
-from libs.participant.barrier import Manner, Operation
+from libs.participant.barrier import ExecutionMode, Operation
 from libs.participant.prepared import Prepared
 from libs.participant.queries import Holds, ParticipantQueries
 from libs.participant.trail import Words
@@ -18,13 +18,13 @@ from services.inventory.handlers import DEDUCT_STOCK
 WORDS: Mapping[str, Words] = {
     DEDUCT_STOCK: Words(
         effects={
-            (Operation.DO, Manner.AT_ONCE): "stock deducted",
-            (Operation.DO, Manner.HOLD): "stock held",
-            (Operation.DO, Manner.PREPARE): "deduction prepared",
-            (Operation.CONFIRM, Manner.AT_ONCE): "deduction confirmed",
-            (Operation.UNDO, Manner.AT_ONCE): "stock returned",
+            (Operation.DO, ExecutionMode.IMMEDIATE): "stock deducted",
+            (Operation.DO, ExecutionMode.RESERVE): "stock held",
+            (Operation.DO, ExecutionMode.PREPARE): "deduction prepared",
+            (Operation.CONFIRM, ExecutionMode.IMMEDIATE): "deduction confirmed",
+            (Operation.UNDO, ExecutionMode.IMMEDIATE): "stock returned",
         },
-        kept={Manner.HOLD: "stock held", Manner.PREPARE: "rows locked by a prepared transaction"},
+        kept={ExecutionMode.RESERVE: "stock held", ExecutionMode.PREPARE: "rows locked by a prepared transaction"},
     )
 }
 

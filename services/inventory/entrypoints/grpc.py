@@ -90,7 +90,7 @@ class InventoryServicer(inventory_pb2_grpc.InventoryServiceServicer):
         self, request: inventory_pb2.ExecuteBatchRequest, context: Context
     ) -> inventory_pb2.ExecuteBatchResponse:
         results = await execute_batch(request.commands, self._execute, inventory_pb2.Result)
-        return inventory_pb2.ExecuteBatchResponse(results=results, answered_at_unix_ms=self._clock.unix_ms())
+        return inventory_pb2.ExecuteBatchResponse(results=results, responded_at_unix_ms=self._clock.unix_ms())
 
     def Execute(self, requests: AsyncIterator[inventory_pb2.ExecuteRequest], context: Context) -> Any:
         return self._commands.serve(requests, context)

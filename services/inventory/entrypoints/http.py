@@ -107,7 +107,7 @@ class ProductPageOut(ResponseBody):
     next_page_token: str
 
 
-class MovedOut(ResponseBody):
+class StockMovementOut(ResponseBody):
     transaction_id: str
     lines: list[LineOut]
 
@@ -150,21 +150,21 @@ def router(application: Application) -> APIRouter:
         return ProductOut.model_validate(await application.receive(key, sku, body.quantity))
 
     @routes.post("/deductions", status_code=201)
-    async def deduct_stock(body: DeductionIn, key: IdempotencyKey) -> MovedOut:
+    async def deduct_stock(body: DeductionIn, key: IdempotencyKey) -> StockMovementOut:
         """Takes stock for a transaction: all lines or none."""
         lines = [Line(line.sku, line.quantity) for line in body.lines]
         if body.transaction_id is not None:
             await application.keys.bind(key, DEDUCT_STOCK, (body.transaction_id, lines))
         transaction_id = body.transaction_id or f"key:{key}"
         done = await application.deduct(transaction_id, lines)
-        return MovedOut(transaction_id=transaction_id, lines=LineOut.from_each(done.lines))
+        return StockMovementOut(transaction_id=transaction_id, lines=LineOut.from_each(done.lines))
 
     @routes.post("/deductions/{transaction_id:path}/restock")
-    async def restock(transaction_id: TransactionId, key: IdempotencyKey) -> MovedOut:
+    async def restock(transaction_id: TransactionId, key: IdempotencyKey) -> StockMovementOut:
         """Puts back what a transaction took; one that took nothing can take nothing afterwards."""
         await application.keys.bind(key, RESTOCK, transaction_id)
         done = await application.restock(transaction_id)
-        return MovedOut(transaction_id=transaction_id, lines=LineOut.from_each(done.lines))
+        return StockMovementOut(transaction_id=transaction_id, lines=LineOut.from_each(done.lines))
 
     @routes.get("/transactions/{transaction_id:path}/trail")
     async def get_trail(transaction_id: TransactionId) -> TrailOut:

@@ -32,7 +32,7 @@ LOCK = text(
 MOVE = text(
     """
     UPDATE choreographies
-       SET status = CASE status WHEN 'parked' THEN 'withdrawn' ELSE status END, parked_reason = '',
+       SET status = CASE status WHEN 'parked' THEN 'aborted' ELSE status END, parked_reason = '',
            last_event = new.event, last_progress_at = statement_timestamp(),
            deadline_at = statement_timestamp()
                          + make_interval(secs => CASE status WHEN 'running' THEN :seconds ELSE :back_seconds END)
@@ -69,7 +69,7 @@ TURN = text(
 OVERDUE = text(
     """
     SELECT order_id, status, last_event, traceparent FROM choreographies
-     WHERE status IN ('running', 'withdrawn') AND deadline_at <= statement_timestamp()
+     WHERE status IN ('running', 'aborted') AND deadline_at <= statement_timestamp()
      ORDER BY deadline_at LIMIT :limit
        FOR UPDATE SKIP LOCKED
     """
@@ -78,7 +78,7 @@ OVERDUE = text(
 IS_OVERDUE = text(
     """
     SELECT deadline_at <= statement_timestamp() FROM choreographies
-     WHERE status IN ('running', 'withdrawn') ORDER BY deadline_at LIMIT 1
+     WHERE status IN ('running', 'aborted') ORDER BY deadline_at LIMIT 1
     """
 )
 PARK = text(

@@ -41,7 +41,7 @@ def integration_events(append: Appended, ids: Ids, checkout_seconds: float) -> l
     return [
         OutgoingEvent(
             id=ids.new("evt"),
-            topic=CHECKOUTS_TOPIC if isinstance(message, events_pb2.CheckoutWithdrawn) else ORDERS_TOPIC,
+            topic=CHECKOUTS_TOPIC if isinstance(message, events_pb2.CheckoutAborted) else ORDERS_TOPIC,
             type=message.DESCRIPTOR.full_name,
             source=SOURCE,
             subject=append.after.order_id,
@@ -93,7 +93,7 @@ def _shipped(order: domain.Order, event: domain.OrderShipped) -> Message:
     return events_pb2.OrderShipped(order_id=order.order_id, shipment_id=event.shipment_id, at=timestamp(event.at))
 
 
-def _withdrawn(order: domain.Order, event: domain.CheckoutWithdrawn) -> Message | None:
+def _withdrawn(order: domain.Order, event: domain.CheckoutAborted) -> Message | None:
     """Those who have had effects by themselves must hear it; a coordinator tells its participants."""
     return _withdrawal(order, event.code, event.message, event.at)
 
@@ -105,7 +105,7 @@ def _cancel_requested(order: domain.Order, event: domain.CancelRequested) -> Mes
 def _withdrawal(order: domain.Order, code: str, message: str, at: datetime) -> Message | None:
     if order.coordination != domain.CHOREOGRAPHED or order.decided:
         return None
-    return events_pb2.CheckoutWithdrawn(order_id=order.order_id, code=code, message=message, at=timestamp(at))
+    return events_pb2.CheckoutAborted(order_id=order.order_id, code=code, message=message, at=timestamp(at))
 
 
 PUBLISHED: Mapping[type[domain.Event], Callable[[domain.Order, Any], Message | None]] = {
@@ -114,6 +114,6 @@ PUBLISHED: Mapping[type[domain.Event], Callable[[domain.Order, Any], Message | N
     domain.OrderRejected: _rejected,
     domain.OrderCancelled: _cancelled,
     domain.OrderShipped: _shipped,
-    domain.CheckoutWithdrawn: _withdrawn,
+    domain.CheckoutAborted: _withdrawn,
     domain.CancelRequested: _cancel_requested,
 }

@@ -12,7 +12,7 @@ from libs.runtime.connection import Connection
 from libs.runtime.database import Database
 from libs.runtime.failpoints import failpoint
 from libs.saga.entries import Skipped
-from libs.saga.log import UNDOING, LogConflictError, LogLine, Tail
+from libs.saga.log import COMPENSATING, LogConflictError, LogLine, Tail
 from libs.saga.postgres_log import add_lines
 from libs.telemetry.logs import get_logger
 from libs.telemetry.tracing import current_traceparent
@@ -33,13 +33,13 @@ from services.order.operations import (
     OUTCOMES,
     REFUSED,
     Action,
+    ActionType,
     Intervened,
     Intervention,
     OrderSubject,
     Records,
     SagaSubject,
     Subject,
-    Verb,
 )
 from services.order.ports import Appended, ChoreographyTurn
 
@@ -49,7 +49,7 @@ CLAIM = text(
     INSERT INTO operator_actions
            (action_id, idempotency_key, fingerprint, transaction_id, verb, step, who, why, proof, outcome, rejected, at,
             forced, records)
-    VALUES (:action_id, :key, :fingerprint, :transaction_id, :verb, :step, :by, :why, :proof, '', false, :at,
+    VALUES (:action_id, :key, :fingerprint, :transaction_id, :action_type, :step, :operator, :justification, :evidence, '', false, :at,
             :forced, :records)
     ON CONFLICT (idempotency_key) WHERE NOT rejected DO NOTHING
     """
@@ -60,7 +60,7 @@ KEEP_REFUSAL = text(
     INSERT INTO operator_actions
            (action_id, idempotency_key, fingerprint, transaction_id, verb, step, who, why, proof, outcome, rejected, at,
             forced, records)
-    VALUES (:action_id, :key, :fingerprint, :transaction_id, :verb, :step, :by, :why, :proof, :outcome, true, :at,
+    VALUES (:action_id, :key, :fingerprint, :transaction_id, :action_type, :step, :operator, :justification, :evidence, :outcome, true, :at,
             :forced, :records)
     ON CONFLICT (idempotency_key, fingerprint, outcome) WHERE rejected DO NOTHING
     """
@@ -129,7 +129,7 @@ class PostgresInterventions:
     async def _intervene(self, intervention: Intervention, wanted: Action) -> Action:
         subject = await self._reader.subject(intervention.transaction_id)
         # Before the transaction: nobody is asked while it is open.
-        is_proven = intervention.verb in {Verb.SKIP, Verb.END}
+        is_proven = intervention.action_type in {ActionType.SKIP, ActionType.CLOSE}
         records = await self._records.of(subject.order_id) if is_proven else ()
         wanted = replace(wanted, records="; ".join(map(str, records)))
         async with self._database.transaction() as connection:
@@ -161,11 +161,11 @@ class PostgresInterventions:
         return Action(
             action_id=self._ids.new("act"),
             transaction_id=one.transaction_id,
-            verb=one.verb.value,
+            action_type=one.action_type.value,
             step=one.step,
-            by=one.by,
-            why=one.why,
-            proof=one.proof,
+            operator=one.operator,
+            justification=one.justification,
+            evidence=one.evidence,
             outcome="",
             at=self._clock.now(),
             forced=one.force,
@@ -175,14 +175,18 @@ class PostgresInterventions:
         """Everybody who acts on what was committed; who does not hear of it finds it by itself."""
         if unit.committed.orders:
             self._units.tell(unit)
-        if isinstance(subject, SagaSubject) and subject.state.parked is not None and one.verb is not Verb.END:
+        if (
+            isinstance(subject, SagaSubject)
+            and subject.state.parked is not None
+            and one.action_type is not ActionType.CLOSE
+        ):
             await self._runner.take_up(one.transaction_id)
 
 
 async def _carry_out(
     connection: Connection, unit: PostgresUnitOfWork, one: Intervention, subject: Subject, at: datetime
 ) -> _Done:
-    is_choreographed = isinstance(subject, OrderSubject) and subject.style == CHOREOGRAPHED
+    is_choreographed = isinstance(subject, OrderSubject) and subject.coordination == CHOREOGRAPHED
     if is_choreographed:
         await unit.choreographies.lock([subject.order_id])
     order = (await unit.orders.load({subject.order_id})).get(subject.order_id)
@@ -196,7 +200,7 @@ async def _carry_out(
     after = await _appended(unit, order, event) if event is not None else order
     if is_choreographed:
         await _turn(connection, unit, subject, after)
-    return _Done(OUTCOMES.get(one.verb) or f"order-{after.status}", step, after)
+    return _Done(OUTCOMES.get(one.action_type) or f"order-{after.status}", step, after)
 
 
 async def _appended(unit: PostgresUnitOfWork, order: Order, event: domain.Change) -> Order:
@@ -214,11 +218,11 @@ def _row(one: Intervention, action: Action) -> dict[str, object]:
         "key": one.key,
         "fingerprint": one.fingerprint,
         "transaction_id": action.transaction_id,
-        "verb": action.verb,
+        "action_type": action.action_type,
         "step": action.step,
-        "by": action.by,
-        "why": action.why,
-        "proof": action.proof,
+        "operator": action.operator,
+        "justification": action.justification,
+        "evidence": action.evidence,
         "at": action.at,
         "forced": action.forced,
         "records": action.records,
@@ -226,8 +230,13 @@ def _row(one: Intervention, action: Action) -> dict[str, object]:
 
 
 def _say(what: str, action: Action) -> None:
-    extra = {"transaction_id": action.transaction_id, "verb": action.verb, "step": action.step, "by": action.by}
-    log.warning(what, extra={**extra, "why": action.why, "outcome": action.outcome})
+    extra = {
+        "transaction_id": action.transaction_id,
+        "action_type": action.action_type,
+        "step": action.step,
+        "operator": action.operator,
+    }
+    log.warning(what, extra={**extra, "justification": action.justification, "outcome": action.outcome})
 
 
 async def _kept(connection: Connection, one: Intervention, wanted: Action) -> Action | None:
@@ -257,13 +266,13 @@ async def _add_line(connection: Connection, one: Intervention, subject: SagaSubj
 async def _turn(connection: Connection, unit: PostgresUnitOfWork, subject: Subject, after: Order) -> None:
     """Notes where the choreography is now, with a new deadline, if it is still where the operator saw it."""
     assert isinstance(subject, OrderSubject), "a saga has a coordinator"
-    seen = Stage.WITHDRAWN if subject.status == UNDOING else subject.status
+    seen = Stage.ABORTED if subject.status == COMPENSATING else subject.status
     if await connection.scalar(STATUS, {"order_id": subject.order_id}) != seen:
         raise _overtaken()
     stage = stage_of(after)
-    event = "CheckoutWithdrawn" if stage is Stage.WITHDRAWN else ""
+    event = "CheckoutAborted" if stage is Stage.ABORTED else ""
     await unit.choreographies.turn([ChoreographyTurn(after.order_id, stage, event)])
 
 
 def _overtaken() -> Conflict:
-    return Conflict("somebody else went on with it meanwhile: look again", code="overtaken")
+    return Conflict("somebody else went on with it meanwhile: look again", code="concurrent-update")

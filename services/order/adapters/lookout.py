@@ -13,7 +13,7 @@ SAGAS = text(
            coalesce(extract(epoch FROM now() - min(updated_at)), 0)::float8,
            count(*),
            (SELECT count(*) FROM sagas WHERE status = 'parked')
-      FROM sagas WHERE status IN ('running', 'undoing')
+      FROM sagas WHERE status IN ('running', 'compensating')
     """
 )
 # These have a deadline of their own, at which somebody looks after them.
@@ -23,7 +23,7 @@ CHOREOGRAPHIES = text(
            coalesce(extract(epoch FROM now() - min(deadline_at)), 0)::float8,
            count(*),
            (SELECT count(*) FROM choreographies WHERE status = 'parked')
-      FROM choreographies WHERE status IN ('running', 'withdrawn')
+      FROM choreographies WHERE status IN ('running', 'aborted')
     """
 )
 # Some sagas always wait: for a slow card, or for who is away for one of them alone.
@@ -33,7 +33,7 @@ WAITING_MAX = 50
 CHECKOUTS = text(
     f"""
     SELECT 'checkouts', coalesce(max(extract(epoch FROM now() - started_at)), 0)::float8, count(*), 0
-      FROM (SELECT started_at FROM sagas WHERE status IN ('running', 'undoing')
+      FROM (SELECT started_at FROM sagas WHERE status IN ('running', 'compensating')
              ORDER BY started_at OFFSET {WAITING_MAX}) AS waiting
     """  # noqa: S608  (a constant)
 )

@@ -13,7 +13,7 @@ from libs.runtime.connection import Connection, Row
 from libs.runtime.database import Database
 from libs.saga import timeline
 from libs.saga.definition import Saga
-from libs.saga.log import ENDED, PARKED, RUNNING, UNDOING, Remembered, SagaLog
+from libs.saga.log import COMPENSATING, ENDED, PARKED, RUNNING, Remembered, SagaLog
 from libs.saga.machine import Phase, State, fold, step_at
 from services.order.adapters.queries import OrderQueries
 from services.order.domain import CHOREOGRAPHED, NAIVE, UNMOVED_SECONDS, Order
@@ -32,7 +32,10 @@ from services.order.saga import CANCELLATION, CHECKOUTS
 # Sorts after every action id.
 NEWEST = "act_~"
 CANCELLATION_STYLE = "cancellation"
-STYLES = {**{saga.name: style for style, saga in CHECKOUTS.items()}, CANCELLATION.name: CANCELLATION_STYLE}
+STYLES = {
+    **{saga.name: coordination for coordination, saga in CHECKOUTS.items()},
+    CANCELLATION.name: CANCELLATION_STYLE,
+}
 
 # Transactions of every style that have not ended, oldest first; each source gives no more than a page of its own. An
 # order that was just placed may not be in the view yet, and so without its customer.
@@ -45,7 +48,7 @@ PAGE = text(
           ORDER BY saga_id LIMIT :limit)
         UNION ALL
         (SELECT saga_id, 'saga', status, parked_reason, started_at, updated_at, ''
-           FROM sagas WHERE status = 'undoing' AND :state IN ('', 'undoing') AND saga_id > :after
+           FROM sagas WHERE status = 'compensating' AND :state IN ('', 'compensating') AND saga_id > :after
           ORDER BY saga_id LIMIT :limit)
         UNION ALL
         (SELECT saga_id, 'saga', status, parked_reason, started_at, updated_at, ''
@@ -55,7 +58,7 @@ PAGE = text(
         (SELECT order_id, 'choreographed', status, parked_reason, started_at, last_progress_at, last_event
            FROM choreographies
           WHERE status <> 'ended' AND order_id > :after
-            AND :state IN ('', CASE status WHEN 'withdrawn' THEN 'undoing' ELSE status END)
+            AND :state IN ('', CASE status WHEN 'aborted' THEN 'compensating' ELSE status END)
           ORDER BY order_id LIMIT :limit)
         UNION ALL
         (SELECT order_id, 'naive', 'pending', '', placed_at, updated_at, ''
@@ -189,7 +192,7 @@ class OperationsReader:
         return OrderSubject(order_id, NAIVE, RUNNING, "", "its calls", started_at, last_progress_at, False)
 
     def _heard(self, row: Row) -> OrderSubject:
-        status = UNDOING if row.status == "withdrawn" else row.status
+        status = COMPENSATING if row.status == "aborted" else row.status
         heard = f"what follows {row.heard}" if row.heard else "its first reaction"
         waits_for = (
             f"{'an operator' if status == PARKED else heard} since {row.since.isoformat(timespec='milliseconds')}"
@@ -207,7 +210,7 @@ class OperationsReader:
             return Transaction(
                 transaction_id=subject.order_id,
                 order_id=subject.order_id,
-                style=subject.style,
+                coordination=subject.coordination,
                 status=subject.status,
                 phase=subject.status,
                 reason=subject.reason,
@@ -222,7 +225,7 @@ class OperationsReader:
         return Transaction(
             transaction_id=instance.saga_id,
             order_id=subject.order_id,
-            style=STYLES[instance.saga],
+            coordination=STYLES[instance.saga],
             status=_status(state),
             phase=str(state.phase),
             reason=state.outcome or state.parked or "",
@@ -243,7 +246,7 @@ def _status(state: State) -> str:
         return ENDED
     if state.parked is not None:
         return PARKED
-    return UNDOING if state.phase is Phase.UNDOING else RUNNING
+    return COMPENSATING if state.phase is Phase.COMPENSATING else RUNNING
 
 
 async def _choreography(connection: Connection, order_id: str) -> Row | None:

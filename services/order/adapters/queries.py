@@ -116,7 +116,7 @@ class OrderQueries:
         else:
             reached, shown = await self._shown(PAGE, values)
         if reached < after:
-            raise Unavailable("the list has not caught up yet", code="list-behind", retry_after_seconds=1.0)
+            raise Unavailable("the list has not caught up yet", code="read-model-stale", retry_after_seconds=1.0)
         views = [await self._current(one) for one in shown[:limit]]
         return Page(views, views[-1].order_id if len(shown) > limit else ""), reached
 

@@ -40,7 +40,7 @@ class ParticipantTrails:
             )
             return ServiceTrail([missing])
         told = _trail(service, trail)
-        return ServiceTrail([*told.entries, forgotten(self._clock.now(), service)]) if trail.forgotten else told
+        return ServiceTrail([*told.entries, forgotten(self._clock.now(), service)]) if trail.purged else told
 
     async def trail(self, service: str, order_id: str, seconds: float) -> participant_pb2.Trail:
         """The service's own record. Raises what it raises, Unavailable or InDoubt."""
@@ -71,21 +71,25 @@ class ParticipantRecords:
             trail = await self._trails.trail(service, order_id, CHECK_SECONDS)
         except DockyardError as error:
             return Record(service, unknown=error.message)
-        if trail.forgotten:
+        if trail.purged:
             return Record(service, unknown="what it did is not kept any more")
-        standing = tuple(one.what for one in trail.standing)
-        return Record(service, standing, final=bool(standing) and all(one.final for one in trail.standing))
+        standing = tuple(one.description for one in trail.active_effects)
+        return Record(service, standing, final=bool(standing) and all(one.final for one in trail.active_effects))
 
 
 def _trail(service: str, trail: participant_pb2.Trail) -> ServiceTrail:
     return ServiceTrail(
         [
-            TimelineEntry(_at(one.at_unix_ms), service, one.what, one.step, detail=one.detail, kind=EntryKind.EFFECT)
-            for one in trail.moments
+            TimelineEntry(
+                _at(one.at_unix_ms), service, one.description, one.step, detail=one.detail, kind=EntryKind.EFFECT
+            )
+            for one in trail.events
         ],
         [
-            Kept(one.what, service, _at(one.since_unix_ms), _at(one.until_unix_ms) if one.until_unix_ms else None)
-            for one in trail.kept
+            Kept(
+                one.description, service, _at(one.since_unix_ms), _at(one.until_unix_ms) if one.until_unix_ms else None
+            )
+            for one in trail.holds
         ],
     )
 

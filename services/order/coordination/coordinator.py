@@ -19,7 +19,7 @@ from services.order.domain import Order, Status
 from services.order.handlers import OrderCommand, Withdraw, Written
 from services.order.read_model import Queries
 
-LEASE_ENDED = "lease-ended"
+LEASE_ENDED = "hold-expired"
 
 log = get_logger(__name__)
 

@@ -51,7 +51,7 @@ class Deadlines:
             return 0
         async with self._units.open() as unit:
             overdue = await unit.choreographies.overdue(OVERDUE_ROWS_MAX)
-            parked = {one.order_id: _stuck(one) for one in overdue if one.stage is Stage.WITHDRAWN}
+            parked = {one.order_id: _stuck(one) for one in overdue if one.stage is Stage.ABORTED}
             running = [one for one in overdue if one.stage is Stage.RUNNING]
             # One that cannot be decided here must not keep the others.
             unreadable = await unit.orders.unreadable([one.order_id for one in running])

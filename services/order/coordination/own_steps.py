@@ -37,7 +37,7 @@ class OrderParticipant:
                 return EndUnconfirmed(order_id, context.undo_code, context.undo_message, now, trace)
             case "mark-cancelled":
                 return MarkCancelled(order_id, now, trace)
-            case "refuse-cancel":
+            case "reject-cancel":
                 return RefuseCancel(order_id, context.undo_code, now, trace)
             case unknown:
                 raise NotFound(f"the order service has no command {unknown}")

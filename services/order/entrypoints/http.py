@@ -175,15 +175,15 @@ class HistoryOut(ResponseBody):
 class TimelineEntryOut(ResponseBody):
     at: datetime
     service: str
-    what: str
+    description: str
     step: str
     attempt: int
     detail: str
     kind: EntryKind
 
 
-class KeptOut(ResponseBody):
-    what: str
+class HoldIntervalOut(ResponseBody):
+    description: str
     service: str
     since: datetime
     until: datetime | None
@@ -197,7 +197,7 @@ class TimelineOut(ResponseBody):
     waits_for: str
     waits_since: datetime | None
     entries: list[TimelineEntryOut]
-    kept: list[KeptOut]
+    holds: list[HoldIntervalOut]
 
 
 async def customer_id(order: OrderIn) -> str:

@@ -12,10 +12,10 @@ from libs.edge.http import idempotency_key
 from libs.edge.page_tokens import PAGE_SIZE_MAX, decode_page_token, encode_page_token
 from services.order.operations import (
     STATES,
+    ActionType,
     Intervention,
     Interventions,
     Operations,
-    Verb,
 )
 
 ACTIONS_SHOWN = 50
@@ -38,7 +38,7 @@ IdempotencyKey = Annotated[str, Depends(idempotency_key)]
 class _TransactionIdConvertor(Convertor[str]):
     """Matches a transaction id, which may contain slashes, but not the path of an operator action."""
 
-    regex = rf"(?!.*/(?:{'|'.join(Verb)})$).*"
+    regex = rf"(?!.*/(?:{'|'.join(ActionType)})$).*"
 
     def convert(self, value: str) -> str:
         return value
@@ -50,24 +50,28 @@ class _TransactionIdConvertor(Convertor[str]):
 register_url_convertor("transaction", _TransactionIdConvertor())
 
 
-class VerbIn(Body):
+class AdminActionIn(Body):
     """Who does it, and why."""
 
-    by: Annotated[str, limits("by"), Field(description="The operator's name, for the audit log.", examples=["ada"])]
-    why: Annotated[
-        str, limits("why"), Field(description="The reason, for the audit log.", examples=["The outage is over."])
+    operator: Annotated[
+        str, limits("operator"), Field(description="The operator's name, for the audit log.", examples=["ada"])
+    ]
+    justification: Annotated[
+        str,
+        limits("justification"),
+        Field(description="The reason, for the audit log.", examples=["The outage is over."]),
     ]
 
 
-class SkipIn(VerbIn):
+class SkipIn(AdminActionIn):
     step: Annotated[
         str,
         optional("step"),
         Field(description="The step to skip. Defaults to the step that is stuck.", examples=["charge"]),
     ] = ""
-    proof: Annotated[
+    evidence: Annotated[
         str,
-        limits("proof"),
+        limits("evidence"),
         Field(
             description="Evidence that the step was done or compensated.", examples=["Refunded by hand, ticket 4711."]
         ),
@@ -75,10 +79,10 @@ class SkipIn(VerbIn):
     force: bool = Field(default=False, description="Skip even if the participant's records disagree.")
 
 
-class EndIn(VerbIn):
-    proof: Annotated[
+class CloseIn(AdminActionIn):
+    evidence: Annotated[
         str,
-        optional("proof"),
+        optional("evidence"),
         Field(
             description="Evidence that nothing is left to compensate. Required if no coordinator can tell.",
             examples=["Refunded by hand, ticket 4711."],
@@ -90,8 +94,8 @@ class EndIn(VerbIn):
 class TransactionOut(ResponseBody):
     transaction_id: str
     order_id: str
-    style: str
-    status: Literal["running", "undoing", "parked", "ended"]
+    coordination: str
+    status: Literal["running", "compensating", "parked", "ended"]
     phase: str
     reason: str
     waits_for: str
@@ -106,11 +110,11 @@ class TransactionOut(ResponseBody):
 class ActionOut(ResponseBody):
     action_id: str
     transaction_id: str
-    verb: Verb
+    action_type: ActionType
     step: str
-    by: str
-    why: str
-    proof: str
+    operator: str
+    justification: str
+    evidence: str
     outcome: str
     at: datetime
     forced: bool
@@ -127,12 +131,12 @@ class ActionPageOut(ResponseBody):
     next_page_token: str
 
 
-class ShownOut(ResponseBody):
+class TransactionDetailOut(ResponseBody):
     transaction: TransactionOut
     actions: list[ActionOut]
 
 
-class IntervenedOut(ResponseBody):
+class AdminActionResultOut(ResponseBody):
     action: ActionOut
     transaction: TransactionOut
 
@@ -174,36 +178,55 @@ def _add_views(routes: APIRouter, operations: Operations) -> None:
         )
 
     @routes.get("/{transaction_id:transaction}")
-    async def show_transaction(transaction_id: TransactionId) -> ShownOut:
+    async def show_transaction(transaction_id: TransactionId) -> TransactionDetailOut:
         """One transaction, ended or not, and the newest of what operators did to it."""
         transaction = await operations.get(transaction_id)
         page = await operations.actions(transaction_id, ACTIONS_SHOWN, "")
-        return ShownOut(
+        return TransactionDetailOut(
             transaction=TransactionOut.model_validate(transaction), actions=ActionOut.from_each(page.actions)
         )
 
 
 def _add_verbs(routes: APIRouter, interventions: Interventions) -> None:
     @routes.post("/{transaction_id:path}/retry")
-    async def retry(transaction_id: TransactionId, body: VerbIn, key: IdempotencyKey) -> IntervenedOut:
+    async def retry(transaction_id: TransactionId, body: AdminActionIn, key: IdempotencyKey) -> AdminActionResultOut:
         """Lets a parked transaction try again."""
-        one = Intervention(key, Verb.RETRY, transaction_id, body.by, body.why)
-        return IntervenedOut.model_validate(await interventions.intervene(one))
+        one = Intervention(key, ActionType.RETRY, transaction_id, body.operator, body.justification)
+        return AdminActionResultOut.model_validate(await interventions.intervene(one))
 
     @routes.post("/{transaction_id:path}/skip")
-    async def skip(transaction_id: TransactionId, body: SkipIn, key: IdempotencyKey) -> IntervenedOut:
+    async def skip(transaction_id: TransactionId, body: SkipIn, key: IdempotencyKey) -> AdminActionResultOut:
         """Takes a step of a parked transaction as done, or as undone when it goes back, on a proof that is checked."""
-        one = Intervention(key, Verb.SKIP, transaction_id, body.by, body.why, body.step, body.proof, body.force)
-        return IntervenedOut.model_validate(await interventions.intervene(one))
+        one = Intervention(
+            key,
+            ActionType.SKIP,
+            transaction_id,
+            body.operator,
+            body.justification,
+            body.step,
+            body.evidence,
+            body.force,
+        )
+        return AdminActionResultOut.model_validate(await interventions.intervene(one))
 
     @routes.post("/{transaction_id:path}/compensate")
-    async def compensate(transaction_id: TransactionId, body: VerbIn, key: IdempotencyKey) -> IntervenedOut:
+    async def compensate(
+        transaction_id: TransactionId, body: AdminActionIn, key: IdempotencyKey
+    ) -> AdminActionResultOut:
         """Takes a pending order back, whatever its checkout has done so far."""
-        one = Intervention(key, Verb.COMPENSATE, transaction_id, body.by, body.why)
-        return IntervenedOut.model_validate(await interventions.intervene(one))
+        one = Intervention(key, ActionType.COMPENSATE, transaction_id, body.operator, body.justification)
+        return AdminActionResultOut.model_validate(await interventions.intervene(one))
 
-    @routes.post("/{transaction_id:path}/end")
-    async def end(transaction_id: TransactionId, body: EndIn, key: IdempotencyKey) -> IntervenedOut:
+    @routes.post("/{transaction_id:path}/close")
+    async def close(transaction_id: TransactionId, body: CloseIn, key: IdempotencyKey) -> AdminActionResultOut:
         """Ends a parked transaction of which nothing is owed any more; refused with what may be owed."""
-        one = Intervention(key, Verb.END, transaction_id, body.by, body.why, proof=body.proof, force=body.force)
-        return IntervenedOut.model_validate(await interventions.intervene(one))
+        one = Intervention(
+            key,
+            ActionType.CLOSE,
+            transaction_id,
+            body.operator,
+            body.justification,
+            evidence=body.evidence,
+            force=body.force,
+        )
+        return AdminActionResultOut.model_validate(await interventions.intervene(one))

@@ -10,19 +10,19 @@ from libs.edge.http import idempotency_key
 from libs.eventsourcing.rebuild import Rebuild
 
 
-class RebuiltOut(ResponseBody):
+class RebuildProgressOut(ResponseBody):
     is_done: bool = Field(description="the new view serves; until then, ask again under the same key")
     position: int = Field(description="the event that it has reached")
     newest: int = Field(description="the newest event that there is")
-    streams_aside: int = Field(description="orders whose events this version cannot read; they are tried again")
+    quarantined_streams: int = Field(description="orders whose events this version cannot read; they are tried again")
 
 
 def router(rebuild: Rebuild) -> APIRouter:
-    routes = APIRouter(prefix="/v1/views", tags=["views"], route_class=Route)
+    routes = APIRouter(prefix="/v1/projections", tags=["projections"], route_class=Route)
 
     @routes.post("/orders/rebuild")
-    async def rebuild_order_view(key: Annotated[str, Depends(idempotency_key)]) -> RebuiltOut:
+    async def rebuild_order_projection(key: Annotated[str, Depends(idempotency_key)]) -> RebuildProgressOut:
         """Works on a new order view for a few seconds at most, beside the one that serves, and says how far it is."""
-        return RebuiltOut.model_validate(await rebuild.go_on(key))
+        return RebuildProgressOut.model_validate(await rebuild.go_on(key))
 
     return routes

@@ -20,9 +20,9 @@ from services.payment.ports import StillOwed
 CREATED = frozenset({200, 201})
 # The code of the response to an authorisation whose void arrived first.
 VOIDED = "charge-voided"
-CARD_DECLINED, UNKNOWN_CARD, REQUEST_REFUSED = "card-declined", "unknown-card", "processor-refused"
-CARD_UNREADABLE = "card-unreadable"
-UNREACHABLE, ANSWER_LOST = "processor-unreachable", "processor-answer-lost"
+CARD_DECLINED, UNKNOWN_CARD, REQUEST_REFUSED = "card-declined", "unknown-card", "provider-rejected"
+CARD_UNREADABLE = "card-decryption-failed"
+UNREACHABLE, ANSWER_LOST = "provider-unreachable", "provider-response-lost"
 
 
 class ResponseClass(Enum):
@@ -41,7 +41,7 @@ class ResponseClass(Enum):
 BY_CODE: Mapping[tuple[int, str], ResponseClass] = {
     # From the Idempotency-Key draft: the first request is still in progress, or the key was used for another request.
     (409, ""): ResponseClass.IN_DOUBT,
-    (409, "still-running"): ResponseClass.IN_DOUBT,
+    (409, "request-in-progress"): ResponseClass.IN_DOUBT,
     (422, "idempotency-key-reused"): ResponseClass.IN_DOUBT,
 }
 BY_STATUS: Mapping[int, ResponseClass] = {
@@ -197,7 +197,7 @@ def _without_response(error: Exception) -> DockyardError:
 
 
 def _charge_path(payment: Payment) -> str:
-    return f"/v1/charges/{quote(payment.processor_reference, safe='')}"
+    return f"/v1/charges/{quote(payment.provider_reference, safe='')}"
 
 
 def _charged(reply: _Reply) -> Charged | None:
@@ -228,9 +228,9 @@ def _failure(reply: _Reply) -> DockyardError:
         case ResponseClass.UNAVAILABLE:
             seconds = min(retry_after_seconds(reply.response) or RETRY_AFTER_SECONDS, RETRY_AFTER_SECONDS_MAX)
             kind = InDoubt if in_doubt else Unavailable
-            return kind(_describe(reply), code="processor-busy", retry_after_seconds=seconds)
+            return kind(_describe(reply), code="provider-busy", retry_after_seconds=seconds)
         case ResponseClass.IN_DOUBT:
-            return InDoubt(_describe(reply), code="processor-failed")
+            return InDoubt(_describe(reply), code="provider-failed")
 
 
 def _describe(reply: _Reply) -> str:

@@ -7,7 +7,7 @@ from sqlalchemy import text
 
 from libs.kernel.errors import Invalid, NotFound
 from libs.kernel.money import Money
-from libs.participant.barrier import Manner, Operation
+from libs.participant.barrier import ExecutionMode, Operation
 from libs.participant.queries import Holds, ParticipantQueries
 from libs.participant.trail import Words
 from libs.runtime.database import Database
@@ -19,15 +19,15 @@ from services.payment.ports import Account, Posting
 WORDS: Mapping[str, Words] = {
     CHARGE: Words(
         effects={
-            (Operation.DO, Manner.AT_ONCE): "card charged",
-            (Operation.DO, Manner.HOLD): "card authorised",
-            (Operation.DO, Manner.PREPARE): "card authorised",
-            (Operation.CONFIRM, Manner.AT_ONCE): "charge captured",
-            (Operation.UNDO, Manner.AT_ONCE): "charge refunded",
-            (Operation.UNDO, Manner.HOLD): "authorisation voided",
-            (Operation.UNDO, Manner.PREPARE): "authorisation voided",
+            (Operation.DO, ExecutionMode.IMMEDIATE): "card charged",
+            (Operation.DO, ExecutionMode.RESERVE): "card authorised",
+            (Operation.DO, ExecutionMode.PREPARE): "card authorised",
+            (Operation.CONFIRM, ExecutionMode.IMMEDIATE): "charge captured",
+            (Operation.UNDO, ExecutionMode.IMMEDIATE): "charge refunded",
+            (Operation.UNDO, ExecutionMode.RESERVE): "authorisation voided",
+            (Operation.UNDO, ExecutionMode.PREPARE): "authorisation voided",
         },
-        kept={Manner.HOLD: "money authorised", Manner.PREPARE: "money authorised"},
+        kept={ExecutionMode.RESERVE: "money authorised", ExecutionMode.PREPARE: "money authorised"},
     )
 }
 

@@ -7,7 +7,7 @@ from services.payment.domain import Payment, Status
 
 COLUMNS = """
     payment_id, transaction_id, step, account_id, amount_minor, currency, card_token, status, created_at,
-    decline_code, processor_reference, refund_requested, publish_result
+    decline_code, provider_reference, refund_requested, publish_result
 """
 
 
@@ -22,7 +22,7 @@ def payment_of(  # noqa: PLR0913, PLR0917  (one for each column)
     status: str,
     created_at: datetime,
     decline_code: str,
-    processor_reference: str,
+    provider_reference: str,
     refund_requested: bool,
     publish_result: bool,
 ) -> Payment:
@@ -36,7 +36,7 @@ def payment_of(  # noqa: PLR0913, PLR0917  (one for each column)
         Status(status),
         created_at,
         decline_code,
-        processor_reference,
+        provider_reference,
         refund_requested,
         publish_result,
     )

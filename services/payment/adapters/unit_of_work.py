@@ -60,12 +60,12 @@ ADD = text(
 SAVE = text(
     """
     UPDATE payments
-       SET status = new.status, decline_code = new.decline_code, processor_reference = new.processor_reference,
+       SET status = new.status, decline_code = new.decline_code, provider_reference = new.provider_reference,
            refund_requested = new.refund_requested, publish_result = new.publish_result,
            lease_until = CASE WHEN new.status IN ('authorising', 'authorised') THEN payments.lease_until END,
            card_token = CASE WHEN new.status IN ('charging', 'authorising') THEN payments.card_token ELSE '' END
       FROM unnest(:payment_ids, :statuses, :decline_codes, :references, :refunds_requested, :publish_result)
-           AS new (payment_id, status, decline_code, processor_reference, refund_requested, publish_result)
+           AS new (payment_id, status, decline_code, provider_reference, refund_requested, publish_result)
      WHERE payments.payment_id = new.payment_id
     """
 ).bindparams(
@@ -137,7 +137,7 @@ class PostgresPayments:
                     "payment_ids": [payment.payment_id for payment in payments],
                     "statuses": [payment.status.value for payment in payments],
                     "decline_codes": [payment.decline_code for payment in payments],
-                    "references": [payment.processor_reference for payment in payments],
+                    "references": [payment.provider_reference for payment in payments],
                     "refunds_requested": [payment.refund_requested for payment in payments],
                     "publish_result": [payment.publish_result for payment in payments],
                 },

@@ -79,7 +79,7 @@ class PaymentServicer(payment_pb2_grpc.PaymentServiceServicer):
         self, request: payment_pb2.ExecuteBatchRequest, context: Context
     ) -> payment_pb2.ExecuteBatchResponse:
         results = await execute_batch(request.commands, self._execute_promptly, payment_pb2.Result)
-        return payment_pb2.ExecuteBatchResponse(results=results, answered_at_unix_ms=self._clock.unix_ms())
+        return payment_pb2.ExecuteBatchResponse(results=results, responded_at_unix_ms=self._clock.unix_ms())
 
     def Execute(self, requests: AsyncIterator[payment_pb2.ExecuteRequest], context: Context) -> Any:
         return self._commands.serve(requests, context)
@@ -91,7 +91,7 @@ class PaymentServicer(payment_pb2_grpc.PaymentServiceServicer):
         except TimeoutError:
             wait = self._answer_within_seconds
             raise InDoubt(
-                "the card processor has not answered yet", code="still-running", retry_after_seconds=wait
+                "the card processor has not answered yet", code="request-in-progress", retry_after_seconds=wait
             ) from None
 
     async def _execute(self, command: payment_pb2.Command, terms: Terms) -> payment_pb2.Result:

@@ -90,7 +90,7 @@ class PaymentOut(ResponseBody):
     amount: MoneyOut
     status: Status
     decline_code: str
-    processor_reference: str
+    provider_reference: str
     created_at: datetime
 
 

@@ -5,7 +5,7 @@ from collections.abc import Mapping
 from sqlalchemy import text
 
 from libs.kernel.errors import NotFound
-from libs.participant.barrier import Manner, Operation
+from libs.participant.barrier import ExecutionMode, Operation
 from libs.participant.prepared import Prepared
 from libs.participant.queries import Holds, ParticipantQueries
 from libs.participant.trail import Words
@@ -18,13 +18,13 @@ from services.shipping.ports import Shipment
 WORDS: Mapping[str, Words] = {
     BOOK_SHIPMENT: Words(
         effects={
-            (Operation.DO, Manner.AT_ONCE): "shipment booked",
-            (Operation.DO, Manner.HOLD): "place held",
-            (Operation.DO, Manner.PREPARE): "shipment prepared",
-            (Operation.CONFIRM, Manner.AT_ONCE): "booking confirmed",
-            (Operation.UNDO, Manner.AT_ONCE): "booking cancelled",
+            (Operation.DO, ExecutionMode.IMMEDIATE): "shipment booked",
+            (Operation.DO, ExecutionMode.RESERVE): "place held",
+            (Operation.DO, ExecutionMode.PREPARE): "shipment prepared",
+            (Operation.CONFIRM, ExecutionMode.IMMEDIATE): "booking confirmed",
+            (Operation.UNDO, ExecutionMode.IMMEDIATE): "booking cancelled",
         },
-        kept={Manner.HOLD: "capacity held", Manner.PREPARE: "rows locked by a prepared transaction"},
+        kept={ExecutionMode.RESERVE: "capacity held", ExecutionMode.PREPARE: "rows locked by a prepared transaction"},
     )
 }
 

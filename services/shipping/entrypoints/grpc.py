@@ -85,7 +85,7 @@ class ShippingServicer(shipping_pb2_grpc.ShippingServiceServicer):
         self, request: shipping_pb2.ExecuteBatchRequest, context: Context
     ) -> shipping_pb2.ExecuteBatchResponse:
         results = await execute_batch(request.commands, self._execute, shipping_pb2.Result)
-        return shipping_pb2.ExecuteBatchResponse(results=results, answered_at_unix_ms=self._clock.unix_ms())
+        return shipping_pb2.ExecuteBatchResponse(results=results, responded_at_unix_ms=self._clock.unix_ms())
 
     def Execute(self, requests: AsyncIterator[shipping_pb2.ExecuteRequest], context: Context) -> Any:
         return self._commands.serve(requests, context)

@@ -105,7 +105,7 @@ class ShipmentOut(ResponseBody):
     booked_at: datetime
 
 
-class CancelledOut(ResponseBody):
+class CancellationOut(ResponseBody):
     transaction_id: str
     shipment_id: str
 
@@ -154,11 +154,11 @@ def router(application: Application) -> APIRouter:
         return _shipment_out(await application.dispatch(key, shipment_id))
 
     @routes.post("/bookings/{transaction_id:path}/cancel")
-    async def cancel_booking(transaction_id: TransactionId, key: IdempotencyKey) -> CancelledOut:
+    async def cancel_booking(transaction_id: TransactionId, key: IdempotencyKey) -> CancellationOut:
         """Gives a transaction's place back; one that booked nothing can book nothing afterwards."""
         await application.keys.bind(key, CANCEL_BOOKING, transaction_id)
         done = await application.cancel(transaction_id)
-        return CancelledOut(transaction_id=transaction_id, shipment_id=done.shipment_id)
+        return CancellationOut(transaction_id=transaction_id, shipment_id=done.shipment_id)
 
     @routes.get("/transactions/{transaction_id:path}/shipment")
     async def get_transaction_shipment(transaction_id: TransactionId) -> ShipmentOut:

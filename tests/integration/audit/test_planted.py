@@ -256,8 +256,8 @@ async def test_parked_messages_of_every_service_and_forced_words_are_read(databa
         """
         INSERT INTO operator_actions (action_id, idempotency_key, fingerprint, transaction_id, verb, step, who, why,
                                       proof, outcome, rejected, at, forced)
-        VALUES ('act_1', 'k1', '', 'ord_1', 'end', '', 'ada', 'she called', 'trust me', 'done', false, now(), true),
-               ('act_2', 'k2', '', 'ord_1', 'end', '', 'ada', 'she called', 'a photo', 'done', false, now(), false)
+        VALUES ('act_1', 'k1', '', 'ord_1', 'close', '', 'ada', 'she called', 'trust me', 'done', false, now(), true),
+               ('act_2', 'k2', '', 'ord_1', 'close', '', 'ada', 'she called', 'a photo', 'done', false, now(), false)
         """,
     )
     found = sorted((await looked_at(databases)).remarks)

@@ -18,7 +18,7 @@ from dockyard_contracts.participant.v1 import participant_pb2
 from libs.choreography.events import PACKAGE
 from libs.kernel.errors import StillRunning
 from libs.kernel.money import Money
-from libs.participant.barrier import Manner, Operation
+from libs.participant.barrier import ExecutionMode, Operation
 from libs.runtime.clock import Ids, SystemClock
 from libs.saga.effect import Effect
 from libs.saga.remote import SPOKEN_MANNERS, SPOKEN_OPERATIONS, Contract
@@ -36,11 +36,11 @@ SLOW_CARD = "tok_slow"
 AT_ONCE = 8
 
 # How each style has its effects; the naive one never undoes any.
-MANNERS: Mapping[str, Manner] = {
-    "orchestrated": Manner.AT_ONCE,
-    "naive": Manner.AT_ONCE,
-    "tcc": Manner.HOLD,
-    "twophase": Manner.PREPARE,
+MANNERS: Mapping[str, ExecutionMode] = {
+    "orchestrated": ExecutionMode.IMMEDIATE,
+    "naive": ExecutionMode.IMMEDIATE,
+    "tcc": ExecutionMode.RESERVE,
+    "twophase": ExecutionMode.PREPARE,
 }
 DO, CONFIRM, UNDO = Operation.DO, Operation.CONFIRM, Operation.UNDO
 
@@ -147,7 +147,7 @@ def _said(trial: Trial, order_id: str) -> dict[str, set[bytes]]:
 def _commands_twice(trial: Trial, style: str, order: Mapping[str, Any], ship_to: Mapping[str, str]) -> None:
     """What its coordinator said comes once more, the first commands last."""
     order_id, confirmed = order["order_id"], order["status"] == "confirmed"
-    ends = UNDO if not confirmed else CONFIRM if MANNERS[style] is not Manner.AT_ONCE else None
+    ends = UNDO if not confirmed else CONFIRM if MANNERS[style] is not ExecutionMode.IMMEDIATE else None
     for effect in EFFECTS:
         service = effect.participant
         answered = [ask(trial, style, effect, one, order_id, ship_to) for one in (ends, DO) if one is not None]
@@ -176,7 +176,7 @@ def undo_before_do(trial: Trial, style: str) -> None:
         for effect in EFFECTS:
             ask(trial, style, effect, UNDO, order_id, HARBOUR)
             late = ask(trial, style, effect, DO, order_id, HARBOUR)
-            expect(late.WhichOneof("result") == "refused", f"{effect.participant} did what was undone: {late}")
+            expect(late.WhichOneof("result") == "rejected", f"{effect.participant} did what was undone: {late}")
     left = trial.left_behind(order_id)
     expect(not left["stock"] and not left["shipment"] and not any(left["charges"]), f"left behind: {left}")
     found = trial.violations([order_id])
@@ -185,7 +185,7 @@ def undo_before_do(trial: Trial, style: str) -> None:
 
 def _withdrawn_before_it_began(trial: Trial, order_id: str) -> None:
     """Going back arrives at every service before what it goes back from."""
-    trial.say(neighbours.said(events_pb2.CheckoutWithdrawn(order_id=order_id, code="test", message="overtakes")))
+    trial.say(neighbours.said(events_pb2.CheckoutAborted(order_id=order_id, code="test", message="overtakes")))
     trial.read_by_all()
     checkout = events_pb2.Checkout(
         order_id=order_id,
@@ -345,9 +345,9 @@ def ask(
         transaction_id=order_id,
         step=effect.name,
         operation=SPOKEN_OPERATIONS[operation],
-        manner=SPOKEN_MANNERS[MANNERS[style]],
+        mode=SPOKEN_MANNERS[MANNERS[style]],
         attempt=1,
-        may_wait=True,
+        wait_for_locks=True,
     )
     wanted = Checkout(order_id, "ada", (Line("lamp", 2),), Money(9800, "EUR"), Address(**ship_to), "tok_ok")
     command = contract.command(context=context, **contract.says[operation](effect.wanted(wanted)))

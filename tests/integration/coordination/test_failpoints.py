@@ -23,7 +23,7 @@ from tests.integration.coordination.trial import Trial
 CHOREOGRAPHED = "choreographed"
 SCENARIOS = {"confirmed": HARBOUR, "rejected": ANTARCTICA}
 # Reached only by a process that finds another's order unfinished: it is killed in its turn.
-TAKEOVERS = ("saga.before-write:TakenUp", "saga.after-write:TakenUp")
+TAKEOVERS = ("saga.before-write:TakenOver", "saga.after-write:TakenOver")
 # The steps after which nothing of a checkout is refused any more, and the one that is refused to an unserved country.
 REFUSED = {ORCHESTRATED: "book-shipment", TCC: "hold-shipment", TWO_PHASE: "prepare-shipment"}
 # The service's own commits and calls on the way of one order: the first one has an effect, the next makes it final.

@@ -173,7 +173,7 @@ async def test_who_gives_up_ends_the_stream_for_nobody_else(peer: grpc.aio.Chann
     await asyncio.wait({slow}, timeout=HANGS_SECONDS / 4)
     error = slow.exception()
     assert isinstance(error, InDoubt)
-    assert (error.code, error.retry_after_seconds) == ("still-running", 0.25)
+    assert (error.code, error.retry_after_seconds) == ("request-in-progress", 0.25)
 
 
 async def test_streams_that_nobody_waits_for_leave_room_for_others(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -5,7 +5,7 @@ from contextlib import asynccontextmanager
 
 from dockyard_contracts.events.v1 import events_pb2
 from libs.kernel.money import Money
-from libs.participant.barrier import Key, Manner, Operation
+from libs.participant.barrier import ExecutionMode, Key, Operation
 from libs.participant.commands import Command
 from libs.participant.service import Resources
 from services.inventory.config import InventorySettings
@@ -79,19 +79,19 @@ def deduct(transaction_id: str, **lines: int) -> Command[Effect]:
 
 
 def hold(transaction_id: str, lease_ms: int = LEASE_MS, **lines: int) -> Command[Effect]:
-    return deduction(transaction_id, lines_of(**lines), Manner.HOLD, lease_ms)
+    return deduction(transaction_id, lines_of(**lines), ExecutionMode.RESERVE, lease_ms)
 
 
 def prepare(transaction_id: str, **lines: int) -> Command[Effect]:
-    return deduction(transaction_id, lines_of(**lines), Manner.PREPARE)
+    return deduction(transaction_id, lines_of(**lines), ExecutionMode.PREPARE)
 
 
-def confirm(transaction_id: str, manner: Manner = Manner.HOLD) -> Command[Effect]:
-    return ending(transaction_id, Operation.CONFIRM, manner)
+def confirm(transaction_id: str, mode: ExecutionMode = ExecutionMode.RESERVE) -> Command[Effect]:
+    return ending(transaction_id, Operation.CONFIRM, mode)
 
 
-def restock(transaction_id: str, manner: Manner = Manner.AT_ONCE) -> Command[Effect]:
-    return ending(transaction_id, Operation.UNDO, manner)
+def restock(transaction_id: str, mode: ExecutionMode = ExecutionMode.IMMEDIATE) -> Command[Effect]:
+    return ending(transaction_id, Operation.UNDO, mode)
 
 
 def lines_of(**lines: int) -> tuple[Line, ...]:

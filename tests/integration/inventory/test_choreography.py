@@ -33,7 +33,7 @@ def placed(order_id: str, coordination: str = "choreographed", **wanted: int) ->
 
 
 def unpaid(order_id: str) -> Delivery:
-    return heard(events_pb2.PaymentRefused(order_id=order_id, code="card-declined", message="no"))
+    return heard(events_pb2.PaymentRejected(order_id=order_id, code="card-declined", message="no"))
 
 
 def refunded(order_id: str) -> Delivery:
@@ -88,8 +88,8 @@ async def test_who_is_refused_hears_why_and_the_others_take_theirs(inventory: Ru
     )
     assert await said(inventory) == [
         "StockDeducted o1",
-        "StockRefused o2 out-of-stock",
-        "StockRefused o3 unknown-product",
+        "StockRejected o2 out-of-stock",
+        "StockRejected o3 unknown-product",
         "StockDeducted o4",
     ]
     assert await inventory.counted("lamp") == (9, 0, 1)
@@ -98,8 +98,8 @@ async def test_who_is_refused_hears_why_and_the_others_take_theirs(inventory: Ru
 async def test_lines_that_nobody_could_take_are_refused(inventory: RunningInventory) -> None:
     await inventory.hear(placed("o1", lamp=0), placed("o2"), placed("o3", lamp=1))
     assert await said(inventory) == [
-        "StockRefused o1 invalid-request",
-        "StockRefused o2 invalid-request",
+        "StockRejected o1 invalid-request",
+        "StockRejected o2 invalid-request",
         "StockDeducted o3",
     ]
 
@@ -109,7 +109,7 @@ async def test_what_concerns_one_order_happens_in_order_within_a_batch(inventory
     assert sorted(await said(inventory)) == [
         "StockDeducted o1",
         "StockDeducted o2",
-        "StockRefused o3 undone-before-done",
+        "StockRejected o3 already-compensated",
         "StockReturned o1 card-declined",
         "StockReturned o3 zone-not-served",
     ]
@@ -119,7 +119,7 @@ async def test_what_concerns_one_order_happens_in_order_within_a_batch(inventory
 async def test_what_others_hold_is_not_taken(inventory: RunningInventory) -> None:
     await inventory.execute(hold("t1", rope=1))
     await inventory.hear(placed("o1", rope=1))
-    assert await said(inventory) == ["StockRefused o1 out-of-stock"]
+    assert await said(inventory) == ["StockRejected o1 out-of-stock"]
 
 
 async def test_the_process_listens_to_orders_and_to_checkouts(inventory: RunningInventory, clean_redis: str) -> None:
@@ -127,7 +127,7 @@ async def test_the_process_listens_to_orders_and_to_checkouts(inventory: Running
         orders = [order("o1", lamp=2), order("o2", lamp=1), order("o3", "tcc", lamp=1)]
         await publish(clean_redis, *map(said_by_others, orders))
         await until(lambda: inventory.rows("SELECT FROM deductions OFFSET 1"))
-        refused = events_pb2.PaymentRefused(order_id="o1", code="card-declined")
+        refused = events_pb2.PaymentRejected(order_id="o1", code="card-declined")
         await publish(clean_redis, said_by_others(refused))
         await until(lambda: inventory.rows("SELECT FROM deductions WHERE status = 'restocked'"))
     assert (await inventory.counted("lamp"), await inventory.status("o3")) == ((9, 0, 1), "none")

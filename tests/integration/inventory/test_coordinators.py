@@ -1,4 +1,4 @@
-"""The service as coordinators use it in every manner, and as those do who want to know what happened."""
+"""The service as coordinators use it in every mode, and as those do who want to know what happened."""
 
 from collections.abc import AsyncIterator
 from typing import Any
@@ -24,9 +24,9 @@ DO, UNDO, CONFIRM = (
     participant_pb2.OPERATION_CONFIRM,
 )
 AT_ONCE, HOLD, PREPARE = (
-    participant_pb2.MANNER_UNSPECIFIED,
-    participant_pb2.MANNER_HOLD,
-    participant_pb2.MANNER_PREPARE,
+    participant_pb2.EXECUTION_MODE_UNSPECIFIED,
+    participant_pb2.EXECUTION_MODE_RESERVE,
+    participant_pb2.EXECUTION_MODE_PREPARE,
 )
 MANNERS = [AT_ONCE, HOLD, PREPARE]
 
@@ -51,12 +51,12 @@ async def list_products(served: Served) -> None:
 def command(
     transaction_id: str,
     operation: participant_pb2.Operation.ValueType = DO,
-    manner: participant_pb2.Manner.ValueType = AT_ONCE,
+    mode: participant_pb2.ExecutionMode.ValueType = AT_ONCE,
     sku: str = "lamp",
     **context: Any,
 ) -> inventory_pb2.Command:
     about: dict[str, Any] = {"transaction_id": transaction_id, "step": "deduct-stock", "operation": operation}
-    said = participant_pb2.CommandContext(**about | {"manner": manner} | context)
+    said = participant_pb2.CommandContext(**about | {"mode": mode} | context)
     match operation:
         case participant_pb2.OPERATION_CONFIRM:
             return inventory_pb2.Command(context=said, confirm=inventory_pb2.ConfirmDeduction())
@@ -77,8 +77,8 @@ def _word(result: inventory_pb2.Result) -> str:
     kind = result.WhichOneof("result")
     assert kind is not None
     match kind:
-        case "refused":
-            return result.refused.code
+        case "rejected":
+            return result.rejected.code
         case "fault":
             return f"fault {result.fault.code}"
         case _:
@@ -95,57 +95,59 @@ async def stock(inventory: Served, sku: str = "lamp") -> tuple[int, int, int]:
     return counted
 
 
-@pytest.mark.parametrize(("manner", "meanwhile"), [(HOLD, (8, 2, 0)), (PREPARE, (10, 0, 0))])
+@pytest.mark.parametrize(("mode", "meanwhile"), [(HOLD, (8, 2, 0)), (PREPARE, (10, 0, 0))])
 async def test_a_coordinator_has_stock_set_aside_and_then_confirms_it(
-    inventory: Served, manner: participant_pb2.Manner.ValueType, meanwhile: tuple[int, int, int]
+    inventory: Served, mode: participant_pb2.ExecutionMode.ValueType, meanwhile: tuple[int, int, int]
 ) -> None:
-    assert await batch(inventory, command("t1", DO, manner)) == ["stock_deducted lamp=2"]
+    assert await batch(inventory, command("t1", DO, mode)) == ["stock_deducted lamp=2"]
     assert await stock(inventory) == meanwhile
     for _ in range(2):
-        assert await batch(inventory, command("t1", CONFIRM, manner)) == ["confirmed lamp=2"]
+        assert await batch(inventory, command("t1", CONFIRM, mode)) == ["confirmed lamp=2"]
     assert await stock(inventory) == (8, 0, 2)
 
 
-@pytest.mark.parametrize("manner", MANNERS)
+@pytest.mark.parametrize("mode", MANNERS)
 async def test_a_coordinator_takes_back_what_it_asked_for(
-    inventory: Served, manner: participant_pb2.Manner.ValueType
+    inventory: Served, mode: participant_pb2.ExecutionMode.ValueType
 ) -> None:
-    await batch(inventory, command("t1", DO, manner))
+    await batch(inventory, command("t1", DO, mode))
     for _ in range(2):
-        told = await batch(inventory, command("t1", UNDO, manner))
-        assert told == ["restocked nothing" if manner == PREPARE else "restocked lamp=2"]
-    again = await batch(inventory, command("t1", DO, manner))
-    assert again == ["undone-before-done" if manner == PREPARE else "stock_deducted lamp=2"]
+        told = await batch(inventory, command("t1", UNDO, mode))
+        assert told == ["restocked nothing" if mode == PREPARE else "restocked lamp=2"]
+    again = await batch(inventory, command("t1", DO, mode))
+    assert again == ["already-compensated" if mode == PREPARE else "stock_deducted lamp=2"]
     assert await stock(inventory) == (10, 0, 0)
 
 
-@pytest.mark.parametrize("manner", MANNERS)
+@pytest.mark.parametrize("mode", MANNERS)
 async def test_an_undo_that_comes_first_wins_in_every_manner(
-    inventory: Served, manner: participant_pb2.Manner.ValueType
+    inventory: Served, mode: participant_pb2.ExecutionMode.ValueType
 ) -> None:
-    assert await batch(inventory, command("t1", UNDO, manner)) == ["restocked nothing"]
-    assert await batch(inventory, command("t1", DO, manner)) == ["undone-before-done"]
+    assert await batch(inventory, command("t1", UNDO, mode)) == ["restocked nothing"]
+    assert await batch(inventory, command("t1", DO, mode)) == ["already-compensated"]
 
 
-@pytest.mark.parametrize("manner", MANNERS)
-async def test_a_cancelled_order_names_no_manner(inventory: Served, manner: participant_pb2.Manner.ValueType) -> None:
-    await batch(inventory, command("t1", DO, manner))
-    if manner != AT_ONCE:
-        await batch(inventory, command("t1", CONFIRM, manner))
+@pytest.mark.parametrize("mode", MANNERS)
+async def test_a_cancelled_order_names_no_manner(
+    inventory: Served, mode: participant_pb2.ExecutionMode.ValueType
+) -> None:
+    await batch(inventory, command("t1", DO, mode))
+    if mode != AT_ONCE:
+        await batch(inventory, command("t1", CONFIRM, mode))
     assert await batch(inventory, command("t1", UNDO)) == ["restocked lamp=2"]
     # The undo is the same one, whoever asks for it.
-    assert await batch(inventory, command("t1", UNDO, manner)) == ["restocked lamp=2"]
+    assert await batch(inventory, command("t1", UNDO, mode)) == ["restocked lamp=2"]
     assert await stock(inventory) == (10, 0, 0)
 
 
-@pytest.mark.parametrize("manner", [HOLD, PREPARE])
+@pytest.mark.parametrize("mode", [HOLD, PREPARE])
 async def test_a_confirmation_that_comes_after_the_undo_is_told_that_nothing_is_left(
-    inventory: Served, manner: participant_pb2.Manner.ValueType
+    inventory: Served, mode: participant_pb2.ExecutionMode.ValueType
 ) -> None:
-    await batch(inventory, command("t1", DO, manner))
-    await batch(inventory, command("t1", UNDO, manner))
-    told = await batch(inventory, command("t1", CONFIRM, manner))
-    assert told == ["nothing-held" if manner == PREPARE else "confirmed nothing"]
+    await batch(inventory, command("t1", DO, mode))
+    await batch(inventory, command("t1", UNDO, mode))
+    told = await batch(inventory, command("t1", CONFIRM, mode))
+    assert told == ["hold-not-found" if mode == PREPARE else "confirmed nothing"]
     assert await stock(inventory) == (10, 0, 0)
 
 
@@ -162,7 +164,7 @@ async def test_commands_of_every_manner_share_a_batch(inventory: Served) -> None
         "stock_deducted lamp=2",
         "stock_deducted lamp=2",
         "out-of-stock",
-        "nothing-held",
+        "hold-not-found",
         "restocked nothing",
     ]
 
@@ -171,7 +173,7 @@ async def test_a_command_that_makes_no_sense_is_its_own_problem(inventory: Serve
     mixed = command("t1", CONFIRM)
     mixed.restock.SetInParent()
     unheard = command("t6")
-    unheard.context.manner = 9  # type: ignore[assignment]
+    unheard.context.mode = 9  # type: ignore[assignment]
     nonsense = [
         mixed,
         inventory_pb2.Command(),
@@ -190,16 +192,16 @@ async def trail(inventory: Served, transaction_id: str = "t1") -> tuple[list[str
     """What was done, and what was kept and whether that has ended; the same over both entrances."""
     rest = (await inventory.http.get(f"/v1/transactions/{transaction_id}/trail")).json()
     told = (
-        [moment["what"] for moment in rest["moments"]],
-        [(kept["what"], kept["until"] is not None) for kept in rest["kept"]],
+        [moment["description"] for moment in rest["events"]],
+        [(kept["description"], kept["until"] is not None) for kept in rest["holds"]],
     )
     request = inventory_pb2.GetTrailRequest(transaction_id=transaction_id)
     spoken = (await call(inventory.stub.GetTrail, request, HANGS_SECONDS)).trail
     assert told == (
-        [moment.what for moment in spoken.moments],
-        [(kept.what, kept.until_unix_ms > 0) for kept in spoken.kept],
+        [moment.description for moment in spoken.events],
+        [(kept.description, kept.until_unix_ms > 0) for kept in spoken.holds],
     )
-    assert all(moment.step == "deduct-stock" and moment.at_unix_ms > 0 for moment in spoken.moments)
+    assert all(moment.step == "deduct-stock" and moment.at_unix_ms > 0 for moment in spoken.events)
     return told
 
 
@@ -229,8 +231,8 @@ async def test_the_trail_of_a_prepared_deduction(inventory: Served) -> None:
 async def test_what_stands_is_told_until_it_is_taken_back(inventory: Served) -> None:
     async def standing(transaction_id: str) -> list[tuple[str, bool]]:
         request = inventory_pb2.GetTrailRequest(transaction_id=transaction_id)
-        found = (await call(inventory.stub.GetTrail, request, HANGS_SECONDS)).trail.standing
-        return [(one.what, one.final) for one in found]
+        found = (await call(inventory.stub.GetTrail, request, HANGS_SECONDS)).trail.active_effects
+        return [(one.description, one.final) for one in found]
 
     await batch(inventory, command("t1"), command("t2", DO, PREPARE))
     assert await standing("t1") == [("stock deducted", True)]
@@ -243,7 +245,7 @@ async def test_what_stands_is_told_until_it_is_taken_back(inventory: Served) -> 
 async def test_the_trail_of_a_refusal(inventory: Served) -> None:
     await batch(inventory, command("t1", DO, HOLD, sku="rope"), command("t2", CONFIRM, HOLD))
     assert await trail(inventory) == (["stock held: refused out-of-stock"], [])
-    assert await trail(inventory, "t2") == (["deduction confirmed: refused nothing-held"], [])
+    assert await trail(inventory, "t2") == (["deduction confirmed: refused hold-not-found"], [])
 
 
 async def test_a_trail_belongs_to_a_transaction(inventory: Served) -> None:
@@ -269,11 +271,11 @@ async def test_what_is_kept_for_too_long_is_ended_by_asking_the_coordinator(make
             await list_products(inventory)
             names = ["yes-held", "no-held", "yes-prepared", "no-prepared"]
             for name in names:
-                manner = HOLD if name.endswith("held") else PREPARE
-                assert await batch(inventory, command(name, DO, manner, lease_ms=1)) == ["stock_deducted lamp=2"]
+                mode = HOLD if name.endswith("held") else PREPARE
+                assert await batch(inventory, command(name, DO, mode, lease_ms=1)) == ["stock_deducted lamp=2"]
 
             async def ended() -> list[str]:
-                found = [(await inventory.http.get(f"/v1/transactions/{name}/trail")).json()["kept"] for name in names]
+                found = [(await inventory.http.get(f"/v1/transactions/{name}/trail")).json()["holds"] for name in names]
                 return names if all(one["until"] for kept in found for one in kept) else []
 
             await until(ended)

@@ -285,8 +285,8 @@ async def batch(inventory: Served, *commands: inventory_pb2.Command) -> list[str
 
 def _word(result: inventory_pb2.Result) -> str:
     match result.WhichOneof("result"):
-        case "refused":
-            return result.refused.code
+        case "rejected":
+            return result.rejected.code
         case "fault":
             return f"fault {result.fault.code}"
         case "restocked" if not result.restocked.lines:
@@ -307,7 +307,7 @@ async def test_results_come_in_the_order_of_their_commands(inventory: Served) ->
         "nothing restocked",
         "nothing restocked",
     ]
-    assert await batch(inventory, command("t5")) == ["undone-before-done"]
+    assert await batch(inventory, command("t5")) == ["already-compensated"]
     assert (await stock(inventory, "lamp"), await stock(inventory, "rope")) == ((10, 0, 10), (1, 0, 1))
 
 

@@ -2,7 +2,7 @@
 
 import asyncio
 
-from libs.participant.barrier import Manner
+from libs.participant.barrier import ExecutionMode
 from libs.participant.terms import Terms
 from services.inventory.handlers import Done
 from tests.integration.inventory.running_inventory import (
@@ -25,7 +25,7 @@ async def test_held_stock_is_neither_on_hand_nor_sold(inventory: RunningInventor
 
 async def test_a_hold_lasts_as_long_as_was_asked_by_the_clock_of_the_database(inventory: RunningInventory) -> None:
     await inventory.execute(hold("t1", lease_ms=90_000, lamp=1), deduct("t2", lamp=1))
-    for transaction_id, terms in (("t3", Terms(Manner.HOLD, 30_000)), ("t4", Terms(Manner.HOLD))):
+    for transaction_id, terms in (("t3", Terms(ExecutionMode.RESERVE, 30_000)), ("t4", Terms(ExecutionMode.RESERVE))):
         await inventory.application.deduct(transaction_id, lines_of(lamp=1), terms)
     leases = await inventory.rows(
         "SELECT extract(epoch FROM lease_until - deducted_at)::int FROM deductions ORDER BY transaction_id"
@@ -57,7 +57,7 @@ async def test_a_batch_ends_each_hold_in_its_own_way(inventory: RunningInventory
     told = await inventory.told(
         confirm("t0"), restock("t1"), hold("t9", rope=1), confirm("t8"), restock("t3"), deduct("t7", lamp=6)
     )
-    assert told == ["done", "done", "done", "nothing-held", "done", "done"]
+    assert told == ["done", "done", "done", "hold-not-found", "done", "done"]
     statuses = [await inventory.status(one) for one in ("t0", "t1", "t2", "t3", "t9", "t7")]
     assert statuses == ["deducted", "restocked", "held", "restocked", "held", "deducted"]
     assert (await inventory.counted("lamp"), await inventory.counted("rope")) == ((0, 3, 7), (0, 1, 0))

@@ -5,7 +5,7 @@ import asyncio
 import pytest
 
 from libs.kernel.errors import Invalid, Locked, Unavailable
-from libs.participant.barrier import Manner
+from libs.participant.barrier import ExecutionMode
 from libs.participant.commands import PREPARED_LETTERS_MAX
 from libs.participant.terms import Terms
 from services.inventory.domain import Line
@@ -23,7 +23,7 @@ from tests.integration.inventory.running_inventory import (
 from tests.integration.participant.insides import CONNECTIONS, code
 from tests.waiting import HANGS_SECONDS
 
-PREPARE = Manner.PREPARE
+PREPARE = ExecutionMode.PREPARE
 PREPARED = Terms(PREPARE)
 
 

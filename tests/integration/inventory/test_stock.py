@@ -48,7 +48,7 @@ async def test_a_restock_gives_back_once_what_was_taken(inventory: RunningInvent
 
 async def test_an_undo_that_comes_first_wins(inventory: RunningInventory) -> None:
     assert await inventory.execute(restock("t1")) == [Done()]
-    assert codes(await inventory.execute(deduct("t1", lamp=2))) == ["undone-before-done"]
+    assert codes(await inventory.execute(deduct("t1", lamp=2))) == ["already-compensated"]
     assert await inventory.stock("lamp") == (10, 0)
 
 
@@ -116,13 +116,13 @@ async def test_who_does_not_wait_is_told_what_is_locked_and_nothing_happened(inv
             assert locked.value.row == "lamp"
     # Neither was claimed: an undo that comes now is the first, and the late do never runs.
     assert await inventory.execute(restock("t3")) == [Done()]
-    assert await inventory.told(deduct("t3", lamp=1), confirm("t2")) == ["undone-before-done", "done"]
+    assert await inventory.told(deduct("t3", lamp=1), confirm("t2")) == ["already-compensated", "done"]
 
 
 async def test_a_command_whose_time_is_over_when_its_turn_comes_is_not_executed(inventory: RunningInventory) -> None:
     with pytest.raises(Unavailable) as late:
         await inventory.application.deduct("t1", [Line("lamp", 1)], Terms(deadline=Deadline(0.0)))
-    assert late.value.code == "deadline-passed"
+    assert late.value.code == "deadline-exceeded"
     assert (await inventory.status("t1"), await inventory.stock("lamp")) == ("none", (10, 0))
 
 

@@ -9,14 +9,14 @@ import grpc
 import httpx
 import pytest_asyncio
 
-from dockyard_contracts.order.v1 import views_pb2, views_pb2_grpc
+from dockyard_contracts.order.v1 import projections_pb2, projections_pb2_grpc
 from libs.edge.grpc_client import call
 from libs.edge.http import create_admin_app
 from libs.eventsourcing.rebuild import Rebuild
 from libs.runtime.clock import SystemClock
 from services.order.adapters import view
 from services.order.entrypoints import http_views
-from services.order.entrypoints.grpc_views import ViewServicer
+from services.order.entrypoints.grpc_views import ProjectionServicer
 from tests import forked_module
 from tests.conftest import MakeDatabase
 from tests.integration.edge.serving import serve_grpc, serve_http
@@ -24,7 +24,7 @@ from tests.integration.local.test_commands import environ
 from tests.integration.order.running_orders import MIGRATIONS, RunningOrders, open_orders
 
 COMMAND_SECONDS = 60
-SERVICE = views_pb2.DESCRIPTOR.services_by_name["ViewService"].full_name
+SERVICE = projections_pb2.DESCRIPTOR.services_by_name["ProjectionService"].full_name
 
 
 @pytest_asyncio.fixture
@@ -70,8 +70,8 @@ async def test_who_comes_second_is_told_and_ends_with_1(orders: RunningOrders, e
     reader = await asyncpg.connect(orders.url)
     try:
         await reader.execute("BEGIN; LOCK TABLE order_view IN ACCESS SHARE MODE")
-        first = await entrance.post("/v1/views/orders/rebuild", headers={"Idempotency-Key": "first"})
-        assert first.json() == {"is_done": False, "position": 1, "newest": 1, "streams_aside": 0}
+        first = await entrance.post("/v1/projections/orders/rebuild", headers={"Idempotency-Key": "first"})
+        assert first.json() == {"is_done": False, "position": 1, "newest": 1, "quarantined_streams": 0}
         code, _, complaint = await run(entrance, "--json")
     finally:
         await reader.close()
@@ -79,12 +79,14 @@ async def test_who_comes_second_is_told_and_ends_with_1(orders: RunningOrders, e
 
 
 async def test_it_is_asked_for_over_grpc_as_well(orders: RunningOrders) -> None:
-    servicer = ViewServicer(Rebuild(orders.url, view.VIEW_NAME, view.apply, SystemClock()))
+    servicer = ProjectionServicer(Rebuild(orders.url, view.VIEW_NAME, view.apply, SystemClock()))
 
     def add(server: grpc.aio.Server) -> None:
-        views_pb2_grpc.add_ViewServiceServicer_to_server(servicer, server)
+        projections_pb2_grpc.add_ProjectionServiceServicer_to_server(servicer, server)
 
     async with serve_grpc(SERVICE, add) as (_, channel):
-        request = views_pb2.RebuildOrderViewRequest(idempotency_key="a-run")
-        done = await call(views_pb2_grpc.ViewServiceStub(channel).RebuildOrderView, request, COMMAND_SECONDS)
+        request = projections_pb2.RebuildOrderProjectionRequest(idempotency_key="a-run")
+        done = await call(
+            projections_pb2_grpc.ProjectionServiceStub(channel).RebuildOrderProjection, request, COMMAND_SECONDS
+        )
     assert (done.is_done, done.position) == (True, 1)

@@ -60,12 +60,12 @@ async def test_an_operator_finds_what_is_parked_and_helps_it(console: Console) -
     last = await console.answer("list", "--state", "parked", "--after", first["next_page_token"])
     assert [one["transaction_id"] for one in last["transactions"]] == ["o3"]
     skipped = await console.answer("skip", "o1", *SAID, "--proof", "bank statement 7")
-    assert (skipped["action"]["step"], skipped["transaction"]["status"]) == ("charge", "undoing")
+    assert (skipped["action"]["step"], skipped["transaction"]["status"]) == ("charge", "compensating")
     retried = await console.answer("retry", "o2", *SAID, "--idempotency-key", "k1")
     again = await console.answer("retry", "o2", *SAID, "--idempotency-key", "k1")
     assert again["action"] == retried["action"]
     shown = await console.answer("show", "o1")
-    assert [one["verb"] for one in shown["actions"]] == ["skip"]
+    assert [one["action_type"] for one in shown["actions"]] == ["skip"]
     done = await console.answer("actions", "--limit", "1")
     assert (done["actions"][0]["transaction_id"], bool(done["next_page_token"])) == ("o2", True)
 
@@ -73,19 +73,24 @@ async def test_an_operator_finds_what_is_parked_and_helps_it(console: Console) -
 async def test_what_is_refused_is_said_in_the_services_own_words(console: Console) -> None:
     await console.operated.park("o1", *AT_THE_REFUND)
     assert (await console.complaint(1, "end", "o1", *SAID)).startswith(
-        "still-owed: this may still be owed: undo of charge, undo of deduct-stock"
+        "steps-outstanding: this may still be owed: undo of charge, undo of deduct-stock"
     )
-    assert "already-going-back" in await console.complaint(1, "compensate", "o1", *SAID)
+    assert "already-compensating" in await console.complaint(1, "compensate", "o1", *SAID)
     assert "not-found" in await console.complaint(1, "show", "o404")
     assert "--why" in await console.complaint(2, "retry", "o1", "--by", "olga")
     assert "--proof" in await console.complaint(2, "skip", "o1", *SAID)
-    assert [one.verb for one in await console.operated.actions()] == ["compensate", "compensate", "end", "end"]
+    assert [one.action_type for one in await console.operated.actions()] == [
+        "compensate",
+        "compensate",
+        "close",
+        "close",
+    ]
 
 
 async def test_many_are_helped_at_once_and_each_has_its_own_outcome(console: Console) -> None:
     for number in range(12):
         await console.operated.park(f"o{number:02}", *(AT_THE_REFUND if number % 3 else AT_THE_PIVOT))
-    refunds = ("--where", "step=charge", "--where", "reason=undo of charge", "--where", "style=orchestrated")
+    refunds = ("--where", "step=charge", "--where", "reason=undo of charge", "--where", "coordination=orchestrated")
     listed = await console.answer("retry", *SAID, *refunds, "--dry-run")
     assert ({one["outcome"] for one in listed["outcomes"]}, listed["done"]) == ({"would retry"}, 8)
     assert await console.operated.actions() == []
@@ -96,7 +101,7 @@ async def test_many_are_helped_at_once_and_each_has_its_own_outcome(console: Con
     ended = await console.run("end", *SAID, "--where", "status=parked", "--where", "age=1", "--json")
     refused = json.loads(ended.stdout)
     assert (ended.returncode, refused["done"], refused["rejected"]) == (1, 0, 4)
-    assert {one["error"].partition(":")[0] for one in refused["outcomes"]} == {"still-owed"}
+    assert {one["error"].partition(":")[0] for one in refused["outcomes"]} == {"steps-outstanding"}
     nobody = await console.answer("compensate", *SAID, "--where", "customer=nobody")
     assert nobody["outcomes"] == []
 

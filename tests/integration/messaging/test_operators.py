@@ -44,7 +44,7 @@ async def test_what_is_parked_and_what_waits_behind_it_is_listed_in_order(desk: 
 async def test_one_that_is_retried_is_applied_and_the_others_follow(desk: PostgresWaitingMessages, post: Post) -> None:
     (parked,) = await desk.page(PARKED, 10, "")
     action = await desk.retry(parked.message_id, ADA)
-    assert (action.verb, action.by, action.subject) == ("retry", "ada", "ord_1")
+    assert (action.action_type, action.operator, action.subject) == ("retry", "ada", "ord_1")
     await post.deliver(STOCK)
     assert await post.effects() == ids(numbered(4))
     assert await desk.actions(10, "") == [action]
@@ -55,7 +55,7 @@ async def test_one_that_is_skipped_is_kept_and_the_others_follow(desk: PostgresW
     action = await desk.skip(parked.message_id, PROVEN)
     await post.deliver(STOCK)
     assert await post.effects() == ["e01", "e03", "e04"]
-    assert action.proof == "ticket 7"
+    assert action.evidence == "ticket 7"
     assert [tuple(row) for row in await post.rows("SELECT message->>'event_id', data FROM message_actions")] == [
         ("e02", b"data")
     ]
@@ -67,11 +67,11 @@ async def test_only_what_is_parked_may_be_touched_and_only_with_a_reason(desk: P
     for message_id in (waiting.message_id, "999"):
         with pytest.raises(NotFound):
             await desk.skip(message_id, PROVEN)
-    with pytest.raises(Invalid, match="proof"):
+    with pytest.raises(Invalid, match="evidence"):
         await desk.skip(parked.message_id, ADA)
     with pytest.raises(Invalid, match="is not a message's id"):
         await desk.retry("e02", ADA)
-    with pytest.raises(Invalid, match="why"):
+    with pytest.raises(Invalid, match="justification"):
         Reason("ada", " ")
     assert await desk.actions(10, "") == []
 
@@ -107,16 +107,24 @@ async def test_every_service_has_its_desk_on_both_protocols(service: str, make_d
         )
         assert [one.event_id for one in rest.messages] == ["e3"]
         first, second, third = [*(one["message_id"] for one in listed["messages"]), rest.messages[0].message_id]
-        by = {"by": "ada", "why": "mended"}
-        assert (await http.post(f"/v1/messages/{first}/skip", json=by)).status_code == 422
-        assert (await http.post(f"/v1/messages/{first}/skip", json={**by, "proof": "7"})).json()["verb"] == "skip"
-        assert (await http.post(f"/v1/messages/{second}/retry", json=by)).json()["verb"] == "retry"
-        await call(stub.SkipMessage, messages_pb2.SkipMessageRequest(message_id=third, **by, proof="8"), HANGS_SECONDS)
+        operator = {"operator": "ada", "justification": "mended"}
+        assert (await http.post(f"/v1/messages/{first}/skip", json=operator)).status_code == 422
+        assert (await http.post(f"/v1/messages/{first}/skip", json={**operator, "evidence": "7"})).json()[
+            "action_type"
+        ] == "skip"
+        assert (await http.post(f"/v1/messages/{second}/retry", json=operator)).json()["action_type"] == "retry"
+        await call(
+            stub.SkipMessage, messages_pb2.SkipMessageRequest(message_id=third, **operator, evidence="8"), HANGS_SECONDS
+        )
         with pytest.raises(NotFound):
-            await call(stub.RetryMessage, messages_pb2.RetryMessageRequest(message_id=third, **by), HANGS_SECONDS)
+            await call(stub.RetryMessage, messages_pb2.RetryMessageRequest(message_id=third, **operator), HANGS_SECONDS)
         done = await call(stub.ListMessageActions, messages_pb2.ListMessageActionsRequest(), HANGS_SECONDS)
-        assert [(one.verb, one.proof) for one in done.actions] == [("skip", "8"), ("retry", ""), ("skip", "7")]
-        assert [one["verb"] for one in (await http.get("/v1/messages/actions")).json()["actions"]][1] == "retry"
+        assert [(one.action_type, one.evidence) for one in done.actions] == [
+            ("skip", "8"),
+            ("retry", ""),
+            ("skip", "7"),
+        ]
+        assert [one["action_type"] for one in (await http.get("/v1/messages/actions")).json()["actions"]][1] == "retry"
 
 
 async def _execute(url: str, statement: str) -> None:

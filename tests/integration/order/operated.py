@@ -8,7 +8,7 @@ from typing import Any
 import grpc
 import httpx
 
-from dockyard_contracts.order.v1 import operations_pb2, operations_pb2_grpc
+from dockyard_contracts.order.v1 import admin_pb2, admin_pb2_grpc
 from libs.edge.http import create_app
 from libs.kernel.errors import DockyardError
 from libs.runtime.clock import SystemClock
@@ -27,14 +27,14 @@ from services.order.coordination.own_steps import OrderParticipant
 from services.order.domain import ORCHESTRATED, TCC
 from services.order.entrypoints import http_operations
 from services.order.entrypoints.grpc_operations import TransactionServicer
-from services.order.operations import PARTICIPANTS, Action, Intervened, Intervention, Record, Transaction, Verb
+from services.order.operations import PARTICIPANTS, Action, ActionType, Intervened, Intervention, Record, Transaction
 from services.order.saga import INPUTS, SAGAS
 from tests.integration.edge.serving import serve_grpc, serve_http
 from tests.integration.order.running_orders import NOON, RunningOrders, open_orders
 from tests.waiting import until
 
 WHY = "the bank was down"
-SERVICE = operations_pb2.DESCRIPTOR.services_by_name["TransactionService"].full_name
+SERVICE = admin_pb2.DESCRIPTOR.services_by_name["TransactionService"].full_name
 
 Log = tuple[AnyEntry, ...]
 # What was logged of transactions that are parked.
@@ -151,11 +151,11 @@ class OperatedOrders:
     async def _is_member(self) -> int:
         return self.membership.token
 
-    async def park(self, order_id: str, *lines: AnyEntry, style: str = ORCHESTRATED) -> None:
+    async def park(self, order_id: str, *lines: AnyEntry, coordination: str = ORCHESTRATED) -> None:
         """An order whose checkout has come to rest with these lines."""
-        await self.orders.place(order_id, style)
+        await self.orders.place(order_id, coordination)
         await self.log_lines(order_id, Started(), *lines)
-        if style == TCC:
+        if coordination == TCC:
             assert await self.orders.confirm(order_id) == "confirmed"
 
     async def log_lines(self, saga_id: str, *entries: AnyEntry) -> None:
@@ -165,20 +165,39 @@ class OperatedOrders:
     # What operators do.
 
     async def intervene(
-        self, verb: Verb, transaction_id: str, key: str = "", step: str = "", proof: str = "", **more: Any
+        self,
+        action_type: ActionType,
+        transaction_id: str,
+        key: str = "",
+        step: str = "",
+        evidence: str = "",
+        **more: Any,
     ) -> Intervened:
         """`more`: why, and force."""
         wanted = Intervention(
-            key or f"{verb}-{transaction_id}", verb, transaction_id, "olga", more.pop("why", WHY), step, proof, **more
+            key or f"{action_type}-{transaction_id}",
+            action_type,
+            transaction_id,
+            "olga",
+            more.pop("justification", WHY),
+            step,
+            evidence,
+            **more,
         )
         return await self.interventions.intervene(wanted)
 
     async def told(
-        self, verb: Verb, transaction_id: str, key: str = "", step: str = "", proof: str = "", **more: Any
+        self,
+        action_type: ActionType,
+        transaction_id: str,
+        key: str = "",
+        step: str = "",
+        evidence: str = "",
+        **more: Any,
     ) -> str:
         """The outcome, or the code of the refusal."""
         try:
-            return (await self.intervene(verb, transaction_id, key, step, proof, **more)).action.outcome
+            return (await self.intervene(action_type, transaction_id, key, step, evidence, **more)).action.outcome
         except DockyardError as error:
             return error.code
 
@@ -197,7 +216,7 @@ class OperatedOrders:
 
     async def outcomes(self, transaction_id: str = "") -> list[str]:
         """What was done or refused, newest first."""
-        return [f"{one.verb} {one.outcome}" for one in await self.actions(transaction_id)]
+        return [f"{one.action_type} {one.outcome}" for one in await self.actions(transaction_id)]
 
     async def until_ended(self, *transaction_ids: str) -> None:
         async def ended() -> bool:
@@ -221,10 +240,10 @@ async def serving_rest(operated: OperatedOrders) -> AsyncIterator[httpx.AsyncCli
 
 
 @asynccontextmanager
-async def serving_grpc(operated: OperatedOrders) -> AsyncIterator["operations_pb2_grpc.TransactionServiceAsyncStub"]:
+async def serving_grpc(operated: OperatedOrders) -> AsyncIterator["admin_pb2_grpc.TransactionServiceAsyncStub"]:
     def add(server: grpc.aio.Server) -> None:
         servicer = TransactionServicer(operated.reader, operated.interventions)
-        operations_pb2_grpc.add_TransactionServiceServicer_to_server(servicer, server)
+        admin_pb2_grpc.add_TransactionServiceServicer_to_server(servicer, server)
 
     async with serve_grpc(SERVICE, add) as (_, peer):
-        yield operations_pb2_grpc.TransactionServiceStub(peer)
+        yield admin_pb2_grpc.TransactionServiceStub(peer)

@@ -143,7 +143,7 @@ class RunningOrders:
 
     async def withdrawals(self) -> list[str]:
         """Whose checkout is given up, and why, as the others hear it."""
-        said = [event for event in await self.said() if isinstance(event, events_pb2.CheckoutWithdrawn)]
+        said = [event for event in await self.said() if isinstance(event, events_pb2.CheckoutAborted)]
         return [f"{event.order_id} {event.code}" for event in said]
 
     async def until_somebody_waits(self) -> None:
@@ -188,7 +188,7 @@ def booked(order_id: str) -> Delivery:
 
 
 def stock_refused(order_id: str, code: str = "out-of-stock") -> Delivery:
-    return heard(events_pb2.StockRefused(order_id=order_id, code=code, message="no lamps"))
+    return heard(events_pb2.StockRejected(order_id=order_id, code=code, message="no lamps"))
 
 
 def returned(order_id: str, code: str) -> Delivery:

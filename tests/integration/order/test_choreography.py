@@ -101,8 +101,8 @@ async def test_every_step_of_the_others_moves_it_and_is_noted(orders: RunningOrd
     await orders.hear(deducted("o1"))
     assert await orders.choreography("o1") == "running StockDeducted"
     await orders.hear(heard(events_pb2.PaymentCharged(checkout=events_pb2.Checkout(order_id="o1"), payment_id="pay_1")))
-    await orders.hear(heard(events_pb2.ShipmentRefused(order_id="o1", code="zone-not-served")))
-    assert await orders.log("o1") == ["StockDeducted", "PaymentCharged pay_1", "ShipmentRefused zone-not-served"]
+    await orders.hear(heard(events_pb2.ShipmentRejected(order_id="o1", code="zone-not-served")))
+    assert await orders.log("o1") == ["StockDeducted", "PaymentCharged pay_1", "ShipmentRejected zone-not-served"]
     assert await orders.deadlines.step() == 0
 
 
@@ -140,7 +140,7 @@ async def test_a_cancellation_is_said_to_everybody_and_ends_when_the_stock_is_ba
     await orders.place("o1")
     assert await orders.cancel("o1") == "pending"
     assert await orders.withdrawals() == ["o1 cancel-requested"]
-    assert await orders.choreography("o1") == "withdrawn CheckoutWithdrawn"
+    assert await orders.choreography("o1") == "withdrawn CheckoutAborted"
     await orders.hear(returned("o1", "cancel-requested"))
     assert (await orders.order("o1"), await orders.choreography("o1")) == ("cancelled rain", "ended StockReturned")
 

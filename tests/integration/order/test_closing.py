@@ -90,7 +90,7 @@ async def test_an_order_that_cannot_be_confirmed_has_no_such_lines(orders: Runni
 
 async def test_who_finds_anothers_line_in_its_saga_confirms_nothing(orders: RunningOrders, closer: OrderCloser) -> None:
     await orders.place("ord_1", ORCHESTRATED)
-    await orders.rows("""INSERT INTO saga_log VALUES ('ord_1', 2, now(), '{"type": "TakenUp"}')""")
+    await orders.rows("""INSERT INTO saga_log VALUES ('ord_1', 2, now(), '{"type": "TakenOver"}')""")
     assert await closer.close([closing("ord_1")], ()) is None
     assert await told(orders, "ord_1") == ("pending", "running", 1)
 
@@ -110,7 +110,7 @@ async def test_the_lines_of_others_go_along(orders: RunningOrders, closer: Order
         await orders.place(order_id, ORCHESTRATED)
     going_back = Tail("ord_2", [LogLine(seq, NOON, entry) for seq, entry in enumerate(BACK[:2], 1)])
     assert await closer.close([closing("ord_1")], [going_back]) == ["ord_1"]
-    assert await told(orders, "ord_2") == ("pending", "undoing", 2)
+    assert await told(orders, "ord_2") == ("pending", "compensating", 2)
 
 
 async def test_nothing_is_kept_where_the_lines_of_others_may_not_be_written(

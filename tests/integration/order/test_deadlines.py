@@ -33,8 +33,8 @@ async def test_one_that_stands_still_is_withdrawn_once_and_everybody_hears_it(or
     await orders.let_time_pass("o1")
     assert await orders.deadlines.step() == 1
     assert await orders.withdrawals() == ["o1 checkout-timed-out"]
-    assert await orders.choreography("o1") == "withdrawn CheckoutWithdrawn"
-    assert await orders.events("o1") == ["OrderPlaced", "CheckoutWithdrawn"]
+    assert await orders.choreography("o1") == "withdrawn CheckoutAborted"
+    assert await orders.events("o1") == ["OrderPlaced", "CheckoutAborted"]
     # It has its time again, and more: nobody waits for it, and whoever is away comes back.
     assert await orders.deadlines.step() == 0
     ((seconds,),) = await orders.rows(
@@ -67,8 +67,8 @@ async def test_one_that_does_not_come_back_is_parked_with_a_reason(
     orders: RunningOrders, caplog: pytest.LogCaptureFixture
 ) -> None:
     await withdrawn_and_parked(orders)
-    reason = "nothing was heard in time after CheckoutWithdrawn"
-    assert await orders.choreography("o1") == "parked CheckoutWithdrawn"
+    reason = "nothing was heard in time after CheckoutAborted"
+    assert await orders.choreography("o1") == "parked CheckoutAborted"
     assert await orders.log("o1") == [f"Parked {reason}"]
     assert await orders.queries.parked_reason("o1") == reason
     (error,) = [record for record in caplog.records if record.levelno == logging.ERROR]
@@ -84,7 +84,7 @@ async def test_one_whose_history_cannot_be_read_here_is_parked_and_keeps_no_othe
     await orders.teleport("strange")
     await orders.let_time_pass("strange", "o1")
     assert await orders.deadlines.step() == 2
-    assert await orders.choreography("o1") == "withdrawn CheckoutWithdrawn"
+    assert await orders.choreography("o1") == "withdrawn CheckoutAborted"
     assert await orders.queries.parked_reason("strange") == "it stands still, and its history cannot be read here"
 
 
@@ -102,7 +102,7 @@ async def test_a_cancelled_one_that_does_not_come_back_is_parked_as_well(orders:
     await orders.cancel("o1")
     await orders.let_time_pass("o1")
     assert await orders.deadlines.step() == 1
-    assert await orders.choreography("o1") == "parked CheckoutWithdrawn"
+    assert await orders.choreography("o1") == "parked CheckoutAborted"
     assert await orders.withdrawals() == ["o1 cancel-requested"]
 
 

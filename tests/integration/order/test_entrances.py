@@ -116,7 +116,7 @@ async def test_participants_ask_the_coordinator_over_grpc(url: str) -> None:
         coordinator = RemoteCoordinator(Peer("order", peer))
         assert await coordinator.resolve([order_id, "nobody's"]) == [Outcome.CANCEL, Outcome.CANCEL]
         history = (await http.get(f"/v1/orders/{order_id}/history")).json()
-        assert [event["type"] for event in history["events"]] == ["OrderPlaced", "CheckoutWithdrawn"]
+        assert [event["type"] for event in history["events"]] == ["OrderPlaced", "CheckoutAborted"]
         assert await coordinator.ended([order_id, "nobody's"]) == ()
         for ask in (coordinator.resolve, coordinator.ended):
             with pytest.raises(Invalid):
@@ -128,7 +128,7 @@ async def test_who_waits_for_a_choreographed_order_hears_of_its_end_at_once(url:
         waiting = group.create_task(post(http, "choreographed", "wait=30"))
         async with open_orders(url) as orders:
             order_id = await placed(orders)
-            await publish(clean_redis, said(events_pb2.StockRefused(order_id=order_id, code="out-of-stock")))
+            await publish(clean_redis, said(events_pb2.StockRejected(order_id=order_id, code="out-of-stock")))
         response = await waiting
     assert (response.status_code, response.json()["status"]) == (201, "rejected")
 
@@ -159,7 +159,7 @@ async def test_its_events_reach_the_others_on_both_topics(url: str, clean_redis:
                 deliveries = await broker.read(dict.fromkeys(streams_written("order"), 0), 10, 1)
                 heard = [one.type.rpartition(".")[2] for one in deliveries if one.subject == order_id]
         await broker.close()
-    assert sorted(heard) == ["CheckoutWithdrawn", "OrderPlaced"]
+    assert sorted(heard) == ["CheckoutAborted", "OrderPlaced"]
 
 
 async def placed(orders: RunningOrders) -> str:
@@ -207,12 +207,12 @@ async def test_a_customers_rate_limit_covers_rest_and_grpc(url: str, monkeypatch
         assert first.headers["RateLimit-Policy"] == '"orders";q=1;w=3600'
         assert first.headers["RateLimit"].startswith('"orders";r=0;t=')
         refused = await post(http, ORCHESTRATED)
-        assert (refused.status_code, refused.json()["code"]) == (429, "too-often")
+        assert (refused.status_code, refused.json()["code"]) == (429, "rate-limited")
         assert 1 <= int(refused.headers["Retry-After"]) <= 3600 and "RateLimit" in refused.headers
         stub = order_pb2_grpc.OrderServiceStub(peer)
         with pytest.raises(Overloaded) as error:
             await call(stub.PlaceOrder, asked("again", "ada"), HANGS_SECONDS)
-        assert error.value.code == "too-often"
+        assert error.value.code == "rate-limited"
         await call(stub.PlaceOrder, asked("other", "grace"), HANGS_SECONDS)
 
 

@@ -10,7 +10,7 @@ import pytest_asyncio
 from libs.kernel.errors import Conflict, Invalid, Mismatch, NotFound, Unavailable
 from libs.saga.entries import AnyEntry, Parked, PivotDecided, Skipped, Started, StepDone, UndoDecided
 from services.order.domain import CHOREOGRAPHED, NAIVE, ORCHESTRATED, TCC, TWO_PHASE
-from services.order.operations import Verb
+from services.order.operations import ActionType
 from tests.integration.order.operated import (
     AT_A_CONFIRM,
     AT_THE_ORDER,
@@ -65,7 +65,7 @@ async def test_what_only_a_newer_process_can_read_is_left_to_it(operated: Operat
     await operated.orders.rows("UPDATE sagas SET saga = 'return' WHERE saga_id = 'o1'")
     assert [one.transaction_id for one in (await operated.reader.page("", 10, "")).transactions] == ["o2"]
     with pytest.raises(Unavailable, match="cannot be read here"):
-        await operated.intervene(Verb.COMPENSATE, "o1")
+        await operated.intervene(ActionType.COMPENSATE, "o1")
 
 
 async def test_transactions_of_every_style_are_listed_oldest_first_with_what_they_wait_for(
@@ -79,12 +79,12 @@ async def test_transactions_of_every_style_are_listed_oldest_first_with_what_the
     await operated.log_lines("o5", Started(), StepDone("place-order"), UndoDecided("prepare-stock", "no", "no"))
     await operated.orders.place("o6", CHOREOGRAPHED)
     page = await operated.reader.page("", 10, "")
-    assert [(one.transaction_id, one.style, one.status) for one in page.transactions] == [
+    assert [(one.transaction_id, one.coordination, one.status) for one in page.transactions] == [
         ("o1", ORCHESTRATED, "parked"),
         ("o2", TCC, "running"),
         ("o3", CHOREOGRAPHED, "parked"),
         ("o4", NAIVE, "parked"),
-        ("o5", TWO_PHASE, "undoing"),
+        ("o5", TWO_PHASE, "compensating"),
         ("o6", CHOREOGRAPHED, "running"),
     ]
     first, second, third, fourth, *_, last = page.transactions
@@ -93,7 +93,7 @@ async def test_transactions_of_every_style_are_listed_oldest_first_with_what_the
     assert first.waits_for.startswith("an operator since 2026-01-31T12:00:00")
     assert first.age_seconds > 0
     assert second.waits_for.startswith("place-order (try 1)")
-    assert third.reason == "nothing was heard in time after CheckoutWithdrawn"
+    assert third.reason == "nothing was heard in time after CheckoutAborted"
     assert fourth.reason == "its calls ended without a decision: nobody goes on with it"
     assert last.waits_for.startswith("its first reaction since")
 
@@ -122,7 +122,12 @@ async def test_one_is_shown_ended_or_not(operated: OperatedOrders) -> None:
     await operated.park("o1", *AT_THE_REFUND)
     cancellation = await cancelling(operated, PivotDecided("cancel-booking"), Parked("stuck"), order_id="o2")
     seen = await operated.seen(cancellation)
-    assert (seen.order_id, seen.style, seen.phase, seen.skippable) == ("o2", "cancellation", "parked-committing", ())
+    assert (seen.order_id, seen.coordination, seen.phase, seen.skippable) == (
+        "o2",
+        "cancellation",
+        "parked-committing",
+        (),
+    )
     await operated.orders.place("o3")
     await operated.orders.hear(booked("o3"))
     assert ((await operated.seen("o3")).status, (await operated.seen("o3")).reason) == ("ended", "confirmed")
@@ -136,8 +141,8 @@ async def test_one_is_shown_ended_or_not(operated: OperatedOrders) -> None:
 async def test_a_parked_checkout_is_retried_and_comes_to_its_end(operated: OperatedOrders) -> None:
     await operated.park("o1", *AT_THE_REFUND)
     async with operated.running():
-        done = await operated.intervene(Verb.RETRY, "o1")
-        assert (done.action.verb, done.action.by, done.action.why, done.action.outcome) == (
+        done = await operated.intervene(ActionType.RETRY, "o1")
+        assert (done.action.action_type, done.action.operator, done.action.justification, done.action.outcome) == (
             "retry",
             "olga",
             "the bank was down",
@@ -152,20 +157,20 @@ async def test_a_parked_checkout_is_retried_and_comes_to_its_end(operated: Opera
 async def test_a_step_that_was_proven_is_not_sent_any_more(operated: OperatedOrders) -> None:
     await operated.park("o1", *AT_THE_REFUND)
     async with operated.running():
-        done = await operated.intervene(Verb.SKIP, "o1", proof=PROOF)
-        assert (done.action.step, done.action.proof) == ("charge", PROOF)
+        done = await operated.intervene(ActionType.SKIP, "o1", evidence=PROOF)
+        assert (done.action.step, done.action.evidence) == ("charge", PROOF)
         await operated.until_ended("o1")
     assert operated.peer.asked == ["undo deduct-stock o1"]
     assert await operated.orders.order("o1") == "rejected no-capacity"
 
 
 async def test_a_confirm_that_was_proven_ends_the_order_as_it_was_decided(operated: OperatedOrders) -> None:
-    await operated.park("o1", *AT_A_CONFIRM, style=TCC)
+    await operated.park("o1", *AT_A_CONFIRM, coordination=TCC)
     operated.clerk.note("payment", "charge captured")
     async with operated.running():
-        assert await operated.told(Verb.COMPENSATE, "o1") == "order-confirmed"
-        assert await operated.told(Verb.END, "o1") == "still-owed"
-        assert await operated.told(Verb.SKIP, "o1", step="confirm-payment", proof=PROOF) == "skipped"
+        assert await operated.told(ActionType.COMPENSATE, "o1") == "order-confirmed"
+        assert await operated.told(ActionType.CLOSE, "o1") == "steps-outstanding"
+        assert await operated.told(ActionType.SKIP, "o1", step="confirm-payment", evidence=PROOF) == "skipped"
         await operated.until_ended("o1")
     assert operated.peer.asked == []
     assert await operated.orders.order("o1") == "confirmed"
@@ -175,7 +180,7 @@ async def test_a_running_checkout_is_compensated_and_takes_everything_back(opera
     operated.peer.may_answer.clear()
     async with operated.running():
         await operated.orders.place("o1", ORCHESTRATED)
-        assert await operated.told(Verb.COMPENSATE, "o1") == "withdrawn"
+        assert await operated.told(ActionType.COMPENSATE, "o1") == "aborted"
         operated.peer.may_answer.set()
         await operated.until_ended("o1")
     assert await operated.orders.order("o1") == "rejected compensated-by-operator"
@@ -189,7 +194,7 @@ async def test_a_checkout_that_was_not_told_turns_back_at_the_pivot(operated: Op
     async with operated.running():
         await operated.orders.place("o1", ORCHESTRATED)
         operated.orders.units.on_commit = lambda done: None
-        assert await operated.told(Verb.COMPENSATE, "o1") == "withdrawn"
+        assert await operated.told(ActionType.COMPENSATE, "o1") == "aborted"
         operated.peer.may_answer.set()
         await operated.until_ended("o1")
     assert "CancelRequested" not in await operated.words("o1")
@@ -200,7 +205,7 @@ async def test_a_checkout_that_was_not_told_turns_back_at_the_pivot(operated: Op
 async def test_a_pivot_nobody_answered_is_compensated_by_asking_it_again(operated: OperatedOrders) -> None:
     await operated.park("o1", *AT_THE_PIVOT)
     async with operated.running():
-        assert await operated.told(Verb.COMPENSATE, "o1") == "withdrawn"
+        assert await operated.told(ActionType.COMPENSATE, "o1") == "aborted"
         await operated.until_ended("o1")
     assert await operated.orders.order("o1") == "rejected compensated-by-operator"
     assert operated.peer.asked == ["undo book-shipment o1", "undo charge o1", "undo deduct-stock o1"]
@@ -210,19 +215,19 @@ async def test_a_pivot_that_was_passed_is_not_compensated(operated: OperatedOrde
     await operated.park("o1", *AT_THE_PIVOT)
     await operated.orders.confirm("o1")
     operated.clerk.has_everything()
-    assert await operated.told(Verb.COMPENSATE, "o1") == "order-confirmed"
+    assert await operated.told(ActionType.COMPENSATE, "o1") == "order-confirmed"
     assert await operated.words("o1") == ["Started", *[type(line).__name__ for line in AT_THE_PIVOT]]
-    assert await operated.told(Verb.END, "o1") == "order-confirmed"
+    assert await operated.told(ActionType.CLOSE, "o1") == "order-confirmed"
     assert (await operated.seen("o1")).reason == "forced"
 
 
 async def test_an_end_is_refused_with_what_is_owed(operated: OperatedOrders) -> None:
     await operated.park("o1", *AT_THE_REFUND)
     with pytest.raises(Conflict, match="undo of charge, undo of deduct-stock") as refused:
-        await operated.intervene(Verb.END, "o1")
+        await operated.intervene(ActionType.CLOSE, "o1")
     assert refused.value.details == {"owed": "undo of charge, undo of deduct-stock"}
     assert (await operated.seen("o1")).status == "parked"
-    assert await operated.outcomes("o1") == ["end refused: still-owed"]
+    assert await operated.outcomes("o1") == ["end refused: steps-outstanding"]
 
 
 async def test_a_proof_that_a_services_own_record_contradicts_is_refused_unless_it_is_forced(
@@ -231,49 +236,54 @@ async def test_a_proof_that_a_services_own_record_contradicts_is_refused_unless_
     await operated.park("o1", *AT_THE_REFUND)
     operated.clerk.note("payment", "card charged")
     with pytest.raises(Conflict, match="payment has card charged") as refused:
-        await operated.intervene(Verb.SKIP, "o1", proof="trust me")
-    assert (refused.value.code, refused.value.details) == ("contradicted", {"payment": "payment has card charged"})
+        await operated.intervene(ActionType.SKIP, "o1", evidence="trust me")
+    assert (refused.value.code, refused.value.details) == (
+        "evidence-contradicted",
+        {"payment": "payment has card charged"},
+    )
     assert await operated.words("o1") == ["Started", *[type(line).__name__ for line in AT_THE_REFUND]]
-    assert await operated.told(Verb.SKIP, "o1", "forced", proof="trust me", force=True) == "skipped"
+    assert await operated.told(ActionType.SKIP, "o1", "forced", evidence="trust me", force=True) == "skipped"
     forced, refusal = await operated.actions("o1")
     assert (forced.outcome, forced.forced) == ("skipped", True)
-    assert (refusal.outcome, refusal.forced) == ("refused: contradicted", False)
+    assert (refusal.outcome, refusal.forced) == ("rejected: evidence-contradicted", False)
     assert forced.records == "inventory has nothing; payment has card charged; shipping has nothing"
 
 
 async def test_a_proof_about_a_service_that_cannot_be_asked_is_none(operated: OperatedOrders) -> None:
     await operated.park("o1", *AT_THE_REFUND)
     operated.clerk.note("payment", unknown="connection refused")
-    assert await operated.told(Verb.SKIP, "o1", proof=PROOF) == "contradicted"
+    assert await operated.told(ActionType.SKIP, "o1", evidence=PROOF) == "evidence-contradicted"
     # Its neighbour's word is enough for what the neighbour did.
-    assert await operated.told(Verb.SKIP, "o1", step="deduct-stock", proof=PROOF) == "skipped"
+    assert await operated.told(ActionType.SKIP, "o1", step="deduct-stock", evidence=PROOF) == "skipped"
 
 
 async def test_what_was_only_held_is_not_proven_to_be_done(operated: OperatedOrders) -> None:
-    await operated.park("o1", *AT_A_CONFIRM, style=TCC)
+    await operated.park("o1", *AT_A_CONFIRM, coordination=TCC)
     operated.clerk.note("payment", "card authorised", final=False)
-    assert await operated.told(Verb.SKIP, "o1", step="confirm-payment", proof=PROOF) == "contradicted"
+    assert await operated.told(ActionType.SKIP, "o1", step="confirm-payment", evidence=PROOF) == "evidence-contradicted"
 
 
-@pytest.mark.parametrize("style", [CHOREOGRAPHED, NAIVE])
-async def test_an_order_whose_stock_is_gone_is_not_ended_on_anybodys_word(operated: OperatedOrders, style: str) -> None:
-    await (parked_choreography if style == CHOREOGRAPHED else abandoned_naive)(operated)
+@pytest.mark.parametrize("coordination", [CHOREOGRAPHED, NAIVE])
+async def test_an_order_whose_stock_is_gone_is_not_ended_on_anybodys_word(
+    operated: OperatedOrders, coordination: str
+) -> None:
+    await (parked_choreography if coordination == CHOREOGRAPHED else abandoned_naive)(operated)
     operated.clerk.note("inventory", "stock deducted")
-    assert await operated.told(Verb.END, "o1", proof="trust me") == "contradicted"
+    assert await operated.told(ActionType.CLOSE, "o1", evidence="trust me") == "evidence-contradicted"
     assert await operated.orders.order("o1") == "pending"
-    assert await operated.told(Verb.END, "o1", "forced", proof="trust me", force=True) == "order-rejected"
+    assert await operated.told(ActionType.CLOSE, "o1", "forced", evidence="trust me", force=True) == "order-rejected"
 
 
 async def test_a_forced_end_does_not_ask_what_is_owed(operated: OperatedOrders) -> None:
     await operated.park("o1", *AT_THE_REFUND)
-    assert await operated.told(Verb.END, "o1") == "still-owed"
-    assert await operated.told(Verb.END, "o1", "forced", force=True) == "order-rejected"
+    assert await operated.told(ActionType.CLOSE, "o1") == "steps-outstanding"
+    assert await operated.told(ActionType.CLOSE, "o1", "forced", force=True) == "order-rejected"
     assert [one.forced for one in await operated.actions("o1")] == [True, False]
 
 
 async def test_a_checkout_that_owes_nothing_is_ended_and_its_order_too(operated: OperatedOrders) -> None:
     await operated.park("o1", *AT_THE_ORDER)
-    assert await operated.told(Verb.END, "o1") == "order-rejected"
+    assert await operated.told(ActionType.CLOSE, "o1") == "order-rejected"
     assert await operated.orders.order("o1") == "rejected card-declined"
     assert ((await operated.seen("o1")).status, (await operated.seen("o1")).reason) == ("ended", "forced")
     assert (await operated.reader.page("", 10, "")).transactions == []
@@ -285,9 +295,9 @@ async def test_a_cancellation_that_took_everything_back_is_ended(operated: Opera
         *(StepDone(step) for step in ("cancel-booking", "refund", "restock")),
     ]
     cancellation = await cancelling(operated, *lines, Parked("mark-cancelled failed 60 times"))
-    assert await operated.told(Verb.SKIP, cancellation, proof=PROOF) == "own-step"
-    assert await operated.told(Verb.COMPENSATE, cancellation) == "not-a-checkout"
-    assert await operated.told(Verb.END, cancellation) == "order-cancelled"
+    assert await operated.told(ActionType.SKIP, cancellation, evidence=PROOF) == "local-step-not-skippable"
+    assert await operated.told(ActionType.COMPENSATE, cancellation) == "not-a-checkout"
+    assert await operated.told(ActionType.CLOSE, cancellation) == "order-cancelled"
     assert await operated.orders.order("o1") == "cancelled rain"
 
 
@@ -298,17 +308,17 @@ async def test_a_cancellation_that_was_refused_leaves_its_order_as_it_is(operate
     ]
     cancellation = await cancelling(operated, *lines, Parked("undo of request-cancel failed 60 times"))
     operated.clerk.has_everything()
-    assert await operated.told(Verb.END, cancellation) == "order-confirmed"
-    assert (await operated.orders.events("o1"))[-1] == "CancelRefused"
+    assert await operated.told(ActionType.CLOSE, cancellation) == "order-confirmed"
+    assert (await operated.orders.events("o1"))[-1] == "CancelRejected"
 
 
 async def test_a_choreography_is_compensated_by_telling_everybody(operated: OperatedOrders) -> None:
     await operated.orders.place("o1")
     await operated.orders.hear(deducted("o1"))
-    assert await operated.told(Verb.COMPENSATE, "o1") == "withdrawn"
+    assert await operated.told(ActionType.COMPENSATE, "o1") == "aborted"
     assert await operated.orders.withdrawals() == ["o1 compensated-by-operator"]
-    assert await operated.orders.choreography("o1") == "withdrawn CheckoutWithdrawn"
-    assert await operated.told(Verb.COMPENSATE, "o1", key="again") == "already-going-back"
+    assert await operated.orders.choreography("o1") == "withdrawn CheckoutAborted"
+    assert await operated.told(ActionType.COMPENSATE, "o1", key="again") == "already-compensating"
     await operated.orders.hear(booked("o1"))
     await operated.orders.hear(returned("o1", "compensated-by-operator"))
     assert await operated.orders.order("o1") == "rejected compensated-by-operator"
@@ -317,40 +327,43 @@ async def test_a_choreography_is_compensated_by_telling_everybody(operated: Oper
 
 async def test_a_parked_choreography_is_told_again_and_has_its_time_again(operated: OperatedOrders) -> None:
     await parked_choreography(operated)
-    assert await operated.told(Verb.RETRY, "o1") == "resumed"
+    assert await operated.told(ActionType.RETRY, "o1") == "resumed"
     assert await operated.orders.withdrawals() == ["o1 checkout-timed-out"] * 2
-    assert await operated.orders.choreography("o1") == "withdrawn CheckoutWithdrawn"
+    assert await operated.orders.choreography("o1") == "withdrawn CheckoutAborted"
     assert await operated.orders.deadlines.step() == 0
-    assert await operated.told(Verb.RETRY, "o1", key="again") == "not-parked"
+    assert await operated.told(ActionType.RETRY, "o1", key="again") == "not-parked"
 
 
 async def test_a_choreography_is_ended_on_the_proof_that_nothing_is_owed(operated: OperatedOrders) -> None:
     await parked_choreography(operated)
-    assert await operated.told(Verb.SKIP, "o1", proof=PROOF) == "no-coordinator"
-    assert await operated.told(Verb.END, "o1") == "still-owed"
-    assert await operated.told(Verb.END, "o1", key="proven", proof="no trail in any service") == "order-rejected"
-    assert await operated.orders.order("o1") == "rejected forced-end"
-    assert await operated.orders.choreography("o1") == "ended CheckoutWithdrawn"
+    assert await operated.told(ActionType.SKIP, "o1", evidence=PROOF) == "no-coordinator"
+    assert await operated.told(ActionType.CLOSE, "o1") == "steps-outstanding"
+    assert (
+        await operated.told(ActionType.CLOSE, "o1", key="proven", evidence="no trail in any service")
+        == "order-rejected"
+    )
+    assert await operated.orders.order("o1") == "rejected force-closed"
+    assert await operated.orders.choreography("o1") == "ended CheckoutAborted"
     # Who hears of it later is told the same, and nothing more happens.
     await operated.orders.hear(booked("o1"))
     await operated.orders.hear(returned("o1", "checkout-timed-out"))
-    assert await operated.orders.order("o1") == "rejected forced-end"
+    assert await operated.orders.order("o1") == "rejected force-closed"
 
 
 async def test_a_choreography_that_moves_is_not_ended(operated: OperatedOrders) -> None:
     await operated.orders.place("o1")
-    assert await operated.told(Verb.END, "o1", proof=PROOF) == "still-moving"
+    assert await operated.told(ActionType.CLOSE, "o1", evidence=PROOF) == "transaction-active"
     await operated.orders.rows("UPDATE choreographies SET last_progress_at = now() - interval '1 hour'")
-    assert await operated.told(Verb.END, "o1", proof=PROOF) == "not-withdrawn"
+    assert await operated.told(ActionType.CLOSE, "o1", evidence=PROOF) == "checkout-not-aborted"
 
 
 async def test_a_naive_order_that_nobody_goes_on_with_is_ended_on_a_proof(operated: OperatedOrders) -> None:
     await abandoned_naive(operated)
-    for verb in (Verb.RETRY, Verb.SKIP, Verb.COMPENSATE):
-        assert await operated.told(verb, "o1", proof=PROOF) == "no-coordinator"
-    assert await operated.told(Verb.END, "o1") == "still-owed"
-    assert await operated.told(Verb.END, "o1", key="proven", proof=PROOF) == "order-rejected"
-    assert await operated.orders.order("o1") == "rejected forced-end"
+    for action_type in (ActionType.RETRY, ActionType.SKIP, ActionType.COMPENSATE):
+        assert await operated.told(action_type, "o1", evidence=PROOF) == "no-coordinator"
+    assert await operated.told(ActionType.CLOSE, "o1") == "steps-outstanding"
+    assert await operated.told(ActionType.CLOSE, "o1", key="proven", evidence=PROOF) == "order-rejected"
+    assert await operated.orders.order("o1") == "rejected force-closed"
 
 
 # What is kept of it.
@@ -359,25 +372,25 @@ async def test_a_naive_order_that_nobody_goes_on_with_is_ended_on_a_proof(operat
 async def test_who_did_what_and_why_is_kept_and_so_is_what_was_refused(operated: OperatedOrders) -> None:
     await operated.park("o1", *AT_THE_REFUND)
     await operated.orders.place("o2", TCC)
-    assert await operated.told(Verb.COMPENSATE, "o1") == "already-going-back"
-    assert await operated.told(Verb.SKIP, "o1", step="place-order", proof=PROOF) == "not-skippable"
-    assert await operated.told(Verb.RETRY, "o1") == "resumed"
-    assert await operated.told(Verb.RETRY, "o2") == "not-parked"
-    assert await operated.told(Verb.END, "o404") == "not-found"
+    assert await operated.told(ActionType.COMPENSATE, "o1") == "already-compensating"
+    assert await operated.told(ActionType.SKIP, "o1", step="place-order", evidence=PROOF) == "not-skippable"
+    assert await operated.told(ActionType.RETRY, "o1") == "resumed"
+    assert await operated.told(ActionType.RETRY, "o2") == "not-parked"
+    assert await operated.told(ActionType.CLOSE, "o404") == "not-found"
     rows = await operated.orders.rows(
         "SELECT transaction_id, verb, who, why, proof, outcome FROM operator_actions ORDER BY action_id"
     )
     assert [tuple(row) for row in rows] == [
-        ("o1", "compensate", "olga", "the bank was down", "", "refused: already-going-back"),
-        ("o1", "skip", "olga", "the bank was down", PROOF, "refused: not-skippable"),
+        ("o1", "compensate", "olga", "the bank was down", "", "rejected: already-compensating"),
+        ("o1", "skip", "olga", "the bank was down", PROOF, "rejected: not-skippable"),
         ("o1", "retry", "olga", "the bank was down", "", "resumed"),
-        ("o2", "retry", "olga", "the bank was down", "", "refused: not-parked"),
-        ("o404", "end", "olga", "the bank was down", "", "refused: not-found"),
+        ("o2", "retry", "olga", "the bank was down", "", "rejected: not-parked"),
+        ("o404", "close", "olga", "the bank was down", "", "rejected: not-found"),
     ]
     assert await operated.outcomes("o1") == [
         "retry resumed",
         "skip refused: not-skippable",
-        "compensate refused: already-going-back",
+        "compensate refused: already-compensating",
     ]
     first = await operated.reader.actions("", 2, "")
     rest = await operated.reader.actions("", 9, first.next_before)
@@ -386,39 +399,43 @@ async def test_who_did_what_and_why_is_kept_and_so_is_what_was_refused(operated:
 
 async def test_the_log_tells_who_let_it_go_on(operated: OperatedOrders) -> None:
     await operated.park("o1", *AT_THE_REFUND)
-    await operated.intervene(Verb.SKIP, "o1", proof=PROOF)
+    await operated.intervene(ActionType.SKIP, "o1", evidence=PROOF)
     lines = (await operated.log.load(["o1"]))["o1"].lines
     assert lines[-1].entry == Skipped("charge", "olga", "the bank was down", PROOF)
 
 
 async def test_who_or_why_left_out_is_no_attempt(operated: OperatedOrders) -> None:
     await operated.park("o1", *AT_THE_REFUND)
-    for verb, why, proof in ((Verb.RETRY, " ", ""), (Verb.SKIP, "because", ""), (Verb.RETRY, "w" * 1001, "")):
+    for action_type, justification, evidence in (
+        (ActionType.RETRY, " ", ""),
+        (ActionType.SKIP, "because", ""),
+        (ActionType.RETRY, "w" * 1001, ""),
+    ):
         with pytest.raises(Invalid):
-            await operated.intervene(verb, "o1", proof=proof, why=why)
+            await operated.intervene(action_type, "o1", evidence=evidence, justification=justification)
     assert await operated.actions() == []
 
 
 async def test_a_repeat_changes_nothing_and_is_answered_the_same(operated: OperatedOrders) -> None:
     await operated.park("o1", *AT_THE_REFUND)
-    first = await operated.intervene(Verb.SKIP, "o1", "k1", "charge", PROOF)
-    again = await operated.intervene(Verb.SKIP, "o1", "k1", "charge", PROOF)
+    first = await operated.intervene(ActionType.SKIP, "o1", "k1", "charge", PROOF)
+    again = await operated.intervene(ActionType.SKIP, "o1", "k1", "charge", PROOF)
     assert again.action == first.action
     assert (await operated.words("o1")).count("Skipped") == 1
     assert await operated.outcomes() == ["skip skipped"]
     with pytest.raises(Mismatch):
-        await operated.intervene(Verb.SKIP, "o1", "k1", "charge", "another proof")
+        await operated.intervene(ActionType.SKIP, "o1", "k1", "charge", "another proof")
     assert await operated.outcomes() == ["skip refused: idempotency-key-reused", "skip skipped"]
 
 
 async def test_a_repeat_of_what_was_refused_is_decided_again_and_kept_once(operated: OperatedOrders) -> None:
     await operated.park("o1", *AT_THE_REFUND[:-1])
-    assert [await operated.told(Verb.RETRY, "o1", "k1") for _ in range(3)] == ["not-parked"] * 3
+    assert [await operated.told(ActionType.RETRY, "o1", "k1") for _ in range(3)] == ["not-parked"] * 3
     assert await operated.outcomes() == ["retry refused: not-parked"]
     await operated.orders.rows(
         'INSERT INTO saga_log VALUES (\'o1\', 6, now(), \'{"type": "Parked", "reason": "stuck"}\')'
     )
-    assert [await operated.told(Verb.RETRY, "o1", "k1") for _ in range(2)] == ["resumed"] * 2
+    assert [await operated.told(ActionType.RETRY, "o1", "k1") for _ in range(2)] == ["resumed"] * 2
     assert await operated.outcomes() == ["retry resumed", "retry refused: not-parked"]
 
 
@@ -427,32 +444,34 @@ async def test_a_repeat_of_what_was_refused_is_decided_again_and_kept_once(opera
 
 async def test_of_two_operators_one_finds_out(operated: OperatedOrders) -> None:
     await operated.park("o1", *AT_THE_REFUND)
-    verbs = [operated.told(Verb.RETRY, "o1", f"k{number}") for number in range(8)]
+    verbs = [operated.told(ActionType.RETRY, "o1", f"k{number}") for number in range(8)]
     told = Counter(await asyncio.gather(*verbs))
     assert told["resumed"] == 1
-    assert set(told) <= {"resumed", "overtaken", "not-parked"}
+    assert set(told) <= {"resumed", "concurrent-update", "not-parked"}
     assert (await operated.words("o1")).count("Resumed") == 1
     assert len(await operated.actions()) == 8
 
 
 async def test_one_request_sent_twice_at_once_is_done_once(operated: OperatedOrders) -> None:
     await operated.park("o1", *AT_THE_REFUND)
-    done = await asyncio.gather(*(operated.told(Verb.RETRY, "o1", "k1") for _ in range(5)))
+    done = await asyncio.gather(*(operated.told(ActionType.RETRY, "o1", "k1") for _ in range(5)))
     assert set(done) == {"resumed"}
     assert (await operated.words("o1")).count("Resumed") == 1
 
 
-@pytest.mark.parametrize("style", [ORCHESTRATED, TCC, TWO_PHASE])
-async def test_compensate_and_a_running_coordinator_agree_on_how_it_ends(operated: OperatedOrders, style: str) -> None:
+@pytest.mark.parametrize("coordination", [ORCHESTRATED, TCC, TWO_PHASE])
+async def test_compensate_and_a_running_coordinator_agree_on_how_it_ends(
+    operated: OperatedOrders, coordination: str
+) -> None:
     ids = [f"o{number:02}" for number in range(40)]
     async with operated.running():
         told = await asyncio.gather(
-            *(placed_and_compensated(operated, one, style, at % 5) for at, one in enumerate(ids))
+            *(placed_and_compensated(operated, one, coordination, at % 5) for at, one in enumerate(ids))
         )
         await operated.until_ended(*ids)
     for order_id, outcome in zip(ids, told, strict=True):
         asked = set(operated.peer.of(order_id))
-        if outcome == "withdrawn":
+        if outcome == "aborted":
             assert await operated.orders.order(order_id) == "rejected compensated-by-operator"
             assert not asked & {"confirm"}
             assert (await operated.seen(order_id)).reason == "undone"
@@ -465,14 +484,14 @@ async def test_compensate_and_a_running_coordinator_agree_on_how_it_ends(operate
     assert len(set(told)) > 1, "both can be seen to win"
 
 
-async def placed_and_compensated(operated: OperatedOrders, order_id: str, style: str, calls: int) -> str:
+async def placed_and_compensated(operated: OperatedOrders, order_id: str, coordination: str, calls: int) -> str:
     """Compensated after so many calls, the last of which comes right before the pivot; or when it is over."""
-    await operated.orders.place(order_id, style)
+    await operated.orders.place(order_id, coordination)
     if calls <= CALLS_BEFORE_PIVOT:
         await operated.peer.until_asked(order_id, calls)
     else:
         await operated.until_ended(order_id)
-    while (told := await operated.told(Verb.COMPENSATE, order_id)) == "version-conflict":
+    while (told := await operated.told(ActionType.COMPENSATE, order_id)) == "version-conflict":
         pass
     return told
 
@@ -482,11 +501,11 @@ async def test_an_end_and_the_services_that_come_back_agree_on_how_it_ends(opera
     for order_id in ids:
         await parked_choreography(operated, order_id)
     told = await asyncio.gather(
-        *(operated.told(Verb.END, order_id, proof=PROOF) for order_id in ids),
+        *(operated.told(ActionType.CLOSE, order_id, evidence=PROOF) for order_id in ids),
         *(operated.orders.hear(returned(order_id, "checkout-timed-out")) for order_id in ids),
     )
     for order_id, outcome in zip(ids, told[: len(ids)], strict=True):
         ended = await operated.orders.order(order_id)
-        expected = "rejected forced-end" if outcome == "order-rejected" else "rejected checkout-timed-out"
+        expected = "rejected force-closed" if outcome == "order-rejected" else "rejected checkout-timed-out"
         assert ended == expected, outcome
         assert (await operated.orders.choreography(order_id)).startswith("ended")

@@ -8,7 +8,7 @@ import httpx
 import pytest
 import pytest_asyncio
 
-from dockyard_contracts.order.v1 import operations_pb2
+from dockyard_contracts.order.v1 import admin_pb2
 from services.order.config import OrderSettings
 from services.order.domain import TCC
 from services.order.main import ADMIN_SERVICES, SERVICES, build
@@ -25,7 +25,7 @@ from tests.integration.order.operated import (
 )
 from tests.integration.order.running_orders import RunningOrders
 
-SAID = {"by": "olga", "why": "the bank was down"}
+SAID = {"operator": "olga", "justification": "the bank was down"}
 
 
 @pytest_asyncio.fixture
@@ -55,9 +55,9 @@ async def test_transactions_are_listed_and_shown(operated: OperatedOrders, rest:
     assert shown["transaction"] | {"age_seconds": 0, "started_at": ""} == {
         "transaction_id": "o1",
         "order_id": "o1",
-        "style": "orchestrated",
+        "coordination": "orchestrated",
         "status": "parked",
-        "phase": "parked-undoing",
+        "phase": "parked-compensating",
         "reason": "undo of charge failed 60 times",
         "waits_for": "an operator since 2026-01-31T12:00:00.000+00:00: undo of charge failed 60 times",
         "started_at": "",
@@ -79,18 +79,18 @@ async def test_each_verb_answers_what_was_done_and_where_the_transaction_is(
     await operated.orders.place("o4", TCC)
     done = [
         (await do(rest, "o1/retry", "k1")).json(),
-        (await do(rest, "o2/skip", "k2", step="deduct-stock", proof="counted")).json(),
-        (await do(rest, "o3/end", "k3")).json(),
+        (await do(rest, "o2/skip", "k2", step="deduct-stock", evidence="counted")).json(),
+        (await do(rest, "o3/close", "k3")).json(),
         (await do(rest, "o4/compensate", "k4")).json(),
     ]
     assert [(one["action"]["outcome"], one["transaction"]["status"]) for one in done] == [
-        ("resumed", "undoing"),
-        ("skipped", "undoing"),
+        ("resumed", "compensating"),
+        ("skipped", "compensating"),
         ("order-rejected", "ended"),
-        ("withdrawn", "running"),
+        ("aborted", "running"),
     ]
     page = (await rest.get("/v1/transactions/actions", params={"transaction": "o2"})).json()
-    assert [(one["verb"], one["step"], one["by"], one["proof"]) for one in page["actions"]] == [
+    assert [(one["action_type"], one["step"], one["operator"], one["evidence"]) for one in page["actions"]] == [
         ("skip", "deduct-stock", "olga", "counted")
     ]
     every = (await rest.get("/v1/transactions/actions", params={"page_size": 3})).json()
@@ -100,22 +100,22 @@ async def test_each_verb_answers_what_was_done_and_where_the_transaction_is(
     await operated.orders.place("o5", TCC)
     await operated.orders.confirm("o5")
     await operated.orders.cancel("o5")
-    assert (await rest.get("/v1/transactions/o5/cancel/3")).json()["transaction"]["style"] == "cancellation"
+    assert (await rest.get("/v1/transactions/o5/cancel/3")).json()["transaction"]["coordination"] == "cancellation"
     assert (await do(rest, "o5/cancel/3/retry", "k5")).json()["code"] == "not-parked"
 
 
 @pytest.mark.parametrize(
     ("path", "body", "status", "code"),
     [
-        ("o1/compensate", {}, 409, "already-going-back"),
-        ("o1/end", {}, 409, "still-owed"),
-        ("o1/skip", {"step": "place-order", "proof": "seen"}, 409, "not-skippable"),
+        ("o1/compensate", {}, 409, "already-compensating"),
+        ("o1/close", {}, 409, "steps-outstanding"),
+        ("o1/skip", {"step": "place-order", "evidence": "seen"}, 409, "not-skippable"),
         ("o404/retry", {}, 404, "not-found"),
         ("o1/skip", {"step": "charge"}, 422, "invalid-request"),
-        ("o1/retry", {"why": ""}, 422, "invalid-request"),
-        ("o1/retry", {"by": "o" * 101}, 422, "invalid-request"),
-        ("o1/retry", {"by": " "}, 422, "invalid-request"),
-        ("o1/retry", {"why": "nul\0"}, 422, "invalid-request"),
+        ("o1/retry", {"justification": ""}, 422, "invalid-request"),
+        ("o1/retry", {"operator": "o" * 101}, 422, "invalid-request"),
+        ("o1/retry", {"operator": " "}, 422, "invalid-request"),
+        ("o1/retry", {"justification": "nul\0"}, 422, "invalid-request"),
         ("o1/retry", {"whom": "me"}, 422, "invalid-request"),
         ("a%00b/retry", {}, 422, "invalid-request"),
         ("o1/delete", {}, 405, "method-not-allowed"),
@@ -142,21 +142,21 @@ async def test_grpc_sees_and_does_the_same(operated: OperatedOrders, rest: httpx
     for order_id in ("o1", "o2"):
         await operated.park(order_id, *AT_THE_REFUND)
     await operated.park("o3", *AT_THE_ORDER)
-    await operated.park("o4", *AT_A_CONFIRM, style=TCC)
+    await operated.park("o4", *AT_A_CONFIRM, coordination=TCC)
     await operated.orders.place("o5", TCC)
     said = {**SAID, "idempotency_key": "k1"}
     async with serving_grpc(operated) as stub:
-        listed = await stub.ListTransactions(operations_pb2.ListTransactionsRequest(state="parked", page_size=3))
+        listed = await stub.ListTransactions(admin_pb2.ListTransactionsRequest(state="parked", page_size=3))
         assert [one.transaction_id for one in listed.transactions] == ["o1", "o2", "o3"]
         assert listed.next_page_token
-        retried = await stub.RetryTransaction(operations_pb2.RetryTransactionRequest(transaction_id="o1", **said))
-        assert (retried.action.outcome, retried.transaction.status) == ("resumed", "undoing")
+        retried = await stub.RetryTransaction(admin_pb2.RetryTransactionRequest(transaction_id="o1", **said))
+        assert (retried.action.outcome, retried.transaction.status) == ("resumed", "compensating")
         # The entrances share one memory of what was asked.
         again = await do(rest, "o1/retry", "k1")
         assert again.json()["action"]["action_id"] == retried.action.action_id
         operated.clerk.note("payment", "card charged")
         said["idempotency_key"] = "k2"
-        skip = operations_pb2.SkipStepRequest(transaction_id="o2", proof="counted", **said)  # type: ignore[arg-type]
+        skip = admin_pb2.SkipStepRequest(transaction_id="o2", evidence="counted", **said)  # type: ignore[arg-type]
         with pytest.raises(grpc.aio.AioRpcError, match="payment has card charged"):
             await stub.SkipStep(skip)
         skip.force = True
@@ -164,23 +164,23 @@ async def test_grpc_sees_and_does_the_same(operated: OperatedOrders, rest: httpx
         assert (skipped.step, skipped.forced) == ("charge", True)
         operated.clerk.note("payment")
         said["idempotency_key"] = "k3"
-        end = operations_pb2.EndTransactionRequest(transaction_id="o3", proof="seen", **said)  # type: ignore[arg-type]
-        assert (await stub.EndTransaction(end)).action.outcome == "order-rejected"
+        end = admin_pb2.CloseTransactionRequest(transaction_id="o3", evidence="seen", **said)  # type: ignore[arg-type]
+        assert (await stub.CloseTransaction(end)).action.outcome == "order-rejected"
         said["idempotency_key"] = "k4"
-        refused = operations_pb2.CompensateTransactionRequest(transaction_id="o4", **said)
+        refused = admin_pb2.CompensateTransactionRequest(transaction_id="o4", **said)
         with pytest.raises(grpc.aio.AioRpcError, match="cancel it instead") as error:
             await stub.CompensateTransaction(refused)
         assert error.value.code() is grpc.StatusCode.FAILED_PRECONDITION
-        withdraw = operations_pb2.CompensateTransactionRequest(transaction_id="o5", **said)
-        assert (await stub.CompensateTransaction(withdraw)).action.outcome == "withdrawn"
-        shown = await stub.GetTransaction(operations_pb2.GetTransactionRequest(transaction_id="o4"))
+        withdraw = admin_pb2.CompensateTransactionRequest(transaction_id="o5", **said)
+        assert (await stub.CompensateTransaction(withdraw)).action.outcome == "aborted"
+        shown = await stub.GetTransaction(admin_pb2.GetTransactionRequest(transaction_id="o4"))
         assert shown.transaction.skippable == ["confirm-payment"]
-        assert [one.outcome for one in shown.actions] == ["refused: order-confirmed"]
-        actions = await stub.ListOperatorActions(operations_pb2.ListOperatorActionsRequest(page_size=2))
+        assert [one.outcome for one in shown.actions] == ["rejected: order-confirmed"]
+        actions = await stub.ListOperatorActions(admin_pb2.ListOperatorActionsRequest(page_size=2))
         assert [one.transaction_id for one in actions.actions] == ["o5", "o4"]
         for bad in (
-            operations_pb2.RetryTransactionRequest(transaction_id="o1", **SAID),
-            operations_pb2.RetryTransactionRequest(transaction_id="o1", idempotency_key="k9", by="olga"),
+            admin_pb2.RetryTransactionRequest(transaction_id="o1", **SAID),
+            admin_pb2.RetryTransactionRequest(transaction_id="o1", idempotency_key="k9", operator="olga"),
         ):
             with pytest.raises(grpc.aio.AioRpcError) as error:
                 await stub.RetryTransaction(bad)
@@ -201,9 +201,9 @@ async def test_the_process_serves_operators_where_callers_are_not(operated: Oper
     )
     async with build(settings) as entrances, serve_admin(entrances) as (client, _), serve_http(entrances.app) as public:
         assert (await client.get("/v1/transactions/o1")).json()["transaction"]["status"] == "parked"
-        refused = await do(client, "o1/skip", proof="seen")
-        assert (refused.status_code, refused.json()["code"]) == (409, "contradicted")
-        assert (await do(client, "o1/skip", "k2", proof="seen", force=True)).json()["action"]["outcome"] == "skipped"
+        refused = await do(client, "o1/skip", evidence="seen")
+        assert (refused.status_code, refused.json()["code"]) == (409, "evidence-contradicted")
+        assert (await do(client, "o1/skip", "k2", evidence="seen", force=True)).json()["action"]["outcome"] == "skipped"
         assert (await public.get("/v1/orders/o1")).json()["order_id"] == "o1"
         assert (await client.get("/v1/orders/o1")).status_code == 404
         assert (await public.get("/v1/transactions/o1")).status_code == 404

@@ -103,7 +103,7 @@ async def test_a_list_shows_what_its_reader_was_told_or_says_that_it_cannot(
     order_id = (await customer.place("key")).order_id
     await orders.projector.step()
     await orders.confirm(order_id)
-    assert await customer.page("2") == ([], "list-behind")
+    assert await customer.page("2") == ([], "read-model-stale")
     assert [state(order) for order in (await customer.page("1"))[0]] == [("pending", 1)]
     await orders.projector.step()
     assert [state(order) for order in (await customer.page("2"))[0]] == [("confirmed", 2)]
@@ -214,7 +214,7 @@ async def test_a_twin_of_a_request_that_is_still_worked_on_is_sent_away(orders: 
     async with open_entrances(orders, place=place) as entrances, asyncio.TaskGroup() as group:
         first = group.create_task(entrances.rest.place("key"))
         await arrived.wait()
-        assert (await entrances.rest.place("key")).refused == "still-running"
+        assert (await entrances.rest.place("key")).refused == "request-in-progress"
         may_go_on.set()
     assert state(first.result()) == ("pending", 1)
     gc.collect()  # complains of work that was begun and never awaited

@@ -172,7 +172,7 @@ async def test_a_damaged_view_is_healed(orders: RunningOrders) -> None:
 
 
 async def test_without_any_event_the_new_view_is_empty_and_the_first_order_comes_into_it(orders: RunningOrders) -> None:
-    assert await rebuilt(orders) == Rebuilt(is_done=True, position=0, newest=0, streams_aside=0)
+    assert await rebuilt(orders) == Rebuilt(is_done=True, position=0, newest=0, quarantined_streams=0)
     await taken(orders, "a")
     await caught_up(orders)
     assert await shown(orders) == await folded(orders)

@@ -72,9 +72,9 @@ async def test_an_undecided_order_is_withdrawn_before_the_answer_and_never_confi
 ) -> None:
     await orders.place("o1", style)
     assert await resolve(orders, "o1") == [CANCEL]
-    assert await orders.events("o1") == ["OrderPlaced", "CheckoutWithdrawn"]
-    assert await orders.confirm("o1") == "lease-ended"
-    assert await orders.withdrawals() == (["o1 lease-ended"] if style == CHOREOGRAPHED else [])
+    assert await orders.events("o1") == ["OrderPlaced", "CheckoutAborted"]
+    assert await orders.confirm("o1") == "hold-expired"
+    assert await orders.withdrawals() == (["o1 hold-expired"] if style == CHOREOGRAPHED else [])
 
 
 async def test_a_cancellation_that_was_asked_for_is_a_decision(orders: RunningOrders) -> None:
@@ -94,7 +94,7 @@ async def test_who_asks_again_or_twice_at_once_hears_the_same(orders: RunningOrd
     assert {answer[1] for answer in answers} == {CONFIRM}
     assert {answer[0] for answer in answers} <= {CANCEL, UNDECIDED}
     assert await resolve(orders, *asked) == [CANCEL, CONFIRM, CANCEL]
-    assert await orders.events("o1") == ["OrderPlaced", "CheckoutWithdrawn"]
+    assert await orders.events("o1") == ["OrderPlaced", "CheckoutAborted"]
 
 
 async def test_a_confirmation_under_way_is_waited_for(orders: RunningOrders, replica: RunningOrders) -> None:
@@ -117,7 +117,7 @@ async def test_a_confirmation_under_way_that_is_lost_leaves_the_order_to_the_ask
         asked = group.create_task(resolve(replica, "o1"))
         await orders.until_somebody_waits()
     assert asked.result() == [CANCEL]
-    assert await orders.confirm("o1") == "lease-ended"
+    assert await orders.confirm("o1") == "hold-expired"
 
 
 async def test_who_changes_an_order_that_was_changed_meanwhile_is_told_to_try_again(
@@ -251,7 +251,7 @@ async def test_asked_before_the_decision_the_running_checkout_goes_back(
     assert answers == [CANCEL]
     assert set(holder.told) & CONFIRMS == set()
     assert set(holder.told) >= UNDOS
-    assert await orders.order("o1") == "rejected lease-ended"
+    assert await orders.order("o1") == "rejected hold-expired"
 
 
 @pytest.mark.parametrize("style", HOLDING)
@@ -277,4 +277,4 @@ async def test_an_order_withdrawn_while_its_coordinator_was_away_is_taken_back_w
     async with coordinating(orders) as holder:
         assert await ended(orders, "o1") == "ended undone"
     assert set(holder.told) & CONFIRMS == set()
-    assert await orders.order("o1") == "rejected lease-ended"
+    assert await orders.order("o1") == "rejected hold-expired"

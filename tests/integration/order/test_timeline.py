@@ -25,7 +25,7 @@ from dockyard_contracts.payment.v1 import payment_pb2, payment_pb2_grpc
 from libs.edge.grpc_client import channel
 from libs.runtime.clock import Ids, SystemClock
 from libs.runtime.database import Database
-from libs.saga.entries import AnyEntry, FaultKind, Parked, PivotDecided, StepDone, StepFailed, StepRefused, UndoDecided
+from libs.saga.entries import AnyEntry, FaultKind, Parked, PivotDecided, StepDone, StepFailed, StepRejected, UndoDecided
 from libs.saga.log import LogLine, Tail
 from libs.saga.postgres_log import PostgresSagaLog
 from services.order.adapters.choreographies import PostgresChoreographies
@@ -49,11 +49,13 @@ class Inventory(inventory_pb2_grpc.InventoryServiceServicer):
     """Held stock, and let it go; asked to do anything it is not there."""
 
     async def GetTrail(self, request: inventory_pb2.GetTrailRequest, context: Any) -> inventory_pb2.GetTrailResponse:
-        held = participant_pb2.Moment(
-            at_unix_ms=HELD_MS, what="stock held", step="deduct-stock", detail=request.transaction_id
+        held = participant_pb2.TrailEvent(
+            at_unix_ms=HELD_MS, description="stock held", step="deduct-stock", detail=request.transaction_id
         )
-        kept = participant_pb2.Keeping(what="stock held", since_unix_ms=HELD_MS, until_unix_ms=HELD_MS + 250)
-        return inventory_pb2.GetTrailResponse(trail=participant_pb2.Trail(moments=[held], kept=[kept]))
+        kept = participant_pb2.HoldInterval(
+            description="stock held", since_unix_ms=HELD_MS, until_unix_ms=HELD_MS + 250
+        )
+        return inventory_pb2.GetTrailResponse(trail=participant_pb2.Trail(events=[held], holds=[kept]))
 
 
 class Payment(payment_pb2_grpc.PaymentServiceServicer):
@@ -67,9 +69,9 @@ class Payment(payment_pb2_grpc.PaymentServiceServicer):
     async def GetTrail(self, request: payment_pb2.GetTrailRequest, context: Any) -> payment_pb2.GetTrailResponse:
         await self.answers.wait()
         if self.forgot:
-            return payment_pb2.GetTrailResponse(trail=participant_pb2.Trail(forgotten=True))
-        kept = participant_pb2.Keeping(what="money authorised", since_unix_ms=HELD_MS + 1)
-        return payment_pb2.GetTrailResponse(trail=participant_pb2.Trail(kept=[kept]))
+            return payment_pb2.GetTrailResponse(trail=participant_pb2.Trail(purged=True))
+        kept = participant_pb2.HoldInterval(description="money authorised", since_unix_ms=HELD_MS + 1)
+        return payment_pb2.GetTrailResponse(trail=participant_pb2.Trail(holds=[kept]))
 
 
 @dataclass(frozen=True, slots=True)
@@ -192,15 +194,15 @@ async def test_what_the_services_did_and_kept_is_told_in_every_style(room: Room,
     timeline = await room.timeline(order_id)
     assert (timeline["order_id"], timeline["coordination"]) == (order_id, coordination)
     first, placed, *_, last = timeline["entries"]
-    assert (first["service"], first["what"], first["kind"], first["detail"]) == (
+    assert (first["service"], first["description"], first["kind"], first["detail"]) == (
         "inventory", "stock held", "effect", order_id,
     )  # fmt: skip
-    assert (placed["service"], placed["what"], placed["kind"]) == ("order", "OrderPlaced", "event")
-    assert (last["service"], last["what"], last["kind"]) == ("shipping", "unavailable", "unavailable")
-    stock, money = timeline["kept"]
+    assert (placed["service"], placed["description"], placed["kind"]) == ("order", "OrderPlaced", "event")
+    assert (last["service"], last["description"], last["kind"]) == ("shipping", "unavailable", "unavailable")
+    stock, money = timeline["holds"]
     assert (stock["service"], instant(stock["since"])) == ("inventory", HELD_AT)
     assert instant(stock["until"]) - instant(stock["since"]) == timedelta(milliseconds=250)
-    assert (money["service"], money["what"], money["until"]) == ("payment", "money authorised", None)
+    assert (money["service"], money["description"], money["until"]) == ("payment", "money authorised", None)
 
 
 @pytest.mark.parametrize(
@@ -223,10 +225,10 @@ async def test_what_the_services_did_and_kept_is_told_in_every_style(room: Room,
             (
                 StepDone("place-order"),
                 StepDone("prepare-stock"),
-                StepRefused("prepare-payment", "card-declined", "no"),
+                StepRejected("prepare-payment", "card-declined", "no"),
                 UndoDecided("prepare-payment", "card-declined", "no"),
             ),
-            "undoing",
+            "compensating",
             "the undo of prepare-stock (try 1)",
         ),
         (
@@ -250,7 +252,7 @@ async def test_an_unfinished_coordinated_order_says_what_it_waits_for_since_when
     timeline = await room.timeline(order_id)
     assert (timeline["state"], timeline["waits_for"]) == (state, waits_for)
     assert instant(timeline["waits_since"]) == since
-    assert [one["attempt"] for one in timeline["entries"] if one["what"] == "deduct-stock unavailable"] == (
+    assert [one["attempt"] for one in timeline["entries"] if one["description"] == "deduct-stock unavailable"] == (
         [1] if coordination == ORCHESTRATED else []
     )
 
@@ -260,7 +262,7 @@ async def test_an_unfinished_coordinated_order_says_what_it_waits_for_since_when
     [
         ((), "running", "its first reaction"),
         (("StockDeducted",), "running", "what follows StockDeducted"),
-        (("StockDeducted", "PaymentRefused"), "undoing", "what follows PaymentRefused"),
+        (("StockDeducted", "PaymentRejected"), "compensating", "what follows PaymentRejected"),
         (("StockDeducted", "Parked"), "parked", "an operator: nothing followed"),
     ],
 )
@@ -275,9 +277,9 @@ async def test_an_unfinished_choreographed_order_says_what_it_waits_for_since_wh
         "SELECT last_progress_at FROM choreographies WHERE order_id = $1", order_id
     )
     assert instant(timeline["waits_since"]) == last_progress_at
-    messages = [one["what"] for one in timeline["entries"] if one["kind"] == "message"]
+    messages = [one["description"] for one in timeline["entries"] if one["kind"] == "message"]
     assert messages == [
-        "said OrderPlaced", *("parked" if event == "Parked" else f"heard {event}" for event in heard)
+        "published OrderPlaced", *("parked" if event == "Parked" else f"received {event}" for event in heard)
     ]  # fmt: skip
 
 
@@ -286,14 +288,14 @@ async def test_a_choreographed_order_whose_customer_cancels_says_so_and_waits_fo
     response = await room.http.post(f"/v1/orders/{order_id}/cancel", headers={"Idempotency-Key": "rain"})
     assert response.status_code == 202
     timeline = await room.timeline(order_id)
-    assert (timeline["state"], timeline["waits_for"]) == ("undoing", "what follows CheckoutWithdrawn")
-    assert "said CheckoutWithdrawn" in [one["what"] for one in timeline["entries"]]
+    assert (timeline["state"], timeline["waits_for"]) == ("compensating", "what follows CheckoutAborted")
+    assert "published CheckoutAborted" in [one["description"] for one in timeline["entries"]]
 
 
 async def test_an_unfinished_naive_order_waits_since_the_last_thing_that_happened(room: Room) -> None:
     timeline = await room.timeline(await room.place(NAIVE))
     assert (timeline["state"], timeline["waits_for"]) == ("running", "the answer to its next call")
-    placed = next(one for one in timeline["entries"] if one["what"] == "OrderPlaced")
+    placed = next(one for one in timeline["entries"] if one["description"] == "OrderPlaced")
     assert timeline["waits_since"] == placed["at"]
 
 
@@ -317,7 +319,7 @@ async def test_what_is_not_kept_any_more_is_said_to_be_missing(room: Room, coord
 async def missing(room: Room, order_id: str) -> list[str]:
     """Who does not know any more what it did."""
     entries = (await room.timeline(order_id))["entries"]
-    return sorted(one["service"] for one in entries if one["kind"] == "forgotten")
+    return sorted(one["service"] for one in entries if one["kind"] == "purged")
 
 
 async def test_a_service_that_does_not_answer_in_time_is_missing_and_nobody_waits_for_it(room: Room) -> None:
@@ -326,7 +328,7 @@ async def test_a_service_that_does_not_answer_in_time_is_missing_and_nobody_wait
     timeline = await room.timeline(order_id)
     missing = {one["service"] for one in timeline["entries"] if one["kind"] == "unavailable"}
     assert missing == {"payment", "shipping"}
-    assert [one["service"] for one in timeline["kept"]] == ["inventory"]
+    assert [one["service"] for one in timeline["holds"]] == ["inventory"]
 
 
 async def test_both_entrances_tell_the_same(room: Room) -> None:
@@ -336,10 +338,10 @@ async def test_both_entrances_tell_the_same(room: Room) -> None:
     assert (told.coordination, told.state, told.waits_for) == (TCC, rest["state"], rest["waits_for"])
     assert told.waits_since.ToDatetime(UTC) == instant(rest["waits_since"])
     assert told.trace_id == rest["trace_id"] and len(told.trace_id) == 32
-    assert [(one.service, one.what, one.step, one.attempt, one.kind) for one in told.entries] == [
-        (one["service"], one["what"], one["step"], one["attempt"], one["kind"]) for one in rest["entries"]
+    assert [(one.service, one.description, one.step, one.attempt, one.kind) for one in told.entries] == [
+        (one["service"], one["description"], one["step"], one["attempt"], one["kind"]) for one in rest["entries"]
     ]
-    assert [(one.service, one.what, one.HasField("until")) for one in told.kept] == [
+    assert [(one.service, one.description, one.HasField("until")) for one in told.holds] == [
         ("inventory", "stock held", True), ("payment", "money authorised", False),
     ]  # fmt: skip
 

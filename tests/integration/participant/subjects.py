@@ -14,7 +14,7 @@ from dockyard_contracts.kernel.v1 import kernel_pb2
 from libs.choreography.events import CHECKOUTS_TOPIC
 from libs.choreography.rules import Part
 from libs.messaging.event import Delivery
-from libs.participant.barrier import Manner, Operation
+from libs.participant.barrier import ExecutionMode, Operation
 from services.inventory import choreography as inventory_part
 from services.inventory import handlers as inventory
 from services.payment import choreography as payment_part
@@ -29,7 +29,7 @@ from tests.integration.participant.insides import LEASE_MS, Insides, code
 from tests.integration.payment import running_payment
 from tests.integration.shipping import running_shipping
 
-AT_ONCE, HOLD, PREPARE = Manner
+AT_ONCE, HOLD, PREPARE = ExecutionMode
 TRACE = "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01"
 
 
@@ -55,9 +55,9 @@ class Subject:
     """
 
     insides: Insides
-    wanted: Callable[[str, Manner, int], Any]
-    refused: Callable[[str, Manner], Any]
-    ending: Callable[[str, Operation, Manner], Any]
+    wanted: Callable[[str, ExecutionMode, int], Any]
+    refused: Callable[[str, ExecutionMode], Any]
+    ending: Callable[[str, Operation, ExecutionMode], Any]
     nothing: object
     states: Mapping[str, State]
     status: Callable[[str], Awaitable[str]]
@@ -69,14 +69,14 @@ class Subject:
     rolled_back: State = State.NONE
     follow: Callable[[], Awaitable[None]] = _nothing_to_follow
 
-    async def do(self, manner: Manner = AT_ONCE, transaction_id: str = "t1", lease_ms: int = LEASE_MS) -> str:
-        return await self.told(self.wanted(transaction_id, manner, lease_ms))
+    async def do(self, mode: ExecutionMode = AT_ONCE, transaction_id: str = "t1", lease_ms: int = LEASE_MS) -> str:
+        return await self.told(self.wanted(transaction_id, mode, lease_ms))
 
-    async def confirm(self, manner: Manner = AT_ONCE, transaction_id: str = "t1") -> str:
-        return await self.told(self.ending(transaction_id, Operation.CONFIRM, manner))
+    async def confirm(self, mode: ExecutionMode = AT_ONCE, transaction_id: str = "t1") -> str:
+        return await self.told(self.ending(transaction_id, Operation.CONFIRM, mode))
 
-    async def undo(self, manner: Manner = AT_ONCE, transaction_id: str = "t1") -> str:
-        return await self.told(self.ending(transaction_id, Operation.UNDO, manner))
+    async def undo(self, mode: ExecutionMode = AT_ONCE, transaction_id: str = "t1") -> str:
+        return await self.told(self.ending(transaction_id, Operation.UNDO, mode))
 
     async def told(self, command: Any) -> str:
         """The answer in a word."""
@@ -126,15 +126,15 @@ async def open_inventory(make_database: MakeDatabase) -> AsyncIterator[Subject]:
     ) as running:
         yield Subject(
             insides=running,
-            wanted=lambda one, manner, lease_ms: inventory.deduction(one, [_line("lamp")], manner, lease_ms),
-            refused=lambda one, manner: inventory.deduction(one, [_line("unicorn")], manner),
+            wanted=lambda one, mode, lease_ms: inventory.deduction(one, [_line("lamp")], mode, lease_ms),
+            refused=lambda one, mode: inventory.deduction(one, [_line("unicorn")], mode),
             ending=inventory.ending,
             nothing=inventory.Done(),
             states={"none": State.NONE, "held": State.HELD, "deducted": State.STANDS, "restocked": State.GONE},
             status=running.status,
             part=inventory_part.PART,
             forward=forward,
-            back=lambda order_id: events_pb2.PaymentRefused(order_id=order_id, code="why"),
+            back=lambda order_id: events_pb2.PaymentRejected(order_id=order_id, code="why"),
         )
         await running.counted("lamp")
 
@@ -149,8 +149,8 @@ async def open_shipping(make_database: MakeDatabase) -> AsyncIterator[Subject]:
     async with running_shipping.open_shipping(await make_database("shipping", running_shipping.MIGRATIONS)) as running:
         yield Subject(
             insides=running,
-            wanted=lambda one, manner, lease_ms: running_shipping.book(one, manner=manner, lease_ms=lease_ms),
-            refused=lambda one, manner: running_shipping.book(one, zone="AQ", manner=manner),
+            wanted=lambda one, mode, lease_ms: running_shipping.book(one, mode=mode, lease_ms=lease_ms),
+            refused=lambda one, mode: running_shipping.book(one, zone="AQ", mode=mode),
             ending=shipping.ending,
             nothing=shipping.Done(),
             states={
@@ -163,7 +163,7 @@ async def open_shipping(make_database: MakeDatabase) -> AsyncIterator[Subject]:
             status=running.status,
             part=shipping_part.PART,
             forward=lambda order_id: events_pb2.PaymentCharged(checkout=checkout(order_id), payment_id="pay_1"),
-            back=lambda order_id: events_pb2.CheckoutWithdrawn(order_id=order_id, code="why"),
+            back=lambda order_id: events_pb2.CheckoutAborted(order_id=order_id, code="why"),
         )
         await running.booked()
 
@@ -173,15 +173,15 @@ async def open_payment(make_database: MakeDatabase) -> AsyncIterator[Subject]:
     database = await make_database("payment", running_payment.MIGRATIONS)
     async with running_payment.open_payment(database, running_payment.ScriptedProcessor()) as running:
 
-        def charge(one: str, manner: Manner, lease_ms: int = LEASE_MS, card: str = "tok_ok") -> Any:
+        def charge(one: str, mode: ExecutionMode, lease_ms: int = LEASE_MS, card: str = "tok_ok") -> Any:
             wanted = new_payment(one, "ada", running_payment.PRICE, card, running.clock.now())
-            status = wanted.status if manner is AT_ONCE else Status.AUTHORISING
-            return commands.charging(replace(wanted, status=status), manner, lease_ms)
+            status = wanted.status if mode is AT_ONCE else Status.AUTHORISING
+            return commands.charging(replace(wanted, status=status), mode, lease_ms)
 
         yield Subject(
             insides=running,
             wanted=charge,
-            refused=lambda one, manner: charge(one, manner, card="tok_declined"),
+            refused=lambda one, mode: charge(one, mode, card="tok_declined"),
             ending=commands.ending,
             nothing=payment.Done(),
             states={
@@ -195,7 +195,7 @@ async def open_payment(make_database: MakeDatabase) -> AsyncIterator[Subject]:
             status=running.found,
             part=payment_part.PART,
             forward=lambda order_id: events_pb2.StockDeducted(checkout=checkout(order_id)),
-            back=lambda order_id: events_pb2.ShipmentRefused(order_id=order_id, code="why"),
+            back=lambda order_id: events_pb2.ShipmentRejected(order_id=order_id, code="why"),
             # The authorisation before it is there for all to see.
             prepared=State.HELD,
             rolled_back=State.GONE,

@@ -8,7 +8,7 @@ import pytest_asyncio
 from sqlalchemy import text
 
 from libs.kernel.ids import first_id
-from libs.participant.barrier import Manner
+from libs.participant.barrier import ExecutionMode
 from libs.participant.forgetting import old_effects, old_keys
 from libs.runtime.clock import SystemClock
 from libs.runtime.purge import ROWS_MAX, Purge, Steps
@@ -19,7 +19,7 @@ from tests.integration.participant.subjects import AT_ONCE, HOLD, SUBJECTS, Stat
 DAYS = 90
 CLOCK = SystemClock()
 
-every_manner = pytest.mark.parametrize("manner", Manner)
+every_manner = pytest.mark.parametrize("mode", ExecutionMode)
 
 
 class Orders:
@@ -77,20 +77,20 @@ async def test_what_is_old_and_over_is_forgotten_and_nothing_else(subject: Subje
 
 
 @every_manner
-async def test_who_asks_in_time_is_answered_as_before(subject: Subject, manner: Manner) -> None:
+async def test_who_asks_in_time_is_answered_as_before(subject: Subject, mode: ExecutionMode) -> None:
     done, undone, never = (order(name, 1) for name in ("done", "undone", "never"))
-    before = [await subject.do(manner, done), await subject.do(manner, undone)]
-    before += [await subject.undo(manner, undone), await subject.undo(manner, never)]
+    before = [await subject.do(mode, done), await subject.do(mode, undone)]
+    before += [await subject.undo(mode, undone), await subject.undo(mode, never)]
     await let_pass(subject, DAYS - 1)
     assert await purge(subject) == 0
-    after = [await subject.do(manner, done), await subject.do(manner, undone)]
-    after[1] = before[1] if manner is Manner.PREPARE else after[1]  # it was rolled back, and left no answer
-    after += [await subject.undo(manner, undone), await subject.undo(manner, never)]
+    after = [await subject.do(mode, done), await subject.do(mode, undone)]
+    after[1] = before[1] if mode is ExecutionMode.PREPARE else after[1]  # it was rolled back, and left no answer
+    after += [await subject.undo(mode, undone), await subject.undo(mode, never)]
     assert after == before
-    assert await subject.do(manner, never) == "undone-before-done"
+    assert await subject.do(mode, never) == "already-compensated"
     assert await subject.state(never) == State.NONE
-    await subject.undo(manner, done)
-    assert await subject.state(done) == (subject.rolled_back if manner is Manner.PREPARE else State.GONE)
+    await subject.undo(mode, done)
+    assert await subject.state(done) == (subject.rolled_back if mode is ExecutionMode.PREPARE else State.GONE)
 
 
 async def test_who_is_still_going_on_is_answered_as_before_however_late(subject: Subject) -> None:
@@ -100,12 +100,12 @@ async def test_who_is_still_going_on_is_answered_as_before_however_late(subject:
     await let_pass(subject)
     await purge(subject, done, never)
     assert await subject.do(transaction_id=done) == "done"
-    assert await subject.do(transaction_id=never) == "undone-before-done"
+    assert await subject.do(transaction_id=never) == "already-compensated"
     assert (await subject.undo(transaction_id=done), await subject.state(done)) == ("done", State.GONE)
 
 
 @every_manner
-async def test_nothing_is_done_for_who_comes_after_all_is_forgotten(subject: Subject, manner: Manner) -> None:
+async def test_nothing_is_done_for_who_comes_after_all_is_forgotten(subject: Subject, mode: ExecutionMode) -> None:
     """Not again, not after its undo, and not for the first time."""
     never, done, undone = (order(name) for name in ("a-never", "b-done", "c-undone"))
     await subject.do(transaction_id=done)
@@ -113,9 +113,9 @@ async def test_nothing_is_done_for_who_comes_after_all_is_forgotten(subject: Sub
     await let_pass(subject)
     assert await purge(subject) == 2
     for _ in range(2):
-        assert [await subject.do(manner, one) for one in (done, undone, never)] == ["transaction-expired"] * 3
+        assert [await subject.do(mode, one) for one in (done, undone, never)] == ["transaction-expired"] * 3
     assert [await subject.state(one) for one in (done, undone, never)] == [State.STANDS, State.NONE, State.NONE]
-    assert (await subject.undo(manner, done), await subject.state(done)) == ("done", State.GONE)
+    assert (await subject.undo(mode, done), await subject.state(done)) == ("done", State.GONE)
 
 
 async def test_what_stands_can_be_taken_back_once_when_all_is_forgotten(subject: Subject) -> None:
@@ -185,20 +185,20 @@ async def test_first_delivery_behind_the_purge_horizon_is_dropped_and_can_be_com
     assert (await subject.said(), await subject.state(pending)) == ([f"{next_event} why"], State.NONE)
 
 
-@pytest.mark.parametrize("manner", [HOLD, Manner.PREPARE])
+@pytest.mark.parametrize("mode", [HOLD, ExecutionMode.PREPARE])
 async def test_duplicate_tcc_and_two_phase_commands_after_the_purge_change_nothing(
-    subject: Subject, manner: Manner
+    subject: Subject, mode: ExecutionMode
 ) -> None:
     confirmed, cancelled = order("confirmed"), order("cancelled")
     for transaction_id, end in ((confirmed, subject.confirm), (cancelled, subject.undo)):
-        await subject.do(manner, transaction_id)
-        await end(manner, transaction_id)
+        await subject.do(mode, transaction_id)
+        await end(mode, transaction_id)
     states = [await subject.state(confirmed), await subject.state(cancelled)]
     await let_pass(subject)
     assert await purge(subject) == 2
     for transaction_id, end in ((confirmed, subject.confirm), (cancelled, subject.undo)):
-        assert await subject.do(manner, transaction_id) == "transaction-expired"
-        await end(manner, transaction_id)
+        assert await subject.do(mode, transaction_id) == "transaction-expired"
+        await end(mode, transaction_id)
     assert [await subject.state(confirmed), await subject.state(cancelled)] == states
     assert await subject.insides.prepared.overdue(0.0, 10) == []
 
@@ -206,14 +206,14 @@ async def test_duplicate_tcc_and_two_phase_commands_after_the_purge_change_nothi
 async def test_who_asks_what_was_done_is_told_that_it_is_not_kept(subject: Subject) -> None:
     done = order("done")
     await subject.do(transaction_id=done)
-    assert not (await subject.insides.trail(done)).forgotten
+    assert not (await subject.insides.trail(done)).purged
     await let_pass(subject)
     await purge(subject)
-    assert (await subject.insides.trail(done)).forgotten
+    assert (await subject.insides.trail(done)).purged
     await subject.undo(transaction_id=done)
     trail = await subject.insides.trail(done)
-    assert (trail.forgotten, len(trail.moments), trail.standing) == (True, 1, [])
-    assert not (await subject.insides.trail(order("young", 1))).forgotten
+    assert (trail.purged, len(trail.events), trail.active_effects) == (True, 1, [])
+    assert not (await subject.insides.trail(order("young", 1))).purged
 
 
 # The mechanism, on one of them: it is the same everywhere.

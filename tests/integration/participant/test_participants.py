@@ -1,4 +1,4 @@
-"""What every participant promises, in whatever manner it is asked: an effect is had once, ended once, or never was."""
+"""What every participant promises, in whatever mode it is asked: an effect is had once, ended once, or never was."""
 
 import asyncio
 from collections.abc import AsyncIterator
@@ -7,15 +7,15 @@ import pytest
 import pytest_asyncio
 from asyncpg import IntegrityConstraintViolationError
 
-from libs.participant.barrier import Manner
+from libs.participant.barrier import ExecutionMode
 from libs.participant.outcomes import Outcome
 from tests.conftest import MakeDatabase
 from tests.integration.participant.insides import Coordinator
 from tests.integration.participant.subjects import AT_ONCE, HOLD, PREPARE, SUBJECTS, TRACE, State, Subject
 
-every_manner = pytest.mark.parametrize("manner", Manner)
+every_manner = pytest.mark.parametrize("mode", ExecutionMode)
 # Where a second word makes it final.
-in_two_steps = pytest.mark.parametrize("manner", [HOLD, PREPARE])
+in_two_steps = pytest.mark.parametrize("mode", [HOLD, PREPARE])
 
 
 @pytest_asyncio.fixture(params=SUBJECTS, ids=lambda opened: opened.__name__.removeprefix("open_"))
@@ -30,10 +30,10 @@ async def nothing_prepared(subject: Subject) -> bool:
 
 
 @every_manner
-async def test_an_effect_is_had_once_however_often_it_is_asked_for(subject: Subject, manner: Manner) -> None:
-    assert [await subject.do(manner) for _ in range(3)] == ["done"] * 3
+async def test_an_effect_is_had_once_however_often_it_is_asked_for(subject: Subject, mode: ExecutionMode) -> None:
+    assert [await subject.do(mode) for _ in range(3)] == ["done"] * 3
     seen = {AT_ONCE: State.STANDS, HOLD: State.HELD, PREPARE: subject.prepared}
-    assert await subject.state() == seen[manner]
+    assert await subject.state() == seen[mode]
 
 
 async def test_who_asks_at_once_is_answered_alike(subject: Subject) -> None:
@@ -42,28 +42,30 @@ async def test_who_asks_at_once_is_answered_alike(subject: Subject) -> None:
 
 
 @in_two_steps
-async def test_what_is_confirmed_stands_and_can_be_taken_back_with_its_order(subject: Subject, manner: Manner) -> None:
-    await subject.do(manner)
-    assert [await subject.confirm(manner) for _ in range(2)] == ["done"] * 2
+async def test_what_is_confirmed_stands_and_can_be_taken_back_with_its_order(
+    subject: Subject, mode: ExecutionMode
+) -> None:
+    await subject.do(mode)
+    assert [await subject.confirm(mode) for _ in range(2)] == ["done"] * 2
     assert (await subject.state(), await nothing_prepared(subject)) == (State.STANDS, True)
-    assert await subject.do(manner) == "done"
+    assert await subject.do(mode) == "done"
     assert (await subject.undo(), await subject.state()) == ("done", State.GONE)
-    assert (await subject.confirm(manner), await subject.state()) == ("done", State.GONE)  # answered as it was
+    assert (await subject.confirm(mode), await subject.state()) == ("done", State.GONE)  # answered as it was
 
 
 @every_manner
-async def test_what_is_undone_is_gone_and_does_not_come_back(subject: Subject, manner: Manner) -> None:
-    await subject.do(manner)
-    left = subject.rolled_back if manner is PREPARE else State.GONE
-    assert await subject.undo(manner) == await subject.undo(manner) == ("nothing" if left is State.NONE else "done")
-    assert await subject.do(manner) == ("undone-before-done" if manner is PREPARE else "done")  # answered as it was
+async def test_what_is_undone_is_gone_and_does_not_come_back(subject: Subject, mode: ExecutionMode) -> None:
+    await subject.do(mode)
+    left = subject.rolled_back if mode is PREPARE else State.GONE
+    assert await subject.undo(mode) == await subject.undo(mode) == ("nothing" if left is State.NONE else "done")
+    assert await subject.do(mode) == ("already-compensated" if mode is PREPARE else "done")  # answered as it was
     assert (await subject.state(), await nothing_prepared(subject)) == (left, True)
 
 
 @every_manner
-async def test_an_undo_that_comes_first_wins(subject: Subject, manner: Manner) -> None:
-    assert await subject.undo(manner) == "nothing"
-    assert [await subject.do(manner) for _ in range(2)] == ["undone-before-done"] * 2
+async def test_an_undo_that_comes_first_wins(subject: Subject, mode: ExecutionMode) -> None:
+    assert await subject.undo(mode) == "nothing"
+    assert [await subject.do(mode) for _ in range(2)] == ["already-compensated"] * 2
     assert (await subject.state(), await nothing_prepared(subject)) == (State.NONE, True)
 
 
@@ -71,22 +73,22 @@ async def test_of_an_effect_and_its_undo_at_once_nothing_is_left(subject: Subjec
     names = [f"t{number}" for number in range(4)]
     undone = [subject.undo(transaction_id=name) for name in reversed(names)]
     told = await asyncio.gather(*(subject.do(transaction_id=name) for name in names), *undone)
-    assert set(told) <= {"done", "nothing", "undone-before-done"}
+    assert set(told) <= {"done", "nothing", "already-compensated"}
     assert {await subject.state(name) for name in names} <= {State.NONE, State.GONE}
 
 
 @every_manner
-async def test_a_refusal_is_final_and_leaves_nothing(subject: Subject, manner: Manner) -> None:
-    told = [await subject.told(subject.refused("t1", manner)) for _ in range(2)]
+async def test_a_refusal_is_final_and_leaves_nothing(subject: Subject, mode: ExecutionMode) -> None:
+    told = [await subject.told(subject.refused("t1", mode)) for _ in range(2)]
     assert told[0] == told[1] and told[0] in {"unknown-product", "card-declined", "zone-not-served"}
     assert (await subject.state(), await nothing_prepared(subject)) == (State.NONE, True)
-    assert [await subject.confirm(), await subject.undo(manner)] == ["nothing-held", "nothing"]
+    assert [await subject.confirm(), await subject.undo(mode)] == ["hold-not-found", "nothing"]
 
 
 @in_two_steps
-async def test_what_was_never_had_cannot_be_confirmed_and_that_stays_so(subject: Subject, manner: Manner) -> None:
-    assert await subject.confirm(manner) == "nothing-held"
-    assert [await subject.do(), await subject.confirm(manner)] == ["done", "nothing-held"]
+async def test_what_was_never_had_cannot_be_confirmed_and_that_stays_so(subject: Subject, mode: ExecutionMode) -> None:
+    assert await subject.confirm(mode) == "hold-not-found"
+    assert [await subject.do(), await subject.confirm(mode)] == ["done", "hold-not-found"]
 
 
 async def test_what_was_had_at_once_needs_no_confirmation(subject: Subject) -> None:
@@ -118,19 +120,19 @@ async def test_a_key_does_not_stand_for_two_requests(subject: Subject) -> None:
 @in_two_steps
 @pytest.mark.parametrize("outcome", [Outcome.CONFIRM, Outcome.CANCEL])
 async def test_what_is_kept_for_too_long_asks_and_is_settled_once(
-    subject: Subject, manner: Manner, outcome: Outcome
+    subject: Subject, mode: ExecutionMode, outcome: Outcome
 ) -> None:
     coordinator = Coordinator(outcome)
     await subject.do(AT_ONCE, "t0")
-    await subject.do(manner, lease_ms=1)
-    if manner is HOLD:
+    await subject.do(mode, lease_ms=1)
+    if mode is HOLD:
         await subject.insides.until_overdue()
     assert (await subject.insides.inquire(coordinator), coordinator.asked) == (1, ["t1"])
-    settled = State.STANDS if outcome is Outcome.CONFIRM else subject.rolled_back if manner is PREPARE else State.GONE
+    settled = State.STANDS if outcome is Outcome.CONFIRM else subject.rolled_back if mode is PREPARE else State.GONE
     assert await subject.state() == settled
     # The coordinator's own command comes after all.
     late = subject.confirm if outcome is Outcome.CONFIRM else subject.undo
-    assert await late(manner) == ("nothing" if settled is State.NONE else "done")
+    assert await late(mode) == ("nothing" if settled is State.NONE else "done")
     assert (await subject.insides.inquire(coordinator), coordinator.asked) == (0, ["t1"])
     assert await subject.state() == settled
 
@@ -169,7 +171,7 @@ async def test_a_checkout_goes_back_the_whole_way_also_where_nothing_was_had(sub
     forward, back = subject.forward("t1"), subject.back("t1")
     step, undo = (subject.part.on(event.DESCRIPTOR.name) for event in (forward, back))
     await subject.hear(back, forward)
-    assert await subject.said() == [f"{undo.then} why", f"{step.refused} undone-before-done"]
+    assert await subject.said() == [f"{undo.then} why", f"{step.refused} already-compensated"]
     assert await subject.state() == State.NONE
 
 

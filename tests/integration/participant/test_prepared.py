@@ -221,6 +221,6 @@ async def test_a_vote_that_nobody_would_hear_keeps_nothing(ballot: Ballot) -> No
     ballot.takes_seconds = 5.0
     with pytest.raises(Unavailable) as error:
         await ballot.preparations.prepare("a1", until=ballot.clock.monotonic() + 5.0)
-    assert error.value.code == "deadline-passed"
+    assert error.value.code == "deadline-exceeded"
     assert await ballot.preparations.prepare("a2") == "yes"
     await ballot.preparations.commit("a2")

@@ -9,7 +9,7 @@ from dataclasses import dataclass, field
 
 from libs.kernel.errors import DockyardError
 from libs.kernel.money import Money
-from libs.participant.barrier import Manner
+from libs.participant.barrier import ExecutionMode
 from libs.participant.service import Resources
 from libs.participant.terms import Terms
 from libs.resilience.deadline import Deadline
@@ -82,7 +82,7 @@ class ScriptedProcessor:
 
     async def capture(self, payment: Payment) -> None:
         await self._hear(f"capture {payment.payment_id}")
-        assert self.verdicts[payment.payment_id] == Charged(payment.processor_reference)
+        assert self.verdicts[payment.payment_id] == Charged(payment.provider_reference)
         assert payment.payment_id not in self.voids, "captured what was voided"
         if payment.payment_id not in self.captures:
             self.captures.add(payment.payment_id)
@@ -97,7 +97,7 @@ class ScriptedProcessor:
 
     async def refund(self, payment: Payment) -> None:
         await self._hear(f"refund {payment.payment_id}")
-        assert self.verdicts[payment.payment_id] == Charged(payment.processor_reference)
+        assert self.verdicts[payment.payment_id] == Charged(payment.provider_reference)
         if payment.payment_id not in self.refunds:
             self.refunds.add(payment.payment_id)
             self.moved[payment.payment_id] -= 1
@@ -141,9 +141,9 @@ class RunningPayment(Insides):
         self.application = payment.application
 
     async def authorise(
-        self, transaction_id: str, manner: Manner = Manner.HOLD, card: str = "tok_ok", lease_ms: int = 0
+        self, transaction_id: str, mode: ExecutionMode = ExecutionMode.RESERVE, card: str = "tok_ok", lease_ms: int = 0
     ) -> Done:
-        return await self.application.charge(transaction_id, "ada", PRICE, card, terms=Terms(manner, lease_ms))
+        return await self.application.charge(transaction_id, "ada", PRICE, card, terms=Terms(mode, lease_ms))
 
     async def charge(self, transaction_id: str, card: str = "tok_ok", amount: Money = PRICE) -> Done:
         return await self.pay(self.payment(transaction_id, card, amount))
@@ -151,11 +151,11 @@ class RunningPayment(Insides):
     async def pay(self, payment: Payment, until: float = math.inf) -> Done:
         return await self.cashier.execute(charging(payment), Terms(deadline=Deadline(until)))
 
-    async def confirm(self, transaction_id: str, manner: Manner = Manner.AT_ONCE) -> Done:
-        return await self.application.confirm(transaction_id, terms=Terms(manner))
+    async def confirm(self, transaction_id: str, mode: ExecutionMode = ExecutionMode.IMMEDIATE) -> Done:
+        return await self.application.confirm(transaction_id, terms=Terms(mode))
 
-    async def refund(self, transaction_id: str, manner: Manner = Manner.AT_ONCE) -> Done:
-        return await self.application.refund(transaction_id, terms=Terms(manner))
+    async def refund(self, transaction_id: str, mode: ExecutionMode = ExecutionMode.IMMEDIATE) -> Done:
+        return await self.application.refund(transaction_id, terms=Terms(mode))
 
     async def resume(self) -> None:
         """As the next process does with what a dead one left behind."""

@@ -114,10 +114,10 @@ async def test_a_decline_is_final_and_keeps_its_reason(payments: RunningPayment,
 async def test_nobody_is_told_that_nothing_happened_to_what_will_be_carried_on(
     payments: RunningPayment, processor: ScriptedProcessor
 ) -> None:
-    processor.failing.append(Unavailable("down", code="processor-unreachable", retry_after_seconds=0.1))
+    processor.failing.append(Unavailable("down", code="provider-unreachable", retry_after_seconds=0.1))
     with pytest.raises(InDoubt) as doubt:
         await payments.charge("t1")
-    assert (doubt.value.code, doubt.value.retry_after_seconds) == ("processor-unreachable", 0.1)
+    assert (doubt.value.code, doubt.value.retry_after_seconds) == ("provider-unreachable", 0.1)
     assert await payments.charge("t1") == DONE
 
 
@@ -200,16 +200,16 @@ async def test_what_is_still_being_taken_back_stands(payments: RunningPayment, p
     processor.failing.append(InDoubt("lost"))
     with pytest.raises(InDoubt):
         await payments.refund("t1")
-    assert [one.what for one in (await payments.queries.trail("t1")).standing] == ["card charged"]
+    assert [one.description for one in (await payments.queries.trail("t1")).active_effects] == ["card charged"]
     await payments.refund("t1")
-    assert (await payments.queries.trail("t1")).standing == []
+    assert (await payments.queries.trail("t1")).active_effects == []
 
 
 async def test_a_refund_that_comes_first_wins(payments: RunningPayment, processor: ScriptedProcessor) -> None:
     assert await payments.refund("t1") == Done()
     with pytest.raises(Refused) as refused:
         await payments.charge("t1")
-    assert refused.value.code == "undone-before-done"
+    assert refused.value.code == "already-compensated"
     assert not processor.asked
 
 
@@ -228,23 +228,23 @@ async def test_what_cannot_be_charged_is_not_begun(payments: RunningPayment, pro
 async def test_a_card_that_is_turned_away_is_declined_unless_an_earlier_try_may_have_charged(
     payments: RunningPayment, processor: ScriptedProcessor
 ) -> None:
-    turned_away = Refused("403", code="processor-refused")
+    turned_away = Refused("403", code="provider-rejected")
     processor.failing.append(turned_away)
     with pytest.raises(Refused) as declined:
         await payments.charge("t1")
-    assert (declined.value.code, await payments.status("t1")) == ("processor-refused", "declined")
+    assert (declined.value.code, await payments.status("t1")) == ("provider-rejected", "declined")
     processor.lost.append(InDoubt("lost"))
     assert await outcome_of(payments.charge("t2")) == "InDoubt in-doubt"
     processor.failing.append(turned_away)
-    assert await outcome_of(payments.charge("t2")) == "StillOwed processor-refused"
+    assert await outcome_of(payments.charge("t2")) == "StillOwed provider-rejected"
     assert await payments.status("t2") == "charging"
     assert await payments.charge("t2") == Done(payment_id_of("t2", "charge"), PRICE)
 
 
 async def test_a_refund_that_is_refused_stays_owed(payments: RunningPayment, processor: ScriptedProcessor) -> None:
     await payments.charge("t1")
-    processor.failing.append(Refused("404", code="processor-refused"))
-    assert await outcome_of(payments.refund("t1")) == "StillOwed processor-refused"
+    processor.failing.append(Refused("404", code="provider-rejected"))
+    assert await outcome_of(payments.refund("t1")) == "StillOwed provider-rejected"
     assert (processor.asked[REFUND], await payments.status("t1")) == (1, "refunding")
     assert await payments.refund("t1") == DONE
 
@@ -253,8 +253,8 @@ async def test_a_refund_that_is_refused_is_asked_for_ever_more_seldom(
     payments: RunningPayment, processor: ScriptedProcessor
 ) -> None:
     await payments.charge("t1")
-    processor.failing.extend([Refused("404", code="processor-refused")] * 3)
-    assert await outcome_of(payments.refund("t1")) == "StillOwed processor-refused"
+    processor.failing.extend([Refused("404", code="provider-rejected")] * 3)
+    assert await outcome_of(payments.refund("t1")) == "StillOwed provider-rejected"
     asked = []
     for seconds in (1, 1, REFUSED_SECONDS, REFUSED_SECONDS, REFUSED_SECONDS):
         payments.clock.advance(seconds)
@@ -369,7 +369,7 @@ async def test_a_charge_and_its_refund_in_any_order_end_without_money_moved(
         work = [group.create_task(payments.charge(f"t{number}")) for number in range(40)]
         work += [group.create_task(payments.refund(f"t{number}")) for number in range(40)]
         told = {await outcome(one) for one in work}
-    assert told <= {"done", "nothing", "undone-before-done"}
+    assert told <= {"done", "nothing", "already-compensated"}
     assert await books(payments, processor) == (0, 0)
 
 

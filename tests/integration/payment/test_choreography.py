@@ -31,7 +31,7 @@ def cancelled(order_id: str) -> Delivery:
 
 
 def refused(order_id: str) -> Delivery:
-    return heard(events_pb2.ShipmentRefused(order_id=order_id, code="no-capacity", message="full"))
+    return heard(events_pb2.ShipmentRejected(order_id=order_id, code="no-capacity", message="full"))
 
 
 async def said(payments: RunningPayment) -> list[str]:
@@ -83,9 +83,9 @@ async def test_who_is_declined_hears_why_and_the_others_are_charged(
     await payments.hear(deducted("o1"), deducted("o2", card="tok_declined"), deducted("o3", amount=0))
     await payments.follow()
     assert await said(payments) == [
-        "PaymentRefused o3 invalid-request",
+        "PaymentRejected o3 invalid-request",
         "PaymentCharged o1",
-        "PaymentRefused o2 card-declined",
+        "PaymentRejected o2 card-declined",
     ]
     assert await books(payments, processor) == (4900, 1)
 
@@ -122,7 +122,7 @@ async def test_a_checkout_that_goes_back_while_its_card_is_declined_goes_back_al
 ) -> None:
     await payments.hear(deducted("o1", card="tok_declined"), cancelled("o1"))
     await payments.follow()
-    assert await said(payments) == ["PaymentRefused o1 card-declined", "PaymentRefunded o1 customer-request"]
+    assert await said(payments) == ["PaymentRejected o1 card-declined", "PaymentRefunded o1 customer-request"]
     assert await owed(payments) == []
 
 
@@ -160,7 +160,7 @@ async def test_what_was_begun_by_an_event_is_carried_on_and_said_though_its_proc
     await payments.hear(deducted("o1"), deducted("o2", card="tok_declined"))
     payments.followed.clear()
     await payments.resume()
-    assert sorted(await said(payments)) == ["PaymentCharged o1", "PaymentRefused o2 card-declined"]
+    assert sorted(await said(payments)) == ["PaymentCharged o1", "PaymentRejected o2 card-declined"]
     await payments.hear(cancelled("o1"))
     payments.followed.clear()
     await payments.resume()

@@ -25,9 +25,9 @@ from tests.redis_keys import NAMESPACE
 from tests.waiting import HANGS_SECONDS
 
 AT_ONCE, HOLD, PREPARE = (
-    participant_pb2.MANNER_UNSPECIFIED,
-    participant_pb2.MANNER_HOLD,
-    participant_pb2.MANNER_PREPARE,
+    participant_pb2.EXECUTION_MODE_UNSPECIFIED,
+    participant_pb2.EXECUTION_MODE_RESERVE,
+    participant_pb2.EXECUTION_MODE_PREPARE,
 )
 MANNERS = [AT_ONCE, HOLD, PREPARE]
 T1 = payment_id_of("t1", "charge")
@@ -46,27 +46,27 @@ async def statement(payment: Served) -> list[str]:
     return [posting["memo"] for posting in postings]
 
 
-@pytest.mark.parametrize("manner", [HOLD, PREPARE])
+@pytest.mark.parametrize("mode", [HOLD, PREPARE])
 @pytest.mark.parametrize("card", ["tok_ok", "tok_slow", "tok_lost_response", "tok_flaky"])
 async def test_a_coordinator_has_money_set_aside_and_then_captured(
-    payment: Served, psp: httpx.AsyncClient, manner: participant_pb2.Manner.ValueType, card: str
+    payment: Served, psp: httpx.AsyncClient, mode: participant_pb2.ExecutionMode.ValueType, card: str
 ) -> None:
-    assert await until_answered(payment, command("t1", DO, card, manner=manner)) == "charged"
+    assert await until_answered(payment, command("t1", DO, card, mode=mode)) == "charged"
     assert (await status(payment, T1), await statuses_at(psp)) == ("authorised", ["authorised"])
     assert await statement(payment) == []
     for _ in range(2):
-        assert await batch(payment, command("t1", CONFIRM, manner=manner)) == ["captured"]
+        assert await batch(payment, command("t1", CONFIRM, mode=mode)) == ["captured"]
     assert (await status(payment, T1), await charged_at(psp)) == ("charged", [4900])
     assert await statement(payment) == ["charge"]
 
 
-@pytest.mark.parametrize("manner", [HOLD, PREPARE])
+@pytest.mark.parametrize("mode", [HOLD, PREPARE])
 async def test_a_coordinator_gives_up_what_it_had_set_aside(
-    payment: Served, psp: httpx.AsyncClient, manner: participant_pb2.Manner.ValueType
+    payment: Served, psp: httpx.AsyncClient, mode: participant_pb2.ExecutionMode.ValueType
 ) -> None:
-    await batch(payment, command("t1", DO, manner=manner))
+    await batch(payment, command("t1", DO, mode=mode))
     for _ in range(2):
-        assert await batch(payment, command("t1", UNDO, manner=manner)) == ["refunded"]
+        assert await batch(payment, command("t1", UNDO, mode=mode)) == ["refunded"]
     assert (await status(payment, T1), await statuses_at(psp)) == ("voided", ["voided"])
     assert await statement(payment) == []
     account = (await payment.http.get("/v1/accounts/ada")).json()
@@ -75,53 +75,53 @@ async def test_a_coordinator_gives_up_what_it_had_set_aside(
     assert over_grpc.payment.status == payment_pb2.PAYMENT_STATUS_VOIDED
 
 
-@pytest.mark.parametrize("manner", MANNERS)
+@pytest.mark.parametrize("mode", MANNERS)
 async def test_an_undo_that_comes_first_wins_in_every_manner(
-    payment: Served, psp: httpx.AsyncClient, manner: participant_pb2.Manner.ValueType
+    payment: Served, psp: httpx.AsyncClient, mode: participant_pb2.ExecutionMode.ValueType
 ) -> None:
-    assert await batch(payment, command("t1", UNDO, manner=manner)) == ["nothing refunded"]
-    assert await batch(payment, command("t1", DO, manner=manner)) == ["undone-before-done"]
+    assert await batch(payment, command("t1", UNDO, mode=mode)) == ["nothing refunded"]
+    assert await batch(payment, command("t1", DO, mode=mode)) == ["already-compensated"]
     assert await statuses_at(psp) == []
 
 
-@pytest.mark.parametrize("manner", MANNERS)
+@pytest.mark.parametrize("mode", MANNERS)
 async def test_a_cancelled_order_names_no_manner(
-    payment: Served, psp: httpx.AsyncClient, manner: participant_pb2.Manner.ValueType
+    payment: Served, psp: httpx.AsyncClient, mode: participant_pb2.ExecutionMode.ValueType
 ) -> None:
-    await batch(payment, command("t1", DO, manner=manner))
-    if manner != AT_ONCE:
-        await batch(payment, command("t1", CONFIRM, manner=manner))
+    await batch(payment, command("t1", DO, mode=mode))
+    if mode != AT_ONCE:
+        await batch(payment, command("t1", CONFIRM, mode=mode))
     assert await batch(payment, command("t1", UNDO)) == ["refunded"]
     # The undo is the same one, whoever asks for it.
-    assert await batch(payment, command("t1", UNDO, manner=manner)) == ["refunded"]
+    assert await batch(payment, command("t1", UNDO, mode=mode)) == ["refunded"]
     assert (await status(payment, T1), await charged_at(psp)) == ("refunded", [0])
 
 
 async def test_a_slow_card_that_is_given_up_before_it_answered_is_never_authorised(
     hasty_payment: Served, psp: httpx.AsyncClient
 ) -> None:
-    assert await batch(hasty_payment, command("t1", card="tok_slow", manner=HOLD)) == ["still-running IN_DOUBT"]
-    assert await until_answered(hasty_payment, command("t1", UNDO, manner=HOLD)) == "refunded"
-    assert await until_answered(hasty_payment, command("t1", card="tok_slow", manner=HOLD)) == "undone-before-done"
+    assert await batch(hasty_payment, command("t1", card="tok_slow", mode=HOLD)) == ["request-in-progress IN_DOUBT"]
+    assert await until_answered(hasty_payment, command("t1", UNDO, mode=HOLD)) == "refunded"
+    assert await until_answered(hasty_payment, command("t1", card="tok_slow", mode=HOLD)) == "already-compensated"
     assert (await status(hasty_payment, T1), await statuses_at(psp)) == ("voided", ["voided"])
 
 
 async def test_commands_of_every_manner_share_a_batch(payment: Served) -> None:
     told = await batch(
         payment,
-        command("t1", DO, manner=HOLD),
+        command("t1", DO, mode=HOLD),
         command("t2", DO),
-        command("t3", DO, "tok_declined", manner=PREPARE),
-        command("t4", CONFIRM, manner=HOLD),
-        command("t5", UNDO, manner=PREPARE),
-        command("t6", DO, manner=HOLD, step="tip"),
-        command("ä", DO, manner=PREPARE),
+        command("t3", DO, "tok_declined", mode=PREPARE),
+        command("t4", CONFIRM, mode=HOLD),
+        command("t5", UNDO, mode=PREPARE),
+        command("t6", DO, mode=HOLD, step="tip"),
+        command("ä", DO, mode=PREPARE),
     )
     assert told == [
         "charged",
         "charged",
         "card-declined",
-        "nothing-held",
+        "hold-not-found",
         "nothing refunded",
         "invalid-request",
         "invalid-request",
@@ -135,17 +135,17 @@ async def trail(payment: Served, transaction_id: str = "t1") -> tuple[list[str],
     """What was done, and what was kept and whether that has ended; the same over both entrances."""
     rest = (await payment.http.get(f"/v1/transactions/{transaction_id}/trail")).json()
     told = (
-        [moment["what"] for moment in rest["moments"]],
-        [(kept["what"], kept["until"] is not None) for kept in rest["kept"]],
+        [moment["description"] for moment in rest["events"]],
+        [(kept["description"], kept["until"] is not None) for kept in rest["holds"]],
     )
     spoken = (
         await call(payment.stub.GetTrail, payment_pb2.GetTrailRequest(transaction_id=transaction_id), HANGS_SECONDS)
     ).trail
     assert told == (
-        [moment.what for moment in spoken.moments],
-        [(kept.what, kept.until_unix_ms > 0) for kept in spoken.kept],
+        [moment.description for moment in spoken.events],
+        [(kept.description, kept.until_unix_ms > 0) for kept in spoken.holds],
     )
-    assert all(moment.step == "charge" and moment.at_unix_ms > 0 for moment in spoken.moments)
+    assert all(moment.step == "charge" and moment.at_unix_ms > 0 for moment in spoken.events)
     return told
 
 
@@ -157,40 +157,40 @@ async def test_the_trail_of_a_charge(payment: Served) -> None:
     assert await trail(payment) == (["card charged", "charge refunded"], [])
 
 
-@pytest.mark.parametrize("manner", [HOLD, PREPARE])
-async def test_the_trail_of_an_authorisation(payment: Served, manner: participant_pb2.Manner.ValueType) -> None:
-    await batch(payment, command("t1", DO, manner=manner), command("t2", DO, manner=manner))
+@pytest.mark.parametrize("mode", [HOLD, PREPARE])
+async def test_the_trail_of_an_authorisation(payment: Served, mode: participant_pb2.ExecutionMode.ValueType) -> None:
+    await batch(payment, command("t1", DO, mode=mode), command("t2", DO, mode=mode))
     assert await trail(payment) == (["card authorised"], [("money authorised", False)])
-    await batch(payment, command("t1", CONFIRM, manner=manner), command("t2", UNDO, manner=manner))
+    await batch(payment, command("t1", CONFIRM, mode=mode), command("t2", UNDO, mode=mode))
     assert await trail(payment) == (["card authorised", "charge captured"], [("money authorised", True)])
     assert await trail(payment, "t2") == (["card authorised", "authorisation voided"], [("money authorised", True)])
 
 
 async def test_the_trail_of_a_refusal(payment: Served) -> None:
-    await batch(payment, command("t1", DO, "tok_declined", manner=HOLD))
+    await batch(payment, command("t1", DO, "tok_declined", mode=HOLD))
     assert await trail(payment) == (["card authorised: refused card-declined"], [])
 
 
 async def standing(payment: Served, transaction_id: str = "t1") -> list[tuple[str, bool]]:
     """What was not taken back, and whether it is final; the same over both entrances."""
-    rest = (await payment.http.get(f"/v1/transactions/{transaction_id}/trail")).json()["standing"]
+    rest = (await payment.http.get(f"/v1/transactions/{transaction_id}/trail")).json()["active_effects"]
     spoken = (
         await call(payment.stub.GetTrail, payment_pb2.GetTrailRequest(transaction_id=transaction_id), HANGS_SECONDS)
     ).trail
-    assert [(one["what"], one["step"], one["final"]) for one in rest] == [
-        (one.what, one.step, one.final) for one in spoken.standing
+    assert [(one["description"], one["step"], one["final"]) for one in rest] == [
+        (one.description, one.step, one.final) for one in spoken.active_effects
     ]
-    return [(one.what, one.final) for one in spoken.standing]
+    return [(one.description, one.final) for one in spoken.active_effects]
 
 
 async def test_what_was_taken_back_does_not_stand_any_more(payment: Served) -> None:
-    await batch(payment, command("t1"), command("t2", DO, manner=HOLD), command("t3", DO, "tok_declined"))
+    await batch(payment, command("t1"), command("t2", DO, mode=HOLD), command("t3", DO, "tok_declined"))
     assert [await standing(payment, one) for one in ("t1", "t2", "t3")] == [
         [("card charged", True)],
         [("card authorised", False)],
         [],
     ]
-    await batch(payment, command("t1", UNDO), command("t2", CONFIRM, manner=HOLD))
+    await batch(payment, command("t1", UNDO), command("t2", CONFIRM, mode=HOLD))
     assert await standing(payment, "t1") == []
     assert await standing(payment, "t2") == [("card authorised", True)]
 
@@ -219,17 +219,17 @@ async def test_what_is_kept_for_too_long_is_ended_by_asking_the_coordinator(
         async with served as payment:
             names = ["yes-held", "no-held", "yes-prepared", "no-prepared"]
             for name in names:
-                manner = HOLD if name.endswith("held") else PREPARE
-                assert await batch(payment, command(name, DO, manner=manner, lease_ms=1)) in (
+                mode = HOLD if name.endswith("held") else PREPARE
+                assert await batch(payment, command(name, DO, mode=mode, lease_ms=1)) in (
                     ["charged"],
-                    ["undone-before-done"],
+                    ["already-compensated"],
                 )
             wanted = ["charged", "voided", "charged", "voided"]
             async with asyncio.timeout(HANGS_SECONDS):
                 while [await status(payment, payment_id_of(name, "charge")) for name in names] != wanted:  # noqa: ASYNC110
                     await asyncio.sleep(0.01)  # another process's decision sets no event of ours
             assert await batch(
-                payment, command("yes-held", CONFIRM, manner=HOLD), command("no-prepared", UNDO, manner=PREPARE)
+                payment, command("yes-held", CONFIRM, mode=HOLD), command("no-prepared", UNDO, mode=PREPARE)
             ) == ["captured", "refunded"]
             assert sorted(await statuses_at(psp)) == ["captured", "captured", "voided", "voided"]
 
@@ -249,7 +249,7 @@ async def test_a_checkout_is_charged_and_refunded_over_the_broker(
         await publish(clean_redis, said(events_pb2.StockDeducted(checkout=checkout)))
         assert await heard(broker, 1) == ["PaymentCharged"]
         assert (await status(payment, payment_id_of("o1", "charge")), await charged_at(psp)) == ("charged", [4900])
-        await publish(clean_redis, said(events_pb2.ShipmentRefused(order_id="o1", code="no-capacity", message="full")))
+        await publish(clean_redis, said(events_pb2.ShipmentRejected(order_id="o1", code="no-capacity", message="full")))
         assert await heard(broker, 2) == ["PaymentCharged", "PaymentRefunded"]
         assert await charged_at(psp) == [0]
     await broker.close()

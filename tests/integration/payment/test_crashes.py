@@ -56,7 +56,7 @@ DO, UNDO, CONFIRM = (
     participant_pb2.OPERATION_UNDO,
     participant_pb2.OPERATION_CONFIRM,
 )
-HOLD, PREPARE = participant_pb2.MANNER_HOLD, participant_pb2.MANNER_PREPARE
+HOLD, PREPARE = participant_pb2.EXECUTION_MODE_RESERVE, participant_pb2.EXECUTION_MODE_PREPARE
 
 
 @dataclass(slots=True)
@@ -102,10 +102,10 @@ class Counter:
         self,
         operation: participant_pb2.Operation.ValueType,
         *transaction_ids: str,
-        manner: participant_pb2.Manner.ValueType = HOLD,
+        mode: participant_pb2.ExecutionMode.ValueType = HOLD,
     ) -> list[str]:
         """What coordinators hear of these commands, in a word each; nothing where there was no answer."""
-        commands = [_command(operation, one, manner) for one in transaction_ids]
+        commands = [_command(operation, one, mode) for one in transaction_ids]
         async with channel(self.grpc_address) as peer:
             execute = payment_pb2_grpc.PaymentServiceStub(peer).ExecuteBatch
             try:
@@ -113,7 +113,7 @@ class Counter:
             except DockyardError:
                 return []
         return [
-            result.refused.code or result.fault.code or str(result.WhichOneof("result")) for result in answer.results
+            result.rejected.code or result.fault.code or str(result.WhichOneof("result")) for result in answer.results
         ]
 
     async def held(self) -> list[tuple[str, int]]:
@@ -139,10 +139,10 @@ class Counter:
 
 
 def _command(
-    operation: participant_pb2.Operation.ValueType, transaction_id: str, manner: participant_pb2.Manner.ValueType
+    operation: participant_pb2.Operation.ValueType, transaction_id: str, mode: participant_pb2.ExecutionMode.ValueType
 ) -> payment_pb2.Command:
     context = participant_pb2.CommandContext(
-        transaction_id=transaction_id, step="charge", operation=operation, manner=manner
+        transaction_id=transaction_id, step="charge", operation=operation, mode=mode
     )
     if operation == UNDO:
         return payment_pb2.Command(context=context, refund=payment_pb2.RefundCharge())
@@ -282,18 +282,18 @@ async def test_what_is_prepared_is_captured_or_given_up_once_wherever_the_proces
     for place in around:
         for what in ("keep", "drop"):
             with counter.payment.running(failpoint=place) as process:
-                assert await counter.tell(DO, f"{what}-{place}", manner=PREPARE) == [], place
+                assert await counter.tell(DO, f"{what}-{place}", mode=PREPARE) == [], place
                 assert process.died(), place
     keep, drop = [f"keep-{place}" for place in around], [f"drop-{place}" for place in around]
     with counter.payment.running():
-        assert await counter.tell(DO, *keep, manner=PREPARE) == ["charged"] * 2
-        assert await counter.tell(UNDO, *drop, manner=PREPARE) == ["refunded"] * 2
+        assert await counter.tell(DO, *keep, mode=PREPARE) == ["charged"] * 2
+        assert await counter.tell(UNDO, *drop, mode=PREPARE) == ["refunded"] * 2
     for place, name in zip((BEFORE_COMMIT, AFTER_COMMIT), keep, strict=True):
         with counter.payment.running(failpoint=place) as process:
-            assert await counter.tell(CONFIRM, name, manner=PREPARE) == [], place
+            assert await counter.tell(CONFIRM, name, mode=PREPARE) == [], place
             assert process.died(), place
     with counter.payment.running():
-        assert await counter.tell(CONFIRM, *keep, manner=PREPARE) == ["captured"] * 2
+        assert await counter.tell(CONFIRM, *keep, mode=PREPARE) == ["captured"] * 2
     assert await counter.books() == dict.fromkeys(keep, (4900, 4900)) | dict.fromkeys(drop, (0, 0))
     assert (await counter.held(), await counter.unfinished()) == ([], 0)
 
@@ -302,7 +302,7 @@ async def test_what_is_prepared_is_captured_or_given_up_once_wherever_the_proces
 async def test_what_was_begun_of_a_held_charge_is_carried_on_though_nobody_asks_again(counter: Counter) -> None:
     with counter.payment.running():
         assert await counter.tell(DO, "capturing", "voiding") == ["charged"] * 2
-        assert await counter.tell(DO, "prepared", manner=PREPARE) == ["charged"]
+        assert await counter.tell(DO, "prepared", mode=PREPARE) == ["charged"]
     for operation, name, place in (
         (DO, "authorising", CALL_BEFORE),
         (CONFIRM, "capturing", CALL_AFTER),
@@ -312,7 +312,7 @@ async def test_what_was_begun_of_a_held_charge_is_carried_on_though_nobody_asks_
             assert await counter.tell(operation, name) == []
             assert process.died()
     with counter.payment.running(failpoint=AFTER_COMMIT) as process:
-        assert await counter.tell(CONFIRM, "prepared", manner=PREPARE) == []
+        assert await counter.tell(CONFIRM, "prepared", mode=PREPARE) == []
         assert process.died()
     begun = {"authorising": "authorising", "capturing": "capturing", "voiding": "voiding", "prepared": "capturing"}
     assert await counter.statuses() == begun

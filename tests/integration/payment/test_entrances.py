@@ -165,7 +165,7 @@ async def test_nobody_has_nothing(payment: Served) -> None:
 
 async def test_a_refund_of_what_never_was_keeps_it_from_being(payment: Served) -> None:
     assert (await post(payment, "/v1/transactions/t1/refund")).json()["payment_id"] == ""
-    assert problem(await post(payment, "/v1/payments", order(transaction_id="t1"))) == (409, "undone-before-done")
+    assert problem(await post(payment, "/v1/payments", order(transaction_id="t1"))) == (409, "already-compensated")
 
 
 # gRPC, as people use it.
@@ -258,8 +258,8 @@ def _word(result: payment_pb2.Result) -> str:
     kind = result.WhichOneof("result")
     assert kind is not None
     match kind:
-        case "refused":
-            return result.refused.code
+        case "rejected":
+            return result.rejected.code
         case "fault":
             return (
                 f"{result.fault.code} {participant_pb2.FaultKind.Name(result.fault.kind).removeprefix('FAULT_KIND_')}"
@@ -271,14 +271,14 @@ def _word(result: payment_pb2.Result) -> str:
 
 
 async def until_answered(payment: Served, one: payment_pb2.Command) -> str:
-    while (word := (await batch(payment, one))[0]).startswith("still-running"):
+    while (word := (await batch(payment, one))[0]).startswith("request-in-progress"):
         pass
     return word
 
 
 async def test_a_slow_card_does_not_keep_its_neighbours(hasty_payment: Served, psp: httpx.AsyncClient) -> None:
     commands = [command("t1"), command("t2", card="tok_slow"), command("t3", card="tok_declined")]
-    assert (await batch(hasty_payment, *commands))[1] == "still-running IN_DOUBT"
+    assert (await batch(hasty_payment, *commands))[1] == "request-in-progress IN_DOUBT"
     told = [await until_answered(hasty_payment, one) for one in (commands[0], commands[2])]
     assert told == ["charged", "card-declined"]
     assert await until_answered(hasty_payment, command("t2", card="tok_slow")) == "charged"
@@ -295,7 +295,7 @@ async def test_a_fault_says_when_to_ask_again(hasty_payment: Served) -> None:
 async def test_a_refund_sent_while_the_charge_is_still_running_wins_in_the_end(
     hasty_payment: Served, psp: httpx.AsyncClient
 ) -> None:
-    assert await batch(hasty_payment, command("t1", card="tok_slow")) == ["still-running IN_DOUBT"]
+    assert await batch(hasty_payment, command("t1", card="tok_slow")) == ["request-in-progress IN_DOUBT"]
     assert await until_answered(hasty_payment, command("t1", UNDO)) == "refunded"
     assert await charged_at(psp) == [0]
     again = [await until_answered(hasty_payment, one) for one in (command("t1", card="tok_slow"), command("t1", UNDO))]
@@ -310,10 +310,10 @@ async def test_results_come_in_the_order_of_their_commands(payment: Served) -> N
 
 async def test_a_card_that_was_sealed_for_another_order_is_refused_for_good(payment: Served) -> None:
     sealed = SEALER.seal("tok_ok", "t1")
-    for manner in participant_pb2.Manner.values():
-        thief = command(f"thief-{manner}", card=sealed, manner=manner)
-        assert [await batch(payment, thief) for _ in range(2)] == [["card-unreadable"]] * 2
-        assert await batch(payment, command(f"thief-{manner}", UNDO, manner=manner)) == ["nothing refunded"]
+    for mode in participant_pb2.ExecutionMode.values():
+        thief = command(f"thief-{mode}", card=sealed, mode=mode)
+        assert [await batch(payment, thief) for _ in range(2)] == [["card-decryption-failed"]] * 2
+        assert await batch(payment, command(f"thief-{mode}", UNDO, mode=mode)) == ["nothing refunded"]
     assert await batch(payment, command("t1", card=sealed)) == ["charged"]
 
 
@@ -340,4 +340,4 @@ async def test_while_the_processor_is_gone_everything_stays_in_doubt(make_databa
         async with serve_payment(database, f"http://127.0.0.1:{port}") as payment:
             assert (await batch(payment, command("t1")))[0].endswith(" IN_DOUBT")
             assert (await batch(payment, command("t1", UNDO)))[0].endswith(" IN_DOUBT")
-            assert problem(await post(payment, "/v1/payments", order())) == (504, "processor-unreachable")
+            assert problem(await post(payment, "/v1/payments", order())) == (504, "provider-unreachable")

@@ -159,7 +159,7 @@ async def test_of_a_declined_charge_there_is_nothing_to_refund(payments: Running
 
 async def test_a_refund_that_comes_first_keeps_the_charge_from_ever_happening(payments: RunningPayment) -> None:
     assert await begun(payments, begin_refund("t1")) == ["nothing"]
-    assert await begun(payments, begin_charge(payments, "t1")) == ["undone-before-done"]
+    assert await begun(payments, begin_charge(payments, "t1")) == ["already-compensated"]
     assert await payments.rows("SELECT payment_id, 0 FROM payments") == []
 
 

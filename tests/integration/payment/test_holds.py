@@ -6,13 +6,13 @@ from collections.abc import Awaitable
 import pytest
 
 from libs.kernel.errors import InDoubt, Refused
-from libs.participant.barrier import Manner
+from libs.participant.barrier import ExecutionMode
 from services.payment.commands import capturing, taking_back
 from services.payment.domain import payment_id_of
 from services.payment.handlers import Done
 from tests.integration.payment.running_payment import PRICE, RunningPayment, ScriptedProcessor
 
-HOLD = Manner.HOLD
+HOLD = ExecutionMode.RESERVE
 DONE = Done(payment_id_of("t1", "charge"), PRICE)
 AUTHORISE, CAPTURE, VOID = (f"{what} {DONE.payment_id}" for what in ("authorise", "capture", "void"))
 NEVER = [InDoubt("lost")]
@@ -51,7 +51,7 @@ async def test_a_confirmed_authorisation_is_captured_once(
     payments: RunningPayment, processor: ScriptedProcessor
 ) -> None:
     await payments.authorise("t1")
-    assert await payments.confirm("t1") == await payments.confirm("t1", manner=HOLD) == DONE
+    assert await payments.confirm("t1") == await payments.confirm("t1", mode=HOLD) == DONE
     assert (await payments.status("t1"), processor.asked[CAPTURE]) == ("charged", 1)
     assert (await statement(payments), await books(payments, processor)) == (["charge"], (4900, 1))
 
@@ -65,8 +65,8 @@ async def test_a_declined_card_is_refused_as_it_is_for_a_charge(
         assert declined.value.code == "card-declined"
     with pytest.raises(Refused) as nothing:
         await payments.confirm("t1")
-    assert nothing.value.code == "nothing-held"
-    assert await payments.refund("t1", manner=HOLD) == Done()
+    assert nothing.value.code == "hold-not-found"
+    assert await payments.refund("t1", mode=HOLD) == Done()
     assert await payments.status("t1") == "declined"
 
 
@@ -74,7 +74,7 @@ async def test_an_authorisation_that_is_given_up_never_was_a_charge(
     payments: RunningPayment, processor: ScriptedProcessor
 ) -> None:
     await payments.authorise("t1")
-    assert await payments.refund("t1", manner=HOLD) == await payments.refund("t1") == DONE
+    assert await payments.refund("t1", mode=HOLD) == await payments.refund("t1") == DONE
     assert (await payments.status("t1"), processor.asked[VOID]) == ("voided", 1)
     assert (await statement(payments), await books(payments, processor)) == ([], (0, 0))
     assert await payments.confirm("t1") == Done()
@@ -106,11 +106,11 @@ async def test_what_may_not_have_arrived_is_given_up_without_asking_again(
     processor.failing.extend(NEVER)
     with pytest.raises(InDoubt):
         await payments.authorise("t1")
-    assert await payments.refund("t1", manner=HOLD) == DONE
+    assert await payments.refund("t1", mode=HOLD) == DONE
     assert (await payments.status("t1"), processor.asked[AUTHORISE]) == ("voided", 1)
     with pytest.raises(Refused) as refused:
         await payments.authorise("t1")
-    assert refused.value.code == "undone-before-done"
+    assert refused.value.code == "already-compensated"
 
 
 async def test_a_confirmation_finds_out_first_whether_anything_was_authorised(
@@ -130,10 +130,10 @@ async def test_an_authorisation_that_arrives_after_it_was_given_up_is_none(
     async with asyncio.TaskGroup() as group:
         late = group.create_task(_code(payments.authorise("t1")))
         await processor.until_asked(AUTHORISE)
-        undone = group.create_task(payments.refund("t1", manner=HOLD))
+        undone = group.create_task(payments.refund("t1", mode=HOLD))
         await processor.until_asked(VOID)
         processor.open.set()
-    assert (late.result(), undone.result()) == ("undone-before-done", DONE)
+    assert (late.result(), undone.result()) == ("already-compensated", DONE)
     assert (await payments.status("t1"), await books(payments, processor)) == ("voided", (0, 0))
 
 

@@ -4,7 +4,7 @@ import pytest
 from msgspec.structs import replace
 
 from libs.kernel.errors import InDoubt, Refused
-from libs.participant.barrier import Manner
+from libs.participant.barrier import ExecutionMode
 from libs.participant.outcomes import Outcome
 from services.payment.commands import charging
 from services.payment.domain import Payment, Status, payment_id_of
@@ -13,7 +13,7 @@ from tests.integration.participant.insides import Coordinator
 from tests.integration.payment.running_payment import PRICE, RunningPayment, ScriptedProcessor
 from tests.integration.payment.test_holds import NEVER, books, statement
 
-PREPARE = Manner.PREPARE
+PREPARE = ExecutionMode.PREPARE
 DONE = Done(payment_id_of("t1", "charge"), PRICE)
 CAPTURE = f"capture {DONE.payment_id}"
 
@@ -37,7 +37,7 @@ async def test_what_is_prepared_is_authorised_and_captured_once_it_is_committed(
         ["t1"],
         [],
     )
-    assert await payments.confirm("t1", manner=PREPARE) == await payments.confirm("t1", manner=PREPARE) == DONE
+    assert await payments.confirm("t1", mode=PREPARE) == await payments.confirm("t1", mode=PREPARE) == DONE
     assert (await payments.status("t1"), processor.asked[CAPTURE]) == ("charged", 1)
     assert (await statement(payments), await books(payments, processor)) == (["charge"], (4900, 1))
     assert await prepare(payments) == DONE
@@ -48,17 +48,17 @@ async def test_what_is_rolled_back_leaves_a_voided_authorisation_and_no_charge(
     payments: RunningPayment, processor: ScriptedProcessor
 ) -> None:
     await prepare(payments)
-    assert await payments.refund("t1", manner=PREPARE) == await payments.refund("t1", manner=PREPARE) == DONE
+    assert await payments.refund("t1", mode=PREPARE) == await payments.refund("t1", mode=PREPARE) == DONE
     assert (await payments.status("t1"), await prepared(payments)) == ("voided", [])
     assert (await statement(payments), await books(payments, processor)) == ([], (0, 0))
 
 
 async def test_a_repeat_that_comes_after_the_undo_prepares_nothing(payments: RunningPayment) -> None:
     await prepare(payments)
-    await payments.refund("t1", manner=PREPARE)
+    await payments.refund("t1", mode=PREPARE)
     with pytest.raises(Refused) as refused:
         await prepare(payments)
-    assert refused.value.code == "undone-before-done"
+    assert refused.value.code == "already-compensated"
     assert await prepared(payments) == []
 
 
@@ -68,7 +68,7 @@ async def test_a_declined_card_is_final_at_once_and_prepares_nothing(payments: R
             await prepare(payments, card="tok_declined")
         assert declined.value.code == "card-declined"
     assert await prepared(payments) == []
-    assert await payments.refund("t1", manner=PREPARE) == Done()
+    assert await payments.refund("t1", mode=PREPARE) == Done()
 
 
 # What a dead process left behind, between any two of the steps.
@@ -101,7 +101,7 @@ async def test_it_died_between_the_commit_and_the_capture(
     assert await payments.status("t1") == "capturing"
     await payments.resume()
     assert await payments.status("t1") == "charged"
-    assert await payments.confirm("t1", manner=PREPARE) == DONE
+    assert await payments.confirm("t1", mode=PREPARE) == DONE
     assert (processor.asked[CAPTURE], await books(payments, processor)) == (1, (4900, 1))
 
 
@@ -121,9 +121,9 @@ async def test_a_capture_whose_answers_are_lost_stays_in_doubt_and_takes_the_mon
     await prepare(payments)
     processor.lost.extend(NEVER)
     with pytest.raises(InDoubt):
-        await payments.confirm("t1", manner=PREPARE)
+        await payments.confirm("t1", mode=PREPARE)
     assert await payments.status("t1") == "capturing"
-    assert await payments.confirm("t1", manner=PREPARE) == DONE
+    assert await payments.confirm("t1", mode=PREPARE) == DONE
     assert await books(payments, processor) == (4900, 1)
 
 

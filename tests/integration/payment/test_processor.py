@@ -89,7 +89,7 @@ async def test_a_declined_card_is_a_verdict_with_a_reason(processor: Processor) 
 async def test_asking_twice_refunds_once(processor: Processor) -> None:
     verdict = await processor.charge(payment())
     assert isinstance(verdict, Charged)
-    charged = replace(payment(), status=Status.REFUNDING, processor_reference=verdict.reference)
+    charged = replace(payment(), status=Status.REFUNDING, provider_reference=verdict.reference)
     await processor.refund(charged)
     await processor.refund(charged)
     assert await processor.charge(payment()) == verdict
@@ -100,7 +100,7 @@ async def authorised(processor: Processor, transaction_id: str = "t1") -> Paymen
     wanted = replace(payment(transaction_id), status=Status.AUTHORISING)
     verdict = await processor.authorise(wanted)
     assert isinstance(verdict, Charged)
-    return replace(wanted, status=Status.AUTHORISED, processor_reference=verdict.reference)
+    return replace(wanted, status=Status.AUTHORISED, provider_reference=verdict.reference)
 
 
 async def test_what_is_authorised_twice_is_captured_once_and_can_be_refunded(processor: Processor) -> None:
@@ -168,7 +168,7 @@ async def test_a_sealed_card_is_charged_for_what_it_was_sealed_for_and_for_nothi
         for ask in (processor.charge, processor.authorise):
             with pytest.raises(Refused) as refused:
                 await ask(payment("t2", sealed))
-            assert refused.value.code == "card-unreadable"
+            assert refused.value.code == "card-decryption-failed"
     assert len((await psp.get("/v1/charges")).json()["charges"]) == 1
 
 
@@ -196,7 +196,7 @@ async def test_what_was_captured_cannot_be_voided_nor_what_was_voided_captured(p
 async def test_what_cannot_be_refunded_is_refused_whatever_it_is_called(psp: httpx.AsyncClient, reference: str) -> None:
     async with calling(str(psp.base_url)) as processor:
         with pytest.raises(Refused, match="answered 4"):
-            await processor.refund(replace(payment(), processor_reference=reference))
+            await processor.refund(replace(payment(), provider_reference=reference))
 
 
 @pytest.mark.parametrize("card", ["tok ok", "tok_\U0001f600", "tok_ok\n", "../tok", "x" * 500])
@@ -277,7 +277,7 @@ async def test_a_busy_processor_did_nothing_and_says_when_to_come_back(
         ("502 Bad Gateway", "<html>"),
         ("504 Gateway Timeout", ""),
         ("409 Conflict", ""),
-        ("409 Conflict", '{"code": "still-running"}'),
+        ("409 Conflict", '{"code": "request-in-progress"}'),
         ("302 Found", ""),
         ("200 OK", "{}"),
         ("201 Created", "not JSON"),
@@ -291,14 +291,14 @@ async def test_an_answer_that_is_none_leaves_it_open(status: str, body: str) -> 
             await charge_at(url)
         async with calling(url) as processor:
             with pytest.raises(InDoubt, match=status[:3]):
-                await processor.refund(replace(payment(), processor_reference="ch_1"))
+                await processor.refund(replace(payment(), provider_reference="ch_1"))
 
 
 @pytest.mark.parametrize("status", ["400 Bad Request", "413 Too Large", "422 Unprocessable"])
 async def test_a_request_that_can_never_be_charged_is_a_decline(status: str) -> None:
     async with answering(saying(status, '{"code": "invalid-request", "detail": "no such card"}')) as url:
         assert await charge_at(url) == Declined(
-            "processor-refused", f"the card processor answered {status[:3]} no such card"
+            "provider-rejected", f"the card processor answered {status[:3]} no such card"
         )
 
 
@@ -336,7 +336,7 @@ async def test_the_processor_learns_of_the_trace_and_nothing_of_the_baggage() ->
 async def test_a_processor_that_is_not_there_did_nothing() -> None:
     with closed_port() as port, pytest.raises(Unavailable) as gone:
         await charge_at(f"http://127.0.0.1:{port}")
-    assert gone.value.code == "processor-unreachable"
+    assert gone.value.code == "provider-unreachable"
 
 
 async def test_a_connection_lost_after_the_request_leaves_it_open() -> None:
@@ -351,7 +351,7 @@ async def test_a_connection_lost_after_the_request_leaves_it_open() -> None:
         async with answering(answer) as url:
             with pytest.raises(InDoubt) as lost:
                 await charge_at(url)
-        assert lost.value.code == "processor-answer-lost"
+        assert lost.value.code == "provider-response-lost"
 
 
 @pytest.mark.parametrize(
@@ -438,4 +438,4 @@ async def test_refused_proxy_tunnel_means_that_nothing_was_charged(monkeypatch: 
         monkeypatch.setenv("https_proxy", f"http://127.0.0.1:{server.sockets[0].getsockname()[1]}")
         with pytest.raises(Unavailable) as error:
             await charge_at("https://cards.invalid")
-    assert error.value.code == "processor-unreachable"
+    assert error.value.code == "provider-unreachable"

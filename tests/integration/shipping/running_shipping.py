@@ -5,7 +5,7 @@ from contextlib import asynccontextmanager
 from datetime import UTC, datetime
 
 from libs.messaging.event import Delivery
-from libs.participant.barrier import Key, Manner, Operation
+from libs.participant.barrier import ExecutionMode, Key, Operation
 from libs.participant.commands import Command, entry_of
 from libs.participant.service import Resources
 from services.shipping.adapters.confirmed_orders import ORDER_CONFIRMED
@@ -70,27 +70,27 @@ def book(
     transaction_id: str,
     zone: str = "DE",
     parcels: int = 1,
-    manner: Manner = Manner.AT_ONCE,
+    mode: ExecutionMode = ExecutionMode.IMMEDIATE,
     lease_ms: int = LEASE_MS,
 ) -> Command[Effect]:
     address = Address("Ada", "Quay 1", "Hamburg", "20457", zone)
-    return booking(transaction_id, Book(address, parcels, NOON, lease_ms), manner)
+    return booking(transaction_id, Book(address, parcels, NOON, lease_ms), mode)
 
 
 def hold(transaction_id: str, lease_ms: int = LEASE_MS) -> Command[Effect]:
-    return book(transaction_id, manner=Manner.HOLD, lease_ms=lease_ms)
+    return book(transaction_id, mode=ExecutionMode.RESERVE, lease_ms=lease_ms)
 
 
 def prepare(transaction_id: str, zone: str = "DE") -> Command[Effect]:
-    return book(transaction_id, zone, manner=Manner.PREPARE)
+    return book(transaction_id, zone, mode=ExecutionMode.PREPARE)
 
 
-def confirm(transaction_id: str, manner: Manner = Manner.HOLD) -> Command[Effect]:
-    return ending(transaction_id, Operation.CONFIRM, manner)
+def confirm(transaction_id: str, mode: ExecutionMode = ExecutionMode.RESERVE) -> Command[Effect]:
+    return ending(transaction_id, Operation.CONFIRM, mode)
 
 
-def cancel(transaction_id: str, manner: Manner = Manner.AT_ONCE) -> Command[Effect]:
-    return ending(transaction_id, Operation.UNDO, manner)
+def cancel(transaction_id: str, mode: ExecutionMode = ExecutionMode.IMMEDIATE) -> Command[Effect]:
+    return ending(transaction_id, Operation.UNDO, mode)
 
 
 def dispatch(key: str, shipment_id: str) -> Command[Effect]:

@@ -116,7 +116,7 @@ async def test_who_does_not_wait_is_told_what_is_locked_and_nothing_happened(shi
             assert locked.value.row == "DE"
     assert (await shipping.status("t0"), await shipping.booked()) == ("booked", 2)
     assert await shipping.execute(cancel("t2")) == [Done()]
-    assert await shipping.told(book("t2"), cancel("t0")) == ["undone-before-done", "done"]
+    assert await shipping.told(book("t2"), cancel("t0")) == ["already-compensated", "done"]
 
 
 async def test_a_command_whose_time_is_over_when_its_turn_comes_is_not_executed(shipping: RunningShipping) -> None:
@@ -124,7 +124,7 @@ async def test_a_command_whose_time_is_over_when_its_turn_comes_is_not_executed(
         await shipping.application.book(
             "t1", Address("Ada", "Quay 1", "Hamburg", "20457", "DE"), 1, Terms(deadline=Deadline(0.0))
         )
-    assert (late.value.code, await shipping.booked()) == ("deadline-passed", 0)
+    assert (late.value.code, await shipping.booked()) == ("deadline-exceeded", 0)
 
 
 async def test_a_promise_that_is_lowered_keeps_the_places_that_were_given(shipping: RunningShipping) -> None:

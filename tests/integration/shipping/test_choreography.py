@@ -18,7 +18,7 @@ def charged(order_id: str, zone: str = "DE") -> Delivery:
 
 
 def withdrawn(order_id: str) -> Delivery:
-    event = events_pb2.CheckoutWithdrawn(order_id=order_id, code="customer-request", message="changed my mind")
+    event = events_pb2.CheckoutAborted(order_id=order_id, code="customer-request", message="changed my mind")
     return heard(event)
 
 
@@ -45,19 +45,19 @@ async def test_a_charged_order_is_booked_and_said_to_be(shipping: RunningShippin
 
 async def test_who_is_refused_hears_why_and_the_others_are_booked(shipping: RunningShipping) -> None:
     await shipping.hear(charged("o1"), charged("o2", zone="AQ"), charged("o3"))
-    assert await said(shipping) == [booked("o1"), "ShipmentRefused o2 zone-not-served", booked("o3")]
+    assert await said(shipping) == [booked("o1"), "ShipmentRejected o2 zone-not-served", booked("o3")]
     assert await shipping.booked() == 2
 
 
 async def test_when_every_place_is_taken_the_next_is_refused(shipping: RunningShipping) -> None:
     await shipping.hear(*(charged(f"o{number}") for number in range(PLACES + 1)))
-    assert (await said(shipping))[-1] == f"ShipmentRefused o{PLACES} no-capacity"
+    assert (await said(shipping))[-1] == f"ShipmentRejected o{PLACES} no-capacity"
     assert await shipping.booked() == PLACES
 
 
 async def test_an_address_that_no_parcel_can_go_to_is_refused(shipping: RunningShipping) -> None:
     await shipping.hear(charged("o1", zone="nowhere"), charged("o2"))
-    assert await said(shipping) == ["ShipmentRefused o1 invalid-request", booked("o2")]
+    assert await said(shipping) == ["ShipmentRejected o1 invalid-request", booked("o2")]
     await shipping.hear(withdrawn("o1"))
     assert (await said(shipping))[-1] == "ShipmentCancelled o1 customer-request"
 
@@ -70,7 +70,7 @@ async def test_what_concerns_one_order_happens_in_order_within_a_batch(shipping:
             booked("o2"),
             "ShipmentCancelled o3 customer-request",
             "ShipmentCancelled o1 customer-request",
-            "ShipmentRefused o3 undone-before-done",
+            "ShipmentRejected o3 already-compensated",
         ]
     )
     assert await shipping.booked() == 1

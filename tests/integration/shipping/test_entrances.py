@@ -25,9 +25,9 @@ DO, UNDO, CONFIRM = (
     participant_pb2.OPERATION_CONFIRM,
 )
 AT_ONCE, HOLD, PREPARE = (
-    participant_pb2.MANNER_UNSPECIFIED,
-    participant_pb2.MANNER_HOLD,
-    participant_pb2.MANNER_PREPARE,
+    participant_pb2.EXECUTION_MODE_UNSPECIFIED,
+    participant_pb2.EXECUTION_MODE_RESERVE,
+    participant_pb2.EXECUTION_MODE_PREPARE,
 )
 MANNERS = [AT_ONCE, HOLD, PREPARE]
 T1 = shipment_id_of("t1")
@@ -50,12 +50,12 @@ async def open_carrier(served: Served) -> None:
 def command(
     transaction_id: str,
     operation: participant_pb2.Operation.ValueType = DO,
-    manner: participant_pb2.Manner.ValueType = AT_ONCE,
+    mode: participant_pb2.ExecutionMode.ValueType = AT_ONCE,
     zone: str = "DE",
     **context: Any,
 ) -> shipping_pb2.Command:
     about: dict[str, Any] = {"transaction_id": transaction_id, "step": "book-shipment", "operation": operation}
-    said = participant_pb2.CommandContext(**about | {"manner": manner} | context)
+    said = participant_pb2.CommandContext(**about | {"mode": mode} | context)
     match operation:
         case participant_pb2.OPERATION_CONFIRM:
             return shipping_pb2.Command(context=said, confirm=shipping_pb2.ConfirmBooking())
@@ -76,8 +76,8 @@ def _word(result: shipping_pb2.Result) -> str:
     kind = result.WhichOneof("result")
     assert kind is not None
     match kind:
-        case "refused":
-            return result.refused.code
+        case "rejected":
+            return result.rejected.code
         case "fault":
             return f"fault {result.fault.code}"
         case _:
@@ -89,46 +89,48 @@ async def status(shipping: Served, shipment_id: str) -> str:
     return str(found.json()["status"]) if found.status_code == 200 else "none"
 
 
-@pytest.mark.parametrize(("manner", "meanwhile"), [(HOLD, "held"), (PREPARE, "none")])
+@pytest.mark.parametrize(("mode", "meanwhile"), [(HOLD, "held"), (PREPARE, "none")])
 async def test_a_coordinator_has_a_place_set_aside_and_then_confirms_it(
-    shipping: Served, manner: participant_pb2.Manner.ValueType, meanwhile: str
+    shipping: Served, mode: participant_pb2.ExecutionMode.ValueType, meanwhile: str
 ) -> None:
-    assert await batch(shipping, command("t1", DO, manner)) == [f"booked {T1}"]
+    assert await batch(shipping, command("t1", DO, mode)) == [f"booked {T1}"]
     assert await status(shipping, T1) == meanwhile
     for _ in range(2):
-        assert await batch(shipping, command("t1", CONFIRM, manner)) == [f"confirmed {T1}"]
+        assert await batch(shipping, command("t1", CONFIRM, mode)) == [f"confirmed {T1}"]
     assert await status(shipping, T1) == "released"
 
 
-@pytest.mark.parametrize("manner", MANNERS)
+@pytest.mark.parametrize("mode", MANNERS)
 async def test_a_coordinator_takes_back_what_it_asked_for(
-    shipping: Served, manner: participant_pb2.Manner.ValueType
+    shipping: Served, mode: participant_pb2.ExecutionMode.ValueType
 ) -> None:
-    await batch(shipping, command("t1", DO, manner))
+    await batch(shipping, command("t1", DO, mode))
     for _ in range(2):
-        told = await batch(shipping, command("t1", UNDO, manner))
-        assert told == ["cancelled" if manner == PREPARE else f"cancelled {T1}"]
-    again = await batch(shipping, command("t1", DO, manner))
-    assert again == ["undone-before-done" if manner == PREPARE else f"booked {T1}"]
+        told = await batch(shipping, command("t1", UNDO, mode))
+        assert told == ["cancelled" if mode == PREPARE else f"cancelled {T1}"]
+    again = await batch(shipping, command("t1", DO, mode))
+    assert again == ["already-compensated" if mode == PREPARE else f"booked {T1}"]
     assert await status(shipping, T1) in {"cancelled", "none"}
 
 
-@pytest.mark.parametrize("manner", MANNERS)
+@pytest.mark.parametrize("mode", MANNERS)
 async def test_an_undo_that_comes_first_wins_in_every_manner(
-    shipping: Served, manner: participant_pb2.Manner.ValueType
+    shipping: Served, mode: participant_pb2.ExecutionMode.ValueType
 ) -> None:
-    assert await batch(shipping, command("t1", UNDO, manner)) == ["cancelled"]
-    assert await batch(shipping, command("t1", DO, manner)) == ["undone-before-done"]
+    assert await batch(shipping, command("t1", UNDO, mode)) == ["cancelled"]
+    assert await batch(shipping, command("t1", DO, mode)) == ["already-compensated"]
 
 
-@pytest.mark.parametrize("manner", MANNERS)
-async def test_a_cancelled_order_names_no_manner(shipping: Served, manner: participant_pb2.Manner.ValueType) -> None:
-    await batch(shipping, command("t1", DO, manner))
-    if manner != AT_ONCE:
-        await batch(shipping, command("t1", CONFIRM, manner))
+@pytest.mark.parametrize("mode", MANNERS)
+async def test_a_cancelled_order_names_no_manner(
+    shipping: Served, mode: participant_pb2.ExecutionMode.ValueType
+) -> None:
+    await batch(shipping, command("t1", DO, mode))
+    if mode != AT_ONCE:
+        await batch(shipping, command("t1", CONFIRM, mode))
     assert await batch(shipping, command("t1", UNDO)) == [f"cancelled {T1}"]
     # The undo is the same one, whoever asks for it.
-    assert await batch(shipping, command("t1", UNDO, manner)) == [f"cancelled {T1}"]
+    assert await batch(shipping, command("t1", UNDO, mode)) == [f"cancelled {T1}"]
     assert await status(shipping, T1) == "cancelled"
 
 
@@ -141,7 +143,7 @@ async def test_commands_of_every_manner_share_a_batch(shipping: Served) -> None:
         command("t4", CONFIRM, HOLD),
         command("t5", UNDO, PREPARE),
     )
-    assert told == [f"booked {T1}", f"booked {shipment_id_of('t2')}", "zone-not-served", "nothing-held", "cancelled"]
+    assert told == [f"booked {T1}", f"booked {shipment_id_of('t2')}", "zone-not-served", "hold-not-found", "cancelled"]
 
 
 async def test_a_command_that_makes_no_sense_is_its_own_problem(shipping: Served) -> None:
@@ -167,16 +169,16 @@ async def trail(shipping: Served, transaction_id: str = "t1") -> tuple[list[str]
     """What was done, and what was kept and whether that has ended; the same over both entrances."""
     rest = (await shipping.http.get(f"/v1/transactions/{transaction_id}/trail")).json()
     told = (
-        [moment["what"] for moment in rest["moments"]],
-        [(kept["what"], kept["until"] is not None) for kept in rest["kept"]],
+        [moment["description"] for moment in rest["events"]],
+        [(kept["description"], kept["until"] is not None) for kept in rest["holds"]],
     )
     request = shipping_pb2.GetTrailRequest(transaction_id=transaction_id)
     spoken = (await call(shipping.stub.GetTrail, request, HANGS_SECONDS)).trail
     assert told == (
-        [moment.what for moment in spoken.moments],
-        [(kept.what, kept.until_unix_ms > 0) for kept in spoken.kept],
+        [moment.description for moment in spoken.events],
+        [(kept.description, kept.until_unix_ms > 0) for kept in spoken.holds],
     )
-    assert all(moment.step == "book-shipment" and moment.at_unix_ms > 0 for moment in spoken.moments)
+    assert all(moment.step == "book-shipment" and moment.at_unix_ms > 0 for moment in spoken.events)
     return told
 
 
@@ -206,7 +208,7 @@ async def test_the_trail_of_a_prepared_booking(shipping: Served) -> None:
 async def test_the_trail_of_a_refusal(shipping: Served) -> None:
     await batch(shipping, command("t1", DO, HOLD, zone="AQ"), command("t2", CONFIRM, HOLD))
     assert await trail(shipping) == (["place held: refused zone-not-served"], [])
-    assert await trail(shipping, "t2") == (["booking confirmed: refused nothing-held"], [])
+    assert await trail(shipping, "t2") == (["booking confirmed: refused hold-not-found"], [])
 
 
 async def test_a_trail_belongs_to_a_transaction(shipping: Served) -> None:
@@ -238,12 +240,12 @@ async def test_what_is_kept_for_too_long_is_ended_by_asking_the_coordinator(make
             await open_carrier(shipping)
             names = ["yes-held", "no-held", "yes-prepared", "no-prepared"]
             for name in names:
-                manner = HOLD if name.endswith("held") else PREPARE
-                await until(partial(booked, shipping, command(name, DO, manner, lease_ms=1)))
+                mode = HOLD if name.endswith("held") else PREPARE
+                await until(partial(booked, shipping, command(name, DO, mode, lease_ms=1)))
 
             async def ended() -> list[str]:
                 trails = [(await shipping.http.get(f"/v1/transactions/{name}/trail")).json() for name in names]
-                return names if all(one["until"] for told in trails for one in told["kept"]) else []
+                return names if all(one["until"] for told in trails for one in told["holds"]) else []
 
             await until(ended)
             statuses = [await status(shipping, shipment_id_of(name)) for name in names]

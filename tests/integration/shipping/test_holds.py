@@ -76,7 +76,7 @@ async def test_a_parcel_that_left_before_its_confirmation_came_is_confirmed(ship
 async def test_a_batch_ends_each_hold_in_its_own_way(shipping: RunningShipping) -> None:
     await shipping.execute(*(hold(f"t{number}") for number in range(3)), book("t3"))
     told = await shipping.told(confirm("t0"), cancel("t1"), hold("t9"), confirm("t8"), cancel("t3"))
-    assert told == ["done", "done", "done", "nothing-held", "done"]
+    assert told == ["done", "done", "done", "hold-not-found", "done"]
     statuses = [await shipping.status(f"t{number}") for number in range(4)]
     assert statuses == ["released", "cancelled", "held", "cancelled"]
     assert await shipping.booked() == 3

@@ -4,7 +4,7 @@ import asyncio
 from datetime import date
 
 from libs.kernel.errors import Unavailable
-from libs.participant.barrier import Manner
+from libs.participant.barrier import ExecutionMode
 from libs.participant.terms import Terms
 from services.shipping.domain import Service, shipment_id_of
 from services.shipping.handlers import Done
@@ -17,7 +17,7 @@ from tests.integration.shipping.running_shipping import (
     prepare,
 )
 
-PREPARED = Terms(Manner.PREPARE)
+PREPARED = Terms(ExecutionMode.PREPARE)
 T1 = shipment_id_of("t1")
 
 

@@ -34,7 +34,7 @@ BUGS = (
     Bug(
         "a takeover assumes that the log is complete",
         "libs/saga/machine.py",
-        "return state if phase is Phase.UNDOING else replace(state, lagging=True)",
+        "return state if phase is Phase.COMPENSATING else replace(state, lagging=True)",
         "return state",
         ("tests/unit/saga/test_machine.py::test_who_takes_a_saga_up_undoes_whatever_may_have_been_sent",),
     ),

@@ -192,7 +192,7 @@ PLANTS: dict[str, tuple[Plant, str]] = {
         "G1 choreography-overdue ord_6",
     ),
     "a choreography that never comes back": (
-        first("choreographies", status="withdrawn", overdue_seconds=60.0),
+        first("choreographies", status="aborted", overdue_seconds=60.0),
         "G1 choreography-overdue ord_6",
     ),
     "calls in a row whose caller is gone": (naive(), "G1 abandoned ord_3"),
@@ -337,7 +337,7 @@ def test_a_violation_says_how_its_order_was_coordinated(plant: str) -> None:
 
 
 @pytest.mark.parametrize(
-    ("status", "late"), [("running", -1.0), ("running", 5.0), ("parked", 900.0), ("ended", 900.0), ("withdrawn", 5.0)]
+    ("status", "late"), [("running", -1.0), ("running", 5.0), ("parked", 900.0), ("ended", 900.0), ("aborted", 5.0)]
 )
 def test_a_choreography_may_be_parked_and_a_little_late(status: str, late: float) -> None:
     change = first("choreographies", status=status, parked_reason="shipping is away", overdue_seconds=late)

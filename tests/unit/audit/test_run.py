@@ -48,7 +48,7 @@ def test_a_payment_that_rests_is_not(status: str) -> None:
     assert read(replace(NAIVE, payments=(replace(NAIVE.payments[0], status=status),))).moving == 0
 
 
-@pytest.mark.parametrize(("status", "moving"), [("running", 1), ("withdrawn", 1), ("parked", 0), ("ended", 0)])
+@pytest.mark.parametrize(("status", "moving"), [("running", 1), ("aborted", 1), ("parked", 0), ("ended", 0)])
 def test_a_choreography_is_waited_for_until_it_ends_or_is_parked(status: str, moving: int) -> None:
     assert read(Records(choreographies=(ChoreographyRecord("ord_1", status, "", 0.0),))).moving == moving
 

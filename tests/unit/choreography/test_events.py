@@ -75,7 +75,7 @@ def test_only_an_answer_is_said() -> None:
     """What may be tried again is no refusal: said, it would send the checkout back."""
     (reaction,) = reactions(PART, [delivered(events_pb2.OrderPlaced(order_id="ord_1", coordination="choreographed"))])
     refused = said(reaction, Refused("no lamps", code="out-of-stock"), NOON)
-    assert isinstance(refused, events_pb2.StockRefused) and refused.code == "out-of-stock"
+    assert isinstance(refused, events_pb2.StockRejected) and refused.code == "out-of-stock"
     for error in (Unavailable("away"), Locked.by("lamp"), InDoubt("lost")):
         with pytest.raises(type(error)):
             said(reaction, error, NOON)

@@ -19,16 +19,16 @@ def life(decision: str, decided_ms: float | None, *effects: Effect) -> Life:
     return Life("ord_1", "any", NOON, decided, decision, list(effects))
 
 
-def do(step: str, ms: float, manner: str = "at-once", *, refused: bool = False) -> Effect:
-    return Effect(step, "do", manner, at(ms), refused)
+def do(step: str, ms: float, mode: str = "immediate", *, refused: bool = False) -> Effect:
+    return Effect(step, "do", mode, at(ms), refused)
 
 
-def undo(step: str, ms: float, manner: str = "at-once") -> Effect:
-    return Effect(step, "undo", manner, at(ms))
+def undo(step: str, ms: float, mode: str = "immediate") -> Effect:
+    return Effect(step, "undo", mode, at(ms))
 
 
-def confirm(step: str, ms: float, manner: str = "hold") -> Effect:
-    return Effect(step, "confirm", manner, at(ms))
+def confirm(step: str, ms: float, mode: str = "reserve") -> Effect:
+    return Effect(step, "confirm", mode, at(ms))
 
 
 def test_a_saga_is_half_done_from_its_first_effect_to_its_decision() -> None:
@@ -46,7 +46,7 @@ def test_a_refused_saga_is_half_done_until_its_last_undo_or_its_rejection() -> N
 
 
 def test_a_held_order_is_half_done_only_from_the_decision_to_the_last_confirm() -> None:
-    held = [do(step, 10, "hold") for step in (STOCK, CHARGE, SHIPMENT)]
+    held = [do(step, 10, "reserve") for step in (STOCK, CHARGE, SHIPMENT)]
     order = life("confirmed", 50, *held, confirm(STOCK, 60), confirm(CHARGE, 90), confirm(SHIPMENT, 70))
 
     assert inconsistent_ms(order) == pytest.approx(40)
@@ -55,7 +55,11 @@ def test_a_held_order_is_half_done_only_from_the_decision_to_the_last_confirm() 
 
 def test_a_refused_hold_shows_nothing_half_done() -> None:
     order = life(
-        "unconfirmed", 50, do(STOCK, 10, "hold"), do(SHIPMENT, 10, "hold", refused=True), undo(STOCK, 60, "hold")
+        "unconfirmed",
+        50,
+        do(STOCK, 10, "reserve"),
+        do(SHIPMENT, 10, "reserve", refused=True),
+        undo(STOCK, 60, "reserve"),
     )
 
     assert inconsistent_ms(order) == 0
@@ -65,7 +69,9 @@ def test_a_refused_hold_shows_nothing_half_done() -> None:
 def test_money_that_nobody_gives_back_is_half_done_for_ever() -> None:
     assert inconsistent_ms(life("unconfirmed", 80, do(STOCK, 10), do(CHARGE, 40))) is None
     assert inconsistent_ms(life("", None, do(STOCK, 10))) is None
-    assert inconsistent_ms(life("confirmed", 50, *(do(step, 10, "hold") for step in (STOCK, CHARGE, SHIPMENT)))) is None
+    assert (
+        inconsistent_ms(life("confirmed", 50, *(do(step, 10, "reserve") for step in (STOCK, CHARGE, SHIPMENT)))) is None
+    )
 
 
 def test_an_order_that_did_nothing_is_consistent_at_once_and_kept_nothing() -> None:
@@ -76,7 +82,7 @@ def test_an_order_that_did_nothing_is_consistent_at_once_and_kept_nothing() -> N
 
 
 def test_what_is_still_held_has_no_length_yet() -> None:
-    assert stock_held_ms(life("", None, do(STOCK, 10, "hold"))) is None
+    assert stock_held_ms(life("", None, do(STOCK, 10, "reserve"))) is None
 
 
 def test_a_quantile_is_one_of_the_values() -> None:

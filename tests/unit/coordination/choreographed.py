@@ -11,7 +11,7 @@ from functools import lru_cache
 from typing import NamedTuple
 
 from libs.choreography.rules import Part, Rule
-from libs.participant.barrier import Manner, Operation
+from libs.participant.barrier import ExecutionMode, Operation
 from services.inventory import choreography as inventory
 from services.order import choreography as order_service
 from services.order.domain import Order
@@ -24,7 +24,7 @@ from tests.unit.coordination.participants import NO_ANSWER, REFUSED, Site, Sort,
 PARTS: tuple[Part, ...] = (order_service.PART, inventory.PART, payment.PART, shipping.PART)
 ORDER, PAYMENT = 0, 2
 SITES = range(1, len(PARTS))
-PLACED, WITHDRAWN = order_service.BEGINS
+PLACED, ABORTED = order_service.BEGINS
 # Placed orders have a stream, and what each service says of checkouts has one.
 ORDERS = len(PARTS)
 STREAMS = range(len(PARTS) + 1)
@@ -119,7 +119,7 @@ class Choreography:
             yield label, node._replace(order=orders.answer(node.order, rule.effect)[0])
             return
         sort = self.sort if service == PAYMENT else Sort(barrier=self.sort.barrier, suspends=self.sort.suspends)
-        for site, said in deliver(node.sites[service - 1], EFFECTS[rule.effect], Manner.AT_ONCE, sort):
+        for site, said in deliver(node.sites[service - 1], EFFECTS[rule.effect], ExecutionMode.IMMEDIATE, sort):
             before = unanswered if said == NO_ANSWER and unanswered else node
             acted = before._replace(sites=_replaced(before.sites, service - 1, site))
             assert said != REFUSED or rule.refused, f"{rule.effect} was refused, and nobody is told"
@@ -135,14 +135,14 @@ class Choreography:
         if budget.cancels and not order.cancel_requested:
             spent = budget._replace(cancels=budget.cancels - 1)
             taken_back = node._replace(order=orders.asked_to_cancel(order), budget=spent)
-            yield "the customer cancels", _says(taken_back, ORDER, WITHDRAWN)
+            yield "the customer cancels", _says(taken_back, ORDER, ABORTED)
         if budget.deadlines and not given_up:
             spent = budget._replace(deadlines=budget.deadlines - 1)
             taken_back = node._replace(order=orders.withdrawn(order), budget=spent)
-            yield "the deadline passes", _says(taken_back, ORDER, WITHDRAWN)
+            yield "the deadline passes", _says(taken_back, ORDER, ABORTED)
         if budget.said_again and given_up:
             spent = budget._replace(said_again=budget.said_again - 1)
-            yield "an operator says it again", _says(node._replace(budget=spent), ORDER, WITHDRAWN)
+            yield "an operator says it again", _says(node._replace(budget=spent), ORDER, ABORTED)
 
     def broken(self, node: Node) -> str:
         return self._broken(node.order, node.sites)

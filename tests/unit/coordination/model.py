@@ -10,7 +10,7 @@ from dataclasses import dataclass, field
 from functools import lru_cache
 from itertools import product
 
-from libs.participant.barrier import Manner, Operation
+from libs.participant.barrier import ExecutionMode, Operation
 from libs.participant.outcomes import Outcome
 from libs.saga import machine
 from libs.saga.definition import Saga
@@ -23,8 +23,8 @@ from libs.saga.entries import (
     Started,
     StepDone,
     StepFailed,
-    StepRefused,
-    TakenUp,
+    StepRejected,
+    TakenOver,
     UndoDone,
     UndoFailed,
 )
@@ -38,7 +38,7 @@ from tests.unit.coordination.nodes import WAITING, Budget, Interned, Node, Run, 
 from tests.unit.coordination.participants import DONE, NO_ANSWER, REFUSED, Site, Sort, deliver
 
 CHECKOUT, CANCELLATION = 0, 1
-PARKED = frozenset({Phase.PARKED_COMMITTING, Phase.PARKED_UNDOING})
+PARKED = frozenset({Phase.PARKED_COMMITTING, Phase.PARKED_COMPENSATING})
 CHECKOUT_OF_ORDER = checkout_of(orders.PLACED)
 RESTING = PARKED | {Phase.ENDED}
 
@@ -150,7 +150,7 @@ class Coordination:
         if phase in RESTING or len(thread.runs) > 1 or (thread.runs and not budget.rivals):
             return
         left = budget._replace(rivals=budget.rivals - 1) if thread.runs else budget
-        taken_up = Run(self.apply(thread.log, self._entries(TakenUp("another"))))
+        taken_up = Run(self.apply(thread.log, self._entries(TakenOver("another"))))
         joined = with_thread(node, which, thread._replace(runs=(*thread.runs, taken_up)))._replace(budget=left)
         yield "another takes over", self._written(joined, which, len(thread.runs), taken_up)
 
@@ -231,7 +231,7 @@ class Coordination:
         action = self._tries(which, run.begun)[number]
         if isinstance(action, Undo):
             return UndoDone(action.step) if answer == DONE else UndoFailed(action.step, action.attempt, "failed")
-        return StepDone(action.step) if answer == DONE else StepRefused(action.step, "refused", "no")
+        return StepDone(action.step) if answer == DONE else StepRejected(action.step, "refused", "no")
 
     def _no_answer(self, which: int, run: Run, number: int) -> AnyEntry:
         action = self._tries(which, run.begun)[number]
@@ -253,9 +253,9 @@ class Coordination:
         assert make is not None
         command = make(CHECKOUT_OF_ORDER, {})
         if command.participant == "order":
-            return self._network.bit(Message(ORDER, Operation.DO, Manner.AT_ONCE, command.name))
+            return self._network.bit(Message(ORDER, Operation.DO, ExecutionMode.IMMEDIATE, command.name))
         return self._network.bit(
-            Message(SITES.index(command.participant), command.operation, command.manner, command.name)
+            Message(SITES.index(command.participant), command.operation, command.mode, command.name)
         )
 
     def _written(self, node: Node, which: int, at: int, run: Run) -> Node:
@@ -284,7 +284,7 @@ class Coordination:
         return [(f"{message.name} arrives: {answer}", self.orders(changed), answer)]
 
     def _deliver(self, message: Message, site: int) -> list[tuple[str, int, str]]:
-        results = deliver(self.sites[site], message.operation, message.manner, self._sorts[message.site])
+        results = deliver(self.sites[site], message.operation, message.mode, self._sorts[message.site])
         return [(f"{message.name} arrives: {answer}", self.sites(after), answer) for after, answer in results]
 
     def _arrive(self, bit: int, order: int, sites: tuple[int, ...]) -> list[tuple[str, int, tuple[int, ...], str]]:
@@ -318,7 +318,7 @@ class Coordination:
         if self._rules.asks_when_the_lease_ends:
             answered, outcome = self._rules.resolved(answered)
         operation = Operation.CONFIRM if outcome is Outcome.CONFIRM else Operation.UNDO
-        message = Message(at, operation, Manner.PREPARE, f"{SITES[at]}'s own {operation.value}")
+        message = Message(at, operation, ExecutionMode.PREPARE, f"{SITES[at]}'s own {operation.value}")
         return self.orders(answered), self._network.bit(message), outcome.value
 
     def _problem(self, order: int, sites: tuple[int, ...]) -> str:

@@ -8,7 +8,7 @@ same as a coordinator that takes its time, so it is not kept on its way.
 from collections.abc import Sequence
 from typing import NamedTuple
 
-from libs.participant.barrier import Manner, Operation
+from libs.participant.barrier import ExecutionMode, Operation
 
 # The order itself, and the others by their place.
 ORDER = -1
@@ -20,7 +20,7 @@ class Message(NamedTuple):
 
     site: int
     operation: Operation
-    manner: Manner
+    mode: ExecutionMode
     name: str
 
 

@@ -50,7 +50,7 @@ def _decided(order: Order, command: str) -> domain.Change | None:
             return domain.end_unconfirmed(order, "refused", "", AT)
         case "mark-cancelled":
             return domain.cancel(order, AT)
-        case "refuse-cancel":
+        case "reject-cancel":
             return domain.refuse_cancel(order, "refused", AT)
         case unknown:
             raise AssertionError(f"the order knows no {unknown}")

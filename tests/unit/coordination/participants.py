@@ -17,7 +17,7 @@ from msgspec.structs import replace
 
 from libs.kernel.errors import DockyardError, Refused
 from libs.participant.answers import Answer, is_kept, refusal, settled
-from libs.participant.barrier import Claim, Entry, First, Key, Manner, Operation, Row, do_key, read_claim
+from libs.participant.barrier import Claim, Entry, ExecutionMode, First, Key, Operation, Row, do_key, read_claim
 from services.shipping.domain import BEGINNINGS, Status, ended
 
 DONE, REFUSED, NO_ANSWER = "done", "refused", "no answer"
@@ -89,14 +89,14 @@ Worked = tuple[Site, Answer[bool] | None]
 
 
 @cache
-def deliver(site: Site, operation: Operation, manner: Manner, sort: Sort) -> tuple[Result, ...]:
+def deliver(site: Site, operation: Operation, mode: ExecutionMode, sort: Sort) -> tuple[Result, ...]:
     """Everything that may come of one delivery."""
-    if manner is Manner.PREPARE:
+    if mode is ExecutionMode.PREPARE:
         results = _prepare(site, sort) if operation is Operation.DO else _end_prepared(site, operation, sort)
     elif site.prepared is not None:
         results = [(site, NO_ANSWER)]  # its rows are locked: who wants them waits in vain
     else:
-        results = _execute(site, operation, manner, sort)
+        results = _execute(site, operation, mode, sort)
     return tuple(dict.fromkeys(results))
 
 
@@ -104,8 +104,8 @@ def _prepare(site: Site, sort: Sort) -> list[Result]:
     """A yes is prepared, a no is final at once; what was said before is said again."""
     if site.prepared is not None:
         return [(site, DONE)]
-    claim, _ = _claimed(site, Operation.DO, Manner.PREPARE, sort)
-    results = _execute(site, Operation.DO, Manner.PREPARE, sort)
+    claim, _ = _claimed(site, Operation.DO, ExecutionMode.PREPARE, sort)
+    results = _execute(site, Operation.DO, ExecutionMode.PREPARE, sort)
     if settled(claim, _read, YES) is not None:
         return results
     return [
@@ -125,27 +125,27 @@ def _beneath(before: Site, prepared: Site) -> Site:
 def _end_prepared(site: Site, operation: Operation, sort: Sort) -> list[Result]:
     """Ends what is prepared, then commands like everybody else."""
     if site.prepared is None:
-        return _execute(site, operation, Manner.PREPARE, sort)
+        return _execute(site, operation, ExecutionMode.PREPARE, sort)
     ended = site.prepared if operation is Operation.CONFIRM else site._replace(prepared=None)
-    return [(ended, NO_ANSWER), *_execute(ended, operation, Manner.PREPARE, sort)]
+    return [(ended, NO_ANSWER), *_execute(ended, operation, ExecutionMode.PREPARE, sort)]
 
 
-def _execute(site: Site, operation: Operation, manner: Manner, sort: Sort) -> list[Result]:
+def _execute(site: Site, operation: Operation, mode: ExecutionMode, sort: Sort) -> list[Result]:
     """One ordinary command: claim, work if there is any, keep the answer."""
-    claim, claimed = _claimed(site, operation, manner, sort)
+    claim, claimed = _claimed(site, operation, mode, sort)
     known = settled(claim, _read, YES)
     if known is not None:
         return [_answered(site, claimed, claim, operation, known)]
-    worked = _asking(claimed, operation, manner) if sort.asks_outside else _at_once(claimed, operation, manner)
+    worked = _asking(claimed, operation, mode) if sort.asks_outside else _at_once(claimed, operation, mode)
     return [
         (after, NO_ANSWER) if answer is None else _answered(site, after, claim, operation, answer)
         for after, answer in worked
     ]
 
 
-def _claimed(site: Site, operation: Operation, manner: Manner, sort: Sort) -> tuple[Claim, Site]:
+def _claimed(site: Site, operation: Operation, mode: ExecutionMode, sort: Sort) -> tuple[Claim, Site]:
     """As a barrier claims: inserts what is not there, then reads what was."""
-    entry = Entry(KEYS[operation], FINGERPRINT, manner=manner)
+    entry = Entry(KEYS[operation], FINGERPRINT, mode=mode)
     if not sort.barrier:
         return First(), site
     own, do = site.row(entry.key), site.row(do_key(entry.key))
@@ -167,11 +167,11 @@ def _answered(
     return after.with_row(key, replace(row, answer=msgspec.json.encode(answer))), said
 
 
-def _at_once(site: Site, operation: Operation, manner: Manner) -> Iterator[Worked]:
+def _at_once(site: Site, operation: Operation, mode: ExecutionMode) -> Iterator[Worked]:
     """The work of a participant that needs nobody else."""
     match operation:
         case Operation.DO:
-            yield site._replace(status=BEGINNINGS[manner], had=site.had + 1), YES
+            yield site._replace(status=BEGINNINGS[mode], had=site.had + 1), YES
             yield site, NO
         case Operation.CONFIRM:
             yield _confirmed(site)
@@ -189,7 +189,7 @@ def _confirmed(site: Site) -> Worked:
         return site, refusal(refused)
 
 
-def _asking(site: Site, operation: Operation, manner: Manner) -> Iterator[Worked]:
+def _asking(site: Site, operation: Operation, mode: ExecutionMode) -> Iterator[Worked]:
     """The work of one that asks outside; it may end after the claim, and after each question."""
     yield site, None
     if operation is Operation.CONFIRM:
@@ -198,7 +198,7 @@ def _asking(site: Site, operation: Operation, manner: Manner) -> Iterator[Worked
     for asked in _asked(site):
         yield asked, None
         if operation is Operation.DO:
-            yield _settled_do(asked, manner)
+            yield _settled_do(asked, mode)
         else:
             yield from _taken_back(asked)
 
@@ -212,10 +212,10 @@ def _asked(site: Site) -> Iterator[Site]:
         yield site._replace(processor=DECLINED)
 
 
-def _settled_do(site: Site, manner: Manner) -> Worked:
+def _settled_do(site: Site, mode: ExecutionMode) -> Worked:
     if site.processor == DECLINED:
         return site, NO
-    return site._replace(status=BEGINNINGS[manner] if site.processor == CHARGED else Status.CANCELLED), YES
+    return site._replace(status=BEGINNINGS[mode] if site.processor == CHARGED else Status.CANCELLED), YES
 
 
 def _taken_back(site: Site) -> Iterator[Worked]:

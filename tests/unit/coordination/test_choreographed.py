@@ -14,7 +14,7 @@ def test_an_undisturbed_checkout_ends_as_its_services_answer(report: Report) -> 
     assert set(explored.ends) == {"confirmed", "rejected"}
 
 
-@pytest.mark.parametrize("sort", [Sort(), Sort(asks_outside=True)], ids=["at-once", "asking-a-processor"])
+@pytest.mark.parametrize("sort", [Sort(), Sort(asks_outside=True)], ids=["immediate", "asking-a-processor"])
 @pytest.mark.parametrize(
     "budget",
     [

@@ -27,7 +27,7 @@ REFUSED = {
 def test_it_is_refused(body: bytes) -> None:
     with pytest.raises(Invalid) as refused:
         read_json(body)
-    assert refused.value.code == "body-unreadable"
+    assert refused.value.code == "malformed-body"
 
 
 def test_what_is_plain_json_is_read() -> None:

@@ -69,7 +69,7 @@ def everywhere() -> Iterator[tuple[str, str]]:
 
 def test_every_code_in_the_source_has_its_entry() -> None:
     found = {code for code, _ in everywhere()}
-    assert {"out-of-stock", "unknown-card", "order-shipped", "processor-unreachable"} <= found
+    assert {"out-of-stock", "unknown-card", "order-shipped", "provider-unreachable"} <= found
     assert found - set(PROBLEM_TYPES) == set()
 
 

@@ -102,7 +102,7 @@ def test_a_confirmation_makes_final_what_is_held_and_changes_nothing_else(before
 def test_nothing_cannot_be_confirmed() -> None:
     with pytest.raises(Refused) as refusal:
         confirmed(None)
-    assert refusal.value.code == "nothing-held"
+    assert refusal.value.code == "hold-not-found"
 
 
 def test_a_delivery_is_on_hand_and_received() -> None:
@@ -112,7 +112,7 @@ def test_a_delivery_is_on_hand_and_received() -> None:
 def test_no_more_is_ever_received_than_can_be_counted() -> None:
     with pytest.raises(Refused) as refusal:
         receive(LAMP, ON_HAND_MAX)
-    assert refusal.value.code == "stock-full"
+    assert refusal.value.code == "stock-overflow"
 
 
 @pytest.mark.parametrize(

@@ -11,7 +11,7 @@ from pydantic import TypeAdapter, ValidationError
 from dockyard_contracts.coordination.v1 import coordination_pb2
 from dockyard_contracts.inventory.v1 import inventory_pb2
 from dockyard_contracts.messages.v1 import messages_pb2
-from dockyard_contracts.order.v1 import operations_pb2, order_pb2, views_pb2
+from dockyard_contracts.order.v1 import admin_pb2, order_pb2, projections_pb2
 from dockyard_contracts.payment.v1 import payment_pb2
 from dockyard_contracts.shipping.v1 import shipping_pb2
 from libs.edge.bodies import limits, optional
@@ -22,11 +22,11 @@ CONTRACTS = (
     coordination_pb2,
     inventory_pb2,
     messages_pb2,
-    operations_pb2,
+    admin_pb2,
     order_pb2,
     payment_pb2,
     shipping_pb2,
-    views_pb2,
+    projections_pb2,
 )
 
 # For any field, and for those whose texts people read.
@@ -73,7 +73,7 @@ def test_no_text_is_empty_endless_or_a_control_character(field: str) -> None:
         assert refused.value.fields == {field: FIELDS[field].rule}
 
 
-@pytest.mark.parametrize("field", ["name", "street", "city", "reason", "by", "why", "proof"])
+@pytest.mark.parametrize("field", ["name", "street", "city", "reason", "operator", "justification", "evidence"])
 def test_people_write_in_any_script(field: str) -> None:
     over_rest = TypeAdapter[str](Annotated[str, limits(field)])
     for text in READ_BY_PEOPLE:

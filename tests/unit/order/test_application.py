@@ -50,7 +50,7 @@ async def test_a_request_whose_twin_is_being_worked_on_is_answered_and_leaves_no
         assert twin.done(), "it waits for nobody"
         assert await outcome(application, Request("k", b"something else")) == "idempotency-key-reused"
         go_on.set()
-    assert (first.result(), twin.result(), asked) == ("unavailable", "still-running", ["Placing"])
+    assert (first.result(), twin.result(), asked) == ("unavailable", "request-in-progress", ["Placing"])
 
 
 async def test_who_leaves_before_his_order_is_begun_keeps_no_place() -> None:

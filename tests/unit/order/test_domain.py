@@ -9,7 +9,7 @@ from services.order.domain import (
     TRANSITIONS,
     UNMOVED_SECONDS,
     Address,
-    CancelRefused,
+    CancelRejected,
     CancelRequested,
     Change,
     Line,
@@ -99,7 +99,7 @@ def test_every_pair_of_status_and_event_is_either_in_the_table_or_loud() -> None
         OrderConfirmed(NOON),
         OrderRejected("x", "", NOON),
         CancelRequested("x", NOON),
-        CancelRefused("x", NOON),
+        CancelRejected("x", NOON),
         OrderCancelled("x", NOON),
         OrderShipped("shp_1", NOON),
     ]

@@ -17,7 +17,7 @@ from libs.saga.machine import FORCED, Phase, State
 from services.order import domain, interventions
 from services.order.domain import Order
 from services.order.interventions import COMPENSATED, LogEntry, event_of_saga, line_for
-from services.order.operations import Intervention, SagaSubject, Verb
+from services.order.operations import ActionType, Intervention, SagaSubject
 from services.order.saga import CANCELLATION, CHECKOUT, CHECKOUT_TCC, CHECKOUT_TWO_PHASE
 from tests.unit.order.parked import LATER, order, subject
 from tests.unit.saga.exploration import DONE, PARKED, REFUSED, Budget, Effect, Exploration, Node, Violation, World
@@ -45,47 +45,49 @@ class Operated(Exploration):
         if log.phase not in PARKED:
             yield from super()._somebody_begins(node)
             return
-        for verb, step in self._affordable(node.budget, log):
-            yield from self._done(node, verb, step)
+        for action_type, step in self._affordable(node.budget, log):
+            yield from self._done(node, action_type, step)
 
-    def _affordable(self, budget: Budget, log: State) -> Iterator[tuple[Verb, str]]:
+    def _affordable(self, budget: Budget, log: State) -> Iterator[tuple[ActionType, str]]:
         if budget.resumes:
-            yield Verb.RETRY, ""
+            yield ActionType.RETRY, ""
         if budget.forced:
-            yield Verb.END, ""
+            yield ActionType.CLOSE, ""
         if budget.cancels:
-            yield Verb.COMPENSATE, ""
+            yield ActionType.COMPENSATE, ""
         for step in self._names if budget.skips else ():
-            yield Verb.SKIP, step
+            yield ActionType.SKIP, step
 
-    def _done(self, node: Node, verb: Verb, step: str) -> Iterator[Node]:
+    def _done(self, node: Node, action_type: ActionType, step: str) -> Iterator[Node]:
         log = self._states[node.log]
-        line, event = self._decided(node, verb, step)
-        if line is None or (verb is Verb.SKIP and not self._is_proven(node, step, log.phase)):
+        line, event = self._decided(node, action_type, step)
+        if line is None or (action_type is ActionType.SKIP and not self._is_proven(node, step, log.phase)):
             return
         overtaken = tuple(one._replace(first=False) for one in node.coordinators)
         written = self._id(self.rules.apply(log, line))
-        yield Node(written, overtaken, self._changed(node.world, event), spent(node.budget, verb))
+        yield Node(written, overtaken, self._changed(node.world, event), spent(node.budget, action_type))
 
     def _cancels(self, node: Node) -> Iterator[Node]:
         """An operator compensates what runs: durably, and perhaps the coordinator hears of it."""
         log = self._states[node.log]
         if not node.budget.cancels or log.phase in {*PARKED, Phase.ENDED}:
             return
-        line, event = self._decided(node, Verb.COMPENSATE, "")
+        line, event = self._decided(node, ActionType.COMPENSATE, "")
         assert line is None, "what runs has its own writer"
         if event is None:
             return
-        withdrawn = node._replace(world=self._changed(node.world, event), budget=spent(node.budget, Verb.COMPENSATE))
+        withdrawn = node._replace(
+            world=self._changed(node.world, event), budget=spent(node.budget, ActionType.COMPENSATE)
+        )
         yield withdrawn
         for at, one in enumerate(node.coordinators):
             if self._states[one.state].outcome is None:
                 heard = self.rules.apply(self._states[one.state], CancelRequested("wrong price", COMPENSATED))
                 yield self._with(withdrawn, at, one._replace(state=self._id(heard)))
 
-    def _decided(self, node: Node, verb: Verb, step: str) -> tuple[LogEntry | None, domain.Change | None]:
+    def _decided(self, node: Node, action_type: ActionType, step: str) -> tuple[LogEntry | None, domain.Change | None]:
         seen, order = subject(self.saga, self._states[node.log]), self._order(node.world)
-        one = Intervention("k", verb, "ord_1", "olga", "because", step, "seen")
+        one = Intervention("k", action_type, "ord_1", "olga", "because", step, "seen")
         try:
             return line_for(one, seen, order), event_of_saga(one, seen, order, LATER)
         except Conflict:
@@ -100,11 +102,11 @@ class Operated(Exploration):
             if effects["mark-cancelled"].row == DONE:
                 events.append(domain.OrderCancelled("too late", LATER))
             elif effects["request-cancel"].undone:
-                events.append(domain.CancelRefused("shipped", LATER))
+                events.append(domain.CancelRejected("shipped", LATER))
             return order(*events)
         if pivot.row == DONE:
             return order(domain.OrderConfirmed(LATER))
-        withdrawn = [domain.CheckoutWithdrawn(COMPENSATED, "", LATER)] if pivot.row == REFUSED else []
+        withdrawn = [domain.CheckoutAborted(COMPENSATED, "", LATER)] if pivot.row == REFUSED else []
         closed = "place-order" in effects and effects["place-order"].undone
         return order(*withdrawn, *([domain.OrderRejected("no", "", LATER)] if closed else []))
 
@@ -113,11 +115,11 @@ class Operated(Exploration):
         match event:
             case None:
                 return world
-            case domain.CheckoutWithdrawn():
+            case domain.CheckoutAborted():
                 return self._with_effect(world, self._pivot(), Effect(row=REFUSED, late=world[self._pivot()].late))
             case domain.OrderRejected():
                 return self._with_effect(world, self._names.index("place-order"), Effect(DONE, undone=True))
-            case domain.CancelRefused():
+            case domain.CancelRejected():
                 return self._with_effect(world, self._names.index("request-cancel"), Effect(DONE, undone=True))
             case domain.OrderCancelled():
                 return self._with_effect(world, self._names.index("mark-cancelled"), Effect(DONE))
@@ -139,15 +141,15 @@ class Operated(Exploration):
             self._expect(not waiting, "ended, but a late message can still do something", node)
 
 
-def spent(budget: Budget, verb: Verb) -> Budget:
-    match verb:
-        case Verb.RETRY:
+def spent(budget: Budget, action_type: ActionType) -> Budget:
+    match action_type:
+        case ActionType.RETRY:
             return budget._replace(resumes=budget.resumes - 1)
-        case Verb.SKIP:
+        case ActionType.SKIP:
             return budget._replace(skips=budget.skips - 1)
-        case Verb.COMPENSATE:
+        case ActionType.COMPENSATE:
             return budget._replace(cancels=budget.cancels - 1)
-        case Verb.END:
+        case ActionType.CLOSE:
             return budget._replace(forced=budget.forced - 1)
 
 

@@ -16,7 +16,7 @@ from dockyard_contracts.shipping.v1 import shipping_pb2
 from libs.edge.grpc_exchange import StreamLost
 from libs.kernel.errors import DockyardError, InDoubt, Refused, Unavailable
 from libs.kernel.money import Money
-from libs.participant.barrier import Manner, Operation
+from libs.participant.barrier import ExecutionMode, Operation
 from libs.resilience.call_policy import LATE_COMMAND_SECONDS, CallPolicy
 from libs.resilience.deadline import Deadline
 from libs.saga.calls import CommandContext
@@ -67,7 +67,7 @@ class Peer:
     async def _call(self, commands: Sequence[Any], seconds: float) -> Sequence[Any]:
         self.calls.append([copy(command) for command in commands])
         self.seconds.append(seconds)
-        if self.kept and not commands[0].context.may_wait:
+        if self.kept and not commands[0].context.wait_for_locks:
             return [self._locked(command) for command in commands]
         await self.open.wait()
         if self.failures:
@@ -102,10 +102,10 @@ class Peer:
 
 
 def told(participant: str, words: str, order_id: str = "o1") -> Command:
-    """A command in two words: the operation, and its manner."""
-    operation, manner = words.split()
+    """A command in two words: the operation, and its mode."""
+    operation, mode = words.split()
     effect, body = STEPS[participant], BODIES[participant]
-    return Command(participant, effect, order_id, body, Operation(operation), Manner(manner))
+    return Command(participant, effect, order_id, body, Operation(operation), ExecutionMode(mode))
 
 
 CONTEXT = CommandContext("o1", "step", "do", 3, Deadline(5.0))
@@ -128,28 +128,31 @@ async def test_every_command_of_every_saga_reaches_the_same_effect(saga: str, pa
     context = message.context
     assert (context.transaction_id, context.step) == ("o1", STEPS[command.participant])
     assert context.attempt == 3
-    asked = f"{participant_pb2.Operation.Name(context.operation)} {participant_pb2.Manner.Name(context.manner)}"
+    asked = f"{participant_pb2.Operation.Name(context.operation)} {participant_pb2.ExecutionMode.Name(context.mode)}"
     assert asked in EXPECTED[saga][part], str(command)
 
 
 async def test_a_command_takes_its_trace_along_and_what_came_beside_it() -> None:
     traceparent = f"00-{'a' * 32}-{'b' * 16}-01"
     with in_trace(traceparent, "rojo=1", "tenant=acme"):
-        message = await Peer().carried(told("inventory", "undo at-once"))
+        message = await Peer().carried(told("inventory", "undo immediate"))
     context = message.context
     assert (context.traceparent, context.tracestate, context.baggage) == (traceparent, "rojo=1", "tenant=acme")
 
 
 EXPECTED = {
-    "checkout": {"do": {"OPERATION_DO MANNER_UNSPECIFIED"}, "undo": {"OPERATION_UNDO MANNER_UNSPECIFIED"}},
-    "cancellation": {"do": {"OPERATION_UNDO MANNER_UNSPECIFIED"}, "undo": set()},
+    "checkout": {
+        "do": {"OPERATION_DO EXECUTION_MODE_UNSPECIFIED"},
+        "undo": {"OPERATION_UNDO EXECUTION_MODE_UNSPECIFIED"},
+    },
+    "cancellation": {"do": {"OPERATION_UNDO EXECUTION_MODE_UNSPECIFIED"}, "undo": set()},
     "checkout-tcc": {
-        "do": {"OPERATION_DO MANNER_HOLD", "OPERATION_CONFIRM MANNER_HOLD"},
-        "undo": {"OPERATION_UNDO MANNER_HOLD"},
+        "do": {"OPERATION_DO EXECUTION_MODE_RESERVE", "OPERATION_CONFIRM EXECUTION_MODE_RESERVE"},
+        "undo": {"OPERATION_UNDO EXECUTION_MODE_RESERVE"},
     },
     "checkout-twophase": {
-        "do": {"OPERATION_DO MANNER_PREPARE", "OPERATION_CONFIRM MANNER_PREPARE"},
-        "undo": {"OPERATION_UNDO MANNER_PREPARE"},
+        "do": {"OPERATION_DO EXECUTION_MODE_PREPARE", "OPERATION_CONFIRM EXECUTION_MODE_PREPARE"},
+        "undo": {"OPERATION_UNDO EXECUTION_MODE_PREPARE"},
     },
 }
 
@@ -157,15 +160,15 @@ EXPECTED = {
 @pytest.mark.parametrize(
     ("participant", "commands", "carries"),
     [
-        ("inventory", ("do at-once", "do hold", "do prepare"), "deduct_stock"),
-        ("inventory", ("undo at-once", "undo hold", "undo prepare"), "restock"),
-        ("inventory", ("confirm hold", "confirm prepare"), "confirm"),
-        ("payment", ("do at-once", "do hold", "do prepare"), "charge"),
-        ("payment", ("undo at-once", "undo hold", "undo prepare"), "refund"),
-        ("payment", ("confirm hold", "confirm prepare"), "capture"),
-        ("shipping", ("do at-once", "do hold", "do prepare"), "book"),
-        ("shipping", ("undo at-once", "undo hold", "undo prepare"), "cancel"),
-        ("shipping", ("confirm hold", "confirm prepare"), "confirm"),
+        ("inventory", ("do immediate", "do reserve", "do prepare"), "deduct_stock"),
+        ("inventory", ("undo immediate", "undo reserve", "undo prepare"), "restock"),
+        ("inventory", ("confirm reserve", "confirm prepare"), "confirm"),
+        ("payment", ("do immediate", "do reserve", "do prepare"), "charge"),
+        ("payment", ("undo immediate", "undo reserve", "undo prepare"), "refund"),
+        ("payment", ("confirm reserve", "confirm prepare"), "capture"),
+        ("shipping", ("do immediate", "do reserve", "do prepare"), "book"),
+        ("shipping", ("undo immediate", "undo reserve", "undo prepare"), "cancel"),
+        ("shipping", ("confirm reserve", "confirm prepare"), "confirm"),
     ],
 )
 async def test_what_is_asked_is_the_same_in_every_manner(
@@ -183,10 +186,10 @@ async def test_commands_that_come_while_a_call_is_under_way_share_the_next() -> 
     peer = Peer()
     peer.open.clear()
     async with asyncio.TaskGroup() as group:
-        first = group.create_task(peer.execute("do at-once", "o1"))
+        first = group.create_task(peer.execute("do immediate", "o1"))
         await turn()
         for order_id in ("o2", "o3", "o4"):
-            group.create_task(peer.execute("do hold", order_id))
+            group.create_task(peer.execute("do reserve", order_id))
         await turn()
         peer.open.set()
     assert first.result() == {"nothing": "was there"}
@@ -200,18 +203,20 @@ async def test_what_is_prepared_goes_alone_and_nobody_waits_for_it() -> None:
         for order_id in ("o1", "o2"):
             group.create_task(peer.execute("do prepare", order_id))
         await turn()
-        group.create_task(peer.execute("do at-once", "o3"))
+        group.create_task(peer.execute("do immediate", "o3"))
         await turn()
         assert [[one.context.transaction_id for one in call] for call in peer.calls] == [["o1"], ["o2"], ["o3"]]
         peer.open.set()
 
 
-@pytest.mark.parametrize("ends", ["confirm hold", "undo hold", "undo at-once", "confirm prepare", "undo prepare"])
+@pytest.mark.parametrize(
+    "ends", ["confirm reserve", "undo reserve", "undo immediate", "confirm prepare", "undo prepare"]
+)
 async def test_what_ends_an_effect_waits_for_nobody_who_takes_one(ends: str) -> None:
     peer = Peer()
     peer.open.clear()
     async with asyncio.TaskGroup() as group:
-        for number, takes in enumerate(("do at-once", "do hold", "do prepare")):
+        for number, takes in enumerate(("do immediate", "do reserve", "do prepare")):
             group.create_task(peer.execute(takes, f"taking-{number}"))
         await turn()
         group.create_task(peer.execute(ends, "ending"))
@@ -225,7 +230,7 @@ async def test_who_decides_on_what_is_prepared_waits_for_no_call(decides: str) -
     peer = Peer()
     peer.open.clear()
     async with asyncio.TaskGroup() as group:
-        for ends in ("confirm hold", "undo hold", "confirm prepare"):
+        for ends in ("confirm reserve", "undo reserve", "confirm prepare"):
             group.create_task(peer.execute(ends, ends))
             await turn()
         group.create_task(peer.execute(decides, "deciding"))
@@ -245,14 +250,14 @@ async def test_who_finds_a_row_locked_waits_apart_with_those_who_want_the_same()
     peer.kept = "lamp"
     peer.open.clear()
     async with asyncio.TaskGroup() as group:
-        asked = [group.create_task(peer.execute("do at-once", name)) for name in ("lamp-1", "rope-1", "lamp-2")]
+        asked = [group.create_task(peer.execute("do immediate", name)) for name in ("lamp-1", "rope-1", "lamp-2")]
         async with asyncio.timeout(HANGS_SECONDS):
             while len(peer.calls) < 2:
                 await turn()
         assert peer.called() == [["lamp-1", "rope-1", "lamp-2"], ["lamp-1", "lamp-2"]]
-        assert [one.context.may_wait for call in peer.calls for one in call] == [False] * 3 + [True] * 2
+        assert [one.context.wait_for_locks for call in peer.calls for one in call] == [False] * 3 + [True] * 2
         assert asked[1].done()
-        group.create_task(peer.execute("do at-once", "rope-2"))
+        group.create_task(peer.execute("do immediate", "rope-2"))
         await turn()
         assert peer.called()[-1] == ["rope-2"]
         peer.open.set()
@@ -263,7 +268,7 @@ async def test_a_call_lasts_as_long_as_its_last_command_and_each_says_what_is_le
     peer = Peer()
     async with asyncio.TaskGroup() as group:
         for name, seconds in (("o1", 1.0), ("o2", 4.0), ("o3", 2.0)):
-            group.create_task(peer.execute("do at-once", name, seconds))
+            group.create_task(peer.execute("do immediate", name, seconds))
     assert peer.seconds == [4.0]
     assert [one.context.time_left_ms for one in peer.calls[0]] == [1000, 4000, 2000]
 
@@ -272,14 +277,14 @@ async def test_a_command_whose_time_is_over_when_its_turn_comes_is_not_sent() ->
     peer = Peer()
     peer.open.clear()
     async with asyncio.TaskGroup() as group:
-        group.create_task(peer.execute("do at-once", "o1"))
+        group.create_task(peer.execute("do immediate", "o1"))
         await turn()
-        late, patient = (group.create_task(peer.execute("do at-once", *one)) for one in (("o2", 1.0), ("o3", 9.0)))
+        late, patient = (group.create_task(peer.execute("do immediate", *one)) for one in (("o2", 1.0), ("o3", 9.0)))
         await turn()
         peer.clock.advance(2.0)
         peer.open.set()
     error = late.result()
-    assert isinstance(error, Unavailable) and error.code == "deadline-passed"
+    assert isinstance(error, Unavailable) and error.code == "deadline-exceeded"
     assert (peer.called(), patient.result()) == ([["o1"], ["o3"]], {"nothing": "was there"})
     assert peer.calls[1][0].context.time_left_ms == 7000
 
@@ -312,7 +317,7 @@ async def test_a_participant_that_fails_everybody_is_left_alone_for_a_moment() -
     peer = Peer()
     peer.failure = Unavailable("connection refused")
     for number in range(50):
-        assert isinstance(await peer.execute("do at-once", f"o{number}"), Unavailable)
+        assert isinstance(await peer.execute("do immediate", f"o{number}"), Unavailable)
     assert len(peer.calls) < 50
     # Who releases something is refused by no breaker.
     calls = len(peer.calls)
@@ -342,7 +347,7 @@ async def test_a_participant_that_fails_everybody_is_left_alone_for_a_moment() -
     ],
 )
 async def test_the_log_keeps_what_an_answer_says(participant: str, answer: Any, kept: dict[str, str]) -> None:
-    assert await Peer(participant, answer).execute("do at-once") == kept
+    assert await Peer(participant, answer).execute("do immediate") == kept
 
 
 FAULT = participant_pb2.Fault(kind=participant_pb2.FAULT_KIND_IN_DOUBT, code="timeout", message="no answer")
@@ -351,7 +356,7 @@ FAULT = participant_pb2.Fault(kind=participant_pb2.FAULT_KIND_IN_DOUBT, code="ti
 @pytest.mark.parametrize(
     ("answer", "error", "code"),
     [
-        (inventory_pb2.Result(refused=participant_pb2.Refusal(code="out-of-stock")), Refused, "out-of-stock"),
+        (inventory_pb2.Result(rejected=participant_pb2.Rejection(code="out-of-stock")), Refused, "out-of-stock"),
         (inventory_pb2.Result(fault=FAULT), InDoubt, "timeout"),
         (
             inventory_pb2.Result(
@@ -375,35 +380,35 @@ async def test_draining_ends_what_was_begun_and_takes_nothing_new() -> None:
     peer = Peer()
     peer.open.clear()
     async with asyncio.TaskGroup() as group:
-        begun = [group.create_task(peer.execute(name, name)) for name in ("do prepare", "do at-once")]
+        begun = [group.create_task(peer.execute(name, name)) for name in ("do prepare", "do immediate")]
         await turn()
         drained = group.create_task(peer.participant.drain())
         await turn()
         assert not drained.done()
         peer.open.set()
     assert [task.result() for task in begun] == [{"nothing": "was there"}] * 2
-    for name in ("do prepare", "do at-once"):
+    for name in ("do prepare", "do immediate"):
         assert isinstance(await peer.execute(name), Unavailable)
 
 
 async def test_commands_that_a_lost_connection_leaves_open_are_sent_again() -> None:
     peer = Peer()
     peer.failures = [StreamLost("the peer has left")]
-    assert await peer.execute("do at-once") == {"nothing": "was there"}
+    assert await peer.execute("do immediate") == {"nothing": "was there"}
     assert peer.called() == [["o1"], ["o1"]]
 
 
 async def test_what_one_process_may_have_had_is_not_undone_by_another_that_did_nothing() -> None:
     peer = Peer()
     peer.failures = [StreamLost("the peer has left"), Unavailable("nobody is there")]
-    assert type(await peer.execute("do at-once")) is StreamLost
+    assert type(await peer.execute("do immediate")) is StreamLost
     peer.answer = inventory_pb2.Result(fault=participant_pb2.Fault(kind=participant_pb2.FAULT_KIND_UNAVAILABLE))
-    assert type(await peer.execute("do at-once")) is Unavailable
+    assert type(await peer.execute("do immediate")) is Unavailable
     peer.failures = [StreamLost("the peer has left")]
-    assert type(await peer.execute("do at-once")) is StreamLost
+    assert type(await peer.execute("do immediate")) is StreamLost
     peer.open.clear()
     async with asyncio.TaskGroup() as group:
-        asked = group.create_task(peer.execute("do at-once"))
+        asked = group.create_task(peer.execute("do immediate"))
         await settle()
         peer.clock.advance(LATE_COMMAND_SECONDS + 0.1)
         await settle()
@@ -419,7 +424,7 @@ async def turn() -> None:
 
 async def test_a_late_command_is_asked_for_again_and_the_first_answer_counts() -> None:
     """The process that has the first call may stand still; another one gives the answer that both have."""
-    for words in ("do at-once", "undo at-once"):
+    for words in ("do immediate", "undo immediate"):
         peer = Peer()
         peer.open.clear()
         async with asyncio.TaskGroup() as group:

@@ -20,7 +20,16 @@ ORDER = {
 
 def entry(second: str, service: str, what: str, kind: str, **more: Any) -> dict[str, Any]:
     at = f"2026-01-31T12:00:{second}Z"
-    return {"at": at, "service": service, "what": what, "step": "", "attempt": 0, "detail": "", "kind": kind, **more}
+    return {
+        "at": at,
+        "service": service,
+        "description": what,
+        "step": "",
+        "attempt": 0,
+        "detail": "",
+        "kind": kind,
+        **more,
+    }
 
 
 def timeline(**more: Any) -> dict[str, Any]:
@@ -36,7 +45,7 @@ def timeline(**more: Any) -> dict[str, Any]:
         "state": "running",
         "waits_for": "",
         "waits_since": None,
-        "kept": [],
+        "holds": [],
     }
     return {"order_id": "ord_1", "entries": entries, **found, **more}
 
@@ -63,10 +72,10 @@ def test_it_names_the_trace_and_how_to_see_it() -> None:
 def test_what_is_kept_is_shown_with_how_long_and_whether_it_still_is() -> None:
     since = "2026-01-31T12:00:00.012Z"
     kept = [
-        {"what": "money authorised", "service": "payment", "since": since, "until": None},
-        {"what": "stock held", "service": "inventory", "since": since, "until": "2026-01-31T12:00:01.262Z"},
+        {"description": "money authorised", "service": "payment", "since": since, "until": None},
+        {"description": "stock held", "service": "inventory", "since": since, "until": "2026-01-31T12:00:01.262Z"},
     ]
-    lines = told(timeline(kept=kept))
+    lines = told(timeline(holds=kept))
     assert ["12", "payment", "money authorised", "5.0 s, still"] in lines
     assert ["12", "inventory", "stock held", "1,250 ms"] in lines
 

@@ -15,7 +15,7 @@ from libs.saga.entries import (
     Started,
     StepDone,
     StepFailed,
-    StepRefused,
+    StepRejected,
     UndoDecided,
 )
 from libs.saga.log import Instance, LogLine, Remembered
@@ -28,7 +28,7 @@ from services.order.domain import (
     TWO_PHASE,
     Address,
     CancelRequested,
-    CheckoutWithdrawn,
+    CheckoutAborted,
     Event,
     OrderConfirmed,
     OrderPlaced,
@@ -65,7 +65,7 @@ def saga(coordination: str, *entries: AnyEntry) -> Remembered:
 def shown(timeline: Timeline) -> list[tuple[int, str, str, EntryKind]]:
     start = timeline.entries[0].at
     return [
-        (round((one.at - start) / timedelta(milliseconds=1)), one.service, one.what, one.kind)
+        (round((one.at - start) / timedelta(milliseconds=1)), one.service, one.description, one.kind)
         for one in timeline.entries
     ]
 
@@ -76,7 +76,7 @@ def test_events_log_and_what_the_services_did_are_one_line_of_time() -> None:
         Started(),
         StepDone("place-order"),
         StepDone("deduct-stock"),
-        StepRefused("charge", "card-declined", "no"),
+        StepRejected("charge", "card-declined", "no"),
         UndoDecided("charge", "card-declined", "no"),
         Ended("undone"),
     )
@@ -101,7 +101,7 @@ def test_events_log_and_what_the_services_did_are_one_line_of_time() -> None:
     assert (timeline.coordination, timeline.state, timeline.waits_for, timeline.waits_since) == (
         ORCHESTRATED, "undone", "", None,
     )  # fmt: skip
-    assert [one.detail for one in timeline.entries if one.what == "OrderRejected"] == ["card-declined: no"]
+    assert [one.detail for one in timeline.entries if one.description == "OrderRejected"] == ["card-declined: no"]
 
 
 def test_what_is_kept_from_others_is_told_with_its_service_and_its_end() -> None:
@@ -110,7 +110,7 @@ def test_what_is_kept_from_others_is_told_with_its_service_and_its_end() -> None
     timeline = build_timeline(
         known(TCC, sagas=[saga(TCC, Started())]), [ServiceTrail([], [held]), ServiceTrail([], [authorised])], LATER
     )
-    assert timeline.kept == (authorised, held)
+    assert timeline.holds == (authorised, held)
 
 
 def test_a_service_that_is_down_is_missing_and_the_rest_is_told() -> None:
@@ -118,7 +118,7 @@ def test_a_service_that_is_down_is_missing_and_the_rest_is_told() -> None:
     timeline = build_timeline(
         known(ORCHESTRATED, sagas=[saga(ORCHESTRATED, Started())]), [ServiceTrail([missing])], LATER
     )
-    assert [one.what for one in timeline.entries] == ["OrderPlaced", "saga started", "unavailable"]
+    assert [one.description for one in timeline.entries] == ["OrderPlaced", "saga started", "unavailable"]
 
 
 @pytest.mark.parametrize(
@@ -130,7 +130,7 @@ def test_of_a_checkout_that_ended_long_ago_it_is_said_that_it_is_not_kept(
     coordination: str, end: Event, state: str
 ) -> None:
     timeline = build_timeline(known(coordination, end), [], LATER)
-    assert (timeline.state, shown(timeline)[-1]) == (state, (20_000, "order", "not kept any more", EntryKind.FORGOTTEN))
+    assert (timeline.state, shown(timeline)[-1]) == (state, (20_000, "order", "not kept any more", EntryKind.PURGED))
 
 
 def test_of_an_order_that_was_rejected_as_it_was_placed_there_was_never_more() -> None:
@@ -165,10 +165,10 @@ TRIED_TWICE = (
             (
                 StepDone("place-order"),
                 StepDone("prepare-stock"),
-                StepRefused("prepare-payment", "card-declined", "no"),
+                StepRejected("prepare-payment", "card-declined", "no"),
                 UndoDecided("prepare-payment", "card-declined", "no"),
             ),
-            "undoing",
+            "compensating",
             "the undo of prepare-stock (try 1)",
         ),
     ],
@@ -197,10 +197,10 @@ def test_a_cancellation_that_is_parked_tells_the_order_although_its_checkout_was
 
 def test_a_pending_choreographed_order_whose_customer_cancels_says_so_and_a_confirmed_one_has_nobody_to_tell() -> None:
     asked = CancelRequested("rain", at(9))
-    pending = choreographed(Choreography(Stage.WITHDRAWN, "CheckoutWithdrawn", at(9), ""), asked)
+    pending = choreographed(Choreography(Stage.ABORTED, "CheckoutAborted", at(9), ""), asked)
     confirmed = choreographed(Choreography(Stage.ENDED, "ShipmentBooked", at(8), ""), OrderConfirmed(at(8)), asked)
-    said = [[one.what for one in each.entries if one.kind is EntryKind.MESSAGE] for each in (pending, confirmed)]
-    assert said == [["said OrderPlaced", "said CheckoutWithdrawn"], ["said OrderPlaced"]]
+    said = [[one.description for one in each.entries if one.kind is EntryKind.MESSAGE] for each in (pending, confirmed)]
+    assert said == [["published OrderPlaced", "published CheckoutAborted"], ["published OrderPlaced"]]
 
 
 def choreographed(choreography: Choreography, *events: Event) -> Timeline:
@@ -210,16 +210,16 @@ def choreographed(choreography: Choreography, *events: Event) -> Timeline:
 def test_what_a_choreographed_order_said_and_heard_is_told() -> None:
     messages = [
         Message(at(30), "StockDeducted", ""),
-        Message(at(70), "PaymentRefused", "card-declined"),
+        Message(at(70), "PaymentRejected", "card-declined"),
         Message(at(90), "Parked", "nothing followed"),
     ]
-    withdrawn = CheckoutWithdrawn("checkout-timed-out", "too long", at(60))
-    timeline = choreographed(Choreography(Stage.PARKED, "PaymentRefused", at(90), "", messages), withdrawn)
-    assert [(one.what, one.detail) for one in timeline.entries if one.kind is EntryKind.MESSAGE] == [
-        ("said OrderPlaced", ""),
-        ("heard StockDeducted", ""),
-        ("said CheckoutWithdrawn", ""),
-        ("heard PaymentRefused", "card-declined"),
+    withdrawn = CheckoutAborted("checkout-timed-out", "too long", at(60))
+    timeline = choreographed(Choreography(Stage.PARKED, "PaymentRejected", at(90), "", messages), withdrawn)
+    assert [(one.description, one.detail) for one in timeline.entries if one.kind is EntryKind.MESSAGE] == [
+        ("published OrderPlaced", ""),
+        ("received StockDeducted", ""),
+        ("published CheckoutAborted", ""),
+        ("received PaymentRejected", "card-declined"),
         ("parked", "nothing followed"),
     ]
 
@@ -229,8 +229,8 @@ def test_what_a_choreographed_order_said_and_heard_is_told() -> None:
     [
         (Choreography(Stage.RUNNING, "", at(5), ""), "running", "its first reaction"),
         (Choreography(Stage.RUNNING, "StockDeducted", at(5), ""), "running", "what follows StockDeducted"),
-        (Choreography(Stage.RUNNING, "PaymentRefused", at(5), ""), "undoing", "what follows PaymentRefused"),
-        (Choreography(Stage.WITHDRAWN, "StockDeducted", at(5), ""), "undoing", "what follows StockDeducted"),
+        (Choreography(Stage.RUNNING, "PaymentRejected", at(5), ""), "compensating", "what follows PaymentRejected"),
+        (Choreography(Stage.ABORTED, "StockDeducted", at(5), ""), "compensating", "what follows StockDeducted"),
         (Choreography(Stage.PARKED, "StockDeducted", at(5), "nobody answers"), "parked", "an operator: nobody answers"),
     ],
 )
@@ -245,7 +245,7 @@ def test_an_unfinished_choreography_says_what_it_waits_for_since_when(
     ("events", "state"),
     [
         ((OrderConfirmed(at(9)),), "completed"),
-        ((CheckoutWithdrawn("deadline", "too long", at(8)), OrderRejected("deadline", "too long", at(9))), "undone"),
+        ((CheckoutAborted("deadline", "too long", at(8)), OrderRejected("deadline", "too long", at(9))), "undone"),
     ],
 )
 def test_a_choreography_that_ended_waits_for_nothing(events: tuple[Event, ...], state: str) -> None:
@@ -285,4 +285,4 @@ def test_an_order_rejected_as_it_was_placed_waits_for_nothing() -> None:
     timeline = build_timeline(
         known(CHOREOGRAPHED, OrderRejected("unknown-product", "no", NOON)), [ServiceTrail([])], LATER
     )
-    assert (timeline.state, timeline.waits_for, timeline.kept) == ("completed", "", ())
+    assert (timeline.state, timeline.waits_for, timeline.holds) == ("completed", "", ())

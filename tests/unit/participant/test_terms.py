@@ -6,7 +6,7 @@ import pytest
 
 from dockyard_contracts.participant.v1 import participant_pb2
 from libs.kernel.errors import Invalid
-from libs.participant.barrier import Manner
+from libs.participant.barrier import ExecutionMode
 from libs.participant.terms import AT_ONCE, Terms
 from libs.participant.wire import check_context, terms_of
 from libs.resilience.deadline import Deadline
@@ -19,8 +19,8 @@ DO, UNDO, CONFIRM = (
 
 
 def test_the_time_left_is_counted_from_when_the_command_arrives_by_our_own_clock() -> None:
-    context = participant_pb2.CommandContext(operation=DO, time_left_ms=2500, may_wait=True, lease_ms=7)
-    assert terms_of(context, now=100.0) == Terms(Manner.AT_ONCE, 7, Deadline(102.5))
+    context = participant_pb2.CommandContext(operation=DO, time_left_ms=2500, wait_for_locks=True, lease_ms=7)
+    assert terms_of(context, now=100.0) == Terms(ExecutionMode.IMMEDIATE, 7, Deadline(102.5))
 
 
 @pytest.mark.parametrize("operation", [UNDO, CONFIRM])
@@ -37,7 +37,7 @@ def test_who_says_nothing_waits_for_ever_but_for_no_lock() -> None:
 
 def test_an_unknown_manner_is_refused() -> None:
     context = participant_pb2.CommandContext(transaction_id="t1", step="first", operation=DO)
-    context.manner = 99  # type: ignore[assignment]
+    context.mode = 99  # type: ignore[assignment]
     with pytest.raises(Invalid):
         check_context(context)
 

@@ -20,8 +20,8 @@ TROUBLES: dict[str, tuple[Exception, str]] = {
     "locked": (Locked.by("lamp"), NOTHING_HAPPENED),
     "lost": (InDoubt("no answer"), OPEN),
     "broken": (ValueError("a bug"), OPEN),
-    "declined": (Refused("no"), "refused"),
-    "another's": (Mismatch("a new key, please"), "refused"),
+    "declined": (Refused("no"), "rejected"),
+    "another's": (Mismatch("a new key, please"), "rejected"),
 }
 
 
@@ -32,9 +32,9 @@ async def execute(command: Any, _: Terms) -> str:
     return f"{step} done"
 
 
-def heard(refused: participant_pb2.Refusal | None = None, fault: participant_pb2.Fault | None = None) -> str:
-    assert (refused is None) != (fault is None)
-    return participant_pb2.FaultKind.Name(fault.kind) if fault else "refused"
+def heard(rejected: participant_pb2.Rejection | None = None, fault: participant_pb2.Fault | None = None) -> str:
+    assert (rejected is None) != (fault is None)
+    return participant_pb2.FaultKind.Name(fault.kind) if fault else "rejected"
 
 
 async def test_each_command_hears_what_became_of_it_and_nothing_of_its_neighbours() -> None:

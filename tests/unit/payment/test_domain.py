@@ -37,7 +37,7 @@ PAYMENT = Payment(
 
 def test_a_charge_moves_the_money_from_the_customer_to_the_merchant() -> None:
     payment, entry = judged(PAYMENT, Charged("ch_1"))
-    assert (payment.status, payment.processor_reference) == (Status.CHARGED, "ch_1")
+    assert (payment.status, payment.provider_reference) == (Status.CHARGED, "ch_1")
     assert entry is not None
     assert (entry.debit, entry.credit, entry.amount) == ("customer:ada", "merchant", Money(4900, "EUR"))
 
@@ -52,7 +52,7 @@ AUTHORISING = replace(PAYMENT, status=Status.AUTHORISING)
 
 def test_an_authorisation_moves_nothing_until_it_is_captured() -> None:
     held, nothing = judged(AUTHORISING, Charged("ch_1"))
-    assert (held.status, held.processor_reference, nothing) == (Status.AUTHORISED, "ch_1", None)
+    assert (held.status, held.provider_reference, nothing) == (Status.AUTHORISED, "ch_1", None)
     payment, entry = captured(confirm(held).payment)
     assert entry is not None
     assert (payment.status, entry.memo, entry.debit) == (Status.CHARGED, "charge", "customer:ada")
@@ -80,7 +80,7 @@ def test_an_authorisation_that_the_processor_gave_up_is_voided_with_a_reason() -
 def test_what_holds_no_money_cannot_be_confirmed(payment: Payment | None) -> None:
     with pytest.raises(Refused) as refused:
         confirm(payment)
-    assert refused.value.code == "nothing-held"
+    assert refused.value.code == "hold-not-found"
 
 
 def test_a_refund_is_the_mirror_of_the_charge() -> None:

@@ -43,7 +43,7 @@ def sum_of(entries: list[LedgerEntry], account: str) -> int:
 
 def test_money_wanted_back_too_early_goes_straight_on_to_its_refund() -> None:
     payment, entry = judged(take_back(CHARGING).payment, Charged("ch_1"))
-    assert (payment.status, payment.processor_reference) == (Status.REFUNDING, "ch_1")
+    assert (payment.status, payment.provider_reference) == (Status.REFUNDING, "ch_1")
     assert entry is not None, "what was taken is in the ledger, however short"
 
 

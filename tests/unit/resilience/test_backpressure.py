@@ -24,4 +24,4 @@ def test_lag_within_the_limits_is_accepted(lags: dict[str, float]) -> None:
 def test_the_retry_delay_follows_the_worst_lag(lags: dict[str, float], backlog: str, retry_after: float) -> None:
     with pytest.raises(Overloaded, match=backlog) as rejected:
         Backpressure("orders", LIMITS, lags).check()
-    assert (rejected.value.code, rejected.value.retry_after_seconds) == ("held-back", retry_after)
+    assert (rejected.value.code, rejected.value.retry_after_seconds) == ("backpressure", retry_after)

@@ -197,7 +197,7 @@ async def test_a_cancelled_trial_tells_nothing_and_the_next_one_may_try(
     "error",
     [
         asyncio.CancelledError(),
-        Unavailable("too late to begin", code="deadline-passed"),
+        Unavailable("too late to begin", code="deadline-exceeded"),
         InDoubt("no answer", code="grpc-deadline-exceeded"),
     ],
     ids=lambda error: type(error).__name__,

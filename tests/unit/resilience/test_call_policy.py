@@ -81,7 +81,7 @@ async def test_so_many_calls_are_under_way_and_who_waits_for_a_place_is_worth_it
         await bank.until_asked(3)
         caller.has_left = True
         bank.open.set()
-    assert [one.result() for one in asked] == [1, 2, 4, "Unavailable deadline-passed", "Overloaded overloaded", 3]
+    assert [one.result() for one in asked] == [1, 2, 4, "Unavailable deadline-exceeded", "Overloaded overloaded", 3]
     assert await outcome(policy, bank, RequestContext(priority=Priority.SHEDDABLE)) == 5, "all places are free again"
 
 
@@ -118,7 +118,7 @@ async def test_a_read_has_no_more_time_than_its_request() -> None:
     clock.advance(10)
     with serving(RequestContext(until=10.0)), pytest.raises(Unavailable) as refused:
         await policy_of(clock).read(bank.balance, SECONDS)
-    assert (refused.value.code, bank.asked) == ("deadline-passed", 0)
+    assert (refused.value.code, bank.asked) == ("deadline-exceeded", 0)
 
 
 async def learned(clock: ManualClock, bank: Bank, calls_max: int = 8) -> CallPolicy:

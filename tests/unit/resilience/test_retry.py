@@ -131,7 +131,7 @@ async def test_an_attempt_that_outlives_the_deadline_is_in_doubt() -> None:
 
     with pytest.raises(InDoubt) as raised:
         await tried(lost, Impatient(), seconds_max=0.01)
-    assert raised.value.code == "deadline-passed"
+    assert raised.value.code == "deadline-exceeded"
 
 
 async def test_a_timeout_of_the_works_own_stays_what_it_is() -> None:

@@ -416,7 +416,7 @@ async def test_an_item_whose_time_is_over_when_its_turn_comes_is_not_begun() -> 
         clock.advance(2.0)
         handler.gate.set()
     assert [sorted(batch) for batch in handler.batches] == [[0], [1, 2]]
-    assert (late.result(), over.result()) == ([2], "deadline-passed")
+    assert (late.result(), over.result()) == ([2], "deadline-exceeded")
 
 
 async def _until(batcher: Batcher[int, int], item: int, until: float) -> str:
@@ -445,7 +445,7 @@ async def test_what_nobody_waits_for_when_its_turn_comes_is_not_begun() -> None:
         caller.has_left = True
         clock.advance(2.0)
         handler.gate.set()
-    assert [one.result() for one in asked] == [2, "deadline-passed", "deadline-passed", 8]
+    assert [one.result() for one in asked] == [2, "deadline-exceeded", "deadline-exceeded", 8]
     assert handler.batches == [[1], [4]]
 
 

@@ -19,22 +19,22 @@ from libs.saga.definition import Kind, Saga
 from libs.saga.entries import (
     AnyEntry,
     CancelRequested,
-    EndForced,
     FaultKind,
+    ForceClosed,
     Resumed,
     Skipped,
     Started,
     StepDone,
     StepFailed,
-    StepRefused,
-    TakenUp,
+    StepRejected,
+    TakenOver,
     UndoDone,
     UndoFailed,
 )
 from libs.saga.machine import Action, Do, Phase, Record, State, Undo
 
 DONE, REFUSED, SUSPENDED = "done", "refused", "suspended"
-PARKED = frozenset({Phase.PARKED_COMMITTING, Phase.PARKED_UNDOING})
+PARKED = frozenset({Phase.PARKED_COMMITTING, Phase.PARKED_COMPENSATING})
 
 
 class Effect(NamedTuple):
@@ -213,7 +213,7 @@ class Exploration:
         if budget.resumes:
             yield Resumed("ops", "fixed"), budget._replace(resumes=budget.resumes - 1)
         if budget.forced:
-            yield EndForced("ops", "enough"), budget._replace(forced=budget.forced - 1)
+            yield ForceClosed("ops", "enough"), budget._replace(forced=budget.forced - 1)
         for step in self.rules.skippable(self.saga, log) if budget.skips else ():
             if self._is_proven(node, step, log.phase):
                 yield Skipped(step, "ops", "by hand", "seen"), budget._replace(skips=budget.skips - 1)
@@ -227,7 +227,7 @@ class Exploration:
 
     def _taken_up(self, node: Node) -> Node:
         """Who takes over says so in the log before doing anything: from then on nobody else can write to it."""
-        taken_up = Coordinator(self._apply(node.log, TakenUp("another")))
+        taken_up = Coordinator(self._apply(node.log, TakenOver("another")))
         joined = node._replace(coordinators=(*node.coordinators, taken_up))
         return self._wrote(joined, len(node.coordinators), taken_up) if self.rules.says_when_it_takes_over else joined
 
@@ -265,7 +265,7 @@ class Exploration:
                 lost = UndoFailed(action.step, action.attempt, "no answer")
                 yield undone, lost
                 yield world, lost
-                yield undone, msgspec.structs.replace(lost, kind=FaultKind.NO_ANSWER)
+                yield undone, msgspec.structs.replace(lost, kind=FaultKind.NO_RESPONSE)
                 yield world, msgspec.structs.replace(lost, kind=FaultKind.UNAVAILABLE)
             return
         in_doubt = StepFailed(action.step, action.attempt, FaultKind.IN_DOUBT, "no answer")
@@ -274,7 +274,7 @@ class Exploration:
             if self.faults:
                 yield done, in_doubt
                 if self.budget.absences:
-                    yield done, msgspec.structs.replace(in_doubt, kind=FaultKind.NO_ANSWER)
+                    yield done, msgspec.structs.replace(in_doubt, kind=FaultKind.NO_RESPONSE)
         if self.faults:
             yield world, StepFailed(action.step, action.attempt, FaultKind.UNAVAILABLE, "closed")
             yield _replaced(world, at, world[at]._replace(late=True)), in_doubt
@@ -307,7 +307,7 @@ class Exploration:
                 self._expect(not any(standing), "undone, but something stands", node)
                 waiting = any(effect.late and not effect.row for effect in node.world)
                 self._expect(not waiting, "undone, but a late message can still do something", node)
-            case Phase.PARKED_COMMITTING | Phase.PARKED_UNDOING:
+            case Phase.PARKED_COMMITTING | Phase.PARKED_COMPENSATING:
                 self._expect(bool(log.parked), "parked without a reason", node)
             case _:
                 raise Violation(f"it neither ended nor was it parked: {self._told(node)}")
@@ -357,7 +357,7 @@ def _undo(effect: Effect) -> Effect:
 
 
 def _answer(step: str, effect: Effect) -> AnyEntry:
-    return StepDone(step) if effect.row == DONE else StepRefused(step, effect.row, "no")
+    return StepDone(step) if effect.row == DONE else StepRejected(step, effect.row, "no")
 
 
 def _replaced(items: tuple, at: int, item: object) -> tuple:  # type: ignore[type-arg]

@@ -85,7 +85,7 @@ async def test_what_others_had_to_write_is_written_though_nothing_could_be_close
         b.log.gate.set()
         await settle()
         assert await b.words("o2") == []
-        assert await b.words("o3") == ["Started", "StepRefused", "UndoDecided", "Ended"]
+        assert await b.words("o3") == ["Started", "StepRejected", "UndoDecided", "Ended"]
 
 
 async def test_who_was_queued_again_while_it_was_closed_in_vain_goes_step_by_step() -> None:

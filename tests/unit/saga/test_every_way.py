@@ -12,7 +12,7 @@ from msgspec.structs import replace
 
 from libs.saga import machine
 from libs.saga.definition import Kind, Saga
-from libs.saga.entries import AnyEntry, PivotDecided, Resumed, Skipped, TakenUp
+from libs.saga.entries import AnyEntry, PivotDecided, Resumed, Skipped, TakenOver
 from libs.saga.machine import Action, Phase, Record, State
 from tests.unit.saga.exploration import DONE, REFUSED, Budget, Exploration, Rules, Violation
 from tests.unit.saga.sagas import pivot, retriable, step
@@ -93,11 +93,11 @@ def _answers(saga: Saga) -> list[dict[str, str]]:
 
 
 def _forgets_who_ran_before(state: State, entry: AnyEntry) -> State:
-    return state if isinstance(entry, TakenUp) else machine.apply(state, entry)
+    return state if isinstance(entry, TakenOver) else machine.apply(state, entry)
 
 
 def _believes_the_log_about_the_pivot(state: State, entry: AnyEntry) -> State:
-    return state if isinstance(entry, TakenUp) and state.phase is Phase.COMMITTING else machine.apply(state, entry)
+    return state if isinstance(entry, TakenOver) and state.phase is Phase.COMMITTING else machine.apply(state, entry)
 
 
 def _counts_no_further_than_one(state: State, entry: AnyEntry) -> State:
@@ -131,7 +131,7 @@ def _sends_the_pivot_undecided(saga: Saga, state: State) -> tuple[Action, ...]:
 
 def _undoes_only_what_was_answered(saga: Saga, state: State) -> tuple[Action, ...]:
     certain = {name: one if one.done else replace(one, in_doubt=False) for name, one in state.steps.items()}
-    return machine.next_actions(saga, replace(state, steps=certain) if state.phase is Phase.UNDOING else state)
+    return machine.next_actions(saga, replace(state, steps=certain) if state.phase is Phase.COMPENSATING else state)
 
 
 def _undoes_once_and_hopes(saga: Saga, state: State) -> tuple[Action, ...]:
@@ -145,7 +145,7 @@ def _cancels_at_any_time(saga: Saga, state: State) -> tuple[Action, ...]:
 
 
 def _rests_after_a_cancel(saga: Saga, state: State) -> tuple[Action, ...]:
-    return () if state.cancel and state.phase is Phase.UNDOING else machine.next_actions(saga, state)
+    return () if state.cancel and state.phase is Phase.COMPENSATING else machine.next_actions(saga, state)
 
 
 CRASH_AND_CANCEL = Budget(crashes=1, cancels=1)

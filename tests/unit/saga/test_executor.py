@@ -12,7 +12,7 @@ from libs.coordination.membership import Membership
 from libs.kernel.errors import Conflict, DockyardError, InDoubt, Unavailable
 from libs.saga.calls import CommandContext
 from libs.saga.definition import Command, Retry, Saga, Step
-from libs.saga.entries import AnyEntry, Ended, Resumed, Started, StepDone, TakenUp, UndoDecided
+from libs.saga.entries import AnyEntry, Ended, Resumed, Started, StepDone, TakenOver, UndoDecided
 from libs.saga.executor import FAILED_SECONDS, FLUSH_SECONDS, SWEEP_SECONDS, Executor
 from libs.saga.log import ENDED, PARKED, RUNNING, Instance, LogLine, Remembered, Tail
 from libs.saga.machine import State
@@ -165,7 +165,7 @@ async def test_no_undo_is_sent_before_the_decision_is_durable() -> None:
         b.log.gate.set()
         await settle()
         assert b.shop.calls[-1] == "o1 take.undo"
-        assert (await b.words("o1"))[:4] == ["Started", "StepDone", "StepRefused", "UndoDecided"]
+        assert (await b.words("o1"))[:4] == ["Started", "StepDone", "StepRejected", "UndoDecided"]
 
 
 async def test_nobody_hears_of_the_end_before_it_is_durable() -> None:
@@ -401,7 +401,7 @@ async def test_a_saga_that_must_go_on_and_cannot_is_parked_with_its_reason() -> 
     [
         Unavailable("not asking it for a moment", code="breaker-open"),
         InDoubt("no answer", code="grpc-deadline-exceeded"),
-        InDoubt("it has not answered yet", code="still-running", retry_after_seconds=0.25),
+        InDoubt("it has not answered yet", code="request-in-progress", retry_after_seconds=0.25),
     ],
     ids=lambda error: error.code,
 )
@@ -529,7 +529,7 @@ async def test_unfinished_sagas_are_carried_on_when_the_executor_starts() -> Non
 
     async with bench(before=crashed_before) as b:
         assert [saga_id for saga_id, _ in b.rested] == ["o1", "o2"]
-        assert (await b.words("o1"))[:3] == ["Started", "TakenUp", "StepDone"]
+        assert (await b.words("o1"))[:3] == ["Started", "TakenOver", "StepDone"]
 
 
 async def test_a_saga_is_taken_over_durably_before_anything_is_done_for_it() -> None:
@@ -594,7 +594,7 @@ async def test_a_run_that_finds_another_writer_in_its_log_stops_and_the_log_deci
         b.start("o1")
         await settle()
         now = b.clock.now()
-        rivals: list[AnyEntry] = [Started(), TakenUp("rival"), UndoDecided("take", "unavailable", "closed")]
+        rivals: list[AnyEntry] = [Started(), TakenOver("rival"), UndoDecided("take", "unavailable", "closed")]
         lines = [LogLine(seq, now, entry) for seq, entry in enumerate(rivals, 1)]
         assert await b.memory.write([Tail("o1", lines)]) == set()
         go_on.set()

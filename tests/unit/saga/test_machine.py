@@ -9,9 +9,9 @@ from libs.saga.entries import (
     AnyEntry,
     CancelRequested,
     Ended,
-    EndForced,
     Entry,
     FaultKind,
+    ForceClosed,
     Parked,
     PivotDecided,
     Resumed,
@@ -19,8 +19,8 @@ from libs.saga.entries import (
     Started,
     StepDone,
     StepFailed,
-    StepRefused,
-    TakenUp,
+    StepRejected,
+    TakenOver,
     UndoDecided,
     UndoDone,
     UndoFailed,
@@ -35,9 +35,9 @@ DONE_BEFORE_PIVOT: tuple[AnyEntry, ...] = (Started(), StepDone("take"), StepDone
 COMMITTING: tuple[AnyEntry, ...] = (*DONE_BEFORE_PIVOT, PivotDecided("confirm"))
 EXAMPLES: tuple[AnyEntry, ...] = (
     Started(),
-    TakenUp("run_2"),
+    TakenOver("run_2"),
     StepDone("take", {"sku": "lamp"}),
-    StepRefused("take", "out-of-stock", "no lamp left"),
+    StepRejected("take", "out-of-stock", "no lamp left"),
     StepFailed("take", 1, FaultKind.IN_DOUBT, "no answer"),
     PivotDecided("confirm"),
     UndoDecided("take", "out-of-stock", "no lamp left"),
@@ -47,15 +47,15 @@ EXAMPLES: tuple[AnyEntry, ...] = (
     Parked("step tell failed"),
     Resumed("ops", "fixed it"),
     Skipped("tell", "ops", "told them by phone", "ticket 7"),
-    EndForced("ops", "nobody will fix it"),
+    ForceClosed("ops", "nobody will fix it"),
     Ended("completed"),
 )
 LOGS: dict[Phase, tuple[AnyEntry, ...]] = {
     Phase.RUNNING: (Started(),),
     Phase.COMMITTING: COMMITTING,
-    Phase.UNDOING: (Started(), UndoDecided("take", "out-of-stock", "")),
+    Phase.COMPENSATING: (Started(), UndoDecided("take", "out-of-stock", "")),
     Phase.PARKED_COMMITTING: (*COMMITTING, Parked("stuck")),
-    Phase.PARKED_UNDOING: (Started(), UndoDecided("take", "out-of-stock", ""), Parked("stuck")),
+    Phase.PARKED_COMPENSATING: (Started(), UndoDecided("take", "out-of-stock", ""), Parked("stuck")),
     Phase.ENDED: (Started(), Ended("completed")),
 }
 
@@ -101,7 +101,7 @@ def test_results_are_there_for_the_steps_that_follow() -> None:
 
 
 def test_a_refusal_sends_the_saga_back_without_undoing_what_was_refused() -> None:
-    log: Log = [Started(), StepDone("take"), StepRefused("charge", "card-declined", "no money")]
+    log: Log = [Started(), StepDone("take"), StepRejected("charge", "card-declined", "no money")]
     decided = UndoDecided("charge", "card-declined", "no money")
     assert after(*log) == (Record(decided),)
     assert after(*log, decided) == (Undo("take", 1, 0),)
@@ -114,7 +114,7 @@ def test_a_try_that_failed_is_repeated_later_and_later() -> None:
     assert after(*log, failed("charge", 2)) == (Do("charge", 3, 0.2),)
 
 
-@pytest.mark.parametrize(("kind", "code"), [(FaultKind.IN_DOUBT, "in-doubt"), (FaultKind.NO_ANSWER, "unavailable")])
+@pytest.mark.parametrize(("kind", "code"), [(FaultKind.IN_DOUBT, "in-doubt"), (FaultKind.NO_RESPONSE, "unavailable")])
 def test_giving_up_before_the_pivot_undoes_that_step_too(kind: FaultKind, code: str) -> None:
     log: Log = [Started(), StepDone("take"), *(failed("charge", attempt, kind) for attempt in (1, 2, 3))]
     decided = UndoDecided("charge", code, log[-1].message)  # type: ignore[union-attr]
@@ -135,7 +135,7 @@ def test_what_opens_a_saga_is_closed_though_nobody_ever_answered_it() -> None:
     assert after(*log) == (Undo("take", 1, 0),)
 
 
-@pytest.mark.parametrize("kind", [FaultKind.UNAVAILABLE, FaultKind.NO_ANSWER])
+@pytest.mark.parametrize("kind", [FaultKind.UNAVAILABLE, FaultKind.NO_RESPONSE])
 def test_who_is_away_is_waited_for_however_long(kind: FaultKind) -> None:
     log: Log = [*COMMITTING, StepDone("confirm"), failed("tell", 1, kind)]
     assert after(*log) == (Do("tell", 1, 5.0),)
@@ -158,7 +158,7 @@ def test_a_patient_saga_waits_before_the_pivot_too_but_not_for_who_fails_it() ->
     assert after(*tried, fails, fails, fails) == (Record(UndoDecided("charge", "in-doubt", "no answer")),)
 
 
-@pytest.mark.parametrize("kind", [FaultKind.UNAVAILABLE, FaultKind.NO_ANSWER])
+@pytest.mark.parametrize("kind", [FaultKind.UNAVAILABLE, FaultKind.NO_RESPONSE])
 def test_attempts_during_an_outage_leave_the_full_retry_budget(kind: FaultKind) -> None:
     log: Log = [Started(), StepDone("take"), failed("charge", 1, kind), failed("charge", 2, kind)]
     assert after(*log) == (Do("charge", 3, 0.2),)
@@ -168,7 +168,7 @@ def test_attempts_during_an_outage_leave_the_full_retry_budget(kind: FaultKind) 
     assert after(*log, last) == (Record(UndoDecided("charge", "in-doubt", last.message)),)
 
 
-@pytest.mark.parametrize("kind", [FaultKind.UNAVAILABLE, FaultKind.NO_ANSWER])
+@pytest.mark.parametrize("kind", [FaultKind.UNAVAILABLE, FaultKind.NO_RESPONSE])
 def test_compensation_keeps_its_retry_budget_during_an_outage(kind: FaultKind) -> None:
     log: Log = [Started(), StepDone("take"), UndoDecided("charge", "no", "")]
     log += [UndoFailed("take", 1, "connection refused", kind)] * 100
@@ -191,7 +191,7 @@ def test_a_cancel_request_is_honoured_while_the_pivot_certainly_failed() -> None
 def test_a_cancel_request_waits_while_the_pivot_is_in_doubt() -> None:
     log: Log = [*COMMITTING, failed("confirm", 1, FaultKind.IN_DOUBT), CancelRequested("late")]
     assert after(*log) == (Do("confirm", 2, 0.1),)
-    assert after(*log, StepRefused("confirm", "cancelled", "")) == (Record(UndoDecided("confirm", "cancelled", "")),)
+    assert after(*log, StepRejected("confirm", "cancelled", "")) == (Record(UndoDecided("confirm", "cancelled", "")),)
 
 
 def test_a_pivot_that_was_in_doubt_once_stays_so_whatever_its_later_tries_say() -> None:
@@ -212,12 +212,12 @@ def test_a_step_after_the_pivot_that_fails_or_refuses_is_parked() -> None:
     log: Log = [*COMMITTING, StepDone("confirm")]
     tired: Log = [*log, *(failed("tell", attempt, FaultKind.IN_DOUBT) for attempt in (1, 2))]
     assert after(*tired) == (Record(Parked("step tell failed 2 times: no answer")),)
-    refused: Log = [*log, StepRefused("tell", "no-such-address", "who is that?")]
+    refused: Log = [*log, StepRejected("tell", "no-such-address", "who is that?")]
     assert after(*refused) == (Record(Parked("step tell was refused: who is that?")),)
 
 
 def test_an_operator_gives_a_parked_step_new_tries_even_after_a_refusal() -> None:
-    log: Log = [*COMMITTING, StepDone("confirm"), StepRefused("tell", "no", ""), Parked("no"), Resumed("ops", "fixed")]
+    log: Log = [*COMMITTING, StepDone("confirm"), StepRejected("tell", "no", ""), Parked("no"), Resumed("ops", "fixed")]
     assert after(*log[:-1]) == ()
     assert after(*log) == (Do("tell", 1, 0),)
 
@@ -249,9 +249,9 @@ def test_an_undo_that_was_proven_is_not_sent_any_more_and_the_others_are_tried_a
 
 def test_the_step_it_is_stuck_at_comes_first_among_those_that_may_be_skipped() -> None:
     saga = Saga("checkout", (pivot("confirm"), retriable("tell"), retriable("thank")))
-    log: Log = [Started(), PivotDecided("confirm"), StepDone("confirm"), StepRefused("tell", "no", ""), Parked("no")]
+    log: Log = [Started(), PivotDecided("confirm"), StepDone("confirm"), StepRejected("tell", "no", ""), Parked("no")]
     assert skippable(saga, fold(log)) == ("tell", "thank")
-    log = [Started(), StepDone("take"), StepDone("charge"), TakenUp("run_2"), CancelRequested("no")]
+    log = [Started(), StepDone("take"), StepDone("charge"), TakenOver("run_2"), CancelRequested("no")]
     log += [UndoDecided("confirm", "cancel-requested", "no"), UndoDone("charge")]
     log += [UndoFailed("take", 1, ""), UndoFailed("take", 2, ""), Parked("stuck")]
     assert skippable(CHECKOUT, fold(log)) == ("take",)
@@ -267,7 +267,7 @@ def test_nobody_proves_the_pivot_nor_what_comes_after_it_before_it_has_answered(
     assert skippable(CHECKOUT, fold(log)) == ()
 
 
-@pytest.mark.parametrize("phase", [Phase.RUNNING, Phase.COMMITTING, Phase.UNDOING, Phase.ENDED])
+@pytest.mark.parametrize("phase", [Phase.RUNNING, Phase.COMMITTING, Phase.COMPENSATING, Phase.ENDED])
 def test_only_steps_of_a_parked_saga_may_be_skipped(phase: Phase) -> None:
     assert skippable(CHECKOUT, fold(LOGS[phase])) == ()
 
@@ -277,9 +277,9 @@ def test_proving_a_step_twice_is_a_loud_bug() -> None:
         fold([*TIRED, Skipped("take", "ops", "", "")])
 
 
-@pytest.mark.parametrize("phase", [Phase.PARKED_COMMITTING, Phase.PARKED_UNDOING])
+@pytest.mark.parametrize("phase", [Phase.PARKED_COMMITTING, Phase.PARKED_COMPENSATING])
 def test_a_forced_end_is_the_end(phase: Phase) -> None:
-    state = fold([*LOGS[phase], EndForced("ops", "nobody will fix it")])
+    state = fold([*LOGS[phase], ForceClosed("ops", "nobody will fix it")])
     assert (state.phase, state.outcome, state.parked) == (Phase.ENDED, "forced", None)
     assert next_actions(CHECKOUT, state) == ()
 
@@ -291,9 +291,9 @@ def test_a_resumed_pivot_that_is_refused_meanwhile_sends_the_saga_back() -> None
         failed("confirm", 2, FaultKind.IN_DOUBT),
         Parked("stuck"),
     ]
-    log += [Resumed("ops", "turn back"), TakenUp("run_2")]
+    log += [Resumed("ops", "turn back"), TakenOver("run_2")]
     assert after(*log) == (Do("confirm", 1, 0),)
-    refused: Log = [*log, StepRefused("confirm", "compensated-by-operator", "")]
+    refused: Log = [*log, StepRejected("confirm", "compensated-by-operator", "")]
     assert after(*refused) == (Record(UndoDecided("confirm", "compensated-by-operator", "")),)
 
 
@@ -320,15 +320,15 @@ def test_a_resumed_undo_does_not_forget_the_step_that_only_failed() -> None:
 
 def test_who_takes_a_saga_up_undoes_whatever_may_have_been_sent() -> None:
     """The log stops after take; charge may be done, or not. Only its undo can tell."""
-    log: Log = [Started(), StepDone("take"), TakenUp("run_2"), CancelRequested("changed my mind")]
+    log: Log = [Started(), StepDone("take"), TakenOver("run_2"), CancelRequested("changed my mind")]
     log += [UndoDecided("charge", "cancel-requested", "changed my mind")]
     assert after(*log) == (Undo("charge", 1, 0),)
     assert after(*log, UndoDone("charge")) == (Undo("take", 1, 0),)
 
 
 def test_who_took_the_saga_up_undoes_what_its_predecessor_may_have_sent_behind_a_step_that_is_refused_now() -> None:
-    log: Log = [Started(), TakenUp("run_2"), StepRefused("take", "undone-before-done", "")]
-    log.append(UndoDecided("take", "undone-before-done", ""))
+    log: Log = [Started(), TakenOver("run_2"), StepRejected("take", "already-compensated", "")]
+    log.append(UndoDecided("take", "already-compensated", ""))
     assert after(*log) == (Undo("charge", 1, 0),)
     assert after(*log, UndoDone("charge")) == (Record(Ended("undone")),)
 
@@ -340,7 +340,7 @@ def test_a_saga_that_is_cancelled_before_its_first_call_is_opened_so_that_it_can
 
 
 def test_who_takes_a_saga_up_after_the_pivot_was_decided_does_not_turn_back() -> None:
-    log: Log = [*COMMITTING, TakenUp("run_2"), CancelRequested("late")]
+    log: Log = [*COMMITTING, TakenOver("run_2"), CancelRequested("late")]
     assert after(*log) == (Do("confirm", 1, 0),)
     tired: Log = [*log, *(failed("confirm", attempt, FaultKind.IN_DOUBT) for attempt in (1, 2))]
     assert after(*tired) == (Record(Parked("step confirm failed 2 times: no answer")),)
@@ -352,21 +352,21 @@ def test_steps_of_a_group_are_tried_and_undone_together() -> None:
     assert after(Started(), saga=saga) == (Do("take", 1, 0), Do("hold", 1, 0))
     log: Log = [Started(), failed("take", 1), StepDone("hold")]
     assert after(*log, saga=saga) == (Do("take", 2, 0.1),)
-    log += [StepRefused("take", "out-of-stock", ""), UndoDecided("take", "out-of-stock", "")]
+    log += [StepRejected("take", "out-of-stock", ""), UndoDecided("take", "out-of-stock", "")]
     assert after(*log, saga=saga) == (Undo("hold", 1, 0),)
     done: Log = [
         Started(),
         StepDone("take"),
         StepDone("hold"),
         PivotDecided("confirm"),
-        StepRefused("confirm", "no", ""),
+        StepRejected("confirm", "no", ""),
     ]
     assert after(*done, UndoDecided("confirm", "no", ""), saga=saga) == (Undo("take", 1, 0), Undo("hold", 1, 0))
 
 
 def test_nothing_is_sent_for_a_step_that_leaves_nothing_behind() -> None:
     saga = Saga("checkout", (Step("check", command("check"), NOTHING_TO_UNDO), step("take")))
-    log: Log = [Started(), StepDone("check"), StepRefused("take", "no", ""), UndoDecided("take", "no", "")]
+    log: Log = [Started(), StepDone("check"), StepRejected("take", "no", ""), UndoDecided("take", "no", "")]
     assert after(*log, saga=saga) == (Record(Ended("undone")),)
 
 

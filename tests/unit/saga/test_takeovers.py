@@ -14,7 +14,7 @@ from libs.coordination.membership import Membership
 from libs.runtime.processes import this_process
 from libs.saga.calls import CommandContext
 from libs.saga.definition import Command, Saga
-from libs.saga.entries import Ended, TakenUp
+from libs.saga.entries import Ended, TakenOver
 from libs.saga.executor import LEFT_SECONDS_MAX, SWEEP_SECONDS, Executor
 from libs.saga.log import Instance
 from libs.telemetry import metrics
@@ -102,7 +102,7 @@ async def test_each_process_runs_the_sagas_that_it_started() -> None:
         await p.place(two, "o2")
         assert (one.ended, two.ended) == (["o1"], ["o2"])
         lines = [line.entry for remembered in (await p.log.load(["o1", "o2"])).values() for line in remembered.lines]
-        assert not any(isinstance(entry, TakenUp) for entry in lines)
+        assert not any(isinstance(entry, TakenOver) for entry in lines)
 
 
 async def test_what_a_lost_process_left_is_shared_among_the_living() -> None:
@@ -122,7 +122,7 @@ async def test_what_a_lost_process_left_is_shared_among_the_living() -> None:
         assert sorted(one.ended + two.ended) == sorted(NAMES)
         assert set(p.shop.dos.values()) == {1}
         taken = [line.entry for remembered in (await p.log.load(NAMES)).values() for line in remembered.lines]
-        assert sum(isinstance(entry, TakenUp) for entry in taken) == len(NAMES), "nobody took up what another had"
+        assert sum(isinstance(entry, TakenOver) for entry in taken) == len(NAMES), "nobody took up what another had"
 
 
 async def test_what_a_process_left_when_it_stopped_is_taken_up_without_waiting_for_its_lease() -> None:

@@ -11,8 +11,8 @@ from libs.saga.entries import (
     AnyEntry,
     CancelRequested,
     Ended,
-    EndForced,
     FaultKind,
+    ForceClosed,
     Parked,
     PivotDecided,
     Resumed,
@@ -20,8 +20,8 @@ from libs.saga.entries import (
     Started,
     StepDone,
     StepFailed,
-    StepRefused,
-    TakenUp,
+    StepRejected,
+    TakenOver,
     UndoDecided,
     UndoDone,
     UndoFailed,
@@ -41,10 +41,10 @@ def lines(*entries: AnyEntry) -> list[LogLine]:
 def test_every_line_has_words_a_step_a_try_and_a_detail() -> None:
     told: dict[AnyEntry, tuple[str, str, int, str]] = {
         Started(): ("saga started", "", 0, ""),
-        TakenUp("run_2"): ("carried on by another process", "", 0, "run_2"),
+        TakenOver("run_2"): ("carried on by another process", "", 0, "run_2"),
         StepDone("take", "lot-7"): ("take done", "take", 0, "lot-7"),
         StepDone("take"): ("take done", "take", 0, ""),
-        StepRefused("take", "out-of-stock", "no lamp left"): ("take refused: out-of-stock", "take", 0, "no lamp left"),
+        StepRejected("take", "out-of-stock", "no lamp left"): ("take refused: out-of-stock", "take", 0, "no lamp left"),
         StepFailed("take", 3, FaultKind.IN_DOUBT, "no answer"): ("take in-doubt", "take", 3, "no answer"),
         PivotDecided("confirm"): ("pivot decided: confirm", "confirm", 0, "nothing is undone before its answer"),
         UndoDecided("take", "out-of-stock", "no lamp"): ("undo decided: out-of-stock", "take", 0, "no lamp"),
@@ -55,7 +55,7 @@ def test_every_line_has_words_a_step_a_try_and_a_detail() -> None:
         CancelRequested("wrong price", "compensated-by-operator"): ("compensated by operator", "", 0, "wrong price"),
         Resumed("ops", "fixed"): ("resumed by ops", "", 0, "fixed"),
         Skipped("tell", "ops", "by phone", "ticket 7"): ("tell skipped by ops", "tell", 0, "by phone; proof: ticket 7"),
-        EndForced("ops", "enough"): ("ended by ops", "", 0, "enough"),
+        ForceClosed("ops", "enough"): ("ended by ops", "", 0, "enough"),
         Ended("completed"): ("saga ended: completed", "", 0, ""),
     }
     assert {type(entry) for entry in told} == set(get_args(AnyEntry))
@@ -92,8 +92,8 @@ def test_what_a_step_answered_is_its_detail() -> None:
             "confirm (try 1) since 2026-03-01T12:00:04.000+00:00",
         ),
         (
-            (Started(), StepDone("take"), StepRefused("hold", "full", ""), UndoDecided("hold", "full", "")),
-            "undoing",
+            (Started(), StepDone("take"), StepRejected("hold", "full", ""), UndoDecided("hold", "full", "")),
+            "compensating",
             "the undo of take (try 1) since 2026-03-01T12:00:04.000+00:00",
         ),
         (
@@ -102,12 +102,17 @@ def test_what_a_step_answered_is_its_detail() -> None:
             "an operator since 2026-03-01T12:00:05.000+00:00: step tell failed 2 times: closed",
         ),
         (
-            (*HELD, PivotDecided("confirm"), StepFailed("confirm", 1, FaultKind.NO_ANSWER, "closed"), TakenUp("run_2")),
+            (
+                *HELD,
+                PivotDecided("confirm"),
+                StepFailed("confirm", 1, FaultKind.NO_RESPONSE, "closed"),
+                TakenOver("run_2"),
+            ),
             "running",
             "confirm (try 1) since 2026-03-01T12:00:05.000+00:00: closed",
         ),
         ((*HELD, Ended("undone")), "undone", ""),
-        ((*HELD, PivotDecided("confirm"), Parked("stuck"), EndForced("ops", "enough")), "forced", ""),
+        ((*HELD, PivotDecided("confirm"), Parked("stuck"), ForceClosed("ops", "enough")), "forced", ""),
     ],
 )
 def test_an_unfinished_saga_waits_for_something(entries: tuple[AnyEntry, ...], state: str, waits_for: str) -> None:

@@ -93,7 +93,7 @@ def test_a_confirmation_makes_final_what_is_held_and_changes_nothing_else(before
 def test_nothing_cannot_be_confirmed() -> None:
     with pytest.raises(Refused) as refusal:
         ended(None, Operation.CONFIRM)
-    assert refusal.value.code == "nothing-held"
+    assert refusal.value.code == "hold-not-found"
 
 
 @pytest.mark.parametrize("before", [None, Status.HELD, Status.BOOKED, Status.RELEASED, Status.CANCELLED])

@@ -49,7 +49,7 @@ CHOREOGRAPHIES_DDL = (
     CREATE TABLE choreographies (
         order_id text COLLATE "C" PRIMARY KEY,
         traceparent text COLLATE "C" NOT NULL,
-        status text COLLATE "C" NOT NULL CHECK (status IN ('running', 'withdrawn', 'parked', 'ended')),
+        status text COLLATE "C" NOT NULL CHECK (status IN ('running', 'aborted', 'parked', 'ended')),
         started_at timestamptz NOT NULL,
         last_progress_at timestamptz NOT NULL,
         deadline_at timestamptz NOT NULL,
@@ -58,7 +58,7 @@ CHOREOGRAPHIES_DDL = (
         CONSTRAINT choreographies_parked_reason CHECK ((status = 'parked') = (parked_reason <> ''))
     ) WITH (fillfactor = 70)
     """,
-    "CREATE INDEX choreographies_due ON choreographies (deadline_at) WHERE status IN ('running', 'withdrawn')",
+    "CREATE INDEX choreographies_due ON choreographies (deadline_at) WHERE status IN ('running', 'aborted')",
     # The participants' events of each checkout, and its parking. The order's own events are in its stream.
     """
     CREATE TABLE choreography_log (
@@ -79,7 +79,7 @@ OPERATIONS_DDL = (
         idempotency_key text COLLATE "C" NOT NULL,
         fingerprint bytea NOT NULL,
         transaction_id text COLLATE "C" NOT NULL,
-        verb text COLLATE "C" NOT NULL CHECK (verb IN ('retry', 'skip', 'compensate', 'end')),
+        verb text COLLATE "C" NOT NULL CHECK (verb IN ('retry', 'skip', 'compensate', 'close')),
         step text COLLATE "C" NOT NULL,
         who text COLLATE "C" NOT NULL CHECK (who <> ''),
         why text COLLATE "C" NOT NULL CHECK (why <> ''),

@@ -31,7 +31,7 @@ PAYMENT_DDL = (
             'voiding', 'voided', 'refunding', 'refunded')),
         created_at timestamptz NOT NULL,
         decline_code text COLLATE "C" NOT NULL DEFAULT '',
-        processor_reference text COLLATE "C" NOT NULL DEFAULT '',
+        provider_reference text COLLATE "C" NOT NULL DEFAULT '',
         refund_requested boolean NOT NULL DEFAULT false,
         lease_until timestamptz,
         publish_result boolean NOT NULL DEFAULT false,

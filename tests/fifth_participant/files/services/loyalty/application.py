@@ -21,11 +21,11 @@ class Application:
 
     async def award(self, transaction_id: str, customer_id: str, amount: Money, terms: Terms) -> Done:
         give = Give(check("customer_id", customer_id), amount, terms.lease_ms or self._lease_ms)
-        return await self._role.execute(giving(transaction_id, give, terms.manner), terms)
+        return await self._role.execute(giving(transaction_id, give, terms.mode), terms)
 
     async def end(self, transaction_id: str, operation: Operation, terms: Terms) -> Done:
         """Makes final what is held or prepared, or takes back what is there."""
-        return await self._role.execute(ending(transaction_id, operation, terms.manner), terms)
+        return await self._role.execute(ending(transaction_id, operation, terms.mode), terms)
 
     async def balance(self, customer_id: str) -> int:
         """The customer's points; what is only held is none yet."""

@@ -8,7 +8,7 @@ import msgspec
 from libs.kernel.errors import DockyardError, Locked, Refused
 from libs.kernel.money import Money
 from libs.participant.answers import Answer, refusal
-from libs.participant.barrier import Key, Manner, Operation
+from libs.participant.barrier import ExecutionMode, Key, Operation
 from libs.participant.commands import Command, entry_of, transaction_of
 from services.loyalty.domain import Award, Status, award, ended
 from services.loyalty.ports import UnitOfWork
@@ -42,15 +42,15 @@ class Done(msgspec.Struct, frozen=True):
 Answered = Answer[Done] | DockyardError
 
 
-def giving(transaction_id: str, give: Give, manner: Manner = Manner.AT_ONCE) -> Command[Effect]:
+def giving(transaction_id: str, give: Give, mode: ExecutionMode = ExecutionMode.IMMEDIATE) -> Command[Effect]:
     """The command to award points. Raises Invalid."""
     asked = msgspec.json.encode((give.customer_id, give.amount.minor_units, give.amount.currency))
-    return Command(entry_of(Key(transaction_id, AWARD_POINTS, Operation.DO), asked, manner), give)
+    return Command(entry_of(Key(transaction_id, AWARD_POINTS, Operation.DO), asked, mode), give)
 
 
-def ending(transaction_id: str, operation: Operation, manner: Manner = Manner.AT_ONCE) -> Command[Effect]:
+def ending(transaction_id: str, operation: Operation, mode: ExecutionMode = ExecutionMode.IMMEDIATE) -> Command[Effect]:
     """The command to make final what is held or prepared, or to take points back, however they were awarded."""
-    return Command(entry_of(Key(transaction_id, AWARD_POINTS, operation), b"", manner), End())
+    return Command(entry_of(Key(transaction_id, AWARD_POINTS, operation), b"", mode), End())
 
 
 def prepared_before(command: Command[Effect]) -> Done:
@@ -79,7 +79,7 @@ def _decide(
             given = ended(found.get(transaction_id), key.operation)
             return Answer(Done(given.points if given else 0)), given, None
         give = command.effect
-        given = award(transaction_id, give.customer_id, give.amount, command.entry.manner, points_max)
+        given = award(transaction_id, give.customer_id, give.amount, command.entry.mode, points_max)
     except Refused as error:
         return refusal(error), None, None
     return Answer(Done(given.points)), given, give.lease_ms if given.status is Status.HELD else None

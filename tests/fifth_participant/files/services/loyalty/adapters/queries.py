@@ -4,7 +4,7 @@ from collections.abc import Mapping
 
 from sqlalchemy import text
 
-from libs.participant.barrier import Manner, Operation
+from libs.participant.barrier import ExecutionMode, Operation
 from libs.participant.prepared import Prepared
 from libs.participant.queries import Holds, ParticipantQueries
 from libs.participant.trail import Words
@@ -14,13 +14,13 @@ from services.loyalty.handlers import AWARD_POINTS
 WORDS: Mapping[str, Words] = {
     AWARD_POINTS: Words(
         effects={
-            (Operation.DO, Manner.AT_ONCE): "points awarded",
-            (Operation.DO, Manner.HOLD): "points held",
-            (Operation.DO, Manner.PREPARE): "points prepared",
-            (Operation.CONFIRM, Manner.AT_ONCE): "award confirmed",
-            (Operation.UNDO, Manner.AT_ONCE): "points taken back",
+            (Operation.DO, ExecutionMode.IMMEDIATE): "points awarded",
+            (Operation.DO, ExecutionMode.RESERVE): "points held",
+            (Operation.DO, ExecutionMode.PREPARE): "points prepared",
+            (Operation.CONFIRM, ExecutionMode.IMMEDIATE): "award confirmed",
+            (Operation.UNDO, ExecutionMode.IMMEDIATE): "points taken back",
         },
-        kept={Manner.HOLD: "points held", Manner.PREPARE: "rows locked by a prepared transaction"},
+        kept={ExecutionMode.RESERVE: "points held", ExecutionMode.PREPARE: "rows locked by a prepared transaction"},
     )
 }
 BALANCE = text(

@@ -46,7 +46,7 @@ class LoyaltyServicer(loyalty_pb2_grpc.LoyaltyServiceServicer):
         self, request: loyalty_pb2.ExecuteBatchRequest, context: Context
     ) -> loyalty_pb2.ExecuteBatchResponse:
         results = await execute_batch(request.commands, self._execute, loyalty_pb2.Result)
-        return loyalty_pb2.ExecuteBatchResponse(results=results, answered_at_unix_ms=self._clock.unix_ms())
+        return loyalty_pb2.ExecuteBatchResponse(results=results, responded_at_unix_ms=self._clock.unix_ms())
 
     def Execute(self, requests: AsyncIterator[loyalty_pb2.ExecuteRequest], context: Context) -> Any:
         return self._commands.serve(requests, context)

@@ -3,7 +3,7 @@
 import grpc
 import warnings
 
-from dockyard_contracts.order.v1 import views_pb2 as dockyard__contracts_dot_order_dot_v1_dot_views__pb2
+from dockyard_contracts.order.v1 import projections_pb2 as dockyard__contracts_dot_order_dot_v1_dot_projections__pb2
 
 GRPC_GENERATED_VERSION = '1.85.1'
 GRPC_VERSION = grpc.__version__
@@ -18,14 +18,14 @@ except ImportError:
 if _version_not_supported:
     raise RuntimeError(
         f'The grpc package installed is at version {GRPC_VERSION},'
-        + ' but the generated code in dockyard_contracts/order/v1/views_pb2_grpc.py depends on'
+        + ' but the generated code in dockyard_contracts/order/v1/projections_pb2_grpc.py depends on'
         + f' grpcio>={GRPC_GENERATED_VERSION}.'
         + f' Please upgrade your grpc module to grpcio>={GRPC_GENERATED_VERSION}'
         + f' or downgrade your generated code using grpcio-tools<={GRPC_VERSION}.'
     )
 
 
-class ViewServiceStub:
+class ProjectionServiceStub:
     """For operators: what readers see of orders, and building it anew.
     """
 
@@ -35,18 +35,18 @@ class ViewServiceStub:
         Args:
             channel: A grpc.Channel.
         """
-        self.RebuildOrderView = channel.unary_unary(
-                '/dockyard.order.v1.ViewService/RebuildOrderView',
-                request_serializer=dockyard__contracts_dot_order_dot_v1_dot_views__pb2.RebuildOrderViewRequest.SerializeToString,
-                response_deserializer=dockyard__contracts_dot_order_dot_v1_dot_views__pb2.RebuildOrderViewResponse.FromString,
+        self.RebuildOrderProjection = channel.unary_unary(
+                '/dockyard.order.v1.ProjectionService/RebuildOrderProjection',
+                request_serializer=dockyard__contracts_dot_order_dot_v1_dot_projections__pb2.RebuildOrderProjectionRequest.SerializeToString,
+                response_deserializer=dockyard__contracts_dot_order_dot_v1_dot_projections__pb2.RebuildOrderProjectionResponse.FromString,
                 _registered_method=True)
 
 
-class ViewServiceServicer:
+class ProjectionServiceServicer:
     """For operators: what readers see of orders, and building it anew.
     """
 
-    def RebuildOrderView(self, request, context):
+    def RebuildOrderProjection(self, request, context):
         """Works on a new order view for a few seconds at most, beside the one that serves, and says how far it is. Whoever
         wants it finished asks again under the same key until it is.
         """
@@ -55,27 +55,27 @@ class ViewServiceServicer:
         raise NotImplementedError('Method not implemented!')
 
 
-def add_ViewServiceServicer_to_server(servicer, server):
+def add_ProjectionServiceServicer_to_server(servicer, server):
     rpc_method_handlers = {
-            'RebuildOrderView': grpc.unary_unary_rpc_method_handler(
-                    servicer.RebuildOrderView,
-                    request_deserializer=dockyard__contracts_dot_order_dot_v1_dot_views__pb2.RebuildOrderViewRequest.FromString,
-                    response_serializer=dockyard__contracts_dot_order_dot_v1_dot_views__pb2.RebuildOrderViewResponse.SerializeToString,
+            'RebuildOrderProjection': grpc.unary_unary_rpc_method_handler(
+                    servicer.RebuildOrderProjection,
+                    request_deserializer=dockyard__contracts_dot_order_dot_v1_dot_projections__pb2.RebuildOrderProjectionRequest.FromString,
+                    response_serializer=dockyard__contracts_dot_order_dot_v1_dot_projections__pb2.RebuildOrderProjectionResponse.SerializeToString,
             ),
     }
     generic_handler = grpc.method_handlers_generic_handler(
-            'dockyard.order.v1.ViewService', rpc_method_handlers)
+            'dockyard.order.v1.ProjectionService', rpc_method_handlers)
     server.add_generic_rpc_handlers((generic_handler,))
-    server.add_registered_method_handlers('dockyard.order.v1.ViewService', rpc_method_handlers)
+    server.add_registered_method_handlers('dockyard.order.v1.ProjectionService', rpc_method_handlers)
 
 
  # This class is part of an EXPERIMENTAL API.
-class ViewService:
+class ProjectionService:
     """For operators: what readers see of orders, and building it anew.
     """
 
     @staticmethod
-    def RebuildOrderView(request,
+    def RebuildOrderProjection(request,
             target,
             options=(),
             channel_credentials=None,
@@ -88,9 +88,9 @@ class ViewService:
         return grpc.experimental.unary_unary(
             request,
             target,
-            '/dockyard.order.v1.ViewService/RebuildOrderView',
-            dockyard__contracts_dot_order_dot_v1_dot_views__pb2.RebuildOrderViewRequest.SerializeToString,
-            dockyard__contracts_dot_order_dot_v1_dot_views__pb2.RebuildOrderViewResponse.FromString,
+            '/dockyard.order.v1.ProjectionService/RebuildOrderProjection',
+            dockyard__contracts_dot_order_dot_v1_dot_projections__pb2.RebuildOrderProjectionRequest.SerializeToString,
+            dockyard__contracts_dot_order_dot_v1_dot_projections__pb2.RebuildOrderProjectionResponse.FromString,
             options,
             channel_credentials,
             insecure,

@@ -17,7 +17,7 @@ else:
 DESCRIPTOR: _descriptor.FileDescriptor
 
 @_typing.final
-class RebuildOrderViewRequest(_message.Message):
+class RebuildOrderProjectionRequest(_message.Message):
     DESCRIPTOR: _descriptor.Descriptor
 
     IDEMPOTENCY_KEY_FIELD_NUMBER: _builtins.int
@@ -33,23 +33,23 @@ class RebuildOrderViewRequest(_message.Message):
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
-Global___RebuildOrderViewRequest: _TypeAlias = RebuildOrderViewRequest  # noqa: Y015
+Global___RebuildOrderProjectionRequest: _TypeAlias = RebuildOrderProjectionRequest  # noqa: Y015
 
 @_typing.final
-class RebuildOrderViewResponse(_message.Message):
+class RebuildOrderProjectionResponse(_message.Message):
     DESCRIPTOR: _descriptor.Descriptor
 
     IS_DONE_FIELD_NUMBER: _builtins.int
     POSITION_FIELD_NUMBER: _builtins.int
     NEWEST_FIELD_NUMBER: _builtins.int
-    STREAMS_ASIDE_FIELD_NUMBER: _builtins.int
+    QUARANTINED_STREAMS_FIELD_NUMBER: _builtins.int
     is_done: _builtins.bool
     """The new view serves."""
     position: _builtins.int
     """The event that it has reached."""
     newest: _builtins.int
     """The newest event that there is."""
-    streams_aside: _builtins.int
+    quarantined_streams: _builtins.int
     """Orders whose events this version cannot read; they are tried again."""
     def __init__(
         self,
@@ -57,12 +57,12 @@ class RebuildOrderViewResponse(_message.Message):
         is_done: _builtins.bool = ...,
         position: _builtins.int = ...,
         newest: _builtins.int = ...,
-        streams_aside: _builtins.int = ...,
+        quarantined_streams: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["is_done", b"is_done", "newest", b"newest", "position", b"position", "streams_aside", b"streams_aside"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["is_done", b"is_done", "newest", b"newest", "position", b"position", "quarantined_streams", b"quarantined_streams"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
-Global___RebuildOrderViewResponse: _TypeAlias = RebuildOrderViewResponse  # noqa: Y015
+Global___RebuildOrderProjectionResponse: _TypeAlias = RebuildOrderProjectionResponse  # noqa: Y015

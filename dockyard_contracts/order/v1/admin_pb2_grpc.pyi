@@ -4,7 +4,7 @@ isort:skip_file
 """
 
 from collections import abc as _abc
-from dockyard_contracts.order.v1 import operations_pb2 as _operations_pb2
+from dockyard_contracts.order.v1 import admin_pb2 as _admin_pb2
 from grpc import aio as _aio
 import abc as _abc_1
 import grpc as _grpc
@@ -35,19 +35,19 @@ class TransactionServiceStub:
     def __new__(cls, channel: _grpc.Channel) -> _Self: ...
     @_typing.overload
     def __new__(cls, channel: _aio.Channel) -> TransactionServiceAsyncStub: ...
-    ListTransactions: _grpc.UnaryUnaryMultiCallable[_operations_pb2.ListTransactionsRequest, _operations_pb2.ListTransactionsResponse]
+    ListTransactions: _grpc.UnaryUnaryMultiCallable[_admin_pb2.ListTransactionsRequest, _admin_pb2.ListTransactionsResponse]
     """Oldest first, by keyset pagination."""
-    GetTransaction: _grpc.UnaryUnaryMultiCallable[_operations_pb2.GetTransactionRequest, _operations_pb2.GetTransactionResponse]
+    GetTransaction: _grpc.UnaryUnaryMultiCallable[_admin_pb2.GetTransactionRequest, _admin_pb2.GetTransactionResponse]
     """One transaction, ended or not, and what operators did to it."""
-    RetryTransaction: _grpc.UnaryUnaryMultiCallable[_operations_pb2.RetryTransactionRequest, _operations_pb2.RetryTransactionResponse]
+    RetryTransaction: _grpc.UnaryUnaryMultiCallable[_admin_pb2.RetryTransactionRequest, _admin_pb2.RetryTransactionResponse]
     """Lets a parked transaction try again."""
-    SkipStep: _grpc.UnaryUnaryMultiCallable[_operations_pb2.SkipStepRequest, _operations_pb2.SkipStepResponse]
+    SkipStep: _grpc.UnaryUnaryMultiCallable[_admin_pb2.SkipStepRequest, _admin_pb2.SkipStepResponse]
     """Takes a step of a parked transaction as done, or as undone when it goes back: nothing is sent for it any more."""
-    CompensateTransaction: _grpc.UnaryUnaryMultiCallable[_operations_pb2.CompensateTransactionRequest, _operations_pb2.CompensateTransactionResponse]
+    CompensateTransaction: _grpc.UnaryUnaryMultiCallable[_admin_pb2.CompensateTransactionRequest, _admin_pb2.CompensateTransactionResponse]
     """Takes a pending order back, whatever its checkout has done so far."""
-    EndTransaction: _grpc.UnaryUnaryMultiCallable[_operations_pb2.EndTransactionRequest, _operations_pb2.EndTransactionResponse]
+    CloseTransaction: _grpc.UnaryUnaryMultiCallable[_admin_pb2.CloseTransactionRequest, _admin_pb2.CloseTransactionResponse]
     """Ends a parked transaction of which nothing is owed any more: nothing is sent. Refused with what may be owed."""
-    ListOperatorActions: _grpc.UnaryUnaryMultiCallable[_operations_pb2.ListOperatorActionsRequest, _operations_pb2.ListOperatorActionsResponse]
+    ListOperatorActions: _grpc.UnaryUnaryMultiCallable[_admin_pb2.ListOperatorActionsRequest, _admin_pb2.ListOperatorActionsResponse]
     """What operators did, newest first."""
 
 @_typing.type_check_only
@@ -57,19 +57,19 @@ class TransactionServiceAsyncStub(TransactionServiceStub):
     """
 
     def __init__(self, channel: _aio.Channel) -> None: ...
-    ListTransactions: _aio.UnaryUnaryMultiCallable[_operations_pb2.ListTransactionsRequest, _operations_pb2.ListTransactionsResponse]  # type: ignore[assignment]
+    ListTransactions: _aio.UnaryUnaryMultiCallable[_admin_pb2.ListTransactionsRequest, _admin_pb2.ListTransactionsResponse]  # type: ignore[assignment]
     """Oldest first, by keyset pagination."""
-    GetTransaction: _aio.UnaryUnaryMultiCallable[_operations_pb2.GetTransactionRequest, _operations_pb2.GetTransactionResponse]  # type: ignore[assignment]
+    GetTransaction: _aio.UnaryUnaryMultiCallable[_admin_pb2.GetTransactionRequest, _admin_pb2.GetTransactionResponse]  # type: ignore[assignment]
     """One transaction, ended or not, and what operators did to it."""
-    RetryTransaction: _aio.UnaryUnaryMultiCallable[_operations_pb2.RetryTransactionRequest, _operations_pb2.RetryTransactionResponse]  # type: ignore[assignment]
+    RetryTransaction: _aio.UnaryUnaryMultiCallable[_admin_pb2.RetryTransactionRequest, _admin_pb2.RetryTransactionResponse]  # type: ignore[assignment]
     """Lets a parked transaction try again."""
-    SkipStep: _aio.UnaryUnaryMultiCallable[_operations_pb2.SkipStepRequest, _operations_pb2.SkipStepResponse]  # type: ignore[assignment]
+    SkipStep: _aio.UnaryUnaryMultiCallable[_admin_pb2.SkipStepRequest, _admin_pb2.SkipStepResponse]  # type: ignore[assignment]
     """Takes a step of a parked transaction as done, or as undone when it goes back: nothing is sent for it any more."""
-    CompensateTransaction: _aio.UnaryUnaryMultiCallable[_operations_pb2.CompensateTransactionRequest, _operations_pb2.CompensateTransactionResponse]  # type: ignore[assignment]
+    CompensateTransaction: _aio.UnaryUnaryMultiCallable[_admin_pb2.CompensateTransactionRequest, _admin_pb2.CompensateTransactionResponse]  # type: ignore[assignment]
     """Takes a pending order back, whatever its checkout has done so far."""
-    EndTransaction: _aio.UnaryUnaryMultiCallable[_operations_pb2.EndTransactionRequest, _operations_pb2.EndTransactionResponse]  # type: ignore[assignment]
+    CloseTransaction: _aio.UnaryUnaryMultiCallable[_admin_pb2.CloseTransactionRequest, _admin_pb2.CloseTransactionResponse]  # type: ignore[assignment]
     """Ends a parked transaction of which nothing is owed any more: nothing is sent. Refused with what may be owed."""
-    ListOperatorActions: _aio.UnaryUnaryMultiCallable[_operations_pb2.ListOperatorActionsRequest, _operations_pb2.ListOperatorActionsResponse]  # type: ignore[assignment]
+    ListOperatorActions: _aio.UnaryUnaryMultiCallable[_admin_pb2.ListOperatorActionsRequest, _admin_pb2.ListOperatorActionsResponse]  # type: ignore[assignment]
     """What operators did, newest first."""
 
 class TransactionServiceServicer(metaclass=_abc_1.ABCMeta):
@@ -80,57 +80,57 @@ class TransactionServiceServicer(metaclass=_abc_1.ABCMeta):
     @_abc_1.abstractmethod
     def ListTransactions(
         self,
-        request: _operations_pb2.ListTransactionsRequest,
+        request: _admin_pb2.ListTransactionsRequest,
         context: _ServicerContext,
-    ) -> _typing.Union[_operations_pb2.ListTransactionsResponse, _abc.Awaitable[_operations_pb2.ListTransactionsResponse]]:
+    ) -> _typing.Union[_admin_pb2.ListTransactionsResponse, _abc.Awaitable[_admin_pb2.ListTransactionsResponse]]:
         """Oldest first, by keyset pagination."""
 
     @_abc_1.abstractmethod
     def GetTransaction(
         self,
-        request: _operations_pb2.GetTransactionRequest,
+        request: _admin_pb2.GetTransactionRequest,
         context: _ServicerContext,
-    ) -> _typing.Union[_operations_pb2.GetTransactionResponse, _abc.Awaitable[_operations_pb2.GetTransactionResponse]]:
+    ) -> _typing.Union[_admin_pb2.GetTransactionResponse, _abc.Awaitable[_admin_pb2.GetTransactionResponse]]:
         """One transaction, ended or not, and what operators did to it."""
 
     @_abc_1.abstractmethod
     def RetryTransaction(
         self,
-        request: _operations_pb2.RetryTransactionRequest,
+        request: _admin_pb2.RetryTransactionRequest,
         context: _ServicerContext,
-    ) -> _typing.Union[_operations_pb2.RetryTransactionResponse, _abc.Awaitable[_operations_pb2.RetryTransactionResponse]]:
+    ) -> _typing.Union[_admin_pb2.RetryTransactionResponse, _abc.Awaitable[_admin_pb2.RetryTransactionResponse]]:
         """Lets a parked transaction try again."""
 
     @_abc_1.abstractmethod
     def SkipStep(
         self,
-        request: _operations_pb2.SkipStepRequest,
+        request: _admin_pb2.SkipStepRequest,
         context: _ServicerContext,
-    ) -> _typing.Union[_operations_pb2.SkipStepResponse, _abc.Awaitable[_operations_pb2.SkipStepResponse]]:
+    ) -> _typing.Union[_admin_pb2.SkipStepResponse, _abc.Awaitable[_admin_pb2.SkipStepResponse]]:
         """Takes a step of a parked transaction as done, or as undone when it goes back: nothing is sent for it any more."""
 
     @_abc_1.abstractmethod
     def CompensateTransaction(
         self,
-        request: _operations_pb2.CompensateTransactionRequest,
+        request: _admin_pb2.CompensateTransactionRequest,
         context: _ServicerContext,
-    ) -> _typing.Union[_operations_pb2.CompensateTransactionResponse, _abc.Awaitable[_operations_pb2.CompensateTransactionResponse]]:
+    ) -> _typing.Union[_admin_pb2.CompensateTransactionResponse, _abc.Awaitable[_admin_pb2.CompensateTransactionResponse]]:
         """Takes a pending order back, whatever its checkout has done so far."""
 
     @_abc_1.abstractmethod
-    def EndTransaction(
+    def CloseTransaction(
         self,
-        request: _operations_pb2.EndTransactionRequest,
+        request: _admin_pb2.CloseTransactionRequest,
         context: _ServicerContext,
-    ) -> _typing.Union[_operations_pb2.EndTransactionResponse, _abc.Awaitable[_operations_pb2.EndTransactionResponse]]:
+    ) -> _typing.Union[_admin_pb2.CloseTransactionResponse, _abc.Awaitable[_admin_pb2.CloseTransactionResponse]]:
         """Ends a parked transaction of which nothing is owed any more: nothing is sent. Refused with what may be owed."""
 
     @_abc_1.abstractmethod
     def ListOperatorActions(
         self,
-        request: _operations_pb2.ListOperatorActionsRequest,
+        request: _admin_pb2.ListOperatorActionsRequest,
         context: _ServicerContext,
-    ) -> _typing.Union[_operations_pb2.ListOperatorActionsResponse, _abc.Awaitable[_operations_pb2.ListOperatorActionsResponse]]:
+    ) -> _typing.Union[_admin_pb2.ListOperatorActionsResponse, _abc.Awaitable[_admin_pb2.ListOperatorActionsResponse]]:
         """What operators did, newest first."""
 
 def add_TransactionServiceServicer_to_server(servicer: TransactionServiceServicer, server: _typing.Union[_grpc.Server, _aio.Server]) -> None: ...

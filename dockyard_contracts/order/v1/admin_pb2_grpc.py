@@ -3,7 +3,7 @@
 import grpc
 import warnings
 
-from dockyard_contracts.order.v1 import operations_pb2 as dockyard__contracts_dot_order_dot_v1_dot_operations__pb2
+from dockyard_contracts.order.v1 import admin_pb2 as dockyard__contracts_dot_order_dot_v1_dot_admin__pb2
 
 GRPC_GENERATED_VERSION = '1.85.1'
 GRPC_VERSION = grpc.__version__
@@ -18,7 +18,7 @@ except ImportError:
 if _version_not_supported:
     raise RuntimeError(
         f'The grpc package installed is at version {GRPC_VERSION},'
-        + ' but the generated code in dockyard_contracts/order/v1/operations_pb2_grpc.py depends on'
+        + ' but the generated code in dockyard_contracts/order/v1/admin_pb2_grpc.py depends on'
         + f' grpcio>={GRPC_GENERATED_VERSION}.'
         + f' Please upgrade your grpc module to grpcio>={GRPC_GENERATED_VERSION}'
         + f' or downgrade your generated code using grpcio-tools<={GRPC_VERSION}.'
@@ -38,38 +38,38 @@ class TransactionServiceStub:
         """
         self.ListTransactions = channel.unary_unary(
                 '/dockyard.order.v1.TransactionService/ListTransactions',
-                request_serializer=dockyard__contracts_dot_order_dot_v1_dot_operations__pb2.ListTransactionsRequest.SerializeToString,
-                response_deserializer=dockyard__contracts_dot_order_dot_v1_dot_operations__pb2.ListTransactionsResponse.FromString,
+                request_serializer=dockyard__contracts_dot_order_dot_v1_dot_admin__pb2.ListTransactionsRequest.SerializeToString,
+                response_deserializer=dockyard__contracts_dot_order_dot_v1_dot_admin__pb2.ListTransactionsResponse.FromString,
                 _registered_method=True)
         self.GetTransaction = channel.unary_unary(
                 '/dockyard.order.v1.TransactionService/GetTransaction',
-                request_serializer=dockyard__contracts_dot_order_dot_v1_dot_operations__pb2.GetTransactionRequest.SerializeToString,
-                response_deserializer=dockyard__contracts_dot_order_dot_v1_dot_operations__pb2.GetTransactionResponse.FromString,
+                request_serializer=dockyard__contracts_dot_order_dot_v1_dot_admin__pb2.GetTransactionRequest.SerializeToString,
+                response_deserializer=dockyard__contracts_dot_order_dot_v1_dot_admin__pb2.GetTransactionResponse.FromString,
                 _registered_method=True)
         self.RetryTransaction = channel.unary_unary(
                 '/dockyard.order.v1.TransactionService/RetryTransaction',
-                request_serializer=dockyard__contracts_dot_order_dot_v1_dot_operations__pb2.RetryTransactionRequest.SerializeToString,
-                response_deserializer=dockyard__contracts_dot_order_dot_v1_dot_operations__pb2.RetryTransactionResponse.FromString,
+                request_serializer=dockyard__contracts_dot_order_dot_v1_dot_admin__pb2.RetryTransactionRequest.SerializeToString,
+                response_deserializer=dockyard__contracts_dot_order_dot_v1_dot_admin__pb2.RetryTransactionResponse.FromString,
                 _registered_method=True)
         self.SkipStep = channel.unary_unary(
                 '/dockyard.order.v1.TransactionService/SkipStep',
-                request_serializer=dockyard__contracts_dot_order_dot_v1_dot_operations__pb2.SkipStepRequest.SerializeToString,
-                response_deserializer=dockyard__contracts_dot_order_dot_v1_dot_operations__pb2.SkipStepResponse.FromString,
+                request_serializer=dockyard__contracts_dot_order_dot_v1_dot_admin__pb2.SkipStepRequest.SerializeToString,
+                response_deserializer=dockyard__contracts_dot_order_dot_v1_dot_admin__pb2.SkipStepResponse.FromString,
                 _registered_method=True)
         self.CompensateTransaction = channel.unary_unary(
                 '/dockyard.order.v1.TransactionService/CompensateTransaction',
-                request_serializer=dockyard__contracts_dot_order_dot_v1_dot_operations__pb2.CompensateTransactionRequest.SerializeToString,
-                response_deserializer=dockyard__contracts_dot_order_dot_v1_dot_operations__pb2.CompensateTransactionResponse.FromString,
+                request_serializer=dockyard__contracts_dot_order_dot_v1_dot_admin__pb2.CompensateTransactionRequest.SerializeToString,
+                response_deserializer=dockyard__contracts_dot_order_dot_v1_dot_admin__pb2.CompensateTransactionResponse.FromString,
                 _registered_method=True)
-        self.EndTransaction = channel.unary_unary(
-                '/dockyard.order.v1.TransactionService/EndTransaction',
-                request_serializer=dockyard__contracts_dot_order_dot_v1_dot_operations__pb2.EndTransactionRequest.SerializeToString,
-                response_deserializer=dockyard__contracts_dot_order_dot_v1_dot_operations__pb2.EndTransactionResponse.FromString,
+        self.CloseTransaction = channel.unary_unary(
+                '/dockyard.order.v1.TransactionService/CloseTransaction',
+                request_serializer=dockyard__contracts_dot_order_dot_v1_dot_admin__pb2.CloseTransactionRequest.SerializeToString,
+                response_deserializer=dockyard__contracts_dot_order_dot_v1_dot_admin__pb2.CloseTransactionResponse.FromString,
                 _registered_method=True)
         self.ListOperatorActions = channel.unary_unary(
                 '/dockyard.order.v1.TransactionService/ListOperatorActions',
-                request_serializer=dockyard__contracts_dot_order_dot_v1_dot_operations__pb2.ListOperatorActionsRequest.SerializeToString,
-                response_deserializer=dockyard__contracts_dot_order_dot_v1_dot_operations__pb2.ListOperatorActionsResponse.FromString,
+                request_serializer=dockyard__contracts_dot_order_dot_v1_dot_admin__pb2.ListOperatorActionsRequest.SerializeToString,
+                response_deserializer=dockyard__contracts_dot_order_dot_v1_dot_admin__pb2.ListOperatorActionsResponse.FromString,
                 _registered_method=True)
 
 
@@ -113,7 +113,7 @@ class TransactionServiceServicer:
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
-    def EndTransaction(self, request, context):
+    def CloseTransaction(self, request, context):
         """Ends a parked transaction of which nothing is owed any more: nothing is sent. Refused with what may be owed.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
@@ -132,38 +132,38 @@ def add_TransactionServiceServicer_to_server(servicer, server):
     rpc_method_handlers = {
             'ListTransactions': grpc.unary_unary_rpc_method_handler(
                     servicer.ListTransactions,
-                    request_deserializer=dockyard__contracts_dot_order_dot_v1_dot_operations__pb2.ListTransactionsRequest.FromString,
-                    response_serializer=dockyard__contracts_dot_order_dot_v1_dot_operations__pb2.ListTransactionsResponse.SerializeToString,
+                    request_deserializer=dockyard__contracts_dot_order_dot_v1_dot_admin__pb2.ListTransactionsRequest.FromString,
+                    response_serializer=dockyard__contracts_dot_order_dot_v1_dot_admin__pb2.ListTransactionsResponse.SerializeToString,
             ),
             'GetTransaction': grpc.unary_unary_rpc_method_handler(
                     servicer.GetTransaction,
-                    request_deserializer=dockyard__contracts_dot_order_dot_v1_dot_operations__pb2.GetTransactionRequest.FromString,
-                    response_serializer=dockyard__contracts_dot_order_dot_v1_dot_operations__pb2.GetTransactionResponse.SerializeToString,
+                    request_deserializer=dockyard__contracts_dot_order_dot_v1_dot_admin__pb2.GetTransactionRequest.FromString,
+                    response_serializer=dockyard__contracts_dot_order_dot_v1_dot_admin__pb2.GetTransactionResponse.SerializeToString,
             ),
             'RetryTransaction': grpc.unary_unary_rpc_method_handler(
                     servicer.RetryTransaction,
-                    request_deserializer=dockyard__contracts_dot_order_dot_v1_dot_operations__pb2.RetryTransactionRequest.FromString,
-                    response_serializer=dockyard__contracts_dot_order_dot_v1_dot_operations__pb2.RetryTransactionResponse.SerializeToString,
+                    request_deserializer=dockyard__contracts_dot_order_dot_v1_dot_admin__pb2.RetryTransactionRequest.FromString,
+                    response_serializer=dockyard__contracts_dot_order_dot_v1_dot_admin__pb2.RetryTransactionResponse.SerializeToString,
             ),
             'SkipStep': grpc.unary_unary_rpc_method_handler(
                     servicer.SkipStep,
-                    request_deserializer=dockyard__contracts_dot_order_dot_v1_dot_operations__pb2.SkipStepRequest.FromString,
-                    response_serializer=dockyard__contracts_dot_order_dot_v1_dot_operations__pb2.SkipStepResponse.SerializeToString,
+                    request_deserializer=dockyard__contracts_dot_order_dot_v1_dot_admin__pb2.SkipStepRequest.FromString,
+                    response_serializer=dockyard__contracts_dot_order_dot_v1_dot_admin__pb2.SkipStepResponse.SerializeToString,
             ),
             'CompensateTransaction': grpc.unary_unary_rpc_method_handler(
                     servicer.CompensateTransaction,
-                    request_deserializer=dockyard__contracts_dot_order_dot_v1_dot_operations__pb2.CompensateTransactionRequest.FromString,
-                    response_serializer=dockyard__contracts_dot_order_dot_v1_dot_operations__pb2.CompensateTransactionResponse.SerializeToString,
+                    request_deserializer=dockyard__contracts_dot_order_dot_v1_dot_admin__pb2.CompensateTransactionRequest.FromString,
+                    response_serializer=dockyard__contracts_dot_order_dot_v1_dot_admin__pb2.CompensateTransactionResponse.SerializeToString,
             ),
-            'EndTransaction': grpc.unary_unary_rpc_method_handler(
-                    servicer.EndTransaction,
-                    request_deserializer=dockyard__contracts_dot_order_dot_v1_dot_operations__pb2.EndTransactionRequest.FromString,
-                    response_serializer=dockyard__contracts_dot_order_dot_v1_dot_operations__pb2.EndTransactionResponse.SerializeToString,
+            'CloseTransaction': grpc.unary_unary_rpc_method_handler(
+                    servicer.CloseTransaction,
+                    request_deserializer=dockyard__contracts_dot_order_dot_v1_dot_admin__pb2.CloseTransactionRequest.FromString,
+                    response_serializer=dockyard__contracts_dot_order_dot_v1_dot_admin__pb2.CloseTransactionResponse.SerializeToString,
             ),
             'ListOperatorActions': grpc.unary_unary_rpc_method_handler(
                     servicer.ListOperatorActions,
-                    request_deserializer=dockyard__contracts_dot_order_dot_v1_dot_operations__pb2.ListOperatorActionsRequest.FromString,
-                    response_serializer=dockyard__contracts_dot_order_dot_v1_dot_operations__pb2.ListOperatorActionsResponse.SerializeToString,
+                    request_deserializer=dockyard__contracts_dot_order_dot_v1_dot_admin__pb2.ListOperatorActionsRequest.FromString,
+                    response_serializer=dockyard__contracts_dot_order_dot_v1_dot_admin__pb2.ListOperatorActionsResponse.SerializeToString,
             ),
     }
     generic_handler = grpc.method_handlers_generic_handler(
@@ -193,8 +193,8 @@ class TransactionService:
             request,
             target,
             '/dockyard.order.v1.TransactionService/ListTransactions',
-            dockyard__contracts_dot_order_dot_v1_dot_operations__pb2.ListTransactionsRequest.SerializeToString,
-            dockyard__contracts_dot_order_dot_v1_dot_operations__pb2.ListTransactionsResponse.FromString,
+            dockyard__contracts_dot_order_dot_v1_dot_admin__pb2.ListTransactionsRequest.SerializeToString,
+            dockyard__contracts_dot_order_dot_v1_dot_admin__pb2.ListTransactionsResponse.FromString,
             options,
             channel_credentials,
             insecure,
@@ -220,8 +220,8 @@ class TransactionService:
             request,
             target,
             '/dockyard.order.v1.TransactionService/GetTransaction',
-            dockyard__contracts_dot_order_dot_v1_dot_operations__pb2.GetTransactionRequest.SerializeToString,
-            dockyard__contracts_dot_order_dot_v1_dot_operations__pb2.GetTransactionResponse.FromString,
+            dockyard__contracts_dot_order_dot_v1_dot_admin__pb2.GetTransactionRequest.SerializeToString,
+            dockyard__contracts_dot_order_dot_v1_dot_admin__pb2.GetTransactionResponse.FromString,
             options,
             channel_credentials,
             insecure,
@@ -247,8 +247,8 @@ class TransactionService:
             request,
             target,
             '/dockyard.order.v1.TransactionService/RetryTransaction',
-            dockyard__contracts_dot_order_dot_v1_dot_operations__pb2.RetryTransactionRequest.SerializeToString,
-            dockyard__contracts_dot_order_dot_v1_dot_operations__pb2.RetryTransactionResponse.FromString,
+            dockyard__contracts_dot_order_dot_v1_dot_admin__pb2.RetryTransactionRequest.SerializeToString,
+            dockyard__contracts_dot_order_dot_v1_dot_admin__pb2.RetryTransactionResponse.FromString,
             options,
             channel_credentials,
             insecure,
@@ -274,8 +274,8 @@ class TransactionService:
             request,
             target,
             '/dockyard.order.v1.TransactionService/SkipStep',
-            dockyard__contracts_dot_order_dot_v1_dot_operations__pb2.SkipStepRequest.SerializeToString,
-            dockyard__contracts_dot_order_dot_v1_dot_operations__pb2.SkipStepResponse.FromString,
+            dockyard__contracts_dot_order_dot_v1_dot_admin__pb2.SkipStepRequest.SerializeToString,
+            dockyard__contracts_dot_order_dot_v1_dot_admin__pb2.SkipStepResponse.FromString,
             options,
             channel_credentials,
             insecure,
@@ -301,8 +301,8 @@ class TransactionService:
             request,
             target,
             '/dockyard.order.v1.TransactionService/CompensateTransaction',
-            dockyard__contracts_dot_order_dot_v1_dot_operations__pb2.CompensateTransactionRequest.SerializeToString,
-            dockyard__contracts_dot_order_dot_v1_dot_operations__pb2.CompensateTransactionResponse.FromString,
+            dockyard__contracts_dot_order_dot_v1_dot_admin__pb2.CompensateTransactionRequest.SerializeToString,
+            dockyard__contracts_dot_order_dot_v1_dot_admin__pb2.CompensateTransactionResponse.FromString,
             options,
             channel_credentials,
             insecure,
@@ -314,7 +314,7 @@ class TransactionService:
             _registered_method=True)
 
     @staticmethod
-    def EndTransaction(request,
+    def CloseTransaction(request,
             target,
             options=(),
             channel_credentials=None,
@@ -327,9 +327,9 @@ class TransactionService:
         return grpc.experimental.unary_unary(
             request,
             target,
-            '/dockyard.order.v1.TransactionService/EndTransaction',
-            dockyard__contracts_dot_order_dot_v1_dot_operations__pb2.EndTransactionRequest.SerializeToString,
-            dockyard__contracts_dot_order_dot_v1_dot_operations__pb2.EndTransactionResponse.FromString,
+            '/dockyard.order.v1.TransactionService/CloseTransaction',
+            dockyard__contracts_dot_order_dot_v1_dot_admin__pb2.CloseTransactionRequest.SerializeToString,
+            dockyard__contracts_dot_order_dot_v1_dot_admin__pb2.CloseTransactionResponse.FromString,
             options,
             channel_credentials,
             insecure,
@@ -355,8 +355,8 @@ class TransactionService:
             request,
             target,
             '/dockyard.order.v1.TransactionService/ListOperatorActions',
-            dockyard__contracts_dot_order_dot_v1_dot_operations__pb2.ListOperatorActionsRequest.SerializeToString,
-            dockyard__contracts_dot_order_dot_v1_dot_operations__pb2.ListOperatorActionsResponse.FromString,
+            dockyard__contracts_dot_order_dot_v1_dot_admin__pb2.ListOperatorActionsRequest.SerializeToString,
+            dockyard__contracts_dot_order_dot_v1_dot_admin__pb2.ListOperatorActionsResponse.FromString,
             options,
             channel_credentials,
             insecure,

@@ -4,7 +4,7 @@ isort:skip_file
 """
 
 from collections import abc as _abc
-from dockyard_contracts.order.v1 import views_pb2 as _views_pb2
+from dockyard_contracts.order.v1 import projections_pb2 as _projections_pb2
 from grpc import aio as _aio
 import abc as _abc_1
 import grpc as _grpc
@@ -26,39 +26,39 @@ class _ServicerContext(_grpc.ServicerContext, _aio.ServicerContext):  # type: ig
 GRPC_GENERATED_VERSION: str
 GRPC_VERSION: str
 
-class ViewServiceStub:
+class ProjectionServiceStub:
     """For operators: what readers see of orders, and building it anew."""
 
     @_typing.overload
     def __new__(cls, channel: _grpc.Channel) -> _Self: ...
     @_typing.overload
-    def __new__(cls, channel: _aio.Channel) -> ViewServiceAsyncStub: ...
-    RebuildOrderView: _grpc.UnaryUnaryMultiCallable[_views_pb2.RebuildOrderViewRequest, _views_pb2.RebuildOrderViewResponse]
+    def __new__(cls, channel: _aio.Channel) -> ProjectionServiceAsyncStub: ...
+    RebuildOrderProjection: _grpc.UnaryUnaryMultiCallable[_projections_pb2.RebuildOrderProjectionRequest, _projections_pb2.RebuildOrderProjectionResponse]
     """Works on a new order view for a few seconds at most, beside the one that serves, and says how far it is. Whoever
     wants it finished asks again under the same key until it is.
     """
 
 @_typing.type_check_only
-class ViewServiceAsyncStub(ViewServiceStub):
+class ProjectionServiceAsyncStub(ProjectionServiceStub):
     """For operators: what readers see of orders, and building it anew."""
 
     def __init__(self, channel: _aio.Channel) -> None: ...
-    RebuildOrderView: _aio.UnaryUnaryMultiCallable[_views_pb2.RebuildOrderViewRequest, _views_pb2.RebuildOrderViewResponse]  # type: ignore[assignment]
+    RebuildOrderProjection: _aio.UnaryUnaryMultiCallable[_projections_pb2.RebuildOrderProjectionRequest, _projections_pb2.RebuildOrderProjectionResponse]  # type: ignore[assignment]
     """Works on a new order view for a few seconds at most, beside the one that serves, and says how far it is. Whoever
     wants it finished asks again under the same key until it is.
     """
 
-class ViewServiceServicer(metaclass=_abc_1.ABCMeta):
+class ProjectionServiceServicer(metaclass=_abc_1.ABCMeta):
     """For operators: what readers see of orders, and building it anew."""
 
     @_abc_1.abstractmethod
-    def RebuildOrderView(
+    def RebuildOrderProjection(
         self,
-        request: _views_pb2.RebuildOrderViewRequest,
+        request: _projections_pb2.RebuildOrderProjectionRequest,
         context: _ServicerContext,
-    ) -> _typing.Union[_views_pb2.RebuildOrderViewResponse, _abc.Awaitable[_views_pb2.RebuildOrderViewResponse]]:
+    ) -> _typing.Union[_projections_pb2.RebuildOrderProjectionResponse, _abc.Awaitable[_projections_pb2.RebuildOrderProjectionResponse]]:
         """Works on a new order view for a few seconds at most, beside the one that serves, and says how far it is. Whoever
         wants it finished asks again under the same key until it is.
         """
 
-def add_ViewServiceServicer_to_server(servicer: ViewServiceServicer, server: _typing.Union[_grpc.Server, _aio.Server]) -> None: ...
+def add_ProjectionServiceServicer_to_server(servicer: ProjectionServiceServicer, server: _typing.Union[_grpc.Server, _aio.Server]) -> None: ...

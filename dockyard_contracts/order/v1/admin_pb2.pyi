@@ -25,7 +25,7 @@ class Transaction(_message.Message):
 
     TRANSACTION_ID_FIELD_NUMBER: _builtins.int
     ORDER_ID_FIELD_NUMBER: _builtins.int
-    STYLE_FIELD_NUMBER: _builtins.int
+    COORDINATION_FIELD_NUMBER: _builtins.int
     STATUS_FIELD_NUMBER: _builtins.int
     PHASE_FIELD_NUMBER: _builtins.int
     REASON_FIELD_NUMBER: _builtins.int
@@ -39,10 +39,10 @@ class Transaction(_message.Message):
     transaction_id: _builtins.str
     """The order's id for a checkout, order/cancel/N for a cancellation."""
     order_id: _builtins.str
-    style: _builtins.str
+    coordination: _builtins.str
     """A coordination style, or "cancellation"."""
     status: _builtins.str
-    """running, undoing, parked or ended."""
+    """running, compensating, parked or ended."""
     phase: _builtins.str
     reason: _builtins.str
     """Why it is parked, or how it ended."""
@@ -66,7 +66,7 @@ class Transaction(_message.Message):
         *,
         transaction_id: _builtins.str = ...,
         order_id: _builtins.str = ...,
-        style: _builtins.str = ...,
+        coordination: _builtins.str = ...,
         status: _builtins.str = ...,
         phase: _builtins.str = ...,
         reason: _builtins.str = ...,
@@ -80,7 +80,7 @@ class Transaction(_message.Message):
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["since", b"since", "started_at", b"started_at"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["age_seconds", b"age_seconds", "customer_id", b"customer_id", "order_id", b"order_id", "phase", b"phase", "reason", b"reason", "since", b"since", "skippable", b"skippable", "started_at", b"started_at", "status", b"status", "step", b"step", "style", b"style", "transaction_id", b"transaction_id", "waits_for", b"waits_for"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["age_seconds", b"age_seconds", "coordination", b"coordination", "customer_id", b"customer_id", "order_id", b"order_id", "phase", b"phase", "reason", b"reason", "since", b"since", "skippable", b"skippable", "started_at", b"started_at", "status", b"status", "step", b"step", "transaction_id", b"transaction_id", "waits_for", b"waits_for"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -92,25 +92,25 @@ class OperatorAction(_message.Message):
 
     ACTION_ID_FIELD_NUMBER: _builtins.int
     TRANSACTION_ID_FIELD_NUMBER: _builtins.int
-    VERB_FIELD_NUMBER: _builtins.int
+    ACTION_TYPE_FIELD_NUMBER: _builtins.int
     STEP_FIELD_NUMBER: _builtins.int
-    BY_FIELD_NUMBER: _builtins.int
-    WHY_FIELD_NUMBER: _builtins.int
-    PROOF_FIELD_NUMBER: _builtins.int
+    OPERATOR_FIELD_NUMBER: _builtins.int
+    JUSTIFICATION_FIELD_NUMBER: _builtins.int
+    EVIDENCE_FIELD_NUMBER: _builtins.int
     OUTCOME_FIELD_NUMBER: _builtins.int
     AT_FIELD_NUMBER: _builtins.int
     FORCED_FIELD_NUMBER: _builtins.int
     RECORDS_FIELD_NUMBER: _builtins.int
     action_id: _builtins.str
     transaction_id: _builtins.str
-    verb: _builtins.str
+    action_type: _builtins.str
     """retry, skip, compensate or end."""
     step: _builtins.str
-    by: _builtins.str
-    why: _builtins.str
-    proof: _builtins.str
+    operator: _builtins.str
+    justification: _builtins.str
+    evidence: _builtins.str
     outcome: _builtins.str
-    """What came of it; "refused: CODE" when nothing did."""
+    """What came of it; "rejected: CODE" when nothing did."""
     forced: _builtins.bool
     """It was done although the services' records say otherwise, or without asking what is owed."""
     records: _builtins.str
@@ -122,11 +122,11 @@ class OperatorAction(_message.Message):
         *,
         action_id: _builtins.str = ...,
         transaction_id: _builtins.str = ...,
-        verb: _builtins.str = ...,
+        action_type: _builtins.str = ...,
         step: _builtins.str = ...,
-        by: _builtins.str = ...,
-        why: _builtins.str = ...,
-        proof: _builtins.str = ...,
+        operator: _builtins.str = ...,
+        justification: _builtins.str = ...,
+        evidence: _builtins.str = ...,
         outcome: _builtins.str = ...,
         at: _timestamp_pb2.Timestamp | None = ...,
         forced: _builtins.bool = ...,
@@ -134,7 +134,7 @@ class OperatorAction(_message.Message):
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["at", b"at"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["action_id", b"action_id", "at", b"at", "by", b"by", "forced", b"forced", "outcome", b"outcome", "proof", b"proof", "records", b"records", "step", b"step", "transaction_id", b"transaction_id", "verb", b"verb", "why", b"why"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["action_id", b"action_id", "action_type", b"action_type", "at", b"at", "evidence", b"evidence", "forced", b"forced", "justification", b"justification", "operator", b"operator", "outcome", b"outcome", "records", b"records", "step", b"step", "transaction_id", b"transaction_id"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -148,7 +148,7 @@ class ListTransactionsRequest(_message.Message):
     PAGE_SIZE_FIELD_NUMBER: _builtins.int
     PAGE_TOKEN_FIELD_NUMBER: _builtins.int
     state: _builtins.str
-    """running, undoing or parked; empty means all that have not ended."""
+    """running, compensating or parked; empty means all that have not ended."""
     page_size: _builtins.int
     page_token: _builtins.str
     def __init__(
@@ -240,23 +240,23 @@ class RetryTransactionRequest(_message.Message):
 
     IDEMPOTENCY_KEY_FIELD_NUMBER: _builtins.int
     TRANSACTION_ID_FIELD_NUMBER: _builtins.int
-    BY_FIELD_NUMBER: _builtins.int
-    WHY_FIELD_NUMBER: _builtins.int
+    OPERATOR_FIELD_NUMBER: _builtins.int
+    JUSTIFICATION_FIELD_NUMBER: _builtins.int
     idempotency_key: _builtins.str
     transaction_id: _builtins.str
-    by: _builtins.str
-    why: _builtins.str
+    operator: _builtins.str
+    justification: _builtins.str
     def __init__(
         self,
         *,
         idempotency_key: _builtins.str = ...,
         transaction_id: _builtins.str = ...,
-        by: _builtins.str = ...,
-        why: _builtins.str = ...,
+        operator: _builtins.str = ...,
+        justification: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["by", b"by", "idempotency_key", b"idempotency_key", "transaction_id", b"transaction_id", "why", b"why"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["idempotency_key", b"idempotency_key", "justification", b"justification", "operator", b"operator", "transaction_id", b"transaction_id"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -292,18 +292,18 @@ class SkipStepRequest(_message.Message):
 
     IDEMPOTENCY_KEY_FIELD_NUMBER: _builtins.int
     TRANSACTION_ID_FIELD_NUMBER: _builtins.int
-    BY_FIELD_NUMBER: _builtins.int
-    WHY_FIELD_NUMBER: _builtins.int
+    OPERATOR_FIELD_NUMBER: _builtins.int
+    JUSTIFICATION_FIELD_NUMBER: _builtins.int
     STEP_FIELD_NUMBER: _builtins.int
-    PROOF_FIELD_NUMBER: _builtins.int
+    EVIDENCE_FIELD_NUMBER: _builtins.int
     FORCE_FIELD_NUMBER: _builtins.int
     idempotency_key: _builtins.str
     transaction_id: _builtins.str
-    by: _builtins.str
-    why: _builtins.str
+    operator: _builtins.str
+    justification: _builtins.str
     step: _builtins.str
     """Empty means the step it is stuck at."""
-    proof: _builtins.str
+    evidence: _builtins.str
     """What shows that the step was done, or undone; required. Refused when the service's own record says otherwise."""
     force: _builtins.bool
     """Goes on whatever the records say; kept with the action."""
@@ -312,15 +312,15 @@ class SkipStepRequest(_message.Message):
         *,
         idempotency_key: _builtins.str = ...,
         transaction_id: _builtins.str = ...,
-        by: _builtins.str = ...,
-        why: _builtins.str = ...,
+        operator: _builtins.str = ...,
+        justification: _builtins.str = ...,
         step: _builtins.str = ...,
-        proof: _builtins.str = ...,
+        evidence: _builtins.str = ...,
         force: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["by", b"by", "force", b"force", "idempotency_key", b"idempotency_key", "proof", b"proof", "step", b"step", "transaction_id", b"transaction_id", "why", b"why"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["evidence", b"evidence", "force", b"force", "idempotency_key", b"idempotency_key", "justification", b"justification", "operator", b"operator", "step", b"step", "transaction_id", b"transaction_id"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -356,23 +356,23 @@ class CompensateTransactionRequest(_message.Message):
 
     IDEMPOTENCY_KEY_FIELD_NUMBER: _builtins.int
     TRANSACTION_ID_FIELD_NUMBER: _builtins.int
-    BY_FIELD_NUMBER: _builtins.int
-    WHY_FIELD_NUMBER: _builtins.int
+    OPERATOR_FIELD_NUMBER: _builtins.int
+    JUSTIFICATION_FIELD_NUMBER: _builtins.int
     idempotency_key: _builtins.str
     transaction_id: _builtins.str
-    by: _builtins.str
-    why: _builtins.str
+    operator: _builtins.str
+    justification: _builtins.str
     def __init__(
         self,
         *,
         idempotency_key: _builtins.str = ...,
         transaction_id: _builtins.str = ...,
-        by: _builtins.str = ...,
-        why: _builtins.str = ...,
+        operator: _builtins.str = ...,
+        justification: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["by", b"by", "idempotency_key", b"idempotency_key", "transaction_id", b"transaction_id", "why", b"why"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["idempotency_key", b"idempotency_key", "justification", b"justification", "operator", b"operator", "transaction_id", b"transaction_id"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -403,20 +403,20 @@ class CompensateTransactionResponse(_message.Message):
 Global___CompensateTransactionResponse: _TypeAlias = CompensateTransactionResponse  # noqa: Y015
 
 @_typing.final
-class EndTransactionRequest(_message.Message):
+class CloseTransactionRequest(_message.Message):
     DESCRIPTOR: _descriptor.Descriptor
 
     IDEMPOTENCY_KEY_FIELD_NUMBER: _builtins.int
     TRANSACTION_ID_FIELD_NUMBER: _builtins.int
-    BY_FIELD_NUMBER: _builtins.int
-    WHY_FIELD_NUMBER: _builtins.int
-    PROOF_FIELD_NUMBER: _builtins.int
+    OPERATOR_FIELD_NUMBER: _builtins.int
+    JUSTIFICATION_FIELD_NUMBER: _builtins.int
+    EVIDENCE_FIELD_NUMBER: _builtins.int
     FORCE_FIELD_NUMBER: _builtins.int
     idempotency_key: _builtins.str
     transaction_id: _builtins.str
-    by: _builtins.str
-    why: _builtins.str
-    proof: _builtins.str
+    operator: _builtins.str
+    justification: _builtins.str
+    evidence: _builtins.str
     """What shows that nothing is owed; required where no coordinator knows it. Refused when a service's own record says
     otherwise.
     """
@@ -427,21 +427,21 @@ class EndTransactionRequest(_message.Message):
         *,
         idempotency_key: _builtins.str = ...,
         transaction_id: _builtins.str = ...,
-        by: _builtins.str = ...,
-        why: _builtins.str = ...,
-        proof: _builtins.str = ...,
+        operator: _builtins.str = ...,
+        justification: _builtins.str = ...,
+        evidence: _builtins.str = ...,
         force: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["by", b"by", "force", b"force", "idempotency_key", b"idempotency_key", "proof", b"proof", "transaction_id", b"transaction_id", "why", b"why"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["evidence", b"evidence", "force", b"force", "idempotency_key", b"idempotency_key", "justification", b"justification", "operator", b"operator", "transaction_id", b"transaction_id"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
-Global___EndTransactionRequest: _TypeAlias = EndTransactionRequest  # noqa: Y015
+Global___CloseTransactionRequest: _TypeAlias = CloseTransactionRequest  # noqa: Y015
 
 @_typing.final
-class EndTransactionResponse(_message.Message):
+class CloseTransactionResponse(_message.Message):
     DESCRIPTOR: _descriptor.Descriptor
 
     ACTION_FIELD_NUMBER: _builtins.int
@@ -462,7 +462,7 @@ class EndTransactionResponse(_message.Message):
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
-Global___EndTransactionResponse: _TypeAlias = EndTransactionResponse  # noqa: Y015
+Global___CloseTransactionResponse: _TypeAlias = CloseTransactionResponse  # noqa: Y015
 
 @_typing.final
 class ListOperatorActionsRequest(_message.Message):
