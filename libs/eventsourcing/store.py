@@ -51,7 +51,7 @@ APPEND = text(
         RETURNING stream_id
     ), locked AS (
         SELECT stream_id FROM event_streams JOIN asked USING (stream_id)
-         WHERE asked.expected > 0 ORDER BY stream_id COLLATE "C" FOR UPDATE OF streams
+         WHERE asked.expected > 0 ORDER BY stream_id COLLATE "C" FOR UPDATE OF event_streams
     ), moved AS (
         UPDATE event_streams SET version = event_streams.version + asked.count
           FROM asked JOIN locked USING (stream_id)

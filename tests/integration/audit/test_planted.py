@@ -262,8 +262,8 @@ async def test_parked_messages_of_every_service_and_forced_words_are_read(databa
     )
     found = sorted((await looked_at(databases)).remarks)
     assert [(one.kind, one.ids) for one in found] == [
-        ("forced-action", ("ord_1",)),
         *[("dead-letters", ("ord_1",))] * 4,
+        ("forced-action", ("ord_1",)),
     ]
     assert {one.message.partition(":")[0] for one in found[1:]} == {"order", "inventory", "payment", "shipping"}
     assert all(one.message.endswith("2 parked by some-group: ValueError: first") for one in found[1:])

@@ -10,7 +10,7 @@ def test_parked_messages_and_forced_words_are_remarked_on() -> None:
         forced=(ForcedRecord("ord_2", "end", "ada", "the customer called"),),
     )
     assert remarks(records) == [
-        Remark("forced-action", ("ord_2",), "ada said `end` against the services' records: the customer called"),
         Remark("dead-letters", ("ord_1",), "shipping: 2 parked by shipping-orders: ValueError: no such zone"),
+        Remark("forced-action", ("ord_2",), "ada said `end` against the services' records: the customer called"),
     ]
     assert remarks(Records()) == []
