@@ -120,7 +120,7 @@ def _shown(verb: str, result: dict[str, Any]) -> "RenderableType":
 
     from dockyard.tables import Line, Table
 
-    table = Table("transaction", "style", "step", "reason", "outcome")
+    table = Table("transaction", "coordination", "step", "reason", "outcome")
     for one in result["outcomes"]:
         outcome = one.get("error") or one["outcome"]
         table.add_row(one["transaction_id"], one["coordination"], one["step"], one["reason"], outcome)

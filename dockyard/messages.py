@@ -18,8 +18,10 @@ if TYPE_CHECKING:
 
 ServiceArgument = Annotated[str, typer.Argument(help="The service that was to apply it.")]
 IdArgument = Annotated[str, typer.Argument(help="The message's id, as the list shows it.")]
-ByOption = Annotated[str, typer.Option("--by", envvar="DOCKYARD_OPERATOR", help="Who you are; kept with what you do.")]
-WhyOption = Annotated[str, typer.Option("--why", help="Why; kept with what you do.")]
+ByOption = Annotated[
+    str, typer.Option("--operator", envvar="DOCKYARD_OPERATOR", help="Who you are; kept with what you do.")
+]
+WhyOption = Annotated[str, typer.Option("--reason", help="Why; kept with what you do.")]
 
 
 def commands() -> typer.Typer:
@@ -59,25 +61,32 @@ def retry(
     home: HomeOption,
     service: ServiceArgument,
     message_id: IdArgument,
-    by: ByOption,
-    why: WhyOption,
+    operator: ByOption,
+    reason: WhyOption,
     as_json: JsonOption = False,
 ) -> None:
     """Let a parked message try again; what waits behind it follows once it is applied."""
-    _do(home, service, message_id, "retry", {"operator": by, "justification": why}, as_json)
+    _do(home, service, message_id, "retry", {"operator": operator, "justification": reason}, as_json)
 
 
 def skip(
     home: HomeOption,
     service: ServiceArgument,
     message_id: IdArgument,
-    by: ByOption,
-    why: WhyOption,
-    proof: Annotated[str, typer.Option(help="What shows that nothing is lost with it.")],
+    operator: ByOption,
+    reason: WhyOption,
+    evidence: Annotated[str, typer.Option(help="What shows that nothing is lost with it.")],
     as_json: JsonOption = False,
 ) -> None:
     """Give a parked message up for good; it is kept with who did it, why, and the proof."""
-    _do(home, service, message_id, "skip", {"operator": by, "justification": why, "evidence": proof}, as_json)
+    _do(
+        home,
+        service,
+        message_id,
+        "skip",
+        {"operator": operator, "justification": reason, "evidence": evidence},
+        as_json,
+    )
 
 
 def actions(home: HomeOption, service: ServiceArgument, as_json: JsonOption = False) -> None:
@@ -122,7 +131,7 @@ def _table(messages: list[dict[str, Any]]) -> "Table":
 def _actions_table(done: list[dict[str, Any]]) -> "Table":
     from dockyard.tables import Table
 
-    table = Table("time", "what", "id", "about", "who", "why", "proof")
+    table = Table("time", "action", "id", "subject", "operator", "reason", "evidence")
     for one in done:
         what = (
             one["action_type"],

@@ -61,7 +61,9 @@ VIEWS = """
 """
 COPIES = "SELECT sku, name, price_minor, currency, revision FROM catalogue"
 LISTINGS = "SELECT sku, name, price_minor, currency, revision FROM products"
-FORCED = "SELECT transaction_id, verb, who, why FROM operator_actions WHERE forced AND NOT rejected"
+FORCED = (
+    "SELECT transaction_id, action_type, operator, justification FROM operator_actions WHERE forced AND NOT rejected"
+)
 # One of them waits for an operator, and the others of its subject for that one.
 PARKED = """
     SELECT consumer_group, subject, count(*), (array_agg(error ORDER BY message_id))[1]

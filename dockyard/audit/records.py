@@ -82,9 +82,9 @@ class ForcedRecord:
     """An operator's word that went through although the services' records spoke against it."""
 
     transaction_id: str
-    verb: str
-    who: str
-    why: str
+    action_type: str
+    operator: str
+    justification: str
 
 
 @dataclass(frozen=True, slots=True)

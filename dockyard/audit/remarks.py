@@ -30,5 +30,5 @@ def _parked(records: Records) -> Iterator[Remark]:
 def _forced(records: Records) -> Iterator[Remark]:
     """Whatever is wrong with these orders, somebody took the responsibility for it."""
     for one in records.forced:
-        message = f"{one.who} said `{one.verb}` against the services' records: {one.why}"
+        message = f"{one.operator} said `{one.action_type}` against the services' records: {one.justification}"
         yield Remark("forced-action", (one.transaction_id,), message)

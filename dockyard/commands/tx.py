@@ -1,4 +1,4 @@
-"""`dockyard tx list`, `show`, `actions`, and an operator's verbs: `retry`, `skip`, `compensate`, `end`."""
+"""`dockyard tx list`, `show`, `actions`, and an operator's verbs: `retry`, `skip`, `compensate`, `close`."""
 
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Annotated, Any
@@ -22,8 +22,10 @@ WhereOption = Annotated[list[str] | None, typer.Option("--where", help=WHERE_HEL
 DryRunOption = Annotated[bool, typer.Option("--dry-run", help="With --where: only list what it would be done to.")]
 MostOption = Annotated[int, typer.Option("--limit", min=1, help="With --where: at most so many, oldest first.")]
 ForceOption = Annotated[bool, typer.Option("--force", help="Whatever the services' records say; kept as forced.")]
-ByOption = Annotated[str, typer.Option("--by", envvar="DOCKYARD_OPERATOR", help="Who you are; kept with what you do.")]
-WhyOption = Annotated[str, typer.Option("--why", help="Why; kept with what you do.")]
+ByOption = Annotated[
+    str, typer.Option("--operator", envvar="DOCKYARD_OPERATOR", help="Who you are; kept with what you do.")
+]
+WhyOption = Annotated[str, typer.Option("--reason", help="Why; kept with what you do.")]
 MANY = 1000
 
 
@@ -32,7 +34,7 @@ def register(app: typer.Typer) -> None:
         help="See transactions that have not ended, and help those that are parked.", no_args_is_help=True
     )
     transactions.command(name="list")(list_transactions)
-    for command in (show, retry, skip, compensate, end, actions):
+    for command in (show, retry, skip, compensate, close, actions):
         transactions.command()(command)
     app.add_typer(transactions, name="tx")
     app.add_typer(messages.commands(), name="dead-letters")
@@ -62,8 +64,8 @@ def show(home: HomeOption, transaction_id: IdArgument, url: AdminUrlOption = "",
 
 def retry(  # noqa: PLR0913, PLR0917  (who, why, and for which)
     home: HomeOption,
-    by: ByOption,
-    why: WhyOption,
+    operator: ByOption,
+    reason: WhyOption,
     transaction_id: IdOrNothing = "",
     key: KeyOption = "",
     where: WhereOption = None,
@@ -74,14 +76,14 @@ def retry(  # noqa: PLR0913, PLR0917  (who, why, and for which)
 ) -> None:
     """Let a parked transaction try again."""
     scope = Scope(transaction_id, where or [], dry_run, limit, key)
-    _do("retry", url or order_admin_url(home), scope, {"operator": by, "justification": why}, as_json)
+    _do("retry", url or order_admin_url(home), scope, {"operator": operator, "justification": reason}, as_json)
 
 
 def skip(  # noqa: PLR0913, PLR0917  (what is kept of it)
     home: HomeOption,
-    by: ByOption,
-    why: WhyOption,
-    proof: Annotated[str, typer.Option(help="What shows that the step was done, or undone; it is checked.")],
+    operator: ByOption,
+    reason: WhyOption,
+    evidence: Annotated[str, typer.Option(help="What shows that the step was done, or undone; it is checked.")],
     transaction_id: IdOrNothing = "",
     step: Annotated[str, typer.Option(help="Which step; by default the one it is stuck at.")] = "",
     force: ForceOption = False,
@@ -93,15 +95,15 @@ def skip(  # noqa: PLR0913, PLR0917  (what is kept of it)
     as_json: JsonOption = False,
 ) -> None:
     """Take a step as done, or as undone when it goes back, on a proof; nothing is sent for it any more."""
-    body = {"operator": by, "justification": why, "step": step, "evidence": proof, "force": force}
+    body = {"operator": operator, "justification": reason, "step": step, "evidence": evidence, "force": force}
     scope = Scope(transaction_id, where or [], dry_run, limit, key)
     _do("skip", url or order_admin_url(home), scope, body, as_json)
 
 
 def compensate(  # noqa: PLR0913, PLR0917  (who, why, and for which)
     home: HomeOption,
-    by: ByOption,
-    why: WhyOption,
+    operator: ByOption,
+    reason: WhyOption,
     transaction_id: IdOrNothing = "",
     key: KeyOption = "",
     where: WhereOption = None,
@@ -112,15 +114,15 @@ def compensate(  # noqa: PLR0913, PLR0917  (who, why, and for which)
 ) -> None:
     """Take a pending order back, whatever its checkout has done so far."""
     scope = Scope(transaction_id, where or [], dry_run, limit, key)
-    _do("compensate", url or order_admin_url(home), scope, {"operator": by, "justification": why}, as_json)
+    _do("compensate", url or order_admin_url(home), scope, {"operator": operator, "justification": reason}, as_json)
 
 
-def end(  # noqa: PLR0913, PLR0917  (what is kept of it)
+def close(  # noqa: PLR0913, PLR0917  (what is kept of it)
     home: HomeOption,
-    by: ByOption,
-    why: WhyOption,
+    operator: ByOption,
+    reason: WhyOption,
     transaction_id: IdOrNothing = "",
-    proof: Annotated[str, typer.Option(help="What shows that nothing is owed, where no coordinator knows.")] = "",
+    evidence: Annotated[str, typer.Option(help="What shows that nothing is owed, where no coordinator knows.")] = "",
     force: ForceOption = False,
     key: KeyOption = "",
     where: WhereOption = None,
@@ -135,7 +137,7 @@ def end(  # noqa: PLR0913, PLR0917  (what is kept of it)
         "close",
         url or order_admin_url(home),
         scope,
-        {"operator": by, "justification": why, "evidence": proof, "force": force},
+        {"operator": operator, "justification": reason, "evidence": evidence, "force": force},
         as_json,
     )
 
@@ -190,7 +192,7 @@ def _path(transaction_id: str) -> str:
 def _table(transactions: list[dict[str, Any]]) -> "Table":
     from dockyard.tables import Table
 
-    table = Table("transaction", "style", "status", "for", "waits for", "may be skipped")
+    table = Table("transaction", "coordination", "status", "for", "waits for", "may be skipped")
     for one in transactions:
         age, steps = f"{one['age_seconds']:.0f} s", ", ".join(one["skippable"])
         waits = one["reason"] or one["waits_for"]
@@ -201,7 +203,7 @@ def _table(transactions: list[dict[str, Any]]) -> "Table":
 def _actions_table(done: list[dict[str, Any]]) -> "Table":
     from dockyard.tables import Table
 
-    table = Table("time", "transaction", "what", "who", "why", "proof", "the services' records", "outcome")
+    table = Table("time", "transaction", "action", "operator", "reason", "evidence", "the services' records", "outcome")
     for one in done:
         what = f"{one['action_type']} {one['step']}".strip() + " (forced)" * one["forced"]
         said = (one["operator"], one["justification"], one["evidence"], one["records"], one["outcome"])

@@ -140,7 +140,7 @@ def _health(ready: Sequence[Ready]) -> APIRouter:
             raise Unavailable("this process is stopping; ask another", code="shutting-down")
         for check in ready:
             await check()
-        return {"status": "ready", "pid": os.getpid(), "standing_still": behind.standing_still()}
+        return {"status": "ready", "pid": os.getpid(), "stalled": behind.standing_still()}
 
     return routes
 

@@ -22,10 +22,10 @@ PAGE = text(
 
 # Only the first message of a subject is ever parked: what waits behind it keeps its place.
 _BY_AND_WHY = """
-    INSERT INTO message_actions (verb, who, why, proof, message, data)
+    INSERT INTO message_actions (action_type, operator, justification, evidence, message, data)
     SELECT :action_type, :operator, :justification, :evidence, to_jsonb(done) - 'data', done.data FROM done
-    RETURNING action_id::text, verb, message->>'message_id', message->>'consumer_group', message->>'subject',
-              message->>'type', who, why, proof, at
+    RETURNING action_id::text, action_type, message->>'message_id', message->>'consumer_group', message->>'subject',
+              message->>'type', operator, justification, evidence, at
 """
 RETRY = text(
     f"""
@@ -42,8 +42,8 @@ SKIP = text(
 ).bindparams(_PLACE, *_WORDS)
 ACTIONS = text(
     """
-    SELECT action_id::text, verb, message->>'message_id', message->>'consumer_group', message->>'subject', message->>'type',
-           who, why, proof, at
+    SELECT action_id::text, action_type, message->>'message_id', message->>'consumer_group', message->>'subject', message->>'type',
+           operator, justification, evidence, at
       FROM message_actions WHERE action_id < :before ORDER BY action_id DESC LIMIT :limit
     """
 ).bindparams(bindparam("before", type_=BigInteger), bindparam("limit", type_=Integer))

@@ -116,10 +116,10 @@ INBOX_DDL = (
     """
     CREATE TABLE message_actions (
         action_id bigint GENERATED ALWAYS AS IDENTITY PRIMARY KEY,
-        verb text COLLATE "C" NOT NULL CHECK (verb IN ('retry', 'skip')),
-        who text COLLATE "C" NOT NULL CHECK (who <> ''),
-        why text COLLATE "C" NOT NULL CHECK (why <> ''),
-        proof text COLLATE "C" NOT NULL CHECK (proof <> '' OR verb <> 'skip'),
+        action_type text COLLATE "C" NOT NULL CHECK (action_type IN ('retry', 'skip')),
+        operator text COLLATE "C" NOT NULL CHECK (operator <> ''),
+        justification text COLLATE "C" NOT NULL CHECK (justification <> ''),
+        evidence text COLLATE "C" NOT NULL CHECK (evidence <> '' OR action_type <> 'skip'),
         at timestamptz NOT NULL DEFAULT now(),
         message jsonb NOT NULL,
         data bytea NOT NULL

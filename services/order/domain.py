@@ -324,7 +324,7 @@ def request_cancel(order: Order, reason: str, at: datetime) -> CancelRequested |
     """
     if _is_abandoned(order, at):
         raise Conflict(
-            "its calls ended without a decision and nobody takes them back: an operator ends it, `dockyard tx end`",
+            "its calls ended without a decision and nobody takes them back: an operator ends it, `dockyard tx close`",
             code="abandoned",
         )
     if order.status is Status.CANCELLED or order.cancel_requested:

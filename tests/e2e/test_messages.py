@@ -14,7 +14,7 @@ PARK = """
            (consumer_group, stream, number, event_id, type, source, subject, time, traceparent, data, error, parked)
     VALUES ('nobody', 'orders:order:0', 1, 'evt_1', 'OrderConfirmed', '', 'ord_1', '', '', '', $1, true)
 """
-SAID = ("--by", "olga", "--why", "nobody is there")
+SAID = ("--operator", "olga", "--reason", "nobody is there")
 
 
 async def _park(url: str) -> None:
@@ -33,7 +33,7 @@ def test_an_operator_finds_a_parked_message_and_skips_it_with_a_proof(platform: 
     asyncio.run(_park(platform.database_urls["shipping"]))
     (parked,) = messages(platform, "list", "--state", "dead-lettered")["messages"]
     assert (parked["service"], parked["subject"], parked["error"]) == ("shipping", "ord_1", "it cannot be digested")
-    skipped = messages(platform, "skip", "shipping", parked["message_id"], *SAID, "--proof", "the order is a test's")
+    skipped = messages(platform, "skip", "shipping", parked["message_id"], *SAID, "--evidence", "the order is a test's")
     assert (skipped["action_type"], skipped["operator"]) == ("skip", "olga")
     assert messages(platform, "list")["messages"] == []
     assert messages(platform, "actions", "shipping")["actions"] == [skipped]

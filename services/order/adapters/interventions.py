@@ -47,8 +47,8 @@ from services.order.ports import Appended, ChoreographyTurn
 CLAIM = text(
     """
     INSERT INTO operator_actions
-           (action_id, idempotency_key, fingerprint, transaction_id, verb, step, who, why, proof, outcome, rejected, at,
-            forced, records)
+           (action_id, idempotency_key, fingerprint, transaction_id, action_type, step, operator, justification, evidence,
+            outcome, rejected, at, forced, records)
     VALUES (:action_id, :key, :fingerprint, :transaction_id, :action_type, :step, :operator, :justification, :evidence, '', false, :at,
             :forced, :records)
     ON CONFLICT (idempotency_key) WHERE NOT rejected DO NOTHING
@@ -58,8 +58,8 @@ CLAIM = text(
 KEEP_REFUSAL = text(
     """
     INSERT INTO operator_actions
-           (action_id, idempotency_key, fingerprint, transaction_id, verb, step, who, why, proof, outcome, rejected, at,
-            forced, records)
+           (action_id, idempotency_key, fingerprint, transaction_id, action_type, step, operator, justification, evidence,
+            outcome, rejected, at, forced, records)
     VALUES (:action_id, :key, :fingerprint, :transaction_id, :action_type, :step, :operator, :justification, :evidence, :outcome, true, :at,
             :forced, :records)
     ON CONFLICT (idempotency_key, fingerprint, outcome) WHERE rejected DO NOTHING
@@ -67,7 +67,8 @@ KEEP_REFUSAL = text(
 )
 KEPT = text(
     """
-    SELECT fingerprint, action_id, transaction_id, verb, step, who, why, proof, outcome, at, forced, records
+    SELECT fingerprint, action_id, transaction_id, action_type, step, operator, justification, evidence, outcome, at,
+           forced, records
       FROM operator_actions WHERE idempotency_key = :key AND NOT rejected
     """
 )

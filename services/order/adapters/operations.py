@@ -79,13 +79,15 @@ CHOREOGRAPHY = text(
 )
 ACTIONS = text(
     """
-    SELECT action_id, transaction_id, verb, step, who, why, proof, outcome, at, forced, records FROM operator_actions
+    SELECT action_id, transaction_id, action_type, step, operator, justification, evidence, outcome, at,
+           forced, records FROM operator_actions
      WHERE action_id < :before ORDER BY action_id DESC LIMIT :limit
     """
 )
 ACTIONS_OF = text(
     """
-    SELECT action_id, transaction_id, verb, step, who, why, proof, outcome, at, forced, records FROM operator_actions
+    SELECT action_id, transaction_id, action_type, step, operator, justification, evidence, outcome, at,
+           forced, records FROM operator_actions
      WHERE transaction_id = :transaction_id AND action_id < :before ORDER BY action_id DESC LIMIT :limit
     """
 )

@@ -254,8 +254,8 @@ async def test_parked_messages_of_every_service_and_forced_words_are_read(databa
     await told(
         databases["order"],
         """
-        INSERT INTO operator_actions (action_id, idempotency_key, fingerprint, transaction_id, verb, step, who, why,
-                                      proof, outcome, rejected, at, forced)
+        INSERT INTO operator_actions (action_id, idempotency_key, fingerprint, transaction_id, action_type, step, operator, justification,
+                                      evidence, outcome, rejected, at, forced)
         VALUES ('act_1', 'k1', '', 'ord_1', 'close', '', 'ada', 'she called', 'trust me', 'done', false, now(), true),
                ('act_2', 'k2', '', 'ord_1', 'close', '', 'ada', 'she called', 'a photo', 'done', false, now(), false)
         """,
@@ -265,7 +265,7 @@ async def test_parked_messages_of_every_service_and_forced_words_are_read(databa
         *[("dead-letters", ("ord_1",))] * 4,
         ("forced-action", ("ord_1",)),
     ]
-    assert {one.message.partition(":")[0] for one in found[1:]} == {"order", "inventory", "payment", "shipping"}
+    assert {one.message.partition(":")[0] for one in found[:-1]} == {"order", "inventory", "payment", "shipping"}
     assert all(one.message.endswith("2 parked by some-group: ValueError: first") for one in found[1:])
 
 

@@ -301,10 +301,10 @@ async def test_it_is_live_but_ready_only_while_it_can_work(client: httpx.AsyncCl
 async def test_what_stands_still_is_named_and_keeps_nobody_from_the_service(client: httpx.AsyncClient) -> None:
     clock = ManualClock()
     behind.tell("the tide", 5.0, clock)
-    assert "the tide" not in (await client.get("/readyz")).json()["standing_still"]
+    assert "the tide" not in (await client.get("/readyz")).json()["stalled"]
     clock.advance(55)
     answer = await client.get("/readyz")
-    assert (answer.status_code, answer.json()["standing_still"]["the tide"]) == (200, 60.0)
+    assert (answer.status_code, answer.json()["stalled"]["the tide"]) == (200, 60.0)
     behind.tell("the tide", 0, clock)
 
 

@@ -101,7 +101,7 @@ def shop(start_platform: StartPlatform) -> Iterator[Shop]:
         platform.stop("payment")
         assert shop.run(f"order cancel {order_id} --wait 0", PIPE, "--reason", HOSTILE).code == 4
         cancellation = eventually(lambda: stalled_cancellation(shop, order_id))
-        words = ("--by", "olga", "--why", HOSTILE)
+        words = ("--operator", "olga", "--reason", HOSTILE)
         assert shop.run(f"tx compensate {cancellation}", PIPE, *words).code == 1
         grpc = f"127.0.0.1:{platform.addresses['inventory'].grpc_port}"
         ids = {"order": order_id, "trace": trace_id, "tx": cancellation, "home": str(platform.home.path), "grpc": grpc}

@@ -15,7 +15,7 @@ from tests.integration.order.operated import AT_THE_PIVOT, AT_THE_REFUND, Operat
 from tests.integration.order.running_orders import MIGRATIONS
 
 COMMAND_SECONDS = 60
-SAID = ("--by", "olga", "--why", "the bank was down")
+SAID = ("--operator", "olga", "--reason", "the bank was down")
 
 
 class Console:
@@ -59,7 +59,7 @@ async def test_an_operator_finds_what_is_parked_and_helps_it(console: Console) -
     assert [one["transaction_id"] for one in first["transactions"]] == ["o1", "o2"]
     last = await console.answer("list", "--state", "parked", "--after", first["next_page_token"])
     assert [one["transaction_id"] for one in last["transactions"]] == ["o3"]
-    skipped = await console.answer("skip", "o1", *SAID, "--proof", "bank statement 7")
+    skipped = await console.answer("skip", "o1", *SAID, "--evidence", "bank statement 7")
     assert (skipped["action"]["step"], skipped["transaction"]["status"]) == ("charge", "compensating")
     retried = await console.answer("retry", "o2", *SAID, "--idempotency-key", "k1")
     again = await console.answer("retry", "o2", *SAID, "--idempotency-key", "k1")
@@ -72,13 +72,13 @@ async def test_an_operator_finds_what_is_parked_and_helps_it(console: Console) -
 
 async def test_what_is_refused_is_said_in_the_services_own_words(console: Console) -> None:
     await console.operated.park("o1", *AT_THE_REFUND)
-    assert (await console.complaint(1, "end", "o1", *SAID)).startswith(
+    assert (await console.complaint(1, "close", "o1", *SAID)).startswith(
         "steps-outstanding: this may still be owed: undo of charge, undo of deduct-stock"
     )
     assert "already-compensating" in await console.complaint(1, "compensate", "o1", *SAID)
     assert "not-found" in await console.complaint(1, "show", "o404")
-    assert "--why" in await console.complaint(2, "retry", "o1", "--by", "olga")
-    assert "--proof" in await console.complaint(2, "skip", "o1", *SAID)
+    assert "--reason" in await console.complaint(2, "retry", "o1", "--operator", "olga")
+    assert "--evidence" in await console.complaint(2, "skip", "o1", *SAID)
     assert [one.action_type for one in await console.operated.actions()] == [
         "compensate",
         "compensate",
@@ -98,7 +98,7 @@ async def test_many_are_helped_at_once_and_each_has_its_own_outcome(console: Con
     rest = await console.answer("retry", *SAID, *refunds, "--idempotency-key", "monday")
     assert (first["done"], rest["done"], rest["rejected"]) == (5, 3, 0)
     assert len(await console.operated.actions()) == 8
-    ended = await console.run("end", *SAID, "--where", "status=parked", "--where", "age=1", "--json")
+    ended = await console.run("close", *SAID, "--where", "status=parked", "--where", "age=1", "--json")
     refused = json.loads(ended.stdout)
     assert (ended.returncode, refused["done"], refused["rejected"]) == (1, 0, 4)
     assert {one["error"].partition(":")[0] for one in refused["outcomes"]} == {"steps-outstanding"}

@@ -378,7 +378,7 @@ async def test_who_did_what_and_why_is_kept_and_so_is_what_was_refused(operated:
     assert await operated.told(ActionType.RETRY, "o2") == "not-parked"
     assert await operated.told(ActionType.CLOSE, "o404") == "not-found"
     rows = await operated.orders.rows(
-        "SELECT transaction_id, verb, who, why, proof, outcome FROM operator_actions ORDER BY action_id"
+        "SELECT transaction_id, action_type, operator, justification, evidence, outcome FROM operator_actions ORDER BY action_id"
     )
     assert [tuple(row) for row in rows] == [
         ("o1", "compensate", "olga", "the bank was down", "", "rejected: already-compensating"),
