@@ -118,7 +118,7 @@ def _shown(story: "Story", summary: dict[str, Any]) -> "RenderableType":
     if story.timeline is not None:
         timeline = Table("time", "service", "what happened", "detail", title=f"One order: {story.timeline.order_id}")
         for entry in story.timeline.entries:
-            timeline.add_row(entry.at[11:23], entry.service, entry.what, entry.detail.replace("=", ": "))
+            timeline.add_row(entry.at[11:23], entry.service, entry.description, entry.detail.replace("=", ": "))
         parts.append(timeline)
     parts.append(
         Line(

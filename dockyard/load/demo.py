@@ -61,7 +61,7 @@ NOT_AUDITED = Report(settled=False, checked={}, violations=())
 class TimelineEntry(msgspec.Struct):
     at: str
     service: str
-    what: str
+    description: str
     detail: str
 
 

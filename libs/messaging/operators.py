@@ -70,7 +70,7 @@ class PostgresWaitingMessages:
 
     async def skip(self, message_id: str, reason: Reason) -> MessageAction:
         if not reason.evidence.strip():
-            raise Invalid("a message is skipped on a proof that nothing is lost with it")
+            raise Invalid("a message is skipped only with evidence that nothing is lost with it")
         return await self._act(SKIP, "skip", message_id, reason)
 
     async def _act(self, statement: TextClause, action_type: str, message_id: str, reason: Reason) -> MessageAction:

@@ -56,14 +56,14 @@ class StepRejected(Entry, frozen=True, tag="StepRejected"):
 class StepFailed(Entry, frozen=True, tag="StepFailed"):
     """A try of a do that got no answer; it may be tried again.
 
-    `waits`: if nobody was there, the saga has time to wait for them, and this does not count as a try.
+    `awaits_recovery`: if nobody was there, the saga has time to wait for them, and this does not count as a try.
     """
 
     step: str
     attempt: int
     kind: FaultKind
     message: str
-    waits: bool = False
+    awaits_recovery: bool = False
 
 
 class PivotDecided(Entry, frozen=True, tag="PivotDecided"):

@@ -484,7 +484,7 @@ class Executor:
         with run.trace.attempt(step, operation, action.attempt, is_remote=not self._is_local(run, step, operation)):
             entry = await self._caller.attempt(run.instance, run.saga, state, action)
         if isinstance(entry, StepFailed) and self._waits_on(run, entry.step):
-            entry = replace(entry, waits=True)
+            entry = replace(entry, awaits_recovery=True)
         if isinstance(entry, StepFailed | UndoFailed) and apply(run.state, entry) == run.state:
             return
         self._note(run, entry)

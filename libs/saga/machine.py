@@ -219,7 +219,7 @@ def _with(state: State, entry: Try) -> State:
 
 
 def _is_no_try(phase: Phase, entry: StepFailed | UndoFailed) -> bool:
-    waits = phase is not Phase.RUNNING or (isinstance(entry, StepFailed) and entry.waits)
+    waits = phase is not Phase.RUNNING or (isinstance(entry, StepFailed) and entry.awaits_recovery)
     return waits and entry.kind is not FaultKind.IN_DOUBT
 
 

@@ -140,7 +140,7 @@ async def test_a_cancellation_is_said_to_everybody_and_ends_when_the_stock_is_ba
     await orders.place("o1")
     assert await orders.cancel("o1") == "pending"
     assert await orders.withdrawals() == ["o1 cancel-requested"]
-    assert await orders.choreography("o1") == "withdrawn CheckoutAborted"
+    assert await orders.choreography("o1") == "aborted CheckoutAborted"
     await orders.hear(returned("o1", "cancel-requested"))
     assert (await orders.order("o1"), await orders.choreography("o1")) == ("cancelled rain", "ended StockReturned")
 
@@ -149,7 +149,7 @@ async def test_a_confirmation_that_the_cancellation_overtook_is_ignored(orders: 
     await orders.place("o1")
     await orders.cancel("o1")
     await orders.hear(booked("o1"))
-    assert (await orders.order("o1"), await orders.choreography("o1")) == ("pending", "withdrawn ShipmentBooked")
+    assert (await orders.order("o1"), await orders.choreography("o1")) == ("pending", "aborted ShipmentBooked")
     await orders.hear(returned("o1", "cancel-requested"))
     assert await orders.order("o1") == "cancelled rain"
 

@@ -33,7 +33,7 @@ async def test_one_that_stands_still_is_withdrawn_once_and_everybody_hears_it(or
     await orders.let_time_pass("o1")
     assert await orders.deadlines.step() == 1
     assert await orders.withdrawals() == ["o1 checkout-timed-out"]
-    assert await orders.choreography("o1") == "withdrawn CheckoutAborted"
+    assert await orders.choreography("o1") == "aborted CheckoutAborted"
     assert await orders.events("o1") == ["OrderPlaced", "CheckoutAborted"]
     # It has its time again, and more: nobody waits for it, and whoever is away comes back.
     assert await orders.deadlines.step() == 0
@@ -84,14 +84,14 @@ async def test_one_whose_history_cannot_be_read_here_is_parked_and_keeps_no_othe
     await orders.teleport("strange")
     await orders.let_time_pass("strange", "o1")
     assert await orders.deadlines.step() == 2
-    assert await orders.choreography("o1") == "withdrawn CheckoutAborted"
+    assert await orders.choreography("o1") == "aborted CheckoutAborted"
     assert await orders.queries.parked_reason("strange") == "it stands still, and its history cannot be read here"
 
 
 async def test_a_parked_one_of_which_news_comes_moves_again(orders: RunningOrders) -> None:
     await withdrawn_and_parked(orders)
     await orders.hear(deducted("o1"))
-    assert await orders.choreography("o1") == "withdrawn StockDeducted"
+    assert await orders.choreography("o1") == "aborted StockDeducted"
     assert await orders.queries.parked_reason("o1") == ""
     await orders.hear(returned("o1", "checkout-timed-out"))
     assert await orders.order("o1") == "rejected checkout-timed-out"

@@ -227,7 +227,7 @@ async def test_an_end_is_refused_with_what_is_owed(operated: OperatedOrders) -> 
         await operated.intervene(ActionType.CLOSE, "o1")
     assert refused.value.details == {"owed": "undo of charge, undo of deduct-stock"}
     assert (await operated.seen("o1")).status == "parked"
-    assert await operated.outcomes("o1") == ["end refused: steps-outstanding"]
+    assert await operated.outcomes("o1") == ["close rejected: steps-outstanding"]
 
 
 async def test_a_proof_that_a_services_own_record_contradicts_is_refused_unless_it_is_forced(
@@ -317,7 +317,7 @@ async def test_a_choreography_is_compensated_by_telling_everybody(operated: Oper
     await operated.orders.hear(deducted("o1"))
     assert await operated.told(ActionType.COMPENSATE, "o1") == "aborted"
     assert await operated.orders.withdrawals() == ["o1 compensated-by-operator"]
-    assert await operated.orders.choreography("o1") == "withdrawn CheckoutAborted"
+    assert await operated.orders.choreography("o1") == "aborted CheckoutAborted"
     assert await operated.told(ActionType.COMPENSATE, "o1", key="again") == "already-compensating"
     await operated.orders.hear(booked("o1"))
     await operated.orders.hear(returned("o1", "compensated-by-operator"))
@@ -329,7 +329,7 @@ async def test_a_parked_choreography_is_told_again_and_has_its_time_again(operat
     await parked_choreography(operated)
     assert await operated.told(ActionType.RETRY, "o1") == "resumed"
     assert await operated.orders.withdrawals() == ["o1 checkout-timed-out"] * 2
-    assert await operated.orders.choreography("o1") == "withdrawn CheckoutAborted"
+    assert await operated.orders.choreography("o1") == "aborted CheckoutAborted"
     assert await operated.orders.deadlines.step() == 0
     assert await operated.told(ActionType.RETRY, "o1", key="again") == "not-parked"
 
@@ -389,8 +389,8 @@ async def test_who_did_what_and_why_is_kept_and_so_is_what_was_refused(operated:
     ]
     assert await operated.outcomes("o1") == [
         "retry resumed",
-        "skip refused: not-skippable",
-        "compensate refused: already-compensating",
+        "skip rejected: not-skippable",
+        "compensate rejected: already-compensating",
     ]
     first = await operated.reader.actions("", 2, "")
     rest = await operated.reader.actions("", 9, first.next_before)
@@ -425,18 +425,18 @@ async def test_a_repeat_changes_nothing_and_is_answered_the_same(operated: Opera
     assert await operated.outcomes() == ["skip skipped"]
     with pytest.raises(Mismatch):
         await operated.intervene(ActionType.SKIP, "o1", "k1", "charge", "another proof")
-    assert await operated.outcomes() == ["skip refused: idempotency-key-reused", "skip skipped"]
+    assert await operated.outcomes() == ["skip rejected: idempotency-key-reused", "skip skipped"]
 
 
 async def test_a_repeat_of_what_was_refused_is_decided_again_and_kept_once(operated: OperatedOrders) -> None:
     await operated.park("o1", *AT_THE_REFUND[:-1])
     assert [await operated.told(ActionType.RETRY, "o1", "k1") for _ in range(3)] == ["not-parked"] * 3
-    assert await operated.outcomes() == ["retry refused: not-parked"]
+    assert await operated.outcomes() == ["retry rejected: not-parked"]
     await operated.orders.rows(
         'INSERT INTO saga_log VALUES (\'o1\', 6, now(), \'{"type": "Parked", "reason": "stuck"}\')'
     )
     assert [await operated.told(ActionType.RETRY, "o1", "k1") for _ in range(2)] == ["resumed"] * 2
-    assert await operated.outcomes() == ["retry resumed", "retry refused: not-parked"]
+    assert await operated.outcomes() == ["retry resumed", "retry rejected: not-parked"]
 
 
 # Races.

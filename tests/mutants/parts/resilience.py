@@ -34,8 +34,8 @@ BUGS = (
     Bug(
         "a call in doubt is retried without an idempotency key",
         "libs/resilience/retry.py",
-        " if idempotent else isinstance(error, Unavailable)",
-        "",
+        "return idempotent or isinstance(error, Unavailable)",
+        "return True",
         ("tests/unit/resilience/test_retry.py::test_doubt_is_cleared_up_by_asking_again_only_under_the_same_key",),
     ),
     Bug(

@@ -6,7 +6,7 @@ BUGS = (
     Bug(
         "a saga with time left gives up after its attempts",
         "libs/saga/machine.py",
-        "(isinstance(entry, StepFailed) and entry.waits)",
+        "(isinstance(entry, StepFailed) and entry.awaits_recovery)",
         "False",
         ("tests/unit/saga/test_machine.py::test_a_patient_saga_waits_before_the_pivot_too_but_not_for_who_fails_it",),
     ),

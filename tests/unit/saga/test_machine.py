@@ -149,12 +149,12 @@ def test_who_is_away_is_waited_for_however_long(kind: FaultKind) -> None:
 
 def test_a_patient_saga_waits_before_the_pivot_too_but_not_for_who_fails_it() -> None:
     tried: Log = [Started(), StepDone("take"), failed("charge", 1), failed("charge", 2)]
-    waits = StepFailed("charge", 3, FaultKind.UNAVAILABLE, "closed", waits=True)
+    waits = StepFailed("charge", 3, FaultKind.UNAVAILABLE, "closed", awaits_recovery=True)
     assert after(*tried, waits) == (Do("charge", 3, 5.0),)
     assert fold([*tried, waits, waits]) == fold([*tried, waits])
     decided = UndoDecided("charge", "unavailable", "closed")
     assert after(*tried, waits, failed("charge", 3)) == (Record(decided),)
-    fails = StepFailed("charge", 3, FaultKind.IN_DOUBT, "no answer", waits=True)
+    fails = StepFailed("charge", 3, FaultKind.IN_DOUBT, "no answer", awaits_recovery=True)
     assert after(*tried, fails, fails, fails) == (Record(UndoDecided("charge", "in-doubt", "no answer")),)
 
 
