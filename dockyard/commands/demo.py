@@ -122,7 +122,7 @@ def _shown(story: "Story", summary: dict[str, Any]) -> "RenderableType":
         parts.append(timeline)
     parts.append(
         Line(
-            f"{summary['ended']} of {summary['placed']} orders ended in {summary['seconds']} s "
+            f"{summary['finished']} of {summary['placed']} orders ended in {summary['seconds']} s "
             f"(p50 {summary['p50_ms']} ms, p99 {summary['p99_ms']} ms), {summary['retried']} after asking again; "
             f"killed on the way: {', '.join(summary['killed']) or 'nobody'}; {summary['parked']} parked"
         )
