@@ -65,7 +65,7 @@ def main() -> int:
         tell(f"Jaeger has the trace of a first order: {running.trace_an_order()}")
         summary = play(running, Path(directory))
         memory = running.memory_mib()
-    tell(f"{summary['ended']} of {ORDERS} orders ended; killed: {', '.join(summary['killed'])}")
+    tell(f"{summary['finished']} of {ORDERS} orders ended; killed: {', '.join(summary['killed'])}")
     tell(f"peak memory {sum(memory.values()):.0f} MiB: " + ", ".join(f"{n} {mib:.0f}" for n, mib in memory.items()))
     tell(
         f"{summary['violations']} violations, {summary['parked']} parked, {len(summary['unexpected_outcomes'])} surprises"
