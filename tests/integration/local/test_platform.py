@@ -82,7 +82,7 @@ def test_a_killed_service_comes_back_on_its_port_and_it_is_logged(whole: Platfor
     assert httpx.get(f"{whole.urls['payment']}/readyz", timeout=HANGS_SECONDS).status_code == 200
     assert whole.running("payment").last_exit == "killed by SIGKILL"
     log = whole.home.log("supervisor").read_text()
-    assert '"message":"restarting"' in log and '"child":"payment"' in log
+    assert '"message":"restarting"' in log and '"child_process":"payment"' in log
 
 
 def test_a_service_can_be_stopped_and_started_by_others(whole: Platform) -> None:
