@@ -266,7 +266,7 @@ async def test_parked_messages_of_every_service_and_forced_words_are_read(databa
         ("forced-action", ("ord_1",)),
     ]
     assert {one.message.partition(":")[0] for one in found[:-1]} == {"order", "inventory", "payment", "shipping"}
-    assert all(one.message.endswith("2 parked by some-group: ValueError: first") for one in found[1:])
+    assert all(one.message.endswith("2 parked by some-group: ValueError: first") for one in found[:-1])
 
 
 async def test_a_transaction_left_prepared_is_found_in_any_database(databases: dict[str, str]) -> None:
