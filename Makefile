@@ -117,7 +117,7 @@ arch: $(STAMP) ## Check the import contracts
 
 .PHONY: smells
 smells: $(STAMP) ## Report long files, long functions, many parameters; fails nothing
-	@$(BIN)/python -m tests.architecture.smells
+	@$(BIN)/python -m tests.architecture.size_report
 
 .PHONY: proto
 proto: $(STAMP) ## Regenerate the stubs from proto/
@@ -149,7 +149,7 @@ mutants: $(STAMP) ## Plant bugs one by one; the tests of their part must notice 
 
 .PHONY: simulate
 simulate: $(STAMP) ## Run sagas in thousands of simulated worlds; DOCKYARD_SEED and DOCKYARD_SEEDS say which
-	$(BIN)/python -m pytest --numprocesses auto --quiet tests/simulation/seeds.py $(ARGS)
+	$(BIN)/python -m pytest --numprocesses auto --quiet tests/simulation/seed_sweep.py $(ARGS)
 
 .PHONY: soak
 soak: $(STAMP) ## The faults again, each of them for three minutes
@@ -158,7 +158,7 @@ soak: $(STAMP) ## The faults again, each of them for three minutes
 .PHONY: fuzz
 fuzz: $(STAMP) ## Send every service many requests, drawn from its contracts; DOCKYARD_FUZZ_SEED=2 draws others
 	DOCKYARD_FUZZ_EXAMPLES=$${DOCKYARD_FUZZ_EXAMPLES:-100} DOCKYARD_FUZZ_CALLS=$${DOCKYARD_FUZZ_CALLS:-200} \
-	  $(BIN)/python -m pytest tests/e2e/test_documents.py tests/e2e/test_grpc_input.py $(ARGS)
+	  $(BIN)/python -m pytest tests/e2e/test_openapi_conformance.py tests/e2e/test_grpc_input.py $(ARGS)
 
 .PHONY: test-clients
 test-clients: $(STAMP) ## Make clients of the contracts in Go and TypeScript, where these are installed, and use them
@@ -170,7 +170,7 @@ test-drills: $(STAMP) ## Run every drill with its control group, in its shortest
 
 .PHONY: test-observability
 test-observability: $(STAMP) ## Watch a real platform with a real Jaeger and Prometheus, where Go and Prometheus are installed
-	$(BIN)/python -m pytest tests/deploy/observability/observing.py $(ARGS)
+	$(BIN)/python -m pytest tests/deploy/observability/stack_checks.py $(ARGS)
 
 .PHONY: images
 images: ## Build the images of the services and of the command line
@@ -183,11 +183,11 @@ sbom: $(DEPLOY_TOOLS) ## Print the bill of materials of the services' image, as 
 
 .PHONY: compose-demo
 compose-demo: $(STAMP) ## Start the platform in containers, place 500 orders, kill two processes, audit the outcome
-	$(BIN)/python -m tests.deploy.demonstration
+	$(BIN)/python -m tests.deploy.compose_demo
 
 .PHONY: k8s-check
 k8s-check: $(STAMP) $(DEPLOY_TOOLS) ## Build every overlay of k8s/; schemas, pod security, edges and limits must hold
-	PATH="$(CURDIR)/$(dir $(DEPLOY_TOOLS)):$$PATH" $(BIN)/python -m pytest tests/deploy/kubernetes.py $(ARGS)
+	PATH="$(CURDIR)/$(dir $(DEPLOY_TOOLS)):$$PATH" $(BIN)/python -m pytest tests/deploy/kubernetes_checks.py $(ARGS)
 
 .PHONY: k8s-live
 k8s-live: $(STAMP) $(DEPLOY_TOOLS) ## Apply the overlays to a real API server, upgrade and roll back, where Go is installed
@@ -195,7 +195,7 @@ k8s-live: $(STAMP) $(DEPLOY_TOOLS) ## Apply the overlays to a real API server, u
 
 .PHONY: compose-test
 compose-test: $(STAMP) $(DEPLOY_TOOLS) ## Upgrade and roll back every service in containers while customers order
-	$(BIN)/python -m pytest tests/deploy/containers.py $(ARGS)
+	$(BIN)/python -m pytest tests/deploy/compose_checks.py $(ARGS)
 
 .PHONY: test-unit
 test-unit: $(STAMP) ## Run the tests that start no process and open no socket
@@ -226,11 +226,11 @@ bench-attacks: $(STAMP) ## Measure what an ordinary caller notices of a hostile 
 
 .PHONY: bench-traces
 bench-traces: $(STAMP) ## Measure what it costs to record every order's trace, or a tenth of them
-	$(BIN)/python -m tests.side_by_side traces $(ARGS)
+	$(BIN)/python -m tests.ab_benchmark traces $(ARGS)
 
 .PHONY: bench-replicas
 bench-replicas: $(STAMP) ## Measure what an order costs with three processes of the order service, beside one
-	$(BIN)/python -m tests.side_by_side replicas $(ARGS)
+	$(BIN)/python -m tests.ab_benchmark replicas $(ARGS)
 
 .PHONY: bench-peers
 bench-peers: $(STAMP) ## Measure the same checkout on Dockyard, Restate and DBOS; needs npm

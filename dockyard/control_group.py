@@ -13,35 +13,35 @@ from typing import Any
 from libs.edge import serve
 from libs.messaging.event import Delivery
 from libs.messaging.inbox import Inbox
-from libs.participant.barrier import Claim, Entry, First
+from libs.participant.barrier import ClaimRequest, ClaimResult, FirstAttempt
 from libs.participant.decision_log import DecisionLog
 from libs.participant.outcomes import Outcome
 from libs.participant.postgres_barrier import PostgresBarrier
 from libs.participant.safeguards import Safeguards
 from libs.resilience.admission import AdmissionController
-from libs.resilience.breaker import CircuitBreaker
-from libs.resilience.budget import RetryBudget
-from libs.resilience.rate import RateDecision, RatePolicy
+from libs.resilience.circuit_breaker import CircuitBreaker
+from libs.resilience.gcra import RateLimitDecision, RateLimitPolicy
+from libs.resilience.retry_budget import RetryBudget
 
 
 class NullBarrier(PostgresBarrier):
     """A barrier that treats every command as new."""
 
-    async def claim(self, entries: Sequence[Entry]) -> Sequence[Claim]:
-        return [First() for _ in entries]
+    async def claim(self, requests: Sequence[ClaimRequest]) -> Sequence[ClaimResult]:
+        return [FirstAttempt() for _ in requests]
 
 
 class NullInbox(Inbox):
     """An inbox that treats every message as new."""
 
-    async def positions(self, streams: Sequence[str]) -> dict[str, int]:
+    async def load_offsets(self, streams: Sequence[str]) -> dict[str, int]:
         return dict.fromkeys(streams, 0)
 
-    async def is_at(self, known: Mapping[str, int]) -> bool:
+    async def has_offsets(self, expected: Mapping[str, int]) -> bool:
         return True
 
-    async def claim(self, deliveries: Sequence[Delivery], known: Mapping[str, int], patience_ms: int) -> None:
-        await self.pass_over({delivery.stream: delivery.number for delivery in deliveries})
+    async def claim(self, deliveries: Sequence[Delivery], expected: Mapping[str, int], lock_timeout_ms: int) -> None:
+        await self.advance_offsets({delivery.stream: delivery.number for delivery in deliveries})
 
     async def skip(self, stream: str, after: int, upto: int) -> bool:
         return True
@@ -74,8 +74,8 @@ class NullAdmissionController(AdmissionController):
 class NullRateLimiter:
     """A rate limiter that allows every request."""
 
-    async def take(self, policy: RatePolicy, client: str) -> RateDecision:
-        return RateDecision(policy, ahead_us=0)
+    async def acquire(self, policy: RateLimitPolicy, client: str) -> RateLimitDecision:
+        return RateLimitDecision(policy, ahead_us=0)
 
 
 async def cancel_without_logging(log: DecisionLog, transaction_ids: Sequence[str]) -> Mapping[str, Outcome]:

@@ -11,32 +11,32 @@ from typing import Protocol, TypeVar
 
 import msgspec
 
-from dockyard.certificates import admin_url
-from dockyard.local.platform import Address
-from dockyard.local.problems import EnvironmentProblem
-from libs.runtime.server_urls import WRITE_IT_SO, can_be_taken_apart, is_address
-from libs.topology import NAMES
+from dockyard.client_tls import with_admin_scheme
+from dockyard.local.errors import HostEnvironmentError
+from dockyard.local.platform import ServiceAddress
+from libs.runtime.url_validation import MALFORMED_URL_MESSAGE, is_host_port, is_parseable_url
+from libs.topology import SERVICE_NAMES
 
-Told = TypeVar("Told")
+T = TypeVar("T")
 
 
-class Named(dict[str, Told]):
+class ServiceMap(dict[str, T]):
     """What the file says of each service. Raises EnvironmentProblem for one that it does not name."""
 
-    def __missing__(self, service: str) -> Told:
-        raise EnvironmentProblem(f"the target does not say where {service} is: add it to its `services`")
+    def __missing__(self, service: str) -> T:
+        raise HostEnvironmentError(f"the target does not say where {service} is: add it to its `services`")
 
 
-class Administered(dict[str, str]):
+class AdminUrlMap(dict[str, str]):
     """The same of their entrances for operators."""
 
     def __missing__(self, service: str) -> str:
-        raise EnvironmentProblem(
+        raise HostEnvironmentError(
             f"the target does not say where operators reach {service}: add `admin_url` to what it says of it"
         )
 
 
-class Found(Protocol):
+class PlatformEndpoints(Protocol):
     """What commands need of a platform, wherever it runs."""
 
     @property
@@ -44,7 +44,7 @@ class Found(Protocol):
     @property
     def admin_urls(self) -> Mapping[str, str]: ...
     @property
-    def addresses(self) -> Mapping[str, Address]: ...
+    def addresses(self) -> Mapping[str, ServiceAddress]: ...
     @property
     def database_urls(self) -> Mapping[str, str]: ...
 
@@ -53,48 +53,56 @@ class Found(Protocol):
 class Deployment:
     """Found by its file; nobody here started it, so nobody here may end any of its processes."""
 
-    services: dict[str, Address]
+    services: dict[str, ServiceAddress]
     database_urls: dict[str, str] = field(default_factory=dict, repr=False)
 
     @property
-    def addresses(self) -> Mapping[str, Address]:
-        return Named(self.services)
+    def addresses(self) -> Mapping[str, ServiceAddress]:
+        return ServiceMap(self.services)
 
     @property
     def urls(self) -> Mapping[str, str]:
-        return Named({name: f"http://{one.host}:{one.http_port}" for name, one in self.services.items()})
+        return ServiceMap(
+            {name: f"http://{address.host}:{address.http_port}" for name, address in self.services.items()}
+        )
 
     @property
     def admin_urls(self) -> Mapping[str, str]:
-        return Administered({name: admin_url(one.admin_url) for name, one in self.services.items() if one.admin_url})
+        return AdminUrlMap(
+            {name: with_admin_scheme(address.admin_url) for name, address in self.services.items() if address.admin_url}
+        )
 
     @classmethod
-    def read(cls, path: Path) -> "Deployment":
+    def from_file(cls, path: Path) -> "Deployment":
         """Raises EnvironmentProblem."""
         try:
-            found = msgspec.json.decode(path.read_bytes(), type=cls)
+            deployment = msgspec.json.decode(path.read_bytes(), type=cls)
         except OSError as error:
-            raise EnvironmentProblem(f"{path} cannot be read ({error.strerror}): name another with --target") from None
+            raise HostEnvironmentError(
+                f"{path} cannot be read ({error.strerror}): name another with --target"
+            ) from None
         except msgspec.MsgspecError as error:
-            raise EnvironmentProblem(f"{path} describes no deployment: {error}") from None
-        for name, one in found.services.items():
-            if not is_address(f"{one.host}:{one.http_port}"):
-                raise EnvironmentProblem(f"{path} does not say where {name} is: its host and http_port lead nowhere")
-        return found
+            raise HostEnvironmentError(f"{path} describes no deployment: {error}") from None
+        for name, address in deployment.services.items():
+            if not is_host_port(f"{address.host}:{address.http_port}"):
+                raise HostEnvironmentError(f"{path} does not say where {name} is: its host and http_port lead nowhere")
+        return deployment
 
 
-def http_addresses(found: Found) -> Mapping[str, tuple[str, int]]:
+def http_addresses(platform: PlatformEndpoints) -> Mapping[str, tuple[str, int]]:
     """Host and HTTP port of each service."""
-    return Named({name: (one.host, one.http_port) for name, one in found.addresses.items()})
+    return ServiceMap({name: (address.host, address.http_port) for name, address in platform.addresses.items()})
 
 
-def audited(found: Found) -> Mapping[str, str]:
+def audit_database_urls(platform: PlatformEndpoints) -> Mapping[str, str]:
     """Its databases. Raises EnvironmentProblem when it does not say where they are."""
-    if not found.database_urls:
-        raise EnvironmentProblem("the target names no databases: add their URLs as `database_urls` to audit it")
-    for name in NAMES:
-        if name not in found.database_urls:
-            raise EnvironmentProblem(f"the target does not name the database of {name}: add it to its `database_urls`")
-        if not can_be_taken_apart(found.database_urls[name]):
-            raise EnvironmentProblem(f"the URL of {name}'s database {WRITE_IT_SO}")
-    return found.database_urls
+    if not platform.database_urls:
+        raise HostEnvironmentError("the target names no databases: add their URLs as `database_urls` to audit it")
+    for name in SERVICE_NAMES:
+        if name not in platform.database_urls:
+            raise HostEnvironmentError(
+                f"the target does not name the database of {name}: add it to its `database_urls`"
+            )
+        if not is_parseable_url(platform.database_urls[name]):
+            raise HostEnvironmentError(f"the URL of {name}'s database {MALFORMED_URL_MESSAGE}")
+    return platform.database_urls

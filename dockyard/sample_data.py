@@ -7,9 +7,9 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import Any
 
-from dockyard.service_client import ServiceClient, service_client
+from dockyard.service_client import RetryingClient, open_client
 from libs.runtime.clock import Clock
-from libs.topology import TALKING
+from libs.topology import MESSAGING_SERVICES
 
 
 def _product(sku: str, name: str, cents: int, on_hand: int) -> dict[str, Any]:
@@ -36,14 +36,14 @@ CARRIERS = (
 
 
 @dataclass(frozen=True, slots=True)
-class Created:
+class SeedResult:
     """The SKUs and carrier ids that were missing and have been created."""
 
     products: list[str]
     carriers: list[str]
 
 
-async def seed(urls: Mapping[str, str], clock: Clock, timeout_seconds: float) -> Created:
+async def seed(urls: Mapping[str, str], clock: Clock, timeout_seconds: float) -> SeedResult:
     """Create the sample products and carriers that are missing, and wait until they can be ordered.
 
     Existing products and carriers are left as they are, so changed prices, stock and capacity survive.
@@ -57,37 +57,37 @@ async def seed(urls: Mapping[str, str], clock: Clock, timeout_seconds: float) ->
         Unavailable: A service was not ready in time.
         Declined: A service rejected a request.
     """
-    async with service_client(urls, clock, timeout_seconds) as services:
-        for name in TALKING:
+    async with open_client(urls, clock, timeout_seconds) as services:
+        for name in MESSAGING_SERVICES:
             await services.get(name, "/readyz")
-        created = Created(await _create_products(services), await _create_carriers(services))
+        created = SeedResult(await _create_products(services), await _create_carriers(services))
         # The order service asks inventory for products it does not know yet, so this checks the link between them.
         await services.get("order", f"/v1/products/{PRODUCTS[0]['sku']}")
         return created
 
 
-async def _create_products(services: ServiceClient) -> list[str]:
-    page = await services.get("inventory", "/v1/products", params={"sku": [one["sku"] for one in PRODUCTS]})
-    existing = {one["sku"] for one in page["products"]}
-    missing = [one for one in PRODUCTS if one["sku"] not in existing]
+async def _create_products(services: RetryingClient) -> list[str]:
+    page = await services.get("inventory", "/v1/products", params={"sku": [product["sku"] for product in PRODUCTS]})
+    existing = {product["sku"] for product in page["products"]}
+    missing = [product for product in PRODUCTS if product["sku"] not in existing]
     if missing:
         await services.post("inventory", "/v1/products", {"products": missing})
-    return [one["sku"] for one in missing]
+    return [product["sku"] for product in missing]
 
 
-async def _create_carriers(services: ServiceClient) -> list[str]:
-    existing = await _carrier_ids(services)
-    missing = [one for one in CARRIERS if one["carrier_id"] not in existing]
+async def _create_carriers(services: RetryingClient) -> list[str]:
+    existing = await _fetch_carrier_ids(services)
+    missing = [item for item in CARRIERS if item["carrier_id"] not in existing]
     for carrier in missing:
         await services.post("shipping", "/v1/carriers", carrier)
-    return [one["carrier_id"] for one in missing]
+    return [item["carrier_id"] for item in missing]
 
 
-async def _carrier_ids(services: ServiceClient) -> set[str]:
+async def _fetch_carrier_ids(services: RetryingClient) -> set[str]:
     ids: set[str] = set()
     token = ""
     while True:
         page = await services.get("shipping", "/v1/carriers", params={"page_token": token})
-        ids.update(one["carrier_id"] for one in page["carriers"])
+        ids.update(carrier["carrier_id"] for carrier in page["carriers"])
         if not (token := page["next_page_token"]):
             return ids

@@ -7,19 +7,19 @@ from typing import Any
 
 import httpx
 
-from dockyard.asking import REQUEST_SECONDS, declined, new_key
-from dockyard.certificates import verify
-from libs.kernel.errors import Unavailable
+from dockyard.api_client import REQUEST_TIMEOUT_SECONDS, idempotency_header, parse_api_error
+from dockyard.client_tls import tls_verify
+from libs.kernel.errors import UnavailableError
 from libs.runtime.clock import Clock
 
 POLL_INTERVAL_SECONDS = 0.25
 
 
 @dataclass(frozen=True, slots=True)
-class ServiceClient:
+class RetryingClient:
     """A client that retries temporary failures until `deadline`, a value of `clock.monotonic()`.
 
-    Requests raise `Declined` if the service rejects them, and `Unavailable` if they still fail at the deadline.
+    Requests raise `Declined` if the service rejects them, and `UnavailableError` if they still fail at the deadline.
     """
 
     http: httpx.AsyncClient
@@ -33,7 +33,7 @@ class ServiceClient:
 
     async def post(self, service: str, path: str, body: Any = None) -> Any:
         """Return the JSON response. All attempts use the same new idempotency key."""
-        return await self._request(service, "POST", path, json=body, headers=new_key())
+        return await self._request(service, "POST", path, json=body, headers=idempotency_header())
 
     async def pause(self) -> bool:
         """Sleep before the next poll. Returns False instead if the deadline has passed."""
@@ -53,16 +53,18 @@ class ServiceClient:
                 if response.is_success:
                     return response.json()
                 if not (response.is_server_error or "Retry-After" in response.headers):
-                    raise declined(response)
-                failure = str(declined(response))
+                    raise parse_api_error(response)
+                failure = str(parse_api_error(response))
             if not await self.pause():
-                raise Unavailable(
+                raise UnavailableError(
                     f"timed out waiting for {service} at {url} ({failure}): check `dockyard status` and try again"
                 )
 
 
 @asynccontextmanager
-async def service_client(urls: Mapping[str, str], clock: Clock, timeout_seconds: float) -> AsyncIterator[ServiceClient]:
+async def open_client(urls: Mapping[str, str], clock: Clock, timeout_seconds: float) -> AsyncIterator[RetryingClient]:
     """Open a client for the services at `urls` whose deadline is `timeout_seconds` from now."""
-    async with httpx.AsyncClient(timeout=REQUEST_SECONDS, trust_env=False, verify=verify(urls["order"])) as http:
-        yield ServiceClient(http, urls, clock, clock.monotonic() + timeout_seconds)
+    async with httpx.AsyncClient(
+        timeout=REQUEST_TIMEOUT_SECONDS, trust_env=False, verify=tls_verify(urls["order"])
+    ) as http:
+        yield RetryingClient(http, urls, clock, clock.monotonic() + timeout_seconds)

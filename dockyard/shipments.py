@@ -3,12 +3,12 @@
 from typing import Any
 from urllib.parse import quote
 
-from dockyard.asking import Declined
-from dockyard.service_client import ServiceClient
-from libs.kernel.errors import Conflict, Unavailable
+from dockyard.api_client import ApiError
+from dockyard.service_client import RetryingClient
+from libs.kernel.errors import ConflictError, UnavailableError
 
 
-async def ship_order(services: ServiceClient, order_id: str) -> dict[str, Any]:
+async def ship_order(services: RetryingClient, order_id: str) -> dict[str, Any]:
     """Dispatch the order's parcel and wait until the order service has recorded it.
 
     Returns:
@@ -34,29 +34,29 @@ async def ship_order(services: ServiceClient, order_id: str) -> dict[str, Any]:
 def _check_confirmed(order: dict[str, Any]) -> None:
     order_id, status = order["order_id"], order["status"]
     if status == "pending":
-        raise Conflict(f"order {order_id} is still pending: ship it once it is confirmed", code="not-confirmed")
+        raise ConflictError(f"order {order_id} is still pending: ship it once it is confirmed", code="not-confirmed")
     if status == "shipped":
-        raise Conflict(f"order {order_id} has already been shipped", code="already-shipped")
+        raise ConflictError(f"order {order_id} has already been shipped", code="already-shipped")
     if status != "confirmed":
-        raise Conflict(
+        raise ConflictError(
             f"order {order_id} was {status} ({order['reason']}) and cannot be shipped", code=f"already-{status}"
         )
 
 
-async def _dispatch(services: ServiceClient, order_id: str) -> None:
+async def _dispatch(services: RetryingClient, order_id: str) -> None:
     """Wait until shipping has consumed OrderConfirmed and released the shipment, then dispatch it."""
-    while (shipment := await _shipment(services, order_id)) is None or shipment["status"] in {"held", "booked"}:
+    while (shipment := await _fetch_shipment(services, order_id)) is None or shipment["status"] in {"held", "booked"}:
         if not await services.pause():
-            raise Unavailable(f"shipping has not released order {order_id} yet: try again", code="not-released")
+            raise UnavailableError(f"shipping has not released order {order_id} yet: try again", code="not-released")
     if shipment["status"] == "cancelled":
-        raise Conflict(f"order {order_id} is being cancelled and cannot be shipped", code="already-cancelled")
+        raise ConflictError(f"order {order_id} is being cancelled and cannot be shipped", code="already-cancelled")
     await services.post("shipping", f"/v1/shipments/{shipment['shipment_id']}/dispatch")
 
 
-async def _shipment(services: ServiceClient, order_id: str) -> dict[str, Any] | None:
+async def _fetch_shipment(services: RetryingClient, order_id: str) -> dict[str, Any] | None:
     try:
         return dict(await services.get("shipping", f"/v1/transactions/{order_id}/shipment"))
-    except Declined as error:
+    except ApiError as error:
         # In a two-phase commit the order is confirmed just before shipping commits the booking.
         if error.code == "not-found":
             return None

@@ -22,7 +22,7 @@ EXIT_ENVIRONMENT = 3
 EXIT_PENDING = 4
 
 
-def _home(value: str | Path) -> Path:
+def _parse_home(value: str | Path) -> Path:
     if not str(value):
         raise typer.BadParameter("a home is a directory, and this is empty")
     return Path(value)
@@ -34,7 +34,7 @@ HomeOption = Annotated[
         "--home",
         "--target",
         envvar="DOCKYARD_HOME",
-        parser=_home,
+        parser=_parse_home,
         metavar="<path>",
         default_factory=default_home,
         show_default="/var/lib/dockyard as root, else ~/.local/state/dockyard",
@@ -45,18 +45,18 @@ JsonOption = Annotated[bool, typer.Option("--json", help="Answer with one JSON o
 PlotOption = Annotated[Path | None, typer.Option(dir_okay=False, help="Draw the result into this PNG file.")]
 
 
-def drawer(module: str) -> Callable[[Any, Path], None]:
+def load_plotter(module: str) -> Callable[[Any, Path], None]:
     """What a module draws with; to be asked for before minutes of work are in vain. Raises EnvironmentProblem."""
-    from dockyard.local.problems import EnvironmentProblem
+    from dockyard.local.errors import HostEnvironmentError
 
     try:
         draw: Callable[[Any, Path], None] = import_module(module).draw
     except ModuleNotFoundError as error:
-        raise EnvironmentProblem(f"{error.name} is needed to draw: `pip install matplotlib`") from None
+        raise HostEnvironmentError(f"{error.name} is needed to draw: `pip install matplotlib`") from None
     return draw
 
 
-def exits(failed: str = "it failed", pending: str = "") -> str:
+def exit_codes_help(failed: str = "it failed", pending: str = "") -> str:
     """The exit codes of a command, for the end of its help."""
     codes = {
         0: "done",
@@ -70,71 +70,71 @@ def exits(failed: str = "it failed", pending: str = "") -> str:
 
 
 # Wider than any line: in a pipe nobody wraps.
-PIPE_LETTERS_MAX = 1_000_000
+PIPE_WIDTH = 1_000_000
 
 
-def printable(text: str) -> str:
+def escape_unprintable(text: str) -> str:
     """The text with whatever a terminal would obey, or nobody would see, as an escape: `\\x1b`, `\\n`, `\\u202e`."""
     if text.isprintable():
         return text
-    return "".join(one if one.isprintable() else one.encode("unicode_escape").decode() for one in text)
+    return "".join(char if char.isprintable() else char.encode("unicode_escape").decode() for char in text)
 
 
-def printable_json(text: str) -> str:
+def escape_unprintable_json(text: str) -> str:
     """The same for JSON, which stays the same JSON: `\\u202e`."""
-    return text if text.isprintable() else "".join(one if one.isprintable() else _json_escape(one) for one in text)
+    return text if text.isprintable() else "".join(char if char.isprintable() else _json_escape(char) for char in text)
 
 
-def _json_escape(letter: str) -> str:
-    halves = letter.encode("utf-16-be", "surrogatepass")
-    return "".join(f"\\u{halves[at : at + 2].hex()}" for at in range(0, len(halves), 2))
+def _json_escape(char: str) -> str:
+    utf16 = char.encode("utf-16-be", "surrogatepass")
+    return "".join(f"\\u{utf16[offset : offset + 2].hex()}" for offset in range(0, len(utf16), 2))
 
 
-def money(amount: Mapping[str, Any]) -> str:
+def format_money(amount: Mapping[str, Any]) -> str:
     """An amount as the services write it, for people: `49.99 EUR`."""
     from libs.kernel.money import Money
 
     return str(Money(amount["minor_units"], amount["currency"]))
 
 
-def moment(at: str) -> str:
+def format_timestamp(timestamp: str) -> str:
     """An ISO 8601 instant to the second."""
-    return at[:19].replace("T", " ")
+    return timestamp[:19].replace("T", " ")
 
 
-def answer(value: Any, as_json: bool, shown: "Callable[[], RenderableType]") -> None:
+def print_result(value: Any, as_json: bool, render: "Callable[[], RenderableType]") -> None:
     """Prints `value` as one JSON line for programs, or what `shown` makes of it for people."""
     if as_json:
-        write(_json(value))
+        print_line(_to_json(value))
     else:
         from rich.console import Console
 
-        from dockyard.tables import Line
+        from dockyard.tables import TextLine
 
         console = Console(highlight=False, markup=False, emoji=False)
         if not console.is_terminal:
-            console.width = PIPE_LETTERS_MAX
-        told = shown()
-        console.print(Line(told) if isinstance(told, str) else told, crop=False)
+            console.width = PIPE_WIDTH
+        renderable = render()
+        console.print(TextLine(renderable) if isinstance(renderable, str) else renderable, crop=False)
 
 
-def write(line: str) -> None:
+def print_line(line: str) -> None:
     """One line on standard output, at once."""
     sys.stdout.write(line + "\n")
     sys.stdout.flush()
 
 
-def complain(sentence: str) -> None:
+def print_stderr(message: str) -> None:
     """One sentence on standard error."""
-    sys.stderr.write(printable(sentence.rstrip()) + "\n")
+    sys.stderr.write(escape_unprintable(message.rstrip()) + "\n")
 
 
-def complain_as_json(**error: Any) -> None:
+def print_json_error(**error: Any) -> None:
     """An error for programs, as one JSON line on standard error."""
-    sys.stderr.write(_json({"error": error}) + "\n")
+    sys.stderr.write(_to_json({"error": error}) + "\n")
 
 
-def _json(value: Any) -> str:
+def _to_json(value: Any) -> str:
     import msgspec
 
-    return printable_json(msgspec.json.encode(value).decode())
+    return escape_unprintable_json(msgspec.json.encode(value).decode())

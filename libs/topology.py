@@ -11,7 +11,7 @@ COORDINATOR = "order"
 
 
 @dataclass(frozen=True, slots=True)
-class Service:
+class ServiceSpec:
     """A service as the others and the platform see it. A gRPC port of 0 means that it has none.
 
     Operators reach it on ports of their own, and so does whoever reads its metrics.
@@ -26,10 +26,10 @@ class Service:
     # Settings that name another service: field → (service, by gRPC).
     peers: Mapping[str, tuple[str, bool]] | None = None
     # The setting that gets its one of the two keys for cards.
-    card_key: str = ""
+    card_key_setting: str = ""
 
     @property
-    def prefix(self) -> str:
+    def env_prefix(self) -> str:
         return f"DOCKYARD_{self.name.upper()}_"
 
     @property
@@ -45,21 +45,21 @@ class Service:
         return f"http://{HOST}:{self.admin_http_port}"
 
     @property
-    def callers_ports(self) -> Mapping[int, str]:
+    def public_ports(self) -> Mapping[int, str]:
         """What each of them is for."""
-        return _named({self.http_port: f"{self.name} HTTP", self.grpc_port: f"{self.name} gRPC"})
+        return _enabled_ports({self.http_port: f"{self.name} HTTP", self.grpc_port: f"{self.name} gRPC"})
 
     @property
     def admin_ports(self) -> Mapping[int, str]:
-        return _named(
+        return _enabled_ports(
             {self.admin_http_port: f"{self.name} admin HTTP", self.admin_grpc_port: f"{self.name} admin gRPC"}
         )
 
     @property
     def ports(self) -> Mapping[int, str]:
-        return {**self.callers_ports, **self.admin_ports}
+        return {**self.public_ports, **self.admin_ports}
 
-    def moved(self, offset: int) -> "Service":
+    def with_port_offset(self, offset: int) -> "ServiceSpec":
         """The same on other ports."""
         return replace(
             self,
@@ -75,39 +75,41 @@ class Service:
         return Path(__file__).parents[1] / "services" / self.name / "migrations"
 
 
-def _named(ports: Mapping[int, str]) -> Mapping[int, str]:
-    return {port: use for port, use in ports.items() if port}
+def _enabled_ports(ports: Mapping[int, str]) -> Mapping[int, str]:
+    return {port: purpose for port, purpose in ports.items() if port}
 
 
 def _participant(
-    name: str, number: int, peers: Mapping[str, tuple[str, bool]] | None = None, card_key: str = ""
-) -> Service:
+    name: str, number: int, peers: Mapping[str, tuple[str, bool]] | None = None, card_key_setting: str = ""
+) -> ServiceSpec:
     """Who takes part in the coordinator's transactions asks it about what was kept for too long."""
     peers = {**(peers or {}), "coordinator_address": (COORDINATOR, True)}
-    return Service(name, 8100 + number, 8120 + number, 9100 + number, 9120 + number, peers=peers, card_key=card_key)
+    return ServiceSpec(
+        name, 8100 + number, 8120 + number, 9100 + number, 9120 + number, peers=peers, card_key_setting=card_key_setting
+    )
 
 
 # In the order in which a choreographed checkout meets them.
 _PARTICIPANTS = (
     _participant("inventory", 3),
-    _participant("payment", 2, {"psp_url": ("psp", False)}, card_key="card_private_keys"),
+    _participant("payment", 2, {"psp_url": ("psp", False)}, card_key_setting="card_private_keys"),
     _participant("shipping", 4),
 )
-PARTICIPANTS = tuple(one.name for one in _PARTICIPANTS)
+PARTICIPANTS = tuple(service.name for service in _PARTICIPANTS)
 # Each after those whom it calls.
 SERVICES = (
-    Service("psp", 8109, 8129, uses_redis=False),
+    ServiceSpec("psp", 8109, 8129, uses_redis=False),
     *_PARTICIPANTS,
-    Service(
+    ServiceSpec(
         COORDINATOR,
         8101,
         8121,
         9101,
         9121,
         peers={f"{name}_address": (name, True) for name in PARTICIPANTS},
-        card_key="card_public_key",
+        card_key_setting="card_public_key",
     ),
 )
-NAMES = tuple(service.name for service in SERVICES)
+SERVICE_NAMES = tuple(service.name for service in SERVICES)
 # Who tells others what happened, and hears it.
-TALKING = (COORDINATOR, *PARTICIPANTS)
+MESSAGING_SERVICES = (COORDINATOR, *PARTICIPANTS)

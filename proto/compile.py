@@ -19,13 +19,13 @@ STUBS: Final = "dockyard_contracts"
 OUTPUTS: Final = ("--python_out=", "--grpc_python_out=", "--mypy_out=quiet:", "--mypy_grpc_out=quiet:")
 
 
-def run(*arguments: str) -> None:
+def run_protoc(*arguments: str) -> None:
     """Ends the process when protoc refuses; protoc has said why."""
     if protoc.main(["protoc", *arguments]) != 0:
         sys.exit(1)
 
 
-def renamed(path: str) -> str:
+def to_stub_path(path: str) -> str:
     return path.replace("dockyard/", f"{STUBS}/", 1)
 
 
@@ -35,14 +35,18 @@ def main() -> None:
         stub.unlink()
     with TemporaryDirectory() as directory:
         compiled = Path(directory, "contracts.binpb")
-        known = f"-I{files('grpc_tools') / '_proto'}"
-        run(f"-I{CONTRACTS}", known, "--include_imports", "--include_source_info", f"-o{compiled}", *sources)
+        builtin_include = f"-I{files('grpc_tools') / '_proto'}"
+        run_protoc(
+            f"-I{CONTRACTS}", builtin_include, "--include_imports", "--include_source_info", f"-o{compiled}", *sources
+        )
         contracts = FileDescriptorSet.FromString(compiled.read_bytes())
         for contract in contracts.file:
-            contract.name = renamed(contract.name)
-            contract.dependency[:] = map(renamed, contract.dependency)
+            contract.name = to_stub_path(contract.name)
+            contract.dependency[:] = map(to_stub_path, contract.dependency)
         compiled.write_bytes(contracts.SerializeToString())
-        run(f"--descriptor_set_in={compiled}", *(f"{output}{ROOT}" for output in OUTPUTS), *map(renamed, sources))
+        run_protoc(
+            f"--descriptor_set_in={compiled}", *(f"{output}{ROOT}" for output in OUTPUTS), *map(to_stub_path, sources)
+        )
 
 
 if __name__ == "__main__":

@@ -23,27 +23,27 @@ from opentelemetry.sdk.trace.export.in_memory_span_exporter import InMemorySpanE
 from redis import Redis
 
 from dockyard.local import ports
-from dockyard.local.options import Options
-from dockyard.local.platform import Platform
+from dockyard.local.options import PlatformOptions
+from dockyard.local.platform import LocalPlatform
 from dockyard.local.ports import free_port
-from dockyard.local.redis import RedisPlan, find_redis, start_redis, stop_redis
-from dockyard.local.services import PORTS_APART, free_offset
+from dockyard.local.redis import RedisConfig, find_redis, start_redis, stop_redis
+from dockyard.local.service_config import PORT_OFFSET_STEP, find_free_offset
 from libs.runtime.proxies import no_proxy_with_loopback
 from libs.topology import HOST
 from tests import forked_platform, process_logs, tracing
-from tests.databases import Administrator
+from tests.databases import DatabaseAdmin
 from tests.servers import running_postgres, server_directory
 
 
-def _without_public_authorities(*purpose: Any, **wanted: Any) -> ssl.SSLContext:
+def _create_context_without_public_cas(*args: Any, **kwargs: Any) -> ssl.SSLContext:
     """httpx reads the list of them for each of its clients, which takes longer than most tests."""
-    if wanted == {"cafile": certifi.where()}:
+    if kwargs == {"cafile": certifi.where()}:
         return ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
-    return _create_default_context(*purpose, **wanted)
+    return _create_default_context(*args, **kwargs)
 
 
 _create_default_context = ssl.create_default_context
-ssl.create_default_context = _without_public_authorities
+ssl.create_default_context = _create_context_without_public_cas
 
 tracing.install_provider()
 
@@ -63,49 +63,49 @@ MakeDatabase = Callable[..., Awaitable[str]]
 class StartPlatform(Protocol):
     """`anew`: every process is a Python of its own, as outside of tests; else they are forked from one, and soon up."""
 
-    def __call__(self, options: Options, *, anew: bool = False) -> AbstractContextManager[Platform]: ...
+    def __call__(self, options: PlatformOptions, *, spawn: bool = False) -> AbstractContextManager[LocalPlatform]: ...
 
 
 # Processes that test at once have ports of their own: one that is free for the moment in which its service is started
 # again would be taken. Room for twenty platforms each.
-ROOMS = 15
+PORT_RANGES = 15
 
 
-def _room() -> int:
+def _reserve_port_range() -> int:
     """The first offset of a room that is ours: its door, a port that no platform uses, stays taken until we end."""
-    for number in range(ROOMS):
-        offset = 2_000 + (os.getpid() + number) % ROOMS * 20 * PORTS_APART
-        door = socket.socket()
+    for number in range(PORT_RANGES):
+        offset = 2_000 + (os.getpid() + number) % PORT_RANGES * 20 * PORT_OFFSET_STEP
+        guard_socket = socket.socket()
         try:
-            door.bind((HOST, 8_000 + offset))
+            guard_socket.bind((HOST, 8_000 + offset))
         except OSError:
-            door.close()
+            guard_socket.close()
         else:
-            door.detach()
+            guard_socket.detach()
             return offset
-    raise RuntimeError(f"{ROOMS} processes test here already")
+    raise RuntimeError(f"{PORT_RANGES} processes test here already")
 
 
-FIRST_OFFSET = _room()
+FIRST_OFFSET = _reserve_port_range()
 # Each process of the tests has servers and platforms of its own.
 PROCESSES_MAX = 5
 # Nor does one draw a port from which a server of another one has just been killed.
-ports.PORTS //= PROCESSES_MAX
-ports.FIRST_PORT += int(os.environ.get("PYTEST_XDIST_WORKER", "gw0")[2:]) % PROCESSES_MAX * ports.PORTS
+ports.PORT_COUNT //= PROCESSES_MAX
+ports.FIRST_PORT += int(os.environ.get("PYTEST_XDIST_WORKER", "gw0")[2:]) % PROCESSES_MAX * ports.PORT_COUNT
 REDIS_DATABASES = 16
 
 
-def own_offset(place: int = 0) -> int:
+def private_port_offset(slot: int = 0) -> int:
     """For an instance that a test starts by itself: in our room, behind those of `start_platform`.
 
     One that stops and comes back has a `place` (up to 3) that no other one takes meanwhile.
     """
-    return free_offset(FIRST_OFFSET + (REDIS_DATABASES + place) * PORTS_APART)
+    return find_free_offset(FIRST_OFFSET + (REDIS_DATABASES + slot) * PORT_OFFSET_STEP)
 
 
 # What tests record under these names is told when all have run: what the list is of, and how it is counted.
 KILLED, EXPLORED = "killed", "explored"
-TOLD = {
+SUMMARY_SECTIONS = {
     KILLED: ("killed here, and ended as if nothing had happened", "failpoints, all converged"),
     EXPLORED: ("every interleaving", "models, every promise kept in each of their states"),
 }
@@ -113,7 +113,7 @@ TOLD = {
 
 # A test that is skipped checks nothing: only for these reasons, each of which some machine of ours does not have. What
 # comes after a colon says more.
-SKIPS = frozenset(
+ALLOWED_SKIP_REASONS = frozenset(
     {
         "a disk of its own cannot be mounted here",
         "a given server is as it is",
@@ -139,12 +139,12 @@ SKIPS = frozenset(
 LONGEST_FIRST = (
     "tests/integration/coordination/test_failpoints.py",
     "tests/faults/",
-    "tests/fifth_participant/",
+    "tests/add_service_example/",
     "tests/integration/coordination/",
-    "tests/conformance/test_leases.py",
+    "tests/conformance/test_lease_store.py",
     "tests/simulation/",
-    "tests/unit/order/test_operations_every_way.py",
-    "tests/unit/saga/test_every_way.py",
+    "tests/unit/order/test_admin_actions_exhaustive.py",
+    "tests/unit/saga/test_exhaustive.py",
     "tests/e2e/",
     "tests/unit/coordination/",
     "tests/integration/",
@@ -156,11 +156,11 @@ def pytest_configure(config: pytest.Config) -> None:
 
 
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
-    def place(item: pytest.Item) -> int:
-        places = (at for at, path in enumerate(LONGEST_FIRST) if item.nodeid.startswith(path))
-        return next(places, len(LONGEST_FIRST))
+    def rank(item: pytest.Item) -> int:
+        ranks = (index for index, path in enumerate(LONGEST_FIRST) if item.nodeid.startswith(path))
+        return next(ranks, len(LONGEST_FIRST))
 
-    items.sort(key=place)
+    items.sort(key=rank)
 
 
 # Planted bugs are looked for without xdist.
@@ -178,14 +178,14 @@ def pytest_runtest_makereport(
     report = yield
     if report.skipped and isinstance(report.longrepr, tuple):
         reason = report.longrepr[2].removeprefix("Skipped: ")
-        if reason.partition(":")[0] not in SKIPS:
+        if reason.partition(":")[0] not in ALLOWED_SKIP_REASONS:
             report.outcome = "failed"
             report.longrepr = f"{item.nodeid} is skipped, and SKIPS in tests/conftest.py does not know why: {reason}"
     return report
 
 
 @pytest.fixture(autouse=True)
-def nothing_left_open() -> Iterator[None]:
+def detect_leaked_resources() -> Iterator[None]:
     """What a test leaves open is reported by its destructor: while it is still that test's own.
 
     What was there before is not looked at again, so that this costs a fraction of a millisecond.
@@ -198,15 +198,15 @@ def nothing_left_open() -> Iterator[None]:
 def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter) -> None:
     """Of tests that passed, in whichever process they ran."""
     passed = [report for report in terminalreporter.stats.get("passed", []) if report.when == "call"]
-    for name, (what, counted) in TOLD.items():
+    for name, (title, count_label) in SUMMARY_SECTIONS.items():
         lines = sorted(str(value) for report in passed for key, value in report.user_properties if key == name)
         if lines:
-            terminalreporter.section(what)
+            terminalreporter.section(title)
             for line in lines:
                 terminalreporter.write_line(line)
             kinds = Counter(line.split()[0] for line in lines)
             by_kind = f": {', '.join(f'{count} {kind}' for kind, count in kinds.items())}" if len(kinds) > 1 else ""
-            terminalreporter.write_line(f"{len(lines)} {counted}{by_kind}")
+            terminalreporter.write_line(f"{len(lines)} {count_label}{by_kind}")
 
 
 @pytest.fixture
@@ -232,11 +232,11 @@ def postgres_server(server_directory: Path) -> Iterator[str]:
 @pytest.fixture(scope="session")
 def redis_server(server_directory: Path) -> Iterator[str]:
     """The URL of a Redis: DOCKYARD_REDIS_URL, or a server for this session."""
-    given = os.environ.get("DOCKYARD_REDIS_URL")
-    if given:
-        yield given
+    external_url = os.environ.get("DOCKYARD_REDIS_URL")
+    if external_url:
+        yield external_url
         return
-    plan = RedisPlan(
+    plan = RedisConfig(
         directory=server_directory, log=server_directory / "redis.log", port=free_port(), password=secrets.token_hex(16)
     )
     process = start_redis(find_redis(os.environ.get("PATH", "")), plan)
@@ -254,76 +254,76 @@ async def clean_redis(redis_server: str) -> str:
 
 
 @pytest.fixture(scope="session")
-def administrator(postgres_server: str) -> Iterator[Administrator]:
+def administrator(postgres_server: str) -> Iterator[DatabaseAdmin]:
     """Of the session's server; what the tests made there goes with him."""
-    administrator = Administrator(postgres_server)
+    administrator = DatabaseAdmin(postgres_server)
     try:
-        administrator.wait_for(administrator.make_role())
+        administrator.run_sync(administrator.create_role())
         yield administrator
-        administrator.wait_for(administrator.drop_everything())
+        administrator.run_sync(administrator.drop_all())
     finally:
         administrator.close()
 
 
 @pytest_asyncio.fixture
-async def make_database(administrator: Administrator) -> AsyncIterator[MakeDatabase]:
+async def make_database(administrator: DatabaseAdmin) -> AsyncIterator[MakeDatabase]:
     """`await make_database(hint, migrations_dir=None, told=())` makes a fresh database of an ordinary role; its URL.
 
     With a migrations directory the schema is there, and what the statements of `told` wrote: a template that is made
     once a session and then copied.
     """
-    made: list[str] = []
+    names: list[str] = []
 
-    async def make(hint: str, migrations_dir: Path | None = None, told: Sequence[str] = ()) -> str:
-        made.append(await administrator.make(hint, migrations_dir, told))
-        return administrator.url_of(made[-1])
+    async def make(hint: str, migrations_dir: Path | None = None, seed_sql: Sequence[str] = ()) -> str:
+        names.append(await administrator.create_database(hint, migrations_dir, seed_sql))
+        return administrator.url_for(names[-1])
 
     yield make
-    await administrator.drop(*made)
+    await administrator.drop(*names)
 
 
 @pytest.fixture(scope="session")
-def shared_database(administrator: Administrator) -> MakeDatabase:
+def shared_database(administrator: DatabaseAdmin) -> MakeDatabase:
     """`await shared_database(migrations_dir, told)`: the template of such databases, for tests that only read it."""
 
-    async def share(migrations_dir: Path, told: Sequence[str] = ()) -> str:
-        return await administrator.template(migrations_dir, told)
+    async def share(migrations_dir: Path, seed_sql: Sequence[str] = ()) -> str:
+        return await administrator.get_template_url(migrations_dir, seed_sql)
 
     return share
 
 
 @pytest.fixture(scope="session")
-def start_platform(server_directory: Path, administrator: Administrator, redis_server: str) -> StartPlatform:
-    """`with start_platform(Options(services=("psp",), environ=…)) as platform` runs services on the session's servers.
+def start_platform(server_directory: Path, administrator: DatabaseAdmin, redis_server: str) -> StartPlatform:
+    """`with start_platform(PlatformOptions(services=("psp",), environ=…)) as platform` runs services on the session's servers.
 
     Each platform has its own home, ports, databases and Redis database. It stops with its block, so that it costs those
     nothing who come after it, or when the session is killed.
     """
-    places = [*range(1, REDIS_DATABASES)]
+    free_slots = [*range(1, REDIS_DATABASES)]
 
     @contextmanager
-    def start(options: Options, *, anew: bool = False) -> Iterator[Platform]:
-        assert places, "Redis has no database left; let tests share a platform"
-        place = places.pop(0)
-        offset = free_offset(FIRST_OFFSET + place * PORTS_APART)
-        redis_url = urlsplit(redis_server)._replace(path=f"/{place}").geturl()
-        platform = Platform.open(server_directory / f"platform-{place}")
+    def start(options: PlatformOptions, *, spawn: bool = False) -> Iterator[LocalPlatform]:
+        assert free_slots, "Redis has no database left; let tests share a platform"
+        slot = free_slots.pop(0)
+        offset = find_free_offset(FIRST_OFFSET + slot * PORT_OFFSET_STEP)
+        redis_url = urlsplit(redis_server)._replace(path=f"/{slot}").geturl()
+        platform = LocalPlatform.open(server_directory / f"platform-{slot}")
         try:
-            placed = replace(options, port_offset=offset, postgres_url=administrator.url, redis_url=redis_url)
-            if anew:
-                platform.up(placed, tethered=True)
+            resolved = replace(options, port_offset=offset, postgres_url=administrator.url, redis_url=redis_url)
+            if spawn:
+                platform.up(resolved, stop_with_parent=True)
                 yield platform
             else:
-                with forked_platform.start(platform.home, placed):
+                with forked_platform.start(platform.home, resolved):
                     yield platform
         finally:
             urls = platform.database_urls.values()
             platform.down()
-            administrator.wait_for(administrator.drop_with_roles(urls))
+            administrator.run_sync(administrator.drop_with_roles(urls))
             process_logs.save(platform.home.path)
             shutil.rmtree(platform.home.path, ignore_errors=True)
             with Redis.from_url(redis_url) as redis:
                 redis.flushdb()
-            places.append(place)
+            free_slots.append(slot)
 
     return start

@@ -9,37 +9,37 @@ from pathlib import Path
 
 import httpx
 
+from dockyard.local.executables import find_executables
+from dockyard.local.polling import wait_until
 from dockyard.local.ports import free_port
-from dockyard.local.programs import find
-from dockyard.local.waiting import wait_until
 from libs.runtime.clock import SystemClock
 from libs.topology import HOST
 
 NODES = 3
-READY_SECONDS = 60.0
+READY_TIMEOUT_SECONDS = 60.0
 
 
 def find_etcd() -> Path | None:
-    return next(find("etcd", os.environ.get("PATH", "")), None)
+    return next(find_executables("etcd", os.environ.get("PATH", "")), None)
 
 
-class Etcd:
+class EtcdCluster:
     """Three nodes; one may be killed, and started again."""
 
     def __init__(self, program: Path, directory: Path) -> None:
         self._program = program
         self._directory = directory
-        self._clients = [free_port() for _ in range(NODES)]
-        self._peers = [free_port() for _ in range(NODES)]
+        self._client_ports = [free_port() for _ in range(NODES)]
+        self._peer_ports = [free_port() for _ in range(NODES)]
         self._processes: dict[int, subprocess.Popen[bytes]] = {}
 
     @property
     def url(self) -> str:
-        return "etcd://" + ",".join(f"{HOST}:{port}" for port in self._clients)
+        return "etcd://" + ",".join(f"{HOST}:{port}" for port in self._client_ports)
 
     def start(self, node: int) -> None:
-        cluster = ",".join(f"n{number}=http://{HOST}:{port}" for number, port in enumerate(self._peers))
-        client, peer = (f"http://{HOST}:{ports[node]}" for ports in (self._clients, self._peers))
+        cluster = ",".join(f"n{number}=http://{HOST}:{port}" for number, port in enumerate(self._peer_ports))
+        client, peer = (f"http://{HOST}:{ports[node]}" for ports in (self._client_ports, self._peer_ports))
         with (self._directory / f"etcd-{node}.log").open("ab") as log:
             self._processes[node] = subprocess.Popen(
                 [
@@ -61,19 +61,21 @@ class Etcd:
 
     def wait_ready(self) -> None:
         """Returns when they have a leader."""
-        assert wait_until(lambda: self.leader() is not None, SystemClock(), READY_SECONDS), f"see {self._directory}"
+        assert wait_until(lambda: self.find_leader() is not None, SystemClock(), READY_TIMEOUT_SECONDS), (
+            f"see {self._directory}"
+        )
 
-    def leader(self) -> int | None:
+    def find_leader(self) -> int | None:
         """Which node leads, as far as any of them says."""
-        for number, port in enumerate(self._clients):
+        for number, port in enumerate(self._client_ports):
             try:
                 status = httpx.post(f"http://{HOST}:{port}/v3/maintenance/status", json={}, timeout=1, trust_env=False)
             except httpx.HTTPError:
                 continue
-            told = status.json()
-            if told.get("leader", "0") not in ("0", told["header"]["member_id"]):
+            body = status.json()
+            if body.get("leader", "0") not in ("0", body["header"]["member_id"]):
                 continue
-            if told.get("leader") == told["header"]["member_id"]:
+            if body.get("leader") == body["header"]["member_id"]:
                 return number
         return None
 
@@ -88,10 +90,10 @@ class Etcd:
 
 
 @contextmanager
-def running_etcd(directory: Path) -> Iterator[Etcd]:
+def running_etcd(directory: Path) -> Iterator[EtcdCluster]:
     program = find_etcd()
     assert program is not None and sys.platform == "linux", "there is no etcd"
-    etcd = Etcd(program, directory)
+    etcd = EtcdCluster(program, directory)
     try:
         for node in range(NODES):
             etcd.start(node)

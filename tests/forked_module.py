@@ -8,26 +8,28 @@ from collections.abc import Mapping, Sequence
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
-from tests.forked import context
+from tests.forked_service import context
 
 
-def run(module: str, *arguments: str, environ: Mapping[str, str], seconds: float) -> "subprocess.CompletedProcess[str]":
+def run(
+    module: str, *arguments: str, environ: Mapping[str, str], timeout_seconds: float
+) -> "subprocess.CompletedProcess[str]":
     """What `subprocess.run` answers with what it wrote. Raises TimeoutExpired."""
     with TemporaryDirectory() as directory:
-        written = [Path(directory) / name for name in ("out", "err")]
-        process = context.Process(target=_run, args=(module, arguments, dict(environ), written), daemon=True)
+        output_paths = [Path(directory) / name for name in ("out", "err")]
+        process = context.Process(target=_run, args=(module, arguments, dict(environ), output_paths), daemon=True)
         process.start()
-        process.join(seconds)
+        process.join(timeout_seconds)
         if process.exitcode is None:
             process.kill()
-            raise subprocess.TimeoutExpired(module, seconds)
-        out, err = (path.read_text() for path in written)
+            raise subprocess.TimeoutExpired(module, timeout_seconds)
+        out, err = (path.read_text() for path in output_paths)
     return subprocess.CompletedProcess([module, *arguments], process.exitcode, out, err)
 
 
-def _run(module: str, arguments: Sequence[str], environ: Mapping[str, str], written: Sequence[Path]) -> None:
+def _run(module: str, arguments: Sequence[str], environ: Mapping[str, str], output_paths: Sequence[Path]) -> None:
     """In the child. How the module ends, `multiprocessing` makes an exit code of."""
-    for descriptor, path in enumerate(written, 1):
+    for descriptor, path in enumerate(output_paths, 1):
         with path.open("wb") as file:
             os.dup2(file.fileno(), descriptor)
     os.environ.clear()

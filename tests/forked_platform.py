@@ -16,85 +16,85 @@ from collections.abc import Mapping, Sequence
 from multiprocessing.connection import Connection
 from typing import Any, NoReturn
 
-from dockyard.local.home import Home
-from dockyard.local.options import Options
-from dockyard.local.problems import EnvironmentProblem
+from dockyard.local.errors import HostEnvironmentError
+from dockyard.local.home import HomeDirectory
+from dockyard.local.options import PlatformOptions
 from dockyard.local.supervisor import Supervisor
 from libs.runtime.clock import SystemClock
 from libs.telemetry.logs import configure_logging
-from tests.forked import context
+from tests.forked_service import context
 
 # What Python ignores when it starts; `subprocess` gives it back to its children.
-IGNORED = (signal.SIGPIPE, signal.SIGXFSZ)
-HANDLED = (signal.SIGCHLD, signal.SIGTERM, signal.SIGHUP, signal.SIGUSR1)
+IGNORED_SIGNALS = (signal.SIGPIPE, signal.SIGXFSZ)
+HANDLED_SIGNALS = (signal.SIGCHLD, signal.SIGTERM, signal.SIGHUP, signal.SIGUSR1)
 
 
-def start(home: Home, options: Options) -> "Connection[object, str]":
+def start(home: HomeDirectory, options: PlatformOptions) -> "Connection[object, str]":
     """Returns when it is up; it stops when the connection is closed, or by `down`. Raises EnvironmentProblem."""
     home.create()
-    tether, theirs = context.Pipe()
-    context.Process(target=_supervise, args=(home, options, theirs), daemon=True).start()
-    theirs.close()
+    tether, child_end = context.Pipe()
+    context.Process(target=_supervise, args=(home, options, child_end), daemon=True).start()
+    child_end.close()
     try:
-        problem = tether.recv()
+        error = tether.recv()
     except EOFError:
-        problem = f"the supervisor ended; see {home.log('supervisor')}"
-    if problem:
-        raise EnvironmentProblem(problem)
+        error = f"the supervisor ended; see {home.log('supervisor')}"
+    if error:
+        raise HostEnvironmentError(error)
     return tether
 
 
-def _supervise(home: Home, options: Options, tether: "Connection[str, object]") -> None:
+def _supervise(home: HomeDirectory, options: PlatformOptions, tether: "Connection[str, object]") -> None:
     """The supervisor's process: as `dockyard.local.detached` has it, but its Python is `_Python`."""
     os.setsid()
     with home.log("supervisor").open("ab") as log:
         os.dup2(log.fileno(), 1)
         os.dup2(log.fileno(), 2)
     configure_logging("supervisor", "INFO")
-    subprocess.Popen = _Python  # type: ignore[assignment,misc]  # in this process alone
+    subprocess.Popen = _ForkingPopen  # type: ignore[assignment,misc]  # in this process alone
     supervisor = Supervisor(home, options, SystemClock(), lambda _: None)
 
     async def run() -> None:
         loop = asyncio.get_running_loop()
 
-        def cut() -> None:
+        def on_tether_closed() -> None:
             loop.remove_reader(tether.fileno())
             supervisor.stop()
 
-        loop.add_reader(tether.fileno(), cut)
-        await supervisor.run(up=lambda _: tether.send(""))
+        loop.add_reader(tether.fileno(), on_tether_closed)
+        await supervisor.run(on_ready=lambda _: tether.send(""))
 
     try:
         asyncio.run(run())
-    except EnvironmentProblem as problem:
-        tether.send(str(problem))
+    except HostEnvironmentError as error:
+        tether.send(str(error))
 
 
-class _Python(subprocess.Popen[bytes]):
+class _ForkingPopen(subprocess.Popen[bytes]):
     """Where `python -m` would be started, the forked child goes on as that module; other programs start as ever."""
 
     def __init__(self, argv: Sequence[str], **options: Any) -> None:
         if argv[:3] == [sys.executable, "-P", "-m"]:
             prepare = options.pop("preexec_fn")
 
-            def go_on() -> NoReturn:
+            def run_in_child() -> NoReturn:
                 prepare()
-                _become(argv[3:], options["env"])
+                _run_module_and_exit(argv[3:], options["env"])
 
-            options["preexec_fn"] = go_on
+            options["preexec_fn"] = run_in_child
         super().__init__(argv, **options)
 
 
-def _become(argv: Sequence[str], environ: Mapping[str, str]) -> NoReturn:
+def _run_module_and_exit(argv: Sequence[str], environ: Mapping[str, str]) -> NoReturn:
     """Runs the module, with its arguments, as a new interpreter would.
 
     Nothing of the supervisor is touched any more, nor cleaned up.
     """
     gc.freeze()
     signal.set_wakeup_fd(-1)
-    for number in HANDLED:
+    for number in HANDLED_SIGNALS:
         signal.signal(number, signal.SIG_DFL)
-    for number in IGNORED:
+    for number in IGNORED_SIGNALS:
         signal.signal(number, signal.SIG_IGN)
     signal.signal(signal.SIGINT, signal.default_int_handler)
     # Whoever started this waits until the last of them is closed.
@@ -110,8 +110,8 @@ def _become(argv: Sequence[str], environ: Mapping[str, str]) -> NoReturn:
     code = 0
     try:
         runpy.run_module(module, run_name="__main__", alter_sys=True)
-    except SystemExit as ending:
-        code = int(ending.code or 0)
+    except SystemExit as system_exit:
+        code = int(system_exit.code or 0)
     except BaseException:  # noqa: BLE001  (there is nobody above)
         traceback.print_exc()
         code = 1

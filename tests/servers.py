@@ -8,20 +8,20 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
-from dockyard.local.account import server_account
+from dockyard.local.os_user import server_user
 from dockyard.local.ports import free_port
 from dockyard.local.postgres import (
-    PostgresPlan,
+    PostgresConfig,
+    ensure_accessible,
     find_binaries,
-    initialise,
-    reachable,
+    init_data_directory,
     start_postgres,
     stop_postgres,
 )
 
 # Tests kill processes and cut no power: what a server has handed to the kernel is safe. Databases come and go five
 # times as fast.
-CARELESS = {"fsync": "off", "full_page_writes": "off"}
+NO_FSYNC_SETTINGS = {"fsync": "off", "full_page_writes": "off"}
 
 
 @contextmanager
@@ -38,32 +38,32 @@ def server_directory() -> Iterator[Path]:
 @contextmanager
 def running_postgres(directory: Path | None = None) -> Iterator[str]:
     """The URL of its administrator: DOCKYARD_POSTGRES_URL, or that of a server which ends with the block."""
-    given = os.environ.get("DOCKYARD_POSTGRES_URL")
-    if given:
-        yield given
+    external_url = os.environ.get("DOCKYARD_POSTGRES_URL")
+    if external_url:
+        yield external_url
         return
     if directory is None:
-        with server_directory() as made, running_postgres(made) as url:
+        with server_directory() as temp_directory, running_postgres(temp_directory) as url:
             yield url
         return
-    with own_postgres(directory, "postgres", **CARELESS) as url:
+    with private_postgres(directory, "postgres", **NO_FSYNC_SETTINGS) as url:
         yield url
 
 
 @contextmanager
-def own_postgres(directory: Path, name: str, **settings: str) -> Iterator[str]:
+def private_postgres(directory: Path, name: str, **settings: str) -> Iterator[str]:
     """The URL of its administrator: a server with these settings that ends with the block."""
-    account = server_account()
-    binaries = reachable(find_binaries(os.environ.get("PATH", "")), account, directory / "installed")
-    plan = PostgresPlan(
+    account = server_user()
+    binaries = ensure_accessible(find_binaries(os.environ.get("PATH", "")), account, directory / "installed")
+    plan = PostgresConfig(
         data=directory / name,
         log=directory / f"{name}.log",
         port=free_port(),
         password=secrets.token_urlsafe(16),
-        account=account,
+        user=account,
         settings=tuple(settings.items()),
     )
-    initialise(binaries, plan, sync=False)
+    init_data_directory(binaries, plan, sync=False)
     process = start_postgres(binaries, plan)
     try:
         yield plan.admin_url

@@ -13,7 +13,7 @@ from opentelemetry.sdk.trace import ReadableSpan, SpanProcessor, TracerProvider
 from opentelemetry.sdk.trace.export.in_memory_span_exporter import InMemorySpanExporter
 from opentelemetry.sdk.trace.sampling import DEFAULT_OFF, DEFAULT_ON, Sampler, SamplingResult
 
-from libs.telemetry.provider import SpanIdGenerator
+from libs.telemetry.tracer_provider import SpanIdGenerator
 from libs.telemetry.tracing import restore_context, use_context
 
 

@@ -7,14 +7,14 @@ from libs.runtime.connection import Connection
 from libs.runtime.database import Database
 
 
-class RollBackError(Exception):
+class RollbackError(Exception):
     """Raised inside a transaction to roll it back."""
 
 
 @asynccontextmanager
 async def rolled_back(database: Database) -> AsyncIterator[Connection]:
     """Run the block in a transaction and roll it back."""
-    with suppress(RollBackError):
+    with suppress(RollbackError):
         async with database.transaction() as connection:
             yield connection
-            raise RollBackError
+            raise RollbackError

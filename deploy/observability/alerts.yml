@@ -1,4 +1,4 @@
-# What each alert means and what to do about it is in docs/observe.md, under its name. `page` wakes somebody, `ticket` can
+# What each alert means and what to do about it is in docs/observability.md, under its name. `page` wakes somebody, `ticket` can
 # wait until morning.
 groups:
   # The objective: of all orders taken in 30 days, 99 % are confirmed or rejected within five seconds. An order that never

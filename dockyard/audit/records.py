@@ -45,7 +45,7 @@ class ChoreographyRecord:
 
 
 @dataclass(frozen=True, slots=True)
-class PreparedRecord:
+class PreparedTransactionRecord:
     """A transaction that one of the databases keeps prepared, with the order that its name says it is of, or ""."""
 
     service: str
@@ -55,7 +55,7 @@ class PreparedRecord:
 
 
 @dataclass(frozen=True, slots=True)
-class ListingRecord:
+class ProductListingRecord:
     """What a product is called and costs, as inventory says or as the order service heard. Each change has the next
     revision."""
 
@@ -67,7 +67,7 @@ class ListingRecord:
 
 
 @dataclass(frozen=True, slots=True)
-class ParkedRecord:
+class DeadLetterRecord:
     """Messages about one subject that a consumer gave up on, and what went wrong with the first."""
 
     service: str
@@ -78,7 +78,7 @@ class ParkedRecord:
 
 
 @dataclass(frozen=True, slots=True)
-class ForcedRecord:
+class ForcedActionRecord:
     """An operator's word that went through although the services' records spoke against it."""
 
     transaction_id: str
@@ -88,7 +88,7 @@ class ForcedRecord:
 
 
 @dataclass(frozen=True, slots=True)
-class ProductRecord:
+class ProductStockRecord:
     sku: str
     on_hand: int
     reserved: int
@@ -97,7 +97,7 @@ class ProductRecord:
 
 
 @dataclass(frozen=True, slots=True)
-class DeductionRecord:
+class StockDeductionRecord:
     """`status` is held, deducted or restocked."""
 
     transaction_id: str
@@ -116,7 +116,7 @@ class PaymentRecord:
 
 
 @dataclass(frozen=True, slots=True)
-class EntryRecord:
+class LedgerEntryRecord:
     """One ledger entry: the sum of its postings (zero, or the books are wrong) per currency."""
 
     entry_id: str
@@ -126,7 +126,7 @@ class EntryRecord:
 
 
 @dataclass(frozen=True, slots=True)
-class BalanceRecord:
+class PaymentBalanceRecord:
     """What the ledger's postings say one payment moved out of the customer's account, net of refunds."""
 
     payment_id: str
@@ -135,7 +135,7 @@ class BalanceRecord:
 
 
 @dataclass(frozen=True, slots=True)
-class CapacityRecord:
+class CarrierCapacityRecord:
     carrier_id: str
     zone: str
     ship_date: str
@@ -169,32 +169,32 @@ class ChargeRecord:
     status: str
 
     @property
-    def taken_minor(self) -> int:
+    def captured_minor(self) -> int:
         return self.amount_minor if self.status == "captured" else 0
 
     @property
-    def kept_minor(self) -> int:
-        return self.taken_minor - self.refunded_minor
+    def net_minor(self) -> int:
+        return self.captured_minor - self.refunded_minor
 
 
 @dataclass(frozen=True, slots=True)
-class Records:
+class AuditRecords:
     """Everything, or a part of it: whatever is about one transaction is in the same part."""
 
     orders: Sequence[OrderRecord] = field(default_factory=tuple)
-    views: Sequence[OrderRecord] = field(default_factory=tuple)
+    read_model: Sequence[OrderRecord] = field(default_factory=tuple)
     sagas: Sequence[SagaRecord] = field(default_factory=tuple)
     choreographies: Sequence[ChoreographyRecord] = field(default_factory=tuple)
-    products: Sequence[ProductRecord] = field(default_factory=tuple)
-    deductions: Sequence[DeductionRecord] = field(default_factory=tuple)
+    products: Sequence[ProductStockRecord] = field(default_factory=tuple)
+    deductions: Sequence[StockDeductionRecord] = field(default_factory=tuple)
     payments: Sequence[PaymentRecord] = field(default_factory=tuple)
-    entries: Sequence[EntryRecord] = field(default_factory=tuple)
-    balances: Sequence[BalanceRecord] = field(default_factory=tuple)
-    capacities: Sequence[CapacityRecord] = field(default_factory=tuple)
+    entries: Sequence[LedgerEntryRecord] = field(default_factory=tuple)
+    balances: Sequence[PaymentBalanceRecord] = field(default_factory=tuple)
+    capacities: Sequence[CarrierCapacityRecord] = field(default_factory=tuple)
     shipments: Sequence[ShipmentRecord] = field(default_factory=tuple)
     charges: Sequence[ChargeRecord] = field(default_factory=tuple)
-    prepared: Sequence[PreparedRecord] = field(default_factory=tuple)
-    listings: Sequence[ListingRecord] = field(default_factory=tuple)
-    copies: Sequence[ListingRecord] = field(default_factory=tuple)
-    parked: Sequence[ParkedRecord] = field(default_factory=tuple)
-    forced: Sequence[ForcedRecord] = field(default_factory=tuple)
+    prepared: Sequence[PreparedTransactionRecord] = field(default_factory=tuple)
+    listings: Sequence[ProductListingRecord] = field(default_factory=tuple)
+    catalogue: Sequence[ProductListingRecord] = field(default_factory=tuple)
+    dead_letters: Sequence[DeadLetterRecord] = field(default_factory=tuple)
+    forced_actions: Sequence[ForcedActionRecord] = field(default_factory=tuple)

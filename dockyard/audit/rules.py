@@ -3,49 +3,60 @@
 from collections.abc import Callable, Collection, Iterator
 from dataclasses import replace
 
-from dockyard.audit.books import SUMMED, g5_ledger_balances
-from dockyard.audit.copies import FOLLOWING
-from dockyard.audit.evidence import Evidence, Violation, gather, styles
-from dockyard.audit.orders import (
-    g1_choreographies_end_with_their_orders,
-    g1_choreographies_keep_their_deadline,
-    g1_every_order_ends,
-    g2_effects_happen_once,
-    g3_confirmed_orders_are_paid_taken_and_shipped,
-    g4_effects_belong_to_orders,
-    g4_failed_orders_keep_nothing,
-    g4_no_hold_outlives_its_order,
-    g4_nothing_stays_prepared,
+from dockyard.audit.conservation_checks import AGGREGATE_RULES, check_g5_ledger_balance
+from dockyard.audit.order_checks import (
+    check_g1_choreographies_finished,
+    check_g1_choreography_deadlines,
+    check_g1_no_abandoned_orders,
+    check_g2_no_duplicate_effects,
+    check_g3_confirmed_orders_fulfilled,
+    check_g4_failed_orders_compensated,
+    check_g4_holds_released,
+    check_g4_no_orphan_effects,
+    check_g4_prepared_transactions_resolved,
 )
-from dockyard.audit.records import Records
+from dockyard.audit.records import AuditRecords
+from dockyard.audit.replication_checks import REPLICATION_RULES
+from dockyard.audit.transaction_index import TransactionIndex, Violation, build_index, map_ids_to_coordination
 
-__all__ = ["FOLLOWING", "ONE_BY_ONE", "RULES", "SUMMED", "Violation", "audit", "violations"]
+__all__ = [
+    "AGGREGATE_RULES",
+    "PER_TRANSACTION_RULES",
+    "REPLICATION_RULES",
+    "RULES",
+    "Violation",
+    "apply_rules",
+    "audit_records",
+]
 
-Rule = Callable[[Records, Evidence], Iterator[Violation]]
+AuditRule = Callable[[AuditRecords, TransactionIndex], Iterator[Violation]]
 
 # What holds for each transaction by itself.
-ONE_BY_ONE: tuple[Rule, ...] = (
-    g1_every_order_ends,
-    g1_choreographies_keep_their_deadline,
-    g1_choreographies_end_with_their_orders,
-    g2_effects_happen_once,
-    g3_confirmed_orders_are_paid_taken_and_shipped,
-    g4_failed_orders_keep_nothing,
-    g4_no_hold_outlives_its_order,
-    g4_nothing_stays_prepared,
-    g4_effects_belong_to_orders,
-    g5_ledger_balances,
+PER_TRANSACTION_RULES: tuple[AuditRule, ...] = (
+    check_g1_no_abandoned_orders,
+    check_g1_choreography_deadlines,
+    check_g1_choreographies_finished,
+    check_g2_no_duplicate_effects,
+    check_g3_confirmed_orders_fulfilled,
+    check_g4_failed_orders_compensated,
+    check_g4_holds_released,
+    check_g4_prepared_transactions_resolved,
+    check_g4_no_orphan_effects,
+    check_g5_ledger_balance,
 )
-RULES: tuple[Rule, ...] = (*ONE_BY_ONE, *SUMMED, *FOLLOWING)
+RULES: tuple[AuditRule, ...] = (*PER_TRANSACTION_RULES, *AGGREGATE_RULES, *REPLICATION_RULES)
 
 
-def violations(rules: Collection[Rule], records: Records, evidence: Evidence) -> list[Violation]:
+def apply_rules(rules: Collection[AuditRule], records: AuditRecords, index: TransactionIndex) -> list[Violation]:
     """Each with the style of the order that it is about, if it is about one."""
-    found = [violation for rule in rules for violation in rule(records, evidence)]
-    style = styles(records) if found else {}
-    return [replace(one, coordination=next(filter(None, map(style.get, one.ids)), "")) for one in found]
+    violations = [violation for rule in rules for violation in rule(records, index)]
+    coordination_by_id = map_ids_to_coordination(records) if violations else {}
+    return [
+        replace(violation, coordination=next(filter(None, map(coordination_by_id.get, violation.ids)), ""))
+        for violation in violations
+    ]
 
 
-def audit(records: Records) -> list[Violation]:
+def audit_records(records: AuditRecords) -> list[Violation]:
     """Every violation in records that are complete, sorted; an empty list means each rule held for each record."""
-    return sorted(violations(RULES, records, gather(records)))
+    return sorted(apply_rules(RULES, records, build_index(records)))

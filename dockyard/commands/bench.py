@@ -9,26 +9,26 @@ from typing import TYPE_CHECKING, Annotated, Any, TypeVar
 
 import typer
 
-from dockyard.asking import up_meanwhile
-from dockyard.load.orders import Coordination, Lines
-from dockyard.terminal import EXIT_FAILED, HomeOption, JsonOption, PlotOption, answer, complain, drawer
-from libs.kernel.errors import Invalid
+from dockyard.api_client import ensure_platform
+from dockyard.load.order_generator import CoordinationMode, OrderSize
+from dockyard.terminal import EXIT_FAILED, HomeOption, JsonOption, PlotOption, load_plotter, print_result, print_stderr
+from libs.kernel.errors import InvalidRequestError
 
 if TYPE_CHECKING:
-    from dockyard.deployment import Found
-    from dockyard.load.bench import Result
-    from dockyard.load.ladder import Ladder
-    from dockyard.load.measure import Target
+    from dockyard.deployment import PlatformEndpoints
+    from dockyard.load.benchmark import BenchmarkTarget
+    from dockyard.load.concurrency_sweep import SweepResult
+    from dockyard.load.single_run import BenchmarkResult
     from libs.runtime.clock import Clock
 
 P = TypeVar("P")
 R = TypeVar("R")
-Measure = Callable[[P, "Target", "Clock", Callable[[str], None]], Coroutine[Any, Any, R]]
+Measure = Callable[[P, "BenchmarkTarget", "Clock", Callable[[str], None]], Coroutine[Any, Any, R]]
 
 CONCURRENCY_MAX = 1000
 SERVERS = ("postgres", "redis")
 # Options that say what a ladder decides itself, and those that only a ladder heeds.
-OF_ONE_LOAD, OF_A_LADDER = ("concurrency", "lines", "baseline"), ("rounds", "plot")
+SINGLE_RUN_OPTIONS, SWEEP_OPTIONS = ("concurrency", "lines", "baseline"), ("rounds", "plot")
 
 
 def register(app: typer.Typer) -> None:
@@ -39,11 +39,11 @@ def bench(  # noqa: PLR0913, PLR0917  (whatever a load can differ in)
     context: typer.Context,
     home: HomeOption,
     coordination: Annotated[
-        Coordination, typer.Option(help="How the orders are coordinated; naive is expected to fail.")
-    ] = Coordination.ORCHESTRATED,
+        CoordinationMode, typer.Option(help="How the orders are coordinated; naive is expected to fail.")
+    ] = CoordinationMode.ORCHESTRATED,
     concurrency: Annotated[int, typer.Option(min=1, max=CONCURRENCY_MAX, help="Customers at once.")] = 64,
     seconds: Annotated[float, typer.Option(min=1, max=3600, help="How long to measure, in each turn.")] = 15.0,
-    lines: Annotated[Lines, typer.Option(help="Lines of each order: one, or 5 to 15 as in TPC-C.")] = Lines.ONE,
+    lines: Annotated[OrderSize, typer.Option(help="Lines of each order: one, or 5 to 15 as in TPC-C.")] = OrderSize.ONE,
     seed: Annotated[int, typer.Option(help="The same seed draws the same orders.")] = 1,
     baseline: Annotated[
         bool,
@@ -66,73 +66,77 @@ def bench(  # noqa: PLR0913, PLR0917  (whatever a load can differ in)
     which undoes nothing, ends with 1. Exit code 2 when naive orders are asked of a platform that was started without
     `--allow-naive`. CPU and databases are counted where the processes are those of a local instance.
     """
-    from dockyard.load.bench import Plan, run
-    from dockyard.load.ladder import LadderPlan, climb
-    from dockyard.load.table import shown
+    from dockyard.load.concurrency_sweep import SweepPlan, run_sweep
+    from dockyard.load.single_run import BenchmarkPlan, run_benchmark
+    from dockyard.load.table import render_result
 
-    _check_of_use(context, sweep=sweep)
-    draw = None if plot is None else drawer("dockyard.load.plot")
-    with _target(home, coordination) as target:
+    _reject_unused_options(context, sweep=sweep)
+    draw = None if plot is None else load_plotter("dockyard.load.plot")
+    with _open_target(home, coordination) as target:
         if baseline and "postgres" not in target.pids:
-            raise Invalid("--baseline counts the CPU of a PostgreSQL that `dockyard up` has started: leave it out here")
-        found: Result | Ladder
+            raise InvalidRequestError(
+                "--baseline counts the CPU of a PostgreSQL that `dockyard up` has started: leave it out here"
+            )
+        result: BenchmarkResult | SweepResult
         if sweep:
-            found = _measured(climb, LadderPlan(coordination, rounds, seconds, seed), target)
+            result = _run_measurement(run_sweep, SweepPlan(coordination, rounds, seconds, seed), target)
         else:
-            found = _measured(run, Plan(coordination, concurrency, seconds, lines, seed, baseline), target)
+            result = _run_measurement(
+                run_benchmark, BenchmarkPlan(coordination, concurrency, seconds, lines, seed, baseline), target
+            )
     if draw is not None and plot is not None:
-        draw(found, plot)
-        complain(f"drawn into {plot}")
-    answer(found, as_json, lambda: shown(found))
-    if found.violations or found.failed:
+        draw(result, plot)
+        print_stderr(f"drawn into {plot}")
+    print_result(result, as_json, lambda: render_result(result))
+    if result.violations or result.failed:
         sys.exit(EXIT_FAILED)
 
 
-def _check_of_use(context: typer.Context, *, sweep: bool) -> None:
+def _reject_unused_options(context: typer.Context, *, sweep: bool) -> None:
     """Raises Invalid for an option that was given and would do nothing."""
-    for name in OF_ONE_LOAD if sweep else OF_A_LADDER:
+    for name in SINGLE_RUN_OPTIONS if sweep else SWEEP_OPTIONS:
         source = context.get_parameter_source(name)
         if source is not None and source.name == "COMMANDLINE":
-            raise Invalid(f"--{name} does nothing {'with' if sweep else 'without'} --sweep: leave it out")
+            raise InvalidRequestError(f"--{name} does nothing {'with' if sweep else 'without'} --sweep: leave it out")
 
 
 @contextmanager
-def _target(home: Path, coordination: Coordination) -> "Iterator[Target]":
-    from dockyard.local.options import allowing_naive, from_environ
+def _open_target(home: Path, coordination: CoordinationMode) -> "Iterator[BenchmarkTarget]":
+    from dockyard.local.options import options_from_environ, with_naive_allowed
 
-    options = from_environ(os.environ)
-    if coordination is Coordination.NAIVE:
-        options = allowing_naive(options)
-    with up_meanwhile(home, options) as found:
-        yield target_of(found)
+    options = options_from_environ(os.environ)
+    if coordination is CoordinationMode.NAIVE:
+        options = with_naive_allowed(options)
+    with ensure_platform(home, options) as platform:
+        yield build_target(platform)
 
 
-def _measured(measure: "Measure[P, R]", plan: P, target: "Target") -> R:
+def _run_measurement(measure: "Measure[P, R]", plan: P, target: "BenchmarkTarget") -> R:
     import uvloop
 
     from libs.runtime.clock import SystemClock
 
-    return uvloop.run(measure(plan, target, SystemClock(), complain))
+    return uvloop.run(measure(plan, target, SystemClock(), print_stderr))
 
 
-def target_of(platform: "Found") -> "Target":
+def build_target(platform: "PlatformEndpoints") -> "BenchmarkTarget":
     """The running platform as a target; processes that are not ours to start are not ours to count."""
-    from dockyard.certificates import admin_url
-    from dockyard.deployment import audited, http_addresses
-    from dockyard.load.measure import Target
-    from dockyard.local.platform import Platform
-    from libs.kernel.errors import NotFound
+    from dockyard.client_tls import with_admin_scheme
+    from dockyard.deployment import audit_database_urls, http_addresses
+    from dockyard.load.benchmark import BenchmarkTarget
+    from dockyard.local.platform import LocalPlatform
+    from libs.kernel.errors import NotFoundError
     from libs.topology import HOST
 
     addresses = http_addresses(platform)
-    if not isinstance(platform, Platform):
-        return Target(addresses, audited(platform), {})
+    if not isinstance(platform, LocalPlatform):
+        return BenchmarkTarget(addresses, audit_database_urls(platform), {})
     pids = {name: platform.pid(name) for name in platform.processes}
     for name in SERVERS:
         try:
             pids[name] = platform.pid(name)
-        except NotFound:
-            complain(f"{name} is a server of your own: its CPU is not counted")
-    admin_urls = {name: admin_url(one.admin_url) for name, one in platform.processes.items()}
-    entrances = [(HOST, one.http_port) for one in platform.replicas("order").values()]
-    return Target(addresses, platform.database_urls, pids, admin_urls, entrances)
+        except NotFoundError:
+            print_stderr(f"{name} is a server of your own: its CPU is not counted")
+    admin_urls = {name: with_admin_scheme(process.admin_url) for name, process in platform.processes.items()}
+    order_addresses = [(HOST, process.http_port) for process in platform.replicas("order").values()]
+    return BenchmarkTarget(addresses, platform.database_urls, pids, admin_urls, order_addresses)

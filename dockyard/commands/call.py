@@ -6,8 +6,8 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
-from dockyard.certificates import own_certificates
-from dockyard.terminal import JsonOption, answer
+from dockyard.client_tls import load_client_certificates
+from dockyard.terminal import JsonOption, print_result
 
 if TYPE_CHECKING:
     from rich.console import RenderableType
@@ -26,27 +26,31 @@ def call(
     """Call a gRPC method by its name, request and answer as JSON; the server's reflection knows their shape."""
     import grpc
 
-    from dockyard.reflection import Reflected
+    from dockyard.grpc_reflection_client import ReflectionClient
     from libs.runtime.proxies import GRPC_NO_PROXY
 
-    certificates = own_certificates()
+    certificates = load_client_certificates()
     with (
         grpc.secure_channel(address, certificates.for_grpc_client(), [GRPC_NO_PROXY])
         if certificates
         else grpc.insecure_channel(address, [GRPC_NO_PROXY])
     ) as channel:
-        server = Reflected(channel, address)
+        client = ReflectionClient(channel, address)
         if method:
-            reply = server.call(method, request)
-            answer(reply, as_json, lambda: _lines(json.dumps(reply, indent=2, ensure_ascii=False).splitlines()))
+            response = client.call(method, request)
+            print_result(
+                response,
+                as_json,
+                lambda: _render_lines(json.dumps(response, indent=2, ensure_ascii=False).splitlines()),
+            )
         else:
-            methods = list(server.methods())
-            answer({"methods": methods}, as_json, lambda: _lines(methods))
+            methods = list(client.list_methods())
+            print_result({"methods": methods}, as_json, lambda: _render_lines(methods))
 
 
-def _lines(texts: Sequence[str]) -> "RenderableType":
+def _render_lines(lines: Sequence[str]) -> "RenderableType":
     from rich.console import Group
 
-    from dockyard.tables import Line
+    from dockyard.tables import TextLine
 
-    return Group(*map(Line, texts))
+    return Group(*map(TextLine, lines))

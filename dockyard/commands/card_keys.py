@@ -2,7 +2,7 @@
 
 import typer
 
-from dockyard.terminal import JsonOption, answer
+from dockyard.terminal import JsonOption, print_result
 
 
 def register(app: typer.Typer) -> None:
@@ -17,10 +17,14 @@ def card_keys(as_json: JsonOption = False) -> None:
     """
     from rich.console import Group
 
-    from dockyard.local.services import new_card_keys
-    from dockyard.tables import Line
+    from dockyard.local.service_config import new_card_keys
+    from dockyard.tables import TextLine
     from libs.topology import SERVICES
 
     keys = new_card_keys()
-    settings = {f"{one.prefix}{one.card_key.upper()}": keys[one.card_key] for one in SERVICES if one.card_key}
-    answer(settings, as_json, lambda: Group(*(Line(f"{name}={value}") for name, value in settings.items())))
+    settings = {
+        f"{service.env_prefix}{service.card_key_setting.upper()}": keys[service.card_key_setting]
+        for service in SERVICES
+        if service.card_key_setting
+    }
+    print_result(settings, as_json, lambda: Group(*(TextLine(f"{name}={value}") for name, value in settings.items())))

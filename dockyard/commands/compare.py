@@ -5,11 +5,11 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
-from dockyard.terminal import EXIT_FAILED, JsonOption, PlotOption, answer, complain, drawer
+from dockyard.terminal import EXIT_FAILED, JsonOption, PlotOption, load_plotter, print_result, print_stderr
 
 if TYPE_CHECKING:
-    from dockyard.compare.plan import Plan
-    from dockyard.compare.result import Comparison
+    from dockyard.compare.plan import ComparisonPlan
+    from dockyard.compare.result import ComparisonResult
 
 ORDERS_MAX = 100_000
 
@@ -34,28 +34,28 @@ def compare(
     Starts a platform of its own on free ports with empty databases, and removes it afterwards. Exit code 1 when a style
     other than naive left an order without an end, or the audit finds a violation of one.
     """
-    from dockyard.compare.plan import HONEST, Plan, parse_styles
-    from dockyard.compare.table import shown
+    from dockyard.compare.plan import GUARANTEED_MODES, ComparisonPlan, parse_modes
+    from dockyard.compare.table import render_comparison
 
-    plan = Plan(parse_styles(coordination), orders, seed)
-    draw = None if plot is None else drawer("dockyard.compare.plot")
-    comparison = _compared(plan, keep)
+    plan = ComparisonPlan(parse_modes(coordination), orders, seed)
+    draw = None if plot is None else load_plotter("dockyard.compare.plot")
+    comparison = _run_comparison(plan, keep)
     if draw is not None and plot is not None:
         draw(comparison, plot)
-        complain(f"drawn into {plot}")
-    answer(comparison, as_json, lambda: shown(comparison))
-    broken = any(one.coordination in HONEST and not one.kept_its_promise for one in comparison.modes)
+        print_stderr(f"drawn into {plot}")
+    print_result(comparison, as_json, lambda: render_comparison(comparison))
+    broken = any(result.coordination in GUARANTEED_MODES and not result.meets_guarantees for result in comparison.modes)
     if broken or comparison.unattributed_violations:
         sys.exit(EXIT_FAILED)
 
 
-def _compared(plan: "Plan", keep: bool) -> "Comparison":
+def _run_comparison(plan: "ComparisonPlan", keep: bool) -> "ComparisonResult":
     import uvloop
 
-    from dockyard.compare.run import Comparing
-    from dockyard.local.options import Options, allowing_naive
-    from dockyard.local.own import own_platform
+    from dockyard.compare.runner import ComparisonRunner
+    from dockyard.local.options import PlatformOptions, with_naive_allowed
+    from dockyard.local.temp_platform import temporary_platform
     from libs.runtime.clock import SystemClock
 
-    with own_platform("compare", allowing_naive(Options()), complain, keep=keep) as platform:
-        return uvloop.run(Comparing(plan, platform, SystemClock(), complain).compare())
+    with temporary_platform("compare", with_naive_allowed(PlatformOptions()), print_stderr, keep=keep) as platform:
+        return uvloop.run(ComparisonRunner(plan, platform, SystemClock(), print_stderr).run())

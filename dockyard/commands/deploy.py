@@ -5,14 +5,14 @@ from typing import Annotated
 
 import typer
 
-from dockyard.terminal import JsonOption, answer
-from libs.runtime.server_urls import is_address
+from dockyard.terminal import JsonOption, print_result
+from libs.runtime.url_validation import is_host_port
 
 DirectoryArgument = Annotated[Path, typer.Argument(help="A directory for each service, with its secrets as files.")]
 
 
-def _address(value: str) -> str:
-    if not is_address(value):
+def _parse_address(value: str) -> str:
+    if not is_host_port(value):
         # Not shown: it may be a URL with a password.
         raise typer.BadParameter("it takes HOST:PORT and nothing else, as db.example.com:5432")
     return value
@@ -30,10 +30,10 @@ def register(app: typer.Typer) -> None:
 def create_secrets(
     directory: DirectoryArgument,
     postgres: Annotated[
-        str, typer.Option(parser=_address, metavar="<host:port>", help="Where the services find PostgreSQL.")
+        str, typer.Option(parser=_parse_address, metavar="<host:port>", help="Where the services find PostgreSQL.")
     ] = "postgres:5432",
     redis: Annotated[
-        str, typer.Option(parser=_address, metavar="<host:port>", help="Where the services find Redis.")
+        str, typer.Option(parser=_parse_address, metavar="<host:port>", help="Where the services find Redis.")
     ] = "redis:6379",
     tls: Annotated[
         bool, typer.Option("--tls", help="A certificate for each as well, and a new one whenever this is repeated.")
@@ -41,18 +41,26 @@ def create_secrets(
     as_json: JsonOption = False,
 ) -> None:
     """Write the secrets that are missing; what is there stays as it is."""
-    from dockyard.secrets import Secrets, Servers
+    from dockyard.secrets import SecretsDirectory, ServerAddresses
 
-    secrets = Secrets(directory)
-    new = [str(path) for path in (*secrets.make(Servers(postgres, redis)), *(secrets.certify() if tls else ()))]
-    answer({"directory": str(directory), "created": new}, as_json, lambda: f"{len(new)} new secrets in {directory}")
+    secrets = SecretsDirectory(directory)
+    created = [
+        str(path)
+        for path in (
+            *secrets.generate(ServerAddresses(postgres, redis)),
+            *(secrets.issue_certificates() if tls else ()),
+        )
+    ]
+    print_result(
+        {"directory": str(directory), "created": created}, as_json, lambda: f"{len(created)} new secrets in {directory}"
+    )
 
 
 def create_databases(directory: DirectoryArgument, as_json: JsonOption = False) -> None:
     """Make the roles and databases that the secrets name; those that are there stay as they are."""
     import asyncio
 
-    from dockyard.secrets import Secrets
+    from dockyard.secrets import SecretsDirectory
 
-    ready = sorted(asyncio.run(Secrets(directory).create_databases()))
-    answer({"ready": ready}, as_json, lambda: f"databases are there for {', '.join(ready)}")
+    ready = sorted(asyncio.run(SecretsDirectory(directory).create_databases()))
+    print_result({"ready": ready}, as_json, lambda: f"databases are there for {', '.join(ready)}")

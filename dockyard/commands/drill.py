@@ -6,13 +6,21 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
-from dockyard.terminal import EXIT_FAILED, JsonOption, PlotOption, answer, complain, drawer, exits
+from dockyard.terminal import (
+    EXIT_FAILED,
+    JsonOption,
+    PlotOption,
+    exit_codes_help,
+    load_plotter,
+    print_result,
+    print_stderr,
+)
 
 if TYPE_CHECKING:
     from rich.console import RenderableType
 
-    from dockyard.drill.drill import Drill
-    from dockyard.drill.report import Report, Run
+    from dockyard.drill.definition import Drill
+    from dockyard.drill.report import DrillReport, DrillRunResult
 
 # The help texts are here so that listing the commands does not import the drills.
 SUMMARIES = {
@@ -41,68 +49,76 @@ ControlOption = Annotated[bool, typer.Option(help="Also run the control group.")
 def register(app: typer.Typer) -> None:
     drills = typer.Typer(no_args_is_help=True, help="Run a failure or overload drill.")
     for name, summary in SUMMARIES.items():
-        _add(drills, name, summary)
+        _add_command(drills, name, summary)
     app.add_typer(drills, name="drill")
 
 
-def _add(drills: typer.Typer, name: str, summary: str) -> None:
-    @drills.command(name, help=summary + DETAILS, epilog=exits("an objective was missed"))
+def _add_command(drills: typer.Typer, name: str, summary: str) -> None:
+    @drills.command(name, help=summary + DETAILS, epilog=exit_codes_help("an objective was missed"))
     def drill(
         seconds: SecondsOption = 30.0,
         control: ControlOption = True,
         plot: PlotOption = None,
         as_json: JsonOption = False,
     ) -> None:
-        from dockyard.drill.drills import DRILLS
+        from dockyard.drill.registry import DRILLS
 
-        draw = None if plot is None else drawer("dockyard.drill.plot")
-        wanted = DRILLS[name]
-        found = _run(wanted, seconds, protected=True)
-        other = _run(wanted, seconds, protected=False) if control and wanted.comparison else None
-        report = wanted.report(found, other)
+        draw = None if plot is None else load_plotter("dockyard.drill.plot")
+        selected = DRILLS[name]
+        protected_run = _run(selected, seconds, protected=True)
+        control_run = _run(selected, seconds, protected=False) if control and selected.comparison else None
+        report = selected.build_report(protected_run, control_run)
         if draw is not None and plot is not None:
             draw(report, plot)
-            complain(f"drawn into {plot}")
-        answer(report, as_json, lambda: _shown(report))
+            print_stderr(f"drawn into {plot}")
+        print_result(report, as_json, lambda: _render(report))
         if not report.passed:
             sys.exit(EXIT_FAILED)
 
 
-def _run(drill: "Drill", seconds: float, *, protected: bool) -> "Run":
+def _run(drill: "Drill", seconds: float, *, protected: bool) -> "DrillRunResult":
     import uvloop
 
-    from dockyard.drill.ground import Ground
-    from dockyard.drill.open_loop import room_for_connections
-    from dockyard.local.own import own_platform
+    from dockyard.drill.environment import DrillEnvironment
+    from dockyard.drill.open_loop import raise_open_file_limit
+    from dockyard.local.temp_platform import temporary_platform
     from libs.runtime.clock import SystemClock
 
-    complain("starting the protected platform" if protected else "starting the control group")
-    room_for_connections()
+    print_stderr("starting the protected platform" if protected else "starting the control group")
+    raise_open_file_limit()
     # A collection that looks at all that was imported takes up to 100 ms, which would count as the platform's latency.
     gc.freeze()
-    with own_platform("drill", drill.options(protected=protected), complain) as platform:
-        return uvloop.run(drill.run(Ground(platform, SystemClock(), complain), seconds, protected=protected))
+    with temporary_platform("drill", drill.build_options(protected=protected), print_stderr) as platform:
+        return uvloop.run(
+            drill.run(DrillEnvironment(platform, SystemClock(), print_stderr), seconds, protected=protected)
+        )
 
 
-def _shown(report: "Report") -> "RenderableType":
+def _render(report: "DrillReport") -> "RenderableType":
     from rich.console import Group
 
-    from dockyard.drill.report import formatted
-    from dockyard.tables import Line, Table
+    from dockyard.drill.report import format_metric
+    from dockyard.tables import Table, TextLine
 
     tables = []
     for kind, checks, colour in (("objective", report.objectives, "red"), ("budget", report.budgets, "yellow")):
         table = Table(kind, "measured", "target", "")
-        for one in checks:
+        for item in checks:
             table.add_row(
-                one.metric, one.measured, one.target, "met" if one.met else "missed", style="" if one.met else colour
+                item.metric,
+                item.measured,
+                item.target,
+                "met" if item.met else "missed",
+                style="" if item.met else colour,
             )
         if checks:
             tables.append(table)
     names = ["protected", "control group"][: len(report.runs)]
     runs = Table("figure", *names, right=names)
-    for figure in report.runs[0].metrics:
-        runs.add_row(figure, *(formatted(run.metrics[figure]) for run in report.runs))
-    for outcome in sorted({one for run in report.runs for one in run.outcomes}):
+    for metric in report.runs[0].metrics:
+        runs.add_row(metric, *(format_metric(run.metrics[metric]) for run in report.runs))
+    for outcome in sorted({item for run in report.runs for item in run.outcomes}):
         runs.add_row(f"customers: {outcome}", *(str(run.outcomes.get(outcome, 0)) for run in report.runs))
-    return Group(Line(report.hypothesis, "bold"), runs, *tables, Line("passed" if report.passed else "failed", "bold"))
+    return Group(
+        TextLine(report.hypothesis, "bold"), runs, *tables, TextLine("passed" if report.passed else "failed", "bold")
+    )

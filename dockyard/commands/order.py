@@ -7,18 +7,27 @@ from urllib.parse import quote
 
 import typer
 
-from dockyard.asking import (
-    REQUEST_SECONDS,
+from dockyard.api_client import (
+    REQUEST_TIMEOUT_SECONDS,
     AfterOption,
-    KeyOption,
+    IdempotencyKeyOption,
     LimitOption,
     OrderUrlOption,
-    ask,
-    new_key,
+    find_platform,
+    idempotency_header,
     order_url,
-    running,
+    request_json,
 )
-from dockyard.terminal import EXIT_FAILED, EXIT_PENDING, HomeOption, JsonOption, answer, exits, moment, money
+from dockyard.terminal import (
+    EXIT_FAILED,
+    EXIT_PENDING,
+    HomeOption,
+    JsonOption,
+    exit_codes_help,
+    format_money,
+    format_timestamp,
+    print_result,
+)
 
 if TYPE_CHECKING:
     from rich.console import RenderableType
@@ -26,7 +35,7 @@ if TYPE_CHECKING:
     from dockyard.tables import Table
 
 WAIT_SECONDS_MAX = 60
-LINES_SHOWN = 3
+DISPLAY_LINES_MAX = 3
 
 IdArgument = Annotated[str, typer.Argument(help="The order's id.")]
 WaitOption = Annotated[int, typer.Option(min=0, max=WAIT_SECONDS_MAX, help="Wait at most so many seconds for its end.")]
@@ -34,12 +43,16 @@ WaitOption = Annotated[int, typer.Option(min=0, max=WAIT_SECONDS_MAX, help="Wait
 
 def register(app: typer.Typer) -> None:
     orders = typer.Typer(help="Place, show, list, ship and cancel orders.", no_args_is_help=True)
-    orders.command(epilog=exits("it was rejected, or could not be placed", pending="it has not ended yet"))(place)
+    orders.command(epilog=exit_codes_help("it was rejected, or could not be placed", pending="it has not ended yet"))(
+        place
+    )
     orders.command()(show)
     orders.command()(history)
     orders.command(name="list")(list_orders)
-    orders.command(epilog=exits("it cannot be shipped", pending="the parcel has left, but the order lags"))(ship)
-    orders.command(epilog=exits("it cannot be cancelled", pending="it is not cancelled yet"))(cancel)
+    orders.command(epilog=exit_codes_help("it cannot be shipped", pending="the parcel has left, but the order lags"))(
+        ship
+    )
+    orders.command(epilog=exit_codes_help("it cannot be cancelled", pending="it is not cancelled yet"))(cancel)
     app.add_typer(orders, name="order")
 
 
@@ -52,7 +65,7 @@ def place(  # noqa: PLR0913, PLR0917  (the parts of an order)
     coordination: Annotated[
         str, typer.Option(help="How it is coordinated: orchestrated, choreographed, tcc, twophase or naive.")
     ] = "orchestrated",
-    key: KeyOption = "",
+    key: IdempotencyKeyOption = "",
     wait: WaitOption = 10,
     url: OrderUrlOption = "",
     as_json: JsonOption = False,
@@ -61,13 +74,13 @@ def place(  # noqa: PLR0913, PLR0917  (the parts of an order)
     address = {"name": customer, "street": "Quay 1", "city": "Dockside", "postcode": "20457", "zone": zone}
     body = {
         "customer_id": customer,
-        "lines": [_line(line) for line in lines],
+        "lines": [_parse_line(line) for line in lines],
         "card_token": card,
         "ship_to": address,
         "coordination": coordination,
     }
-    order = _ask_and_wait(url or order_url(home), "/v1/orders", key, wait, body)
-    answer(order, as_json, lambda: _order_table([order]))
+    order = _post_and_wait(url or order_url(home), "/v1/orders", key, wait, body)
+    print_result(order, as_json, lambda: _order_table([order]))
     if order["status"] == "pending":
         sys.exit(EXIT_PENDING)
     if order["status"] in {"rejected", "cancelled"}:
@@ -78,18 +91,18 @@ def ship(home: HomeOption, order_id: IdArgument, wait: WaitOption = 30, as_json:
     """Hand a confirmed order's parcel to its carrier, and wait until the order is shipped."""
     import asyncio
 
-    from dockyard.service_client import service_client
+    from dockyard.service_client import open_client
     from dockyard.shipments import ship_order
     from libs.runtime.clock import SystemClock
 
-    urls = running(home).urls
+    urls = find_platform(home).urls
 
     async def run() -> dict[str, Any]:
-        async with service_client(urls, SystemClock(), wait) as services:
+        async with open_client(urls, SystemClock(), wait) as services:
             return await ship_order(services, order_id)
 
     order = asyncio.run(run())
-    answer(order, as_json, lambda: _order_table([order]))
+    print_result(order, as_json, lambda: _order_table([order]))
     if order["status"] != "shipped":
         sys.exit(EXIT_PENDING)
 
@@ -98,21 +111,21 @@ def cancel(
     home: HomeOption,
     order_id: IdArgument,
     reason: Annotated[str, typer.Option(help="Why; kept with the order.")] = "customer changed their mind",
-    key: KeyOption = "",
+    key: IdempotencyKeyOption = "",
     wait: WaitOption = 10,
     url: OrderUrlOption = "",
     as_json: JsonOption = False,
 ) -> None:
     """Take an order back, and wait until that is done; possible until the parcel has left."""
-    from libs.kernel.errors import Refused
+    from libs.kernel.errors import RejectedError
 
-    base = url or order_url(home)
-    order = _ask_and_wait(base, f"{_path(order_id)}/cancel", key, wait, {"reason": reason})
+    base_url = url or order_url(home)
+    order = _post_and_wait(base_url, f"{_order_path(order_id)}/cancel", key, wait, {"reason": reason})
     if order["status"] != "cancelled":
-        last = ask(base, "GET", f"{_path(order_id)}/history")["events"][-1]
+        last = request_json(base_url, "GET", f"{_order_path(order_id)}/history")["events"][-1]
         if last["type"] == "CancelRejected":
-            raise Refused(f"{order_id} stays {order['status']}: {last['data']['reason']}", code="cancel-refused")
-    answer(order, as_json, lambda: _order_table([order]))
+            raise RejectedError(f"{order_id} stays {order['status']}: {last['data']['reason']}", code="cancel-refused")
+    print_result(order, as_json, lambda: _order_table([order]))
     if order["status"] != "cancelled":
         sys.exit(EXIT_PENDING)
 
@@ -121,16 +134,18 @@ def show(home: HomeOption, order_id: IdArgument, url: OrderUrlOption = "", as_js
     """Show an order, what every service did for it and when, what was kept meanwhile, and what it waits for."""
     from libs.runtime.clock import SystemClock
 
-    base = url or order_url(home)
-    order = ask(base, "GET", _path(order_id))
-    timeline = ask(base, "GET", f"{_path(order_id)}/timeline")
-    answer({"order": order, "timeline": timeline}, as_json, lambda: _story(order, timeline, SystemClock().now()))
+    base_url = url or order_url(home)
+    order = request_json(base_url, "GET", _order_path(order_id))
+    timeline = request_json(base_url, "GET", f"{_order_path(order_id)}/timeline")
+    print_result(
+        {"order": order, "timeline": timeline}, as_json, lambda: _render_order(order, timeline, SystemClock().now())
+    )
 
 
 def history(home: HomeOption, order_id: IdArgument, url: OrderUrlOption = "", as_json: JsonOption = False) -> None:
     """List the events that an order consists of, oldest first."""
-    found = ask(url or order_url(home), "GET", f"{_path(order_id)}/history")
-    answer(found, as_json, lambda: _events_table(found["events"]))
+    response = request_json(url or order_url(home), "GET", f"{_order_path(order_id)}/history")
+    print_result(response, as_json, lambda: _events_table(response["events"]))
 
 
 def list_orders(
@@ -142,23 +157,25 @@ def list_orders(
     as_json: JsonOption = False,
 ) -> None:
     """List orders, newest first."""
-    from dockyard.tables import paged
+    from dockyard.tables import render_page
 
     query = {"customer": customer, "page_size": str(limit), "page_token": after}
-    page = ask(url or order_url(home), "GET", "/v1/orders", params=query)
-    answer(page, as_json, lambda: paged(_order_table(page["orders"]), page))
+    page = request_json(url or order_url(home), "GET", "/v1/orders", params=query)
+    print_result(page, as_json, lambda: render_page(_order_table(page["orders"]), page))
 
 
-def _path(order_id: str) -> str:
+def _order_path(order_id: str) -> str:
     return f"/v1/orders/{quote(order_id, safe='')}"
 
 
-def _ask_and_wait(base: str, path: str, key: str, wait: int, body: dict[str, Any]) -> dict[str, Any]:
-    headers = {**new_key(key), "Prefer": f"wait={wait}"}
-    return ask(base, "POST", path, seconds=wait + REQUEST_SECONDS, json=body, headers=headers)
+def _post_and_wait(base_url: str, path: str, key: str, wait: int, body: dict[str, Any]) -> dict[str, Any]:
+    headers = {**idempotency_header(key), "Prefer": f"wait={wait}"}
+    return request_json(
+        base_url, "POST", path, timeout_seconds=wait + REQUEST_TIMEOUT_SECONDS, json=body, headers=headers
+    )
 
 
-def _line(text: str) -> dict[str, Any]:
+def _parse_line(text: str) -> dict[str, Any]:
     sku, equals, quantity = text.partition("=")
     if not (sku and equals and quantity.isdecimal()):
         raise typer.BadParameter(f"{text!r} is not SKU=QUANTITY, as in lamp=2")
@@ -173,10 +190,12 @@ def _order_table(orders: list[dict[str, Any]]) -> "Table":
         status = f"{order['status']}: {order['reason']}" if order["reason"] else order["status"]
         if order["parked_reason"]:
             status = f"{status}, parked: {order['parked_reason']}"
-        lines = ", ".join(f"{line['sku']}={line['quantity']}" for line in order["lines"][:LINES_SHOWN])
-        more = f" and {len(order['lines']) - LINES_SHOWN} more" if len(order["lines"]) > LINES_SHOWN else ""
-        placed = moment(order["placed_at"])
-        table.add_row(order["order_id"], status, order["customer_id"], lines + more, money(order["total"]), placed)
+        lines = ", ".join(f"{line['sku']}={line['quantity']}" for line in order["lines"][:DISPLAY_LINES_MAX])
+        more = f" and {len(order['lines']) - DISPLAY_LINES_MAX} more" if len(order["lines"]) > DISPLAY_LINES_MAX else ""
+        placed = format_timestamp(order["placed_at"])
+        table.add_row(
+            order["order_id"], status, order["customer_id"], lines + more, format_money(order["total"]), placed
+        )
     return table
 
 
@@ -185,66 +204,70 @@ def _events_table(events: list[dict[str, Any]]) -> "Table":
 
     table = Table("version", "recorded", "event", "data")
     for event in events:
-        data = ", ".join(f"{name}: {_short(value)}" for name, value in event["data"].items() if name != "at")
-        table.add_row(str(event["version"]), moment(event["recorded_at"]), event["type"], data)
+        data = ", ".join(f"{name}: {_format_value(value)}" for name, value in event["data"].items() if name != "at")
+        table.add_row(str(event["version"]), format_timestamp(event["recorded_at"]), event["type"], data)
     return table
 
 
-def _short(value: Any) -> str:
+def _format_value(value: Any) -> str:
     """A part of an event, as people write it: amounts as money, lists and objects by what is in them."""
     if isinstance(value, dict):
-        return money(value) if "minor_units" in value else " ".join(map(_short, value.values()))
-    return "; ".join(map(_short, value)) if isinstance(value, list) else str(value)
+        return format_money(value) if "minor_units" in value else " ".join(map(_format_value, value.values()))
+    return "; ".join(map(_format_value, value)) if isinstance(value, list) else str(value)
 
 
-def _story(order: dict[str, Any], timeline: dict[str, Any], now: datetime) -> "RenderableType":
+def _render_order(order: dict[str, Any], timeline: dict[str, Any], now: datetime) -> "RenderableType":
     from rich.console import Group
 
-    from dockyard.tables import Line
+    from dockyard.tables import TextLine
 
-    parts: list[RenderableType] = [_order_table([order]), "", _happened(timeline)]
+    parts: list[RenderableType] = [_order_table([order]), "", _timeline_table(timeline)]
     if timeline["holds"]:
-        parts += ["", _kept(timeline, now)]
+        parts += ["", _holds_table(timeline, now)]
     if timeline["trace_id"]:
-        parts.append(Line(f"trace {timeline['trace_id']}: `dockyard trace {order['order_id']}`", "dim"))
+        parts.append(TextLine(f"trace {timeline['trace_id']}: `dockyard trace {order['order_id']}`", "dim"))
     if timeline["waits_for"]:
-        since = f" since {_lasted(timeline['waits_since'], now)}" if timeline["waits_since"] else ""
-        parts.append(Line(f"waits for {timeline['waits_for']}{since}", "yellow"))
+        since = f" since {_format_elapsed(timeline['waits_since'], now)}" if timeline["waits_since"] else ""
+        parts.append(TextLine(f"waits for {timeline['waits_for']}{since}", "yellow"))
     return Group(*parts)
 
 
-def _happened(timeline: dict[str, Any]) -> "RenderableType":
+def _timeline_table(timeline: dict[str, Any]) -> "RenderableType":
     """Every entry with its milliseconds since the first, which is named in the title."""
     from dockyard.tables import Table
 
     entries = timeline["entries"]
     start = entries[0]["at"]
-    title = f"{timeline['coordination']} order, {timeline['state']}; 0 ms is {moment(start)} UTC"
-    happened = Table("ms", "service", "what happened", "try", "detail", title=title, right=("ms",))
+    title = f"{timeline['coordination']} order, {timeline['state']}; 0 ms is {format_timestamp(start)} UTC"
+    table = Table("ms", "service", "what happened", "try", "detail", title=title, right=("ms",))
     for entry in entries:
         is_missing = entry["kind"] in {"unavailable", "purged"}
-        offset = "" if is_missing else f"{_ms(start, entry['at']):,}"
+        offset = "" if is_missing else f"{_elapsed_ms(start, entry['at']):,}"
         attempt, detail = str(entry["attempt"] or ""), entry["detail"].replace("=", ": ")
-        happened.add_row(
+        table.add_row(
             offset, entry["service"], entry["description"], attempt, detail, style="yellow" if is_missing else ""
         )
-    return happened
+    return table
 
 
-def _kept(timeline: dict[str, Any], now: datetime) -> "RenderableType":
+def _holds_table(timeline: dict[str, Any], now: datetime) -> "RenderableType":
     from dockyard.tables import Table
 
     start = timeline["entries"][0]["at"]
-    kept = Table("from ms", "service", "kept from others", "for", title="kept", right=("from ms",))
-    for one in timeline["holds"]:
-        lasted = f"{_ms(one['since'], one['until']):,} ms" if one["until"] else f"{_lasted(one['since'], now)}, still"
-        kept.add_row(f"{_ms(start, one['since']):,}", one["service"], one["description"], lasted)
-    return kept
+    table = Table("from ms", "service", "kept from others", "for", title="kept", right=("from ms",))
+    for hold in timeline["holds"]:
+        duration = (
+            f"{_elapsed_ms(hold['since'], hold['until']):,} ms"
+            if hold["until"]
+            else f"{_format_elapsed(hold['since'], now)}, still"
+        )
+        table.add_row(f"{_elapsed_ms(start, hold['since']):,}", hold["service"], hold["description"], duration)
+    return table
 
 
-def _ms(start: str, end: str) -> int:
+def _elapsed_ms(start: str, end: str) -> int:
     return round((datetime.fromisoformat(end) - datetime.fromisoformat(start)).total_seconds() * 1000)
 
 
-def _lasted(since: str, now: datetime) -> str:
+def _format_elapsed(since: str, now: datetime) -> str:
     return f"{max((now - datetime.fromisoformat(since)).total_seconds(), 0.0):.1f} s"

@@ -5,29 +5,29 @@ from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
 
-from dockyard.asking import nothing_up
-from dockyard.commands.seed import SEED_TIMEOUT_SECONDS, next_steps
-from dockyard.terminal import EXIT_FAILED, HomeOption, JsonOption, answer, complain, exits
-from libs.topology import NAMES, TALKING
+from dockyard.api_client import not_running_message
+from dockyard.commands.seed import SEED_TIMEOUT_SECONDS, render_next_steps
+from dockyard.terminal import EXIT_FAILED, HomeOption, JsonOption, exit_codes_help, print_result, print_stderr
+from libs.topology import MESSAGING_SERVICES, SERVICE_NAMES
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
     from rich.console import RenderableType
 
-    from dockyard.local.home import Home
-    from dockyard.local.options import Options
-    from dockyard.local.platform import Platform
-    from dockyard.local.status import ProcessStatus, Status
+    from dockyard.local.home import HomeDirectory
+    from dockyard.local.options import PlatformOptions
+    from dockyard.local.platform import LocalPlatform
+    from dockyard.local.status import PlatformStatus, ProcessStatus
     from dockyard.tables import Table
 
-# dockyard.local.services.PORT_OFFSET_MAX, without importing it for every command.
+# dockyard.local.service_config.PORT_OFFSET_MAX, without importing it for every command.
 PORT_OFFSET_MAX = 50_000
 MEBIBYTE = 1024 * 1024
 # Of one service on one machine.
 REPLICAS_MAX = 20
 # What follows something looks for news every few seconds.
-BEHIND_SECONDS_SHOWN = 5.0
+LAG_DISPLAY_THRESHOLD_SECONDS = 5.0
 
 PortOffsetOption = Annotated[
     int | None,
@@ -41,7 +41,7 @@ PortOffsetOption = Annotated[
     ),
 ]
 
-PatienceOption = Annotated[
+LivenessTimeoutOption = Annotated[
     float,
     typer.Option(
         "--liveness-timeout",
@@ -66,15 +66,15 @@ ReplicasOption = Annotated[
 def register(app: typer.Typer) -> None:
     app.command()(up)
     app.command()(down)
-    app.command(epilog=exits("a new process did not get ready, and the present one stays"))(restart)
-    app.command(epilog=exits("it is not up, or something in it stands still"))(status)
+    app.command(epilog=exit_codes_help("a new process did not get ready, and the present one stays"))(restart)
+    app.command(epilog=exit_codes_help("it is not up, or something in it stands still"))(status)
 
 
 def up(
     home: HomeOption,
     detach: Annotated[bool, typer.Option("--detach", "-d", help="Return when it is ready.")] = False,
     port_offset: PortOffsetOption = None,
-    liveness_timeout: PatienceOption = 200.0,
+    liveness_timeout: LivenessTimeoutOption = 200.0,
     replicas: ReplicasOption = "",
     allow_naive: Annotated[
         bool, typer.Option("--allow-naive", help="Take naive orders too, which lose money when anything goes wrong.")
@@ -88,53 +88,53 @@ def up(
     """
     import asyncio
 
-    from dockyard.local.options import allowing_naive, from_environ
-    from dockyard.local.platform import Platform
+    from dockyard.local.options import options_from_environ, with_naive_allowed
+    from dockyard.local.platform import LocalPlatform
 
-    platform = Platform.open(home)
-    options = from_environ(os.environ, port_offset, liveness_timeout, _replicas(replicas))
+    platform = LocalPlatform.open(home)
+    options = options_from_environ(os.environ, port_offset, liveness_timeout, _parse_replicas(replicas))
     if allow_naive:
-        options = allowing_naive(options)
+        options = with_naive_allowed(options)
     if detach or platform.is_up():
-        started = platform.up(options, report=_tell)
+        started = platform.up(options, report=_print_progress)
         if allow_naive and not started:
             platform.restart("order", environ=options.environ["order"])
         if seed and started:
             asyncio.run(_seed(platform))
-        _show_up(platform, as_json, already=not started, seeded=seed and started)
+        _print_started(platform, as_json, already_up=not started, seeded=seed and started)
     else:
-        _stay(platform, options, as_json, seed=seed)
+        _run_foreground(platform, options, as_json, seed=seed)
 
 
-async def _seed(platform: "Platform") -> None:
+async def _seed(platform: "LocalPlatform") -> None:
     from dockyard import sample_data
     from libs.runtime.clock import SystemClock
 
-    _tell("loading the sample catalogue and carriers")
+    _print_progress("loading the sample catalogue and carriers")
     await sample_data.seed(platform.urls, SystemClock(), SEED_TIMEOUT_SECONDS)
 
 
-def _replicas(wanted: str) -> dict[str, int]:
+def _parse_replicas(text: str) -> dict[str, int]:
     """By service. Raises BadParameter."""
-    found = {}
-    for one in filter(None, wanted.split(",")):
-        name, _, number = one.partition("=")
-        if name not in TALKING or not number.isdecimal() or not 1 <= int(number) <= REPLICAS_MAX:
+    counts = {}
+    for item in filter(None, text.split(",")):
+        name, _, number = item.partition("=")
+        if name not in MESSAGING_SERVICES or not number.isdecimal() or not 1 <= int(number) <= REPLICAS_MAX:
             raise typer.BadParameter(
-                f"{one!r} is not one of {', '.join(TALKING)} with = and a number up to {REPLICAS_MAX}",
+                f"{item!r} is not one of {', '.join(MESSAGING_SERVICES)} with = and a number up to {REPLICAS_MAX}",
                 param_hint="--replicas",
             )
-        found[name] = int(number)
-    return found
+        counts[name] = int(number)
+    return counts
 
 
-def _stay(platform: "Platform", options: "Options", as_json: bool, *, seed: bool) -> None:
+def _run_foreground(platform: "LocalPlatform", options: "PlatformOptions", as_json: bool, *, seed: bool) -> None:
     """The supervisor in the foreground."""
     import asyncio
 
-    from dockyard.local.logfiles import appending
-    from dockyard.local.problems import writing
-    from dockyard.local.supervisor import AlreadyUp, Supervisor
+    from dockyard.local.errors import translate_write_errors
+    from dockyard.local.logfiles import open_append
+    from dockyard.local.supervisor import AlreadyRunningError, Supervisor
     from libs.kernel.errors import DockyardError
     from libs.runtime.clock import SystemClock
     from libs.telemetry.logs import configure_logging
@@ -142,7 +142,7 @@ def _stay(platform: "Platform", options: "Options", as_json: bool, *, seed: bool
     home = platform.home
     home.create()
 
-    async def announce(ready: asyncio.Event) -> None:
+    async def report_ready(ready: asyncio.Event) -> None:
         await ready.wait()
         seeded = seed
         try:
@@ -150,52 +150,52 @@ def _stay(platform: "Platform", options: "Options", as_json: bool, *, seed: bool
                 await _seed(platform)
         except DockyardError as error:
             seeded = False
-            _tell(f"the platform is up, but seeding failed: {error}")
-        _show_up(platform, as_json, already=False, seeded=seeded)
+            _print_progress(f"the platform is up, but seeding failed: {error}")
+        _print_started(platform, as_json, already_up=False, seeded=seeded)
 
     async def run() -> None:
         ready = asyncio.Event()
         async with asyncio.TaskGroup() as group:
-            announcing = group.create_task(announce(ready))
-            await Supervisor(home, options, SystemClock(), _tell).run(up=lambda _: ready.set())
-            announcing.cancel()
+            report_task = group.create_task(report_ready(ready))
+            await Supervisor(home, options, SystemClock(), _print_progress).run(on_ready=lambda _: ready.set())
+            report_task.cancel()
 
-    with writing(home.log("supervisor")):
-        log = appending(home.log("supervisor"))
+    with translate_write_errors(home.log("supervisor")):
+        log = open_append(home.log("supervisor"))
     with log:
         configure_logging("supervisor", "INFO", log)
         try:
             asyncio.run(run())
-        except* AlreadyUp:
+        except* AlreadyRunningError:
             platform.up(options)
-            _show_up(platform, as_json, already=True, seeded=False)
+            _print_started(platform, as_json, already_up=True, seeded=False)
 
 
-def _tell(what: str) -> None:
-    complain(f"· {what}")
+def _print_progress(message: str) -> None:
+    print_stderr(f"· {message}")
 
 
-def _show_up(platform: "Platform", as_json: bool, *, already: bool, seeded: bool) -> None:
+def _print_started(platform: "LocalPlatform", as_json: bool, *, already_up: bool, seeded: bool) -> None:
     from rich.console import Group
 
-    from dockyard.certificates import admin_url
+    from dockyard.client_tls import with_admin_scheme
 
     value = {
         "home": str(platform.home.path),
-        "already_up": already,
+        "already_up": already_up,
         "seeded": seeded,
         "services": {
             name: {
-                "url": one.url,
-                "grpc": one.grpc_address if one.grpc_port else None,
-                "admin": admin_url(one.admin_url),
+                "url": process.url,
+                "grpc": process.grpc_address if process.grpc_port else None,
+                "admin": with_admin_scheme(process.admin_url),
             }
-            for name, one in platform.processes.items()
+            for name, process in platform.processes.items()
             if name in platform.state.running
         },
     }
-    hints = [next_steps(platform.urls["order"])] if seeded else []
-    answer(value, as_json, lambda: Group(_urls_table(value), *hints))
+    hints = [render_next_steps(platform.urls["order"])] if seeded else []
+    print_result(value, as_json, lambda: Group(_urls_table(value), *hints))
 
 
 def _urls_table(value: dict[str, Any]) -> "Table":
@@ -203,101 +203,109 @@ def _urls_table(value: dict[str, Any]) -> "Table":
 
     title = f"{'already up' if value['already_up'] else 'up'} in {value['home']}"
     table = Table("service", "HTTP (OpenAPI at /docs)", "gRPC (with reflection)", "for operators", title=title)
-    for name, one in sorted(value["services"].items()):
-        table.add_row(name, one["url"], one["grpc"] or "–", one["admin"])
+    for name, process in sorted(value["services"].items()):
+        table.add_row(name, process["url"], process["grpc"] or "–", process["admin"])
     return table
 
 
 def down(home: HomeOption, as_json: JsonOption = False) -> None:
     """Stop the instance: services first, then Redis and PostgreSQL."""
-    from dockyard.local.platform import Platform
+    from dockyard.local.platform import LocalPlatform
 
-    stopped = Platform.open(home).down()
-    sentence = f"{home} is down" if stopped else f"nothing was up in {home}"
-    answer({"home": str(home), "was_up": stopped}, as_json, lambda: sentence)
+    stopped = LocalPlatform.open(home).down()
+    message = f"{home} is down" if stopped else f"nothing was up in {home}"
+    print_result({"home": str(home), "was_up": stopped}, as_json, lambda: message)
 
 
 def restart(
     home: HomeOption,
-    which: Annotated[list[str] | None, typer.Argument(help=f"{', '.join(NAMES)}; or all.")] = None,
+    which: Annotated[list[str] | None, typer.Argument(help=f"{', '.join(SERVICE_NAMES)}; or all.")] = None,
     as_json: JsonOption = False,
 ) -> None:
     """Give services new processes, one after the other, without losing a request: they take new code into use."""
     import uvloop
 
-    from dockyard.asking import running
-    from dockyard.local.platform import Platform
-    from dockyard.local.schemas import migrate_all
-    from libs.kernel.errors import Invalid
+    from dockyard.api_client import find_platform
+    from dockyard.local.migrate import migrate_all
+    from dockyard.local.platform import LocalPlatform
+    from libs.kernel.errors import InvalidRequestError
 
-    platform = running(home)
-    if not isinstance(platform, Platform):
-        raise Invalid("what runs this deployment restarts it: `docker compose restart`, `kubectl rollout restart`")
-    if unknown := {*(which or ())} - {*NAMES}:
-        raise Invalid(f"{', '.join(sorted(unknown))} is no service; there are {', '.join(NAMES)}")
+    platform = find_platform(home)
+    if not isinstance(platform, LocalPlatform):
+        raise InvalidRequestError(
+            "what runs this deployment restarts it: `docker compose restart`, `kubectl rollout restart`"
+        )
+    if unknown := {*(which or ())} - {*SERVICE_NAMES}:
+        raise InvalidRequestError(f"{', '.join(sorted(unknown))} is no service; there are {', '.join(SERVICE_NAMES)}")
     # New code may need more than the old one, which lives with that.
-    names = which or NAMES
-    uvloop.run(migrate_all({name: platform.database_urls[name] for name in names}, _tell))
+    names = which or SERVICE_NAMES
+    uvloop.run(migrate_all({name: platform.database_urls[name] for name in names}, _print_progress))
     pids = {}
-    kept = platform.state.running
-    for process in [one for name in names for one in platform.replicas(name) if one in kept]:
-        if kept[process].phase == "stopped":
-            _tell(f"{process} was stopped, and stays so")
+    states = platform.state.running
+    for process in [replica for name in names for replica in platform.replicas(name) if replica in states]:
+        if states[process].phase == "stopped":
+            _print_progress(f"{process} was stopped, and stays so")
             continue
-        _tell(f"a new process for {process}")
-        pids[process] = platform.renew(process)
-    answer({"home": str(home), "pids": pids}, as_json, lambda: f"{', '.join(pids)}: restarted")
+        _print_progress(f"a new process for {process}")
+        pids[process] = platform.rolling_restart(process)
+    print_result({"home": str(home), "pids": pids}, as_json, lambda: f"{', '.join(pids)}: restarted")
 
 
 def status(home: HomeOption, as_json: JsonOption = False) -> None:
     """Show what runs, what is wrong with it, and what to do about that."""
     from dockyard.deployment import Deployment
-    from dockyard.local.platform import Platform
-    from dockyard.local.status import look, take
+    from dockyard.local.platform import LocalPlatform
+    from dockyard.local.status import get_deployment_status, get_local_status
     from libs.runtime.clock import SystemClock
 
-    platform = Platform.open(home)
-    taken = look(home, Deployment.read(home)) if home.is_file() else take(platform, SystemClock())
-    answer(taken, as_json, lambda: _status_table(taken, platform.home))
-    for problem in () if as_json else taken.problems:
-        complain(problem)
-    if taken.phase != "up" or taken.problems:
+    platform = LocalPlatform.open(home)
+    snapshot = (
+        get_deployment_status(home, Deployment.from_file(home))
+        if home.is_file()
+        else get_local_status(platform, SystemClock())
+    )
+    print_result(snapshot, as_json, lambda: _status_table(snapshot, platform.home))
+    for problem in () if as_json else snapshot.problems:
+        print_stderr(problem)
+    if snapshot.phase != "up" or snapshot.problems:
         raise typer.Exit(EXIT_FAILED)
 
 
-def _status_table(taken: "Status", home: "Home") -> "RenderableType":
+def _status_table(snapshot: "PlatformStatus", home: "HomeDirectory") -> "RenderableType":
     from rich.console import Group
 
-    from dockyard.tables import Line, Table
+    from dockyard.tables import Table, TextLine
 
-    if not taken.processes:
-        return Line(nothing_up(home))
-    numbers = ("pid", "ports", "up s", "restarts", "CPU s", "MiB")
-    table = Table("process", "phase", *numbers, title=f"{taken.phase} in {taken.home}", right=numbers)
-    for one in taken.processes:
+    if not snapshot.processes:
+        return TextLine(not_running_message(home))
+    numeric_columns = ("pid", "ports", "up s", "restarts", "CPU s", "MiB")
+    table = Table(
+        "process", "phase", *numeric_columns, title=f"{snapshot.phase} in {snapshot.home}", right=numeric_columns
+    )
+    for process in snapshot.processes:
         table.add_row(
-            one.name,
-            one.phase,
-            str(one.pid or "–"),
-            " ".join(map(str, one.ports)) or "–",
-            f"{one.uptime_seconds:.0f}",
-            f"{one.restarts}{f' ({one.last_exit})' if one.last_exit else ''}",
-            "–" if one.cpu_seconds is None else f"{one.cpu_seconds:.1f}",
-            "–" if one.rss_bytes is None else f"{one.rss_bytes / MEBIBYTE:.0f}",
+            process.name,
+            process.phase,
+            str(process.pid or "–"),
+            " ".join(map(str, process.ports)) or "–",
+            f"{process.uptime_seconds:.0f}",
+            f"{process.restarts}{f' ({process.last_exit})' if process.last_exit else ''}",
+            "–" if process.cpu_seconds is None else f"{process.cpu_seconds:.1f}",
+            "–" if process.rss_bytes is None else f"{process.rss_bytes / MEBIBYTE:.0f}",
         )
-    return Group(table, *(Line(sentence) for one in taken.processes for sentence in _waiting(one)))
+    return Group(table, *(TextLine(message) for process in snapshot.processes for message in _health_notes(process)))
 
 
-def _waiting(one: "ProcessStatus") -> "Iterator[str]":
+def _health_notes(process: "ProcessStatus") -> "Iterator[str]":
     """What is on its way in a service, and what waits until somebody decides."""
-    if one.lease and one.lease.members > 1:
-        held = f"lease {one.lease.token}, {one.lease.remaining_seconds:.1f} s left"
-        yield f"{one.name}: one of {one.lease.members} that run sagas, {one.lease.sagas} now ({held})"
-    for what, seconds in one.lag_seconds.items():
-        if seconds >= BEHIND_SECONDS_SHOWN:
-            yield f"{one.name}: {what} {seconds:.0f} s behind"
-    for what, count in one.parked.items():
-        yield f"{one.name}: {count} {what} parked"
-    for peer, state in one.breakers.items():
+    if process.lease and process.lease.members > 1:
+        lease_info = f"lease {process.lease.token}, {process.lease.remaining_seconds:.1f} s left"
+        yield f"{process.name}: one of {process.lease.members} that run sagas, {process.lease.sagas} now ({lease_info})"
+    for component, seconds in process.lag_seconds.items():
+        if seconds >= LAG_DISPLAY_THRESHOLD_SECONDS:
+            yield f"{process.name}: {component} {seconds:.0f} s behind"
+    for component, count in process.parked.items():
+        yield f"{process.name}: {count} {component} parked"
+    for peer, state in process.breakers.items():
         if state != "closed":
-            yield f"{one.name}: its breaker to {peer} is open"
+            yield f"{process.name}: its breaker to {peer} is open"

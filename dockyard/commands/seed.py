@@ -4,8 +4,8 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
-from dockyard.asking import running
-from dockyard.terminal import HomeOption, JsonOption, answer, exits
+from dockyard.api_client import find_platform
+from dockyard.terminal import HomeOption, JsonOption, exit_codes_help, print_result
 
 if TYPE_CHECKING:
     from rich.console import RenderableType
@@ -23,7 +23,7 @@ NEXT_COMMANDS = (
 
 
 def register(app: typer.Typer) -> None:
-    app.command(epilog=exits("nothing is up, or a service was not ready in time"))(seed)
+    app.command(epilog=exit_codes_help("nothing is up, or a service was not ready in time"))(seed)
 
 
 def seed(
@@ -45,24 +45,28 @@ def seed(
     from rich.console import Group
 
     from dockyard import sample_data
-    from dockyard.tables import Line
+    from dockyard.tables import TextLine
     from libs.runtime.clock import SystemClock
 
-    urls = running(home).urls
+    urls = find_platform(home).urls
     created = asyncio.run(sample_data.seed(urls, SystemClock(), timeout))
     names = ", ".join([*created.products, *created.carriers])
     summary = f"created {names}" if names else "the sample products and carriers already exist"
-    hints = next_steps(public_url or urls["order"], is_deployed=home.is_file())
-    answer({"created": created}, as_json, lambda: Group(Line(summary), hints))
+    hints = render_next_steps(public_url or urls["order"], is_deployed=home.is_file())
+    print_result({"created": created}, as_json, lambda: Group(TextLine(summary), hints))
 
 
-def next_steps(order_url: str, *, is_deployed: bool = False) -> "RenderableType":
+def render_next_steps(order_url: str, *, is_deployed: bool = False) -> "RenderableType":
     """Render what to try on a seeded platform. A deployment's traces are in Jaeger, not in `dockyard trace`."""
     from rich.console import Group
 
-    from dockyard.tables import Line
+    from dockyard.tables import TextLine
 
     commands = [step for step in NEXT_COMMANDS if not (is_deployed and step[0].startswith("dockyard trace"))]
     steps = (*commands, (f"{order_url.rstrip('/')}/docs", "place an order from the browser"))
     width = max(len(step) for step, _ in steps)
-    return Group(Line(""), Line("Try next:", "bold"), *(Line(f"  {step:{width}}  # {why}") for step, why in steps))
+    return Group(
+        TextLine(""),
+        TextLine("Try next:", "bold"),
+        *(TextLine(f"  {step:{width}}  # {description}") for step, description in steps),
+    )

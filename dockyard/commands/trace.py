@@ -7,8 +7,8 @@ from urllib.parse import quote
 
 import typer
 
-from dockyard.asking import ask, order_url
-from dockyard.terminal import HomeOption, JsonOption, answer, exits
+from dockyard.api_client import order_url, request_json
+from dockyard.terminal import HomeOption, JsonOption, exit_codes_help, print_result
 
 if TYPE_CHECKING:
     from rich.console import RenderableType
@@ -16,14 +16,14 @@ if TYPE_CHECKING:
     from dockyard.traces.trace import Trace
 
 # Services tell of a span within half a second of its end. After so long without news there is no more to come...
-QUIET_SECONDS = 1.0
+QUIET_PERIOD_SECONDS = 1.0
 # ... and an order of which nobody tells for so long is not waited for.
-TOLD_SECONDS_MAX = 4.0
-TRACE_ID = re.compile("[0-9a-f]{32}")
+EXPORT_TIMEOUT_SECONDS = 4.0
+TRACE_ID_PATTERN = re.compile("[0-9a-f]{32}")
 
 
 def register(app: typer.Typer) -> None:
-    app.command(epilog=exits("no trace of it was kept here"))(trace)
+    app.command(epilog=exit_codes_help("no trace of it was kept here"))(trace)
 
 
 def trace(
@@ -36,71 +36,73 @@ def trace(
     A local platform traces every order, except those of a benchmark. If spans are exported to your own collector, this
     prints the trace id to look up there. A span appears when it ends, so a pending order's trace is incomplete.
     """
-    from libs.kernel.errors import NotFound
+    from libs.kernel.errors import NotFoundError
 
-    which = which.lower() if TRACE_ID.fullmatch(which.lower()) else which
-    collector = _collector(home)
+    which = which.lower() if TRACE_ID_PATTERN.fullmatch(which.lower()) else which
+    collector = _external_collector(home)
     if collector:
-        trace_id = which if TRACE_ID.fullmatch(which) else _trace_id(home, which)
-        told = {"collector": collector, "trace_id": trace_id}
-        raise NotFound(
-            f"spans go to {collector}: look there for trace {trace_id}", code="trace-elsewhere", details=told
+        trace_id = which if TRACE_ID_PATTERN.fullmatch(which) else _fetch_trace_id(home, which)
+        details = {"collector": collector, "trace_id": trace_id}
+        raise NotFoundError(
+            f"spans go to {collector}: look there for trace {trace_id}", code="trace-elsewhere", details=details
         )
-    traces = _whole(home, which)
+    traces = _wait_for_traces(home, which)
     if not traces:
-        raise NotFound(
+        raise NotFoundError(
             f"no trace of {which} is stored in {home}. Check the id with `dockyard order show`. An order has no trace "
             "if its request was not sampled (as in a benchmark), if tracing is off, or if the trace has expired",
             code="no-trace",
         )
-    answer({"traces": [_described(one) for one in traces]}, as_json, lambda: _shown(traces))
+    print_result({"traces": [_trace_to_dict(item) for item in traces]}, as_json, lambda: _render(traces))
 
 
-def _collector(home: Path) -> str:
+def _external_collector(home: Path) -> str:
     """Where this platform's spans go; "" when they are kept in its home."""
-    from dockyard.local.home import Home
+    from dockyard.local.home import HomeDirectory
     from dockyard.local.process_specs import traces_endpoint
     from dockyard.local.state import load
 
     if home.is_file():
         return "the collector of this deployment"
-    found = load(Home(home))
-    return "" if found.otlp_endpoint == traces_endpoint(found.persistent) else found.otlp_endpoint
+    state = load(HomeDirectory(home))
+    return "" if state.otlp_endpoint == traces_endpoint(state.persistent) else state.otlp_endpoint
 
 
-def _trace_id(home: Path, order_id: str) -> str:
-    timeline = ask(order_url(home), "GET", f"/v1/orders/{quote(order_id, safe='')}/timeline")
+def _fetch_trace_id(home: Path, order_id: str) -> str:
+    timeline = request_json(order_url(home), "GET", f"/v1/orders/{quote(order_id, safe='')}/timeline")
     return str(timeline["trace_id"])
 
 
-def _whole(home: Path, which: str) -> "list[Trace]":
+def _wait_for_traces(home: Path, target_id: str) -> "list[Trace]":
     """Its traces, when nothing more of them is to be expected."""
-    from dockyard.local.home import Home
-    from dockyard.local.waiting import wait_until
-    from dockyard.traces.store import Requests
-    from dockyard.traces.trace import find, load
+    from dockyard.local.home import HomeDirectory
+    from dockyard.local.polling import wait_until
+    from dockyard.traces.store import SpanStore
+    from dockyard.traces.trace import find_traces, load_trace
     from libs.runtime.clock import SystemClock
 
-    requests, clock = Requests(Home(home).traces), SystemClock()
-    found: list[Trace] = []
+    store, clock = SpanStore(HomeDirectory(home).traces), SystemClock()
+    traces: list[Trace] = []
 
-    def is_whole() -> bool:
-        found[:] = [load(requests, which)] if TRACE_ID.fullmatch(which) else find(requests, which)
-        found[:] = [one for one in found if one.rows]
-        quiet_ms = clock.unix_ms() - max((one.ended_ns for one in found), default=0) / 1e6
-        return bool(found) and quiet_ms >= QUIET_SECONDS * 1000
+    def is_complete() -> bool:
+        traces[:] = (
+            [load_trace(store, target_id)] if TRACE_ID_PATTERN.fullmatch(target_id) else find_traces(store, target_id)
+        )
+        traces[:] = [item for item in traces if item.rows]
+        quiet_ms = clock.unix_ms() - max((item.end_ns for item in traces), default=0) / 1e6
+        return bool(traces) and quiet_ms >= QUIET_PERIOD_SECONDS * 1000
 
-    wait_until(is_whole, clock, TOLD_SECONDS_MAX)
-    return found
+    wait_until(is_complete, clock, EXPORT_TIMEOUT_SECONDS)
+    return traces
 
 
-def _described(one: "Trace") -> dict[str, Any]:
+def _trace_to_dict(item: "Trace") -> dict[str, Any]:
     from dockyard.traces.waterfall import NS_PER_MS
 
     return {
-        "trace_id": one.trace_id,
-        "started_at": _at(one),
-        "duration_ms": (one.ended_ns - one.began_ns) / NS_PER_MS,
+        "trace_id": item.trace_id,
+        "started_at": _format_start(item),
+        "duration_ms": (item.end_ns - item.start_ns) / NS_PER_MS,
         "spans": [
             {
                 "service": row.span.service,
@@ -108,37 +110,41 @@ def _described(one: "Trace") -> dict[str, Any]:
                 "span_id": row.span.span_id,
                 "parent_id": row.span.parent_id,
                 "depth": row.depth,
-                "offset_ms": (row.span.began_ns - one.began_ns) / NS_PER_MS,
-                "duration_ms": (row.span.ended_ns - row.span.began_ns) / NS_PER_MS,
+                "offset_ms": (row.span.start_ns - item.start_ns) / NS_PER_MS,
+                "duration_ms": (row.span.end_ns - row.span.start_ns) / NS_PER_MS,
                 "failure": row.span.failure,
                 "attributes": row.span.attributes,
                 "links": row.span.links,
                 "kind": row.span.kind,
                 "events": row.span.events,
             }
-            for row in one.rows
+            for row in item.rows
         ],
     }
 
 
-def _at(one: "Trace") -> str:
+def _format_start(item: "Trace") -> str:
     from datetime import UTC, datetime
 
-    return datetime.fromtimestamp(one.began_ns / 1e9, UTC).isoformat(timespec="milliseconds")
+    return datetime.fromtimestamp(item.start_ns / 1e9, UTC).isoformat(timespec="milliseconds")
 
 
-def _shown(traces: "list[Trace]") -> "RenderableType":
+def _render(traces: "list[Trace]") -> "RenderableType":
     from rich.console import Group
 
-    from dockyard.tables import Line
-    from dockyard.terminal import moment
+    from dockyard.tables import TextLine
+    from dockyard.terminal import format_timestamp
     from dockyard.traces.waterfall import NS_PER_MS, Waterfall
 
     parts: list[RenderableType] = []
-    for one in traces:
-        took = (one.ended_ns - one.began_ns) / NS_PER_MS
-        count = len({row.span.service for row in one.rows})
+    for item in traces:
+        duration_ms = (item.end_ns - item.start_ns) / NS_PER_MS
+        count = len({row.span.service for row in item.rows})
         services = "1 service" if count == 1 else f"{count} services"
-        title = f"trace {one.trace_id}: {len(one.rows)} spans of {services} in {took:,.0f} ms"
-        parts += [Line(f"{title}; 0 ms is {moment(_at(one))} UTC", "bold"), Waterfall(one), ""]
+        title = f"trace {item.trace_id}: {len(item.rows)} spans of {services} in {duration_ms:,.0f} ms"
+        parts += [
+            TextLine(f"{title}; 0 ms is {format_timestamp(_format_start(item))} UTC", "bold"),
+            Waterfall(item),
+            "",
+        ]
     return Group(*parts[:-1])

@@ -5,10 +5,19 @@ from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
 
-from dockyard import messages
-from dockyard.asking import KEY, AdminUrlOption, AfterOption, KeyOption, LimitOption, ask, new_key, order_admin_url
-from dockyard.many import WHERE_HELP, do_many
-from dockyard.terminal import HomeOption, JsonOption, answer, moment
+from dockyard import dead_letters
+from dockyard.api_client import (
+    IDEMPOTENCY_KEY_HEADER,
+    AdminUrlOption,
+    AfterOption,
+    IdempotencyKeyOption,
+    LimitOption,
+    idempotency_header,
+    order_admin_url,
+    request_json,
+)
+from dockyard.bulk_actions import WHERE_HELP, run_bulk_action
+from dockyard.terminal import HomeOption, JsonOption, format_timestamp, print_result
 
 if TYPE_CHECKING:
     from rich.console import RenderableType
@@ -17,16 +26,16 @@ if TYPE_CHECKING:
 
 
 IdArgument = Annotated[str, typer.Argument(help="The transaction's id: the order's, or ORDER/cancel/N.")]
-IdOrNothing = Annotated[str, typer.Argument(help="The transaction's id; without it --where says which.")]
+OptionalIdArgument = Annotated[str, typer.Argument(help="The transaction's id; without it --where says which.")]
 WhereOption = Annotated[list[str] | None, typer.Option("--where", help=WHERE_HELP)]
 DryRunOption = Annotated[bool, typer.Option("--dry-run", help="With --where: only list what it would be done to.")]
-MostOption = Annotated[int, typer.Option("--limit", min=1, help="With --where: at most so many, oldest first.")]
+BulkLimitOption = Annotated[int, typer.Option("--limit", min=1, help="With --where: at most so many, oldest first.")]
 ForceOption = Annotated[bool, typer.Option("--force", help="Whatever the services' records say; kept as forced.")]
-ByOption = Annotated[
+OperatorOption = Annotated[
     str, typer.Option("--operator", envvar="DOCKYARD_OPERATOR", help="Who you are; kept with what you do.")
 ]
-WhyOption = Annotated[str, typer.Option("--reason", help="Why; kept with what you do.")]
-MANY = 1000
+ReasonOption = Annotated[str, typer.Option("--reason", help="Why; kept with what you do.")]
+DEFAULT_BULK_LIMIT = 1000
 
 
 def register(app: typer.Typer) -> None:
@@ -37,7 +46,7 @@ def register(app: typer.Typer) -> None:
     for command in (show, retry, skip, compensate, close, actions):
         transactions.command()(command)
     app.add_typer(transactions, name="tx")
-    app.add_typer(messages.commands(), name="dead-letters")
+    app.add_typer(dead_letters.create_app(), name="dead-letters")
 
 
 def list_transactions(
@@ -49,91 +58,95 @@ def list_transactions(
     as_json: JsonOption = False,
 ) -> None:
     """List transactions of every style that have not ended, oldest first."""
-    from dockyard.tables import paged
+    from dockyard.tables import render_page
 
     query = {"state": state, "page_size": str(limit), "page_token": after}
-    page = ask(url or order_admin_url(home), "GET", "/v1/transactions", params=query)
-    answer(page, as_json, lambda: paged(_table(page["transactions"]), page))
+    page = request_json(url or order_admin_url(home), "GET", "/v1/transactions", params=query)
+    print_result(page, as_json, lambda: render_page(_transactions_table(page["transactions"]), page))
 
 
 def show(home: HomeOption, transaction_id: IdArgument, url: AdminUrlOption = "", as_json: JsonOption = False) -> None:
     """Show one transaction, what it waits for, and what operators did to it."""
-    shown = ask(url or order_admin_url(home), "GET", _path(transaction_id))
-    answer(shown, as_json, lambda: _story(shown["transaction"], shown["actions"]))
+    detail = request_json(url or order_admin_url(home), "GET", _transaction_path(transaction_id))
+    print_result(detail, as_json, lambda: _render_transaction(detail["transaction"], detail["actions"]))
 
 
 def retry(  # noqa: PLR0913, PLR0917  (who, why, and for which)
     home: HomeOption,
-    operator: ByOption,
-    reason: WhyOption,
-    transaction_id: IdOrNothing = "",
-    key: KeyOption = "",
+    operator: OperatorOption,
+    reason: ReasonOption,
+    transaction_id: OptionalIdArgument = "",
+    key: IdempotencyKeyOption = "",
     where: WhereOption = None,
     dry_run: DryRunOption = False,
-    limit: MostOption = MANY,
+    limit: BulkLimitOption = DEFAULT_BULK_LIMIT,
     url: AdminUrlOption = "",
     as_json: JsonOption = False,
 ) -> None:
     """Let a parked transaction try again."""
-    scope = Scope(transaction_id, where or [], dry_run, limit, key)
-    _do("retry", url or order_admin_url(home), scope, {"operator": operator, "justification": reason}, as_json)
+    scope = ActionScope(transaction_id, where or [], dry_run, limit, key)
+    _apply_action(
+        "retry", url or order_admin_url(home), scope, {"operator": operator, "justification": reason}, as_json
+    )
 
 
 def skip(  # noqa: PLR0913, PLR0917  (what is kept of it)
     home: HomeOption,
-    operator: ByOption,
-    reason: WhyOption,
+    operator: OperatorOption,
+    reason: ReasonOption,
     evidence: Annotated[str, typer.Option(help="What shows that the step was done, or undone; it is checked.")],
-    transaction_id: IdOrNothing = "",
+    transaction_id: OptionalIdArgument = "",
     step: Annotated[str, typer.Option(help="Which step; by default the one it is stuck at.")] = "",
     force: ForceOption = False,
-    key: KeyOption = "",
+    key: IdempotencyKeyOption = "",
     where: WhereOption = None,
     dry_run: DryRunOption = False,
-    limit: MostOption = MANY,
+    limit: BulkLimitOption = DEFAULT_BULK_LIMIT,
     url: AdminUrlOption = "",
     as_json: JsonOption = False,
 ) -> None:
     """Take a step as done, or as undone when it goes back, on a proof; nothing is sent for it any more."""
     body = {"operator": operator, "justification": reason, "step": step, "evidence": evidence, "force": force}
-    scope = Scope(transaction_id, where or [], dry_run, limit, key)
-    _do("skip", url or order_admin_url(home), scope, body, as_json)
+    scope = ActionScope(transaction_id, where or [], dry_run, limit, key)
+    _apply_action("skip", url or order_admin_url(home), scope, body, as_json)
 
 
 def compensate(  # noqa: PLR0913, PLR0917  (who, why, and for which)
     home: HomeOption,
-    operator: ByOption,
-    reason: WhyOption,
-    transaction_id: IdOrNothing = "",
-    key: KeyOption = "",
+    operator: OperatorOption,
+    reason: ReasonOption,
+    transaction_id: OptionalIdArgument = "",
+    key: IdempotencyKeyOption = "",
     where: WhereOption = None,
     dry_run: DryRunOption = False,
-    limit: MostOption = MANY,
+    limit: BulkLimitOption = DEFAULT_BULK_LIMIT,
     url: AdminUrlOption = "",
     as_json: JsonOption = False,
 ) -> None:
     """Take a pending order back, whatever its checkout has done so far."""
-    scope = Scope(transaction_id, where or [], dry_run, limit, key)
-    _do("compensate", url or order_admin_url(home), scope, {"operator": operator, "justification": reason}, as_json)
+    scope = ActionScope(transaction_id, where or [], dry_run, limit, key)
+    _apply_action(
+        "compensate", url or order_admin_url(home), scope, {"operator": operator, "justification": reason}, as_json
+    )
 
 
 def close(  # noqa: PLR0913, PLR0917  (what is kept of it)
     home: HomeOption,
-    operator: ByOption,
-    reason: WhyOption,
-    transaction_id: IdOrNothing = "",
+    operator: OperatorOption,
+    reason: ReasonOption,
+    transaction_id: OptionalIdArgument = "",
     evidence: Annotated[str, typer.Option(help="What shows that nothing is owed, where no coordinator knows.")] = "",
     force: ForceOption = False,
-    key: KeyOption = "",
+    key: IdempotencyKeyOption = "",
     where: WhereOption = None,
     dry_run: DryRunOption = False,
-    limit: MostOption = MANY,
+    limit: BulkLimitOption = DEFAULT_BULK_LIMIT,
     url: AdminUrlOption = "",
     as_json: JsonOption = False,
 ) -> None:
     """End a parked transaction of which nothing is owed any more, as the services' own records show."""
-    scope = Scope(transaction_id, where or [], dry_run, limit, key)
-    _do(
+    scope = ActionScope(transaction_id, where or [], dry_run, limit, key)
+    _apply_action(
         "close",
         url or order_admin_url(home),
         scope,
@@ -151,15 +164,15 @@ def actions(
     as_json: JsonOption = False,
 ) -> None:
     """List what operators did, and what they were refused, newest first."""
-    from dockyard.tables import paged
+    from dockyard.tables import render_page
 
     query = {"transaction": transaction_id, "page_size": str(limit), "page_token": after}
-    page = ask(url or order_admin_url(home), "GET", "/v1/transactions/actions", params=query)
-    answer(page, as_json, lambda: paged(_actions_table(page["actions"]), page))
+    page = request_json(url or order_admin_url(home), "GET", "/v1/transactions/actions", params=query)
+    print_result(page, as_json, lambda: render_page(_actions_table(page["actions"]), page))
 
 
 @dataclass(frozen=True, slots=True)
-class Scope:
+class ActionScope:
     """Which transactions a verb is for: one, or those that fit a filter."""
 
     transaction_id: str
@@ -169,56 +182,65 @@ class Scope:
     key: str
 
 
-def _do(verb: str, base: str, scope: Scope, body: dict[str, Any], as_json: bool) -> None:
+def _apply_action(action_type: str, base_url: str, scope: ActionScope, body: dict[str, Any], as_json: bool) -> None:
     if bool(scope.transaction_id) == bool(scope.where):
         raise typer.BadParameter("name one transaction, or say --where to find them")
     if scope.dry_run and not scope.where:
         raise typer.BadParameter("--dry-run is for --where")
-    header = new_key(scope.key)
+    header = idempotency_header(scope.key)
     if scope.where:
-        do_many(verb, base, scope.where, body, header[KEY], scope.limit, scope.dry_run, as_json)
+        run_bulk_action(
+            action_type,
+            base_url,
+            scope.where,
+            body,
+            header[IDEMPOTENCY_KEY_HEADER],
+            scope.limit,
+            scope.dry_run,
+            as_json,
+        )
         return
-    path = f"{_path(scope.transaction_id)}/{verb}"
-    done = ask(base, "POST", path, json=body, headers=header)
-    answer(done, as_json, lambda: _story(done["transaction"], [done["action"]]))
+    path = f"{_transaction_path(scope.transaction_id)}/{action_type}"
+    response = request_json(base_url, "POST", path, json=body, headers=header)
+    print_result(response, as_json, lambda: _render_transaction(response["transaction"], [response["action"]]))
 
 
-def _path(transaction_id: str) -> str:
+def _transaction_path(transaction_id: str) -> str:
     from urllib.parse import quote
 
     return f"/v1/transactions/{quote(transaction_id)}"
 
 
-def _table(transactions: list[dict[str, Any]]) -> "Table":
+def _transactions_table(transactions: list[dict[str, Any]]) -> "Table":
     from dockyard.tables import Table
 
     table = Table("transaction", "coordination", "status", "for", "waits for", "may be skipped")
-    for one in transactions:
-        age, steps = f"{one['age_seconds']:.0f} s", ", ".join(one["skippable"])
-        waits = one["reason"] or one["waits_for"]
-        table.add_row(one["transaction_id"], one["coordination"], one["status"], age, waits, steps)
+    for tx in transactions:
+        age, steps = f"{tx['age_seconds']:.0f} s", ", ".join(tx["skippable"])
+        blocker = tx["reason"] or tx["waits_for"]
+        table.add_row(tx["transaction_id"], tx["coordination"], tx["status"], age, blocker, steps)
     return table
 
 
-def _actions_table(done: list[dict[str, Any]]) -> "Table":
+def _actions_table(entries: list[dict[str, Any]]) -> "Table":
     from dockyard.tables import Table
 
     table = Table("time", "transaction", "action", "operator", "reason", "evidence", "the services' records", "outcome")
-    for one in done:
-        what = f"{one['action_type']} {one['step']}".strip() + " (forced)" * one["forced"]
-        said = (one["operator"], one["justification"], one["evidence"], one["records"], one["outcome"])
-        table.add_row(moment(one["at"]), one["transaction_id"], what, *said)
+    for action in entries:
+        label = f"{action['action_type']} {action['step']}".strip() + " (forced)" * action["forced"]
+        cells = (action["operator"], action["justification"], action["evidence"], action["records"], action["outcome"])
+        table.add_row(format_timestamp(action["at"]), action["transaction_id"], label, *cells)
     return table
 
 
-def _story(transaction: dict[str, Any], done: list[dict[str, Any]]) -> "RenderableType":
+def _render_transaction(transaction: dict[str, Any], entries: list[dict[str, Any]]) -> "RenderableType":
     from rich.console import Group
 
-    from dockyard.tables import Line
+    from dockyard.tables import TextLine
 
-    parts: list[RenderableType] = [_table([transaction])]
+    parts: list[RenderableType] = [_transactions_table([transaction])]
     if transaction["waits_for"]:
-        parts.append(Line(f"waits for {transaction['waits_for']}", "yellow"))
-    if done:
-        parts.append(_actions_table(done))
+        parts.append(TextLine(f"waits for {transaction['waits_for']}", "yellow"))
+    if entries:
+        parts.append(_actions_table(entries))
     return Group(*parts)

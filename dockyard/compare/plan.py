@@ -6,33 +6,33 @@ A noisy minute of the machine then falls on all styles, and each of them stands 
 from collections.abc import Sequence
 from dataclasses import dataclass
 
-from dockyard.load.orders import Coordination
-from libs.kernel.errors import Invalid
+from dockyard.load.order_generator import CoordinationMode
+from libs.kernel.errors import InvalidRequestError
 
-STYLES = tuple(style.value for style in Coordination)
-ORCHESTRATED, CHOREOGRAPHED, TCC, TWO_PHASE, NAIVE = STYLES
+COORDINATION_MODES = tuple(mode.value for mode in CoordinationMode)
+ORCHESTRATED, CHOREOGRAPHED, TCC, TWO_PHASE, NAIVE = COORDINATION_MODES
 # Those that promise something; naive is the control that must fail.
-HONEST = frozenset(STYLES) - {NAIVE}
+GUARANTEED_MODES = frozenset(COORDINATION_MODES) - {NAIVE}
 
-CUSTOMERS = 64
+DEFAULT_CONCURRENCY = 64
 # Several times as many orders as there are customers: else a slice would be little but its first and its last ones.
-SLICE_ORDERS = 400
+ORDERS_PER_SLICE = 400
 WARM_UP_ORDERS = 128
 # Of the orders of a style, so many more are placed while services are killed.
 FAULT_SHARE = 0.1
 FAULT_ORDERS_MIN, FAULT_ORDERS_MAX = 40, 400
 # How long a customer waits for one order. A style that promises an end is believed for long; naive never ends.
-PATIENCE_SECONDS, NAIVE_PATIENCE_SECONDS = 90.0, 15.0
+ORDER_TIMEOUT_SECONDS, NAIVE_ORDER_TIMEOUT_SECONDS = 90.0, 15.0
 
 
 @dataclass(frozen=True, slots=True)
-class Plan:
+class ComparisonPlan:
     """A comparison: which styles, how many measured orders of each, drawn from which seed, by how many customers."""
 
-    styles: tuple[str, ...]
+    modes: tuple[str, ...]
     orders: int
     seed: int
-    customers: int = CUSTOMERS
+    customers: int = DEFAULT_CONCURRENCY
 
     @property
     def warm_up_orders(self) -> int:
@@ -47,56 +47,56 @@ class Plan:
     @property
     def rounds(self) -> int:
         """A multiple of the number of styles, so that each stands in each place equally often."""
-        turns = max(round(self.orders / (SLICE_ORDERS * len(self.styles))), 1)
-        return turns * len(self.styles)
+        cycles = max(round(self.orders / (ORDERS_PER_SLICE * len(self.modes))), 1)
+        return cycles * len(self.modes)
 
 
 @dataclass(frozen=True, slots=True)
-class Slice:
+class MeasurementSlice:
     """One style's turn in a round: so many orders."""
 
-    number: int
-    style: str
+    round_number: int
+    coordination: str
     orders: int
 
 
-def parse_styles(text: str) -> tuple[str, ...]:
+def parse_modes(text: str) -> tuple[str, ...]:
     """The styles of a comma-separated list, each once, in the order given. Raises Invalid."""
-    styles = tuple(dict.fromkeys(part.strip() for part in text.split(",") if part.strip()))
-    unknown = [style for style in styles if style not in STYLES]
-    if unknown or not styles:
-        wrong = f"there is no style {unknown[0]!r}" if unknown else "no style is named"
-        raise Invalid(f"{wrong}; the styles are {', '.join(STYLES)}")
-    return styles
+    modes = tuple(dict.fromkeys(part.strip() for part in text.split(",") if part.strip()))
+    unknown = [mode for mode in modes if mode not in COORDINATION_MODES]
+    if unknown or not modes:
+        problem = f"there is no style {unknown[0]!r}" if unknown else "no style is named"
+        raise InvalidRequestError(f"{problem}; the styles are {', '.join(COORDINATION_MODES)}")
+    return modes
 
 
-def slices(plan: Plan) -> list[Slice]:
+def plan_slices(plan: ComparisonPlan) -> list[MeasurementSlice]:
     """Every slice in the order in which they run; a style's slices add up to the plan's orders."""
-    sizes = shares(plan.orders, plan.rounds)
-    found = []
-    for number, size in enumerate(sizes):
-        for style in rotated(plan.styles, number):
+    sizes = split_evenly(plan.orders, plan.rounds)
+    slices = []
+    for round_number, size in enumerate(sizes):
+        for mode in rotate_modes(plan.modes, round_number):
             if size:
-                found.append(Slice(number, style, size))
-    return found
+                slices.append(MeasurementSlice(round_number, mode, size))
+    return slices
 
 
-def shares(total: int, parts: int) -> list[int]:
+def split_evenly(total: int, parts: int) -> list[int]:
     """`total` in so many parts that differ by one at most, the larger ones first."""
-    each, more = divmod(total, parts)
-    return [each + (number < more) for number in range(parts)]
+    size, remainder = divmod(total, parts)
+    return [size + (index < remainder) for index in range(parts)]
 
 
-def rotated(styles: Sequence[str], by: int) -> list[str]:
+def rotate_modes(modes: Sequence[str], round_number: int) -> list[str]:
     """The styles, beginning with another one in every round; every other cycle of rounds runs backwards.
 
     So no style always comes after the same one.
     """
-    cycle, start = divmod(by, len(styles))
-    order = list(styles[start:]) + list(styles[:start])
+    cycle, start = divmod(round_number, len(modes))
+    order = list(modes[start:]) + list(modes[:start])
     return order[::-1] if cycle % 2 else order
 
 
-def patience_seconds(style: str) -> float:
+def get_order_timeout_seconds(coordination: str) -> float:
     """How long a customer waits for the end of an order of this style."""
-    return PATIENCE_SECONDS if style in HONEST else NAIVE_PATIENCE_SECONDS
+    return ORDER_TIMEOUT_SECONDS if coordination in GUARANTEED_MODES else NAIVE_ORDER_TIMEOUT_SECONDS

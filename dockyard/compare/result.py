@@ -114,7 +114,7 @@ class ModeResult:
     lines_of_code: LineCounts
 
     @property
-    def kept_its_promise(self) -> bool:
+    def meets_guarantees(self) -> bool:
         """Every order ended, and the audit found nothing."""
         return not (
             self.unfinished
@@ -128,7 +128,7 @@ class ModeResult:
 
 
 @dataclass(frozen=True, slots=True)
-class Comparison:
+class ComparisonResult:
     """All of it. `unattributed_violations` cannot be said to be one style's (a product's totals, for instance)."""
 
     schema: str

@@ -2,10 +2,10 @@
 
 import msgspec
 
-from dockyard.compare.result import Comparison
+from dockyard.compare.result import ComparisonResult
 
 
-def encoded() -> bytes:
+def encode_schema() -> bytes:
     """The schema (JSON Schema 2020-12), the same bytes for the same types."""
-    schema = {"$schema": "https://json-schema.org/draft/2020-12/schema"} | msgspec.json.schema(Comparison)
+    schema = {"$schema": "https://json-schema.org/draft/2020-12/schema"} | msgspec.json.schema(ComparisonResult)
     return msgspec.json.format(msgspec.json.encode(schema), indent=2) + b"\n"

@@ -1,61 +1,75 @@
 """Drill: one customer sends more orders than the platform can handle, while the others keep ordering."""
 
-from dockyard.drill.drill import Drill
-from dockyard.drill.elsewhere import elsewhere
-from dockyard.drill.ground import Ground, orders
-from dockyard.drill.open_loop import OpenLoop, Outcome, counted, p99_ms, served_by_second, unserved_percent
-from dockyard.drill.report import AtMost, LowerThanControl, Run
+from dockyard.drill.definition import Drill
+from dockyard.drill.environment import DrillEnvironment, generate_orders
+from dockyard.drill.load_subprocess import run_in_subprocess
+from dockyard.drill.open_loop import (
+    OpenLoopGenerator,
+    RequestOutcome,
+    count_outcomes,
+    count_served_by_second,
+    p99_ms,
+    unserved_percent,
+)
+from dockyard.drill.report import ControlGroupComparison, DrillRunResult, UpperLimit
 from libs.runtime.clock import SystemClock
 
 # The load of the noisy customer and of all the others, as multiples of the capacity.
-NOISE, OTHERS = 1.2, 0.2
+NOISE_FACTOR, BYSTANDER_FACTOR = 1.2, 0.2
 # At first the noisy customer still has its whole quota, so these seconds are reported separately.
 ONSET_SECONDS = 5.0
-P99 = "other customers' p99, ms"
-P99_FACTOR = "other customers' p99 / their p99 without noise"
-UNSERVED = "other customers not served, %"
+P99_METRIC = "other customers' p99, ms"
+P99_RATIO_METRIC = "other customers' p99 / their p99 without noise"
+UNSERVED_METRIC = "other customers not served, %"
 
 
-async def run(ground: Ground, seconds: float, *, protected: bool) -> Run:
+async def run(env: DrillEnvironment, seconds: float, *, protected: bool) -> DrillRunResult:
     """Measure the other customers for `seconds` without the noisy one, and for `seconds` after its onset."""
-    capacity = await ground.open()
-    others = ground.customers()
-    quiet = await others.load(OTHERS * capacity, seconds)
+    capacity = await env.prepare()
+    bystanders = env.create_load_generator()
+    quiet_samples = await bystanders.run(BYSTANDER_FACTOR * capacity, seconds)
     noise_seconds = ONSET_SECONDS + seconds
-    ground.tell(f"one customer sends {NOISE * capacity:.0f} orders/s for {noise_seconds:.0f} s")
-    address = ground.addresses["order"]
-    async with elsewhere(send_noise, address, ground.draw(), NOISE * capacity, noise_seconds) as noise:
-        sent = await others.load(OTHERS * capacity, noise_seconds)
-    others.close()
-    quiet_ms, noisy_ms = p99_ms(quiet, *Outcome), p99_ms([one for one in sent if one.at >= ONSET_SECONDS], *Outcome)
-    return Run(
+    env.on_progress(f"one customer sends {NOISE_FACTOR * capacity:.0f} orders/s for {noise_seconds:.0f} s")
+    address = env.addresses["order"]
+    async with run_in_subprocess(
+        send_noise, address, env.new_key_prefix(), NOISE_FACTOR * capacity, noise_seconds
+    ) as noise:
+        samples = await bystanders.run(BYSTANDER_FACTOR * capacity, noise_seconds)
+    bystanders.close()
+    quiet_ms, noisy_ms = (
+        p99_ms(quiet_samples, *RequestOutcome),
+        p99_ms([sample for sample in samples if sample.offset_seconds >= ONSET_SECONDS], *RequestOutcome),
+    )
+    return DrillRunResult(
         protected,
         {
             "other customers' p99 without noise, ms": quiet_ms,
-            "other customers' p99 at the onset, ms": p99_ms([one for one in sent if one.at < ONSET_SECONDS], *Outcome),
-            P99: noisy_ms,
-            P99_FACTOR: round(noisy_ms / quiet_ms, 1),
-            UNSERVED: unserved_percent(sent),
+            "other customers' p99 at the onset, ms": p99_ms(
+                [sample for sample in samples if sample.offset_seconds < ONSET_SECONDS], *RequestOutcome
+            ),
+            P99_METRIC: noisy_ms,
+            P99_RATIO_METRIC: round(noisy_ms / quiet_ms, 1),
+            UNSERVED_METRIC: unserved_percent(samples),
             "noisy customer's orders not served, %": noise.result(),
         },
-        counted(sent),
-        served_by_second(sent),
+        count_outcomes(samples),
+        count_served_by_second(samples),
     )
 
 
-async def send_noise(address: tuple[str, int], draw: str, per_second: float, seconds: float) -> float:
+async def send_noise(address: tuple[str, int], key_prefix: str, orders_per_s: float, seconds: float) -> float:
     """Send one customer's orders, and return the percentage that was not served."""
-    customer = OpenLoop(address, orders(draw, "noisy-customer"), SystemClock())
-    sent = await customer.load(per_second, seconds)
-    customer.close()
-    return unserved_percent(sent)
+    generator = OpenLoopGenerator(address, generate_orders(key_prefix, "noisy-customer"), SystemClock())
+    samples = await generator.run(orders_per_s, seconds)
+    generator.close()
+    return unserved_percent(samples)
 
 
-NOISY_NEIGHBOUR = Drill(
+NOISY_NEIGHBOUR_DRILL = Drill(
     "noisy-neighbour",
     "A customer that exceeds its rate limit is rejected, and the other customers are still served quickly.",
     run,
-    budgets=[AtMost(P99_FACTOR, 3), AtMost(UNSERVED, 1)],
-    comparison=LowerThanControl(P99),
-    without={"order": "rate-limit,concurrency-limit"},
+    budgets=[UpperLimit(P99_RATIO_METRIC, 3), UpperLimit(UNSERVED_METRIC, 1)],
+    comparison=ControlGroupComparison(P99_METRIC),
+    disabled_in_control={"order": "rate-limit,concurrency-limit"},
 )

@@ -2,60 +2,75 @@
 
 import asyncio
 
-from dockyard.drill.drill import Drill
-from dockyard.drill.ground import Ground
-from dockyard.drill.open_loop import RECOVERED_AFTER, Outcome, counted, p99_ms, served_by_second, well_after
-from dockyard.drill.report import AtLeast, AtMost, LowerThanControl, Run
+from dockyard.drill.definition import Drill
+from dockyard.drill.environment import DrillEnvironment
+from dockyard.drill.open_loop import (
+    RECOVERY_TIME_METRIC,
+    RequestOutcome,
+    count_outcomes,
+    count_served_by_second,
+    find_recovery_second,
+    p99_ms,
+)
+from dockyard.drill.report import ControlGroupComparison, DrillRunResult, LowerLimit, UpperLimit
 
 # The load before, during and after the overload, as a multiple of the capacity.
-BEFORE, OVERLOAD_FACTOR, AFTER = 0.05, 3.0, 0.6
-BEFORE_SECONDS, AFTER_SECONDS = 5.0, 15.0
-GOODPUT = "goodput, % of capacity"
-P99 = "p99 of accepted orders, ms"
-P99_FACTOR = "p99 of accepted orders / p99 at full load"
-MEMORY = "memory growth of the order service, %"
+LIGHT_LOAD_FACTOR, OVERLOAD_FACTOR, RECOVERY_LOAD_FACTOR = 0.05, 3.0, 0.6
+LIGHT_LOAD_SECONDS, RECOVERY_PHASE_SECONDS = 5.0, 15.0
+GOODPUT_METRIC = "goodput, % of capacity"
+P99_METRIC = "p99 of accepted orders, ms"
+P99_RATIO_METRIC = "p99 of accepted orders / p99 at full load"
+MEMORY_METRIC = "memory growth of the order service, %"
 
 
-async def run(ground: Ground, seconds: float, *, protected: bool) -> Run:
+async def run(env: DrillEnvironment, seconds: float, *, protected: bool) -> DrillRunResult:
     """Apply a light load, the overload for `seconds`, and then a normal load."""
-    capacity = await ground.open()
-    customers = ground.customers()
-    before = await customers.load(BEFORE * capacity, BEFORE_SECONDS)
-    ground.tell(f"sending {OVERLOAD_FACTOR * capacity:.0f} orders/s for {seconds:.0f} s")
-    async with ground.watched("order") as memory, asyncio.TaskGroup() as group:
-        overload = group.create_task(customers.load(OVERLOAD_FACTOR * capacity, seconds))
-        await ground.clock.sleep(seconds)
-        ground.tell(f"the overload is over; sending {AFTER * capacity:.0f} orders/s")
-        after = await customers.load(AFTER * capacity, AFTER_SECONDS)
-        sent = await overload
-    customers.close()
-    goodput = sum(one.is_served and one.at + one.seconds <= seconds for one in sent) / seconds
+    capacity = await env.prepare()
+    generator = env.create_load_generator()
+    light_samples = await generator.run(LIGHT_LOAD_FACTOR * capacity, LIGHT_LOAD_SECONDS)
+    env.on_progress(f"sending {OVERLOAD_FACTOR * capacity:.0f} orders/s for {seconds:.0f} s")
+    async with env.monitor_memory("order") as memory, asyncio.TaskGroup() as group:
+        overload = group.create_task(generator.run(OVERLOAD_FACTOR * capacity, seconds))
+        await env.clock.sleep(seconds)
+        env.on_progress(f"the overload is over; sending {RECOVERY_LOAD_FACTOR * capacity:.0f} orders/s")
+        recovery_samples = await generator.run(RECOVERY_LOAD_FACTOR * capacity, RECOVERY_PHASE_SECONDS)
+        samples = await overload
+    generator.close()
+    goodput = (
+        sum(sample.is_served and sample.offset_seconds + sample.latency_seconds <= seconds for sample in samples)
+        / seconds
+    )
     # Requests that timed out count too: leaving them out would flatter an overloaded platform.
-    accepted_ms = p99_ms(sent, Outcome.FINISHED, Outcome.PENDING, Outcome.FAILED)
-    return Run(
+    accepted_ms = p99_ms(samples, RequestOutcome.FINISHED, RequestOutcome.PENDING, RequestOutcome.FAILED)
+    return DrillRunResult(
         protected,
         {
             "capacity, orders/s": round(capacity, 1),
             "goodput, orders/s": round(goodput, 1),
-            GOODPUT: round(100 * goodput / capacity),
-            "p99 at light load, ms": p99_ms(before, Outcome.FINISHED),
-            "p99 at full load, ms": ground.full_load_p99_ms,
-            P99: accepted_ms,
-            P99_FACTOR: round(accepted_ms / ground.full_load_p99_ms, 1),
-            "p99 of rejections, ms": p99_ms(sent, Outcome.REJECTED),
-            MEMORY: memory.growth_percent,
-            RECOVERED_AFTER: well_after(after),
+            GOODPUT_METRIC: round(100 * goodput / capacity),
+            "p99 at light load, ms": p99_ms(light_samples, RequestOutcome.FINISHED),
+            "p99 at full load, ms": env.full_load_p99_ms,
+            P99_METRIC: accepted_ms,
+            P99_RATIO_METRIC: round(accepted_ms / env.full_load_p99_ms, 1),
+            "p99 of rejections, ms": p99_ms(samples, RequestOutcome.REJECTED),
+            MEMORY_METRIC: memory.growth_percent,
+            RECOVERY_TIME_METRIC: find_recovery_second(recovery_samples),
         },
-        counted(sent),
-        served_by_second([*sent, *(one.later(seconds) for one in after)]),
+        count_outcomes(samples),
+        count_served_by_second([*samples, *(sample.shift(seconds) for sample in recovery_samples)]),
     )
 
 
-OVERLOAD = Drill(
+OVERLOAD_DRILL = Drill(
     "overload",
     "At three times its capacity, the platform rejects the excess and completes the accepted orders in time.",
     run,
-    budgets=[AtLeast(GOODPUT, 60), AtMost(P99_FACTOR, 3), AtMost(MEMORY, 25), AtMost(RECOVERED_AFTER, 10)],
-    comparison=LowerThanControl(P99),
-    without={"order": "concurrency-limit"},
+    budgets=[
+        LowerLimit(GOODPUT_METRIC, 60),
+        UpperLimit(P99_RATIO_METRIC, 3),
+        UpperLimit(MEMORY_METRIC, 25),
+        UpperLimit(RECOVERY_TIME_METRIC, 10),
+    ],
+    comparison=ControlGroupComparison(P99_METRIC),
+    disabled_in_control={"order": "concurrency-limit"},
 )

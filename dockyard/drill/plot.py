@@ -2,12 +2,12 @@
 
 from pathlib import Path
 
-from dockyard.drill.report import Report
-from dockyard.pictures import BLUE, RED, save, sheet
+from dockyard.charts import BLUE, RED, create_figure, save_figure
+from dockyard.drill.report import DrillReport
 
 
-def draw(report: Report, path: Path) -> None:
-    figure = sheet(9.0, 4.0)
+def plot_report(report: DrillReport, path: Path) -> None:
+    figure = create_figure(9.0, 4.0)
     axes = figure.subplots()
     for run in report.runs:
         name, colour = ("protected", BLUE) if run.protected else ("control group", RED)
@@ -19,4 +19,4 @@ def draw(report: Report, path: Path) -> None:
     axes.set_ylim(bottom=0)
     axes.spines[["top", "right"]].set_visible(False)
     axes.legend(fontsize=8, frameon=False)
-    save(figure, path)
+    save_figure(figure, path)

@@ -5,7 +5,7 @@ from dataclasses import dataclass, field
 
 
 @dataclass(frozen=True, slots=True)
-class Run:
+class DrillRunResult:
     """The measurements from one platform: the protected one or the control group.
 
     Attributes:
@@ -23,7 +23,7 @@ class Run:
 
 
 @dataclass(frozen=True, slots=True)
-class Check:
+class MetricCheck:
     """A measured figure beside its target."""
 
     metric: str
@@ -33,56 +33,60 @@ class Check:
 
 
 @dataclass(frozen=True, slots=True)
-class Report:
+class DrillReport:
     """The result of a drill. It has `passed` if it met all its objectives; budgets are for information."""
 
     drill: str
     hypothesis: str
     passed: bool
-    objectives: Sequence[Check]
-    budgets: Sequence[Check]
-    runs: Sequence[Run]
+    objectives: Sequence[MetricCheck]
+    budgets: Sequence[MetricCheck]
+    runs: Sequence[DrillRunResult]
 
 
 @dataclass(frozen=True, slots=True)
-class AtMost:
+class UpperLimit:
     """An upper limit for a figure."""
 
     metric: str
     limit: float
 
-    def check(self, run: Run) -> Check:
+    def check(self, run: DrillRunResult) -> MetricCheck:
         """Compare the run's figure with the limit."""
         value = run.metrics[self.metric]
-        return Check(self.metric, formatted(value), f"≤ {self.limit:g}", value is not None and value <= self.limit)
+        return MetricCheck(
+            self.metric, format_metric(value), f"≤ {self.limit:g}", value is not None and value <= self.limit
+        )
 
 
 @dataclass(frozen=True, slots=True)
-class AtLeast:
+class LowerLimit:
     """A lower limit for a figure."""
 
     metric: str
     limit: float
 
-    def check(self, run: Run) -> Check:
+    def check(self, run: DrillRunResult) -> MetricCheck:
         """Compare the run's figure with the limit."""
         value = run.metrics[self.metric]
-        return Check(self.metric, formatted(value), f"≥ {self.limit:g}", value is not None and value >= self.limit)
+        return MetricCheck(
+            self.metric, format_metric(value), f"≥ {self.limit:g}", value is not None and value >= self.limit
+        )
 
 
 @dataclass(frozen=True, slots=True)
-class LowerThanControl:
+class ControlGroupComparison:
     """The figure in which the protected platform must do better than the control group."""
 
     metric: str
 
-    def check(self, run: Run, control: Run) -> Check:
+    def check(self, run: DrillRunResult, control: DrillRunResult) -> MetricCheck:
         """Compare the figures of the two runs."""
         value, limit = run.metrics[self.metric], control.metrics[self.metric]
         met = value is not None and (limit is None or value < limit)
-        return Check(self.metric, formatted(value), f"< {formatted(limit)} (control group)", met)
+        return MetricCheck(self.metric, format_metric(value), f"< {format_metric(limit)} (control group)", met)
 
 
-def formatted(value: float | None) -> str:
+def format_metric(value: float | None) -> str:
     """Format a figure for display."""
     return "never" if value is None else f"{value:g}"

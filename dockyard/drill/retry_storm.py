@@ -1,44 +1,44 @@
 """Drill: every call to the payment provider fails and is retried."""
 
-from dockyard.drill.drill import Drill
-from dockyard.drill.ground import Ground
-from dockyard.drill.open_loop import Manners, Outcome, counted, served_by_second
-from dockyard.drill.processor import fails, replaced
-from dockyard.drill.report import AtMost, LowerThanControl, Run
+from dockyard.drill.definition import Drill
+from dockyard.drill.environment import DrillEnvironment
+from dockyard.drill.open_loop import ClientProfile, RequestOutcome, count_outcomes, count_served_by_second
+from dockyard.drill.report import ControlGroupComparison, DrillRunResult, UpperLimit
+from dockyard.drill.stub_provider import replace_provider, respond_unavailable
 
-WANTED = 0.3
+LOAD_FACTOR = 0.3
 # Customers leave after a second, and their orders continue.
-MANNERS = Manners(patience_seconds=1)
+CLIENT_PROFILE = ClientProfile(timeout_seconds=1)
 # Rejected orders count too: they are demand that the provider would otherwise see.
-FACTOR = "provider requests per order sent"
+AMPLIFICATION_METRIC = "provider requests per order sent"
 
 
-async def run(ground: Ground, seconds: float, *, protected: bool) -> Run:
-    capacity = await ground.open()
-    customers = ground.customers(manners=MANNERS)
-    ground.tell(f"every payment fails for {seconds:.0f} s; sending {WANTED * capacity:.0f} orders/s")
-    async with replaced(ground, fails) as processor:
-        sent = await customers.load(WANTED * capacity, seconds)
-        asked = processor.asked
-    customers.close()
-    taken = sum(one.outcome in {Outcome.FINISHED, Outcome.PENDING} for one in sent)
-    return Run(
+async def run(env: DrillEnvironment, seconds: float, *, protected: bool) -> DrillRunResult:
+    capacity = await env.prepare()
+    generator = env.create_load_generator(profile=CLIENT_PROFILE)
+    env.on_progress(f"every payment fails for {seconds:.0f} s; sending {LOAD_FACTOR * capacity:.0f} orders/s")
+    async with replace_provider(env, respond_unavailable) as provider:
+        samples = await generator.run(LOAD_FACTOR * capacity, seconds)
+        request_count = provider.request_count
+    generator.close()
+    accepted = sum(sample.outcome in {RequestOutcome.FINISHED, RequestOutcome.PENDING} for sample in samples)
+    return DrillRunResult(
         protected,
         {
-            "orders accepted": taken,
-            "requests to the provider": asked,
-            FACTOR: round(asked / max(len(sent), 1), 2),
+            "orders accepted": accepted,
+            "requests to the provider": request_count,
+            AMPLIFICATION_METRIC: round(request_count / max(len(samples), 1), 2),
         },
-        counted(sent),
-        served_by_second(sent),
+        count_outcomes(samples),
+        count_served_by_second(samples),
     )
 
 
-RETRY_STORM = Drill(
+RETRY_STORM_DRILL = Drill(
     "retry-storm",
     "When every call to the provider fails, retries add little to its load.",
     run,
-    budgets=[AtMost(FACTOR, 1.15)],
-    comparison=LowerThanControl(FACTOR),
-    without={"payment": "breaker,retry-budget"},
+    budgets=[UpperLimit(AMPLIFICATION_METRIC, 1.15)],
+    comparison=ControlGroupComparison(AMPLIFICATION_METRIC),
+    disabled_in_control={"payment": "breaker,retry-budget"},
 )

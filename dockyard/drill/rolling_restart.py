@@ -2,52 +2,54 @@
 
 import asyncio
 
-from dockyard.drill.drill import Drill
-from dockyard.drill.ground import Ground
-from dockyard.drill.open_loop import Outcome, Sent, counted, p99_ms, served_by_second
-from dockyard.drill.report import AtMost, LowerThanControl, Run
-from libs.topology import NAMES
+from dockyard.drill.definition import Drill
+from dockyard.drill.environment import DrillEnvironment
+from dockyard.drill.open_loop import RequestOutcome, RequestSample, count_outcomes, count_served_by_second, p99_ms
+from dockyard.drill.report import ControlGroupComparison, DrillRunResult, UpperLimit
+from libs.topology import SERVICE_NAMES
 
-WANTED = 0.3
-FAILED = "failed requests"
+LOAD_FACTOR = 0.3
+FAILED_METRIC = "failed requests"
 
 
-async def run(ground: Ground, seconds: float, *, protected: bool) -> Run:
+async def run(env: DrillEnvironment, seconds: float, *, protected: bool) -> DrillRunResult:
     """The control group's next process begins when the last one has gone, as anywhere else."""
-    capacity = await ground.open()
-    customers = ground.customers()
-    again = ground.platform.renew if protected else ground.platform.restart
-    ground.tell(f"{WANTED * capacity:.0f} orders a second, and a new process for each service")
-    began, over = ground.clock.monotonic(), asyncio.Event()
-    sent: list[Sent] = []
+    capacity = await env.prepare()
+    generator = env.create_load_generator()
+    restart = env.platform.rolling_restart if protected else env.platform.restart
+    env.on_progress(f"{LOAD_FACTOR * capacity:.0f} orders a second, and a new process for each service")
+    started_at, restarted = env.clock.monotonic(), asyncio.Event()
+    samples: list[RequestSample] = []
 
-    async def order() -> None:
-        while not over.is_set() or ground.clock.monotonic() - began < seconds:
-            later = ground.clock.monotonic() - began
-            sent.extend(one.later(later) for one in await customers.load(WANTED * capacity, 1.0))
+    async def send_orders() -> None:
+        while not restarted.is_set() or env.clock.monotonic() - started_at < seconds:
+            elapsed = env.clock.monotonic() - started_at
+            samples.extend(sample.shift(elapsed) for sample in await generator.run(LOAD_FACTOR * capacity, 1.0))
 
     async with asyncio.TaskGroup() as group:
-        group.create_task(order())
-        for name in NAMES:
-            await asyncio.to_thread(again, name)
-        over.set()
-    customers.close()
-    return Run(
+        group.create_task(send_orders())
+        for name in SERVICE_NAMES:
+            await asyncio.to_thread(restart, name)
+        restarted.set()
+    generator.close()
+    return DrillRunResult(
         protected,
         {
-            FAILED: sum(one.outcome in {Outcome.FAILED, Outcome.REJECTED} for one in sent),
-            "requests": len(sent),
-            "p99, ms": p99_ms(sent, *Outcome),
+            FAILED_METRIC: sum(
+                sample.outcome in {RequestOutcome.FAILED, RequestOutcome.REJECTED} for sample in samples
+            ),
+            "requests": len(samples),
+            "p99, ms": p99_ms(samples, *RequestOutcome),
         },
-        counted(sent),
-        served_by_second(sent),
+        count_outcomes(samples),
+        count_served_by_second(samples),
     )
 
 
-ROLLING_RESTART = Drill(
+ROLLING_RESTART_DRILL = Drill(
     "rolling-restart",
     "Every process can be replaced under load without a failed request.",
     run,
-    objectives=[AtMost(FAILED, 0)],
-    comparison=LowerThanControl(FAILED),
+    objectives=[UpperLimit(FAILED_METRIC, 0)],
+    comparison=ControlGroupComparison(FAILED_METRIC),
 )

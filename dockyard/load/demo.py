@@ -8,54 +8,54 @@ from dataclasses import dataclass
 import msgspec
 
 from dockyard.audit.rules import Violation
-from dockyard.audit.run import Report, audit_databases
-from dockyard.certificates import own_certificates
-from dockyard.deployment import Found, http_addresses
-from dockyard.load.drive import Tally, check_allowed, place_over_http
-from dockyard.load.grpc import place_over_grpc
-from dockyard.load.http import Connection, get
-from dockyard.load.orders import Draw, Drawn, Lines, Twist
-from dockyard.load.seed import seed
-from dockyard.local.platform import Platform
-from dockyard.service_client import service_client
+from dockyard.audit.runner import AuditReport, audit_databases
+from dockyard.client_tls import load_client_certificates
+from dockyard.deployment import PlatformEndpoints, http_addresses
+from dockyard.load.closed_loop import LoadResults, check_coordination_allowed, place_over_http
+from dockyard.load.grpc_client import place_over_grpc
+from dockyard.load.http_client import HttpConnection, encode_get
+from dockyard.load.order_generator import FailureScenario, GeneratedOrder, OrderGenerator, OrderSize
+from dockyard.load.seed import seed_platform
+from dockyard.local.platform import LocalPlatform
+from dockyard.service_client import open_client
 from dockyard.shipments import ship_order
 from dockyard_contracts.order.v1 import order_pb2_grpc
-from libs.edge.grpc_client import channel
+from libs.edge.grpc_client import create_channel
 from libs.kernel.errors import DockyardError
-from libs.runtime.clock import Clock, Ids
+from libs.runtime.clock import Clock, IdGenerator
 
-CUSTOMERS = 24
+CONCURRENCY = 24
 # Killed when this share of the orders has ended: first where the money is, then the coordinator itself.
-KILLS = ((0.3, "payment"), (0.6, "order"))
-STOCK = 100_000
+KILL_SCHEDULE = ((0.3, "payment"), (0.6, "order"))
+INITIAL_STOCK = 100_000
 PARCELS_PER_DAY = 10_000
-SETTLE_SECONDS = 90.0
-TIMELINE_SECONDS = 10.0
+SETTLE_TIMEOUT_SECONDS = 90.0
+TIMELINE_TIMEOUT_SECONDS = 10.0
 SHIPPED_ORDERS_MAX = 20
 
 # TPC-C's one in a hundred unknown items, and what else goes wrong in a day.
-SHARES: Mapping[Twist, float] = {
-    Twist.UNKNOWN_ITEM: 0.01,
-    Twist.SOLD_OUT: 0.03,
-    Twist.DECLINED_CARD: 0.05,
-    Twist.UNSERVED_ZONE: 0.05,
-    Twist.LOST_RESPONSE: 0.03,
-    Twist.FLAKY_PROVIDER: 0.03,
+SCENARIO_SHARES: Mapping[FailureScenario, float] = {
+    FailureScenario.UNKNOWN_ITEM: 0.01,
+    FailureScenario.SOLD_OUT: 0.03,
+    FailureScenario.DECLINED_CARD: 0.05,
+    FailureScenario.UNSERVED_ZONE: 0.05,
+    FailureScenario.LOST_RESPONSE: 0.03,
+    FailureScenario.FLAKY_PROVIDER: 0.03,
 }
 
 # How an order must end, by its twist; the audit then checks that what it left behind agrees.
-EXPECTED: Mapping[Twist, tuple[str, frozenset[str]]] = {
-    Twist.NONE: ("confirmed", frozenset({""})),
-    Twist.LOST_RESPONSE: ("confirmed", frozenset({""})),
-    Twist.FLAKY_PROVIDER: ("confirmed", frozenset({""})),
-    Twist.UNKNOWN_ITEM: ("rejected", frozenset({"unknown-product"})),
-    Twist.SOLD_OUT: ("rejected", frozenset({"out-of-stock"})),
-    Twist.DECLINED_CARD: ("rejected", frozenset({"card-declined"})),
-    Twist.UNSERVED_ZONE: ("rejected", frozenset({"zone-not-served"})),
+EXPECTED_OUTCOMES: Mapping[FailureScenario, tuple[str, frozenset[str]]] = {
+    FailureScenario.NONE: ("confirmed", frozenset({""})),
+    FailureScenario.LOST_RESPONSE: ("confirmed", frozenset({""})),
+    FailureScenario.FLAKY_PROVIDER: ("confirmed", frozenset({""})),
+    FailureScenario.UNKNOWN_ITEM: ("rejected", frozenset({"unknown-product"})),
+    FailureScenario.SOLD_OUT: ("rejected", frozenset({"out-of-stock"})),
+    FailureScenario.DECLINED_CARD: ("rejected", frozenset({"card-declined"})),
+    FailureScenario.UNSERVED_ZONE: ("rejected", frozenset({"zone-not-served"})),
 }
 
 # Of a deployment whose databases nobody here can reach.
-NOT_AUDITED = Report(settled=False, checked={}, violations=())
+EMPTY_AUDIT_REPORT = AuditReport(settled=False, counts={}, violations=())
 
 
 class TimelineEntry(msgspec.Struct):
@@ -72,24 +72,25 @@ class Timeline(msgspec.Struct):
 
 
 @dataclass(frozen=True, slots=True)
-class Story:
+class DemoResult:
     """What happened in one demonstration."""
 
     coordination: str
-    tally: Tally
+    results: LoadResults
     kills: tuple[tuple[str, int], ...]
     shipped: int
     timeline: Timeline | None
-    report: Report
+    report: AuditReport
     seconds: float
 
     @property
-    def surprises(self) -> tuple[str, ...]:
+    def unexpected_outcomes(self) -> tuple[str, ...]:
         """Orders that did not end the way their twist demands."""
         return tuple(
-            f"{one.order_id} ({one.drawn.twist}): {one.status} {one.reason}"
-            for one in self.tally.ended
-            if one.status != EXPECTED[one.drawn.twist][0] or one.reason not in EXPECTED[one.drawn.twist][1]
+            f"{result.order_id} ({result.order.scenario}): {result.status} {result.reason}"
+            for result in self.results.finished
+            if result.status != EXPECTED_OUTCOMES[result.order.scenario][0]
+            or result.reason not in EXPECTED_OUTCOMES[result.order.scenario][1]
         )
 
     @property
@@ -97,109 +98,128 @@ class Story:
         return self.report.violations
 
 
-Progress = Callable[[int, int, str], None]
+ProgressCallback = Callable[[int, int, str], None]
 """Told how many orders have ended, of how many, and what just happened (or "")."""
 
 
-class Demonstration:
+class DemoRunner:
     """One run against a platform that is up; it kills processes of an instance of ours only."""
 
-    def __init__(self, platform: Found, orders: int, coordination: str, clock: Clock, progress: Progress) -> None:
+    def __init__(
+        self,
+        platform: PlatformEndpoints,
+        order_count: int,
+        coordination: str,
+        clock: Clock,
+        on_progress: ProgressCallback,
+    ) -> None:
         self._platform = platform
-        self._orders = orders
+        self._order_count = order_count
         self._clock = clock
-        self._progress = progress
-        run = Ids(clock).new("demo")
-        self._run = run
+        self._on_progress = on_progress
+        run_id = IdGenerator(clock).new("demo")
+        self._run_id = run_id
         self._coordination = coordination
-        draw = Draw(clock.unix_ms(), SHARES, Lines.TPCC, run, coordination)
-        self._waiting: Iterator[Drawn] = iter([draw.next() for _ in range(orders)])
-        self._tally = Tally()
+        generator = OrderGenerator(clock.unix_ms(), SCENARIO_SHARES, OrderSize.TPCC, run_id, coordination)
+        self._remaining: Iterator[GeneratedOrder] = iter([generator.next() for _ in range(order_count)])
+        self._results = LoadResults()
         self._killed: list[tuple[str, int]] = []
 
-    async def play(self) -> Story:
+    async def run(self) -> DemoResult:
         """Raises Invalid when the platform does not take orders of this style."""
-        began = self._clock.monotonic()
+        started_at = self._clock.monotonic()
         addresses = http_addresses(self._platform)
-        await check_allowed(*addresses["order"], self._coordination, self._clock)
-        self._progress(0, self._orders, "loading a catalogue of 1,000 products")
-        await seed(addresses, self._clock, run=self._run, stock=STOCK, parcels_per_day=PARCELS_PER_DAY)
-        self._progress(
-            0, self._orders, f"placing {self._orders} {self._coordination} orders over REST and gRPC at once"
+        await check_coordination_allowed(*addresses["order"], self._coordination, self._clock)
+        self._on_progress(0, self._order_count, "loading a catalogue of 1,000 products")
+        await seed_platform(
+            addresses, self._clock, run_id=self._run_id, stock=INITIAL_STOCK, parcels_per_day=PARCELS_PER_DAY
         )
-        await self._place_all()
-        seconds = self._clock.monotonic() - began
-        shipped = await self._ship_some()
-        self._progress(self._orders, self._orders, "auditing")
+        self._on_progress(
+            0, self._order_count, f"placing {self._order_count} {self._coordination} orders over REST and gRPC at once"
+        )
+        await self._place_orders()
+        seconds = self._clock.monotonic() - started_at
+        shipped = await self._ship_orders()
+        self._on_progress(self._order_count, self._order_count, "auditing")
         urls = self._platform.database_urls
-        report = await audit_databases(urls, self._clock, SETTLE_SECONDS, self._tell) if urls else NOT_AUDITED
-        timeline = await self._timeline(addresses["order"])
-        return Story(self._coordination, self._tally, tuple(self._killed), shipped, timeline, report, seconds)
+        report = (
+            await audit_databases(urls, self._clock, SETTLE_TIMEOUT_SECONDS, self._report_progress)
+            if urls
+            else EMPTY_AUDIT_REPORT
+        )
+        timeline = await self._fetch_timeline(addresses["order"])
+        return DemoResult(self._coordination, self._results, tuple(self._killed), shipped, timeline, report, seconds)
 
-    async def _place_all(self) -> None:
-        order = self._platform.addresses["order"]
-        async with channel(f"{order.host}:{order.grpc_port}", own_certificates()) as opened:
-            stub = order_pb2_grpc.OrderServiceStub(opened)
+    async def _place_orders(self) -> None:
+        address = self._platform.addresses["order"]
+        async with create_channel(f"{address.host}:{address.grpc_port}", load_client_certificates()) as grpc_channel:
+            stub = order_pb2_grpc.OrderServiceStub(grpc_channel)
             async with asyncio.TaskGroup() as group:
-                for number in range(CUSTOMERS):
+                for number in range(CONCURRENCY):
                     if number % 2:
-                        group.create_task(self._grpc_customer(stub))
+                        group.create_task(self._run_grpc_client(stub))
                     else:
-                        group.create_task(self._http_customer(order.host, order.http_port))
-                if isinstance(self._platform, Platform):
-                    group.create_task(self._killer(self._platform))
+                        group.create_task(self._run_http_client(address.host, address.http_port))
+                if isinstance(self._platform, LocalPlatform):
+                    group.create_task(self._kill_services(self._platform))
 
-    async def _ship_some(self) -> int:
+    async def _ship_orders(self) -> int:
         """Ship the first confirmed orders and return how many now have the status "shipped"."""
-        order_ids = [one.order_id for one in self._tally.ended if one.status == "confirmed"][:SHIPPED_ORDERS_MAX]
-        self._tell(f"shipping {len(order_ids)} confirmed orders")
+        order_ids = [result.order_id for result in self._results.finished if result.status == "confirmed"][
+            :SHIPPED_ORDERS_MAX
+        ]
+        self._report_progress(f"shipping {len(order_ids)} confirmed orders")
         async with (
-            service_client(self._platform.urls, self._clock, SETTLE_SECONDS) as services,
+            open_client(self._platform.urls, self._clock, SETTLE_TIMEOUT_SECONDS) as services,
             asyncio.TaskGroup() as group,
         ):
             tasks = [group.create_task(ship_order(services, order_id)) for order_id in order_ids]
         return sum(task.result()["status"] == "shipped" for task in tasks)
 
-    async def _http_customer(self, host: str, port: int) -> None:
-        connection = Connection(host, port)
-        for drawn in self._waiting:
+    async def _run_http_client(self, host: str, port: int) -> None:
+        connection = HttpConnection(host, port)
+        for order in self._remaining:
             try:
-                self._tally.ended.append(await place_over_http(connection, host, drawn, self._clock, traced=True))
+                self._results.finished.append(await place_over_http(connection, host, order, self._clock, traced=True))
             except DockyardError as error:
-                self._tally.failed.append((drawn, error.message))
-            self._tell("")
+                self._results.failed.append((order, error.message))
+            self._report_progress("")
         connection.close()
 
-    async def _grpc_customer(self, stub: "order_pb2_grpc.OrderServiceAsyncStub") -> None:
-        for drawn in self._waiting:
+    async def _run_grpc_client(self, stub: "order_pb2_grpc.OrderServiceAsyncStub") -> None:
+        for order in self._remaining:
             try:
-                self._tally.ended.append(await place_over_grpc(stub, drawn, self._clock))
+                self._results.finished.append(await place_over_grpc(stub, order, self._clock))
             except DockyardError as error:
-                self._tally.failed.append((drawn, error.message))
-            self._tell("")
+                self._results.failed.append((order, error.message))
+            self._report_progress("")
 
-    async def _killer(self, platform: Platform) -> None:
-        for share, service in KILLS:
-            while self._done < share * self._orders:
+    async def _kill_services(self, platform: LocalPlatform) -> None:
+        for share, service in KILL_SCHEDULE:
+            while self._completed_count < share * self._order_count:
                 await self._clock.sleep(0.02)
             pid = platform.kill(service, signal.SIGKILL)
             self._killed.append((service, pid))
-            self._tell(f"SIGKILL to {service} (pid {pid})")
+            self._report_progress(f"SIGKILL to {service} (pid {pid})")
 
     @property
-    def _done(self) -> int:
-        return len(self._tally.ended) + len(self._tally.failed)
+    def _completed_count(self) -> int:
+        return len(self._results.finished) + len(self._results.failed)
 
-    def _tell(self, what: str) -> None:
-        self._progress(self._done, self._orders, what)
+    def _report_progress(self, message: str) -> None:
+        self._on_progress(self._completed_count, self._order_count, message)
 
-    async def _timeline(self, address: tuple[str, int]) -> Timeline | None:
+    async def _fetch_timeline(self, address: tuple[str, int]) -> Timeline | None:
         """The story of one order that was undone, or of any."""
-        undone = [one for one in self._tally.ended if one.drawn.twist is Twist.UNSERVED_ZONE]
-        chosen = next(iter(undone or self._tally.ended), None)
+        compensated = [
+            result for result in self._results.finished if result.order.scenario is FailureScenario.UNSERVED_ZONE
+        ]
+        chosen = next(iter(compensated or self._results.finished), None)
         if chosen is None:
             return None
-        connection = Connection(*address)
-        answer = await connection.send(get(address[0], f"/v1/orders/{chosen.order_id}/timeline"), TIMELINE_SECONDS)
+        connection = HttpConnection(*address)
+        response = await connection.send(
+            encode_get(address[0], f"/v1/orders/{chosen.order_id}/timeline"), TIMELINE_TIMEOUT_SECONDS
+        )
         connection.close()
-        return msgspec.json.decode(answer.body, type=Timeline)
+        return msgspec.json.decode(response.body, type=Timeline)

@@ -2,33 +2,41 @@
 
 from pathlib import Path
 
-from dockyard.load.databases import DatabaseWork
-from dockyard.load.ladder import Ladder, customers
-from dockyard.pictures import columns, cpu, latencies, pairs, rates, save, sheet
+from dockyard.charts import (
+    create_figure,
+    plot_cpu,
+    plot_latencies,
+    plot_paired_bars,
+    plot_rates,
+    save_figure,
+    set_categories,
+)
+from dockyard.load.concurrency_sweep import SweepResult, format_level
+from dockyard.load.database_usage import DatabaseUsage
 
 LATENCY_MS_MIN = 1.0
 
 
-def draw(ladder: Ladder, path: Path) -> None:
-    figure = sheet(11.0, 7.5)
-    ((throughput, latency), (used, databases)) = figure.subplots(2, 2)
-    rungs = ladder.levels
-    rates(throughput, [rung.orders_per_s for rung in rungs], [rung.orders_per_s_by_round for rung in rungs])
+def plot_sweep(sweep: SweepResult, path: Path) -> None:
+    figure = create_figure(11.0, 7.5)
+    ((throughput, latency), (cpu_usage, databases)) = figure.subplots(2, 2)
+    levels = sweep.levels
+    plot_rates(throughput, [level.orders_per_s for level in levels], [level.orders_per_s_by_round for level in levels])
     throughput.set_title("orders per second (dots: rounds)", fontsize=10)
-    if floors := [f"{rung.baseline.orders_per_s:.0f}" for rung in rungs if rung.baseline]:
-        throughput.set_xlabel(f"four bare commits an order: {', '.join(floors)} a second", fontsize=8)
-    latencies(latency, [rung.p50_ms for rung in rungs], [rung.p99_ms for rung in rungs], LATENCY_MS_MIN)
-    cpu(used, [rung.cpu_ms_by_process for rung in rungs])
-    works = [sum(rung.databases_per_order.values(), DatabaseWork()) for rung in rungs]
-    pairs(databases, [work.commits for work in works], [work.statements for work in works], "%.1f")
+    if baselines := [f"{level.baseline.orders_per_s:.0f}" for level in levels if level.baseline]:
+        throughput.set_xlabel(f"four bare commits an order: {', '.join(baselines)} a second", fontsize=8)
+    plot_latencies(latency, [level.p50_ms for level in levels], [level.p99_ms for level in levels], LATENCY_MS_MIN)
+    plot_cpu(cpu_usage, [level.cpu_ms_by_process for level in levels])
+    usages = [sum(level.databases_per_order.values(), DatabaseUsage()) for level in levels]
+    plot_paired_bars(databases, [usage.commits for usage in usages], [usage.statements for usage in usages], "%.1f")
     databases.set_title("databases, per order", fontsize=10)
     databases.legend(["commits", "statements"], fontsize=8, frameon=False)
-    for axes in (throughput, latency, used, databases):
-        columns(axes, [customers(rung.concurrency, rung.lines).replace(", ", ",\n") for rung in rungs])
-    machine = ladder.machine
+    for axes in (throughput, latency, cpu_usage, databases):
+        set_categories(axes, [format_level(level.concurrency, level.lines).replace(", ", ",\n") for level in levels])
+    machine = sweep.machine
     figure.suptitle(
-        f"{ladder.coordination} orders, medians of {ladder.rounds} rounds, "
+        f"{sweep.coordination} orders, medians of {sweep.rounds} rounds, "
         f"{machine.get('cores', '?')} cores ({machine.get('cpu', 'unknown')})",
         fontsize=10,
     )
-    save(figure, path)
+    save_figure(figure, path)

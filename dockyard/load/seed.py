@@ -7,87 +7,99 @@ from typing import Any
 
 import msgspec
 
-from dockyard.load.http import Answer, Connection, post
-from dockyard.load.orders import SERVED_ZONES, SOLD_OUT_SKU, catalogue
-from libs.kernel.errors import DockyardError, InDoubt, Unavailable
+from dockyard.load.http_client import HttpConnection, HttpResponse, encode_post
+from dockyard.load.order_generator import SERVED_ZONES, SOLD_OUT_SKU, build_catalogue
+from libs.kernel.errors import DockyardError, InDoubtError, UnavailableError
 from libs.runtime.clock import Clock
 
 PRODUCTS_PER_REQUEST = 250
 CARRIERS = (("gull-post", "Gull Post"), ("tide-freight", "Tide Freight"))
-CATALOGUE_SECONDS = 30.0
-REQUEST_SECONDS = 30.0
+CATALOGUE_SYNC_TIMEOUT_SECONDS = 30.0
+REQUEST_TIMEOUT_SECONDS = 30.0
 # Containers that were told to start a moment ago still wait for their schemas.
-START_SECONDS = 120.0
-RETRY_SECONDS = 0.25
+STARTUP_TIMEOUT_SECONDS = 120.0
+RETRY_DELAY_SECONDS = 0.25
 
-Addresses = Mapping[str, tuple[str, int]]
+ServiceAddresses = Mapping[str, tuple[str, int]]
 """Host and HTTP port of each service, by its name."""
 
 
-async def seed(addresses: Addresses, clock: Clock, *, run: str, stock: int, parcels_per_day: int) -> None:
+async def seed_platform(
+    addresses: ServiceAddresses, clock: Clock, *, run_id: str, stock: int, parcels_per_day: int
+) -> None:
     """Creates the catalogue and the carriers, then waits until the order service knows every price.
 
     Safe to repeat: every request carries an idempotency key, and what exists already stays.
     """
-    products = catalogue(Random(0), stock)  # the same catalogue every time
+    products = build_catalogue(Random(0), stock)  # the same catalogue every time
     async with asyncio.TaskGroup() as group:
-        group.create_task(_products(addresses["inventory"], products, run, clock))
-        group.create_task(_carriers(addresses["shipping"], run, parcels_per_day, clock))
-    await _catalogue_arrived(addresses["order"], run, clock)
+        group.create_task(_create_products(addresses["inventory"], products, run_id, clock))
+        group.create_task(_create_carriers(addresses["shipping"], run_id, parcels_per_day, clock))
+    await _wait_for_catalogue(addresses["order"], run_id, clock)
 
 
-async def _products(address: tuple[str, int], products: Sequence[dict[str, Any]], run: str, clock: Clock) -> None:
-    connection = Connection(*address)
+async def _create_products(
+    address: tuple[str, int], products: Sequence[dict[str, Any]], run_id: str, clock: Clock
+) -> None:
+    connection = HttpConnection(*address)
     for start in range(0, len(products), PRODUCTS_PER_REQUEST):
         body = msgspec.json.encode({"products": products[start : start + PRODUCTS_PER_REQUEST]})
-        await _sent(connection, post(address[0], "/v1/products", body, key=f"{run}-products-{start}"), clock)
+        await _send_with_retries(
+            connection, encode_post(address[0], "/v1/products", body, key=f"{run_id}-products-{start}"), clock
+        )
     connection.close()
 
 
-async def _carriers(address: tuple[str, int], run: str, parcels_per_day: int, clock: Clock) -> None:
-    connection = Connection(*address)
+async def _create_carriers(address: tuple[str, int], run_id: str, parcels_per_day: int, clock: Clock) -> None:
+    connection = HttpConnection(*address)
     zones = [{"zone": zone, "parcels_per_day": parcels_per_day} for zone in SERVED_ZONES]
     for carrier_id, name in CARRIERS:
         body = msgspec.json.encode({"carrier_id": carrier_id, "name": name, "zones": zones})
-        await _sent(connection, post(address[0], "/v1/carriers", body, key=f"{run}-{carrier_id}"), clock)
+        await _send_with_retries(
+            connection, encode_post(address[0], "/v1/carriers", body, key=f"{run_id}-{carrier_id}"), clock
+        )
     connection.close()
 
 
-async def _sent(connection: Connection, request: bytes, clock: Clock) -> Answer:
-    until = clock.monotonic() + START_SECONDS
-    while clock.monotonic() < until:
+async def _send_with_retries(connection: HttpConnection, request: bytes, clock: Clock) -> HttpResponse:
+    deadline = clock.monotonic() + STARTUP_TIMEOUT_SECONDS
+    while clock.monotonic() < deadline:
         try:
-            answer = await connection.send(request, REQUEST_SECONDS)
-        except (Unavailable, InDoubt):
-            await clock.sleep(RETRY_SECONDS)
+            response = await connection.send(request, REQUEST_TIMEOUT_SECONDS)
+        except (UnavailableError, InDoubtError):
+            await clock.sleep(RETRY_DELAY_SECONDS)
             continue
-        if answer.status in {200, 201, 202}:
-            return answer
-        raise DockyardError(f"preparing the platform failed with HTTP {answer.status}: {answer.body[:300]!r}")
-    raise Unavailable(f"the platform has not answered for {START_SECONDS:.0f} s; is it up? try `dockyard status`")
+        if response.status in {200, 201, 202}:
+            return response
+        raise DockyardError(f"preparing the platform failed with HTTP {response.status}: {response.body[:300]!r}")
+    raise UnavailableError(
+        f"the platform has not answered for {STARTUP_TIMEOUT_SECONDS:.0f} s; is it up? try `dockyard status`"
+    )
 
 
-async def _catalogue_arrived(address: tuple[str, int], run: str, clock: Clock) -> None:
+async def _wait_for_catalogue(address: tuple[str, int], run_id: str, clock: Clock) -> None:
     """Orders of a product that is not in the local copy yet are rejected as unknown: try with the last one listed.
 
     The probe is an order for the sold-out product, so it can never take anything.
     """
-    connection = Connection(*address)
-    until = clock.monotonic() + CATALOGUE_SECONDS
+    connection = HttpConnection(*address)
+    deadline = clock.monotonic() + CATALOGUE_SYNC_TIMEOUT_SECONDS
     attempt = 0
-    while clock.monotonic() < until:
+    while clock.monotonic() < deadline:
         attempt += 1
-        answer = await _sent(connection, _probe(address[0], f"{run}-probe-{attempt}"), clock)
-        if b"unknown-product" not in answer.body:
+        response = await _send_with_retries(
+            connection, _build_probe_request(address[0], f"{run_id}-probe-{attempt}"), clock
+        )
+        if b"unknown-product" not in response.body:
             connection.close()
             return
-        await clock.sleep(RETRY_SECONDS)
-    raise Unavailable(
+        await clock.sleep(RETRY_DELAY_SECONDS)
+    raise UnavailableError(
         "the catalogue did not reach the order service; look at `dockyard logs order` and `logs inventory`"
     )
 
 
-def _probe(host: str, key: str) -> bytes:
+def _build_probe_request(host: str, key: str) -> bytes:
     address = {"name": "Probe", "street": "Quay 1", "city": "Dockside", "postcode": "00001", "zone": SERVED_ZONES[0]}
     body = {
         "customer_id": "probe",
@@ -95,4 +107,4 @@ def _probe(host: str, key: str) -> bytes:
         "card_token": "tok_ok",
         "ship_to": address,
     }
-    return post(host, "/v1/orders", msgspec.json.encode(body), key=key, wait_seconds=10)
+    return encode_post(host, "/v1/orders", msgspec.json.encode(body), key=key, wait_seconds=10)

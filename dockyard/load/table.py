@@ -4,20 +4,20 @@ from collections.abc import Mapping, Sequence
 
 from rich.console import Group, RenderableType
 
-from dockyard.load.bench import Result
-from dockyard.load.databases import DatabaseWork
-from dockyard.load.ladder import Ladder, Rung, customers
-from dockyard.load.machine import format_machine
-from dockyard.load.measure import Figures
+from dockyard.load.benchmark import BenchmarkMetrics
+from dockyard.load.concurrency_sweep import SweepLevelResult, SweepResult, format_level
+from dockyard.load.database_usage import DatabaseUsage
+from dockyard.load.machine_info import format_machine
+from dockyard.load.single_run import BenchmarkResult
 from dockyard.tables import Table
 
 
-def shown(found: Result | Ladder) -> RenderableType:
+def render_result(result: BenchmarkResult | SweepResult) -> RenderableType:
     """One load, or a column for each of a ladder's."""
-    return Group(*_ladder(found)) if isinstance(found, Ladder) else _result(found)
+    return Group(*_render_sweep(result)) if isinstance(result, SweepResult) else _render_single_run(result)
 
 
-def _result(result: Result) -> Table:
+def _render_single_run(result: BenchmarkResult) -> Table:
     table = Table("", "", title=f"{result.coordination}, {result.concurrency} customers, {result.seconds} s")
     table.add_row("orders per second", f"{result.orders_per_s} ({result.orders} finished)")
     table.add_row("latency", f"p50 {result.p50_ms} ms, p99 {result.p99_ms} ms")
@@ -25,76 +25,77 @@ def _result(result: Result) -> Table:
         table.add_row("CPU per order", f"{result.cpu_ms_per_order} ms")
     table.add_row("", "  ".join(f"{name} {ms}" for name, ms in result.cpu_ms_by_process.items()))
     if result.databases_per_order:
-        table.add_row("databases, per order", _work(all_of(result)))
-        for name, work in result.databases_per_order.items():
-            table.add_row("", f"{name}: {_work(work)}")
-    _show_idle(table, result)
+        table.add_row("databases, per order", _format_usage(sum_database_usage(result)))
+        for name, usage in result.databases_per_order.items():
+            table.add_row("", f"{name}: {_format_usage(usage)}")
+    _add_idle_rows(table, result)
     if result.baseline:
-        least = result.baseline
-        table.add_row("four bare commits", f"{least.orders_per_s} a second, p50 {least.p50_ms} ms")
-        times = round(result.cpu_ms_per_order / least.cpu_ms_per_order, 1)
-        table.add_row("", f"{least.cpu_ms_per_order} ms of CPU: an order costs {times} times as much")
+        baseline = result.baseline
+        table.add_row("four bare commits", f"{baseline.orders_per_s} a second, p50 {baseline.p50_ms} ms")
+        ratio = round(result.cpu_ms_per_order / baseline.cpu_ms_per_order, 1)
+        table.add_row("", f"{baseline.cpu_ms_per_order} ms of CPU: an order costs {ratio} times as much")
     table.add_row("outcomes", ", ".join(f"{count} {outcome}" for outcome, count in result.outcomes.items()))
-    _show_verdict(table, result)
+    _add_verdict_rows(table, result)
     return table
 
 
-def _ladder(ladder: Ladder) -> tuple[Table, Table]:
-    names = [customers(rung.concurrency, rung.lines) for rung in ladder.levels]
-    figures = Table("", *names, title=f"{ladder.coordination}, medians of {ladder.rounds} rounds", right=names)
-    for name, cells in _rows(ladder.levels).items():
-        figures.add_row(name, *cells)
-    rest = Table("", "")
-    _show_idle(rest, ladder)
-    _show_verdict(rest, ladder)
-    return figures, rest
+def _render_sweep(sweep: SweepResult) -> tuple[Table, Table]:
+    names = [format_level(level.concurrency, level.lines) for level in sweep.levels]
+    table = Table("", *names, title=f"{sweep.coordination}, medians of {sweep.rounds} rounds", right=names)
+    for name, cells in _build_rows(sweep.levels).items():
+        table.add_row(name, *cells)
+    summary = Table("", "")
+    _add_idle_rows(summary, sweep)
+    _add_verdict_rows(summary, sweep)
+    return table, summary
 
 
-def _rows(rungs: Sequence[Rung]) -> Mapping[str, Sequence[str]]:
+def _build_rows(levels: Sequence[SweepLevelResult]) -> Mapping[str, Sequence[str]]:
     rows = {
-        "orders per second": [f"{rung.orders_per_s:.1f}" for rung in rungs],
+        "orders per second": [f"{level.orders_per_s:.1f}" for level in levels],
         "  slowest to fastest round": [
-            f"{min(rung.orders_per_s_by_round):.0f}–{max(rung.orders_per_s_by_round):.0f}" for rung in rungs
+            f"{min(level.orders_per_s_by_round):.0f}–{max(level.orders_per_s_by_round):.0f}" for level in levels
         ],
-        "latency p50, ms": [f"{rung.p50_ms:.0f}" for rung in rungs],
-        "latency p99, ms": [f"{rung.p99_ms:.0f}" for rung in rungs],
-        "CPU per order, ms": [f"{rung.cpu_ms_per_order:.1f}" for rung in rungs],
+        "latency p50, ms": [f"{level.p50_ms:.0f}" for level in levels],
+        "latency p99, ms": [f"{level.p99_ms:.0f}" for level in levels],
+        "CPU per order, ms": [f"{level.cpu_ms_per_order:.1f}" for level in levels],
     }
-    for name in rungs[0].cpu_ms_by_process:
-        rows[f"  {name}"] = [f"{rung.cpu_ms_by_process[name]:.1f}" for rung in rungs]
-    if rungs[0].databases_per_order:
-        works = [all_of(rung) for rung in rungs]
-        rows["commits per order"] = [f"{work.commits:.1f}" for work in works]
-        rows["statements per order"] = [f"{work.statements:.1f}" for work in works]
-    if floors := [rung.baseline for rung in rungs if rung.baseline]:
-        rows["four bare commits: a second"] = [f"{floor.orders_per_s:.0f}" for floor in floors]
-        rows["  latency p50, ms"] = [f"{floor.p50_ms:.1f}" for floor in floors]
-        rows["  CPU, ms"] = [f"{floor.cpu_ms_per_order:.2f}" for floor in floors]
+    for name in levels[0].cpu_ms_by_process:
+        rows[f"  {name}"] = [f"{level.cpu_ms_by_process[name]:.1f}" for level in levels]
+    if levels[0].databases_per_order:
+        usages = [sum_database_usage(level) for level in levels]
+        rows["commits per order"] = [f"{usage.commits:.1f}" for usage in usages]
+        rows["statements per order"] = [f"{usage.statements:.1f}" for usage in usages]
+    if baselines := [level.baseline for level in levels if level.baseline]:
+        rows["four bare commits: a second"] = [f"{baseline.orders_per_s:.0f}" for baseline in baselines]
+        rows["  latency p50, ms"] = [f"{baseline.p50_ms:.1f}" for baseline in baselines]
+        rows["  CPU, ms"] = [f"{baseline.cpu_ms_per_order:.2f}" for baseline in baselines]
         rows["  an order's CPU, times as much"] = [
-            f"{rung.cpu_ms_per_order / floor.cpu_ms_per_order:.0f}" for rung, floor in zip(rungs, floors, strict=True)
+            f"{level.cpu_ms_per_order / baseline.cpu_ms_per_order:.0f}"
+            for level, baseline in zip(levels, baselines, strict=True)
         ]
     return rows
 
 
-def all_of(figures: Figures) -> DatabaseWork:
+def sum_database_usage(metrics: BenchmarkMetrics) -> DatabaseUsage:
     """What an order costs in all databases together."""
-    return sum(figures.databases_per_order.values(), DatabaseWork())
+    return sum(metrics.databases_per_order.values(), DatabaseUsage())
 
 
-def _work(work: DatabaseWork) -> str:
-    return f"{work.commits} commits, {work.statements} statements"
+def _format_usage(usage: DatabaseUsage) -> str:
+    return f"{usage.commits} commits, {usage.statements} statements"
 
 
-def _show_idle(table: Table, found: Result | Ladder) -> None:
-    if found.databases_idle_per_s != DatabaseWork():
-        table.add_row("  idle, per second", _work(found.databases_idle_per_s))
-    if found.commits_before_response is not None:
-        table.add_row("  before an answer", f"{found.commits_before_response:g} commits, for a customer who is alone")
+def _add_idle_rows(table: Table, result: BenchmarkResult | SweepResult) -> None:
+    if result.databases_idle_per_s != DatabaseUsage():
+        table.add_row("  idle, per second", _format_usage(result.databases_idle_per_s))
+    if result.commits_before_response is not None:
+        table.add_row("  before an answer", f"{result.commits_before_response:g} commits, for a customer who is alone")
 
 
-def _show_verdict(table: Table, found: Result | Ladder) -> None:
-    by_style = ", ".join(f"{n} {style or 'of no order'}" for style, n in found.violations_by_coordination.items())
-    table.add_row("violations", f"{found.violations} ({by_style})" if by_style else "0")
-    if found.failed:
-        table.add_row("without an end", f"{found.failed} orders")
-    table.add_row("machine", format_machine(found.machine))
+def _add_verdict_rows(table: Table, result: BenchmarkResult | SweepResult) -> None:
+    by_mode = ", ".join(f"{count} {mode or 'of no order'}" for mode, count in result.violations_by_coordination.items())
+    table.add_row("violations", f"{result.violations} ({by_mode})" if by_mode else "0")
+    if result.failed:
+        table.add_row("without an end", f"{result.failed} orders")
+    table.add_row("machine", format_machine(result.machine))

@@ -15,36 +15,38 @@ from pathlib import Path
 
 import msgspec
 
-from dockyard.local.home import Home
-from dockyard.local.options import Options
-from dockyard.local.problems import EnvironmentProblem, writing
+from dockyard.local.errors import HostEnvironmentError, translate_write_errors
+from dockyard.local.home import HomeDirectory
+from dockyard.local.options import PlatformOptions
 
 
 @dataclass(frozen=True, slots=True)
-class Briefing:
+class SupervisorArgs:
     """What the supervisor is started with."""
 
-    options: Options
-    tethered: bool
+    options: PlatformOptions
+    stop_with_parent: bool
 
 
 @dataclass(frozen=True, slots=True)
-class News:
+class StartupStatus:
     """One line from the starting supervisor: what it does, or how the start ended."""
 
-    doing: str = ""
+    progress: str = ""
     # up, already-up or problem
-    ended: str = ""
-    problem: str = ""
+    outcome: str = ""
+    error: str = ""
 
 
-def launch(home: Home, briefing: Briefing, report: Callable[[str], None]) -> "tuple[bool, subprocess.Popen[bytes]]":
+def launch_supervisor(
+    home: HomeDirectory, args: SupervisorArgs, report: Callable[[str], None]
+) -> "tuple[bool, subprocess.Popen[bytes]]":
     """Starts a supervisor and returns when the instance is up: whether it was this start, and the process.
 
     Raises EnvironmentProblem. Keep the process of a tethered supervisor: it lives as long as its standard input.
     """
     home.create()
-    with writing(home.log("supervisor")):
+    with translate_write_errors(home.log("supervisor")):
         log = home.log("supervisor").open("ab")
     with log:
         process = subprocess.Popen(
@@ -56,84 +58,84 @@ def launch(home: Home, briefing: Briefing, report: Callable[[str], None]) -> "tu
             start_new_session=True,
         )
     assert process.stdin is not None and process.stdout is not None
-    process.stdin.write(msgspec.json.encode(briefing) + b"\n")
+    process.stdin.write(msgspec.json.encode(args) + b"\n")
     process.stdin.flush()
-    if not briefing.tethered:
+    if not args.stop_with_parent:
         process.stdin.close()
     try:
         with process.stdout:
-            ended = _listen(process, report)
+            status = _read_startup_status(process, report)
     except KeyboardInterrupt:
         # Whoever gives up waiting for the start does not want the rest of it either.
         process.terminate()
         process.wait()
         raise
-    if ended.ended == "up":
+    if status.outcome == "up":
         return True, process
     process.stdin.close()
     process.wait()
-    if ended.ended == "already-up":
+    if status.outcome == "already-up":
         return False, process
-    raise EnvironmentProblem(
-        ended.problem or f"the supervisor ended with code {process.returncode}; see {home.log('supervisor')}"
+    raise HostEnvironmentError(
+        status.error or f"the supervisor ended with code {process.returncode}; see {home.log('supervisor')}"
     )
 
 
-def _listen(process: "subprocess.Popen[bytes]", report: Callable[[str], None]) -> News:
+def _read_startup_status(process: "subprocess.Popen[bytes]", report: Callable[[str], None]) -> StartupStatus:
     """Passes on what it does until it says how its start ended; nothing when it ended without saying."""
     assert process.stdout is not None
     for line in process.stdout:
-        news = msgspec.json.decode(line, type=News)
-        if news.ended:
-            return news
-        report(news.doing)
-    return News()
+        status = msgspec.json.decode(line, type=StartupStatus)
+        if status.outcome:
+            return status
+        report(status.progress)
+    return StartupStatus()
 
 
-class _Teller:
+class _StatusWriter:
     """Tells on standard output until the start has ended, or until nobody listens."""
 
     def __init__(self) -> None:
-        self._listened_to = True
+        self._is_open = True
 
-    def doing(self, what: str) -> None:
-        self._tell(News(doing=what))
+    def report(self, message: str) -> None:
+        self._write(StartupStatus(progress=message))
 
-    def end(self, news: News) -> None:
-        self._tell(news)
-        if self._listened_to:
-            self._listened_to = False
-            nowhere = os.open(os.devnull, os.O_WRONLY)
-            os.dup2(nowhere, sys.stdout.fileno())
-            os.close(nowhere)
+    def finish(self, status: StartupStatus) -> None:
+        self._write(status)
+        if self._is_open:
+            self._is_open = False
+            devnull = os.open(os.devnull, os.O_WRONLY)
+            os.dup2(devnull, sys.stdout.fileno())
+            os.close(devnull)
 
-    def _tell(self, news: News) -> None:
-        if not self._listened_to:
+    def _write(self, status: StartupStatus) -> None:
+        if not self._is_open:
             return
         try:
-            os.write(sys.stdout.fileno(), msgspec.json.encode(news) + b"\n")
+            os.write(sys.stdout.fileno(), msgspec.json.encode(status) + b"\n")
         except BrokenPipeError:
-            self._listened_to = False
+            self._is_open = False
 
 
-async def _supervise(home: Home, briefing: Briefing, teller: _Teller) -> None:
-    from dockyard.local.supervisor import AlreadyUp, Supervisor
+async def _supervise(home: HomeDirectory, args: SupervisorArgs, writer: _StatusWriter) -> None:
+    from dockyard.local.supervisor import AlreadyRunningError, Supervisor
     from libs.runtime.clock import SystemClock
 
-    supervisor = Supervisor(home, briefing.options, SystemClock(), teller.doing)
+    supervisor = Supervisor(home, args.options, SystemClock(), writer.report)
     loop = asyncio.get_running_loop()
-    if briefing.tethered:
-        loop.add_reader(sys.stdin.fileno(), _cut, loop, supervisor.stop)
+    if args.stop_with_parent:
+        loop.add_reader(sys.stdin.fileno(), _on_stdin_closed, loop, supervisor.stop)
     try:
-        await supervisor.run(up=lambda _: teller.end(News(ended="up")))
-    except AlreadyUp:
-        teller.end(News(ended="already-up"))
-    except EnvironmentProblem as problem:
-        teller.end(News(ended="problem", problem=str(problem)))
+        await supervisor.run(on_ready=lambda _: writer.finish(StartupStatus(outcome="up")))
+    except AlreadyRunningError:
+        writer.finish(StartupStatus(outcome="already-up"))
+    except HostEnvironmentError as error:
+        writer.finish(StartupStatus(outcome="problem", error=str(error)))
         raise
 
 
-def _cut(loop: asyncio.AbstractEventLoop, stop: Callable[[], None]) -> None:
+def _on_stdin_closed(loop: asyncio.AbstractEventLoop, stop: Callable[[], None]) -> None:
     loop.remove_reader(sys.stdin.fileno())
     stop()
 
@@ -142,11 +144,11 @@ def _main() -> int:
     from libs.telemetry.logs import configure_logging, get_logger
 
     configure_logging("supervisor", "INFO")
-    briefing = msgspec.json.decode(sys.stdin.buffer.readline(), type=Briefing)
+    args = msgspec.json.decode(sys.stdin.buffer.readline(), type=SupervisorArgs)
     try:
-        asyncio.run(_supervise(Home(Path(sys.argv[1])), briefing, _Teller()))
-    except EnvironmentProblem as problem:
-        get_logger(__name__).error("cannot go on: %s", problem)
+        asyncio.run(_supervise(HomeDirectory(Path(sys.argv[1])), args, _StatusWriter()))
+    except HostEnvironmentError as error:
+        get_logger(__name__).error("cannot go on: %s", error)
         return 3
     return 0
 

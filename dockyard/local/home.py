@@ -7,7 +7,7 @@ from contextlib import contextmanager
 from dataclasses import dataclass
 from pathlib import Path
 
-from dockyard.local.problems import EnvironmentProblem, writing
+from dockyard.local.errors import HostEnvironmentError, translate_write_errors
 
 ROOT_HOME = Path("/var/lib/dockyard")
 
@@ -22,7 +22,7 @@ def default_home(environ: Mapping[str, str] = os.environ, uid: int | None = None
 
 
 @dataclass(frozen=True, slots=True)
-class Home:
+class HomeDirectory:
     """The paths inside a home."""
 
     path: Path
@@ -62,24 +62,24 @@ class Home:
                 self.path.mkdir(mode=0o711 if os.geteuid() == 0 else 0o700, parents=self.path == default_home())
             self.logs.mkdir(mode=0o700, exist_ok=True)
         except FileNotFoundError:
-            raise EnvironmentProblem(
+            raise HostEnvironmentError(
                 f"home {self.path} cannot be made because {self.path.parent} does not exist: "
                 f"create it, or choose another with --home"
             ) from None
         except (FileExistsError, NotADirectoryError):
-            raise EnvironmentProblem(f"home {self.path} is not a directory: choose another with --home") from None
+            raise HostEnvironmentError(f"home {self.path} is not a directory: choose another with --home") from None
         except OSError as error:
-            raise EnvironmentProblem(
+            raise HostEnvironmentError(
                 f"home {self.path} cannot be used ({error.strerror}): choose another with --home"
             ) from None
 
     @contextmanager
-    def held(self) -> Iterator[bool]:
+    def try_lock(self) -> Iterator[bool]:
         """Holds the home for this process if nobody does: yields whether it does. The kernel lets go at its death.
 
         Raises EnvironmentProblem.
         """
-        with writing(self.lock):
+        with translate_write_errors(self.lock):
             lock = self.lock.open("ab")
         with lock:
             try:

@@ -1,4 +1,4 @@
-"""Installation of the servers that this machine lacks: `python -m dockyard.local.install WHEELS PROGRAM...`.
+"""Installation of the servers that this machine lacks: `python -m dockyard.local.install WHEELS_SUBDIR PROGRAM...`.
 
 Uses conda-forge if conda, mamba or micromamba is on the PATH. If there is none, or it fails, installs the wheels pinned
 in the requirements file WHEELS. Exits with 3 if PostgreSQL or Redis is still missing. Only tests need etcd.
@@ -13,81 +13,83 @@ from contextlib import contextmanager
 from pathlib import Path
 
 from dockyard.local import uv_pip
-from dockyard.local.account import barrier_to, server_account
+from dockyard.local.errors import HostEnvironmentError
+from dockyard.local.executables import SERVERS_DIR, WHEELS_SUBDIR, find_executables
+from dockyard.local.os_user import find_blocking_directory, server_user
 from dockyard.local.postgres import find_binaries
-from dockyard.local.problems import EnvironmentProblem
-from dockyard.local.programs import BESIDE, WHEELS, find
 from dockyard.local.redis import find_redis
 
 ETCD = "etcd"
-CONDAS = ("micromamba", "mamba", "conda")
+CONDA_COMMANDS = ("micromamba", "mamba", "conda")
 # What conda-forge calls each, in versions that we know.
-PACKAGES = {"postgres": "postgresql>=18", "redis-server": "redis-server>=8", ETCD: "etcd>=3.4"}
-INSTALL_SECONDS = 600.0
+CONDA_PACKAGES = {"postgres": "postgresql>=18", "redis-server": "redis-server>=8", ETCD: "etcd>=3.4"}
+INSTALL_TIMEOUT_SECONDS = 600.0
 
 
-def lacking(programs: Sequence[str], search_path: str) -> list[str]:
+def find_missing(programs: Sequence[str], search_path: str) -> list[str]:
     """Return those of `programs` that this machine does not have in a supported version."""
-    missing = [] if any(find(ETCD, search_path)) else [ETCD]
-    for program, look in (("postgres", find_binaries), ("redis-server", find_redis)):
+    missing = [] if any(find_executables(ETCD, search_path)) else [ETCD]
+    for program, finder in (("postgres", find_binaries), ("redis-server", find_redis)):
         try:
-            look(search_path)
-        except EnvironmentProblem:
+            finder(search_path)
+        except HostEnvironmentError:
             missing.append(program)
     return [program for program in programs if program in missing]
 
 
-def install_build(program: str, into: Path, search_path: str) -> None:
+def install_from_conda(program: str, destination: Path, search_path: str) -> None:
     """Conda-forge's, by the first conda on `search_path`. Raises EnvironmentProblem."""
-    conda = next(filter(None, (shutil.which(name, path=search_path) for name in CONDAS)), None)
+    conda = next(filter(None, (shutil.which(name, path=search_path) for name in CONDA_COMMANDS)), None)
     if conda is None:
-        raise EnvironmentProblem(f"{program} is not on the PATH, nor is a conda that could install it")
-    into.parent.mkdir(parents=True, exist_ok=True)
-    closed = barrier_to(into, server_account())
-    if closed is not None and program == "postgres":
+        raise HostEnvironmentError(f"{program} is not on the PATH, nor is a conda that could install it")
+    destination.parent.mkdir(parents=True, exist_ok=True)
+    blocker = find_blocking_directory(destination, server_user())
+    if blocker is not None and program == "postgres":
         # A copy elsewhere would look for its files here.
-        raise EnvironmentProblem(f"conda-forge's PostgreSQL cannot be moved out of {closed}, which only root may enter")
-    options = ["--yes", "--quiet", "--override-channels", "--channel", "conda-forge", "--prefix", str(into)]
-    _run([conda, "create", *options, PACKAGES[program]])
+        raise HostEnvironmentError(
+            f"conda-forge's PostgreSQL cannot be moved out of {blocker}, which only root may enter"
+        )
+    options = ["--yes", "--quiet", "--override-channels", "--channel", "conda-forge", "--prefix", str(destination)]
+    _run([conda, "create", *options, CONDA_PACKAGES[program]])
 
 
-def install_wheels(requirements: Path, into: Path) -> None:
+def install_wheels(requirements: Path, destination: Path) -> None:
     """All that `requirements` pins. Raises EnvironmentProblem."""
-    options = ["--quiet", "--python", sys.executable, "--no-deps", "--reinstall", "--target", str(into)]
+    options = ["--quiet", "--python", sys.executable, "--no-deps", "--reinstall", "--target", str(destination)]
     _run([sys.executable, "-m", uv_pip.__name__, "install", *options, "--require-hashes", "-r", str(requirements)])
 
 
 def _run(command: Sequence[str]) -> None:
     try:
-        done = subprocess.run(command, capture_output=True, text=True, check=False, timeout=INSTALL_SECONDS)
+        result = subprocess.run(command, capture_output=True, text=True, check=False, timeout=INSTALL_TIMEOUT_SECONDS)
     except (OSError, subprocess.TimeoutExpired) as error:
-        raise EnvironmentProblem(str(error)) from None
-    if done.returncode:
-        raise EnvironmentProblem(f"{' '.join(command)} failed: {(done.stderr or done.stdout).strip()}")
+        raise HostEnvironmentError(str(error)) from None
+    if result.returncode:
+        raise HostEnvironmentError(f"{' '.join(command)} failed: {(result.stderr or result.stdout).strip()}")
 
 
 @contextmanager
-def _telling() -> Iterator[None]:
+def _report_errors() -> Iterator[None]:
     """Says what went wrong, and goes on: there is another way, or `main` sees what is missing."""
     try:
         yield
-    except EnvironmentProblem as problem:
-        print(problem, file=sys.stderr)
+    except HostEnvironmentError as error:
+        print(error, file=sys.stderr)
 
 
 def main(wheels: Path, programs: Sequence[str], search_path: str) -> int:
     """The exit code."""
-    for program in lacking(programs, search_path):
+    for program in find_missing(programs, search_path):
         # An older one, or half of one.
-        shutil.rmtree(BESIDE / program, ignore_errors=True)
-        with _telling():
-            install_build(program, BESIDE / program, search_path)
+        shutil.rmtree(SERVERS_DIR / program, ignore_errors=True)
+        with _report_errors():
+            install_from_conda(program, SERVERS_DIR / program, search_path)
     # Nobody needs other wheels for etcd's.
-    if needed := {*lacking(programs, search_path)} - {ETCD}:
-        with _telling():
-            install_wheels(wheels, BESIDE / WHEELS)
+    if needed := {*find_missing(programs, search_path)} - {ETCD}:
+        with _report_errors():
+            install_wheels(wheels, SERVERS_DIR / WHEELS_SUBDIR)
             print("wheels are installed instead", file=sys.stderr)
-        needed = {*lacking(programs, search_path)} - {ETCD}
+        needed = {*find_missing(programs, search_path)} - {ETCD}
     return 3 if needed else 0
 
 

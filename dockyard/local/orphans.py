@@ -3,28 +3,28 @@
 import signal
 from collections.abc import Mapping
 
-from dockyard.local.processes import gone, send
-from dockyard.local.state import State
+from dockyard.local.processes import send_signal, wait_for_exit
+from dockyard.local.state import PlatformState
 from libs.runtime.clock import Clock
-from libs.runtime.processes import Identity, is_alive
+from libs.runtime.processes import ProcessIdentity, is_alive
 
 # Postgres is asked, everybody else is durable elsewhere and ends at once.
-POSTGRES_SECONDS = 20.0
-END_SECONDS = 5.0
+POSTGRES_STOP_TIMEOUT_SECONDS = 20.0
+KILL_TIMEOUT_SECONDS = 5.0
 
 
-def found(state: State) -> Mapping[str, Identity]:
+def find(state: PlatformState) -> Mapping[str, ProcessIdentity]:
     """The recorded processes that are still there."""
-    recorded = {name: one.process for name, one in state.running.items()}
+    recorded = {name: entry.process for name, entry in state.running.items()}
     return {name: process for name, process in recorded.items() if process is not None and is_alive(process)}
 
 
-def end(state: State, clock: Clock) -> None:
+def terminate(state: PlatformState, clock: Clock) -> None:
     """Ends them all; returns when they are gone."""
-    left = found(state)
-    for name, process in left.items():
-        send(process, signal.SIGINT if name == "postgres" else signal.SIGKILL)
-    for seconds, number in ((POSTGRES_SECONDS, signal.SIGQUIT), (END_SECONDS, signal.SIGKILL)):
-        for process in gone(left.values(), clock, seconds):
-            send(process, number)
-    gone(left.values(), clock, END_SECONDS)
+    remaining = find(state)
+    for name, process in remaining.items():
+        send_signal(process, signal.SIGINT if name == "postgres" else signal.SIGKILL)
+    for seconds, signum in ((POSTGRES_STOP_TIMEOUT_SECONDS, signal.SIGQUIT), (KILL_TIMEOUT_SECONDS, signal.SIGKILL)):
+        for process in wait_for_exit(remaining.values(), clock, seconds):
+            send_signal(process, signum)
+    wait_for_exit(remaining.values(), clock, KILL_TIMEOUT_SECONDS)

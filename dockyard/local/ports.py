@@ -5,20 +5,20 @@ import secrets
 import socket
 from collections import deque
 
-from dockyard.local.problems import EnvironmentProblem
+from dockyard.local.errors import HostEnvironmentError
 from libs.topology import HOST
 
 # Above those of most instances' services, below those that Linux gives to outgoing connections.
 FIRST_PORT = 30_000
-PORTS = 2_700
+PORT_COUNT = 2_700
 # A free port is taken by somebody else between two looks now and then, not again and again.
-TRIES_MAX = 100
+ATTEMPTS_MAX = 100
 
 # Given away by this process.
-_lately: deque[int] = deque(maxlen=PORTS // 10)
+_recent_ports: deque[int] = deque(maxlen=PORT_COUNT // 10)
 
 
-class Claims:
+class PortReservations:
     """Ports of this process, or of those that it starts, from before they listen until it ends.
 
     The processes of a service share a port while one follows the other, and the kernel lets all of one user do so: two
@@ -27,47 +27,47 @@ class Claims:
     """
 
     def __init__(self) -> None:
-        self._held: dict[int, socket.socket] = {}
+        self._sockets: dict[int, socket.socket] = {}
 
-    def take(self, port: int) -> bool:
+    def try_reserve(self, port: int) -> bool:
         """Whether it is ours from now on; each is given once."""
         if not _is_unused(port):
             return False
-        claim = socket.socket(type=socket.SOCK_DGRAM)
-        if not _binds(claim, port):
-            claim.close()
+        udp_socket = socket.socket(type=socket.SOCK_DGRAM)
+        if not _try_bind(udp_socket, port):
+            udp_socket.close()
             return False
-        self._held[port] = claim
+        self._sockets[port] = udp_socket
         return True
 
-    def take_one(self, port: int) -> int:
+    def reserve_or_pick(self, port: int) -> int:
         """This port, or another one if somebody has it. Raises EnvironmentProblem when there is none."""
-        for _ in range(TRIES_MAX):
-            if port and self.take(port):
+        for _ in range(ATTEMPTS_MAX):
+            if port and self.try_reserve(port):
                 return port
             port = free_port()
-        raise EnvironmentProblem(f"others take every free port of {HOST} before us: stop who starts so many servers")
+        raise HostEnvironmentError(f"others take every free port of {HOST} before us: stop who starts so many servers")
 
     def release(self) -> None:
-        for claim in self._held.values():
-            claim.close()
-        self._held.clear()
+        for udp_socket in self._sockets.values():
+            udp_socket.close()
+        self._sockets.clear()
 
 
 def is_free(port: int) -> bool:
     """Whether a server could listen on the port now, and nobody has claimed it."""
-    with socket.socket(type=socket.SOCK_DGRAM) as claim:
-        return _is_unused(port) and _binds(claim, port)
+    with socket.socket(type=socket.SOCK_DGRAM) as udp_socket:
+        return _is_unused(port) and _try_bind(udp_socket, port)
 
 
 def _is_unused(port: int) -> bool:
     with socket.socket() as probe:
         # As our servers do: a connection that lingers after its server ended does not count.
         probe.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
-        return _binds(probe, port)
+        return _try_bind(probe, port)
 
 
-def _binds(probe: socket.socket, port: int) -> bool:
+def _try_bind(probe: socket.socket, port: int) -> bool:
     try:
         probe.bind((HOST, port))
     except OSError as error:
@@ -82,10 +82,10 @@ def free_port() -> int:
 
     Whoever asks again gets another one, though nobody may listen on the first yet, or may just have stopped.
     """
-    port = next(port for port in iter(_drawn, None) if port not in _lately and is_free(port))
-    _lately.append(port)
+    port = next(port for port in iter(_random_port, None) if port not in _recent_ports and is_free(port))
+    _recent_ports.append(port)
     return port
 
 
-def _drawn() -> int:
-    return FIRST_PORT + secrets.randbelow(PORTS)
+def _random_port() -> int:
+    return FIRST_PORT + secrets.randbelow(PORT_COUNT)

@@ -10,19 +10,19 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from urllib.parse import quote
 
-from dockyard.local.account import Account, barrier_to, check_reachable, give
-from dockyard.local.children import Program, start
-from dockyard.local.problems import EnvironmentProblem
-from dockyard.local.programs import places, version_of
-from dockyard.local.waiting import last_words, wait_ready
+from dockyard.local.child_process import ChildCommand, start_child
+from dockyard.local.errors import HostEnvironmentError
+from dockyard.local.executables import read_version, search_directories
+from dockyard.local.os_user import OsUser, check_reachable, chown, find_blocking_directory
+from dockyard.local.polling import last_error_line, wait_ready
 from libs.topology import HOST
 
-OLDEST_MAJOR = 14
+MAJOR_VERSION_MIN = 14
 SUPERUSER = "dockyard"
-INITDB_SECONDS = 60.0
+INITDB_TIMEOUT_SECONDS = 60.0
 # Recovery after a crash replays the log first.
-START_SECONDS = 60.0
-STOP_SECONDS = 20.0
+START_TIMEOUT_SECONDS = 60.0
+STOP_TIMEOUT_SECONDS = 20.0
 PID_FILE = "postmaster.pid"
 # Until its first checkpoints a server has no segments to recycle, and every commit waits while it fills a new one with
 # zeros: with the usual 16 MB for 100 ms and more, once in a thousand orders.
@@ -48,7 +48,7 @@ _VERSION = re.compile(r"\(PostgreSQL\) (\d+)")
 
 
 @dataclass(frozen=True, slots=True)
-class Binaries:
+class PostgresBinaries:
     """initdb and postgres of one installation."""
 
     directory: Path
@@ -59,14 +59,14 @@ class Binaries:
 
 
 @dataclass(frozen=True, slots=True)
-class PostgresPlan:
+class PostgresConfig:
     """Where the server keeps its data, where it listens, and its superuser's password."""
 
     data: Path
     log: Path
     port: int
     password: str = field(repr=False)
-    account: Account | None = None
+    user: OsUser | None = None
     settings: tuple[tuple[str, str], ...] = ()
 
     @property
@@ -74,36 +74,38 @@ class PostgresPlan:
         return f"postgresql://{SUPERUSER}:{quote(self.password, safe='')}@{HOST}:{self.port}/postgres"
 
 
-def find_binaries(search_path: str, *, major: int | None = None) -> Binaries:
+def find_binaries(search_path: str, *, major: int | None = None) -> PostgresBinaries:
     """The first installation on `search_path`, else in our environment, that is new enough and, if asked, of `major`.
 
     Raises EnvironmentProblem.
     """
-    seen = [*installations(search_path)]
-    for binaries in seen:
-        if binaries.major >= OLDEST_MAJOR and major in (None, binaries.major):
+    candidates = [*find_installations(search_path)]
+    for binaries in candidates:
+        if binaries.major >= MAJOR_VERSION_MIN and major in (None, binaries.major):
             return binaries
-    versions = ", ".join(str(binaries.major) for binaries in seen)
-    found = f"only version {versions} was found" if seen else "none was found"
+    versions = ", ".join(str(binaries.major) for binaries in candidates)
+    found = f"only version {versions} was found" if candidates else "none was found"
     if major is not None:
-        raise EnvironmentProblem(
+        raise HostEnvironmentError(
             f"the data was made by PostgreSQL {major} and {found}: put version {major} on the PATH, "
             f"or start afresh with another --home"
         )
-    raise EnvironmentProblem(
-        f"PostgreSQL {OLDEST_MAJOR} or newer is needed and {found}: "
+    raise HostEnvironmentError(
+        f"PostgreSQL {MAJOR_VERSION_MIN} or newer is needed and {found}: "
         f"install it, or run `make install`, or set DOCKYARD_POSTGRES_URL"
     )
 
 
-def installations(search_path: str) -> Iterator[Binaries]:
+def find_installations(search_path: str) -> Iterator[PostgresBinaries]:
     """Every complete installation, in order of preference."""
-    for directory in dict.fromkeys(filter(None, map(_complete, places("postgres", search_path)))):
-        if version := _VERSION.search(version_of(directory / "postgres")):
-            yield Binaries(directory, int(version[1]))
+    for directory in dict.fromkeys(
+        filter(None, map(_resolve_bin_directory, search_directories("postgres", search_path)))
+    ):
+        if version := _VERSION.search(read_version(directory / "postgres")):
+            yield PostgresBinaries(directory, int(version[1]))
 
 
-def _complete(directory: Path) -> Path | None:
+def _resolve_bin_directory(directory: Path) -> Path | None:
     """The directory in which both programs really are; links to two different installations do not count."""
     if not all(os.access(directory / name, os.X_OK) for name in ("initdb", "postgres")):
         return None
@@ -111,58 +113,58 @@ def _complete(directory: Path) -> Path | None:
     return server if (directory / "initdb").resolve().parent == server else None
 
 
-def reachable(binaries: Binaries, account: Account | None, keep_in: Path) -> Binaries:
-    """The same programs where `account` may run them: a copy in `keep_in` when they are behind a closed directory.
+def ensure_accessible(binaries: PostgresBinaries, user: OsUser | None, copy_dir: Path) -> PostgresBinaries:
+    """The same programs where `account` may run them: a copy in `copy_dir` when they are behind a closed directory.
 
     A virtual environment below root's home is the usual case.
     """
-    if barrier_to(binaries.directory / "postgres", account) is None:
+    if find_blocking_directory(binaries.directory / "postgres", user) is None:
         return binaries
-    copied = _copy(binaries.directory, keep_in)
-    check_reachable(copied / "postgres", account)
-    return Binaries(copied, binaries.major)
+    copied = _copy_installation(binaries.directory, copy_dir)
+    check_reachable(copied / "postgres", user)
+    return PostgresBinaries(copied, binaries.major)
 
 
-def _copy(directory: Path, keep_in: Path) -> Path:
+def _copy_installation(directory: Path, copy_dir: Path) -> Path:
     """Copies the installation with the libraries that its wheel keeps beside the package; they find each other."""
     install, package = directory.parent, directory.parent.parent
-    target = keep_in / package.name / install.name
+    target = copy_dir / package.name / install.name
     if not (target / ".complete").exists():
         shutil.copytree(install, target, symlinks=True, dirs_exist_ok=True)
         libraries = package.with_name(f"{package.name}.libs")
         if libraries.is_dir():
-            shutil.copytree(libraries, keep_in / libraries.name, dirs_exist_ok=True)
+            shutil.copytree(libraries, copy_dir / libraries.name, dirs_exist_ok=True)
         (target / ".complete").touch()
     return target / directory.name
 
 
-def data_major(data: Path) -> int | None:
+def read_data_version(data: Path) -> int | None:
     """The version that made the data directory; None when there is none yet."""
-    made = data / "PG_VERSION"
-    return int(made.read_text()) if made.exists() else None
+    version_file = data / "PG_VERSION"
+    return int(version_file.read_text()) if version_file.exists() else None
 
 
-def initialise(binaries: Binaries, plan: PostgresPlan, *, sync: bool = True) -> None:
+def init_data_directory(binaries: PostgresBinaries, config: PostgresConfig, *, sync: bool = True) -> None:
     """Makes the data directory. An interrupted attempt leaves nothing behind. Raises EnvironmentProblem."""
-    check_reachable(plan.data, plan.account)
+    check_reachable(config.data, config.user)
     # initdb writes PG_VERSION first and may die later, so it works beside the final place.
-    making = plan.data.with_name(plan.data.name + ".making")
-    shutil.rmtree(making, ignore_errors=True)
-    making.mkdir(mode=0o700)
-    password_file = plan.data.with_name(plan.data.name + ".password")
+    staging = config.data.with_name(config.data.name + ".making")
+    shutil.rmtree(staging, ignore_errors=True)
+    staging.mkdir(mode=0o700)
+    password_file = config.data.with_name(config.data.name + ".password")
     try:
         password_file.touch(mode=0o600)
-        password_file.write_text(plan.password)
-        for path in (making, password_file):
-            give(path, plan.account)
-        _initdb(binaries, plan, making, password_file, sync=sync)
-        making.rename(plan.data)
+        password_file.write_text(config.password)
+        for path in (staging, password_file):
+            chown(path, config.user)
+        _initdb(binaries, config, staging, password_file, sync=sync)
+        staging.rename(config.data)
     finally:
         password_file.unlink(missing_ok=True)
-        shutil.rmtree(making, ignore_errors=True)
+        shutil.rmtree(staging, ignore_errors=True)
 
 
-def _initdb(binaries: Binaries, plan: PostgresPlan, data: Path, password_file: Path, *, sync: bool) -> None:
+def _initdb(binaries: PostgresBinaries, config: PostgresConfig, data: Path, password_file: Path, *, sync: bool) -> None:
     arguments = [
         "--auth=scram-sha-256",
         f"--username={SUPERUSER}",
@@ -173,38 +175,40 @@ def _initdb(binaries: Binaries, plan: PostgresPlan, data: Path, password_file: P
         *([] if sync else ["--no-sync"]),
         str(data),
     ]
-    process = start(
-        Program(
+    process = start_child(
+        ChildCommand(
             argv=[binaries.path("initdb"), *arguments],
-            log=plan.log,
-            on_orphaned=signal.SIGKILL,
+            log=config.log,
+            parent_death_signal=signal.SIGKILL,
             environ=_environ(),
             directory=data,
-            account=plan.account,
+            user=config.user,
         )
     )
-    if process.wait(INITDB_SECONDS) != 0:
-        raise EnvironmentProblem(f"initdb could not make {plan.data}: {last_words(plan.log)} (see {plan.log})")
+    if process.wait(INITDB_TIMEOUT_SECONDS) != 0:
+        raise HostEnvironmentError(
+            f"initdb could not make {config.data}: {last_error_line(config.log)} (see {config.log})"
+        )
 
 
-def spawn_postgres(binaries: Binaries, plan: PostgresPlan) -> "subprocess.Popen[bytes]":
+def spawn_postgres(binaries: PostgresBinaries, config: PostgresConfig) -> "subprocess.Popen[bytes]":
     """Starts the server; it accepts connections when `accepts_connections` says so."""
-    _forget_stranger(plan.data / PID_FILE)
-    settings = SETTINGS | dict(plan.settings) | {"port": str(plan.port)}
+    _fix_stale_pid_file(config.data / PID_FILE)
+    settings = SETTINGS | dict(config.settings) | {"port": str(config.port)}
     options = [f"--{name}={value}" for name, value in settings.items()]
-    return start(
-        Program(
-            argv=[binaries.path("postgres"), "-D", str(plan.data), *options],
-            log=plan.log,
-            on_orphaned=signal.SIGINT,
+    return start_child(
+        ChildCommand(
+            argv=[binaries.path("postgres"), "-D", str(config.data), *options],
+            log=config.log,
+            parent_death_signal=signal.SIGINT,
             environ=_environ(),
-            directory=plan.data,
-            account=plan.account,
+            directory=config.data,
+            user=config.user,
         )
     )
 
 
-def _forget_stranger(pid_file: Path) -> None:
+def _fix_stale_pid_file(pid_file: Path) -> None:
     """After a power cut the pid in the file may be that of somebody else's process: then no server would start.
 
     With ours there it does, because that is its parent's, and it still looks whether anybody uses the data.
@@ -218,11 +222,15 @@ def _forget_stranger(pid_file: Path) -> None:
         return  # there is no file, nobody has the pid, or nothing can be found out
 
 
-def start_postgres(binaries: Binaries, plan: PostgresPlan) -> "subprocess.Popen[bytes]":
+def start_postgres(binaries: PostgresBinaries, config: PostgresConfig) -> "subprocess.Popen[bytes]":
     """Starts the server and returns when it accepts connections. Raises EnvironmentProblem."""
-    process = spawn_postgres(binaries, plan)
+    process = spawn_postgres(binaries, config)
     wait_ready(
-        process, lambda: accepts_connections(plan.data, process.pid), "PostgreSQL", plan.log, seconds=START_SECONDS
+        process,
+        lambda: accepts_connections(config.data, process.pid),
+        "PostgreSQL",
+        config.log,
+        timeout_seconds=START_TIMEOUT_SECONDS,
     )
     return process
 
@@ -241,7 +249,7 @@ def stop_postgres(process: "subprocess.Popen[bytes]") -> None:
     if process.poll() is None:
         process.send_signal(signal.SIGINT)
         try:
-            process.wait(STOP_SECONDS)
+            process.wait(STOP_TIMEOUT_SECONDS)
         except subprocess.TimeoutExpired:
             # The next start replays the log, as after a power cut.
             process.send_signal(signal.SIGQUIT)

@@ -11,235 +11,239 @@ from collections.abc import Callable, Mapping
 from dataclasses import replace
 
 from dockyard.local import postgres, redis
-from dockyard.local.account import check_reachable, server_account
-from dockyard.local.children import Program, start
-from dockyard.local.home import Home
-from dockyard.local.keeper import READY_SECONDS, Process, ProcessSpec
-from dockyard.local.options import POSTGRES_URL, REDIS_URL
-from dockyard.local.ports import Claims
-from dockyard.local.problems import EnvironmentProblem
-from dockyard.local.state import Kept
+from dockyard.local.child_process import ChildCommand, start_child
+from dockyard.local.errors import HostEnvironmentError
+from dockyard.local.home import HomeDirectory
+from dockyard.local.options import POSTGRES_URL_ENV, REDIS_URL_ENV
+from dockyard.local.os_user import check_reachable, server_user
+from dockyard.local.ports import PortReservations
+from dockyard.local.process_monitor import READY_TIMEOUT_SECONDS, Process, ProcessSpec
+from dockyard.local.state import PersistentState
 from libs.runtime.proxies import no_proxy_with_loopback
-from libs.topology import HOST, NAMES, Service
+from libs.topology import HOST, SERVICE_NAMES, ServiceSpec
 
 # Beside the services' ports, and as those outside the range that outgoing connections use.
 POSTGRES_PORT = 8110
 REDIS_PORT = 8111
 TRACES_PORT = 8112
-ANSWER_SECONDS = 2.0
-OK = b"HTTP/1.1 200 "
+PROBE_TIMEOUT_SECONDS = 2.0
+HTTP_OK = b"HTTP/1.1 200 "
 # A process has twelve connections to its database at most, and now and then one for a rebuild or an operator.
-CONNECTIONS_EACH = 14
+CONNECTIONS_PER_PROCESS = 14
 # PostgreSQL's log is at most about twice max_wal_size, 4 GB, and a slow machine replays 10 MB a second.
-RECOVERY_SECONDS = 400.0
+RECOVERY_TIMEOUT_SECONDS = 400.0
 # What a PostgreSQL answers before it asks who we are (its protocol's SSLRequest): whether it speaks TLS.
-POSTGRES_QUESTION, POSTGRES_ANSWERS = struct.pack("!ii", 8, 80877103), (b"S", b"N")
+POSTGRES_SSL_REQUEST, POSTGRES_SSL_RESPONSES = struct.pack("!ii", 8, 80877103), (b"S", b"N")
 # How HTTP/2 begins, with empty settings (RFC 9113 §3.4), and where the server's answer says that it is settings too.
-HTTP2_QUESTION, HTTP2_SETTINGS_AT = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n" + bytes((0, 0, 0, 4, 0, 0, 0, 0, 0)), 3
+HTTP2_PREFACE, HTTP2_FRAME_TYPE_AT = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n" + bytes((0, 0, 0, 4, 0, 0, 0, 0, 0)), 3
 # How long a service whose successor serves already goes on with the callers it has, and how long it may then take to
 # finish what it has begun: ten seconds together.
-LEAVE_SECONDS = 4.0
+SHUTDOWN_DELAY_SECONDS = 4.0
 DRAIN_SECONDS = 6.0
 # Its interpreter needs a moment to end, and a busy machine more.
-SERVICE_STOP_SECONDS = DRAIN_SECONDS + 7.0
-TRACES_STOP_SECONDS = 3.0
+SERVICE_STOP_TIMEOUT_SECONDS = DRAIN_SECONDS + 7.0
+TRACES_STOP_TIMEOUT_SECONDS = 3.0
 
 
-def choose(kept: Kept, claims: Claims) -> Kept:
+def assign_ports_and_passwords(persistent: PersistentState, reservations: PortReservations) -> PersistentState:
     """The same with passwords and ports for our own servers: those of last time unless somebody took a port since."""
     return replace(
-        kept,
-        postgres_password=kept.postgres_password or secrets.token_urlsafe(24),
-        postgres_port=claims.take_one(kept.postgres_port or POSTGRES_PORT + kept.port_offset),
-        redis_password=kept.redis_password or secrets.token_urlsafe(24),
-        redis_namespace=kept.redis_namespace or redis.new_namespace(),
-        redis_port=claims.take_one(kept.redis_port or REDIS_PORT + kept.port_offset),
-        traces_port=claims.take_one(kept.traces_port or TRACES_PORT + kept.port_offset),
+        persistent,
+        postgres_password=persistent.postgres_password or secrets.token_urlsafe(24),
+        postgres_port=reservations.reserve_or_pick(persistent.postgres_port or POSTGRES_PORT + persistent.port_offset),
+        redis_password=persistent.redis_password or secrets.token_urlsafe(24),
+        redis_namespace=persistent.redis_namespace or redis.new_namespace(),
+        redis_port=reservations.reserve_or_pick(persistent.redis_port or REDIS_PORT + persistent.port_offset),
+        traces_port=reservations.reserve_or_pick(persistent.traces_port or TRACES_PORT + persistent.port_offset),
     )
 
 
-def postgres_plan(home: Home, kept: Kept, processes: int) -> postgres.PostgresPlan:
+def postgres_config(home: HomeDirectory, persistent: PersistentState, processes: int) -> postgres.PostgresConfig:
     """With room for the connections of so many processes of services."""
-    connections = max(int(postgres.SETTINGS["max_connections"]), processes * CONNECTIONS_EACH)
-    return postgres.PostgresPlan(
+    connections = max(int(postgres.SETTINGS["max_connections"]), processes * CONNECTIONS_PER_PROCESS)
+    return postgres.PostgresConfig(
         data=home.postgres,
         log=home.log("postgres"),
-        port=kept.postgres_port,
-        password=kept.postgres_password,
-        account=server_account(),
+        port=persistent.postgres_port,
+        password=persistent.postgres_password,
+        user=server_user(),
         settings=(("max_connections", str(connections)),),
     )
 
 
-def redis_plan(home: Home, kept: Kept) -> redis.RedisPlan:
-    return redis.RedisPlan(
-        directory=home.path, log=home.log("redis"), port=kept.redis_port, password=kept.redis_password
+def redis_config(home: HomeDirectory, persistent: PersistentState) -> redis.RedisConfig:
+    return redis.RedisConfig(
+        directory=home.path, log=home.log("redis"), port=persistent.redis_port, password=persistent.redis_password
     )
 
 
-def postgres_spec(home: Home, plan: postgres.PostgresPlan, report: Callable[[str], None]) -> ProcessSpec:
+def postgres_spec(home: HomeDirectory, config: postgres.PostgresConfig, report: Callable[[str], None]) -> ProcessSpec:
     """PostgreSQL; its data directory is made if there is none. Raises EnvironmentProblem."""
-    check_reachable(plan.data, plan.account)
-    made_by = postgres.data_major(plan.data)
-    binaries = postgres.reachable(
-        postgres.find_binaries(os.environ.get("PATH", ""), major=made_by), plan.account, home.path / "installed"
+    check_reachable(config.data, config.user)
+    data_version = postgres.read_data_version(config.data)
+    binaries = postgres.ensure_accessible(
+        postgres.find_binaries(os.environ.get("PATH", ""), major=data_version), config.user, home.path / "installed"
     )
-    if made_by is None:
+    if data_version is None:
         report(f"making a PostgreSQL {binaries.major} data directory")
-        postgres.initialise(binaries, plan)
+        postgres.init_data_directory(binaries, config)
 
-    async def ready(process: Process) -> bool:
-        return postgres.accepts_connections(plan.data, process.pid)
+    async def is_ready(process: Process) -> bool:
+        return postgres.accepts_connections(config.data, process.pid)
 
-    async def answers() -> bool:
-        return (await _answer(plan.port, POSTGRES_QUESTION)).startswith(POSTGRES_ANSWERS)
+    async def is_responsive() -> bool:
+        return (await _probe(config.port, POSTGRES_SSL_REQUEST)).startswith(POSTGRES_SSL_RESPONSES)
 
     return ProcessSpec(
         name="postgres",
-        log=plan.log,
-        spawn=lambda: postgres.spawn_postgres(binaries, plan),
-        ready=ready,
-        answers=answers,
-        is_quiet=True,
+        log=config.log,
+        spawn=lambda: postgres.spawn_postgres(binaries, config),
+        readiness_probe=is_ready,
+        liveness_probe=is_responsive,
+        sleeps_when_idle=True,
         # After a crash it replays its log first; ended on the way, it would have to begin again.
-        ready_seconds=RECOVERY_SECONDS,
+        ready_timeout_seconds=RECOVERY_TIMEOUT_SECONDS,
         # Fast, then immediate shutdown: the latter replays the log at the next start.
-        stop=((signal.SIGINT, postgres.STOP_SECONDS), (signal.SIGQUIT, 5.0)),
+        stop_signals=((signal.SIGINT, postgres.STOP_TIMEOUT_SECONDS), (signal.SIGQUIT, 5.0)),
     )
 
 
-def redis_spec(plan: redis.RedisPlan) -> ProcessSpec:
+def redis_spec(config: redis.RedisConfig) -> ProcessSpec:
     """Redis. Raises EnvironmentProblem."""
     program = redis.find_redis(os.environ.get("PATH", ""))
 
-    async def answers() -> bool:
-        return (await _answer(plan.port, f"AUTH {plan.password}\r\n".encode())).startswith(b"+OK")
+    async def is_responsive() -> bool:
+        return (await _probe(config.port, f"AUTH {config.password}\r\n".encode())).startswith(b"+OK")
 
-    async def ready(_: Process) -> bool:
-        return await answers()
+    async def is_ready(_: Process) -> bool:
+        return await is_responsive()
 
     return ProcessSpec(
         name="redis",
-        log=plan.log,
-        spawn=lambda: redis.spawn_redis(program, plan),
-        ready=ready,
-        answers=answers,
-        stop=((signal.SIGTERM, redis.STOP_SECONDS),),
+        log=config.log,
+        spawn=lambda: redis.spawn_redis(program, config),
+        readiness_probe=is_ready,
+        liveness_probe=is_responsive,
+        stop_signals=((signal.SIGTERM, redis.STOP_TIMEOUT_SECONDS),),
     )
 
 
-def traces_endpoint(kept: Kept) -> str:
+def traces_endpoint(persistent: PersistentState) -> str:
     """Where the services tell of their spans, if they are kept here."""
-    return f"http://{HOST}:{kept.traces_port}"
+    return f"http://{HOST}:{persistent.traces_port}"
 
 
-def traces_spec(home: Home, port: int) -> ProcessSpec:
+def traces_spec(home: HomeDirectory, port: int) -> ProcessSpec:
     """What takes the spans of the services."""
 
     def spawn() -> Process:
-        return start(
-            Program(
+        return start_child(
+            ChildCommand(
                 argv=[sys.executable, "-P", "-m", "dockyard.traces.receiver", str(home.path), str(port)],
                 log=home.log("traces"),
-                on_orphaned=signal.SIGKILL,
-                environ=inherited(os.environ),
+                parent_death_signal=signal.SIGKILL,
+                environ=inherited_environ(os.environ),
                 directory=home.path,
             )
         )
 
-    async def answers() -> bool:
-        told = await _answer(port, HTTP2_QUESTION)
-        return told[HTTP2_SETTINGS_AT : HTTP2_SETTINGS_AT + 1] == HTTP2_QUESTION[-6:-5]
+    async def is_responsive() -> bool:
+        response = await _probe(port, HTTP2_PREFACE)
+        return response[HTTP2_FRAME_TYPE_AT : HTTP2_FRAME_TYPE_AT + 1] == HTTP2_PREFACE[-6:-5]
 
-    async def ready(_: Process) -> bool:
-        return await answers()
+    async def is_ready(_: Process) -> bool:
+        return await is_responsive()
 
     return ProcessSpec(
         name="traces",
         log=home.log("traces"),
         spawn=spawn,
-        ready=ready,
-        answers=answers,
-        stop=((signal.SIGTERM, TRACES_STOP_SECONDS),),
-        ask_seconds=0.05,
+        readiness_probe=is_ready,
+        liveness_probe=is_responsive,
+        stop_signals=((signal.SIGTERM, TRACES_STOP_TIMEOUT_SECONDS),),
+        ready_poll_seconds=0.05,
     )
 
 
 def service_spec(
     name: str,
-    service: Service,
-    home: Home,
+    service: ServiceSpec,
+    home: HomeDirectory,
     environ: Callable[[], Mapping[str, str]],
     processes: int = 1,
-    without: str = "",
+    disabled_safeguards: str = "",
 ) -> ProcessSpec:
     """One process of a service; `environ` is asked for its settings at every start.
 
     So many `processes` start at once and share the cores: more than one of each service may take longer. `without`
     names the safeguards to disable.
     """
-    module = ["dockyard.control_group", service.name, without] if without else ["services", service.name]
-    rolling = {
-        f"{service.prefix}REUSE_PORT": "true",
-        f"{service.prefix}SHUTDOWN_DELAY_SECONDS": str(LEAVE_SECONDS),
-        f"{service.prefix}DRAIN_SECONDS": str(DRAIN_SECONDS),
+    module = (
+        ["dockyard.control_group", service.name, disabled_safeguards]
+        if disabled_safeguards
+        else ["services", service.name]
+    )
+    rolling_environ = {
+        f"{service.env_prefix}REUSE_PORT": "true",
+        f"{service.env_prefix}SHUTDOWN_DELAY_SECONDS": str(SHUTDOWN_DELAY_SECONDS),
+        f"{service.env_prefix}DRAIN_SECONDS": str(DRAIN_SECONDS),
     }
 
     def spawn() -> Process:
-        return start(
-            Program(
+        return start_child(
+            ChildCommand(
                 # -P: nothing in the working directory is imported by accident.
                 argv=[sys.executable, "-P", "-m", *module],
                 log=home.log(name),
-                on_orphaned=signal.SIGKILL,
-                environ=rolling | inherited(os.environ) | dict(environ()),
+                parent_death_signal=signal.SIGKILL,
+                environ=rolling_environ | inherited_environ(os.environ) | dict(environ()),
                 directory=home.path,
             )
         )
 
-    async def ready(process: Process) -> bool:
+    async def is_ready(process: Process) -> bool:
         # Another process may still listen on the same port.
-        answer = await _answer(service.http_port, _question("/readyz"), whole=True)
-        return answer.startswith(OK) and b'"pid":%d,' % process.pid in answer
+        response = await _probe(service.http_port, _http_get_bytes("/readyz"), read_all=True)
+        return response.startswith(HTTP_OK) and b'"pid":%d,' % process.pid in response
 
-    async def answers() -> bool:
-        return (await _answer(service.http_port, _question("/healthz"))).startswith(OK)
+    async def is_responsive() -> bool:
+        return (await _probe(service.http_port, _http_get_bytes("/healthz"))).startswith(HTTP_OK)
 
     return ProcessSpec(
         name=name,
         log=home.log(name),
         spawn=spawn,
-        ready=ready,
-        answers=answers,
-        stop=((signal.SIGINT, SERVICE_STOP_SECONDS),),
-        leave=((signal.SIGTERM, LEAVE_SECONDS + SERVICE_STOP_SECONDS),),
-        ready_seconds=READY_SECONDS * max(1.0, processes / len(NAMES)),
+        readiness_probe=is_ready,
+        liveness_probe=is_responsive,
+        stop_signals=((signal.SIGINT, SERVICE_STOP_TIMEOUT_SECONDS),),
+        drain_signals=((signal.SIGTERM, SHUTDOWN_DELAY_SECONDS + SERVICE_STOP_TIMEOUT_SECONDS),),
+        ready_timeout_seconds=READY_TIMEOUT_SECONDS * max(1.0, processes / len(SERVICE_NAMES)),
         # Five of them import for seconds on all cores: to ask them more often would cost more than it tells.
-        ask_seconds=0.05,
+        ready_poll_seconds=0.05,
     )
 
 
-def inherited(environ: Mapping[str, str]) -> dict[str, str]:
+def inherited_environ(environ: Mapping[str, str]) -> dict[str, str]:
     """Return the variables that a service inherits: not the administrators' URLs, nor one name for all services."""
-    hidden = (POSTGRES_URL, REDIS_URL, "OTEL_SERVICE_NAME")
+    hidden = (POSTGRES_URL_ENV, REDIS_URL_ENV, "OTEL_SERVICE_NAME")
     visible = {name: value for name, value in environ.items() if name not in hidden}
     # The trace exporter must reach the local receiver directly.
     return visible | {"no_proxy": no_proxy_with_loopback(environ)}
 
 
-def _question(path: str) -> bytes:
+def _http_get_bytes(path: str) -> bytes:
     """Asked often, so without an HTTP library."""
     return f"GET {path} HTTP/1.1\r\nHost: {HOST}\r\nConnection: close\r\n\r\n".encode()
 
 
-async def _answer(port: int, question: bytes, *, whole: bool = False) -> bytes:
+async def _probe(port: int, request: bytes, *, read_all: bool = False) -> bytes:
     """How the answer begins, or all until the other side has no more to say; nothing when there is none in time."""
     try:
-        async with asyncio.timeout(ANSWER_SECONDS):
+        async with asyncio.timeout(PROBE_TIMEOUT_SECONDS):
             reader, writer = await asyncio.open_connection(HOST, port)
             try:
-                writer.write(question)
-                return await (reader.read() if whole else reader.read(64))
+                writer.write(request)
+                return await (reader.read() if read_all else reader.read(64))
             finally:
                 writer.close()
                 with contextlib.suppress(OSError):
@@ -248,21 +252,26 @@ async def _answer(port: int, question: bytes, *, whole: bool = False) -> bytes:
         return b""
 
 
-def claim_ports(services: Mapping[str, Service], claims: Claims) -> None:
+def reserve_ports(services: Mapping[str, ServiceSpec], reservations: PortReservations) -> None:
     """Claims every port that a service needs. Raises EnvironmentProblem when one is taken."""
-    taken = [f"{port} ({use})" for one in services.values() for port, use in one.ports.items() if not claims.take(port)]
+    taken = [
+        f"{port} ({use})"
+        for service in services.values()
+        for port, use in service.ports.items()
+        if not reservations.try_reserve(port)
+    ]
     if taken:
-        several = len(taken) > 1
-        raise EnvironmentProblem(
-            f"port{'s' if several else ''} {', '.join(taken)} on {HOST} {'are' if several else 'is'} in use: "
-            f"stop who uses {'them' if several else 'it'}, or move all ports with `dockyard up --port-offset N`"
+        plural = len(taken) > 1
+        raise HostEnvironmentError(
+            f"port{'s' if plural else ''} {', '.join(taken)} on {HOST} {'are' if plural else 'is'} in use: "
+            f"stop who uses {'them' if plural else 'it'}, or move all ports with `dockyard up --port-offset N`"
         )
 
 
-def check_secrets(home: Home, kept: Kept) -> None:
+def check_secrets(home: HomeDirectory, persistent: PersistentState) -> None:
     """Raises EnvironmentProblem when there is data whose passwords are lost."""
-    if not kept.postgres_password and postgres.data_major(home.postgres) is not None:
-        raise EnvironmentProblem(
+    if not persistent.postgres_password and postgres.read_data_version(home.postgres) is not None:
+        raise HostEnvironmentError(
             f"{home.postgres} holds data but {home.state}, which has its passwords, is gone: "
             f"restore it or choose another --home"
         )

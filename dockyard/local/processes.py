@@ -8,62 +8,64 @@ from contextlib import contextmanager
 from dataclasses import dataclass
 from pathlib import Path
 
-from dockyard.local.waiting import wait_until
+from dockyard.local.polling import wait_until
 from libs.runtime.clock import Clock
-from libs.runtime.processes import Identity, is_alive, stat
+from libs.runtime.processes import ProcessIdentity, is_alive, read_proc_stat
 
 # Fields of /proc/PID/stat after the command name (proc(5)).
-_PARENT, _USER, _SYSTEM = 1, 11, 12
+_PPID, _UTIME, _STIME = 1, 11, 12
 
 
 @dataclass(frozen=True, slots=True)
-class Usage:
+class ResourceUsage:
     """What a process and its descendants have taken. Memory that descendants share counts once."""
 
     cpu_seconds: float
     rss_bytes: int
 
 
-def send(one: Identity, number: int) -> bool:
+def send_signal(process: ProcessIdentity, signum: int) -> bool:
     """Signals that process and no other; False when it is gone."""
-    with _pinned(one.pid) as handle:
-        if not is_alive(one):
+    with _open_pidfd(process.pid) as pidfd:
+        if not is_alive(process):
             return False
         try:
-            if handle is None:
-                os.kill(one.pid, number)
+            if pidfd is None:
+                os.kill(process.pid, signum)
             else:
-                signal.pidfd_send_signal(handle, number)
+                signal.pidfd_send_signal(pidfd, signum)
         except ProcessLookupError:
             return False
     return True
 
 
 @contextmanager
-def _pinned(pid: int) -> Iterator[int | None]:
+def _open_pidfd(pid: int) -> Iterator[int | None]:
     """Open a pidfd, which refers to the process even if its pid is reused. Yields None where that is not possible."""
     # Some Linux builds of Python, such as conda's, lack these functions.
     if not (hasattr(os, "pidfd_open") and hasattr(signal, "pidfd_send_signal")):
         yield None
         return
     try:
-        handle = os.pidfd_open(pid)
+        pidfd = os.pidfd_open(pid)
     except OSError:  # The process has ended, the kernel is older than 5.3, or a seccomp filter forbids the call.
         yield None
         return
     try:
-        yield handle
+        yield pidfd
     finally:
-        os.close(handle)
+        os.close(pidfd)
 
 
-def gone(processes: Collection[Identity], clock: Clock, seconds: float) -> list[Identity]:
+def wait_for_exit(
+    processes: Collection[ProcessIdentity], clock: Clock, timeout_seconds: float
+) -> list[ProcessIdentity]:
     """Waits until all have ended; those that have not after `seconds`."""
-    wait_until(lambda: not any(map(is_alive, processes)), clock, seconds)
-    return [one for one in processes if is_alive(one)]
+    wait_until(lambda: not any(map(is_alive, processes)), clock, timeout_seconds)
+    return [process for process in processes if is_alive(process)]
 
 
-def times_idle(pid: int) -> int:
+def voluntary_context_switches(pid: int) -> int:
     """How often the process has slept because there was nothing more to do. Always 0 where nobody can tell.
 
     One that is frozen, or busy with one thing, does not go on counting.
@@ -75,21 +77,21 @@ def times_idle(pid: int) -> int:
     return int(status.partition("\nvoluntary_ctxt_switches:")[2].split()[0])
 
 
-def usage(root: Identity) -> Usage | None:
+def resource_usage(root: ProcessIdentity) -> ResourceUsage | None:
     """What the process and its descendants take; None when it is gone or this is not Linux."""
     if sys.platform != "linux" or not is_alive(root):
         return None
     pids = (int(entry.name) for entry in Path("/proc").iterdir() if entry.name.isdigit())
-    stats = {pid: fields for pid in pids if (fields := stat(pid))}
+    stats = {pid: fields for pid in pids if (fields := read_proc_stat(pid))}
     tree = [root.pid]
     for pid in tree:
-        tree.extend(child for child, fields in stats.items() if int(fields[_PARENT]) == pid)
-    ticks = sum(int(fields[_USER]) + int(fields[_SYSTEM]) for pid in tree if (fields := stats.get(pid)))
-    pages = sum(_pages(pid, with_shared=pid == root.pid) for pid in tree)
-    return Usage(ticks / os.sysconf("SC_CLK_TCK"), pages * os.sysconf("SC_PAGE_SIZE"))
+        tree.extend(child for child, fields in stats.items() if int(fields[_PPID]) == pid)
+    ticks = sum(int(fields[_UTIME]) + int(fields[_STIME]) for pid in tree if (fields := stats.get(pid)))
+    pages = sum(_resident_pages(pid, with_shared=pid == root.pid) for pid in tree)
+    return ResourceUsage(ticks / os.sysconf("SC_CLK_TCK"), pages * os.sysconf("SC_PAGE_SIZE"))
 
 
-def _pages(pid: int, *, with_shared: bool) -> int:
+def _resident_pages(pid: int, *, with_shared: bool) -> int:
     try:
         _, resident, shared, *_ = Path(f"/proc/{pid}/statm").read_text().split()
     except (FileNotFoundError, ProcessLookupError):

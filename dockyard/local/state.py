@@ -9,15 +9,15 @@ from pathlib import Path
 
 import msgspec
 
-from dockyard.local.home import Home
-from dockyard.local.problems import EnvironmentProblem, writing
-from libs.runtime.processes import Identity
+from dockyard.local.errors import HostEnvironmentError, translate_write_errors
+from dockyard.local.home import HomeDirectory
+from libs.runtime.processes import ProcessIdentity
 
-FORMAT = 1
+FORMAT_VERSION = 1
 
 
 @dataclass(frozen=True, slots=True)
-class Kept:
+class PersistentState:
     """What stays from start to start. Ports of 0 are not chosen yet."""
 
     port_offset: int = 0
@@ -34,7 +34,7 @@ class Kept:
     # By the settings that they are for: payment's private key for cards, and its public one.
     card_keys: dict[str, str] = field(default_factory=dict, repr=False)
 
-    def at_offset(self, offset: int) -> "Kept":
+    def at_offset(self, offset: int) -> "PersistentState":
         """The same when ports stay, without the servers' ports when they move."""
         if offset == self.port_offset:
             return self
@@ -42,15 +42,15 @@ class Kept:
 
 
 @dataclass(frozen=True, slots=True)
-class Running:
+class ProcessState:
     """One process that the supervisor keeps alive.
 
     `phase` is starting, ready, unresponsive (it does not answer), restarting or stopped. `since_unix_ms` is the start of the
-    present process. `serial` counts the requests (see dockyard.local.requests) that have been fulfilled.
+    present process. `serial` counts the requests (see dockyard.local.control) that have been fulfilled.
     """
 
     phase: str
-    process: Identity | None = None
+    process: ProcessIdentity | None = None
     since_unix_ms: int = 0
     restarts: int = 0
     last_exit: str = ""
@@ -58,52 +58,52 @@ class Running:
 
 
 @dataclass(frozen=True, slots=True)
-class State:
+class PlatformState:
     """Everything an instance knows about itself."""
 
-    format: int = FORMAT
-    persistent: Kept = field(default_factory=Kept)
+    format: int = FORMAT_VERSION
+    persistent: PersistentState = field(default_factory=PersistentState)
     # down, starting, up or stopping
     phase: str = "down"
-    supervisor: Identity | None = None
+    supervisor: ProcessIdentity | None = None
     redis_url: str = field(default="", repr=False)
     postgres_url: str = field(default="", repr=False)
     database_urls: dict[str, str] = field(default_factory=dict, repr=False)
     otlp_endpoint: str = ""
     # By name: the servers that are ours, and the services.
-    running: dict[str, Running] = field(default_factory=dict)
+    running: dict[str, ProcessState] = field(default_factory=dict)
 
-    def with_running(self, name: str, running: Running) -> "State":
-        return replace(self, running=self.running | {name: running})
+    def with_process(self, name: str, process: ProcessState) -> "PlatformState":
+        return replace(self, running=self.running | {name: process})
 
-    def stopped(self) -> "State":
+    def stopped(self) -> "PlatformState":
         """The same instance when nothing runs any more."""
         return replace(self, phase="down", supervisor=None, running={})
 
 
-def load(home: Home) -> State:
+def load(home: HomeDirectory) -> PlatformState:
     """What was saved last; a fresh state when nothing was. Raises EnvironmentProblem."""
     try:
-        return msgspec.json.decode(home.state.read_bytes(), type=State)
+        return msgspec.json.decode(home.state.read_bytes(), type=PlatformState)
     except FileNotFoundError:
-        return State()
+        return PlatformState()
     except PermissionError:
-        raise EnvironmentProblem(
+        raise HostEnvironmentError(
             f"{home.state} is not yours to read: use the account that started it, or another --home"
         ) from None
     except NotADirectoryError:
-        raise EnvironmentProblem(f"home {home.path} is not a directory: choose another with --home") from None
+        raise HostEnvironmentError(f"home {home.path} is not a directory: choose another with --home") from None
     except OSError as error:
-        raise EnvironmentProblem(
+        raise HostEnvironmentError(
             f"home {home.path} cannot be read ({error.strerror}): choose another with --home"
         ) from None
     except msgspec.MsgspecError as error:
-        raise EnvironmentProblem(
+        raise HostEnvironmentError(
             f"{home.state} is damaged ({error}): it holds the passwords, so restore it or choose another --home"
         ) from None
 
 
-def save(home: Home, state: State) -> None:
+def save(home: HomeDirectory, state: PlatformState) -> None:
     """Replaces the saved state. It survives a power cut: without its passwords the databases would be lost.
 
     Raises EnvironmentProblem; what was saved before is still there then.
@@ -113,13 +113,13 @@ def save(home: Home, state: State) -> None:
 
 def write_private(path: Path, content: bytes) -> None:
     """Replaces the file atomically; only its owner may read it. Raises EnvironmentProblem, and leaves nothing half."""
-    fresh = path.with_name(path.name + ".new")
-    with writing(path):
+    temp_path = path.with_name(path.name + ".new")
+    with translate_write_errors(path):
         try:
-            with os.fdopen(os.open(fresh, os.O_WRONLY | os.O_CREAT | os.O_TRUNC, 0o600), "wb") as file:
+            with os.fdopen(os.open(temp_path, os.O_WRONLY | os.O_CREAT | os.O_TRUNC, 0o600), "wb") as file:
                 file.write(content)
                 file.flush()
                 os.fsync(file.fileno())
-            fresh.replace(path)
+            temp_path.replace(path)
         finally:
-            fresh.unlink(missing_ok=True)
+            temp_path.unlink(missing_ok=True)

@@ -6,15 +6,15 @@ from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
 from pathlib import Path
 
-from dockyard.certificates import admin_url
+from dockyard.client_tls import with_admin_scheme
 from dockyard.deployment import Deployment
-from dockyard.local.platform import Platform
-from dockyard.local.processes import usage
-from dockyard.local.state import Running, State
-from dockyard.local.vitals import Lease, Vitals, ask
-from libs.runtime.behind import STILL_SECONDS
+from dockyard.local.health import LeaseStatus, ServiceHealth, fetch_health
+from dockyard.local.platform import LocalPlatform
+from dockyard.local.processes import resource_usage
+from dockyard.local.state import PlatformState, ProcessState
 from libs.runtime.clock import Clock
-from libs.runtime.processes import Identity, is_alive, is_stopped
+from libs.runtime.lag_registry import STALL_THRESHOLD_SECONDS
+from libs.runtime.processes import ProcessIdentity, is_alive, is_stopped
 
 # With less nothing can be written down.
 FREE_BYTES_MIN = 1024 * 1024
@@ -41,11 +41,11 @@ class ProcessStatus:
     lag_seconds: Mapping[str, float]
     parked: Mapping[str, int]
     breakers: Mapping[str, str]
-    lease: Lease | None = None
+    lease: LeaseStatus | None = None
 
 
 @dataclass(frozen=True, slots=True)
-class Status:
+class PlatformStatus:
     """The whole instance. `servers` tells of each server whether it is ours or was given; `problems` are sentences."""
 
     home: str
@@ -57,45 +57,45 @@ class Status:
     problems: tuple[str, ...]
 
 
-def take(platform: Platform, clock: Clock) -> Status:
+def get_local_status(platform: LocalPlatform, clock: Clock) -> PlatformStatus:
     """How it is now, by its own record and by what each service answers. Whose supervisor was killed is `crashed`."""
-    found = platform.state
+    state = platform.state
     alive = platform.is_up()
-    phase = found.phase if alive or found.phase == "down" else "crashed"
-    ports = _ports(platform, found)
-    vitals = _ask_all(
+    phase = state.phase if alive or state.phase == "down" else "crashed"
+    ports = _ports_by_process(platform, state)
+    health = _fetch_all_health(
         {
-            name: admin_url(one.admin_url)
-            for name, one in platform.processes.items()
-            if _may_answer(found.running.get(name))
+            name: with_admin_scheme(item.admin_url)
+            for name, item in platform.processes.items()
+            if _can_respond(state.running.get(name))
         }
     )
     processes = tuple(
-        _one(name, running, ports[name], vitals.get(name, Vitals()), clock)
-        for name, running in sorted(found.running.items())
+        _process_status(name, recorded, ports[name], health.get(name, ServiceHealth()), clock)
+        for name, recorded in sorted(state.running.items())
     )
-    servers = {name: "managed" if name in found.running else "external" for name in ("postgres", "redis")}
-    return Status(
+    servers = {name: "managed" if name in state.running else "external" for name in ("postgres", "redis")}
+    return PlatformStatus(
         home=str(platform.home.path),
         phase=phase,
-        port_offset=found.persistent.port_offset,
-        supervisor_pid=found.supervisor.pid if found.supervisor and alive else None,
-        servers=servers if found.running else {},
+        port_offset=state.persistent.port_offset,
+        supervisor_pid=state.supervisor.pid if state.supervisor and alive else None,
+        servers=servers if state.running else {},
         processes=processes,
         problems=(
-            *_of_instance(platform, phase),
-            *(said for one in processes if alive for said in _of_process(one)),
+            *_platform_problems(platform, phase),
+            *(problem for item in processes if alive for problem in _process_problems(item)),
         ),
     )
 
 
-def look(path: Path, deployment: Deployment) -> Status:
+def get_deployment_status(path: Path, deployment: Deployment) -> PlatformStatus:
     """How a deployment is, by what its services answer. Raises EnvironmentProblem."""
-    vitals = _ask_all({name: deployment.admin_urls[name] for name in deployment.services})
+    health = _fetch_all_health({name: deployment.admin_urls[name] for name in deployment.services})
     processes = tuple(
         ProcessStatus(
             name=name,
-            phase="unreachable" if told is None else "ready",
+            phase="unreachable" if report is None else "ready",
             pid=None,
             ports=tuple(filter(None, (deployment.services[name].http_port, deployment.services[name].grpc_port))),
             uptime_seconds=0.0,
@@ -103,77 +103,79 @@ def look(path: Path, deployment: Deployment) -> Status:
             last_exit="",
             cpu_seconds=None,
             rss_bytes=None,
-            lag_seconds=told.lag_seconds if told else {},
-            parked=told.parked if told else {},
-            breakers=told.breakers if told else {},
+            lag_seconds=report.lag_seconds if report else {},
+            parked=report.parked if report else {},
+            breakers=report.breakers if report else {},
         )
-        for name, told in sorted(vitals.items())
+        for name, report in sorted(health.items())
     )
-    return Status(
+    return PlatformStatus(
         home=str(path),
-        phase="up" if all(vitals.values()) else "partly up" if any(vitals.values()) else "down",
+        phase="up" if all(health.values()) else "partly up" if any(health.values()) else "down",
         port_offset=0,
         supervisor_pid=None,
         servers={},
         processes=processes,
         problems=(
-            *(f"{one.name} does not answer" for one in processes if one.phase == "unreachable"),
-            *(said for one in processes for said in _behind(one, "see its log")),
+            *(f"{item.name} does not answer" for item in processes if item.phase == "unreachable"),
+            *(problem for item in processes for problem in _lag_problems(item, "see its log")),
         ),
     )
 
 
-def _may_answer(running: Running | None) -> bool:
-    if running is None or running.process is None or running.phase not in ("ready", "unresponsive"):
+def _can_respond(recorded: ProcessState | None) -> bool:
+    if recorded is None or recorded.process is None or recorded.phase not in ("ready", "unresponsive"):
         return False
-    return not is_stopped(running.process)
+    return not is_stopped(recorded.process)
 
 
-def _ask_all(urls: Mapping[str, str]) -> Mapping[str, Vitals | None]:
+def _fetch_all_health(urls: Mapping[str, str]) -> Mapping[str, ServiceHealth | None]:
     """All at once: several may not answer."""
     if not urls:
         return {}
     with ThreadPoolExecutor(len(urls)) as threads:
-        return dict(zip(urls, threads.map(ask, urls.values()), strict=True))
+        return dict(zip(urls, threads.map(fetch_health, urls.values()), strict=True))
 
 
-def _ports(platform: Platform, found: State) -> dict[str, tuple[int, ...]]:
-    services = {name: tuple(one.ports) for name, one in platform.processes.items()}
-    kept = found.persistent
-    servers = {"postgres": kept.postgres_port, "redis": kept.redis_port, "traces": kept.traces_port}
+def _ports_by_process(platform: LocalPlatform, state: PlatformState) -> dict[str, tuple[int, ...]]:
+    services = {name: tuple(item.ports) for name, item in platform.processes.items()}
+    persistent = state.persistent
+    servers = {"postgres": persistent.postgres_port, "redis": persistent.redis_port, "traces": persistent.traces_port}
     return {**services, **{name: (port,) for name, port in servers.items()}}
 
 
-def _one(name: str, running: Running, ports: tuple[int, ...], vitals: Vitals | None, clock: Clock) -> ProcessStatus:
-    process = running.process if running.process is not None and is_alive(running.process) else None
-    used = usage(process) if process else None
+def _process_status(
+    name: str, recorded: ProcessState, ports: tuple[int, ...], health: ServiceHealth | None, clock: Clock
+) -> ProcessStatus:
+    process = recorded.process if recorded.process is not None and is_alive(recorded.process) else None
+    resources = resource_usage(process) if process else None
     return ProcessStatus(
         name=name,
-        phase=_phase(running, process, silent=vitals is None),
+        phase=_phase(recorded, process, unreachable=health is None),
         pid=process.pid if process else None,
         ports=ports,
-        uptime_seconds=max(0, clock.unix_ms() - running.since_unix_ms) / 1000 if process else 0.0,
-        restarts=running.restarts,
-        last_exit=running.last_exit,
-        cpu_seconds=round(used.cpu_seconds, 2) if used else None,
-        rss_bytes=used.rss_bytes if used else None,
-        lag_seconds=vitals.lag_seconds if vitals else {},
-        parked=vitals.parked if vitals else {},
-        breakers=vitals.breakers if vitals else {},
-        lease=vitals.lease if vitals else None,
+        uptime_seconds=max(0, clock.unix_ms() - recorded.since_unix_ms) / 1000 if process else 0.0,
+        restarts=recorded.restarts,
+        last_exit=recorded.last_exit,
+        cpu_seconds=round(resources.cpu_seconds, 2) if resources else None,
+        rss_bytes=resources.rss_bytes if resources else None,
+        lag_seconds=health.lag_seconds if health else {},
+        parked=health.parked if health else {},
+        breakers=health.breakers if health else {},
+        lease=health.lease if health else None,
     )
 
 
-def _phase(running: Running, process: Identity | None, *, silent: bool) -> str:
+def _phase(recorded: ProcessState, process: ProcessIdentity | None, *, unreachable: bool) -> str:
     """What is seen now goes before what was written down a moment ago."""
-    if running.phase not in ("ready", "unresponsive"):
-        return running.phase
+    if recorded.phase not in ("ready", "unresponsive"):
+        return recorded.phase
     if process is None:
         return "exited"
-    return "unresponsive" if silent or is_stopped(process) else running.phase
+    return "unresponsive" if unreachable or is_stopped(process) else recorded.phase
 
 
-def _of_instance(platform: Platform, phase: str) -> Iterator[str]:
+def _platform_problems(platform: LocalPlatform, phase: str) -> Iterator[str]:
     home = platform.home.path
     if phase == "crashed":
         yield "the supervisor is gone and its processes with it: start again with `dockyard up`"
@@ -181,19 +183,19 @@ def _of_instance(platform: Platform, phase: str) -> Iterator[str]:
         yield f"the disk of {home} is full: free some space, and everything goes on by itself"
 
 
-def _of_process(one: ProcessStatus) -> Iterator[str]:
-    see = f"see `dockyard logs {one.name}`"
-    if one.phase == "unresponsive":
+def _process_problems(item: ProcessStatus) -> Iterator[str]:
+    hint = f"see `dockyard logs {item.name}`"
+    if item.phase == "unresponsive":
         yield (
-            f"{one.name} does not answer: {see}; it is started again when patience ends (`dockyard up --liveness-timeout`), "
-            f"or now with `kill -9 {one.pid}`"
+            f"{item.name} does not answer: {hint}; it is started again when patience ends (`dockyard up --liveness-timeout`), "
+            f"or now with `kill -9 {item.pid}`"
         )
-    elif one.phase in ("exited", "restarting"):
-        yield f"{one.name} ended{f' ({one.last_exit})' if one.last_exit else ''} and is started again: {see}"
-    yield from _behind(one, see)
+    elif item.phase in ("exited", "restarting"):
+        yield f"{item.name} ended{f' ({item.last_exit})' if item.last_exit else ''} and is started again: {hint}"
+    yield from _lag_problems(item, hint)
 
 
-def _behind(one: ProcessStatus, see: str) -> Iterator[str]:
-    for what, seconds in one.lag_seconds.items():
-        if seconds >= STILL_SECONDS:
-            yield f"{one.name}: {what} {seconds:.0f} s behind: {see}"
+def _lag_problems(item: ProcessStatus, hint: str) -> Iterator[str]:
+    for component, seconds in item.lag_seconds.items():
+        if seconds >= STALL_THRESHOLD_SECONDS:
+            yield f"{item.name}: {component} {seconds:.0f} s behind: {hint}"

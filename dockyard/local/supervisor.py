@@ -3,7 +3,7 @@
     orphans → ports → servers → databases → schemas → services → up … → order → the other services → servers
 
 It runs inside `dockyard up`, or in a session of its own (see dockyard.local.detached). If it is killed, the kernel
-ends its children (see dockyard.local.children). Nothing that happens to a process, a file or a disk ends it: once it is
+ends its children (see dockyard.local.child_process). Nothing that happens to a process, a file or a disk ends it: once it is
 up it goes on with what it knows, and writes that down when it can.
 """
 
@@ -15,331 +15,337 @@ from contextlib import contextmanager, suppress
 from dataclasses import replace
 from functools import partial
 
-from dockyard.local import logfiles, orphans, requests, state
-from dockyard.local.databases import Wanted, database_name, provide
-from dockyard.local.home import Home
-from dockyard.local.keeper import Exits, Keeper, ProcessSpec
-from dockyard.local.options import Options
-from dockyard.local.ports import Claims
-from dockyard.local.problems import EnvironmentProblem
+from dockyard.local import control, logfiles, orphans, state
+from dockyard.local.databases import DatabaseSpec, database_name, provision_databases
+from dockyard.local.errors import HostEnvironmentError
+from dockyard.local.home import HomeDirectory
+from dockyard.local.migrate import migrate_all
+from dockyard.local.options import PlatformOptions
+from dockyard.local.ports import PortReservations
+from dockyard.local.preflight import check_redis, with_secrets
+from dockyard.local.process_monitor import ChildWatcher, ProcessMonitor, ProcessSpec
 from dockyard.local.process_specs import (
+    assign_ports_and_passwords,
     check_secrets,
-    choose,
-    claim_ports,
-    postgres_plan,
+    postgres_config,
     postgres_spec,
-    redis_plan,
+    redis_config,
     redis_spec,
+    reserve_ports,
     service_spec,
     traces_endpoint,
     traces_spec,
 )
-from dockyard.local.provisioner import check_redis, with_secrets
-from dockyard.local.schemas import migrate_all
-from dockyard.local.services import (
-    at_offset,
-    check_not_set,
+from dockyard.local.service_config import (
+    assign_replica_ports,
+    check_no_overrides,
     process_names,
-    processes,
-    replica_ports,
-    service_of,
-    settings,
+    service_environ,
+    service_name,
+    services_at_offset,
+    with_replicas,
 )
-from dockyard.local.state import Kept, Running, State
+from dockyard.local.state import PersistentState, PlatformState, ProcessState
+from libs.runtime.background_tasks import BackgroundTask, SupervisedTask
 from libs.runtime.clock import Clock
-from libs.runtime.loops import KeptLoop, Loop
-from libs.runtime.processes import identify
+from libs.runtime.processes import identify_process
 from libs.telemetry.logs import get_logger
 from libs.topology import COORDINATOR, PARTICIPANTS
 
-LOGS_CHECKED_SECONDS = 10.0
+LOG_ROTATION_INTERVAL_SECONDS = 10.0
 # How soon what could not be saved is tried again.
-SAVED_AGAIN_SECONDS = 1.0
+SAVE_RETRY_INTERVAL_SECONDS = 1.0
 # The order service first: what it is about to finish needs the others.
 STOP_STAGES = ((COORDINATOR,), PARTICIPANTS, ("psp",), ("redis", "traces"), ("postgres",))
 SERVERS = frozenset({"redis", "postgres", "traces"})
 
 log = get_logger(__name__)
 
-Report = Callable[[str], None]
+ProgressCallback = Callable[[str], None]
 
 
-class AlreadyUp(Exception):
+class AlreadyRunningError(Exception):
     """Another supervisor holds this home."""
 
 
 class Supervisor:
     """One run of one instance. `report` is told in a few words what happens."""
 
-    def __init__(self, home: Home, options: Options, clock: Clock, report: Report) -> None:
+    def __init__(self, home: HomeDirectory, options: PlatformOptions, clock: Clock, report: ProgressCallback) -> None:
         self._home = home
         self._options = options
         self._clock = clock
-        self._tell = report
-        self._exits = Exits()
-        self._claims = Claims()
-        self._wished = asyncio.Event()
-        self._keepers: dict[str, Keeper] = {}
+        self._on_progress = report
+        self._watcher = ChildWatcher()
+        self._reservations = PortReservations()
+        self._request_pending = asyncio.Event()
+        self._monitors: dict[str, ProcessMonitor] = {}
         self._names = process_names(options.services, options.replicas)
-        self._environ = {name: dict(options.environ.get(service_of(name), {})) for name in self._names}
-        self._once = {name: dict(options.once.get(name, {})) for name in self._names}
-        self._state = State()
+        self._environ = {name: dict(options.environ.get(service_name(name), {})) for name in self._names}
+        self._environ_once = {name: dict(options.environ_once.get(name, {})) for name in self._names}
+        self._state = PlatformState()
         self._is_saved = True
         self._main: asyncio.Task[None] | None = None
         self._stopping = False
 
-    async def run(self, up: Callable[[State], None]) -> None:
+    async def run(self, on_ready: Callable[[PlatformState], None]) -> None:
         """Starts everything, calls `up`, and returns when it was asked to stop and everything is gone.
 
         Raises AlreadyUp, EnvironmentProblem.
         """
         self._home.create()
-        with self._home.held() as ours, self._signals():
-            if not ours:
-                raise AlreadyUp
+        with self._home.try_lock() as locked, self._signal_handlers():
+            if not locked:
+                raise AlreadyRunningError
             self._state = state.load(self._home)
-            orphans.end(self._state, self._clock)
+            orphans.terminate(self._state, self._clock)
             try:
-                await self._until_stopped(up)
+                await self._run_until_stopped(on_ready)
             finally:
                 await self._stop_all()
-                self._claims.release()
-                requests.forget(self._home)
-                self._remember(self._state.stopped())
+                self._reservations.release()
+                control.clear(self._home)
+                self._update_state(self._state.stopped())
                 log.info("down")
 
     def stop(self) -> None:
         """Asks the run to end; the second time it shall not wait for anything."""
         if self._stopping:
-            for name in self._keepers.keys() - SERVERS:
-                self._keepers[name].kill()
+            for name in self._monitors.keys() - SERVERS:
+                self._monitors[name].kill()
             return
         self._stopping = True
         if self._main is not None:
             self._main.cancel()
 
-    async def _until_stopped(self, up: Callable[[State], None]) -> None:
+    async def _run_until_stopped(self, on_ready: Callable[[PlatformState], None]) -> None:
         """Returns after `stop`. The processes still run then, but nobody starts them again."""
         self._main = asyncio.current_task()
         assert self._main is not None
         try:
             async with asyncio.TaskGroup() as group:
                 await self._start(group)
-                self._remember(replace(self._state, phase="up"))
+                self._update_state(replace(self._state, phase="up"))
                 log.info("up")
-                up(self._state)
+                on_ready(self._state)
                 # Until `stop` cancels us.
                 await asyncio.Event().wait()
         except asyncio.CancelledError:
             if not self._stopping:
                 raise
             self._main.uncancel()
-        except BaseExceptionGroup as problems:
-            raise _first(problems) from problems
+        except BaseExceptionGroup as errors:
+            raise _primary_error(errors) from errors
 
     async def _start(self, group: asyncio.TaskGroup) -> None:
         offset = self._state.persistent.port_offset if self._options.port_offset is None else self._options.port_offset
-        services = {name: one for name, one in at_offset(offset).items() if name in self._options.services}
+        services = {
+            name: service for name, service in services_at_offset(offset).items() if name in self._options.services
+        }
         for name in services:
-            check_not_set(settings(name, at_offset(offset), "", "", "", Kept()), os.environ)
-        claim_ports(services, self._claims)
-        kept = self._state.persistent.at_offset(offset)
-        logfiles.bound(self._home.logs)
-        self._remember(
+            check_no_overrides(
+                service_environ(name, services_at_offset(offset), "", "", "", PersistentState()), os.environ
+            )
+        reserve_ports(services, self._reservations)
+        persistent = self._state.persistent.at_offset(offset)
+        logfiles.rotate(self._home.logs)
+        self._update_state(
             replace(
                 self._state,
-                persistent=kept,
+                persistent=persistent,
                 phase="starting",
-                supervisor=identify(os.getpid()),
+                supervisor=identify_process(os.getpid()),
                 otlp_endpoint=self._options.otlp_endpoint,
                 running={},
             )
         )
-        for loop in (self._bound_logs, self._fulfil_wishes, self._save_again):
-            self._run(group, loop.__name__, loop)
+        for loop in (self._rotate_logs, self._handle_requests, self._retry_save):
+            self._start_task(group, loop.__name__, loop)
         await self._start_servers(group)
-        ports = replica_ports(self._names, kept.replica_ports, self._claims.take_one)
-        self._remember(replace(self._state, persistent=replace(self._state.persistent, replica_ports=ports)))
-        await self._provide_databases(tuple(services))
-        if not self._options.provide_only:
+        ports = assign_replica_ports(self._names, persistent.replica_ports, self._reservations.reserve_or_pick)
+        self._update_state(replace(self._state, persistent=replace(self._state.persistent, replica_ports=ports)))
+        await self._provision_databases(tuple(services))
+        if not self._options.provision_only:
             await self._start_services(group)
 
     async def _start_servers(self, group: asyncio.TaskGroup) -> None:
         """Starts the servers that were not given, all at once."""
-        options, kept = self._options, self._state.persistent
+        options, persistent = self._options, self._state.persistent
         if not options.postgres_url:
-            check_secrets(self._home, kept)
-        kept = self._secure(choose(kept, self._claims))
-        own: list[Keeper] = []
+            check_secrets(self._home, persistent)
+        persistent = self._save_secrets(assign_ports_and_passwords(persistent, self._reservations))
+        monitors: list[ProcessMonitor] = []
         redis_url, postgres_url = options.redis_url, options.postgres_url
         if redis_url:
-            await check_redis(redis_url, kept.redis_namespace)
+            await check_redis(redis_url, persistent.redis_namespace)
         else:
-            redis_url = redis_plan(self._home, kept).url
-            own.append(self._keep(group, redis_spec(redis_plan(self._home, kept))))
+            redis_url = redis_config(self._home, persistent).url
+            monitors.append(self._start_monitor(group, redis_spec(redis_config(self._home, persistent))))
             # It starts while the data directory is made.
             await asyncio.sleep(0)
         if not postgres_url:
-            plan = postgres_plan(self._home, kept, len(self._names))
-            postgres_url = plan.admin_url
-            own.append(self._keep(group, postgres_spec(self._home, plan, self._report)))
+            config = postgres_config(self._home, persistent, len(self._names))
+            postgres_url = config.admin_url
+            monitors.append(self._start_monitor(group, postgres_spec(self._home, config, self._report)))
         otlp_endpoint = options.otlp_endpoint
-        if options.keeps_traces:
-            otlp_endpoint = traces_endpoint(kept)
-            own.append(self._keep(group, traces_spec(self._home, kept.traces_port)))
-        for keeper in own:
-            await keeper.first_ready()
-        self._remember(
+        if options.store_traces:
+            otlp_endpoint = traces_endpoint(persistent)
+            monitors.append(self._start_monitor(group, traces_spec(self._home, persistent.traces_port)))
+        for monitor in monitors:
+            await monitor.wait_first_ready()
+        self._update_state(
             replace(self._state, redis_url=redis_url, postgres_url=postgres_url, otlp_endpoint=otlp_endpoint)
         )
 
-    async def _provide_databases(self, names: tuple[str, ...]) -> None:
+    async def _provision_databases(self, names: tuple[str, ...]) -> None:
         suffix = (
             f"_{self._state.persistent.port_offset}"
             if self._options.postgres_url and self._state.persistent.port_offset
             else ""
         )
-        kept = self._secure(with_secrets(self._state.persistent, names))
-        wanted = [Wanted(name, database_name(name, suffix), kept.role_passwords[name]) for name in names]
-        urls = await provide(self._state.postgres_url, wanted)
+        persistent = self._save_secrets(with_secrets(self._state.persistent, names))
+        specs = [DatabaseSpec(name, database_name(name, suffix), persistent.role_passwords[name]) for name in names]
+        urls = await provision_databases(self._state.postgres_url, specs)
         await migrate_all(urls, self._report, None if self._options.postgres_url else self._home.path)
-        self._remember(replace(self._state, database_urls=urls))
+        self._update_state(replace(self._state, database_urls=urls))
 
     async def _start_services(self, group: asyncio.TaskGroup) -> None:
         """Starts all services at once; returns when all are ready."""
-        kept = self._state.persistent
-        everywhere = processes(at_offset(kept.port_offset), kept.replica_ports)
-        decided = {
-            name: settings(
+        persistent = self._state.persistent
+        all_processes = with_replicas(services_at_offset(persistent.port_offset), persistent.replica_ports)
+        managed_environ = {
+            name: service_environ(
                 name,
-                everywhere,
-                self._state.database_urls[service_of(name)],
+                all_processes,
+                self._state.database_urls[service_name(name)],
                 self._state.redis_url,
                 self._state.otlp_endpoint,
-                kept,
+                persistent,
             )
             for name in self._names
         }
         self._report("starting " + ", ".join(self._names))
-        keepers = [
-            self._keep(
+        monitors = [
+            self._start_monitor(
                 group,
                 service_spec(
                     name,
-                    everywhere[name],
+                    all_processes[name],
                     self._home,
-                    partial(self._variables, name, decided[name]),
+                    partial(self._next_environ, name, managed_environ[name]),
                     len(self._names),
-                    self._options.without.get(service_of(name), ""),
+                    self._options.disabled_safeguards.get(service_name(name), ""),
                 ),
             )
             for name in self._names
         ]
-        for keeper in keepers:
-            await keeper.first_ready()
+        for monitor in monitors:
+            await monitor.wait_first_ready()
 
-    def _variables(self, name: str, decided: Mapping[str, str]) -> dict[str, str]:
+    def _next_environ(self, name: str, managed_environ: Mapping[str, str]) -> dict[str, str]:
         """The settings of the service's next process."""
-        once, self._once[name] = self._once[name], {}
-        return {**decided, **self._environ[name], **once}
+        environ_once, self._environ_once[name] = self._environ_once[name], {}
+        return {**managed_environ, **self._environ[name], **environ_once}
 
-    def _keep(self, group: asyncio.TaskGroup, spec: ProcessSpec) -> Keeper:
-        spec = replace(spec, patience_seconds=self._options.patience_seconds)
-        keeper = self._keepers[spec.name] = Keeper(spec, self._exits, self._clock, self._on_change)
-        self._run(group, spec.name, keeper.run)
-        return keeper
+    def _start_monitor(self, group: asyncio.TaskGroup, spec: ProcessSpec) -> ProcessMonitor:
+        spec = replace(spec, liveness_timeout_seconds=self._options.liveness_timeout_seconds)
+        monitor = self._monitors[spec.name] = ProcessMonitor(spec, self._watcher, self._clock, self._on_change)
+        self._start_task(group, spec.name, monitor.run)
+        return monitor
 
-    def _run(self, group: asyncio.TaskGroup, name: str, loop: Loop) -> None:
+    def _start_task(self, group: asyncio.TaskGroup, name: str, loop: BackgroundTask) -> None:
         """Only a start that cannot succeed ends the others."""
-        group.create_task(KeptLoop(name, loop, self._clock, (EnvironmentProblem,)).run())
+        group.create_task(SupervisedTask(name, loop, self._clock, (HostEnvironmentError,)).run())
 
-    def _on_change(self, name: str, running: Running) -> None:
-        self._remember(self._state.with_running(name, running))
-        if running.phase == "restarting":
-            self._report(f"{name} ended ({running.last_exit}) and is started again")
-        elif running.phase == "unresponsive":
+    def _on_change(self, name: str, process: ProcessState) -> None:
+        self._update_state(self._state.with_process(name, process))
+        if process.phase == "restarting":
+            self._report(f"{name} ended ({process.last_exit}) and is started again")
+        elif process.phase == "unresponsive":
             self._report(f"{name} does not answer")
 
-    def _report(self, what: str) -> None:
+    def _report(self, message: str) -> None:
         # Whoever listened may have closed the terminal, or written it to a disk that is full.
         with suppress(OSError):
-            self._tell(what)
+            self._on_progress(message)
 
-    def _remember(self, changed: State) -> None:
+    def _update_state(self, new_state: PlatformState) -> None:
         """What is known is known here; the file tells others, as soon as it can be written."""
-        self._state = changed
+        self._state = new_state
         try:
-            state.save(self._home, changed)
-        except EnvironmentProblem as problem:
+            state.save(self._home, new_state)
+        except HostEnvironmentError as error:
             if self._is_saved:
-                log.warning("the state is not saved: %s", problem)
+                log.warning("the state is not saved: %s", error)
             self._is_saved = False
         else:
             self._is_saved = True
 
-    def _secure(self, kept: Kept) -> Kept:
+    def _save_secrets(self, persistent: PersistentState) -> PersistentState:
         """Saves passwords before they are used: data whose password is lost is lost. Raises EnvironmentProblem."""
-        self._state = replace(self._state, persistent=kept)
+        self._state = replace(self._state, persistent=persistent)
         state.save(self._home, self._state)
-        return kept
+        return persistent
 
-    async def _save_again(self) -> None:
+    async def _retry_save(self) -> None:
         while True:
-            await self._clock.sleep(SAVED_AGAIN_SECONDS)
+            await self._clock.sleep(SAVE_RETRY_INTERVAL_SECONDS)
             if not self._is_saved:
-                self._remember(self._state)
+                self._update_state(self._state)
 
-    async def _bound_logs(self) -> None:
+    async def _rotate_logs(self) -> None:
         while True:
-            await self._clock.sleep(LOGS_CHECKED_SECONDS)
-            logfiles.bound(self._home.logs)
+            await self._clock.sleep(LOG_ROTATION_INTERVAL_SECONDS)
+            logfiles.rotate(self._home.logs)
 
-    async def _fulfil_wishes(self) -> None:
+    async def _handle_requests(self) -> None:
         while True:
-            await self._wished.wait()
-            self._wished.clear()
-            for name, request in requests.load(self._home).items():
-                keeper = self._keepers.get(name)
-                if keeper is not None and request.serial > keeper.running.serial:
+            await self._request_pending.wait()
+            self._request_pending.clear()
+            for name, request in control.load(self._home).items():
+                monitor = self._monitors.get(name)
+                if monitor is not None and request.serial > monitor.state.serial:
                     if request.environ is not None:
                         self._environ[name] = request.environ
-                    self._once[name] = request.once
+                    self._environ_once[name] = request.once
                     if request.rolling:
-                        await keeper.renew(request.serial)
+                        await monitor.rolling_restart(request.serial)
                     else:
-                        await keeper.fulfil(request.serial, wanted=request.wanted)
+                        await monitor.apply_request(request.serial, should_run=request.wanted)
 
     async def _stop_all(self) -> None:
         self._stopping = True
-        if self._keepers:
+        if self._monitors:
             self._report("stopping")
-            self._remember(replace(self._state, phase="stopping"))
+            self._update_state(replace(self._state, phase="stopping"))
         for stage in STOP_STAGES:
-            await asyncio.gather(*(one.stop() for name, one in self._keepers.items() if service_of(name) in stage))
+            await asyncio.gather(
+                *(monitor.stop() for name, monitor in self._monitors.items() if service_name(name) in stage)
+            )
 
     @contextmanager
-    def _signals(self) -> Iterator[None]:
+    def _signal_handlers(self) -> Iterator[None]:
         loop = asyncio.get_running_loop()
-        reactions = {
-            signal.SIGCHLD: self._exits.child_ended,
+        handlers = {
+            signal.SIGCHLD: self._watcher.on_sigchld,
             signal.SIGINT: self.stop,
             signal.SIGTERM: self.stop,
             # The terminal was closed.
             signal.SIGHUP: self.stop,
-            signal.SIGUSR1: self._wished.set,
+            signal.SIGUSR1: self._request_pending.set,
         }
-        for number, reaction in reactions.items():
-            loop.add_signal_handler(number, reaction)
+        for signum, handler in handlers.items():
+            loop.add_signal_handler(signum, handler)
         try:
             yield
         finally:
-            for number in reactions:
-                loop.remove_signal_handler(number)
+            for signum in handlers:
+                loop.remove_signal_handler(signum)
 
 
-def _first(problems: BaseExceptionGroup[BaseException]) -> BaseException:
+def _primary_error(errors: BaseExceptionGroup[BaseException]) -> BaseException:
     """The problem that people can do something about, if there is one among them."""
-    found: BaseException | None = problems.subgroup(EnvironmentProblem)
-    while isinstance(found, BaseExceptionGroup):
-        found = found.exceptions[0]
-    return found or problems
+    error: BaseException | None = errors.subgroup(HostEnvironmentError)
+    while isinstance(error, BaseExceptionGroup):
+        error = error.exceptions[0]
+    return error or errors

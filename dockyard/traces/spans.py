@@ -9,7 +9,7 @@ from opentelemetry.proto.trace.v1 import trace_pb2
 
 from libs.telemetry import names
 
-Value = str | int | float | bool
+AttributeValue = str | int | float | bool
 
 
 @dataclass(frozen=True, slots=True)
@@ -25,48 +25,48 @@ class Span:
     trace_id: str
     span_id: str
     parent_id: str
-    began_ns: int
-    ended_ns: int
+    start_ns: int
+    end_ns: int
     state: str
-    attributes: Mapping[str, Value]
+    attributes: Mapping[str, AttributeValue]
     links: Mapping[str, str]
     failure: str
     kind: str = "internal"
     events: tuple[str, ...] = ()
 
 
-def read(request: ExportTraceServiceRequest) -> Iterator[Span]:
+def decode_spans(request: ExportTraceServiceRequest) -> Iterator[Span]:
     for resource in request.resource_spans:
-        service = str(_attributes(resource.resource.attributes).get(names.SERVICE_NAME, ""))
+        service = str(_decode_attributes(resource.resource.attributes).get(names.SERVICE_NAME, ""))
         for scope in resource.scope_spans:
-            yield from (_span(service, one) for one in scope.spans)
+            yield from (_decode_span(service, span) for span in scope.spans)
 
 
-def _span(service: str, one: trace_pb2.Span) -> Span:
-    attributes = _attributes(one.attributes)
-    has_failed = one.status.code == trace_pb2.Status.STATUS_CODE_ERROR
+def _decode_span(service: str, span: trace_pb2.Span) -> Span:
+    attributes = _decode_attributes(span.attributes)
+    has_failed = span.status.code == trace_pb2.Status.STATUS_CODE_ERROR
     return Span(
         service=service,
-        name=one.name,
-        trace_id=one.trace_id.hex(),
-        span_id=one.span_id.hex(),
-        parent_id=one.parent_span_id.hex(),
-        began_ns=one.start_time_unix_nano,
-        ended_ns=max(one.end_time_unix_nano, one.start_time_unix_nano),
-        state=one.trace_state,
+        name=span.name,
+        trace_id=span.trace_id.hex(),
+        span_id=span.span_id.hex(),
+        parent_id=span.parent_span_id.hex(),
+        start_ns=span.start_time_unix_nano,
+        end_ns=max(span.end_time_unix_nano, span.start_time_unix_nano),
+        state=span.trace_state,
         attributes=attributes,
-        links={link.span_id.hex(): link.trace_id.hex() for link in one.links},
-        failure=(one.status.message or str(attributes.get(names.ERROR_TYPE, "failed"))) if has_failed else "",
-        kind=trace_pb2.Span.SpanKind.Name(one.kind).removeprefix("SPAN_KIND_").lower(),
-        events=tuple(event.name for event in one.events),
+        links={link.span_id.hex(): link.trace_id.hex() for link in span.links},
+        failure=(span.status.message or str(attributes.get(names.ERROR_TYPE, "failed"))) if has_failed else "",
+        kind=trace_pb2.Span.SpanKind.Name(span.kind).removeprefix("SPAN_KIND_").lower(),
+        events=tuple(event.name for event in span.events),
     )
 
 
-def _attributes(found: Iterable[KeyValue]) -> dict[str, Value]:
-    return {one.key: _value(one.value) for one in found}
+def _decode_attributes(pairs: Iterable[KeyValue]) -> dict[str, AttributeValue]:
+    return {pair.key: _decode_value(pair.value) for pair in pairs}
 
 
-def _value(value: AnyValue) -> Value:
+def _decode_value(value: AnyValue) -> AttributeValue:
     kind = value.WhichOneof("value")
-    found = getattr(value, kind) if kind else ""
-    return found if isinstance(found, str | int | float | bool) else str(found)
+    raw = getattr(value, kind) if kind else ""
+    return raw if isinstance(raw, str | int | float | bool) else str(raw)

@@ -16,7 +16,7 @@ FILE_BYTES_MAX = 32 * 1024 * 1024
 _LENGTH_BYTES = 4
 
 
-class Requests:
+class SpanStore:
     """Those of one directory. One process writes, any may read meanwhile."""
 
     def __init__(self, directory: Path, file_bytes_max: int = FILE_BYTES_MAX) -> None:
@@ -24,7 +24,7 @@ class Requests:
         self._newer, self._older = directory / "spans", directory / "spans.1"
         self._file_bytes_max = file_bytes_max
 
-    def keep(self, request: bytes) -> None:
+    def append(self, request: bytes) -> None:
         """Raises OSError when the disk is full; what was kept before can be read all the same."""
         self._directory.mkdir(mode=0o700, exist_ok=True)
         record = len(request).to_bytes(_LENGTH_BYTES) + request
@@ -36,28 +36,30 @@ class Requests:
         if size + len(record) > self._file_bytes_max:
             self._newer.replace(self._older)
 
-    def mend(self) -> None:
+    def repair(self) -> None:
         """For the writer, before it writes: cuts off what one that was killed left half written."""
         if self._newer.exists():
-            os.truncate(self._newer, sum(_LENGTH_BYTES + len(one) for one in _records(self._newer.read_bytes())))
+            os.truncate(
+                self._newer, sum(_LENGTH_BYTES + len(payload) for payload in _iter_records(self._newer.read_bytes()))
+            )
 
-    def mentioning(self, *texts: bytes) -> Iterator[ExportTraceServiceRequest]:
+    def search(self, *needles: bytes) -> Iterator[ExportTraceServiceRequest]:
         """Every request with any of these bytes in it."""
         for path in (self._newer, self._older):
             try:
                 content = path.read_bytes()
             except FileNotFoundError:
                 continue
-            for one in _records(content):
-                if any(text in one for text in texts):
-                    yield ExportTraceServiceRequest.FromString(one)
+            for payload in _iter_records(content):
+                if any(needle in payload for needle in needles):
+                    yield ExportTraceServiceRequest.FromString(payload)
 
 
-def _records(content: bytes) -> Iterator[bytes]:
+def _iter_records(content: bytes) -> Iterator[bytes]:
     """The whole ones: of the last a part may be all that is written yet."""
-    at = 0
-    while at < len(content):
-        start = at + _LENGTH_BYTES
-        at = start + int.from_bytes(content[at:start])
-        if at <= len(content):
-            yield content[start:at]
+    offset = 0
+    while offset < len(content):
+        start = offset + _LENGTH_BYTES
+        offset = start + int.from_bytes(content[offset:start])
+        if offset <= len(content):
+            yield content[start:offset]

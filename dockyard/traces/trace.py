@@ -4,17 +4,17 @@ from collections import defaultdict
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 
-from dockyard.traces.spans import Span, read
-from dockyard.traces.store import Requests
+from dockyard.traces.spans import Span, decode_spans
+from dockyard.traces.store import SpanStore
 from libs.telemetry import names
 
 # By these a span says which order it is about. Only the first is there for every style; a span that was open when its
 # process was killed is never told, and then the others still lead to the trace.
-ABOUT_ORDERS = (names.ORDER_ID, names.SAGA_ID, names.TRANSACTION_ID, names.EVENT_SUBJECT)
+ORDER_ID_ATTRIBUTES = (names.ORDER_ID, names.SAGA_ID, names.TRANSACTION_ID, names.EVENT_SUBJECT)
 
 
 @dataclass(frozen=True, slots=True)
-class Row:
+class SpanRow:
     """A span and its depth in the tree."""
 
     depth: int
@@ -30,62 +30,62 @@ class Trace:
     """
 
     trace_id: str
-    rows: tuple[Row, ...]
-    untold: frozenset[str]
+    rows: tuple[SpanRow, ...]
+    missing_parents: frozenset[str]
 
     @property
-    def began_ns(self) -> int:
-        return min(row.span.began_ns for row in self.rows)
+    def start_ns(self) -> int:
+        return min(row.span.start_ns for row in self.rows)
 
     @property
-    def ended_ns(self) -> int:
-        return max(row.span.ended_ns for row in self.rows)
+    def end_ns(self) -> int:
+        return max(row.span.end_ns for row in self.rows)
 
 
-def find(requests: Requests, order_id: str) -> list[Trace]:
+def find_traces(store: SpanStore, order_id: str) -> list[Trace]:
     """Every trace of the order, oldest first: that it was placed in, and those in which somebody changed it."""
-    about = {
+    trace_ids = {
         span.trace_id
-        for request in requests.mentioning(order_id.encode())
-        for span in read(request)
-        if any(_is_about(span.attributes.get(name), order_id) for name in ABOUT_ORDERS)
+        for request in store.search(order_id.encode())
+        for span in decode_spans(request)
+        if any(_matches_order(span.attributes.get(name), order_id) for name in ORDER_ID_ATTRIBUTES)
     }
-    return sorted((load(requests, trace_id) for trace_id in about), key=lambda one: one.began_ns)
+    return sorted((load_trace(store, trace_id) for trace_id in trace_ids), key=lambda trace: trace.start_ns)
 
 
-def _is_about(value: object, order_id: str) -> bool:
+def _matches_order(value: object, order_id: str) -> bool:
     """A cancellation's saga is called ORDER/cancel/…."""
     return str(value).partition("/")[0] == order_id
 
 
-def load(requests: Requests, trace_id: str) -> Trace:
+def load_trace(store: SpanStore, trace_id: str) -> Trace:
     """Return the stored spans of a trace. An unknown trace has no rows."""
-    spans = (span for request in requests.mentioning(bytes.fromhex(trace_id)) for span in read(request))
-    return arrange(trace_id, [span for span in spans if span.trace_id == trace_id])
+    spans = (span for request in store.search(bytes.fromhex(trace_id)) for span in decode_spans(request))
+    return build_tree(trace_id, [span for span in spans if span.trace_id == trace_id])
 
 
-def arrange(trace_id: str, spans: Sequence[Span]) -> Trace:
+def build_tree(trace_id: str, spans: Sequence[Span]) -> Trace:
     """Arrange spans as a tree. A span that was exported twice appears once."""
     by_id = {span.span_id: span for span in spans}
     children: Mapping[str, list[Span]] = defaultdict(list)
     for span in by_id.values():
         children[span.parent_id].append(span)
-    untold = children.keys() - by_id.keys()
-    tops = sorted((span for parent_id in untold for span in children[parent_id]), key=_by_time)
-    return Trace(trace_id, tuple(_rows(tops, children)), frozenset(untold - {""}))
+    missing_parents = children.keys() - by_id.keys()
+    roots = sorted((span for parent_id in missing_parents for span in children[parent_id]), key=_by_time)
+    return Trace(trace_id, tuple(_walk(roots, children)), frozenset(missing_parents - {""}))
 
 
-def _rows(tops: Sequence[Span], children: Mapping[str, list[Span]]) -> Iterator[Row]:
+def _walk(roots: Sequence[Span], children: Mapping[str, list[Span]]) -> Iterator[SpanRow]:
     """Without recursion, and each span once: whoever sends spans may name parents in a circle, or very deep ones."""
-    waiting, seen = [(0, span) for span in reversed(tops)], set()
-    while waiting:
-        depth, span = waiting.pop()
+    stack, seen = [(0, span) for span in reversed(roots)], set()
+    while stack:
+        depth, span = stack.pop()
         if span.span_id not in seen:
             seen.add(span.span_id)
-            yield Row(depth, span)
-            below = sorted(children.get(span.span_id, ()), key=_by_time, reverse=True)
-            waiting.extend((depth + 1, one) for one in below)
+            yield SpanRow(depth, span)
+            child_spans = sorted(children.get(span.span_id, ()), key=_by_time, reverse=True)
+            stack.extend((depth + 1, child) for child in child_spans)
 
 
 def _by_time(span: Span) -> tuple[int, int]:
-    return span.began_ns, -span.ended_ns
+    return span.start_ns, -span.end_ns

@@ -6,14 +6,14 @@ from collections.abc import Iterator
 from rich.console import Console, ConsoleOptions, RenderResult
 from rich.text import Text
 
-from dockyard.tables import INDENT, wrapped
-from dockyard.terminal import printable
-from dockyard.traces.trace import Row, Trace
+from dockyard.tables import INDENT, wrap_text
+from dockyard.terminal import escape_unprintable
+from dockyard.traces.trace import SpanRow, Trace
 from libs.telemetry import names
 
 NS_PER_MS = 1_000_000
 # The attributes that follow a span's name.
-SHOWN = (names.HTTP_STATUS, names.COORDINATION, names.ORDER_STATUS, names.SAGA_OUTCOME)
+DISPLAY_ATTRIBUTES = (names.HTTP_STATUS, names.COORDINATION, names.ORDER_STATUS, names.SAGA_OUTCOME)
 # Deeper spans are not moved further to the right.
 DEPTH_MAX = 20
 # A name with its details has room for most; what is left is for bars, unless that is too little to tell anything.
@@ -22,7 +22,7 @@ BAR_CELLS_MIN, BAR_CELLS_MAX = 10, 30
 BAR = "█"
 # Of a span that somebody else's program told at length, more would only push the others off the screen.
 SPAN_CELLS_MAX = 1_000
-HEAD = f"{'ms':>6} {'took':>8}  "
+HEADER = f"{'ms':>6} {'took':>8}  "
 
 
 class Waterfall:
@@ -32,45 +32,45 @@ class Waterfall:
         self._trace = trace
 
     def __rich_console__(self, console: Console, options: ConsoleOptions) -> RenderResult:
-        cells = min(options.max_width - len(HEAD) - NAME_CELLS, BAR_CELLS_MAX)
+        cells = min(options.max_width - len(HEADER) - NAME_CELLS, BAR_CELLS_MAX)
         cells = cells if cells >= BAR_CELLS_MIN else 0
-        yield Text(f"{HEAD}{' ' * (cells + 2 if cells else 0)}service and span", "dim")
+        yield Text(f"{HEADER}{' ' * (cells + 2 if cells else 0)}service and span", "dim")
         for row in self._trace.rows:
-            told = self._told(row, cells)
-            yield from _within(told, options.max_width) if console.is_terminal else (told,)
+            line = self._render_row(row, cells)
+            yield from _wrap_row(line, options.max_width) if console.is_terminal else (line,)
 
-    def _told(self, row: Row, cells: int) -> Text:
+    def _render_row(self, row: SpanRow, cells: int) -> Text:
         span = row.span
-        offset = (span.began_ns - self._trace.began_ns) / NS_PER_MS
-        took = (span.ended_ns - span.began_ns) / NS_PER_MS
-        text = Text(f"{offset:6.0f} {took:8.1f}  ", no_wrap=True, overflow="ignore")
+        offset = (span.start_ns - self._trace.start_ns) / NS_PER_MS
+        duration = (span.end_ns - span.start_ns) / NS_PER_MS
+        text = Text(f"{offset:6.0f} {duration:8.1f}  ", no_wrap=True, overflow="ignore")
         if cells:
-            text.append(f"{self._bar(row, cells):<{cells}}  ", "red" if span.failure else "cyan")
+            text.append(f"{self._render_bar(row, cells):<{cells}}  ", "red" if span.failure else "cyan")
         text.append(" " * min(row.depth, DEPTH_MAX))
-        text.append(printable(span.service), "bold")
-        text.append(f" {printable(span.name)}")
-        shown = (str(span.attributes[name]) for name in SHOWN if name in span.attributes)
-        text.append("".join(f" {printable(value)}" for value in shown), "dim")
+        text.append(escape_unprintable(span.service), "bold")
+        text.append(f" {escape_unprintable(span.name)}")
+        values = (str(span.attributes[name]) for name in DISPLAY_ATTRIBUTES if name in span.attributes)
+        text.append("".join(f" {escape_unprintable(value)}" for value in values), "dim")
         if span.events:
-            counted = (name if count == 1 else f"{name} ×{count}" for name, count in Counter(span.events).items())
-            text.append(f" [{printable(', '.join(counted))}]", "yellow")
+            labels = (name if count == 1 else f"{name} ×{count}" for name, count in Counter(span.events).items())
+            text.append(f" [{escape_unprintable(', '.join(labels))}]", "yellow")
         if span.failure:
-            text.append(f" failed: {printable(span.failure)}", "red")
+            text.append(f" failed: {escape_unprintable(span.failure)}", "red")
         text.truncate(SPAN_CELLS_MAX, overflow="ellipsis")
         return text
 
-    def _bar(self, row: Row, cells: int) -> str:
-        whole = max(self._trace.ended_ns - self._trace.began_ns, 1)
-        start = min((row.span.began_ns - self._trace.began_ns) * cells // whole, cells - 1)
-        end = (row.span.ended_ns - self._trace.began_ns) * cells // whole
+    def _render_bar(self, row: SpanRow, cells: int) -> str:
+        total_ns = max(self._trace.end_ns - self._trace.start_ns, 1)
+        start = min((row.span.start_ns - self._trace.start_ns) * cells // total_ns, cells - 1)
+        end = (row.span.end_ns - self._trace.start_ns) * cells // total_ns
         return " " * start + BAR * max(end - start, 1)
 
 
-def _within(told: Text, width: int) -> Iterator[Text]:
+def _wrap_row(line: Text, width: int) -> Iterator[Text]:
     """What does not fit goes on below, further in."""
-    if told.cell_len <= width:
-        yield told
+    if line.cell_len <= width:
+        yield line
         return
-    head, *rest = wrapped(told, width - len(INDENT))
+    head, *rest = wrap_text(line, width - len(INDENT))
     yield head
-    yield from (Text(INDENT, no_wrap=True, overflow="ignore").append_text(one) for one in rest)
+    yield from (Text(INDENT, no_wrap=True, overflow="ignore").append_text(part) for part in rest)

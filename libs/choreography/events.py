@@ -9,66 +9,66 @@ from google.protobuf.message import DecodeError, Message
 from opentelemetry.trace import INVALID_SPAN, Span
 
 from dockyard_contracts.events.v1 import events_pb2
-from libs.choreography.rules import Part, Rule
-from libs.kernel.errors import DockyardError, Refused, TransactionExpiredError
+from libs.choreography.rules import ChoreographyRule, ServiceRules
+from libs.kernel.errors import DockyardError, RejectedError, TransactionExpiredError
 from libs.messaging.event import Delivery, OutgoingEvent
-from libs.runtime.messages import timestamp
+from libs.runtime.protobuf_mapping import to_timestamp
 
 CHECKOUTS_TOPIC = "checkouts"
 CHOREOGRAPHED = "choreographed"
-PACKAGE = f"{events_pb2.DESCRIPTOR.package}."
-MESSAGES: Mapping[str, type[Message]] = {
+EVENT_TYPE_PREFIX = f"{events_pb2.DESCRIPTOR.package}."
+MESSAGE_TYPES: Mapping[str, type[Message]] = {
     name: getattr(events_pb2, name) for name in events_pb2.DESCRIPTOR.message_types_by_name
 }
 
 
 @dataclass(frozen=True, slots=True)
-class Reaction:
+class RuleMatch:
     """A rule, and the event that calls for it."""
 
-    rule: Rule
+    rule: ChoreographyRule
     event: Any
     order_id: str
     traceparent: str
     span: Span = INVALID_SPAN
 
 
-def concerns(part: Part, delivery: Delivery) -> bool:
+def should_handle(service_rules: ServiceRules, delivery: Delivery) -> bool:
     """Whether this event calls for something; an order of another style calls for nothing.
 
     What cannot be read concerns everybody: whoever applies it will say what is wrong.
     """
-    name = delivery.type.removeprefix(PACKAGE)
-    if name != events_pb2.OrderPlaced.DESCRIPTOR.name or name not in part.events:
-        return name in part.events
+    name = delivery.type.removeprefix(EVENT_TYPE_PREFIX)
+    if name != events_pb2.OrderPlaced.DESCRIPTOR.name or name not in service_rules.consumed_events:
+        return name in service_rules.consumed_events
     try:
         return events_pb2.OrderPlaced.FromString(delivery.data).coordination == CHOREOGRAPHED
     except DecodeError:
         return True
 
 
-def reactions(part: Part, deliveries: Sequence[Delivery]) -> list[Reaction]:
+def match_rules(service_rules: ServiceRules, deliveries: Sequence[Delivery]) -> list[RuleMatch]:
     """What these events call for. Raises DecodeError for no event.
 
     What would take something is not begun when its order has given the checkout up by now: that is heard in a moment,
     and it would be taken back.
     """
-    found = []
+    matches = []
     for delivery in deliveries:
-        if concerns(part, delivery):
-            name = delivery.type.removeprefix(PACKAGE)
-            event, rule = MESSAGES[name].FromString(delivery.data), part.on(name)
-            if not (rule.refused and _is_too_late(event, delivery.age_seconds)):
-                found.append(Reaction(rule, event, delivery.subject, delivery.traceparent, delivery.span))
-    return found
+        if should_handle(service_rules, delivery):
+            name = delivery.type.removeprefix(EVENT_TYPE_PREFIX)
+            event, rule = MESSAGE_TYPES[name].FromString(delivery.data), service_rules.rule_for(name)
+            if not (rule.on_rejection and _is_expired(event, delivery.age_seconds)):
+                matches.append(RuleMatch(rule, event, delivery.subject, delivery.traceparent, delivery.span))
+    return matches
 
 
-def _is_too_late(event: Any, age_seconds: float) -> bool:
-    time_left_ms = checkout_of(event).time_left_ms
+def _is_expired(event: Any, age_seconds: float) -> bool:
+    time_left_ms = get_checkout(event).time_left_ms
     return bool(0 < time_left_ms <= age_seconds * 1000)
 
 
-def said(reaction: Reaction, outcome: object, at: datetime, **fields: Any) -> Message | None:
+def result_event(rule_match: RuleMatch, outcome: object, at: datetime, **fields: Any) -> Message | None:
     """What the rule says after this outcome; None when it says nothing more.
 
     Raises the outcome if it is an error that is no answer: then the event is to be applied again.
@@ -77,34 +77,36 @@ def said(reaction: Reaction, outcome: object, at: datetime, **fields: Any) -> Me
         # This may be a duplicate for a confirmed order, and a rejection event would compensate it. If it is a first
         # delivery, the order is still pending and its deadline starts the compensation.
         return None
-    if isinstance(outcome, Refused):
-        return message(reaction.rule.refused, reaction.event, at, code=outcome.code, message=outcome.message)
+    if isinstance(outcome, RejectedError):
+        return build_event(
+            rule_match.rule.on_rejection, rule_match.event, at, code=outcome.code, message=outcome.message
+        )
     if isinstance(outcome, DockyardError):
         raise outcome
-    event = message(reaction.rule.then, reaction.event, at, **fields)
-    for field in reaction.rule.forgets:
+    event = build_event(rule_match.rule.then, rule_match.event, at, **fields)
+    for field in rule_match.rule.redacted_fields:
         event.checkout.ClearField(field)  # type: ignore[union-attr]  # only a step forward forgets
     return event
 
 
-def message(name: str, cause: Any, at: datetime, **fields: Any) -> Message | None:
+def build_event(name: str, cause: Any, at: datetime, **fields: Any) -> Message | None:
     """The event of this name that follows from its cause, with what the cause knows of the order and the reason."""
     if not name:
         return None
-    kind = MESSAGES[name]
-    known = kind.DESCRIPTOR.fields_by_name
-    values: dict[str, Any] = {"at": timestamp(at)}
-    if "checkout" in known:
-        values["checkout"] = checkout_of(cause)
-    if "order_id" in known:
-        values["order_id"] = order_of(cause)
+    message_type = MESSAGE_TYPES[name]
+    declared_fields = message_type.DESCRIPTOR.fields_by_name
+    values: dict[str, Any] = {"at": to_timestamp(at)}
+    if "checkout" in declared_fields:
+        values["checkout"] = get_checkout(cause)
+    if "order_id" in declared_fields:
+        values["order_id"] = get_order_id(cause)
     for field in ("code", "message"):
-        if field in known:
+        if field in declared_fields:
             values[field] = getattr(cause, field, "")
-    return kind(**values | {field: value for field, value in fields.items() if field in known})
+    return message_type(**values | {field: value for field, value in fields.items() if field in declared_fields})
 
 
-def checkout_of(event: Any) -> events_pb2.Checkout:
+def get_checkout(event: Any) -> events_pb2.Checkout:
     """What the services need to know of the order, from whichever event brings it."""
     if not isinstance(event, events_pb2.OrderPlaced):
         checkout: events_pb2.Checkout = event.checkout
@@ -120,12 +122,12 @@ def checkout_of(event: Any) -> events_pb2.Checkout:
     )
 
 
-def order_of(event: Any) -> str:
+def get_order_id(event: Any) -> str:
     """The order an event is about."""
     return str(event.checkout.order_id if "checkout" in event.DESCRIPTOR.fields_by_name else event.order_id)
 
 
-def outgoing(
+def to_outgoing_event(
     event: Message, source: str, at: datetime, traceparent: str, new_id: Callable[[str], str]
 ) -> OutgoingEvent:
     """The event as the outbox takes it."""
@@ -134,7 +136,7 @@ def outgoing(
         topic=CHECKOUTS_TOPIC,
         type=event.DESCRIPTOR.full_name,
         source=source,
-        subject=order_of(event),
+        subject=get_order_id(event),
         time=at,
         traceparent=traceparent,
         data=event.SerializeToString(),

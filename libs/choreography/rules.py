@@ -9,7 +9,7 @@ from dataclasses import dataclass
 
 
 @dataclass(frozen=True, slots=True)
-class Rule:
+class ChoreographyRule:
     """On `on` have `effect`, then say `then`; if the answer is no, say `refused`. Events without their package.
 
     An empty `then` or `refused` says nothing more: this is where a checkout ends, or the effect cannot be refused.
@@ -19,68 +19,83 @@ class Rule:
     on: str
     effect: str
     then: str = ""
-    refused: str = ""
-    forgets: tuple[str, ...] = ()
+    on_rejection: str = ""
+    redacted_fields: tuple[str, ...] = ()
 
 
 @dataclass(frozen=True, slots=True)
-class Part:
+class ServiceRules:
     """One service's rules."""
 
     service: str
-    rules: tuple[Rule, ...]
+    rules: tuple[ChoreographyRule, ...]
 
-    def on(self, event: str) -> Rule:
+    def rule_for(self, event: str) -> ChoreographyRule:
         return next(rule for rule in self.rules if rule.on == event)
 
     @property
-    def events(self) -> tuple[str, ...]:
+    def consumed_events(self) -> tuple[str, ...]:
         """The events this service waits for."""
         return tuple(rule.on for rule in self.rules)
 
 
-def problems(parts: Sequence[Part], begins: Sequence[str], ends: Sequence[str]) -> list[str]:
+def validate_rules(
+    rule_sets: Sequence[ServiceRules], initial_events: Sequence[str], terminal_events: Sequence[str]
+) -> list[str]:
     """What is wrong with the parts together, in sentences; `begins` comes from outside, `ends` needs no listener."""
-    said = {event for part in parts for rule in part.rules for event in (rule.then, rule.refused) if event}
-    heard = {rule.on for part in parts for rule in part.rules}
-    found = [f"nobody says {event}, yet somebody waits for it" for event in sorted(heard - said - set(begins))]
-    found += [f"nobody listens to {event}" for event in sorted((said | set(begins)) - heard - set(ends))]
-    found += [
-        f"{part.service} has two rules on {event}"
-        for part in parts
-        for event in sorted({rule.on for rule in part.rules})
-        if sum(rule.on == event for rule in part.rules) > 1
+    published = {
+        event for rule_set in rule_sets for rule in rule_set.rules for event in (rule.then, rule.on_rejection) if event
+    }
+    consumed = {rule.on for rule_set in rule_sets for rule in rule_set.rules}
+    errors = [
+        f"nobody says {event}, yet somebody waits for it"
+        for event in sorted(consumed - published - set(initial_events))
     ]
-    return found
+    errors += [
+        f"nobody listens to {event}"
+        for event in sorted((published | set(initial_events)) - consumed - set(terminal_events))
+    ]
+    errors += [
+        f"{rule_set.service} has two rules on {event}"
+        for rule_set in rule_sets
+        for event in sorted({rule.on for rule in rule_set.rules})
+        if sum(rule.on == event for rule in rule_set.rules) > 1
+    ]
+    return errors
 
 
-def diagram(parts: Sequence[Part], begins: Sequence[str]) -> str:
+def render_diagram(rule_sets: Sequence[ServiceRules], initial_events: Sequence[str]) -> str:
     """The choreography as a Mermaid flowchart: effects as nodes, events as arrows, refusals dashed."""
     lines = ["flowchart LR"]
-    lines += [f"    {event}([{event}])" for event in begins]
-    for part in parts:
-        lines += [f"    subgraph {part.service}"]
-        lines += [f"        {_node(part, rule)}[{rule.effect}]" for rule in _effects(part)]
+    lines += [f"    {event}([{event}])" for event in initial_events]
+    for rule_set in rule_sets:
+        lines += [f"    subgraph {rule_set.service}"]
+        lines += [f"        {_node_id(rule_set, rule)}[{rule.effect}]" for rule in _distinct_rules(rule_set)]
         lines += ["    end"]
-    first = [f"    {rule.on} --> {_node(part, rule)}" for part in parts for rule in part.rules if rule.on in begins]
-    lines += [*first, *sorted(set(_arrows(parts)))]
+    initial_arrows = [
+        f"    {rule.on} --> {_node_id(rule_set, rule)}"
+        for rule_set in rule_sets
+        for rule in rule_set.rules
+        if rule.on in initial_events
+    ]
+    lines += [*initial_arrows, *sorted(set(_arrows(rule_sets)))]
     return "\n".join(lines) + "\n"
 
 
-def _effects(part: Part) -> list[Rule]:
+def _distinct_rules(rule_set: ServiceRules) -> list[ChoreographyRule]:
     """One rule for each effect, in order."""
-    return list({rule.effect: rule for rule in reversed(part.rules)}.values())[::-1]
+    return list({rule.effect: rule for rule in reversed(rule_set.rules)}.values())[::-1]
 
 
-def _arrows(parts: Sequence[Part]) -> Iterator[str]:
-    for part in parts:
-        for rule in part.rules:
-            for event, line in ((rule.then, "-->"), (rule.refused, "-.->")):
-                for other in parts:
-                    for heard in other.rules:
-                        if event and heard.on == event:
-                            yield f"    {_node(part, rule)} {line}|{event}| {_node(other, heard)}"
+def _arrows(rule_sets: Sequence[ServiceRules]) -> Iterator[str]:
+    for rule_set in rule_sets:
+        for rule in rule_set.rules:
+            for event, arrow in ((rule.then, "-->"), (rule.on_rejection, "-.->")):
+                for other in rule_sets:
+                    for next_rule in other.rules:
+                        if event and next_rule.on == event:
+                            yield f"    {_node_id(rule_set, rule)} {arrow}|{event}| {_node_id(other, next_rule)}"
 
 
-def _node(part: Part, rule: Rule) -> str:
-    return f"{part.service}_{rule.effect.replace('-', '_')}"
+def _node_id(rule_set: ServiceRules, rule: ChoreographyRule) -> str:
+    return f"{rule_set.service}_{rule.effect.replace('-', '_')}"

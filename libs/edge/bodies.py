@@ -8,21 +8,21 @@ from fastapi import HTTPException, Request, Response
 from fastapi.routing import APIRoute
 from pydantic import BaseModel, ConfigDict, StringConstraints
 
-from libs.kernel.errors import Invalid
-from libs.kernel.fields import FIELDS
+from libs.kernel.errors import InvalidRequestError
+from libs.kernel.field_constraints import FIELD_CONSTRAINTS
 
 # Far more fields than any request has. Each unknown field would cost a validation error.
-KEYS_MAX = 32
+JSON_KEYS_MAX = 32
 # 1,000 products with their prices have 2,001.
-OBJECTS_MAX = 2_500
+JSON_OBJECTS_MAX = 2_500
 
 # From here on a float is not exact (RFC 8259 §6).
-INTEGER_END = 2**53
+EXACT_INTEGER_LIMIT = 2**53
 
-UNREADABLE = "malformed-body"
+MALFORMED_BODY = "malformed-body"
 
 
-class Body(BaseModel):
+class RequestBody(BaseModel):
     """A request body, or a part of one. Rejects unknown fields and does not convert strings to numbers."""
 
     model_config = ConfigDict(extra="forbid", strict=True)
@@ -34,40 +34,43 @@ class ResponseBody(BaseModel):
     model_config = ConfigDict(from_attributes=True)
 
     @classmethod
-    def from_each(cls, objects: Iterable[object]) -> list[Self]:
+    def from_objects(cls, objects: Iterable[object]) -> list[Self]:
         """Convert each of the objects to this model."""
-        return [cls.model_validate(one) for one in objects]
+        return [cls.model_validate(item) for item in objects]
 
 
-def limits(field: str) -> StringConstraints:
+def field_constraints(field: str) -> StringConstraints:
     """Of the text field with this name, whichever protocol it comes by."""
-    text = FIELDS[field]
-    return StringConstraints(strict=True, min_length=1, max_length=text.letters_max, pattern=text.pattern)
+    constraint = FIELD_CONSTRAINTS[field]
+    return StringConstraints(strict=True, min_length=1, max_length=constraint.max_length, pattern=constraint.pattern)
 
 
-def optional(field: str) -> StringConstraints:
+def optional_field_constraints(field: str) -> StringConstraints:
     """The same for one that may be empty: that is not given, as in gRPC."""
-    text = FIELDS[field]
-    return StringConstraints(strict=True, max_length=text.letters_max, pattern=f"^$|{text.pattern}")
+    constraint = FIELD_CONSTRAINTS[field]
+    return StringConstraints(strict=True, max_length=constraint.max_length, pattern=f"^$|{constraint.pattern}")
 
 
 # What many operations take. A text that many services take has its limits by its name.
-PageToken = Annotated[str, optional("page_token")]
+PageToken = Annotated[str, optional_field_constraints("page_token")]
 
 
-def read_json(body: bytes) -> Any:
+def parse_json(body: bytes) -> Any:
     """Parse a JSON body. Raises Invalid if it is malformed, too complex, or ambiguous under RFC 8259."""
     try:
         return json.loads(
-            body.decode(), object_pairs_hook=_Objects().add, parse_constant=_constant, parse_float=_number
+            body.decode(),
+            object_pairs_hook=_JsonObjectValidator().add,
+            parse_constant=_reject_constant,
+            parse_float=_parse_number,
         )
     except RecursionError:
-        raise Invalid("the body is nested too deeply", code=UNREADABLE) from None
+        raise InvalidRequestError("the body is nested too deeply", code=MALFORMED_BODY) from None
     except ValueError as error:
-        raise Invalid(f"the body is not JSON in UTF-8: {error}", code=UNREADABLE) from None
+        raise InvalidRequestError(f"the body is not JSON in UTF-8: {error}", code=MALFORMED_BODY) from None
 
 
-class _Objects:
+class _JsonObjectValidator:
     """Those of one body, as they are read."""
 
     def __init__(self) -> None:
@@ -75,38 +78,40 @@ class _Objects:
 
     def add(self, pairs: list[tuple[str, Any]]) -> dict[str, Any]:
         self._count += 1
-        if self._count > OBJECTS_MAX:
-            raise Invalid(f"a body has at most {OBJECTS_MAX} objects", code=UNREADABLE)
-        if len(pairs) > KEYS_MAX:
-            raise Invalid(f"an object has at most {KEYS_MAX} fields, not {len(pairs)}", code=UNREADABLE)
-        found = dict(pairs)
-        if len(found) < len(pairs):
-            raise Invalid("an object names one of its fields twice", code=UNREADABLE)
-        return found
+        if self._count > JSON_OBJECTS_MAX:
+            raise InvalidRequestError(f"a body has at most {JSON_OBJECTS_MAX} objects", code=MALFORMED_BODY)
+        if len(pairs) > JSON_KEYS_MAX:
+            raise InvalidRequestError(
+                f"an object has at most {JSON_KEYS_MAX} fields, not {len(pairs)}", code=MALFORMED_BODY
+            )
+        fields = dict(pairs)
+        if len(fields) < len(pairs):
+            raise InvalidRequestError("an object names one of its fields twice", code=MALFORMED_BODY)
+        return fields
 
 
-def _number(text: str) -> float | int:
+def _parse_number(text: str) -> float | int:
     """2.0 is an integer to JSON Schema, and to languages with one kind of number; beyond 2**53 nobody can tell."""
     number = float(text)
-    return int(number) if number.is_integer() and abs(number) < INTEGER_END else number
+    return int(number) if number.is_integer() and abs(number) < EXACT_INTEGER_LIMIT else number
 
 
-def _constant(name: str) -> Any:
-    raise Invalid(f"{name} is not JSON", code=UNREADABLE)
+def _reject_constant(name: str) -> Any:
+    raise InvalidRequestError(f"{name} is not JSON", code=MALFORMED_BODY)
 
 
 class _StrictJsonRequest(Request):
-    """A request whose body is parsed by `read_json`."""
+    """A request whose body is parsed by `parse_json`."""
 
     async def json(self) -> Any:
         try:
-            return read_json(await self.body())
-        except Invalid as error:
+            return parse_json(await self.body())
+        except InvalidRequestError as error:
             # FastAPI replaces any other exception by a generic message.
             raise HTTPException(400, error.message) from None
 
 
-class Route(APIRoute):
+class StrictJsonRoute(APIRoute):
     """A route class that rejects ambiguous JSON (duplicate keys, NaN) and JSON that is expensive to validate."""
 
     def get_route_handler(self) -> Callable[[Request], Coroutine[Any, Any, Response]]:

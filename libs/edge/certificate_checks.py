@@ -6,45 +6,50 @@ from cryptography import x509
 from cryptography.exceptions import InvalidSignature
 from cryptography.hazmat.primitives.serialization import load_pem_private_key
 
-from libs.edge.certificates import AUTHORITIES, CHAIN, KEY
-from libs.kernel.errors import CannotStart
+from libs.edge.certificates import CA_FILE, CERT_FILE, KEY_FILE
+from libs.kernel.errors import StartupError
 from libs.runtime.clock import SystemClock
 
 
-def check(directory: Path, chain: bytes, key: bytes, authorities: bytes) -> None:
+def validate_certificates(directory: Path, chain: bytes, key: bytes, ca_bundle: bytes) -> None:
     """Raises CannotStart."""
-    own, known = _parsed(directory / CHAIN, chain), _parsed(directory / AUTHORITIES, authorities)
-    _check_key(directory, own[0], key)
-    begins, ends = own[0].not_valid_before_utc, own[0].not_valid_after_utc
-    if not begins <= SystemClock().now() < ends:
-        raise CannotStart(
-            f"{directory / CHAIN} is valid from {begins:%Y-%m-%d %H:%M} to {ends:%Y-%m-%d %H:%M} UTC: renew it"
+    certificates, trusted = (
+        _parse_certificates(directory / CERT_FILE, chain),
+        _parse_certificates(directory / CA_FILE, ca_bundle),
+    )
+    _check_key(directory, certificates[0], key)
+    not_before, not_after = certificates[0].not_valid_before_utc, certificates[0].not_valid_after_utc
+    if not not_before <= SystemClock().now() < not_after:
+        raise StartupError(
+            f"{directory / CERT_FILE} is valid from {not_before:%Y-%m-%d %H:%M} to {not_after:%Y-%m-%d %H:%M} UTC: renew it"
         )
-    if not any(_issued(authority, own[-1]) for authority in known):
-        raise CannotStart(
-            f"{directory / CHAIN} was issued by nobody in {directory / AUTHORITIES}: put its authority there"
+    if not any(_is_issuer(authority, certificates[-1]) for authority in trusted):
+        raise StartupError(
+            f"{directory / CERT_FILE} was issued by nobody in {directory / CA_FILE}: put its authority there"
         )
 
 
-def _parsed(path: Path, pem: bytes) -> list[x509.Certificate]:
+def _parse_certificates(path: Path, pem: bytes) -> list[x509.Certificate]:
     try:
         return x509.load_pem_x509_certificates(pem)
     except ValueError:
-        raise CannotStart(f"{path} has no certificate in PEM: put one there") from None
+        raise StartupError(f"{path} has no certificate in PEM: put one there") from None
 
 
-def _check_key(directory: Path, own: x509.Certificate, pem: bytes) -> None:
+def _check_key(directory: Path, certificate: x509.Certificate, pem: bytes) -> None:
     try:
-        fits = load_pem_private_key(pem, password=None).public_key() == own.public_key()
+        matches = load_pem_private_key(pem, password=None).public_key() == certificate.public_key()
     except (ValueError, TypeError):
-        raise CannotStart(f"{directory / KEY} is no private key in PEM without a password: put one there") from None
-    if not fits:
-        raise CannotStart(
-            f"{directory / KEY} is not the key of {directory / CHAIN}: put two there that were made together"
+        raise StartupError(
+            f"{directory / KEY_FILE} is no private key in PEM without a password: put one there"
+        ) from None
+    if not matches:
+        raise StartupError(
+            f"{directory / KEY_FILE} is not the key of {directory / CERT_FILE}: put two there that were made together"
         )
 
 
-def _issued(authority: x509.Certificate, certificate: x509.Certificate) -> bool:
+def _is_issuer(authority: x509.Certificate, certificate: x509.Certificate) -> bool:
     try:
         certificate.verify_directly_issued_by(authority)
     except (ValueError, TypeError, InvalidSignature):

@@ -12,9 +12,9 @@ V1ALPHA = reflection.SERVICE_NAME
 V1 = V1ALPHA.replace("v1alpha", "v1")
 
 
-def reflect(service_names: Sequence[str], server: grpc.aio.Server) -> None:
+def enable_reflection(service_names: Sequence[str], server: grpc.aio.Server) -> None:
     """Lets callers ask the server for the contracts of these services, and of reflection itself."""
-    _know_v1()
+    _register_v1_descriptor()
     servicer = reflection.aio.ReflectionServicer((*service_names, V1, V1ALPHA))
     # The two versions are the same messages under other names.
     method = grpc.stream_stream_rpc_method_handler(
@@ -27,9 +27,9 @@ def reflect(service_names: Sequence[str], server: grpc.aio.Server) -> None:
     )
 
 
-def _know_v1() -> None:
+def _register_v1_descriptor() -> None:
     """Clients look up every service that is listed: v1's contract has to be there as well."""
-    contract = FileDescriptorProto()
-    reflection_pb2.DESCRIPTOR.CopyToProto(contract)
-    renamed = text_format.Parse(str(contract).replace("v1alpha", "v1"), FileDescriptorProto())
+    descriptor = FileDescriptorProto()
+    reflection_pb2.DESCRIPTOR.CopyToProto(descriptor)
+    renamed = text_format.Parse(str(descriptor).replace("v1alpha", "v1"), FileDescriptorProto())
     Default().AddSerializedFile(renamed.SerializeToString())

@@ -17,45 +17,53 @@ from starlette.exceptions import HTTPException
 from starlette.requests import ClientDisconnect
 from starlette.types import ASGIApp, Lifespan, Message, Receive, Scope, Send
 
-from libs.edge.http_conventions import HttpConventions, route_path
+from libs.edge.docs_pages import LINKS, Links, docs_router
+from libs.edge.http_conventions import HttpConventionsMiddleware, route_path
 from libs.edge.http_limits import MAX_BODY_BYTES
-from libs.edge.openapi import complete
-from libs.edge.pages import LINKS, Links, pages
-from libs.edge.problems import (
+from libs.edge.openapi import complete_openapi
+from libs.edge.problem_details import (
+    HTTP_METHODS,
     IDEMPOTENCY_KEY,
-    METHODS,
     on_dockyard_error,
     on_http_exception,
     on_validation_error,
     problem_response,
 )
-from libs.kernel.errors import DockyardError, Unavailable
-from libs.kernel.fields import FIELDS
-from libs.runtime import behind
+from libs.kernel.errors import DockyardError, UnavailableError
+from libs.kernel.field_constraints import FIELD_CONSTRAINTS
+from libs.runtime import lag_registry
 from libs.runtime.clock import SystemClock
-from libs.runtime.request_context import NOBODY, PRIORITY, REQUEST, Priority, RequestContext, priority_of, serving
+from libs.runtime.request_context import (
+    BACKGROUND_CONTEXT,
+    PRIORITY_HEADER,
+    REQUEST_CONTEXT_EXTENSION,
+    Priority,
+    RequestContext,
+    parse_priority,
+    use_request_context,
+)
 from libs.telemetry import metrics
 from libs.telemetry.logs import get_logger
-from libs.telemetry.tracing import unsampled_trace, use_context
+from libs.telemetry.tracing import new_unsampled_context, use_context
 
-DOCKYARD_POSITION = "Dockyard-Position"
-DOCKYARD_AFTER = "Dockyard-After"
+POSITION_HEADER = "Dockyard-Position"
+AFTER_HEADER = "Dockyard-After"
 WAIT_SECONDS_MAX = 60.0
-KEY_LETTERS_MAX = FIELDS["idempotency_key"].letters_max
+IDEMPOTENCY_KEY_LENGTH_MAX = FIELD_CONSTRAINTS["idempotency_key"].max_length
 # What other servers write when the caller left before the answer; only metrics see it.
-CLIENT_LEFT = 499
+CLIENT_CLOSED_REQUEST = 499
 # Combinations of method, route and status whose counters are at hand.
-COUNTED_MAX = 1_000
+METRIC_CACHE_SIZE = 1_000
 
 log = get_logger(__name__)
 
-_KNOWN_METHODS = frozenset(METHODS)
-_PROBES = frozenset({"/healthz", "/readyz", "/metrics"})
-_SAFE = frozenset({"GET", "HEAD"})
+_KNOWN_METHODS = frozenset(HTTP_METHODS)
+_PROBE_PATHS = frozenset({"/healthz", "/readyz", "/metrics"})
+_SAFE_METHODS = frozenset({"GET", "HEAD"})
 _PREFER_WAIT = re.compile(r"(?:^|,)\s*wait\s*=\s*\"?(\d{1,6}(?:\.\d+)?)\"?", re.IGNORECASE)
 _monotonic = SystemClock().monotonic
 
-Ready = Callable[[], Awaitable[None]]
+ReadinessCheck = Callable[[], Awaitable[None]]
 # For those who hand routes on and know no framework.
 Router = APIRouter
 
@@ -64,7 +72,7 @@ def create_app(
     service: str,
     description: str,
     router: APIRouter,
-    ready: Sequence[Ready] = (),
+    readiness_checks: Sequence[ReadinessCheck] = (),
     *,
     lifespan: Lifespan[FastAPI] | None = None,
 ) -> FastAPI:
@@ -77,18 +85,22 @@ def create_app(
         ready: Checks that `/readyz` awaits. Each raises if the service cannot work.
         lifespan: A FastAPI lifespan, which runs around serving.
     """
-    routers = [router, _health(ready), APIRouter(lifespan=lifespan)]
-    return _application(service, description, LINKS, routers, Priority.NORMAL)
+    routers = [router, _health_router(readiness_checks), APIRouter(lifespan=lifespan)]
+    return _build_app(service, description, LINKS, routers, Priority.NORMAL)
 
 
-def create_admin_app(service: str, ready: Sequence[Ready] = (), routers: Iterable[APIRouter] = ()) -> FastAPI:
+def create_admin_app(
+    service: str, readiness_checks: Sequence[ReadinessCheck] = (), routers: Iterable[APIRouter] = ()
+) -> FastAPI:
     """Create a service's admin application, which also serves `/metrics`."""
     links = {**LINKS, "metrics": ("/metrics", "for Prometheus")}
-    about = f"What operators see of {service} and do there."
-    return _application(service, about, links, [*routers, _health(ready), _metrics()], Priority.CRITICAL)
+    description = f"What operators see of {service} and do there."
+    return _build_app(
+        service, description, links, [*routers, _health_router(readiness_checks), _metrics_router()], Priority.CRITICAL
+    )
 
 
-def _application(
+def _build_app(
     service: str, description: str, links: Links, routers: Iterable[APIRouter], priority: Priority
 ) -> FastAPI:
     app = _Application(
@@ -108,23 +120,23 @@ def _application(
     )
     for router in routers:
         app.include_router(router)
-    app.include_router(pages(service, description, links))
+    app.include_router(docs_router(service, description, links))
     app.add_exception_handler(DockyardError, on_dockyard_error)
     app.add_exception_handler(RequestValidationError, on_validation_error)
     app.add_exception_handler(HTTPException, on_http_exception)
-    app.add_middleware(HttpConventions)
-    app.add_middleware(_Entrance, priority=priority)
-    _expect_requests(app)
+    app.add_middleware(HttpConventionsMiddleware)
+    app.add_middleware(_RequestMiddleware, priority=priority)
+    _init_request_metrics(app)
     return app
 
 
 class _Application(FastAPI):
     def openapi(self) -> dict[str, Any]:
         """Return FastAPI's OpenAPI document with the error responses added."""
-        return self.openapi_schema or complete(super().openapi())
+        return self.openapi_schema or complete_openapi(super().openapi())
 
 
-def _health(ready: Sequence[Ready]) -> APIRouter:
+def _health_router(readiness_checks: Sequence[ReadinessCheck]) -> APIRouter:
     routes = APIRouter(tags=["operations"])
 
     @routes.get("/healthz")
@@ -136,16 +148,16 @@ def _health(ready: Sequence[Ready]) -> APIRouter:
     async def is_ready(request: Request) -> dict[str, Any]:
         """The service can answer, by the process `pid`. What stands still behind it is named with its seconds, and is
         no reason to send callers elsewhere: they would find the same there."""
-        if getattr(request.app.state, "is_leaving", False):
-            raise Unavailable("this process is stopping; ask another", code="shutting-down")
-        for check in ready:
+        if getattr(request.app.state, "is_shutting_down", False):
+            raise UnavailableError("this process is stopping; ask another", code="shutting-down")
+        for check in readiness_checks:
             await check()
-        return {"status": "ready", "pid": os.getpid(), "stalled": behind.standing_still()}
+        return {"status": "ready", "pid": os.getpid(), "stalled": lag_registry.stalled_components()}
 
     return routes
 
 
-def _metrics() -> APIRouter:
+def _metrics_router() -> APIRouter:
     routes = APIRouter(tags=["operations"])
     text = {"content": {"text/plain": {"schema": {"type": "string"}}}}
 
@@ -157,7 +169,7 @@ def _metrics() -> APIRouter:
     return routes
 
 
-class _Entrance:
+class _RequestMiddleware:
     """ASGI middleware that sets the request context, records metrics and turns unhandled errors into 500."""
 
     def __init__(self, app: ASGIApp, priority: Priority) -> None:
@@ -168,88 +180,96 @@ class _Entrance:
         if scope["type"] != "http":
             await self._app(scope, receive, send)
             return
-        began = _monotonic()
-        request = _request_of(scope, self._priority, began)
-        with use_context(unsampled_trace()) if _is_probe(scope) else nullcontext(), serving(request):
+        started_at = _monotonic()
+        request = _build_request_context(scope, self._priority, started_at)
+        with use_context(new_unsampled_context()) if _is_probe(scope) else nullcontext(), use_request_context(request):
             status = await self._serve(scope, receive, send)
         # A request that fails because its client disconnected is not a server error.
-        _count(scope, CLIENT_LEFT if request.caller.has_left and status >= 500 else status, began)
+        _record_metrics(
+            scope, CLIENT_CLOSED_REQUEST if request.client.is_disconnected and status >= 500 else status, started_at
+        )
 
     async def _serve(self, scope: Scope, receive: Receive, send: Send) -> int:
         """Run the application and return the status of its response."""
         status = 0
 
-        async def watched_send(message: Message) -> None:
+        async def send_and_record_status(message: Message) -> None:
             nonlocal status
             if message["type"] == "http.response.start":
                 status = message["status"]
             await send(message)
 
         try:
-            await self._app(scope, receive, watched_send)
+            await self._app(scope, receive, send_and_record_status)
         except ClientDisconnect:
-            status = CLIENT_LEFT
+            status = CLIENT_CLOSED_REQUEST
         except Exception:  # the outermost loop of a request: the error is logged and never shown to the client
             if status:
                 raise  # the response has begun, so the server logs the error and closes the connection
             log.exception("request failed", extra={"method": scope["method"], "path": scope["path"]})
             response = problem_response(500, "internal", "the error is logged under this trace id", scope)
-            await response(scope, receive, watched_send)
+            await response(scope, receive, send_and_record_status)
         return status
 
 
-def _request_of(scope: Scope, priority: Priority, now: float) -> RequestContext:
+def _build_request_context(scope: Scope, priority: Priority, now: float) -> RequestContext:
     """Build the request context from the `Priority` and `Prefer: wait` headers.
 
     Only reads get a deadline. An accepted write is completed however long it takes.
     """
     extensions = scope.get("extensions")
-    ordinary: RequestContext = extensions.get(REQUEST, NOBODY) if extensions else NOBODY
-    until = ordinary.until
+    default: RequestContext = (
+        extensions.get(REQUEST_CONTEXT_EXTENSION, BACKGROUND_CONTEXT) if extensions else BACKGROUND_CONTEXT
+    )
+    deadline = default.deadline
     for name, value in scope["headers"]:
-        if name == PRIORITY.encode():
+        if name == PRIORITY_HEADER.encode():
             # A client can only lower its priority.
-            priority = max(priority, priority_of(value.decode("latin-1")))
-        elif name == b"prefer" and scope["method"] in _SAFE and (seconds := prefer_wait(value.decode("latin-1"))):
-            until = now + seconds
-    if until == ordinary.until and priority is ordinary.priority:
-        return ordinary
-    return RequestContext(until, priority, caller=ordinary.caller)
+            priority = max(priority, parse_priority(value.decode("latin-1")))
+        elif (
+            name == b"prefer"
+            and scope["method"] in _SAFE_METHODS
+            and (seconds := parse_prefer_wait(value.decode("latin-1")))
+        ):
+            deadline = now + seconds
+    if deadline == default.deadline and priority is default.priority:
+        return default
+    return RequestContext(deadline, priority, client=default.client)
 
 
-def _count(scope: Scope, status: int, began: float) -> None:
-    requests, seconds = _counted(_method(scope), _route(scope), status)
+def _record_metrics(scope: Scope, status: int, started_at: float) -> None:
+    requests, duration = _get_metrics(_method_label(scope), _route_label(scope), status)
     requests.inc()
-    seconds.observe(_monotonic() - began)
+    duration.observe(_monotonic() - started_at)
 
 
-@lru_cache(maxsize=COUNTED_MAX)
-def _counted(method: str, route: str, status: int) -> tuple[Any, Any]:
-    return metrics.HTTP_REQUESTS.labels(method, route, status), metrics.HTTP_SECONDS.labels(method, route)
+@lru_cache(maxsize=METRIC_CACHE_SIZE)
+def _get_metrics(method: str, route: str, status: int) -> tuple[Any, Any]:
+    return metrics.HTTP_REQUESTS.labels(method, route, status), metrics.HTTP_DURATION_SECONDS.labels(method, route)
 
 
-def _expect_requests(app: FastAPI) -> None:
+def _init_request_metrics(app: FastAPI) -> None:
     """Every operation begins with a count of zero: of what it answers when all is well, and of our failures."""
     for route in iter_route_contexts(app.routes):
         path = route.path or ""
         if path.startswith("/v1/"):
             for method in route.methods or ():
-                metrics.HTTP_SECONDS.labels(method, path)
+                metrics.HTTP_DURATION_SECONDS.labels(method, path)
                 for status in (route.status_code or 200, 500, 503):
                     metrics.HTTP_REQUESTS.labels(method, path, status)
 
 
 def _is_probe(scope: Scope) -> bool:
     """Return whether the request is a health check or a metrics scrape. These are not traced."""
-    return route_path(scope) in _PROBES
+    return route_path(scope) in _PROBE_PATHS
 
 
-def _route(scope: Scope) -> str:
+def _route_label(scope: Scope) -> str:
     """The route's template: a label with few values, whatever paths people try."""
     return getattr(scope.get("route"), "path", "unmatched")
 
 
-def _method(scope: Scope) -> str:
+def _method_label(scope: Scope) -> str:
     """A label with few values, whatever methods people invent; `_OTHER` as OpenTelemetry has it."""
     method: str = scope["method"]
     return method if method in _KNOWN_METHODS else "_OTHER"
@@ -262,8 +282,8 @@ async def idempotency_key(
         Header(
             alias=IDEMPOTENCY_KEY,
             min_length=1,
-            max_length=KEY_LETTERS_MAX,
-            pattern=FIELDS["idempotency_key"].pattern,
+            max_length=IDEMPOTENCY_KEY_LENGTH_MAX,
+            pattern=FIELD_CONSTRAINTS["idempotency_key"].pattern,
             description="A retry with the same key has no second effect. Change the key for each new request.",
             examples=["8e03978e-40d5-43e8-bc93-6894a57f9324"],
         ),
@@ -273,10 +293,10 @@ async def idempotency_key(
     return key
 
 
-def prefer_wait(prefer: str) -> float:
+def parse_prefer_wait(prefer: str) -> float:
     """How many seconds the caller is willing to wait (RFC 7240 §4.3), at most a minute; 0 when it does not say."""
-    found = _PREFER_WAIT.search(prefer)
-    return min(float(found.group(1)), WAIT_SECONDS_MAX) if found else 0.0
+    match = _PREFER_WAIT.search(prefer)
+    return min(float(match.group(1)), WAIT_SECONDS_MAX) if match else 0.0
 
 
 def fingerprint(method: str, path: str, body: BaseModel) -> bytes:

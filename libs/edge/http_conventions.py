@@ -2,7 +2,7 @@
 
 from starlette.types import ASGIApp, Receive, Scope, Send
 
-from libs.edge.problems import problem_response
+from libs.edge.problem_details import problem_response
 
 # FastAPI's `Header()` reads only the first line of a repeated header. Two different idempotency keys, once combined,
 # are not a valid key.
@@ -15,7 +15,7 @@ def route_path(scope: Scope) -> str:
     return path.removeprefix(scope.get("root_path", ""))
 
 
-class HttpConventions:
+class HttpConventionsMiddleware:
     """ASGI middleware that serves HEAD like GET, combines repeated headers and returns 404 for a trailing slash."""
 
     def __init__(self, app: ASGIApp) -> None:

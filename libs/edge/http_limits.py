@@ -6,8 +6,8 @@ from starlette.exceptions import HTTPException
 from starlette.responses import Response
 from starlette.types import ASGIApp, Message, Receive, Scope, Send
 
-from libs.edge.problems import TOO_LARGE, problem_response
-from libs.runtime.request_context import REQUEST, Caller, RequestContext
+from libs.edge.problem_details import BODY_TOO_LARGE, problem_response
+from libs.runtime.request_context import REQUEST_CONTEXT_EXTENSION, ClientConnectionState, RequestContext
 from libs.telemetry import metrics
 
 # The request target and all headers together. A browser sends at most 8 KiB of cookies.
@@ -42,7 +42,7 @@ class RequestLimitsMiddleware:
             metrics.HTTP_REQUESTS.labels("_OTHER", "unmatched", rejection.status_code).inc()
             await rejection(scope, receive, send)
         else:
-            await _Exchange(scope, receive, send, self._body_timeout_seconds).run(self._app)
+            await _RequestCycle(scope, receive, send, self._body_timeout_seconds).run(self._app)
 
 
 def _check_headers(scope: Scope) -> Response | None:
@@ -62,7 +62,7 @@ def _rejection(scope: Scope, status: int, code: str, detail: str) -> Response:
     return problem_response(status, code, detail, scope, headers={"Connection": "close"})
 
 
-class _Exchange:
+class _RequestCycle:
     """One request and its response, as they pass between the server and the application."""
 
     def __init__(self, scope: Scope, receive: Receive, send: Send, body_timeout_seconds: float) -> None:
@@ -78,13 +78,13 @@ class _Exchange:
         self._response_complete = False
         # Sent instead of the application's response.
         self._rejection: Response | None = None
-        self._caller = Caller()
+        self._client = ClientConnectionState()
         self._tasks = asyncio.TaskGroup()
         self._watcher: asyncio.Task[None] | None = None
         self._disconnected = asyncio.Event()
 
     async def run(self, app: ASGIApp) -> None:
-        self._scope.setdefault("extensions", {})[REQUEST] = RequestContext(caller=self._caller)
+        self._scope.setdefault("extensions", {})[REQUEST_CONTEXT_EXTENSION] = RequestContext(client=self._client)
         async with self._tasks:
             if not self._has_body:
                 self._watcher = self._tasks.create_task(self._watch_for_disconnect())
@@ -96,7 +96,7 @@ class _Exchange:
         while (await self._receive())["type"] != "http.disconnect":
             pass
         # The server also reports a disconnect after a complete response, when background tasks may still run.
-        self._caller.has_left = not self._response_complete
+        self._client.is_disconnected = not self._response_complete
         self._disconnected.set()
 
     async def _app_receive(self) -> Message:
@@ -132,7 +132,7 @@ class _Exchange:
         if message["status"] == 413 and _PLAIN_TEXT in headers:
             # FastAPI's body limit responds in plain text, without calling the exception handlers.
             limit = getattr(self._scope.get("route"), "max_body_size", None) or MAX_BODY_BYTES
-            self._rejection = _rejection(self._scope, 413, TOO_LARGE, f"the body is larger than {limit} bytes")
+            self._rejection = _rejection(self._scope, 413, BODY_TOO_LARGE, f"the body is larger than {limit} bytes")
         if self._rejection is not None:
             await self._rejection(self._scope, self._receive, self._send)
         elif self._is_chunked and self._more_body:

@@ -11,14 +11,14 @@ import uvicorn
 from starlette.middleware.cors import CORSMiddleware
 from starlette.types import ASGIApp, Message, Receive, Scope, Send
 
-from libs.edge.certificates import Certificates
+from libs.edge.certificates import CertificateStore
 from libs.edge.http_limits import MAX_HEADER_BYTES, RequestLimitsMiddleware
-from libs.edge.listening import HTTP_BACKLOG
-from libs.kernel.errors import CannotStart
+from libs.edge.sockets import HTTP_BACKLOG
+from libs.kernel.errors import StartupError
 
 # Longer than the 60 seconds of common load balancers, so that they close an idle connection first.
 KEEP_ALIVE_SECONDS = 75
-STARTUP_POLL_SECONDS = 0.002
+STARTUP_POLL_INTERVAL_SECONDS = 0.002
 
 
 @dataclass(frozen=True, slots=True)
@@ -41,7 +41,7 @@ class HttpOptions:
     root_path: str = ""
     forwarded_allow_ips: str = "127.0.0.1"
     cors_origins: Sequence[str] = ()
-    certificates: Certificates | None = None
+    certificates: CertificateStore | None = None
 
 
 class HttpServer:
@@ -56,7 +56,7 @@ class HttpServer:
             )
         self._keep_alive = _KeepAliveMiddleware(app)
         self._listener = listener
-        self._server = uvicorn.Server(_config(self._keep_alive, options))
+        self._server = uvicorn.Server(_build_config(self._keep_alive, options))
         self._stopped = asyncio.Event()
 
     async def start(self, group: asyncio.TaskGroup) -> None:
@@ -77,8 +77,8 @@ class HttpServer:
         """
         while not self._server.started:
             if self._stopped.is_set():
-                raise CannotStart("the application's lifespan failed at startup; the log has the error")
-            await asyncio.sleep(STARTUP_POLL_SECONDS)
+                raise StartupError("the application's lifespan failed at startup; the log has the error")
+            await asyncio.sleep(STARTUP_POLL_INTERVAL_SECONDS)
 
     def disable_keep_alive(self) -> None:
         """Close each connection after its next response, so that clients reconnect to another process."""
@@ -98,7 +98,7 @@ class HttpServer:
             self._stopped.set()
 
 
-def _config(app: ASGIApp, options: HttpOptions) -> uvicorn.Config:
+def _build_config(app: ASGIApp, options: HttpOptions) -> uvicorn.Config:
     certificates = options.certificates
     return uvicorn.Config(
         app,

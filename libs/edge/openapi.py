@@ -10,22 +10,22 @@ from typing import Any
 
 from pydantic import BaseModel
 
-from libs.edge.problems import PROBLEM, TITLES, Problem
+from libs.edge.problem_details import PROBLEM_MEDIA_TYPE, TITLES, Problem
 
 Responses = dict[int | str, dict[str, Any]]
 
 _SCHEMAS = "#/components/schemas/"
 _RETRY_AFTER = "Retry-After"
 # They ask nobody: neither the database nor another service.
-_ALONE = frozenset({"/healthz", "/metrics"})
+_PATHS_WITHOUT_DEPENDENCIES = frozenset({"/healthz", "/metrics"})
 # Generators for languages with integers of several widths take 32 bits unless they are told otherwise.
 _INT32_MAX = 2**31 - 1
 # The framework's errors, which nobody is answered with.
-_UNUSED = ("HTTPValidationError", "ValidationError")
+_UNUSED_SCHEMAS = ("HTTPValidationError", "ValidationError")
 
 
 @dataclass(frozen=True, slots=True)
-class AnswerHeader:
+class ResponseHeader:
     """A header that an answer always has."""
 
     name: str
@@ -34,53 +34,55 @@ class AnswerHeader:
 
 
 @dataclass(frozen=True, slots=True)
-class Operation:
+class OpenApiOperation:
     method: str
     path: str
     document: Mapping[str, Any]
 
     @property
-    def takes_body(self) -> bool:
+    def has_body(self) -> bool:
         return "requestBody" in self.document
 
     @property
-    def takes_anything(self) -> bool:
-        return self.takes_body or bool(self.document.get("parameters"))
+    def has_input(self) -> bool:
+        return self.has_body or bool(self.document.get("parameters"))
 
     @property
-    def writes(self) -> bool:
+    def is_write(self) -> bool:
         return self.method != "get"
 
     @property
-    def names_one(self) -> bool:
+    def has_path_parameter(self) -> bool:
         return "{" in self.path
 
     @property
-    def asks_others(self) -> bool:
-        return self.path not in _ALONE
+    def has_dependencies(self) -> bool:
+        return self.path not in _PATHS_WITHOUT_DEPENDENCIES
 
 
 # 405 is missing: it answers methods that an address, and so the document, does not have.
-_ERRORS: Mapping[int, Callable[[Operation], bool]] = {
-    400: lambda operation: operation.takes_anything,
-    404: lambda operation: operation.names_one,
-    409: lambda operation: operation.writes,
-    413: lambda operation: operation.takes_body,
-    415: lambda operation: operation.takes_body,
-    422: lambda operation: operation.takes_anything,
-    429: lambda operation: operation.asks_others,
+_ERROR_CONDITIONS: Mapping[int, Callable[[OpenApiOperation], bool]] = {
+    400: lambda operation: operation.has_input,
+    404: lambda operation: operation.has_path_parameter,
+    409: lambda operation: operation.is_write,
+    413: lambda operation: operation.has_body,
+    415: lambda operation: operation.has_body,
+    422: lambda operation: operation.has_input,
+    429: lambda operation: operation.has_dependencies,
     500: lambda _: True,
-    503: lambda operation: operation.asks_others,
-    504: lambda operation: operation.writes,
+    503: lambda operation: operation.has_dependencies,
+    504: lambda operation: operation.is_write,
 }
 # Nothing happened, so it is always said when to try again; with the others sometimes.
-_RETRY_LATER = frozenset({429, 503})
-_RETRY_PERHAPS = frozenset({409, 504})
+_RETRY_AFTER_REQUIRED = frozenset({429, 503})
+_RETRY_AFTER_OPTIONAL = frozenset({409, 504})
 
 
-def answers(*statuses: int, model: type[BaseModel] | None = None, headers: Iterable[AnswerHeader] = ()) -> Responses:
+def document_responses(
+    *statuses: int, model: type[BaseModel] | None = None, headers: Iterable[ResponseHeader] = ()
+) -> Responses:
     """For a route's `responses`: what it answers with these statuses, beyond what the framework sees by itself."""
-    told = {
+    header_specs = {
         header.name: {
             "description": header.description,
             "required": True,
@@ -88,42 +90,46 @@ def answers(*statuses: int, model: type[BaseModel] | None = None, headers: Itera
         }
         for header in headers
     }
-    return {status: {**({"model": model} if model else {}), "headers": told} for status in statuses}
+    return {status: {**({"model": model} if model else {}), "headers": header_specs} for status in statuses}
 
 
-def problem(status: int) -> dict[str, Any]:
+def problem_response_spec(status: int) -> dict[str, Any]:
     """An error of this status, as the document describes it."""
-    told: dict[str, Any] = {
+    spec: dict[str, Any] = {
         "description": TITLES[status],
-        "content": {PROBLEM: {"schema": {"$ref": f"{_SCHEMAS}{Problem.__name__}"}}},
+        "content": {PROBLEM_MEDIA_TYPE: {"schema": {"$ref": f"{_SCHEMAS}{Problem.__name__}"}}},
     }
-    if status in _RETRY_LATER | _RETRY_PERHAPS:
-        told["headers"] = {
+    if status in _RETRY_AFTER_REQUIRED | _RETRY_AFTER_OPTIONAL:
+        spec["headers"] = {
             _RETRY_AFTER: {
                 "description": "Seconds to wait before the retry",
-                "required": status in _RETRY_LATER,
+                "required": status in _RETRY_AFTER_REQUIRED,
                 "schema": {"type": "integer", "minimum": 1},
             }
         }
-    return told
+    return spec
 
 
-def complete(document: dict[str, Any]) -> dict[str, Any]:
+def complete_openapi(document: dict[str, Any]) -> dict[str, Any]:
     """The framework's document, with every error that an operation can answer, and how wide integers are."""
     for path, operations in document["paths"].items():
-        for method, told in operations.items():
-            operation = Operation(method, path, told)
-            errors = {str(status): problem(status) for status, comes in _ERRORS.items() if comes(operation)}
-            kept = {status: one for status, one in told["responses"].items() if status != "422"}
-            told["responses"] = dict(sorted({**kept, **errors}.items()))
-            _copy_examples(told.get("parameters", ()))
+        for method, spec in operations.items():
+            operation = OpenApiOperation(method, path, spec)
+            errors = {
+                str(status): problem_response_spec(status)
+                for status, applies in _ERROR_CONDITIONS.items()
+                if applies(operation)
+            }
+            declared = {status: response for status, response in spec["responses"].items() if status != "422"}
+            spec["responses"] = dict(sorted({**declared, **errors}.items()))
+            _copy_examples(spec.get("parameters", ()))
     schema = Problem.model_json_schema(ref_template=_SCHEMAS + "{model}")
-    parts = schema.pop("$defs")
+    definitions = schema.pop("$defs")
     schemas = document.setdefault("components", {}).setdefault("schemas", {})
-    for name in _UNUSED:
+    for name in _UNUSED_SCHEMAS:
         schemas.pop(name, None)
-    schemas.update({**parts, Problem.__name__: schema})
-    _tell_widths(document)
+    schemas.update({**definitions, Problem.__name__: schema})
+    _add_int64_formats(document)
     return document
 
 
@@ -134,12 +140,12 @@ def _copy_examples(parameters: Iterable[dict[str, Any]]) -> None:
             parameter["example"] = examples[0]
 
 
-def _tell_widths(node: Any) -> None:
+def _add_int64_formats(node: Any) -> None:
     if isinstance(node, dict):
         if node.get("type") == "integer" and node.get("maximum", math.inf) > _INT32_MAX:
             node["format"] = "int64"
-        for part in node.values():
-            _tell_widths(part)
+        for child in node.values():
+            _add_int64_formats(child)
     elif isinstance(node, list):
-        for part in node:
-            _tell_widths(part)
+        for child in node:
+            _add_int64_formats(child)

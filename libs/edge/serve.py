@@ -1,6 +1,6 @@
 """A service process from its first line to its last: start, one clear sentence when that fails, drain, stop.
 
-Once it serves it ends when it is asked to, and for what no loop can heal by trying again (see libs.runtime.loops).
+Once it serves it ends when it is asked to, and for what no loop can heal by trying again (see libs.runtime.background_tasks).
 Exit codes: 0 stopped as asked, 2 settings, 3 environment (a port, the database, its schema), 1 anything else.
 """
 
@@ -22,20 +22,20 @@ import uvloop
 from fastapi import FastAPI
 from opentelemetry import trace
 
-from libs.edge.certificates import Certificates, certificates_in
+from libs.edge.certificates import CertificateStore, get_certificate_store
 from libs.edge.http_server import HttpOptions, HttpServer
-from libs.edge.listening import bind_grpc, bind_http, hand_over, stop_listening, take_silent
-from libs.kernel.errors import CannotStart, DockyardError
+from libs.edge.sockets import bind_grpc, bind_http, disable_defer_accept, hand_over_port, stop_listening
+from libs.kernel.errors import DockyardError, StartupError
 from libs.runtime import failpoints
+from libs.runtime.background_tasks import BackgroundTask, SupervisedTask, assign_task_names
 from libs.runtime.clock import SystemClock
-from libs.runtime.loops import KeptLoop, Loop, named
 from libs.runtime.migrate import migrate
-from libs.runtime.settings import InvalidSettingsError, ServiceSettings, load, load_database_url
+from libs.runtime.settings import InvalidSettingsError, ServiceSettings, load_database_url, load_settings
 from libs.telemetry.logs import configure_logging, get_logger
-from libs.telemetry.provider import TracingConfigError, create_tracer_provider
+from libs.telemetry.tracer_provider import TracingConfigError, create_tracer_provider
 from libs.telemetry.tracing import UNTRACED, use_context
 
-__all__ = ["Entrances", "Loop", "Process", "main"]
+__all__ = ["BackgroundTask", "ServiceComponents", "ServiceDefinition", "main"]
 
 EXIT_FAILED = 1
 EXIT_SETTINGS = 2
@@ -43,55 +43,55 @@ EXIT_ENVIRONMENT = 3
 # A request allocates a few hundred short-lived objects: at Python's default of 700 every other one would collect.
 GC_THRESHOLD = (50_000, 20, 20)
 # For callers who have connected to say what they want, before the port is left to another process.
-SPEAKING_SECONDS = 0.5
+HANDOVER_DELAY_SECONDS = 0.5
 # When callers have taken all the time that there was: for what is noted already and not yet written down.
-LAST_WORDS_SECONDS = 1.0
+DRAIN_SECONDS_MIN = 1.0
 # What a process may have open. Many systems give it 1,024 unless it asks; callers alone may have twice as many.
-DESCRIPTORS = 4096
+OPEN_FILES_LIMIT = 4096
 # What no loop heals by trying again: an environment that somebody must change first, which the message asks for, and
 # memory that was refused, because anything may be half done then that a new process begins afresh.
-FINAL = (CannotStart, MemoryError)
+FATAL_ERRORS = (StartupError, MemoryError)
 
 log = get_logger(__name__)
 
 S = TypeVar("S", bound=ServiceSettings)
 
 # Its exception is why the process cannot go on; its result, whether callers are given time to go elsewhere.
-Ending = asyncio.Future[bool]
+ShutdownFuture = asyncio.Future[bool]
 # A server, and how it is told whether we serve.
-GrpcEntrance = tuple[grpc.aio.Server, Callable[[bool], Awaitable[None]]]
+GrpcServer = tuple[grpc.aio.Server, Callable[[bool], Awaitable[None]]]
 
 
 @dataclass(frozen=True, slots=True)
-class Entrances:
+class ServiceComponents:
     """What a built service consists of.
 
     `app` and `grpc` are for callers, `admin_app` and `admin_grpc` for operators, on ports of their own.
     `loops` run until they are cancelled, and are started again when they end by themselves.
-    `answer_now` is for callers who wait for something that may take longer than this process has. `drain` finishes what
+    `release_waiters` is for callers who wait for something that may take longer than this process has. `drain` finishes what
     was begun, after the entrances closed.
     """
 
     app: FastAPI
     admin_app: FastAPI
-    grpc: GrpcEntrance | None = None
-    admin_grpc: GrpcEntrance | None = None
-    loops: Sequence[Loop] = ()
-    answer_now: Callable[[], None] = lambda: None
+    grpc: GrpcServer | None = None
+    admin_grpc: GrpcServer | None = None
+    background_tasks: Sequence[BackgroundTask] = ()
+    release_waiters: Callable[[], None] = lambda: None
     drain: Sequence[Callable[[], Awaitable[None]]] = field(default=())
 
 
-Build = Callable[[S], AbstractAsyncContextManager[Entrances]]
+ServiceFactory = Callable[[S], AbstractAsyncContextManager[ServiceComponents]]
 
 
 @dataclass(frozen=True, slots=True)
-class Process(Generic[S]):
+class ServiceDefinition(Generic[S]):
     """A service as its `main` describes it. `build` opens what the service needs and closes it again."""
 
     name: str
     settings: type[S]
     migrations: Path
-    build: Build[S]
+    build: ServiceFactory[S]
 
     def __post_init__(self) -> None:
         """Whoever runs a service's module by itself would else see it end at once, as if all were well."""
@@ -100,24 +100,24 @@ class Process(Generic[S]):
             sys.exit(f"{self.name} is started with `python -m services {self.name} [migrate]`")
 
 
-def main(process: Process[S], arguments: Sequence[str]) -> int:
+def main(service: ServiceDefinition[S], arguments: Sequence[str]) -> int:
     """Serves, or with the argument `migrate` brings the schema up to date; returns the exit code."""
     if arguments not in ([], ["migrate"]):
-        return _say(f"usage: python -m services {process.name} [migrate]", EXIT_SETTINGS)
+        return _report_error(f"usage: python -m services {service.name} [migrate]", EXIT_SETTINGS)
     try:
         if arguments:
-            url = load_database_url(process.settings)
-            configure_logging(process.name, "INFO")
-            return _run(process.name, lambda: migrate(url, process.migrations))
-        settings = load(process.settings)
-        configure_logging(process.name, settings.log_level)
-        tracer_provider = create_tracer_provider(process.name)
+            url = load_database_url(service.settings)
+            configure_logging(service.name, "INFO")
+            return _run(service.name, lambda: migrate(url, service.migrations))
+        settings = load_settings(service.settings)
+        configure_logging(service.name, settings.log_level)
+        tracer_provider = create_tracer_provider(service.name)
     except (InvalidSettingsError, TracingConfigError) as error:
-        return _say(f"{process.name}: {error}", EXIT_SETTINGS)
+        return _report_error(f"{service.name}: {error}", EXIT_SETTINGS)
     failpoints.arm(settings.failpoint)
     trace.set_tracer_provider(tracer_provider)
     try:
-        return _run(process.name, lambda: _serve(process, settings))
+        return _run(service.name, lambda: _serve(service, settings))
     finally:
         tracer_provider.shutdown()
 
@@ -128,67 +128,72 @@ def _run(name: str, work: Callable[[], Awaitable[object]]) -> int:
 
     try:
         uvloop.run(run())
-    except CannotStart as error:
-        return _say(f"{name} cannot start: {error}", EXIT_ENVIRONMENT)
+    except StartupError as error:
+        return _report_error(f"{name} cannot start: {error}", EXIT_ENVIRONMENT)
     except DockyardError as error:
-        return _say(
+        return _report_error(
             f"{name} cannot start: {error.message}; check its database_url and that the server runs", EXIT_ENVIRONMENT
         )
     except MemoryError:
-        return _say(f"{name} cannot go on: it was refused memory; give it more, or less to do at once", EXIT_FAILED)
+        return _report_error(
+            f"{name} cannot go on: it was refused memory; give it more, or less to do at once", EXIT_FAILED
+        )
     return 0
 
 
-def _say(sentence: str, code: int) -> int:
-    sys.stderr.write(sentence + "\n")
+def _report_error(message: str, code: int) -> int:
+    sys.stderr.write(message + "\n")
     return code
 
 
-async def _serve(process: Process[S], settings: S) -> None:
-    _ask_for_descriptors()
+async def _serve(service: ServiceDefinition[S], settings: S) -> None:
+    _raise_open_files_limit()
     sockets = [
-        bind_http(settings.host, port, shares_port=settings.reuse_port)
+        bind_http(settings.host, port, reuse_port=settings.reuse_port)
         for port in (settings.http_port, settings.admin_http_port)
     ]
-    async with process.build(settings) as entrances:
-        ending: Ending = asyncio.get_running_loop().create_future()
-        with _signals(ending):
-            await _run_until(ending, settings, entrances, sockets)
+    async with service.build(settings) as components:
+        shutdown: ShutdownFuture = asyncio.get_running_loop().create_future()
+        with _handle_signals(shutdown):
+            await _serve_until_shutdown(shutdown, settings, components, sockets)
 
 
-async def _run_until(
-    ending: Ending, settings: ServiceSettings, entrances: Entrances, sockets: Sequence[socket.socket]
+async def _serve_until_shutdown(
+    shutdown: ShutdownFuture, settings: ServiceSettings, components: ServiceComponents, sockets: Sequence[socket.socket]
 ) -> None:
-    certificates = certificates_in(settings.tls_directory)
-    servers = _http_servers(settings, entrances, sockets, certificates)
-    grpc_entrances = await _open_grpc(settings, entrances, certificates)
+    certificates = get_certificate_store(settings.tls_directory)
+    servers = _create_http_servers(settings, components, sockets, certificates)
+    grpc_servers = await _start_grpc_servers(settings, components, certificates)
     async with _task_group() as group:
-        for _, tell_serving in grpc_entrances:
-            await tell_serving(True)
+        for _, set_serving in grpc_servers:
+            await set_serving(True)
         for server in servers:
             await server.start(group)
-        loops = [group.create_task(_keep(name, loop, ending)) for name, loop in named(entrances.loops).items()]
+        tasks = [
+            group.create_task(_supervise(name, task, shutdown))
+            for name, task in assign_task_names(components.background_tasks).items()
+        ]
         for server in servers:
             await server.wait_until_started()
-        _settle_memory()
+        _tune_gc()
         log.info("ready", extra={"http_port": settings.http_port, "grpc_port": settings.grpc_port, "pid": os.getpid()})
-        await asyncio.wait([ending])
+        await asyncio.wait([shutdown])
         log.info("stopping")
-        for _, tell_serving in grpc_entrances:
-            await tell_serving(False)
-        await _leave(settings, entrances, servers, sockets, ending)
-        entrances.answer_now()
-        closing = SystemClock().monotonic()
+        for _, set_serving in grpc_servers:
+            await set_serving(False)
+        await _delay_shutdown(settings, components, servers, sockets, shutdown)
+        components.release_waiters()
+        drain_started_at = SystemClock().monotonic()
         await asyncio.gather(
             *(server.stop() for server in servers),
-            *(server.stop(settings.drain_seconds) for server, _ in grpc_entrances),
+            *(server.stop(settings.drain_seconds) for server, _ in grpc_servers),
         )
-        for loop in loops:
-            loop.cancel()
-        left = settings.drain_seconds - (SystemClock().monotonic() - closing)
-        await _drain(entrances, loops, max(left, LAST_WORDS_SECONDS))
+        for task in tasks:
+            task.cancel()
+        remaining = settings.drain_seconds - (SystemClock().monotonic() - drain_started_at)
+        await _drain(components, tasks, max(remaining, DRAIN_SECONDS_MIN))
     log.info("stopped")
-    ending.result()
+    shutdown.result()
 
 
 @asynccontextmanager
@@ -197,12 +202,15 @@ async def _task_group() -> AsyncIterator[asyncio.TaskGroup]:
     try:
         async with asyncio.TaskGroup() as group:
             yield group
-    except* CannotStart as errors:
+    except* StartupError as errors:
         raise errors.exceptions[0] from None
 
 
-def _http_servers(
-    settings: ServiceSettings, entrances: Entrances, sockets: Sequence[socket.socket], certificates: Certificates | None
+def _create_http_servers(
+    settings: ServiceSettings,
+    components: ServiceComponents,
+    sockets: Sequence[socket.socket],
+    certificates: CertificateStore | None,
 ) -> Sequence[HttpServer]:
     """Create the public and the admin server. The settings for proxies and browsers apply to the public one only."""
     common = HttpOptions(settings.drain_seconds, settings.http_body_timeout_seconds)
@@ -214,103 +222,105 @@ def _http_servers(
         cors_origins=settings.cors_origins.replace(",", " ").split(),
     )
     admin = replace(common, certificates=certificates)
-    return HttpServer(entrances.app, sockets[0], public), HttpServer(entrances.admin_app, sockets[1], admin)
+    return HttpServer(components.app, sockets[0], public), HttpServer(components.admin_app, sockets[1], admin)
 
 
-async def _leave(
+async def _delay_shutdown(
     settings: ServiceSettings,
-    entrances: Entrances,
+    components: ServiceComponents,
     servers: Sequence[HttpServer],
     sockets: Sequence[socket.socket],
-    ending: Ending,
+    shutdown: ShutdownFuture,
 ) -> None:
     """Serves callers until they have gone elsewhere; whoever is new goes there at once if another one listens here."""
-    for app in (entrances.app, entrances.admin_app):
-        app.state.is_leaving = True
-    failed = ending.exception() is not None
-    if not failed and not ending.result():
+    for app in (components.app, components.admin_app):
+        app.state.is_shutting_down = True
+    failed = shutdown.exception() is not None
+    if not failed and not shutdown.result():
         return
     if settings.reuse_port and not failed:
-        await _leave_ports(settings, sockets)
+        await _hand_over_ports(settings, sockets)
     for server in servers:
         server.disable_keep_alive()
     await asyncio.sleep(settings.shutdown_delay_seconds)
 
 
-async def _leave_ports(settings: ServiceSettings, sockets: Sequence[socket.socket]) -> None:
+async def _hand_over_ports(settings: ServiceSettings, sockets: Sequence[socket.socket]) -> None:
     """Leave shared ports to the next process without resetting connections that are not accepted yet."""
     grpc_ports = [port for port in (settings.grpc_port, settings.admin_grpc_port) if port]
     for port in (settings.http_port, settings.admin_http_port, *grpc_ports):
-        hand_over(port)
+        hand_over_port(port)
     for listener in sockets:
-        take_silent(listener)
-    await asyncio.sleep(SPEAKING_SECONDS)
+        disable_defer_accept(listener)
+    await asyncio.sleep(HANDOVER_DELAY_SECONDS)
     # The HTTP listeners stay open until their servers stop, for clients that are slow to send.
     for port in grpc_ports:
         stop_listening(port)
 
 
-async def _open_grpc(
-    settings: ServiceSettings, entrances: Entrances, certificates: Certificates | None
-) -> Sequence[GrpcEntrance]:
+async def _start_grpc_servers(
+    settings: ServiceSettings, components: ServiceComponents, certificates: CertificateStore | None
+) -> Sequence[GrpcServer]:
     """Starts those that have a port."""
-    opened = []
-    for entrance, port in ((entrances.grpc, settings.grpc_port), (entrances.admin_grpc, settings.admin_grpc_port)):
-        if entrance is not None and port:
-            bind_grpc(entrance[0], settings.host, port, certificates)
-            await entrance[0].start()
-            opened.append(entrance)
-    return opened
+    started = []
+    for grpc_server, port in ((components.grpc, settings.grpc_port), (components.admin_grpc, settings.admin_grpc_port)):
+        if grpc_server is not None and port:
+            bind_grpc(grpc_server[0], settings.host, port, certificates)
+            await grpc_server[0].start()
+            started.append(grpc_server)
+    return started
 
 
-async def _drain(entrances: Entrances, loops: Collection["asyncio.Task[None]"], seconds: float) -> None:
+async def _drain(
+    components: ServiceComponents, tasks: Collection["asyncio.Task[None]"], timeout_seconds: float
+) -> None:
     """Finishes what was begun. Loops that were told to end go first: what they note then is written down as well."""
     try:
-        async with asyncio.timeout(seconds):
-            if loops:
-                await asyncio.wait(loops, timeout=seconds / 2)
-            for finish in entrances.drain:
+        async with asyncio.timeout(timeout_seconds):
+            if tasks:
+                await asyncio.wait(tasks, timeout=timeout_seconds / 2)
+            for finish in components.drain:
                 await finish()
     except TimeoutError:
         log.warning("stopped before everything begun was finished; it is durable and resumes at the next start")
 
 
-async def _keep(name: str, loop: Loop, ending: Ending) -> None:
+async def _supervise(name: str, task: BackgroundTask, shutdown: ShutdownFuture) -> None:
     """Runs a loop until it is cancelled; what no loop can heal ends the process, as gently as a signal does."""
     try:
         with use_context(UNTRACED):
-            await KeptLoop(name, loop, SystemClock(), FINAL).run()
-    except FINAL as error:
+            await SupervisedTask(name, task, SystemClock(), FATAL_ERRORS).run()
+    except FATAL_ERRORS as error:
         log.exception("the process cannot go on", extra={"task": name})
-        if not ending.done():
-            ending.set_exception(error)
+        if not shutdown.done():
+            shutdown.set_exception(error)
 
 
-def _settle_memory() -> None:
+def _tune_gc() -> None:
     """What exists now lives as long as the process: the collector need not look at it again, nor for the first time."""
     gc.freeze()
     gc.set_threshold(*GC_THRESHOLD)
 
 
-def _ask_for_descriptors() -> None:
+def _raise_open_files_limit() -> None:
     soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
-    wanted = DESCRIPTORS if hard == resource.RLIM_INFINITY else min(DESCRIPTORS, hard)
-    if soft < wanted:
-        resource.setrlimit(resource.RLIMIT_NOFILE, (wanted, hard))
+    limit = OPEN_FILES_LIMIT if hard == resource.RLIM_INFINITY else min(OPEN_FILES_LIMIT, hard)
+    if soft < limit:
+        resource.setrlimit(resource.RLIMIT_NOFILE, (limit, hard))
 
 
 @contextmanager
-def _signals(ending: Ending) -> Iterator[None]:
+def _handle_signals(shutdown: ShutdownFuture) -> Iterator[None]:
     """The first SIGTERM or SIGINT stops gracefully, the second at once.
 
     After SIGTERM callers have time to go elsewhere. SIGINT is for when there is no other process to go to.
     """
     loop = asyncio.get_running_loop()
 
-    def stop(leaves: bool) -> None:
-        if ending.done():
+    def stop(should_delay: bool) -> None:
+        if shutdown.done():
             os._exit(1)
-        ending.set_result(leaves)
+        shutdown.set_result(should_delay)
 
     for number in (signal.SIGTERM, signal.SIGINT):
         loop.add_signal_handler(number, stop, number == signal.SIGTERM)

@@ -19,9 +19,9 @@ class EventCodec(Generic[E]):
     def __init__(
         self, types: Mapping[str, type[E]], upcasters: Mapping[str, tuple[Upcaster, ...]] | None = None
     ) -> None:
-        self._decoders = {name: msgspec.json.Decoder(kind) for name, kind in types.items()}
+        self._decoders = {name: msgspec.json.Decoder(event_type) for name, event_type in types.items()}
         self._types = dict(types)
-        self._names = {kind: name for name, kind in types.items()}
+        self._names = {event_type: name for name, event_type in types.items()}
         self._upcasters = dict(upcasters or {})
         self._encoder = msgspec.json.Encoder()
         unknown = set(self._upcasters) - set(self._types)
@@ -36,7 +36,7 @@ class EventCodec(Generic[E]):
         upcasters = self._upcasters.get(name)
         if not upcasters:
             return self._decoders[name].decode(data)
-        shape: dict[str, Any] = msgspec.json.decode(data)
+        payload: dict[str, Any] = msgspec.json.decode(data)
         for upcast in upcasters:
-            shape = upcast(shape)
-        return msgspec.convert(shape, self._types[name])
+            payload = upcast(payload)
+        return msgspec.convert(payload, self._types[name])

@@ -20,24 +20,24 @@ Only writers of events take part. Whatever else is open in the database, for how
 
 from sqlalchemy import text
 
-from libs.kernel.errors import Invalid
+from libs.kernel.errors import InvalidRequestError
 
 # Before the first event.
-START = 0
+START_POSITION = 0
 # Numbers have 48 bits; the 16 above them keep these advisory locks apart from all others.
-TAG = 0x4456
+ADVISORY_LOCK_TAG = 0x4456
 POSITION_MAX = 2**48 - 1
 
 # The last number that was drawn, whoever drew it, and whether or not it is committed.
-NEWEST_NUMBER = "coalesce(pg_sequence_last_value('events_sequence_seq'), 0)"
-NEWEST = text(f"SELECT {NEWEST_NUMBER}")
+LAST_POSITION_SQL = "coalesce(pg_sequence_last_value('events_sequence_seq'), 0)"
+SELECT_LAST_POSITION = text(f"SELECT {LAST_POSITION_SQL}")
 
 POSITIONS_DDL = (
     "CREATE UNIQUE INDEX events_by_sequence ON events (sequence)",
     f"""
     CREATE FUNCTION announce_events() RETURNS trigger LANGUAGE plpgsql AS $$
     BEGIN
-        PERFORM pg_advisory_xact_lock_shared(({TAG}::bigint << 48) + {NEWEST_NUMBER});
+        PERFORM pg_advisory_xact_lock_shared(({ADVISORY_LOCK_TAG}::bigint << 48) + {LAST_POSITION_SQL});
         RETURN NULL;
     END
     $$
@@ -50,10 +50,10 @@ POSITIONS_DDL = (
     f"""
     CREATE FUNCTION settled_events(OUT settled bigint, OUT newest bigint) LANGUAGE plpgsql VOLATILE AS $$
     BEGIN
-        newest := {NEWEST_NUMBER};
+        newest := {LAST_POSITION_SQL};
         SELECT least(newest, min(((classid::bigint & 65535) << 32) + objid::bigint)) INTO settled
           FROM pg_locks
-         WHERE locktype = 'advisory' AND objsubid = 1 AND classid::bigint >> 16 = {TAG} AND granted
+         WHERE locktype = 'advisory' AND objsubid = 1 AND classid::bigint >> 16 = {ADVISORY_LOCK_TAG} AND granted
            AND database = (SELECT oid FROM pg_database WHERE datname = current_database());
     END
     $$
@@ -62,17 +62,17 @@ POSITIONS_DDL = (
 
 # Up to where nothing can appear any more, and the newest number. What is read up to there is read by a later
 # statement: this one's own snapshot may be too old for it.
-SETTLED = text("SELECT settled, newest FROM settled_events()")
+SELECT_WATERMARK = text("SELECT settled, newest FROM settled_events()")
 
 
-def parse_position(told: str) -> int:
+def parse_position(value: str) -> int:
     """Reads a position that a caller sends back; none is the beginning. Raises Invalid."""
-    if not told:
-        return START
-    if not (told.isascii() and told.isdecimal() and len(told) <= len(str(POSITION_MAX))):
-        raise not_ours(told)
-    return int(told)
+    if not value:
+        return START_POSITION
+    if not (value.isascii() and value.isdecimal() and len(value) <= len(str(POSITION_MAX))):
+        raise invalid_position_error(value)
+    return int(value)
 
 
-def not_ours(told: object) -> Invalid:
-    return Invalid(f"{str(told)[:40]!r} is not a position we gave out", code="position-invalid")
+def invalid_position_error(value: object) -> InvalidRequestError:
+    return InvalidRequestError(f"{str(value)[:40]!r} is not a position we gave out", code="position-invalid")

@@ -7,24 +7,24 @@ read model is eventually consistent. A client that needs to read its own write w
 import asyncio
 from collections.abc import Callable, Sequence
 
-from libs.eventsourcing.feeding import Apply, Aside, Feeding
-from libs.eventsourcing.position import START, not_ours
-from libs.eventsourcing.progress import Progress
-from libs.eventsourcing.store import PostgresEventStore, Recorded, Stretch
-from libs.kernel.errors import InDoubt, Unavailable
-from libs.runtime import behind
+from libs.eventsourcing.position import START_POSITION, invalid_position_error
+from libs.eventsourcing.projection_lag import LagTracker
+from libs.eventsourcing.projection_updater import ProjectionHandler, ProjectionUpdater, QuarantineStats
+from libs.eventsourcing.store import EventPage, PostgresEventStore, RecordedEvent
+from libs.kernel.errors import InDoubtError, UnavailableError
+from libs.runtime import lag_registry
 from libs.runtime.clock import Clock
 from libs.runtime.connection import Connection
 from libs.runtime.database import Database
 from libs.telemetry import metrics, names
 from libs.telemetry.logs import get_logger
-from libs.telemetry.tracing import batch_context, restore_context, start_child, use_context
+from libs.telemetry.tracing import batch_context, restore_context, start_child_span, use_context
 
 # How long a projector sleeps when nobody nudges it: while something waits for a writer that may give up or for another
 # try, and when it is idle, or another one feeds the view.
-POLL_SECONDS = 0.25
-IDLE_SECONDS = 2.0
-FAILED_SECONDS = 1.0
+POLL_INTERVAL_SECONDS = 0.25
+IDLE_POLL_INTERVAL_SECONDS = 2.0
+RETRY_DELAY_SECONDS = 1.0
 # How long events collect after a round, so that a view is fed a few dozen at a time; cut short by who waits. Nobody
 # else notices: a list is as old when it has been looked at.
 LINGER_SECONDS = 0.25
@@ -40,34 +40,41 @@ class Projector:
     """
 
     def __init__(
-        self, database: Database, name: str, apply: Apply, clock: Clock, leads: Callable[[], bool] = lambda: True
+        self,
+        database: Database,
+        name: str,
+        apply: ProjectionHandler,
+        clock: Clock,
+        is_leader: Callable[[], bool] = lambda: True,
     ) -> None:
         self._database = database
         self._name = name
         self._clock = clock
-        self._leads = leads
-        self._nudged = asyncio.Event()
-        self._hurried = asyncio.Event()
+        self._is_leader = is_leader
+        self._wakeup = asyncio.Event()
+        self._urgent_wakeup = asyncio.Event()
         # Readers who wait for a position.
-        self._awaited = 0
-        self._moved = asyncio.Condition()
-        self._feeding = Feeding(database, name, _traced(name, apply))
+        self._waiter_count = 0
+        self._position_changed = asyncio.Condition()
+        self._updater = ProjectionUpdater(database, name, _with_tracing(name, apply))
         self._is_idle = False
-        self._progress = Progress(clock.monotonic())
-        self.position = START
-        behind.watch(f"projection {name}", lambda: self._progress.behind_seconds(clock.monotonic()))
-        behind.watch(f"event writer blocking projection {name}", lambda: self._progress.held_seconds(clock.monotonic()))
+        self._lag = LagTracker(clock.monotonic())
+        self.position = START_POSITION
+        lag_registry.register(f"projection {name}", lambda: self._lag.lag_seconds(clock.monotonic()))
+        lag_registry.register(
+            f"event writer blocking projection {name}", lambda: self._lag.blocked_seconds(clock.monotonic())
+        )
 
-    def nudge(self) -> None:
+    def wake(self) -> None:
         """Something was committed: look soon."""
-        self._nudged.set()
+        self._wakeup.set()
 
     async def run(self) -> None:
         failures = 0
         while True:
             try:
                 advanced = await self.step()
-            except (Unavailable, InDoubt) as error:
+            except (UnavailableError, InDoubtError) as error:
                 failures += 1
                 if failures == 1:
                     log.warning(
@@ -85,90 +92,92 @@ class Projector:
                 failures = 0
                 await self._wait(linger=advanced)
                 continue
-            await self._clock.sleep(FAILED_SECONDS)
+            await self._clock.sleep(RETRY_DELAY_SECONDS)
 
     async def step(self) -> bool:
         """Applies the next events; False when there were none, or somebody else does it.
 
         Raises what is not one stream's fault.
         """
-        began = self._clock.monotonic()
-        seen = await self._fed_by_another()
-        stretch, aside = seen or await self._feeding.advance()
-        metrics.PARKED.labels(f"quarantined streams of {self._name}").set(aside.count)
-        behind.tell(f"quarantined streams of {self._name}", aside.oldest_seconds, self._clock)
-        self._progress.note(began, stretch)
-        self._is_idle = stretch.reached >= stretch.newest and not aside.count
-        async with self._moved:
-            self.position = stretch.reached
-            self._moved.notify_all()
-        return bool(stretch.events)
+        started_at = self._clock.monotonic()
+        state = await self._load_state_if_advanced()
+        page, quarantine = state or await self._updater.advance()
+        metrics.PARKED_ITEMS.labels(f"quarantined streams of {self._name}").set(quarantine.count)
+        lag_registry.report_lag(f"quarantined streams of {self._name}", quarantine.oldest_age_seconds, self._clock)
+        self._lag.record(started_at, page)
+        self._is_idle = page.reached >= page.newest and not quarantine.count
+        async with self._position_changed:
+            self.position = page.reached
+            self._position_changed.notify_all()
+        return bool(page.events)
 
-    def _is_wanted(self) -> bool:
+    def _should_apply(self) -> bool:
         """Whether this process is to feed the view: for all, or for a reader of its own."""
-        return self._leads() or self._awaited > 0
+        return self._is_leader() or self._waiter_count > 0
 
-    async def _fed_by_another(self) -> tuple[Stretch, Aside] | None:
+    async def _load_state_if_advanced(self) -> tuple[EventPage, QuarantineStats] | None:
         """How the view is, if somebody else has brought it further since this process saw it: then it need not.
 
         Who has just begun feeds it in any case: it may be able to do what others were not.
         """
-        if self._is_wanted() or self.position == START:
+        if self._should_apply() or self.position == START_POSITION:
             return None
-        seen = await self._feeding.seen()
-        return seen if seen[0].reached > self.position else None
+        state = await self._updater.load_state()
+        return state if state[0].reached > self.position else None
 
-    async def wait_for(self, position: int, seconds: float) -> bool:
+    async def wait_for(self, position: int, timeout_seconds: float) -> bool:
         """Whether the view reached the position within the time. Raises Invalid for one that nobody can have got."""
         if self.position >= position:
             return True
         async with self._database.read() as connection:
-            if position > await PostgresEventStore(connection).newest():
-                raise not_ours(position)
-        self._awaited += 1
-        self._hurried.set()
-        self.nudge()
+            if position > await PostgresEventStore(connection).get_last_position():
+                raise invalid_position_error(position)
+        self._waiter_count += 1
+        self._urgent_wakeup.set()
+        self.wake()
         try:
-            async with asyncio.timeout(seconds), self._moved:
-                await self._moved.wait_for(lambda: self.position >= position)
+            async with asyncio.timeout(timeout_seconds), self._position_changed:
+                await self._position_changed.wait_for(lambda: self.position >= position)
         except TimeoutError:
             return False
         finally:
-            self._awaited -= 1
+            self._waiter_count -= 1
         return True
 
     async def _wait(self, linger: bool) -> None:
         """Lingers after a round, then waits to be nudged; who waits for a position ends either."""
-        if not linger and not self._is_wanted():
-            await _set_within(self._hurried, IDLE_SECONDS)
-            self._hurried.clear()
+        if not linger and not self._should_apply():
+            await _wait_for_event(self._urgent_wakeup, IDLE_POLL_INTERVAL_SECONDS)
+            self._urgent_wakeup.clear()
             return
         if linger:
-            await _set_within(self._hurried, LINGER_SECONDS)
-        if not self._hurried.is_set():
-            await _set_within(self._nudged, IDLE_SECONDS if self._is_idle else POLL_SECONDS)
-        self._nudged.clear()
-        self._hurried.clear()
+            await _wait_for_event(self._urgent_wakeup, LINGER_SECONDS)
+        if not self._urgent_wakeup.is_set():
+            await _wait_for_event(self._wakeup, IDLE_POLL_INTERVAL_SECONDS if self._is_idle else POLL_INTERVAL_SECONDS)
+        self._wakeup.clear()
+        self._urgent_wakeup.clear()
 
 
-async def _set_within(event: asyncio.Event, seconds: float) -> None:
+async def _wait_for_event(event: asyncio.Event, timeout_seconds: float) -> None:
     try:
-        async with asyncio.timeout(seconds):
+        async with asyncio.timeout(timeout_seconds):
             await event.wait()
     except TimeoutError:
         return
 
 
-def _traced(view: str, apply: Apply) -> Apply:
+def _with_tracing(projection: str, apply: ProjectionHandler) -> ProjectionHandler:
     """Wrap `apply` so that each event gets a span `project <type>` in the trace that recorded the event.
 
     A batch that fails is applied again, so its spans are not exported.
     """
 
-    async def traced(connection: Connection, events: Sequence[Recorded]) -> None:
+    async def traced(connection: Connection, events: Sequence[RecordedEvent]) -> None:
         spans = [
-            start_child(f"project {one.type}", restore_context(one.traceparent), attributes={names.PROJECTION: view})
-            for one in events
+            start_child_span(
+                f"project {event.type}", restore_context(event.traceparent), attributes={names.PROJECTION: projection}
+            )
+            for event in events
         ]
         with use_context(batch_context(spans)):
             await apply(connection, events)

@@ -11,9 +11,9 @@ from typing import Any
 import msgspec
 from sqlalchemy import text
 
-from libs.eventsourcing.position import NEWEST, POSITIONS_DDL, SETTLED
+from libs.eventsourcing.position import POSITIONS_DDL, SELECT_LAST_POSITION, SELECT_WATERMARK
 from libs.runtime.connection import Connection
-from libs.runtime.sql import instants, integers, texts
+from libs.runtime.sql import integer_arrays, text_arrays, timestamp_arrays
 
 EVENTS_DDL = (
     """
@@ -71,16 +71,16 @@ APPEND = text(
     SELECT stream_id, max(sequence) FROM added GROUP BY stream_id
     """
 ).bindparams(
-    *texts("stream_ids", "event_stream_ids", "types", "data", "traceparents"),
-    *integers("expected", "counts", "versions"),
-    *instants("recorded_at"),
+    *text_arrays("stream_ids", "event_stream_ids", "types", "data", "traceparents"),
+    *integer_arrays("expected", "counts", "versions"),
+    *timestamp_arrays("recorded_at"),
 )
 
 _COLUMNS = "SELECT sequence, stream_id, version, type, data::text, traceparent, recorded_at FROM events"
 
 # Whole streams, oldest event first.
 LOAD = text(_COLUMNS + " WHERE stream_id = ANY(:stream_ids) ORDER BY stream_id, version").bindparams(
-    *texts("stream_ids")
+    *text_arrays("stream_ids")
 )
 
 # What lies between two positions, in order. The upper one is settled, and was so before this statement began.
@@ -96,7 +96,7 @@ class NewEvent(msgspec.Struct, frozen=True):
     traceparent: str = ""
 
 
-class Append(msgspec.Struct, frozen=True):
+class AppendRequest(msgspec.Struct, frozen=True):
     """Events for one stream that must be at `expected_version` now; 0 means it does not exist yet."""
 
     stream_id: str
@@ -104,18 +104,18 @@ class Append(msgspec.Struct, frozen=True):
     events: Sequence[NewEvent]
 
 
-class Appended(msgspec.Struct, frozen=True):
+class AppendResult(msgspec.Struct, frozen=True):
     version: int
     position: int
 
 
-class WrongVersion(msgspec.Struct, frozen=True):
+class VersionConflict(msgspec.Struct, frozen=True):
     """The stream was not where it was expected; nothing was added to it."""
 
     stream_id: str
 
 
-class Recorded(msgspec.Struct, frozen=True):
+class RecordedEvent(msgspec.Struct, frozen=True):
     """A stored event; `position` is its number among all events."""
 
     position: int
@@ -127,13 +127,13 @@ class Recorded(msgspec.Struct, frozen=True):
     recorded_at: datetime
 
 
-class Stretch(msgspec.Struct, frozen=True):
+class EventPage(msgspec.Struct, frozen=True):
     """Every event after one position and up to `reached`, in order.
 
     Up to `settled` nothing new can appear any more; above it, and up to `newest`, somebody is still writing.
     """
 
-    events: Sequence[Recorded]
+    events: Sequence[RecordedEvent]
     reached: int
     settled: int
     newest: int
@@ -145,35 +145,35 @@ class PostgresEventStore:
     def __init__(self, connection: Connection) -> None:
         self._connection = connection
 
-    async def append(self, appends: Sequence[Append]) -> Sequence[Appended | WrongVersion]:
+    async def append(self, appends: Sequence[AppendRequest]) -> Sequence[AppendResult | VersionConflict]:
         if not appends:
             return []
         assert len({append.stream_id for append in appends}) == len(appends), "a stream appears twice in one append"
         assert all(append.events for append in appends), "an append without events"
         rows = await self._connection.execute(APPEND, _append_columns(appends))
         positions = {row[0]: row[1] for row in rows}
-        return [_outcome(append, positions) for append in appends]
+        return [_to_append_result(append, positions) for append in appends]
 
-    async def load(self, stream_ids: Collection[str]) -> Mapping[str, Sequence[Recorded]]:
-        streams: dict[str, list[Recorded]] = {}
+    async def load(self, stream_ids: Collection[str]) -> Mapping[str, Sequence[RecordedEvent]]:
+        streams: dict[str, list[RecordedEvent]] = {}
         if stream_ids:
-            for event in _recorded(await self._connection.execute(LOAD, {"stream_ids": list(stream_ids)})):
+            for event in _to_events(await self._connection.execute(LOAD, {"stream_ids": list(stream_ids)})):
                 streams.setdefault(event.stream_id, []).append(event)
         return streams
 
-    async def read_after(self, position: int, limit: int) -> Stretch:
-        settled, newest = (await self._connection.execute(SETTLED)).one()
-        if settled <= position:
-            return Stretch([], position, settled, newest)
-        between = {"after": position, "settled": settled, "limit": limit}
-        events = _recorded(await self._connection.execute(READ_BETWEEN, between))
-        return Stretch(events, events[-1].position if len(events) == limit else settled, settled, newest)
+    async def read_after(self, position: int, limit: int) -> EventPage:
+        watermark, last_position = (await self._connection.execute(SELECT_WATERMARK)).one()
+        if watermark <= position:
+            return EventPage([], position, watermark, last_position)
+        params = {"after": position, "settled": watermark, "limit": limit}
+        events = _to_events(await self._connection.execute(READ_BETWEEN, params))
+        return EventPage(events, events[-1].position if len(events) == limit else watermark, watermark, last_position)
 
-    async def newest(self) -> int:
-        return int(await self._connection.scalar(NEWEST) or 0)
+    async def get_last_position(self) -> int:
+        return int(await self._connection.scalar(SELECT_LAST_POSITION) or 0)
 
 
-def _append_columns(appends: Sequence[Append]) -> dict[str, list[object]]:
+def _append_columns(appends: Sequence[AppendRequest]) -> dict[str, list[object]]:
     return {
         "stream_ids": [append.stream_id for append in appends],
         "expected": [append.expected_version for append in appends],
@@ -182,7 +182,7 @@ def _append_columns(appends: Sequence[Append]) -> dict[str, list[object]]:
     }
 
 
-def _event_columns(appends: Sequence[Append]) -> dict[str, list[object]]:
+def _event_columns(appends: Sequence[AppendRequest]) -> dict[str, list[object]]:
     events = [
         (append.stream_id, append.expected_version + number, event)
         for append in appends
@@ -198,12 +198,12 @@ def _event_columns(appends: Sequence[Append]) -> dict[str, list[object]]:
     }
 
 
-def _outcome(append: Append, positions: Mapping[str, int]) -> Appended | WrongVersion:
+def _to_append_result(append: AppendRequest, positions: Mapping[str, int]) -> AppendResult | VersionConflict:
     position = positions.get(append.stream_id)
     if position is None:
-        return WrongVersion(append.stream_id)
-    return Appended(append.expected_version + len(append.events), position)
+        return VersionConflict(append.stream_id)
+    return AppendResult(append.expected_version + len(append.events), position)
 
 
-def _recorded(rows: Iterable[Any]) -> list[Recorded]:
-    return [Recorded(*row) for row in rows]
+def _to_events(rows: Iterable[Any]) -> list[RecordedEvent]:
+    return [RecordedEvent(*row) for row in rows]

@@ -48,77 +48,77 @@ class DockyardError(Exception):
         return f"{type(self).__name__}({self.code}: {self.message})"
 
 
-class Invalid(DockyardError):
+class InvalidRequestError(DockyardError):
     """`fields` says of each field that is wrong, by its path ("lines.0.sku"), what it has to be."""
 
     default_code = "invalid-request"
 
-    def __init__(self, message: str, *, fields: Mapping[str, str] = _NO_DETAILS, **more: Any) -> None:
-        super().__init__(message, **more)
+    def __init__(self, message: str, *, fields: Mapping[str, str] = _NO_DETAILS, **kwargs: Any) -> None:
+        super().__init__(message, **kwargs)
         self.fields = fields
 
 
-class NotFound(DockyardError):
+class NotFoundError(DockyardError):
     default_code = "not-found"
 
 
-class Conflict(DockyardError):
+class ConflictError(DockyardError):
     default_code = "conflict"
 
 
-class StillRunning(Conflict):
+class RequestInProgressError(ConflictError):
     default_code = "request-in-progress"
 
 
 # What a caller waits who was not told how long, where asking again is what helps.
-RETRY_AFTER_SECONDS = 1.0
+DEFAULT_RETRY_AFTER_SECONDS = 1.0
 
 
-def retry_after(error: DockyardError) -> float | None:
+def get_retry_after(error: DockyardError) -> float | None:
     """When to ask again, in seconds; None where that is no use, or may do it twice."""
-    if error.retry_after_seconds is None and isinstance(error, Unavailable | StillRunning):
-        return RETRY_AFTER_SECONDS
+    if error.retry_after_seconds is None and isinstance(error, UnavailableError | RequestInProgressError):
+        return DEFAULT_RETRY_AFTER_SECONDS
     return error.retry_after_seconds
 
 
-def whole_ms(seconds: float) -> int:
+def ceil_ms(seconds: float) -> int:
     """For those who count whole milliseconds: to come back in a moment is not the same as not to come back."""
     return math.ceil(seconds * 1000)
 
 
-class Mismatch(DockyardError):
+class IdempotencyKeyReusedError(DockyardError):
     default_code = "idempotency-key-reused"
 
 
-class Refused(DockyardError):
+class RejectedError(DockyardError):
     default_code = "rejected"
 
 
-class TransactionExpiredError(Refused):
+class TransactionExpiredError(RejectedError):
     """The participant may have purged this transaction's idempotency records, so it cannot tell if the action ran."""
 
     default_code = "transaction-expired"
 
 
-class Unavailable(DockyardError):
+class UnavailableError(DockyardError):
     default_code = "unavailable"
 
 
-class Overloaded(Unavailable):
+class OverloadedError(UnavailableError):
     default_code = "overloaded"
 
 
-class RateLimitedError(Overloaded):
+class RateLimitedError(OverloadedError):
     """The client exceeded its rate limit. `details` holds the `RateLimit` response headers."""
 
     default_code = "rate-limited"
 
 
-class Locked(Unavailable):
+class LockTimeoutError(UnavailableError):
     default_code = "database-busy"
 
     @classmethod
-    def by(cls, row: str) -> "Locked":
+    def for_row(cls, row: str) -> "LockTimeoutError":
         """Somebody else keeps this row: those who want the same can wait for it together."""
         return cls(f"somebody else keeps {row}", details={"row": row})
 
@@ -128,9 +128,9 @@ class Locked(Unavailable):
         return self.details.get("row", "")
 
 
-class InDoubt(DockyardError):
+class InDoubtError(DockyardError):
     default_code = "in-doubt"
 
 
-class CannotStart(Exception):
+class StartupError(Exception):
     """No answer to any caller: the environment does not let this process start. The message says what to do."""

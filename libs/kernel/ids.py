@@ -17,6 +17,6 @@ def sortable_id(prefix: str, at_unix_ms: int, random: bytes) -> str:
     return f"{prefix}_{at_unix_ms:012x}{version_and_high:04x}{variant_and_low:016x}"
 
 
-def first_id(prefix: str, at_unix_ms: int) -> str:
+def min_id_at(prefix: str, at_unix_ms: int) -> str:
     """Where the ids of this moment begin: all that were made before sort below it."""
     return f"{prefix}_{at_unix_ms:012x}"

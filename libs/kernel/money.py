@@ -7,9 +7,9 @@ from decimal import Decimal
 import msgspec
 from iso4217 import Currency
 
-from libs.kernel.errors import Invalid
+from libs.kernel.errors import InvalidRequestError
 
-CURRENCY_LETTERS = 3
+CURRENCY_CODE_LENGTH = 3
 # Keeps every sum of a batch inside a 64-bit column.
 MINOR_UNITS_MAX = 10**15
 
@@ -25,10 +25,10 @@ class Money(msgspec.Struct, frozen=True, order=True):
     currency: str
 
     def __post_init__(self) -> None:
-        if len(self.currency) != CURRENCY_LETTERS or not self.currency.isupper():
-            raise Invalid(f"currency {self.currency!r} is not three capital letters")
+        if len(self.currency) != CURRENCY_CODE_LENGTH or not self.currency.isupper():
+            raise InvalidRequestError(f"currency {self.currency!r} is not three capital letters")
         if abs(self.minor_units) > MINOR_UNITS_MAX:
-            raise Invalid(f"an amount is at most {MINOR_UNITS_MAX} minor units")
+            raise InvalidRequestError(f"an amount is at most {MINOR_UNITS_MAX} minor units")
 
     @classmethod
     def parse(cls, amount: str, currency: str) -> "Money":
@@ -39,14 +39,14 @@ class Money(msgspec.Struct, frozen=True, order=True):
         """
         exponent = _EXPONENTS.get(currency)
         if exponent is None:
-            raise Invalid(f"{currency!r} is not an ISO 4217 currency code such as EUR")
-        found = _AMOUNT.fullmatch(amount)
-        if found is None:
-            raise Invalid(f"{amount!r} is not an amount such as 49.99")
-        fraction = (found["fraction"] or "").rstrip("0")
+            raise InvalidRequestError(f"{currency!r} is not an ISO 4217 currency code such as EUR")
+        match = _AMOUNT.fullmatch(amount)
+        if match is None:
+            raise InvalidRequestError(f"{amount!r} is not an amount such as 49.99")
+        fraction = (match["fraction"] or "").rstrip("0")
         if len(fraction) > exponent:
-            raise Invalid(f"{amount!r} has too many decimal places: {currency} has {exponent}")
-        return cls(int(found["whole"] + fraction.ljust(exponent, "0")), currency)
+            raise InvalidRequestError(f"{amount!r} has too many decimal places: {currency} has {exponent}")
+        return cls(int(match["whole"] + fraction.ljust(exponent, "0")), currency)
 
     def __add__(self, other: "Money") -> "Money":
         assert self.currency == other.currency, f"{self.currency} + {other.currency}"

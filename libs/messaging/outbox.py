@@ -9,12 +9,12 @@ from collections.abc import Mapping, Sequence
 from sqlalchemy import text
 
 from libs.messaging.event import OutgoingEvent
-from libs.messaging.streams import stream_of
+from libs.messaging.streams import stream_for
 from libs.runtime.connection import Connection
-from libs.runtime.sql import binaries, instants, texts
+from libs.runtime.sql import bytea_arrays, text_arrays, timestamp_arrays
 
 # Writes the events down in the order given: that is the order in which they will be published.
-ADD = text(
+INSERT_EVENTS = text(
     """
     INSERT INTO outbox (stream, event_id, topic, type, source, subject, time, traceparent, data)
     SELECT stream, event_id, topic, type, source, subject, time, traceparent, data
@@ -23,9 +23,9 @@ ADD = text(
      ORDER BY place
     """
 ).bindparams(
-    *texts("streams", "event_ids", "topics", "types", "sources", "subjects", "traceparents"),
-    *instants("times"),
-    *binaries("data"),
+    *text_arrays("streams", "event_ids", "topics", "types", "sources", "subjects", "traceparents"),
+    *timestamp_arrays("times"),
+    *bytea_arrays("data"),
 )
 
 
@@ -43,18 +43,18 @@ class Outbox:
     def __init__(self, connection: Connection) -> None:
         self._connection = connection
         # Whether there is anything to publish once the transaction is committed.
-        self.is_written = False
+        self.has_events = False
 
     async def add(self, events: Sequence[OutgoingEvent]) -> None:
         if events:
-            self.is_written = True
-            await self._connection.execute(ADD, columns(events))
+            self.has_events = True
+            await self._connection.execute(INSERT_EVENTS, to_insert_params(events))
 
 
-def columns(events: Sequence[OutgoingEvent]) -> Mapping[str, Sequence[object]]:
-    """The parameters of `ADD`."""
+def to_insert_params(events: Sequence[OutgoingEvent]) -> Mapping[str, Sequence[object]]:
+    """The parameters of `INSERT_EVENTS`."""
     return {
-        "streams": [stream_of(event.topic, event.source, event.subject) for event in events],
+        "streams": [stream_for(event.topic, event.source, event.subject) for event in events],
         "event_ids": [event.id for event in events],
         "topics": [event.topic for event in events],
         "types": [event.type for event in events],

@@ -7,31 +7,31 @@ from typing import Any
 from redis.asyncio import Redis
 from redis.exceptions import ResponseError
 
-from libs.kernel.errors import CannotStart, Unavailable
-from libs.messaging.broker import Kept
+from libs.kernel.errors import StartupError, UnavailableError
+from libs.messaging.broker import StreamInfo
 from libs.messaging.event import Delivery, OutgoingEvent
 from libs.messaging.streams import topic_of
-from libs.runtime.redis_client import check_server, describe, is_misconfiguration, open_redis
+from libs.runtime.redis_client import check_server, describe_server, is_misconfiguration, open_redis
 from libs.telemetry.logs import get_logger
 
 # Shorter than the client's timeout, which also applies to blocking reads.
 BLOCK_SECONDS_MAX = 10.0
 
 # What everybody has read stays in its stream for a while, for people who look there for what happened.
-SHOWN_ROWS = 100
+RETAINED_ENTRIES = 100
 # Lua counts in doubles. A stream with an id beyond that is none of ours.
-NUMBER_MAX = 2**53
+ENTRY_NUMBER_MAX = 2**53
 
 # Key prefixes, to be formatted with the namespace. The notes of a stream are a hash with its writer, the position up
 # to which it is trimmed, and the position of each consumer group.
-STREAM_PREFIX, NOTES_PREFIX = "{}:stream:", "{}:notes:"
+STREAM_PREFIX, METADATA_PREFIX = "{}:stream:", "{}:notes:"
 PROBE_STREAM = "probe"
-WRITER, FORGOTTEN, GROUP_PREFIX = "writer", "trimmed", "group:"
+WRITER_FIELD, TRIMMED_FIELD, GROUP_PREFIX = "writer", "trimmed", "group:"
 _ATTRIBUTES = (b"id", b"type", b"source", b"subject", b"time", b"traceparent")
 
 # Adds events behind the one that must be the last, or nothing; answers where the stream ends. A stream that lost its
 # newest entries still knows their numbers.
-ADD = """
+PUBLISH_SCRIPT = """
 local ends, time = -1, redis.call('TIME')
 local now = string.format('%.0f', time[1] * 1000 + math.floor(time[2] / 1000))
 if redis.call('TYPE', KEYS[1]).ok == 'stream' then
@@ -65,7 +65,7 @@ class RedisStreamsBroker:
         self._redis = redis
         self._namespace = namespace
         self._stream_prefix = STREAM_PREFIX.format(namespace)
-        self._notes_prefix = NOTES_PREFIX.format(namespace)
+        self._metadata_prefix = METADATA_PREFIX.format(namespace)
 
     @classmethod
     def open(cls, url: str, namespace: str) -> "RedisStreamsBroker":
@@ -83,7 +83,7 @@ class RedisStreamsBroker:
         """
         try:
             await self.probe()
-        except Unavailable as error:
+        except UnavailableError as error:
             log.warning("starting without the message broker", extra={"error": error.message})
 
     async def probe(self) -> None:
@@ -94,151 +94,153 @@ class RedisStreamsBroker:
             Unavailable: If the server cannot be reached, or is temporarily unable to serve.
         """
         try:
-            async with self._mapped():
+            async with self._translate_errors():
                 await check_server(self._redis, self._namespace)
-                await self.begin(PROBE_STREAM, "probe", 0)
-                await self.add({PROBE_STREAM: (0, ())})
-                await self.kept([PROBE_STREAM])
+                await self.reset_stream(PROBE_STREAM, "probe", 0)
+                await self.publish({PROBE_STREAM: (0, ())})
+                await self.describe_streams([PROBE_STREAM])
                 await self.read({PROBE_STREAM: 0}, 1, 0)
-                await self.tell("probe", {PROBE_STREAM: 0})
-                await self.forget({PROBE_STREAM: 0})
-                await self._redis.delete(self._stream_prefix + PROBE_STREAM, self._notes_prefix + PROBE_STREAM)
-        except Unavailable as error:
+                await self.commit_offsets("probe", {PROBE_STREAM: 0})
+                await self.trim({PROBE_STREAM: 0})
+                await self._redis.delete(self._stream_prefix + PROBE_STREAM, self._metadata_prefix + PROBE_STREAM)
+        except UnavailableError as error:
             if is_misconfiguration(error.__cause__):
-                raise CannotStart(f"{error.message}; correct the Redis URL or the server's configuration") from None
+                raise StartupError(f"{error.message}; correct the Redis URL or the server's configuration") from None
             raise
 
-    async def kept(self, streams: Sequence[str]) -> Mapping[str, Kept]:
-        async with self._mapped(), self._redis.pipeline(transaction=False) as pipeline:
+    async def describe_streams(self, streams: Sequence[str]) -> Mapping[str, StreamInfo]:
+        async with self._translate_errors(), self._redis.pipeline(transaction=False) as pipeline:
             for stream in streams:
                 pipeline.xinfo_stream(self._stream_prefix + stream)
-                pipeline.hgetall(self._notes_prefix + stream)
-            found = await pipeline.execute(raise_on_error=False)
-            for one in found:
-                if isinstance(one, Exception) and not _is_not_ours(one):
-                    raise one
-        pairs = zip(found[::2], found[1::2], strict=True)
+                pipeline.hgetall(self._metadata_prefix + stream)
+            results = await pipeline.execute(raise_on_error=False)
+            for result in results:
+                if isinstance(result, Exception) and not _is_missing_stream(result):
+                    raise result
+        pairs = zip(results[::2], results[1::2], strict=True)
         return {
-            stream: _kept(about, notes)
-            for stream, (about, notes) in zip(streams, pairs, strict=True)
-            if not isinstance(about, ResponseError)
-            and not isinstance(notes, ResponseError)
-            and _number(about["last-generated-id"]) < NUMBER_MAX
+            stream: _to_stream_info(info, metadata)
+            for stream, (info, metadata) in zip(streams, pairs, strict=True)
+            if not isinstance(info, ResponseError)
+            and not isinstance(metadata, ResponseError)
+            and _entry_number(info["last-generated-id"]) < ENTRY_NUMBER_MAX
         }
 
-    async def begin(self, stream: str, writer: str, after: int) -> None:
-        key, notes = self._stream_prefix + stream, self._notes_prefix + stream
-        async with self._mapped(), self._redis.pipeline(transaction=True) as pipeline:
-            pipeline.delete(key, notes)
+    async def reset_stream(self, stream: str, writer: str, after: int) -> None:
+        key, metadata_key = self._stream_prefix + stream, self._metadata_prefix + stream
+        async with self._translate_errors(), self._redis.pipeline(transaction=True) as pipeline:
+            pipeline.delete(key, metadata_key)
             # An entry that is gone at once leaves an empty stream that knows where it goes on.
             pipeline.xadd(key, {"": ""}, id=f"{after}-1")
             pipeline.xtrim(key, maxlen=0, approximate=False)
-            pipeline.hset(notes, mapping={WRITER: writer, FORGOTTEN: after})
+            pipeline.hset(metadata_key, mapping={WRITER_FIELD: writer, TRIMMED_FIELD: after})
             await pipeline.execute()
 
-    async def add(self, batches: Mapping[str, tuple[int, Sequence[OutgoingEvent]]]) -> Mapping[str, int]:
+    async def publish(self, batches: Mapping[str, tuple[int, Sequence[OutgoingEvent]]]) -> Mapping[str, int]:
         # In one transaction: who waits for several of the streams wakes up once, and finds all.
-        async with self._mapped(), self._redis.pipeline(transaction=True) as pipeline:
+        async with self._translate_errors(), self._redis.pipeline(transaction=True) as pipeline:
             for stream, (after, events) in batches.items():
-                values = [value for event in events for value in _values(event)]
-                pipeline.eval(ADD, 1, self._stream_prefix + stream, after, *values)
-            ends = await pipeline.execute()
-        return dict(zip(batches, ends, strict=True))
+                values = [value for event in events for value in _to_script_args(event)]
+                pipeline.eval(PUBLISH_SCRIPT, 1, self._stream_prefix + stream, after, *values)
+            last_numbers = await pipeline.execute()
+        return dict(zip(batches, last_numbers, strict=True))
 
-    async def forget(self, upto: Mapping[str, int]) -> None:
-        async with self._mapped(), self._redis.pipeline(transaction=False) as pipeline:
-            for stream, number in upto.items():
-                pipeline.hset(self._notes_prefix + stream, FORGOTTEN, str(number))
-                pipeline.xtrim(self._stream_prefix + stream, minid=f"{max(0, number - SHOWN_ROWS)}-0", approximate=True)
+    async def trim(self, offsets: Mapping[str, int]) -> None:
+        async with self._translate_errors(), self._redis.pipeline(transaction=False) as pipeline:
+            for stream, number in offsets.items():
+                pipeline.hset(self._metadata_prefix + stream, TRIMMED_FIELD, str(number))
+                pipeline.xtrim(
+                    self._stream_prefix + stream, minid=f"{max(0, number - RETAINED_ENTRIES)}-0", approximate=True
+                )
             await pipeline.execute()
 
-    async def read(self, after: Mapping[str, int], count: int, seconds: float) -> Sequence[Delivery]:
-        wanted: dict[Any, Any] = {self._stream_prefix + stream: f"{number}-1" for stream, number in after.items()}
+    async def read(self, after: Mapping[str, int], count: int, timeout_seconds: float) -> Sequence[Delivery]:
+        last_ids: dict[Any, Any] = {self._stream_prefix + stream: f"{number}-1" for stream, number in after.items()}
         # Redis ends a wait in vain late, by its `hz`: who has no time does not begin one. 0 would be for ever.
-        block = int(min(seconds, BLOCK_SECONDS_MAX) * 1000) or None
-        async with self._mapped(), self._redis.pipeline(transaction=False) as pipeline:
-            pipeline.xread(wanted, count=count, block=block)
+        block_ms = int(min(timeout_seconds, BLOCK_SECONDS_MAX) * 1000) or None
+        async with self._translate_errors(), self._redis.pipeline(transaction=False) as pipeline:
+            pipeline.xread(last_ids, count=count, block=block_ms)
             # Asked when the wait is over: Redis does one command of a connection after the other.
             pipeline.time()
-            answer, (seconds_now, micros) = await pipeline.execute()
-        return _deliveries(answer, self._stream_prefix, seconds_now * 1000 + micros // 1000)
+            response, (seconds_now, micros) = await pipeline.execute()
+        return _parse_deliveries(response, self._stream_prefix, seconds_now * 1000 + micros // 1000)
 
-    async def tell(self, group: str, read: Mapping[str, int]) -> Mapping[str, int]:
-        async with self._mapped(), self._redis.pipeline(transaction=False) as pipeline:
-            for stream, number in read.items():
-                pipeline.hset(self._notes_prefix + stream, GROUP_PREFIX + group, str(number))
-                pipeline.hget(self._notes_prefix + stream, FORGOTTEN)
-            answers = await pipeline.execute()
-        return {stream: int(forgotten or 0) for stream, forgotten in zip(read, answers[1::2], strict=True)}
+    async def commit_offsets(self, group: str, offsets: Mapping[str, int]) -> Mapping[str, int]:
+        async with self._translate_errors(), self._redis.pipeline(transaction=False) as pipeline:
+            for stream, number in offsets.items():
+                pipeline.hset(self._metadata_prefix + stream, GROUP_PREFIX + group, str(number))
+                pipeline.hget(self._metadata_prefix + stream, TRIMMED_FIELD)
+            results = await pipeline.execute()
+        return {stream: int(trimmed or 0) for stream, trimmed in zip(offsets, results[1::2], strict=True)}
 
     @asynccontextmanager
-    async def _mapped(self) -> AsyncIterator[None]:
+    async def _translate_errors(self) -> AsyncIterator[None]:
         """Translate every error of the client to Unavailable.
 
         Besides its own errors, redis-py lets through those of sockets, asyncio transports and its parser.
         """
         try:
             yield
-        except (CannotStart, Unavailable):
+        except (StartupError, UnavailableError):
             raise
         except Exception as error:
-            message = f"{describe(self._redis)} cannot be used: {str(error).rstrip('.') or type(error).__name__}"
-            raise Unavailable(message, code="broker-unavailable") from error
+            message = f"{describe_server(self._redis)} cannot be used: {str(error).rstrip('.') or type(error).__name__}"
+            raise UnavailableError(message, code="broker-unavailable") from error
 
 
-def _text(value: bytes | str) -> str:
+def _decode(value: bytes | str) -> str:
     """Text that a database takes, whatever somebody else put into the stream: it must be possible to park it."""
     text = value if isinstance(value, str) else value.decode(errors="replace")
     return text.replace("\0", "\N{REPLACEMENT CHARACTER}")
 
 
-def _number(entry: bytes | str) -> int:
-    return int(_text(entry).partition("-")[0])
+def _entry_number(entry_id: bytes | str) -> int:
+    return int(_decode(entry_id).partition("-")[0])
 
 
-def _is_not_ours(error: Exception) -> bool:
+def _is_missing_stream(error: Exception) -> bool:
     """Whether there is nothing under the name, or something that is no stream: it is begun anew."""
     return isinstance(error, ResponseError) and ("no such key" in str(error) or "WRONGTYPE" in str(error))
 
 
-def _kept(about: Mapping[str, Any], notes: Mapping[bytes, bytes]) -> Kept:
-    last, first, end = _number(about["last-generated-id"]), about["first-entry"], about["last-entry"]
-    said = {_text(name): _text(value) for name, value in notes.items()}
-    newest = end[1] if end and _number(end[0]) == last else None
-    return Kept(
-        writer=said.get(WRITER, ""),
-        first=_number(first[0]) if first else last + 1,
+def _to_stream_info(info: Mapping[str, Any], raw_metadata: Mapping[bytes, bytes]) -> StreamInfo:
+    last, first_entry, last_entry = _entry_number(info["last-generated-id"]), info["first-entry"], info["last-entry"]
+    metadata = {_decode(name): _decode(value) for name, value in raw_metadata.items()}
+    last_fields = last_entry[1] if last_entry and _entry_number(last_entry[0]) == last else None
+    return StreamInfo(
+        writer=metadata.get(WRITER_FIELD, ""),
+        first=_entry_number(first_entry[0]) if first_entry else last + 1,
         last=last,
         # An entry without an id is no event: where it stands, one is missing.
-        count=about["length"] - (newest is not None and b"id" not in newest),
-        newest=_text((newest or {}).get(b"id", b"")),
-        read={
+        count=info["length"] - (last_fields is not None and b"id" not in last_fields),
+        last_event_id=_decode((last_fields or {}).get(b"id", b"")),
+        group_offsets={
             name.removeprefix(GROUP_PREFIX): int(value)
-            for name, value in said.items()
+            for name, value in metadata.items()
             if GROUP_PREFIX in name and value.isdecimal()
         },
     )
 
 
-def _values(event: OutgoingEvent) -> tuple[str | bytes, ...]:
-    """In the order in which `ADD` takes them."""
+def _to_script_args(event: OutgoingEvent) -> tuple[str | bytes, ...]:
+    """In the order in which `PUBLISH_SCRIPT` takes them."""
     time = event.time.isoformat()
     return (event.id, event.type, event.source, event.subject, time, event.traceparent, event.data)
 
 
-def _deliveries(answer: Any, prefix: str, now_ms: int) -> list[Delivery]:
+def _parse_deliveries(response: Any, prefix: str, now_ms: int) -> list[Delivery]:
     """redis-py answers a list of pairs in RESP2 and a mapping in RESP3."""
-    streams = answer.items() if isinstance(answer, dict) else answer or ()
-    named = ((_text(stream).removeprefix(prefix), entries) for stream, entries in streams)
+    streams = response.items() if isinstance(response, dict) else response or ()
+    named_streams = ((_decode(stream).removeprefix(prefix), entries) for stream, entries in streams)
     return [
-        _delivery(stream, _number(entry), fields, now_ms)
-        for stream, entries in named
-        for entry, fields in _flat(entries)
+        _parse_delivery(stream, _entry_number(entry_id), fields, now_ms)
+        for stream, entries in named_streams
+        for entry_id, fields in _flatten_entries(entries)
         if fields
     ]
 
 
-def _flat(entries: Any) -> Any:
+def _flatten_entries(entries: Any) -> Any:
     return (
         entries[0]
         if entries and isinstance(entries[0], list) and entries[0] and isinstance(entries[0][0], list | tuple)
@@ -246,9 +248,11 @@ def _flat(entries: Any) -> Any:
     )
 
 
-def _delivery(stream: str, number: int, fields: Mapping[bytes, bytes], now_ms: int) -> Delivery:
-    event_id, kind, source, subject, time, traceparent = [_text(fields.get(name, b"")) for name in _ATTRIBUTES]
+def _parse_delivery(stream: str, number: int, fields: Mapping[bytes, bytes], now_ms: int) -> Delivery:
+    event_id, event_type, source, subject, time, traceparent = [_decode(fields.get(name, b"")) for name in _ATTRIBUTES]
     data = fields.get(b"data", b"")
-    added = fields.get(b"added", b"")
-    age = max(now_ms - int(added), 0) / 1000 if added.isdigit() else 0.0
-    return Delivery(event_id, topic_of(stream), kind, source, subject, time, traceparent, data, stream, number, age)
+    added_ms = fields.get(b"added", b"")
+    age_seconds = max(now_ms - int(added_ms), 0) / 1000 if added_ms.isdigit() else 0.0
+    return Delivery(
+        event_id, topic_of(stream), event_type, source, subject, time, traceparent, data, stream, number, age_seconds
+    )

@@ -3,45 +3,52 @@
 import zlib
 from collections.abc import Mapping, Sequence
 
-from libs.messaging.topics import TOPICS, published_by, read_by
+from libs.messaging.topics import TOPICS, published_topics, subscribed_topics
 
 # Streams of one writer and topic. They are counted and read each by itself, so what is lost of one holds up no other.
 PARTITIONS = 4
 
 
-def stream_of(topic: str, source: str, subject: str) -> str:
+def stream_for(topic: str, source: str, subject: str) -> str:
     """The stream that carries everything this source says on the topic about this subject.
 
     `source` is a service, or the path that its events name as theirs.
     """
     service = source.rpartition("/")[2]
     assert service in TOPICS[topic].sources, f"{service} does not publish {topic}: see libs/messaging/topics.py"
-    return _name(topic, service, zlib.crc32(subject.encode()) % PARTITIONS)
+    return _stream_name(topic, service, zlib.crc32(subject.encode()) % PARTITIONS)
 
 
 def topic_of(stream: str) -> str:
     return stream.partition(":")[0]
 
 
-def streams_written(source: str) -> Mapping[str, Sequence[str]]:
+def published_streams(source: str) -> Mapping[str, Sequence[str]]:
     """Every stream that this service writes, with the groups that must have read it."""
-    written = {stream: TOPICS[topic].readers for topic in published_by(source) for stream in _streams(topic, source)}
-    assert written, f"{source} publishes nothing: see libs/messaging/topics.py"
-    return written
+    streams = {
+        stream: TOPICS[topic].consumer_groups
+        for topic in published_topics(source)
+        for stream in _partition_streams(topic, source)
+    }
+    assert streams, f"{source} publishes nothing: see libs/messaging/topics.py"
+    return streams
 
 
-def streams_read(group: str) -> Sequence[str]:
+def subscribed_streams(group: str) -> Sequence[str]:
     """Every stream that this group reads."""
-    read = [
-        stream for topic in read_by(group) for source in TOPICS[topic].sources for stream in _streams(topic, source)
+    streams = [
+        stream
+        for topic in subscribed_topics(group)
+        for source in TOPICS[topic].sources
+        for stream in _partition_streams(topic, source)
     ]
-    assert read, f"{group} reads nothing: see libs/messaging/topics.py"
-    return read
+    assert streams, f"{group} reads nothing: see libs/messaging/topics.py"
+    return streams
 
 
-def _streams(topic: str, source: str) -> Sequence[str]:
-    return [_name(topic, source, partition) for partition in range(PARTITIONS)]
+def _partition_streams(topic: str, source: str) -> Sequence[str]:
+    return [_stream_name(topic, source, partition) for partition in range(PARTITIONS)]
 
 
-def _name(topic: str, source: str, partition: int) -> str:
+def _stream_name(topic: str, source: str, partition: int) -> str:
     return f"{topic}:{source}:{partition}"

@@ -7,31 +7,31 @@ process of that group has ever been seen.
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 
-from libs.topology import TALKING
+from libs.topology import MESSAGING_SERVICES
 
 
 @dataclass(frozen=True, slots=True)
 class Topic:
     sources: tuple[str, ...]
-    readers: tuple[str, ...]
+    consumer_groups: tuple[str, ...]
 
 
 TOPICS: Mapping[str, Topic] = {
-    "catalogue": Topic(sources=("inventory",), readers=("order-catalogue",)),
-    "shipments": Topic(sources=("shipping",), readers=("order-shipments",)),
-    "orders": Topic(sources=("order",), readers=("inventory-checkouts", "shipping-orders")),
+    "catalogue": Topic(sources=("inventory",), consumer_groups=("order-catalogue",)),
+    "shipments": Topic(sources=("shipping",), consumer_groups=("order-shipments",)),
+    "orders": Topic(sources=("order",), consumer_groups=("inventory-checkouts", "shipping-orders")),
     "checkouts": Topic(
-        sources=TALKING,
-        readers=tuple(f"{service}-checkouts" for service in TALKING),
+        sources=MESSAGING_SERVICES,
+        consumer_groups=tuple(f"{service}-checkouts" for service in MESSAGING_SERVICES),
     ),
 }
 
 
-def published_by(source: str) -> Sequence[str]:
+def published_topics(source: str) -> Sequence[str]:
     """The topics on which this service speaks."""
     return [name for name, topic in TOPICS.items() if source in topic.sources]
 
 
-def read_by(group: str) -> Sequence[str]:
+def subscribed_topics(group: str) -> Sequence[str]:
     """The topics to which this group listens."""
-    return [name for name, topic in TOPICS.items() if group in topic.readers]
+    return [name for name, topic in TOPICS.items() if group in topic.consumer_groups]

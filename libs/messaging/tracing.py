@@ -15,27 +15,27 @@ from libs.messaging.inbox import AlreadyConsumedError
 from libs.telemetry import names
 from libs.telemetry.tracing import (
     batch_context,
+    format_traceparent,
     record_error,
     restore_context,
-    start_child,
-    traceparent_of,
+    start_child_span,
     use_context,
 )
 
 
-def start_publish(event: OutgoingEvent) -> tuple[OutgoingEvent, Span]:
+def start_publish_span(event: OutgoingEvent) -> tuple[OutgoingEvent, Span]:
     """Start the span `publish <type>`. Return the event to send, and the span, which the caller ends."""
-    span = _start("publish", "send", SpanKind.PRODUCER, event)
-    return (replace(event, traceparent=traceparent_of(span)) if span.is_recording() else event), span
+    span = _start_span("publish", "send", SpanKind.PRODUCER, event)
+    return (replace(event, traceparent=format_traceparent(span)) if span.is_recording() else event), span
 
 
 @contextmanager
-def processing(group: str, deliveries: Sequence[Delivery]) -> Iterator[Sequence[Delivery]]:
+def process_spans(group: str, deliveries: Sequence[Delivery]) -> Iterator[Sequence[Delivery]]:
     """Open a span `process <type>` for each delivery, and yield the deliveries to hand to the handler.
 
     If the block raises `AlreadyConsumedError`, the spans are not exported.
     """
-    traced = [_start_process(group, delivery) for delivery in deliveries]
+    traced = [_start_process_span(group, delivery) for delivery in deliveries]
     spans = [delivery.span for delivery in traced]
     try:
         with use_context(batch_context(spans)):
@@ -53,15 +53,15 @@ def processing(group: str, deliveries: Sequence[Delivery]) -> Iterator[Sequence[
             span.end()
 
 
-def _start_process(group: str, delivery: Delivery) -> Delivery:
-    span = _start("process", "process", SpanKind.CONSUMER, delivery)
+def _start_process_span(group: str, delivery: Delivery) -> Delivery:
+    span = _start_span("process", "process", SpanKind.CONSUMER, delivery)
     if not span.is_recording():
         return delivery
     span.set_attribute(names.MESSAGING_GROUP, group)
-    return replace(delivery, traceparent=traceparent_of(span), span=span)
+    return replace(delivery, traceparent=format_traceparent(span), span=span)
 
 
-def _start(operation: str, operation_type: str, kind: SpanKind, event: OutgoingEvent | Delivery) -> Span:
+def _start_span(operation: str, operation_type: str, kind: SpanKind, event: OutgoingEvent | Delivery) -> Span:
     attributes = {
         names.MESSAGING_SYSTEM: "redis",
         names.MESSAGING_OPERATION: operation,
@@ -72,4 +72,4 @@ def _start(operation: str, operation_type: str, kind: SpanKind, event: OutgoingE
         names.EVENT_SUBJECT: event.subject,
     }
     name = f"{operation} {event.type.rpartition('.')[2]}"
-    return start_child(name, restore_context(event.traceparent), kind=kind, attributes=attributes)
+    return start_child_span(name, restore_context(event.traceparent), kind=kind, attributes=attributes)

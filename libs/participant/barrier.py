@@ -32,7 +32,7 @@ class ExecutionMode(StrEnum):
     PREPARE = "prepare"
 
 
-class Key(msgspec.Struct, frozen=True, order=True):
+class BarrierKey(msgspec.Struct, frozen=True, order=True):
     """The identity of one effect, whoever asks for it and however often."""
 
     transaction_id: str
@@ -40,65 +40,67 @@ class Key(msgspec.Struct, frozen=True, order=True):
     operation: Operation
 
 
-class Entry(msgspec.Struct, frozen=True):
+class ClaimRequest(msgspec.Struct, frozen=True):
     """A request to have the effect; the fingerprint tells a repeat from another request under the same key.
 
     An `answer` that is known beforehand is kept with the claim and need not be given later.
     """
 
-    key: Key
+    key: BarrierKey
     fingerprint: bytes
-    answer: bytes | None = None
+    result: bytes | None = None
     mode: ExecutionMode = ExecutionMode.IMMEDIATE
 
 
-class First(msgspec.Struct, frozen=True):
-    """Nobody had this effect yet: have it now. For an undo, `do_answer` is what the do answered."""
+class FirstAttempt(msgspec.Struct, frozen=True):
+    """Nobody had this effect yet: have it now. For an undo, `do_result` is what the do answered."""
 
-    do_answer: bytes | None = None
+    do_result: bytes | None = None
 
 
 class Replay(msgspec.Struct, frozen=True):
     """Done before: answer this again."""
 
-    answer: bytes
+    result: bytes
 
 
-class Unfinished(msgspec.Struct, frozen=True):
+class InProgress(msgspec.Struct, frozen=True):
     """Claimed by an earlier transaction that committed without an answer: carry that work on.
 
-    For an undo, `do_answer` is what the do answered, if it did. So is an undo whose do may have been forgotten.
+    For an undo, `do_result` is what the do answered, if it did. So is an undo whose do may have been forgotten.
     """
 
-    do_answer: bytes | None = None
+    do_result: bytes | None = None
 
 
-class Suspended(msgspec.Struct, frozen=True):
+class SuspendedAction(msgspec.Struct, frozen=True):
     """A do whose undo came first: it must not run any more."""
 
 
-class Expired(msgspec.Struct, frozen=True):
+class ExpiredAction(msgspec.Struct, frozen=True):
     """An action of a transaction behind the purge horizon. It must not run now, but it may have run before."""
 
 
-class Empty(msgspec.Struct, frozen=True):
+class EmptyCompensation(msgspec.Struct, frozen=True):
     """An undo whose do never ran, and now never will: there is nothing to undo."""
 
 
-class Mismatch(msgspec.Struct, frozen=True):
+class FingerprintMismatch(msgspec.Struct, frozen=True):
     """The key belongs to a different request."""
 
 
-Claim = First | Replay | Unfinished | Suspended | Expired | Empty | Mismatch
+ClaimResult = (
+    FirstAttempt | Replay | InProgress | SuspendedAction | ExpiredAction | EmptyCompensation | FingerprintMismatch
+)
 
 
-class Row(msgspec.Struct, frozen=True):
+class BarrierRow(msgspec.Struct, frozen=True):
     """What the table holds of one effect; of an old transaction it may have held more."""
 
     fingerprint: bytes
-    answer: bytes | None
+    result: bytes | None
     inserted_by: Operation
-    is_old: bool = False
+    may_be_purged: bool = False
 
 
 class Barrier(Protocol):
@@ -107,65 +109,79 @@ class Barrier(Protocol):
     A batch holds at most one entry for each (transaction, step): a do, its confirm and its undo never share a batch.
     """
 
-    async def claim(self, entries: Sequence[Entry]) -> Sequence[Claim]:
+    async def claim(self, requests: Sequence[ClaimRequest]) -> Sequence[ClaimResult]:
         """One claim for each entry, in order."""
         ...
 
-    async def answer(self, answers: Sequence[tuple[Key, bytes]]) -> None:
+    async def store_results(self, results: Sequence[tuple[BarrierKey, bytes]]) -> None:
         """Keeps the answers of effects claimed in this or an earlier transaction."""
         ...
 
-    async def forget(self, keys: Sequence[Key]) -> None:
+    async def release(self, keys: Sequence[BarrierKey]) -> None:
         """Lets go of claims that this transaction was the First to make: nothing was done under them after all."""
         ...
 
 
-def do_key(key: Key) -> Key:
+def do_key(key: BarrierKey) -> BarrierKey:
     """The do that belongs to an undo."""
-    return Key(key.transaction_id, key.step, Operation.DO)
+    return BarrierKey(key.transaction_id, key.step, Operation.DO)
 
 
-def read_claim(
-    entry: Entry, inserted: bool, do_inserted: bool, own: Row | None, do: Row | None, *, is_old: bool = False
-) -> Claim:
+def evaluate_claim(
+    request: ClaimRequest,
+    inserted: bool,
+    do_inserted: bool,
+    own_row: BarrierRow | None,
+    do_row: BarrierRow | None,
+    *,
+    may_be_purged: bool = False,
+) -> ClaimResult:
     """What the rows say: whether this transaction inserted them, and what stood there before.
 
     `is_old` is for an inserted one: there may have been others, which are forgotten.
     """
-    if entry.key.operation is Operation.UNDO:
-        return _read_undo(entry, inserted, do_inserted, own, do, is_old=is_old)
-    return _read_do(entry, inserted, own, is_old=is_old)
+    if request.key.operation is Operation.UNDO:
+        return _evaluate_undo(request, inserted, do_inserted, own_row, do_row, may_be_purged=may_be_purged)
+    return _evaluate_do(request, inserted, own_row, may_be_purged=may_be_purged)
 
 
-def _read_do(entry: Entry, inserted: bool, own: Row | None, *, is_old: bool) -> Claim:
+def _evaluate_do(
+    request: ClaimRequest, inserted: bool, own_row: BarrierRow | None, *, may_be_purged: bool
+) -> ClaimResult:
     if inserted:
-        return Expired() if is_old and entry.key.operation is Operation.DO else First()
-    assert own is not None, f"{entry.key} is neither new nor there"
-    if own.inserted_by is Operation.UNDO:
+        return ExpiredAction() if may_be_purged and request.key.operation is Operation.DO else FirstAttempt()
+    assert own_row is not None, f"{request.key} is neither new nor there"
+    if own_row.inserted_by is Operation.UNDO:
         # Behind the horizon this row may have replaced the purged row of an action that did run.
-        return Expired() if own.is_old else Suspended()
-    if own.fingerprint != entry.fingerprint:
-        return Mismatch()
-    return Unfinished() if own.answer is None else Replay(own.answer)
+        return ExpiredAction() if own_row.may_be_purged else SuspendedAction()
+    if own_row.fingerprint != request.fingerprint:
+        return FingerprintMismatch()
+    return InProgress() if own_row.result is None else Replay(own_row.result)
 
 
-def _read_undo(
-    entry: Entry, inserted: bool, do_inserted: bool, own: Row | None, do: Row | None, *, is_old: bool
-) -> Claim:
+def _evaluate_undo(
+    request: ClaimRequest,
+    inserted: bool,
+    do_inserted: bool,
+    own_row: BarrierRow | None,
+    do_row: BarrierRow | None,
+    *,
+    may_be_purged: bool,
+) -> ClaimResult:
     if not inserted:
-        assert own is not None, f"{entry.key} is neither new nor there"
-        if own.fingerprint != entry.fingerprint:
-            return Mismatch()
-        if own.answer is not None:
-            return Replay(own.answer)
-        is_old = own.is_old
-    if do_inserted or (do is not None and do.inserted_by is Operation.UNDO):
-        return Unfinished() if is_old else Empty()
-    assert do is not None, f"the do of {entry.key} is neither new nor there"
-    return First(do.answer) if inserted and do.answer is not None else Unfinished(do.answer)
+        assert own_row is not None, f"{request.key} is neither new nor there"
+        if own_row.fingerprint != request.fingerprint:
+            return FingerprintMismatch()
+        if own_row.result is not None:
+            return Replay(own_row.result)
+        may_be_purged = own_row.may_be_purged
+    if do_inserted or (do_row is not None and do_row.inserted_by is Operation.UNDO):
+        return InProgress() if may_be_purged else EmptyCompensation()
+    assert do_row is not None, f"the do of {request.key} is neither new nor there"
+    return FirstAttempt(do_row.result) if inserted and do_row.result is not None else InProgress(do_row.result)
 
 
-def check_batch(entries: Sequence[Entry]) -> None:
+def check_batch(requests: Sequence[ClaimRequest]) -> None:
     """A batch with two entries of one step is a bug: the batcher's key keeps them apart."""
-    steps = {(entry.key.transaction_id, entry.key.step) for entry in entries}
-    assert len(steps) == len(entries), "a do and its undo, or two repeats, share a batch"
+    steps = {(request.key.transaction_id, request.key.step) for request in requests}
+    assert len(steps) == len(requests), "a do and its undo, or two repeats, share a batch"

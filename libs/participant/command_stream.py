@@ -7,25 +7,25 @@ from collections.abc import AsyncIterable, Awaitable, Callable, Collection
 from statistics import median
 from typing import Any, Generic, TypeVar
 
-from libs.kernel.errors import Invalid
-from libs.participant.wire import COMMANDS_MAX, Execute, answer
+from libs.kernel.errors import InvalidRequestError
+from libs.participant.grpc_commands import COMMANDS_MAX, CommandExecutor, execute_command
 from libs.runtime.clock import Clock
 from libs.telemetry import metrics
 
 # Of one stream: commands without a result, or whose result its caller has not taken. More of them wait at their caller.
-UNDER_WAY_MAX = 8192
+IN_FLIGHT_MAX = 8192
 # In one message: a hundred commands of a hundred lines each are about half a megabyte.
-RESULTS_MAX = 128
-NUMBER_MAX = 2**62
+RESULTS_PER_MESSAGE_MAX = 128
+SEQUENCE_MAX = 2**62
 # A command is slow that takes so many times as long as others do, but not before it has taken so long.
-SLOW_TIMES = 2.0
+SLOW_LATENCY_FACTOR = 2.0
 SLOW_SECONDS_MIN = 0.02
-COMMANDS_KEPT = 50
+LATENCY_WINDOW_SIZE = 50
 
 R = TypeVar("R")
 
 
-class CommandStream(Generic[R]):
+class CommandStreamHandler(Generic[R]):
     """Executes the commands of each message together, as `execute_batch` does.
 
     `result` is the participant's own message, and `response` the one that carries several of them. Where a command may
@@ -34,121 +34,136 @@ class CommandStream(Generic[R]):
 
     def __init__(
         self,
-        execute: Execute[R],
-        result: Callable[..., R],
-        response: Any,
+        execute: CommandExecutor[R],
+        result_type: Callable[..., R],
+        response_type: Any,
         clock: Clock,
         slow_seconds_max: float = math.inf,
     ) -> None:
         self._execute = execute
-        self._result = result
-        self._response = response
+        self._result_type = result_type
+        self._response_type = response_type
         self._clock = clock
-        method = _answered_with(response.DESCRIPTOR)
-        self._seconds = metrics.GRPC_SECONDS.labels(method)
-        self._served = metrics.GRPC_CALLS.labels(method, "OK")
+        method = _find_method_name(response_type.DESCRIPTOR)
+        self._duration_metric = metrics.GRPC_DURATION_SECONDS.labels(method)
+        self._calls_metric = metrics.GRPC_CALLS.labels(method, "OK")
         self._slow_seconds_max = slow_seconds_max
         # How long the last commands took.
-        self._took: deque[float] = deque([slow_seconds_max], maxlen=COMMANDS_KEPT)
+        self._latencies: deque[float] = deque([slow_seconds_max], maxlen=LATENCY_WINDOW_SIZE)
 
     async def serve(self, requests: AsyncIterable[Any], context: Any) -> None:
         """Returns when the caller has ended the stream and everything is answered. Raises Invalid."""
-        answers = _Answers(context.write, self._response, self._clock)
-        async with asyncio.TaskGroup() as writing:
-            writing.create_task(answers.write_all())
-            async with asyncio.TaskGroup() as working:
+        writer = _ResponseWriter(context.write, self._response_type, self._clock)
+        async with asyncio.TaskGroup() as writer_group:
+            writer_group.create_task(writer.write_all())
+            async with asyncio.TaskGroup() as command_group:
                 async for request in requests:
                     if len(request.commands) > COMMANDS_MAX:
-                        raise Invalid(f"a message has at most {COMMANDS_MAX} commands, not {len(request.commands)}")
-                    if not 0 <= request.first_sequence <= NUMBER_MAX:
-                        raise Invalid(f"a command's number is at most {NUMBER_MAX}")
-                    await answers.expect(len(request.commands))
-                    working.create_task(self._serve(request, answers))
-            answers.end()
+                        raise InvalidRequestError(
+                            f"a message has at most {COMMANDS_MAX} commands, not {len(request.commands)}"
+                        )
+                    if not 0 <= request.first_sequence <= SEQUENCE_MAX:
+                        raise InvalidRequestError(f"a command's number is at most {SEQUENCE_MAX}")
+                    await writer.reserve(len(request.commands))
+                    command_group.create_task(self._serve(request, writer))
+            writer.close()
 
-    async def _serve(self, request: Any, answers: "_Answers") -> None:
+    async def _serve(self, request: Any, writer: "_ResponseWriter") -> None:
         loop = asyncio.get_running_loop()
-        began, left = loop.time(), set(range(request.first_sequence, request.first_sequence + len(request.commands)))
+        started_at, pending = (
+            loop.time(),
+            set(range(request.first_sequence, request.first_sequence + len(request.commands))),
+        )
 
-        async def one(number: int, command: Any) -> None:
-            result = await answer(command, self._execute, self._result)
-            left.discard(number)
-            self._took.append(loop.time() - began)
-            answers.add(number, result)
+        async def run_command(sequence: int, command: Any) -> None:
+            result = await execute_command(command, self._execute, self._result_type)
+            pending.discard(sequence)
+            self._latencies.append(loop.time() - started_at)
+            writer.add(sequence, result)
 
-        slow_at = began + self._slow_seconds()
-        timer = loop.call_at(slow_at, answers.call_slow, left) if slow_at < math.inf else None
+        slow_at = started_at + self._slow_threshold_seconds()
+        timer = loop.call_at(slow_at, writer.report_slow, pending) if slow_at < math.inf else None
         try:
-            with self._seconds.time():
-                await asyncio.gather(*map(one, sorted(left), request.commands))
+            with self._duration_metric.time():
+                await asyncio.gather(*map(run_command, sorted(pending), request.commands))
         finally:
             if timer is not None:
                 timer.cancel()
-        self._served.inc()
+        self._calls_metric.inc()
 
-    def _slow_seconds(self) -> float:
+    def _slow_threshold_seconds(self) -> float:
         if self._slow_seconds_max == math.inf:
             return math.inf
-        return min(max(SLOW_TIMES * median(self._took), SLOW_SECONDS_MIN), self._slow_seconds_max)
+        return min(max(SLOW_LATENCY_FACTOR * median(self._latencies), SLOW_SECONDS_MIN), self._slow_seconds_max)
 
 
-class _Answers:
+class _ResponseWriter:
     """Those of one stream that are not written yet: what is ready together goes together."""
 
-    def __init__(self, write: Callable[[Any], Awaitable[None]], response: Callable[..., Any], clock: Clock) -> None:
+    def __init__(
+        self, write: Callable[[Any], Awaitable[None]], response_type: Callable[..., Any], clock: Clock
+    ) -> None:
         self._write = write
-        self._response = response
+        self._response_type = response_type
         self._clock = clock
         self._results: list[Any] = []
-        self._numbers: list[int] = []
+        self._sequences: list[int] = []
         self._slow: list[int] = []
         self._has_more = asyncio.Event()
-        self._has_room = asyncio.Event()
-        self._under_way = 0
-        self._is_over = False
+        self._has_capacity = asyncio.Event()
+        self._in_flight = 0
+        self._is_closed = False
 
-    async def expect(self, count: int) -> None:
+    async def reserve(self, count: int) -> None:
         """Returns when there is room for the results of so many more."""
-        while self._under_way >= UNDER_WAY_MAX:
-            self._has_room.clear()
-            await self._has_room.wait()
-        self._under_way += count
+        while self._in_flight >= IN_FLIGHT_MAX:
+            self._has_capacity.clear()
+            await self._has_capacity.wait()
+        self._in_flight += count
 
-    def add(self, number: int, result: Any) -> None:
-        self._numbers.append(number)
+    def add(self, sequence: int, result: Any) -> None:
+        self._sequences.append(sequence)
         self._results.append(result)
         self._has_more.set()
 
-    def call_slow(self, numbers: Collection[int]) -> None:
-        self._slow += numbers
+    def report_slow(self, sequences: Collection[int]) -> None:
+        self._slow += sequences
         self._has_more.set()
 
-    def end(self) -> None:
-        self._is_over = True
+    def close(self) -> None:
+        self._is_closed = True
         self._has_more.set()
 
     async def write_all(self) -> None:
-        while self._numbers or not self._is_over:
+        while self._sequences or not self._is_closed:
             await self._has_more.wait()
             self._has_more.clear()
-            while self._numbers or self._slow:
-                results, self._results = self._results[:RESULTS_MAX], self._results[RESULTS_MAX:]
-                numbers, self._numbers = self._numbers[:RESULTS_MAX], self._numbers[RESULTS_MAX:]
+            while self._sequences or self._slow:
+                results, self._results = (
+                    self._results[:RESULTS_PER_MESSAGE_MAX],
+                    self._results[RESULTS_PER_MESSAGE_MAX:],
+                )
+                sequences, self._sequences = (
+                    self._sequences[:RESULTS_PER_MESSAGE_MAX],
+                    self._sequences[RESULTS_PER_MESSAGE_MAX:],
+                )
                 slow, self._slow = self._slow, []
                 now = self._clock.unix_ms()
                 await self._write(
-                    self._response(results=results, sequences=numbers, pending_sequences=slow, responded_at_unix_ms=now)
+                    self._response_type(
+                        results=results, sequences=sequences, pending_sequences=slow, responded_at_unix_ms=now
+                    )
                 )
-                self._under_way -= len(numbers)
-                self._has_room.set()
+                self._in_flight -= len(sequences)
+                self._has_capacity.set()
 
 
-def _answered_with(response: Any) -> str:
+def _find_method_name(descriptor: Any) -> str:
     """The method whose answers are such messages."""
-    services = response.file.services_by_name.values()
+    services = descriptor.file.services_by_name.values()
     return next(
         f"{service.full_name}/{method.name}"
         for service in services
         for method in service.methods
-        if method.output_type is response
+        if method.output_type is descriptor
     )

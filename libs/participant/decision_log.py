@@ -10,7 +10,7 @@ from libs.participant.outcomes import Outcome
 class DecisionLog(Protocol):
     """The durable record of a coordinator's decisions."""
 
-    async def outcomes(self, transaction_ids: Sequence[str]) -> Mapping[str, Outcome | None]:
+    async def get_outcomes(self, transaction_ids: Sequence[str]) -> Mapping[str, Outcome | None]:
         """Return the committed outcome of each transaction, or None if its record cannot be read."""
         ...
 
@@ -19,7 +19,7 @@ class DecisionLog(Protocol):
         ...
 
 
-Decide = Callable[[DecisionLog, Sequence[str]], Awaitable[Mapping[str, Outcome | None]]]
+DecisionPolicy = Callable[[DecisionLog, Sequence[str]], Awaitable[Mapping[str, Outcome | None]]]
 
 
 async def cancel_durably(log: DecisionLog, transaction_ids: Sequence[str]) -> Mapping[str, Outcome | None]:
@@ -27,4 +27,4 @@ async def cancel_durably(log: DecisionLog, transaction_ids: Sequence[str]) -> Ma
     async with asyncio.TaskGroup() as group:
         for transaction_id in transaction_ids:
             group.create_task(log.cancel(transaction_id))
-    return await log.outcomes(transaction_ids)
+    return await log.get_outcomes(transaction_ids)

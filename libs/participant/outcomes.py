@@ -21,8 +21,8 @@ class Coordinator(Protocol):
         ...
 
 
-class Endings(Protocol):
-    async def ended(self, transaction_ids: Sequence[str]) -> Collection[str]:
+class FinishedTransactions(Protocol):
+    async def list_ended(self, transaction_ids: Sequence[str]) -> Collection[str]:
         """Those of these transactions that are over: nobody goes on with them or takes them back.
 
         Asking changes nothing. Raises Unavailable or InDoubt when there is no answer.

@@ -5,10 +5,19 @@ from typing import Any
 
 from sqlalchemy import text
 
-from libs.kernel.errors import Unavailable
-from libs.participant.barrier import Claim, Entry, Key, Operation, Row, check_batch, do_key, read_claim
+from libs.kernel.errors import UnavailableError
+from libs.participant.barrier import (
+    BarrierKey,
+    BarrierRow,
+    ClaimRequest,
+    ClaimResult,
+    Operation,
+    check_batch,
+    do_key,
+    evaluate_claim,
+)
 from libs.runtime.connection import Connection
-from libs.runtime.sql import binaries, texts
+from libs.runtime.sql import bytea_arrays, text_arrays
 
 BARRIER_DDL = (
     """
@@ -36,39 +45,40 @@ BARRIER_DDL = (
 )
 
 
-def is_old(transaction_id: str) -> str:
+def may_be_purged_sql(transaction_id: str) -> str:
     """Whether the barrier may have forgotten rows of the transaction in this column: a condition."""
     return f"EXISTS (SELECT FROM barrier_purge_watermark WHERE {transaction_id} > after AND {transaction_id} <= upto)"
 
 
 # Claims each row that nobody has; in key order, so two batches never wait for each other in a circle. A do of an old
 # transaction is ruled out, as by its undo.
-CLAIM = text(
+INSERT_CLAIMS = text(
     f"""
     INSERT INTO barrier (transaction_id, step, operation, fingerprint, result, inserted_by, mode)
     SELECT transaction_id, step, operation, fingerprint, result,
-           CASE WHEN operation = 'do' AND {is_old("transaction_id")} THEN 'undo' ELSE inserted_by END, mode
+           CASE WHEN operation = 'do' AND {may_be_purged_sql("transaction_id")} THEN 'undo' ELSE inserted_by END, mode
       FROM unnest(:transaction_ids, :steps, :operations, :fingerprints, :answers, :inserted_by, :manners)
            AS new (transaction_id, step, operation, fingerprint, result, inserted_by, mode)
     ORDER BY transaction_id COLLATE "C", step COLLATE "C", operation COLLATE "C"
     ON CONFLICT DO NOTHING
-    RETURNING transaction_id, step, operation, {is_old("barrier.transaction_id")}
+    RETURNING transaction_id, step, operation, {may_be_purged_sql("barrier.transaction_id")}
     """  # noqa: S608  (constants)
 ).bindparams(
-    *texts("transaction_ids", "steps", "operations", "inserted_by", "manners"), *binaries("fingerprints", "answers")
+    *text_arrays("transaction_ids", "steps", "operations", "inserted_by", "manners"),
+    *bytea_arrays("fingerprints", "answers"),
 )
 
 # The rows that were there before.
-EXISTING = text(
+SELECT_EXISTING = text(
     f"""
-    SELECT transaction_id, step, operation, fingerprint, result, inserted_by, {is_old("transaction_id")}
+    SELECT transaction_id, step, operation, fingerprint, result, inserted_by, {may_be_purged_sql("transaction_id")}
       FROM barrier JOIN unnest(:transaction_ids, :steps, :operations) AS asked (transaction_id, step, operation)
            USING (transaction_id, step, operation)
     """  # noqa: S608  (constants)
-).bindparams(*texts("transaction_ids", "steps", "operations"))
+).bindparams(*text_arrays("transaction_ids", "steps", "operations"))
 
 # Keeps what each effect answered.
-ANSWER = text(
+STORE_RESULTS = text(
     """
     UPDATE barrier SET result = given.result
       FROM unnest(:transaction_ids, :steps, :operations, :answers)
@@ -76,15 +86,15 @@ ANSWER = text(
      WHERE (barrier.transaction_id, barrier.step, barrier.operation)
          = (given.transaction_id, given.step, given.operation)
     """
-).bindparams(*texts("transaction_ids", "steps", "operations"), *binaries("answers"))
+).bindparams(*text_arrays("transaction_ids", "steps", "operations"), *bytea_arrays("answers"))
 
-FORGET = text(
+DELETE_CLAIMS = text(
     """
     DELETE FROM barrier USING unnest(:transaction_ids, :steps, :operations) AS claim (transaction_id, step, operation)
      WHERE (barrier.transaction_id, barrier.step, barrier.operation)
          = (claim.transaction_id, claim.step, claim.operation)
     """
-).bindparams(*texts("transaction_ids", "steps", "operations"))
+).bindparams(*text_arrays("transaction_ids", "steps", "operations"))
 
 
 class PostgresBarrier:
@@ -93,67 +103,74 @@ class PostgresBarrier:
     def __init__(self, connection: Connection) -> None:
         self._connection = connection
 
-    async def claim(self, entries: Sequence[Entry]) -> Sequence[Claim]:
-        if not entries:
+    async def claim(self, requests: Sequence[ClaimRequest]) -> Sequence[ClaimResult]:
+        if not requests:
             return []
-        check_batch(entries)
-        wanted = [(entry, entry.key.operation) for entry in entries]
-        wanted += [
-            (Entry(do_key(entry.key), b""), Operation.UNDO)
-            for entry in entries
-            if entry.key.operation is Operation.UNDO
+        check_batch(requests)
+        new_rows = [(request, request.key.operation) for request in requests]
+        new_rows += [
+            (ClaimRequest(do_key(request.key), b""), Operation.UNDO)
+            for request in requests
+            if request.key.operation is Operation.UNDO
         ]
-        inserted = await self._insert(wanted)
-        existing = await self._existing([entry.key for entry, _ in wanted if entry.key not in inserted])
-        if len(inserted) + len(existing) < len(wanted):
-            raise Unavailable("the idempotency record of this command is being purged; retry", code="database-busy")
-        return [
-            read_claim(
-                entry,
-                entry.key in inserted,
-                do_key(entry.key) in inserted,
-                existing.get(entry.key),
-                existing.get(do_key(entry.key)),
-                is_old=inserted.get(entry.key, False),
+        inserted = await self._insert(new_rows)
+        existing = await self._load_existing([request.key for request, _ in new_rows if request.key not in inserted])
+        if len(inserted) + len(existing) < len(new_rows):
+            raise UnavailableError(
+                "the idempotency record of this command is being purged; retry", code="database-busy"
             )
-            for entry in entries
+        return [
+            evaluate_claim(
+                request,
+                request.key in inserted,
+                do_key(request.key) in inserted,
+                existing.get(request.key),
+                existing.get(do_key(request.key)),
+                may_be_purged=inserted.get(request.key, False),
+            )
+            for request in requests
         ]
 
-    async def answer(self, answers: Sequence[tuple[Key, bytes]]) -> None:
-        if answers:
-            columns = _key_columns([key for key, _ in answers])
-            await self._connection.execute(ANSWER, {**columns, "answers": [answer for _, answer in answers]})
+    async def store_results(self, results: Sequence[tuple[BarrierKey, bytes]]) -> None:
+        if results:
+            columns = _key_columns([key for key, _ in results])
+            await self._connection.execute(STORE_RESULTS, {**columns, "answers": [result for _, result in results]})
 
-    async def forget(self, keys: Sequence[Key]) -> None:
+    async def release(self, keys: Sequence[BarrierKey]) -> None:
         if keys:
-            await self._connection.execute(FORGET, _key_columns(keys))
+            await self._connection.execute(DELETE_CLAIMS, _key_columns(keys))
 
-    async def _insert(self, wanted: Sequence[tuple[Entry, Operation]]) -> dict[Key, bool]:
+    async def _insert(self, new_rows: Sequence[tuple[ClaimRequest, Operation]]) -> dict[BarrierKey, bool]:
         """The rows that are new, and whether their transaction is old."""
-        rows = await self._connection.execute(CLAIM, _columns(wanted))
-        return {Key(transaction_id, step, Operation(operation)): old for transaction_id, step, operation, old in rows}
+        rows = await self._connection.execute(INSERT_CLAIMS, _columns(new_rows))
+        return {
+            BarrierKey(transaction_id, step, Operation(operation)): may_be_purged
+            for transaction_id, step, operation, may_be_purged in rows
+        }
 
-    async def _existing(self, keys: Sequence[Key]) -> dict[Key, Row]:
+    async def _load_existing(self, keys: Sequence[BarrierKey]) -> dict[BarrierKey, BarrierRow]:
         if not keys:
             return {}
-        rows = await self._connection.execute(EXISTING, _key_columns(keys))
+        rows = await self._connection.execute(SELECT_EXISTING, _key_columns(keys))
         return {
-            Key(transaction_id, step, Operation(operation)): Row(fingerprint, answer, Operation(inserted_by), old)
-            for transaction_id, step, operation, fingerprint, answer, inserted_by, old in rows
+            BarrierKey(transaction_id, step, Operation(operation)): BarrierRow(
+                fingerprint, result, Operation(inserted_by), may_be_purged
+            )
+            for transaction_id, step, operation, fingerprint, result, inserted_by, may_be_purged in rows
         }
 
 
-def _columns(rows: Sequence[tuple[Entry, Operation]]) -> dict[str, list[Any]]:
+def _columns(rows: Sequence[tuple[ClaimRequest, Operation]]) -> dict[str, list[Any]]:
     return {
-        **_key_columns([entry.key for entry, _ in rows]),
-        "fingerprints": [entry.fingerprint for entry, _ in rows],
-        "answers": [entry.answer for entry, _ in rows],
+        **_key_columns([request.key for request, _ in rows]),
+        "fingerprints": [request.fingerprint for request, _ in rows],
+        "answers": [request.result for request, _ in rows],
         "inserted_by": [operation.value for _, operation in rows],
-        "manners": [entry.mode.value for entry, _ in rows],
+        "manners": [request.mode.value for request, _ in rows],
     }
 
 
-def _key_columns(keys: Sequence[Key]) -> dict[str, list[str]]:
+def _key_columns(keys: Sequence[BarrierKey]) -> dict[str, list[str]]:
     return {
         "transaction_ids": [key.transaction_id for key in keys],
         "steps": [key.step for key in keys],

@@ -5,13 +5,13 @@ from dataclasses import dataclass
 
 from libs.messaging.inbox import Inbox
 from libs.participant.barrier import Barrier
-from libs.participant.decision_log import Decide, cancel_durably
+from libs.participant.decision_log import DecisionPolicy, cancel_durably
 from libs.participant.postgres_barrier import PostgresBarrier
 from libs.resilience.admission import AdmissionController
-from libs.resilience.breaker import BreakerConfig, CircuitBreaker
-from libs.resilience.budget import RetryBudget
-from libs.resilience.call_policy import CALLS_MAX, CallPolicy
+from libs.resilience.call_policy import CONCURRENT_CALLS_MAX, CallPolicy
+from libs.resilience.circuit_breaker import BreakerConfig, CircuitBreaker
 from libs.resilience.rate_limiter import RateLimiter
+from libs.resilience.retry_budget import RetryBudget
 from libs.runtime.clock import Clock
 from libs.runtime.connection import Connection
 
@@ -36,7 +36,7 @@ class Safeguards:
     rate_limiter: RateLimiter | None = None
     """Replaces the rate limiter that the service would build from its settings."""
 
-    decide: Decide = cancel_durably
+    decide: DecisionPolicy = cancel_durably
     """Decides the undecided transactions that a participant asks the coordinator about."""
 
     breaker: Callable[[str, BreakerConfig | None, Clock], CircuitBreaker] = CircuitBreaker
@@ -46,7 +46,7 @@ class Safeguards:
     """Creates the retry budget for a dependency."""
 
     def call_policy(
-        self, peer: str, clock: Clock, config: BreakerConfig | None = None, calls_max: int = CALLS_MAX
+        self, peer: str, clock: Clock, config: BreakerConfig | None = None, calls_max: int = CONCURRENT_CALLS_MAX
     ) -> CallPolicy:
         """Create the policy for calls to a dependency, with this circuit breaker and retry budget."""
         breaker, budget = self.breaker(peer, config, clock), self.retry_budget(clock)

@@ -9,56 +9,56 @@ from typing import Any, Generic, Protocol, TypeVar
 
 from sqlalchemy import TextClause
 
-from libs.choreography.reactor import Announcer, Effects, Reactor
-from libs.choreography.rules import Part
-from libs.edge.certificates import certificates_in
-from libs.edge.grpc import COMMANDS_BYTES_MAX, create_server
+from libs.choreography.event_handler import ChoreographyHandler, CommandBuilders, EventFactory
+from libs.choreography.rules import ServiceRules
+from libs.edge.certificates import get_certificate_store
+from libs.edge.dead_letters_grpc import MESSAGE_SERVICE, add_dead_letter_servicer
+from libs.edge.dead_letters_http import dead_letter_router
+from libs.edge.grpc import BATCH_REQUEST_BYTES_MAX, create_server
 from libs.edge.http import Router, create_admin_app, create_app
-from libs.edge.messages_grpc import MESSAGE_SERVICE, add_messages
-from libs.edge.messages_http import message_router
-from libs.edge.serve import Entrances, Loop, Process
+from libs.edge.serve import BackgroundTask, ServiceComponents, ServiceDefinition
 from libs.kernel.errors import DockyardError
 from libs.messaging.consumer import Consumer
+from libs.messaging.dead_letter_admin import PostgresDeadLetterAdmin
 from libs.messaging.event import Delivery
-from libs.messaging.operators import PostgresWaitingMessages
+from libs.messaging.redelivery import AfterCommit
 from libs.messaging.redis_streams import RedisStreamsBroker
 from libs.messaging.relay import Relay
-from libs.messaging.stragglers import AfterCommit
-from libs.participant.commands import Claimable, batch_key, transaction_of
-from libs.participant.coordinator import RemoteCoordinator
-from libs.participant.forgetting import old_effects, old_keys
-from libs.participant.handlers import Handlers
-from libs.participant.inquiry import Inquiry
-from libs.participant.preparations import Preparations
-from libs.participant.prepared import Prepared
-from libs.participant.role import Ending, Role
+from libs.participant.batch_handler import IdempotentBatchHandler
+from libs.participant.command_dispatcher import CommandDispatcher, CompletionFactory
+from libs.participant.command_options import CommandOptions
+from libs.participant.commands import IdempotentCommand, batch_key, get_transaction_id
+from libs.participant.coordinator_client import CoordinatorClient
+from libs.participant.hold_resolver import HoldResolver
+from libs.participant.prepare_manager import PrepareManager
+from libs.participant.prepared_transactions import PreparedTransactions
+from libs.participant.retention import barrier_purge, idempotency_key_purge
 from libs.participant.safeguards import ALL_SAFEGUARDS, Safeguards
-from libs.participant.terms import Terms
-from libs.participant.unit_of_work import Begin, PostgresUnitOfWork, UnitsOfWork, commit_failpoints
-from libs.resilience.peer import Peer
+from libs.participant.unit_of_work import PostgresUnitOfWork, UnitOfWorkBuilder, UnitOfWorkFactory, commit_failpoints
+from libs.resilience.service_client import ServiceClient
+from libs.runtime.backlog_monitor import PREPARED_TRANSACTIONS_BACKLOG, BacklogMonitor
 from libs.runtime.batching import Batcher
-from libs.runtime.clock import Clock, Ids, SystemClock
+from libs.runtime.clock import Clock, IdGenerator, SystemClock
 from libs.runtime.connection import Connection
 from libs.runtime.database import Database
 from libs.runtime.failpoints import declare
-from libs.runtime.lookout import PREPARED, Lookout
 from libs.runtime.migrate import check_schema
-from libs.runtime.purge import Purge
+from libs.runtime.purge import PurgeTask
 from libs.runtime.request_context import Priority
 from libs.runtime.settings import ParticipantSettings
 
 S = TypeVar("S", bound=ParticipantSettings)
 U = TypeVar("U", bound=PostgresUnitOfWork)
-C = TypeVar("C", bound=Claimable)
+C = TypeVar("C", bound=IdempotentCommand)
 R = TypeVar("R")
 
-Drain = Callable[[], Awaitable[None]]
+DrainHook = Callable[[], Awaitable[None]]
 # Has a command's effect: its answer, and whether there is now something to prepare.
 Vote = Callable[[U, C], Awaitable[tuple[R | DockyardError, bool]]]
 
 
 @dataclass(frozen=True, slots=True)
-class Resources(Generic[S]):
+class ParticipantResources(Generic[S]):
     """What a participant's own parts stand on.
 
     `publish` is called when something was committed that is to be published. What is put on `closing` is closed with
@@ -68,65 +68,83 @@ class Resources(Generic[S]):
     name: str
     settings: S
     database: Database
-    prompt: Database
-    prepared: Prepared
+    short_lock_database: Database
+    prepared: PreparedTransactions
     clock: Clock
-    ids: Ids
-    publish: Callable[[], None] = lambda: None
-    closing: AsyncExitStack = field(default_factory=AsyncExitStack)
+    ids: IdGenerator
+    wake_relay: Callable[[], None] = lambda: None
+    exit_stack: AsyncExitStack = field(default_factory=AsyncExitStack)
     safeguards: Safeguards = ALL_SAFEGUARDS
-    drain: list[Drain] = field(default_factory=list)
-    loops: list[Loop] = field(default_factory=list)
+    drain_hooks: list[DrainHook] = field(default_factory=list)
+    background_tasks: list[BackgroundTask] = field(default_factory=list)
 
     @property
     def lease_ms(self) -> int:
         """How long something is held before we ask, unless a command says otherwise."""
         return int(self.settings.hold_lease_seconds * 1000)
 
-    def units(self, begin: Begin[U]) -> UnitsOfWork[U]:
-        return UnitsOfWork(self.name, self.database, self.prompt, begin, self.publish, self.safeguards.barrier)
+    def create_unit_factory(self, build_unit: UnitOfWorkBuilder[U]) -> UnitOfWorkFactory[U]:
+        return UnitOfWorkFactory(
+            self.name, self.database, self.short_lock_database, build_unit, self.wake_relay, self.safeguards.barrier
+        )
 
-    def preparations(self, units: UnitsOfWork[U], vote: Vote[U, C, R], again: Callable[[C], R]) -> Preparations[C, R]:
+    def create_prepare_manager(
+        self, units: UnitOfWorkFactory[U], vote: Vote[U, C, R], replay_result: Callable[[C], R]
+    ) -> PrepareManager[C, R]:
         """Of the database's connections a quarter may wait for rows in prepares. `again` answers for a command that an
         earlier try has prepared.
         """
 
-        async def work(connection: Connection, command: C, waits: bool) -> tuple[R | DockyardError, bool]:
-            return await vote(units.joining(connection, waits=waits), command)
+        async def work(connection: Connection, command: C, wait_for_locks: bool) -> tuple[R | DockyardError, bool]:
+            return await vote(units.from_connection(connection, wait_for_locks=wait_for_locks), command)
 
         in_flight_max = max(1, self.settings.database_pool_size // 2)
-        preparations = Preparations(self.prepared, self.name, work, again, transaction_of, in_flight_max)
-        self.drain.append(preparations.drain)
-        return preparations
+        prepare_manager = PrepareManager(
+            self.prepared, self.name, work, replay_result, get_transaction_id, in_flight_max
+        )
+        self.drain_hooks.append(prepare_manager.drain)
+        return prepare_manager
 
-    def role(self, handlers: Handlers[Any, C, R], ending: Ending[C], again: Callable[[C], R]) -> Role[C, R]:
+    def create_dispatcher(
+        self,
+        handler: IdempotentBatchHandler[Any, C, R],
+        make_completion: CompletionFactory[C],
+        replay_result: Callable[[C], R],
+    ) -> CommandDispatcher[C, R]:
         """The role of a service whose effects are a transaction each. Every command goes through one batcher: no two
         batches of ours want one row. Another quarter of the connections may wait for rows that others keep.
         """
-        preparations = self.preparations(handlers.units, handlers.vote, again)
-        commands: Batcher[C, R] = Batcher(
+        prepare_manager = self.create_prepare_manager(handler.units, handler.vote, replay_result)
+        batcher: Batcher[C, R] = Batcher(
             self.name,
-            handlers.execute_promptly,
+            handler.execute_no_wait,
             key=batch_key,
-            aside=handlers.execute,
-            aside_in_flight_max=max(1, self.settings.database_pool_size // 4),
+            blocked_handler=handler.execute,
+            blocked_in_flight_max=max(1, self.settings.database_pool_size // 4),
         )
-        self.drain.append(commands.drain)
+        self.drain_hooks.append(batcher.drain)
 
-        def have(command: C, terms: Terms) -> Coroutine[Any, Any, R]:
-            return commands.submit(command, until=terms.until, waits=terms.waits)
+        def submit(command: C, options: CommandOptions) -> Coroutine[Any, Any, R]:
+            return batcher.submit(command, deadline=options.deadline_at, wait_for_locks=options.wait_for_locks)
 
-        return Role(have, preparations, ending)
+        return CommandDispatcher(submit, prepare_manager, make_completion)
 
-    def reactor(
+    def create_choreography_handler(
         self,
-        part: Part,
-        effects: Effects[C],
+        service_rules: ServiceRules,
+        command_builders: CommandBuilders[C],
         execute: Callable[[Connection, Sequence[C]], Awaitable[Sequence[R | DockyardError]]],
-        fields: Callable[[R], Mapping[str, Any]] = lambda _: {},
-    ) -> Reactor[C, R]:
+        event_fields: Callable[[R], Mapping[str, Any]] = lambda _: {},
+    ) -> ChoreographyHandler[C, R]:
         """The service's part in choreographed checkouts."""
-        return Reactor(part, effects, execute, Announcer(part, self.clock, self.ids), self.publish, fields)
+        return ChoreographyHandler(
+            service_rules,
+            command_builders,
+            execute,
+            EventFactory(service_rules, self.clock, self.ids),
+            self.wake_relay,
+            event_fields,
+        )
 
 
 class EventHandler(Protocol):
@@ -135,7 +153,7 @@ class EventHandler(Protocol):
     @property
     def group(self) -> str: ...
 
-    def concerns(self, delivery: Delivery) -> bool:
+    def should_handle(self, delivery: Delivery) -> bool:
         """Whether this event calls for anything."""
         ...
 
@@ -144,46 +162,46 @@ class EventHandler(Protocol):
         ...
 
 
-class Queries(Protocol):
+class MaintenanceQueries(Protocol):
     @property
-    def nothing_came(self) -> str:
+    def no_effect_condition(self) -> str:
         """In SQL, of a row of the barrier: whether it stands for nothing in the books."""
         ...
 
-    async def held_too_long(self, limit: int) -> Sequence[str]:
+    async def list_expired_holds(self, limit: int) -> Sequence[str]:
         """Transactions whose hold's lease has ended, longest ago first."""
         ...
 
 
-class Service(Protocol):
+class ParticipantService(Protocol):
     """What is a service's own, behind its entrances."""
 
     @property
     def application(self) -> Any: ...
     @property
-    def role(self) -> Role[Any, Any]: ...
+    def dispatcher(self) -> CommandDispatcher[Any, Any]: ...
     @property
-    def queries(self) -> Queries: ...
+    def queries(self) -> MaintenanceQueries: ...
     @property
-    def events(self) -> Sequence[EventHandler]: ...
+    def event_handlers(self) -> Sequence[EventHandler]: ...
 
 
-P = TypeVar("P", bound=Service)
+P = TypeVar("P", bound=ParticipantService)
 
 
 @dataclass(frozen=True, slots=True)
-class Participant(Generic[S, P]):
+class ParticipantDefinition(Generic[S, P]):
     """A service that takes part in others' transactions, as its `main` describes it.
 
     `router` makes its routes and `servicer` its gRPC service, which `add_servicer` adds to a server under the name
-    `grpc_service`; `backlog` is for the `Lookout`.
+    `grpc_service`; `backlog` is for the `BacklogMonitor`.
     """
 
     name: str
     description: str
     settings: type[S]
     migrations: Path
-    assemble: Callable[[Resources[S]], P]
+    assemble: Callable[[ParticipantResources[S]], P]
     router: Callable[[Any], Router]
     servicer: Callable[[P, Clock], Any]
     add_servicer: Callable[[Any, Any], None]
@@ -194,101 +212,126 @@ class Participant(Generic[S, P]):
         declare(*commit_failpoints(self.name))
 
     @property
-    def process(self) -> Process[S]:
-        return Process(self.name, self.settings, self.migrations, self.build)
+    def process(self) -> ServiceDefinition[S]:
+        return ServiceDefinition(self.name, self.settings, self.migrations, self.build)
 
     @asynccontextmanager
-    async def build(self, settings: S, safeguards: Safeguards = ALL_SAFEGUARDS) -> AsyncIterator[Entrances]:
+    async def build(self, settings: S, safeguards: Safeguards = ALL_SAFEGUARDS) -> AsyncIterator[ServiceComponents]:
         """Opens what the service needs, wires it, and closes it again."""
-        async with AsyncExitStack() as closing:
-            database, prompt = await self._databases(settings, closing)
+        async with AsyncExitStack() as exit_stack:
+            database, short_lock_database = await self._open_databases(settings, exit_stack)
             clock = SystemClock()
-            prepared = Prepared(database, self.name, prompt)
-            broker = await _broker(settings, closing)
+            prepared = PreparedTransactions(database, self.name, short_lock_database)
+            broker = await _open_broker(settings, exit_stack)
             relay = Relay(database, broker, self.name, clock) if broker else None
-            publish = relay.nudge if relay else lambda: None
-            resources = Resources(
-                self.name, settings, database, prompt, prepared, clock, Ids(clock), publish, closing, safeguards
+            wake_relay = relay.wake if relay else lambda: None
+            resources = ParticipantResources(
+                self.name,
+                settings,
+                database,
+                short_lock_database,
+                prepared,
+                clock,
+                IdGenerator(clock),
+                wake_relay,
+                exit_stack,
+                safeguards,
             )
             service = self.assemble(resources)
             # A request that named no transaction gave its key to what was done, which can be taken back under it.
-            keys = old_keys(
-                database, settings.idempotency_key_retention_days, service.queries.nothing_came, kept_for_good=True
+            key_purge = idempotency_key_purge(
+                database, settings.idempotency_key_retention_days, service.queries.no_effect_condition, scan_once=True
             )
-            loops = [
-                *resources.loops,
-                Lookout(database, (*self.backlog, PREPARED), clock).run,
-                Purge("idempotency keys", keys, clock, settings.purge_interval_seconds).run,
+            background_tasks = [
+                *resources.background_tasks,
+                BacklogMonitor(database, (*self.backlog, PREPARED_TRANSACTIONS_BACKLOG), clock).run,
+                PurgeTask("idempotency keys", key_purge, clock, settings.purge_interval_seconds).run,
             ]
             if relay and broker:
-                loops += [relay.run, *_consumers(resources, broker, service.events)]
+                background_tasks += [relay.run, *_consumer_tasks(resources, broker, service.event_handlers)]
             if settings.coordinator_address:
-                certificates = certificates_in(settings.tls_directory)
-                order = Peer.open(
+                certificates = get_certificate_store(settings.tls_directory)
+                order_client = ServiceClient.open(
                     "order", settings.coordinator_address, certificates, safeguards.call_policy("order", clock)
                 )
-                loops += _inquiries(resources, service, await closing.enter_async_context(order))
-            yield self._entrances(resources, service, loops)
+                background_tasks += _coordinator_tasks(
+                    resources, service, await exit_stack.enter_async_context(order_client)
+                )
+            yield self._build_components(resources, service, background_tasks)
 
-    async def _databases(self, settings: S, closing: AsyncExitStack) -> tuple[Database, Database]:
+    async def _open_databases(self, settings: S, exit_stack: AsyncExitStack) -> tuple[Database, Database]:
         application_name = f"dockyard-{self.name}"
         database = Database.open(settings.database_url, settings.database_pool_size, application_name)
-        closing.push_async_callback(database.close)
-        prompt = Database.open_prompt(settings.database_url, application_name)
-        closing.push_async_callback(prompt.close)
+        exit_stack.push_async_callback(database.close)
+        short_lock_database = Database.open_short_lock_pool(settings.database_url, application_name)
+        exit_stack.push_async_callback(short_lock_database.close)
         await check_schema(database, self.migrations)
-        return database, prompt
+        return database, short_lock_database
 
-    def _entrances(self, resources: Resources[S], service: P, loops: Sequence[Loop]) -> Entrances:
-        messages = PostgresWaitingMessages(resources.database)
-        ready, connections = [resources.database.ping], resources.settings.connections
+    def _build_components(
+        self, resources: ParticipantResources[S], service: P, background_tasks: Sequence[BackgroundTask]
+    ) -> ServiceComponents:
+        dead_letters = PostgresDeadLetterAdmin(resources.database)
+        readiness_checks, connections = [resources.database.ping], resources.settings.grpc_connection_options
         servicer = self.servicer(service, resources.clock)
-        return Entrances(
-            app=create_app(self.name, self.description, self.router(service.application), ready),
-            admin_app=create_admin_app(self.name, ready, [message_router(messages)]),
+        return ServiceComponents(
+            app=create_app(self.name, self.description, self.router(service.application), readiness_checks),
+            admin_app=create_admin_app(self.name, readiness_checks, [dead_letter_router(dead_letters)]),
             grpc=create_server(
                 [self.grpc_service],
                 partial(self.add_servicer, servicer),
                 connections,
-                request_bytes_max=COMMANDS_BYTES_MAX,
+                request_bytes_max=BATCH_REQUEST_BYTES_MAX,
             ),
             admin_grpc=create_server(
-                [MESSAGE_SERVICE], partial(add_messages, desk=messages), connections, Priority.CRITICAL
+                [MESSAGE_SERVICE], partial(add_dead_letter_servicer, admin=dead_letters), connections, Priority.CRITICAL
             ),
-            loops=loops,
-            drain=resources.drain,
+            background_tasks=background_tasks,
+            drain=resources.drain_hooks,
         )
 
 
-async def _broker(settings: ParticipantSettings, closing: AsyncExitStack) -> RedisStreamsBroker | None:
+async def _open_broker(settings: ParticipantSettings, exit_stack: AsyncExitStack) -> RedisStreamsBroker | None:
     if not settings.redis_url:
         return None
     broker = RedisStreamsBroker.open(settings.redis_url, settings.redis_namespace)
-    closing.push_async_callback(broker.close)
+    exit_stack.push_async_callback(broker.close)
     await broker.check()
     return broker
 
 
-def _consumers(resources: Resources[S], broker: RedisStreamsBroker, handlers: Sequence[EventHandler]) -> list[Loop]:
+def _consumer_tasks(
+    resources: ParticipantResources[S], broker: RedisStreamsBroker, handlers: Sequence[EventHandler]
+) -> list[BackgroundTask]:
     """Hear what happened elsewhere."""
     database, clock, inbox = resources.database, resources.clock, resources.safeguards.inbox
     return [
-        Consumer(database, broker, one.group, one.apply, clock, concerns=one.concerns, inbox=inbox).run
-        for one in handlers
+        Consumer(
+            database, broker, handler.group, handler.apply, clock, accepts=handler.should_handle, inbox_factory=inbox
+        ).run
+        for handler in handlers
     ]
 
 
-def _inquiries(resources: Resources[S], service: Service, order: Peer) -> list[Loop]:
+def _coordinator_tasks(
+    resources: ParticipantResources[S], service: ParticipantService, order_client: ServiceClient
+) -> list[BackgroundTask]:
     """Ask the coordinator about what was kept for too long, and about what may be forgotten."""
-    settings, coordinator = resources.settings, RemoteCoordinator(order)
-    effects = old_effects(resources.database, coordinator, settings.transaction_history_retention_days, resources.clock)
-    prepared_too_long = partial(resources.prepared.overdue, settings.prepared_tx_resolve_after_seconds)
+    settings, coordinator = resources.settings, CoordinatorClient(order_client)
+    purge_steps = barrier_purge(
+        resources.database, coordinator, settings.transaction_history_retention_days, resources.clock
+    )
+    list_overdue_prepared = partial(resources.prepared.list_overdue, settings.prepared_tx_resolve_after_seconds)
     return [
         *(
-            Inquiry(
-                overdue, service.role.settle, coordinator, resources.clock, settings.hold_resolve_interval_seconds
+            HoldResolver(
+                find_expired,
+                service.dispatcher.apply_outcome,
+                coordinator,
+                resources.clock,
+                settings.hold_resolve_interval_seconds,
             ).run
-            for overdue in (prepared_too_long, service.queries.held_too_long)
+            for find_expired in (list_overdue_prepared, service.queries.list_expired_holds)
         ),
-        Purge("barrier records", effects, resources.clock, settings.purge_interval_seconds).run,
+        PurgeTask("barrier records", purge_steps, resources.clock, settings.purge_interval_seconds).run,
     ]

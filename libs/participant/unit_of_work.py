@@ -25,7 +25,7 @@ class PostgresUnitOfWork:
 U = TypeVar("U", bound=PostgresUnitOfWork)
 
 # Makes a service's unit of work on a connection; the last argument says whether it waits for rows.
-Begin = Callable[[Connection, Barrier, bool], U]
+UnitOfWorkBuilder = Callable[[Connection, Barrier, bool], U]
 
 
 def commit_failpoints(name: str) -> tuple[str, str]:
@@ -33,7 +33,7 @@ def commit_failpoints(name: str) -> tuple[str, str]:
     return f"{name}.commit.before", f"{name}.commit.after"
 
 
-class UnitsOfWork(Generic[U]):
+class UnitOfWorkFactory(Generic[U]):
     """Opens units of work, and calls `publish` when one has committed that wrote into the outbox.
 
     Those that wait for nobody use `prompt`'s connections.
@@ -43,36 +43,38 @@ class UnitsOfWork(Generic[U]):
         self,
         name: str,
         database: Database,
-        prompt: Database,
-        begin: Begin[U],
-        publish: Callable[[], None],
+        short_lock_database: Database,
+        build_unit: UnitOfWorkBuilder[U],
+        wake_relay: Callable[[], None],
         barrier: Callable[[Connection], Barrier],
     ) -> None:
         self._database = database
-        self._prompt = prompt
-        self._begin = begin
-        self._publish = publish
+        self._short_lock_database = short_lock_database
+        self._build_unit = build_unit
+        self._wake_relay = wake_relay
         self._barrier = barrier
         self._before_commit, self._after_commit = commit_failpoints(name)
 
     def open(self) -> AbstractAsyncContextManager[U]:
         """Begins a transaction; leaving without an error commits it."""
-        return self._open(self._database.transaction(), waits=True)
+        return self._open(self._database.transaction(), wait_for_locks=True)
 
-    def open_prompt(self) -> AbstractAsyncContextManager[U]:
+    def open_no_wait(self) -> AbstractAsyncContextManager[U]:
         """Begin a transaction that does not wait for rows which other transactions have locked."""
-        return self._open(self._prompt.transaction(), waits=False)
+        return self._open(self._short_lock_database.transaction(), wait_for_locks=False)
 
-    def joining(self, connection: Connection, *, waits: bool = True) -> U:
+    def from_connection(self, connection: Connection, *, wait_for_locks: bool = True) -> U:
         """A unit of work inside somebody else's transaction, who decides when it commits."""
-        return self._begin(connection, self._barrier(connection), waits)
+        return self._build_unit(connection, self._barrier(connection), wait_for_locks)
 
     @asynccontextmanager
-    async def _open(self, opened: AbstractAsyncContextManager[Connection], *, waits: bool) -> AsyncIterator[U]:
-        async with opened as connection:
-            unit = self.joining(connection, waits=waits)
+    async def _open(
+        self, transaction: AbstractAsyncContextManager[Connection], *, wait_for_locks: bool
+    ) -> AsyncIterator[U]:
+        async with transaction as connection:
+            unit = self.from_connection(connection, wait_for_locks=wait_for_locks)
             yield unit
             failpoint(self._before_commit)
         failpoint(self._after_commit)
-        if unit.outbox.is_written:
-            self._publish()
+        if unit.outbox.has_events:
+            self._wake_relay()

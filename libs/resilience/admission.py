@@ -7,19 +7,19 @@ import asyncio
 import math
 from collections.abc import Collection, Hashable
 
-from libs.kernel.errors import RETRY_AFTER_SECONDS, Overloaded
+from libs.kernel.errors import DEFAULT_RETRY_AFTER_SECONDS, OverloadedError
 from libs.resilience.backpressure import Backpressure
-from libs.resilience.limit import AdaptiveLimit
+from libs.resilience.concurrency_limit import AdaptiveConcurrencyLimit
 from libs.runtime.clock import Clock
 from libs.telemetry import metrics
 
 # The service counts as overloaded for this long after a rejection.
-OVERLOAD_SECONDS = 1.0
+OVERLOAD_WINDOW_SECONDS = 1.0
 # The queue's bound during overload, as a share of the limit. A queue that never drains only adds latency (Nichols and
 # Jacobson, "Controlling Queue Delay", 2012), but a short one refills the slots when a batch of work finishes.
 OVERLOAD_QUEUE_SHARE = 0.5
 # Slots expire without an event, so the queue is also checked at this interval.
-POLL_SECONDS = 0.05
+POLL_INTERVAL_SECONDS = 0.05
 
 
 class AdmissionController:
@@ -49,14 +49,14 @@ class AdmissionController:
         self._queue_timeout_seconds = latency_seconds_max
         self._clock = clock
         self._backpressure = backpressure
-        self._limit = AdaptiveLimit(limit_max=capacity, latency_seconds_max=latency_seconds_max, clock=clock)
+        self._limit = AdaptiveConcurrencyLimit(limit_max=capacity, latency_seconds_max=latency_seconds_max, clock=clock)
         self._queue: dict[Hashable, asyncio.Future[None]] = {}
         self._overloaded_until = -math.inf
         self._poll_timer: asyncio.TimerHandle | None = None
-        self._rejected = metrics.REFUSED.labels(name)
-        metrics.LIMIT.labels(name).set_function(lambda: self._limit.limit)
-        metrics.UNDER_WAY.labels(name).set_function(lambda: len(self.in_flight))
-        metrics.WAITING.labels(name).set_function(lambda: len(self._queue))
+        self._rejected_counter = metrics.REQUESTS_REJECTED.labels(name)
+        metrics.CONCURRENCY_LIMIT.labels(name).set_function(lambda: self._limit.limit)
+        metrics.IN_FLIGHT.labels(name).set_function(lambda: len(self.in_flight))
+        metrics.ADMISSION_QUEUE_LENGTH.labels(name).set_function(lambda: len(self._queue))
 
     @property
     def in_flight(self) -> Collection[Hashable]:
@@ -65,7 +65,7 @@ class AdmissionController:
 
     @property
     def is_overloaded(self) -> bool:
-        """Whether work was rejected for lack of capacity in the last `OVERLOAD_SECONDS`."""
+        """Whether work was rejected for lack of capacity in the last `OVERLOAD_WINDOW_SECONDS`."""
         return self._clock.monotonic() < self._overloaded_until
 
     def check(self) -> None:
@@ -78,7 +78,7 @@ class AdmissionController:
             self._backpressure.check()
         self._admit_queued()
         if not self._limit.has_free_slot() and len(self._queue) >= self._queue_length_max():
-            raise self._rejection()
+            raise self._record_rejection()
 
     async def acquire(self, key: Hashable) -> None:
         """Take a slot for the work with this unique key, waiting in the queue if none is free.
@@ -112,7 +112,7 @@ class AdmissionController:
             self._queue.pop(key, None)
             self.release(key)  # The slot may have been granted in the same turn of the event loop.
             if isinstance(error, TimeoutError):
-                raise self._rejection() from None
+                raise self._record_rejection() from None
             raise
 
     def _admit_queued(self) -> None:
@@ -125,10 +125,14 @@ class AdmissionController:
 
     def _poll(self) -> None:
         self._admit_queued()
-        self._poll_timer = asyncio.get_running_loop().call_later(POLL_SECONDS, self._poll) if self._queue else None
+        self._poll_timer = (
+            asyncio.get_running_loop().call_later(POLL_INTERVAL_SECONDS, self._poll) if self._queue else None
+        )
 
-    def _rejection(self) -> Overloaded:
-        self._overloaded_until = self._clock.monotonic() + OVERLOAD_SECONDS
+    def _record_rejection(self) -> OverloadedError:
+        self._overloaded_until = self._clock.monotonic() + OVERLOAD_WINDOW_SECONDS
         self._limit.probe_if_stale()
-        self._rejected.inc()
-        return Overloaded(f"too many {self._name} are in flight; retry later", retry_after_seconds=RETRY_AFTER_SECONDS)
+        self._rejected_counter.inc()
+        return OverloadedError(
+            f"too many {self._name} are in flight; retry later", retry_after_seconds=DEFAULT_RETRY_AFTER_SECONDS
+        )

@@ -18,12 +18,12 @@ from msgspec.structs import replace
 from starlette.types import ASGIApp, Receive, Scope, Send
 
 from libs.edge.http_conventions import route_path
-from libs.edge.problems import problem_of
-from libs.kernel.errors import Overloaded
+from libs.edge.problem_details import to_problem_response
+from libs.kernel.errors import OverloadedError
 from libs.resilience.admission import AdmissionController
-from libs.resilience.rate import RatePolicy
+from libs.resilience.gcra import RateLimitPolicy
 from libs.resilience.rate_limiter import RateLimiter
-from libs.runtime.request_context import Priority, current_request, enter
+from libs.runtime.request_context import Priority, current_request, set_request_context
 from libs.telemetry import metrics
 
 Dependency = Callable[..., Awaitable[None]]
@@ -64,8 +64,8 @@ class _EarlyRejectionMiddleware:
         if scope["type"] == "http" and f"{scope['method']} {route_path(scope)}" in self._operations:
             try:
                 self._controller.check()
-            except Overloaded as error:
-                handler = response = problem_of(error, scope)
+            except OverloadedError as error:
+                handler = response = to_problem_response(error, scope)
                 metrics.HTTP_REQUESTS.labels(scope["method"], route_path(scope), response.status_code).inc()
         await handler(scope, receive, send)
 
@@ -75,7 +75,9 @@ async def client_address(request: Request) -> str:
     return request.client.host if request.client else ""
 
 
-def rate_limit(policy: str | RatePolicy, *, key: Callable[..., Awaitable[str] | str] = client_address) -> Dependency:
+def rate_limit(
+    policy: str | RateLimitPolicy, *, key: Callable[..., Awaitable[str] | str] = client_address
+) -> Dependency:
     """Create a dependency that limits requests per client, and reports the remaining quota in `RateLimit` headers.
 
     The application needs `add_admission_control`. As with any FastAPI dependency, the headers are not added to a
@@ -91,13 +93,13 @@ def rate_limit(policy: str | RatePolicy, *, key: Callable[..., Awaitable[str] | 
         ValueError: The policy cannot be parsed.
         RateLimitedError: At request time; becomes 429 with ``Retry-After``.
     """
-    parsed = RatePolicy.parse(policy) if isinstance(policy, str) else policy
+    parsed = RateLimitPolicy.parse(policy) if isinstance(policy, str) else policy
 
     async def limit_rate(request: Request, response: Response, client: Annotated[str, Depends(key)]) -> None:
         limiter: RateLimiter | None = getattr(request.app.state, "rate_limiter", None)
         if limiter is None:
             raise RuntimeError("rate_limit needs a rate limiter: call add_admission_control(app, …) at start-up")
-        decision = await limiter.take(parsed, client)
+        decision = await limiter.acquire(parsed, client)
         decision.raise_if_denied()
         response.headers.update(decision.headers)
 
@@ -116,9 +118,9 @@ def priority(level: Priority) -> Dependency:
 
     async def set_priority(request: Request) -> None:
         if current_request().priority is not Priority.SHEDDABLE:
-            enter(replace(current_request(), priority=level))
+            set_request_context(replace(current_request(), priority=level))
         controller: AdmissionController | None = getattr(request.app.state, "admission_controller", None)
         if current_request().priority is Priority.SHEDDABLE and controller is not None and controller.is_overloaded:
-            raise Overloaded("the service is overloaded and rejects low-priority requests; retry later")
+            raise OverloadedError("the service is overloaded and rejects low-priority requests; retry later")
 
     return set_priority

@@ -6,7 +6,7 @@ that has lasted for a minute is likely to last about one more (Lindy's law; Elia
 
 from collections.abc import Mapping
 
-from libs.kernel.errors import Overloaded
+from libs.kernel.errors import OverloadedError
 from libs.telemetry import metrics
 
 RETRY_AFTER_SECONDS_MIN = 1.0
@@ -26,16 +26,16 @@ class Backpressure:
         self._name = name
         self._lag_seconds_max = lag_seconds_max
         self._lag_seconds = lag_seconds
-        self._rejected = metrics.REFUSED.labels(name)
+        self._rejected_counter = metrics.REQUESTS_REJECTED.labels(name)
 
     def check(self) -> None:
-        """Raise `Overloaded` if any backlog lags too far. The error names the one that lags most."""
+        """Raise `OverloadedError` if any backlog lags too far. The error names the one that lags most."""
         lags = self._lag_seconds
-        late = [(lags[name], name) for name, limit in self._lag_seconds_max.items() if lags.get(name, 0.0) > limit]
-        if late:
-            seconds, backlog = max(late)
-            self._rejected.inc()
-            raise Overloaded(
+        lagging = [(lags[name], name) for name, limit in self._lag_seconds_max.items() if lags.get(name, 0.0) > limit]
+        if lagging:
+            seconds, backlog = max(lagging)
+            self._rejected_counter.inc()
+            raise OverloadedError(
                 f"new {self._name} are rejected because the backlog '{backlog}' lags by {seconds:.0f} s; retry later",
                 code="backpressure",
                 retry_after_seconds=min(max(seconds, RETRY_AFTER_SECONDS_MIN), RETRY_AFTER_SECONDS_MAX),

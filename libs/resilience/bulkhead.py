@@ -2,7 +2,7 @@
 
 import asyncio
 
-from libs.kernel.errors import Overloaded, Unavailable
+from libs.kernel.errors import OverloadedError, UnavailableError
 from libs.runtime.request_context import Priority, current_request
 
 # A waiting call costs a few kilobytes.
@@ -12,7 +12,7 @@ WAITING_MAX = 4096
 class Bulkhead:
     """A context manager that admits `calls_max` calls at a time and queues up to `waiting_max` more.
 
-    Entering raises `Overloaded` if the queue is full or a sheddable request would have to wait. It raises `Unavailable`
+    Entering raises `OverloadedError` if the queue is full or a sheddable request would have to wait. It raises `UnavailableError`
     if the request expired while it waited.
     """
 
@@ -27,15 +27,15 @@ class Bulkhead:
             await self._slots.acquire()
             return
         if self._waiting >= self._waiting_max or current_request().priority is Priority.SHEDDABLE:
-            raise Overloaded(f"too many calls to {self._peer} are in flight; retry later", retry_after_seconds=1.0)
+            raise OverloadedError(f"too many calls to {self._peer} are in flight; retry later", retry_after_seconds=1.0)
         self._waiting += 1
         try:
             await self._slots.acquire()
         finally:
             self._waiting -= 1
         try:
-            current_request().check()
-        except Unavailable:
+            current_request().raise_if_expired()
+        except UnavailableError:
             self._slots.release()
             raise
 

@@ -3,18 +3,18 @@
 from collections.abc import Awaitable, Callable, Hashable
 from typing import TypeVar
 
-from libs.resilience.breaker import CircuitBreaker
-from libs.resilience.budget import RetryBudget
 from libs.resilience.bulkhead import Bulkhead
-from libs.resilience.hedge import Hedge
-from libs.resilience.retry import retrying
+from libs.resilience.circuit_breaker import CircuitBreaker
+from libs.resilience.hedge import RequestHedger
+from libs.resilience.retry import call_with_retries
+from libs.resilience.retry_budget import RetryBudget
 from libs.runtime.clock import Clock, SystemClock
 from libs.runtime.request_context import Priority, current_request
 
-CALLS_MAX = 128
+CONCURRENT_CALLS_MAX = 128
 READ_ATTEMPTS_MAX = 3
 # A command without a response after this long is hedged. Most take some ten milliseconds.
-LATE_COMMAND_SECONDS = 1.0
+COMMAND_HEDGE_DELAY_SECONDS = 1.0
 
 R = TypeVar("R")
 
@@ -39,7 +39,7 @@ class CallPolicy:
         *,
         breaker: CircuitBreaker | None = None,
         budget: RetryBudget | None = None,
-        calls_max: int = CALLS_MAX,
+        calls_max: int = CONCURRENT_CALLS_MAX,
     ) -> None:
         self.peer = peer
         self.calls_max = calls_max
@@ -47,8 +47,8 @@ class CallPolicy:
         self._breaker = breaker or CircuitBreaker(peer, clock=self._clock)
         self._budget = budget or RetryBudget(self._clock)
         self._bulkhead = Bulkhead(peer, calls_max)
-        self._reads = Hedge(self._clock, self._budget)
-        self._commands = Hedge(self._clock, self._budget, LATE_COMMAND_SECONDS)
+        self._read_hedger = RequestHedger(self._clock, self._budget)
+        self._command_hedger = RequestHedger(self._clock, self._budget, COMMAND_HEDGE_DELAY_SECONDS)
 
     async def attempt(self, work: Callable[[], Awaitable[R]], breaker_key: Hashable = None) -> R:
         """Run `work` once, through the bulkhead and the circuit breaker. A critical request bypasses both.
@@ -68,35 +68,37 @@ class CallPolicy:
         *,
         idempotent: bool,
         attempts_max: int,
-        seconds_max: float,
+        timeout_seconds: float,
         breaker_key: Hashable = None,
     ) -> R:
         """Run `work` as in `attempt`, with retries. The current request's deadline applies if it is earlier.
 
         See `retrying` for the arguments and errors, and `CircuitBreaker.call` for `breaker_key`.
         """
-        return await self._retry(lambda: self.attempt(work, breaker_key), idempotent, attempts_max, seconds_max)
+        return await self._retry(lambda: self.attempt(work, breaker_key), idempotent, attempts_max, timeout_seconds)
 
-    async def read(self, work: Callable[[], Awaitable[R]], seconds_max: float) -> R:
+    async def read(self, work: Callable[[], Awaitable[R]], timeout_seconds: float) -> R:
         """Run a call without side effects as in `call`, and hedge it if it is slow.
 
         If the current request is itself a retry, there is one attempt, so that retries do not multiply along a chain.
         """
         attempts_max = READ_ATTEMPTS_MAX if current_request().attempt == 1 else 1
-        return await self._retry(lambda: self._reads.run(lambda: self.attempt(work)), True, attempts_max, seconds_max)
+        return await self._retry(
+            lambda: self._read_hedger.run(lambda: self.attempt(work)), True, attempts_max, timeout_seconds
+        )
 
     async def command(self, work: Callable[[], Awaitable[R]]) -> R:
         """Run an idempotent command, and hedge it if it is slow: another replica of the peer may respond sooner."""
-        return await self._commands.run(work)
+        return await self._command_hedger.run(work)
 
     async def _retry(
-        self, work: Callable[[], Awaitable[R]], idempotent: bool, attempts_max: int, seconds_max: float
+        self, work: Callable[[], Awaitable[R]], idempotent: bool, attempts_max: int, timeout_seconds: float
     ) -> R:
-        return await retrying(
+        return await call_with_retries(
             work,
             idempotent=idempotent,
             attempts_max=attempts_max,
-            seconds_max=min(seconds_max, current_request().until - self._clock.monotonic()),
+            timeout_seconds=min(timeout_seconds, current_request().deadline - self._clock.monotonic()),
             budget=self._budget,
             clock=self._clock,
         )

@@ -4,38 +4,40 @@ from email.utils import parsedate_to_datetime
 
 import httpx
 
-from libs.kernel.errors import InDoubt, Overloaded, Unavailable
+from libs.kernel.errors import InDoubtError, OverloadedError, UnavailableError
 from libs.runtime.clock import SystemClock
 
 # Statuses by which a server says that it did not process the request. Every other 5xx leaves the outcome in doubt.
-NOT_PROCESSED = {408: Unavailable, 425: Unavailable, 429: Overloaded, 503: Unavailable}
+NOT_PROCESSED_STATUSES = {408: UnavailableError, 425: UnavailableError, 429: OverloadedError, 503: UnavailableError}
 
 
-def as_failure(error: BaseException | None) -> Unavailable | InDoubt | None:
+def as_failure(error: BaseException | None) -> UnavailableError | InDoubtError | None:
     """Return the transient failure that an error stands for, or None if a retry would not help.
 
-    Failures are `Unavailable`, `InDoubt`, httpx's transport errors, and the error that `raise_for_status()` raises for
+    Failures are `UnavailableError`, `InDoubtError`, httpx's transport errors, and the error that `raise_for_status()` raises for
     408, 425, 429 and 5xx.
     """
     match error:
-        case Unavailable() | InDoubt():
+        case UnavailableError() | InDoubtError():
             return error
         case httpx.HTTPStatusError():
             return response_failure(error.response)
         case httpx.UnsupportedProtocol() | httpx.LocalProtocolError():
             return None  # The caller built an invalid request.
         case httpx.TransportError():
-            return InDoubt(f"the HTTP request failed: {type(error).__name__}")
+            return InDoubtError(f"the HTTP request failed: {type(error).__name__}")
         case _:
             return None
 
 
-def response_failure(response: httpx.Response) -> Unavailable | InDoubt | None:
+def response_failure(response: httpx.Response) -> UnavailableError | InDoubtError | None:
     """Return the transient failure that a response's status reports, or None."""
-    kind = NOT_PROCESSED.get(response.status_code, InDoubt if response.is_server_error else None)
-    if kind is None:
+    error_type = NOT_PROCESSED_STATUSES.get(response.status_code, InDoubtError if response.is_server_error else None)
+    if error_type is None:
         return None
-    return kind(f"the server responded with {response.status_code}", retry_after_seconds=retry_after_seconds(response))
+    return error_type(
+        f"the server responded with {response.status_code}", retry_after_seconds=retry_after_seconds(response)
+    )
 
 
 def retry_after_seconds(response: httpx.Response) -> float | None:

@@ -8,8 +8,8 @@ from collections import deque
 from collections.abc import Awaitable, Callable, Collection
 from typing import TypeVar
 
-from libs.kernel.errors import DockyardError, InDoubt, Unavailable
-from libs.resilience.budget import RetryBudget
+from libs.kernel.errors import DockyardError, InDoubtError, UnavailableError
+from libs.resilience.retry_budget import RetryBudget
 from libs.runtime.clock import Clock
 
 QUANTILE = 0.95
@@ -20,7 +20,7 @@ SAMPLES_MIN = 20
 R = TypeVar("R")
 
 
-class Hedge:
+class RequestHedger:
     """Hedging for one kind of call to one dependency.
 
     Args:
@@ -39,26 +39,26 @@ class Hedge:
 
     async def run(self, work: Callable[[], Awaitable[R]]) -> R:
         """Run `work`, twice if it is slow, and return the first result. Raise an error if there is none."""
-        started = self._clock.monotonic()
-        result = await (work() if self._delay_seconds is None else self._hedged(work, self._delay_seconds))
-        self._record(self._clock.monotonic() - started)
+        started_at = self._clock.monotonic()
+        result = await (work() if self._delay_seconds is None else self._run_hedged(work, self._delay_seconds))
+        self._record(self._clock.monotonic() - started_at)
         return result
 
     def _record(self, seconds: float) -> None:
         self._latencies.append(seconds)
         self._calls += 1
         if self._calls % SAMPLES_MIN == 0:
-            slow = sorted(self._latencies)[int(QUANTILE * len(self._latencies))]
-            self._delay_seconds = max(slow, self._delay_seconds_min)
+            quantile_seconds = sorted(self._latencies)[int(QUANTILE * len(self._latencies))]
+            self._delay_seconds = max(quantile_seconds, self._delay_seconds_min)
 
-    async def _hedged(self, work: Callable[[], Awaitable[R]], delay_seconds: float) -> R:
+    async def _run_hedged(self, work: Callable[[], Awaitable[R]], delay_seconds: float) -> R:
         async with asyncio.TaskGroup() as group:
-            first = group.create_task(_outcome(work))
+            first = group.create_task(_capture_outcome(work))
             delay = group.create_task(self._clock.sleep(delay_seconds))
             await asyncio.wait({first, delay}, return_when=asyncio.FIRST_COMPLETED)
             calls = {first}
             if not first.done() and self._budget.try_withdraw():
-                calls.add(group.create_task(_outcome(work)))
+                calls.add(group.create_task(_capture_outcome(work)))
             outcome = await _first_response(calls)
             for task in (delay, *calls):
                 task.cancel()
@@ -67,7 +67,7 @@ class Hedge:
         return outcome
 
 
-async def _outcome(work: Callable[[], Awaitable[R]]) -> R | DockyardError:
+async def _capture_outcome(work: Callable[[], Awaitable[R]]) -> R | DockyardError:
     try:
         return await work()
     except DockyardError as error:
@@ -75,13 +75,13 @@ async def _outcome(work: Callable[[], Awaitable[R]]) -> R | DockyardError:
 
 
 async def _first_response(calls: Collection["asyncio.Task[R | DockyardError]"]) -> R | DockyardError:
-    """Return the first result or rejection. If all calls fail, `InDoubt` takes precedence over `Unavailable`."""
-    errors: list[Unavailable | InDoubt] = []
+    """Return the first result or rejection. If all calls fail, `InDoubtError` takes precedence over `UnavailableError`."""
+    errors: list[UnavailableError | InDoubtError] = []
     while calls:
         done, calls = await asyncio.wait(calls, return_when=asyncio.FIRST_COMPLETED)
         for call in done:
             outcome = call.result()
-            if not isinstance(outcome, Unavailable | InDoubt):
+            if not isinstance(outcome, UnavailableError | InDoubtError):
                 return outcome
             errors.append(outcome)
-    return next((error for error in errors if isinstance(error, InDoubt)), errors[-1])
+    return next((error for error in errors if isinstance(error, InDoubtError)), errors[-1])

@@ -12,8 +12,8 @@ from typing import Any
 import httpx
 from opentelemetry import baggage, propagate
 
-from libs.edge.http_connections import ConnectionPool
-from libs.kernel.errors import InDoubt, Unavailable
+from libs.edge.http_connection_pool import ConnectionPool
+from libs.kernel.errors import InDoubtError, UnavailableError
 from libs.resilience.call_policy import CallPolicy
 from libs.resilience.failures import as_failure, response_failure
 from libs.runtime.proxies import proxy_for
@@ -28,11 +28,11 @@ IDEMPOTENT_METHODS = frozenset({"GET", "HEAD", "OPTIONS", "TRACE", "PUT", "DELET
 RESPONSE_BYTES_MAX = 16 * 1024 * 1024
 
 
-class HttpUnavailableError(Unavailable, httpx.TransportError):
+class HttpUnavailableError(UnavailableError, httpx.TransportError):
     """There is no response, and the server did not process the request."""
 
 
-class HttpInDoubtError(InDoubt, httpx.TransportError):
+class HttpInDoubtError(InDoubtError, httpx.TransportError):
     """There is no complete response, and the server may have processed the request."""
 
 
@@ -94,9 +94,9 @@ class _PolicyTransport(httpx.AsyncBaseTransport):
         propagate.inject(request.headers, baggage.clear())
         try:
             return await self._send_with_retries(request)
-        except (Unavailable, InDoubt) as error:
-            kind = HttpInDoubtError if isinstance(error, InDoubt) else HttpUnavailableError
-            raise kind(error.message, code=error.code, retry_after_seconds=error.retry_after_seconds) from error
+        except (UnavailableError, InDoubtError) as error:
+            error_type = HttpInDoubtError if isinstance(error, InDoubtError) else HttpUnavailableError
+            raise error_type(error.message, code=error.code, retry_after_seconds=error.retry_after_seconds) from error
 
     async def aclose(self) -> None:
         await self._pool.aclose()
@@ -109,11 +109,13 @@ class _PolicyTransport(httpx.AsyncBaseTransport):
             nonlocal in_doubt, response
             response = None
             try:
-                response = await self._pool.send(request, self._bytes_max, lambda head: _is_streamed(request, head))
+                response = await self._pool.send(
+                    request, self._bytes_max, lambda partial: _is_streamed(request, partial)
+                )
                 response.extensions[EARLIER_ATTEMPT_IN_DOUBT] = in_doubt
                 return response.raise_for_status() if response_failure(response) else response
-            except (InDoubt, httpx.HTTPStatusError) as error:
-                in_doubt |= isinstance(as_failure(error), InDoubt)
+            except (InDoubtError, httpx.HTTPStatusError) as error:
+                in_doubt |= isinstance(as_failure(error), InDoubtError)
                 raise
 
         try:
@@ -121,10 +123,10 @@ class _PolicyTransport(httpx.AsyncBaseTransport):
                 attempt,
                 idempotent=request.method in IDEMPOTENT_METHODS or bool(request.headers.get("Idempotency-Key")),
                 attempts_max=self._attempts_max if _has_body_in_memory(request) else 1,
-                seconds_max=self._deadline_seconds,
+                timeout_seconds=self._deadline_seconds,
                 breaker_key=request.extensions.get(BREAKER_KEY),
             )
-        except (httpx.HTTPStatusError, Unavailable, InDoubt):
+        except (httpx.HTTPStatusError, UnavailableError, InDoubtError):
             # The last attempt's response also stands if the policy rejected the retry after it.
             if response is None:
                 raise

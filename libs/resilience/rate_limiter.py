@@ -13,8 +13,8 @@ from typing import Protocol
 from redis.asyncio import Redis
 from redis.exceptions import RedisError
 
-from libs.kernel.errors import DockyardError, Unavailable
-from libs.resilience.rate import MICROSECONDS, RateDecision, RatePolicy, decide
+from libs.kernel.errors import DockyardError, UnavailableError
+from libs.resilience.gcra import MICROSECONDS_PER_SECOND, RateLimitDecision, RateLimitPolicy, decide
 from libs.runtime.batching import Batcher
 from libs.runtime.clock import Clock
 from libs.runtime.redis_client import open_redis
@@ -22,12 +22,12 @@ from libs.telemetry.logs import get_logger
 
 REDIS_TIMEOUT_SECONDS = 0.1
 # After a failed call, requests are limited locally for this long before Redis is tried again.
-FALLBACK_SECONDS = 1.0
+FALLBACK_DURATION_SECONDS = 1.0
 LOCAL_CLIENTS_MAX = 100_000
 
-# `libs.resilience.rate.decide` for a batch of requests. KEYS: the arrival time of each request's client. ARGV: the
-# window and the interval of each request's policy, in microseconds. Returns `RateDecision.ahead_us` for each request.
-SCRIPT = """
+# `libs.resilience.gcra.decide` for a batch of requests. KEYS: the arrival time of each request's client. ARGV: the
+# window and the interval of each request's policy, in microseconds. Returns `RateLimitDecision.ahead_us` for each request.
+GCRA_SCRIPT = """
 local time = redis.call('TIME')
 local now, results = time[1] * 1000000 + time[2], {}
 for n, key in ipairs(KEYS) do
@@ -47,7 +47,7 @@ log = get_logger(__name__)
 class RateLimiter(Protocol):
     """A store of the quota that each client has used."""
 
-    async def take(self, policy: RatePolicy, client: str) -> RateDecision:
+    async def acquire(self, policy: RateLimitPolicy, client: str) -> RateLimitDecision:
         """Count one request against the client's quota. A denied request uses no quota."""
         ...
 
@@ -59,8 +59,8 @@ class LocalRateLimiter:
         self._clock = clock
         self._arrivals_us: OrderedDict[tuple[str, str], int] = OrderedDict()
 
-    async def take(self, policy: RatePolicy, client: str) -> RateDecision:
-        now_us, key = round(self._clock.monotonic() * MICROSECONDS), (policy.name, client)
+    async def acquire(self, policy: RateLimitPolicy, client: str) -> RateLimitDecision:
+        now_us, key = round(self._clock.monotonic() * MICROSECONDS_PER_SECOND), (policy.name, client)
         decision = decide(policy, self._arrivals_us.pop(key, now_us), now_us)
         self._arrivals_us[key] = now_us + decision.reset_us
         if len(self._arrivals_us) > LOCAL_CLIENTS_MAX:
@@ -69,7 +69,7 @@ class LocalRateLimiter:
 
 
 @asynccontextmanager
-async def shared_rates(url: str, namespace: str, name: str, clock: Clock) -> AsyncIterator["RedisRateLimiter"]:
+async def open_rate_limiter(url: str, namespace: str, name: str, clock: Clock) -> AsyncIterator["RedisRateLimiter"]:
     """Create a limiter whose keys start with the installation's namespace. It connects on first use."""
     async with open_redis(url) as redis:
         limiter = RedisRateLimiter(redis, f"{namespace}:rate:{name}", clock)
@@ -86,28 +86,30 @@ class RedisRateLimiter:
         self._timeout_seconds = timeout_seconds
         self._fallback = LocalRateLimiter(clock)
         self._fallback_until = 0.0
-        self._script = redis.register_script(SCRIPT)
-        self._batcher: Batcher[tuple[RatePolicy, str], RateDecision] = Batcher("rate limits", self._take_all)
+        self._script = redis.register_script(GCRA_SCRIPT)
+        self._batcher: Batcher[tuple[RateLimitPolicy, str], RateLimitDecision] = Batcher(
+            "rate limits", self._acquire_batch
+        )
 
-    async def take(self, policy: RatePolicy, client: str) -> RateDecision:
+    async def acquire(self, policy: RateLimitPolicy, client: str) -> RateLimitDecision:
         if self._clock.monotonic() >= self._fallback_until:
             try:
                 return await self._batcher.submit((policy, client))
             except DockyardError as error:
                 log.warning("rate limiter: using the per-process limit", extra={"error": error.message})
-        return await self._fallback.take(policy, client)
+        return await self._fallback.acquire(policy, client)
 
     async def drain(self) -> None:
         """Wait for the calls in flight."""
         await self._batcher.drain()
 
-    async def _take_all(self, requests: Sequence[tuple[RatePolicy, str]]) -> Sequence[RateDecision]:
+    async def _acquire_batch(self, requests: Sequence[tuple[RateLimitPolicy, str]]) -> Sequence[RateLimitDecision]:
         keys = [f"{self._prefix}:{policy.name}:{client}" for policy, client in requests]
         arguments = [number for policy, _ in requests for number in (policy.window_us, policy.interval_us)]
         try:
             async with asyncio.timeout(self._timeout_seconds):
                 results = await self._script(keys, arguments)
         except (RedisError, OSError, TimeoutError) as error:
-            self._fallback_until = self._clock.monotonic() + FALLBACK_SECONDS
-            raise Unavailable(f"the rate limit script failed in Redis: {error!r}") from error
-        return [RateDecision(policy, ahead_us) for (policy, _), ahead_us in zip(requests, results, strict=True)]
+            self._fallback_until = self._clock.monotonic() + FALLBACK_DURATION_SECONDS
+            raise UnavailableError(f"the rate limit script failed in Redis: {error!r}") from error
+        return [RateLimitDecision(policy, ahead_us) for (policy, _), ahead_us in zip(requests, results, strict=True)]

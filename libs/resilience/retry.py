@@ -12,23 +12,23 @@ import tenacity
 from msgspec.structs import replace
 from opentelemetry import trace
 
-from libs.kernel.errors import InDoubt, Unavailable, retry_after
-from libs.resilience.budget import RetryBudget
+from libs.kernel.errors import InDoubtError, UnavailableError, get_retry_after
 from libs.resilience.failures import as_failure
+from libs.resilience.retry_budget import RetryBudget
 from libs.runtime.clock import Clock, SystemClock
-from libs.runtime.request_context import current_request, serving
+from libs.runtime.request_context import current_request, use_request_context
 from libs.telemetry import names
 from libs.telemetry.tracing import record_error
 
 R = TypeVar("R")
 
 
-async def retrying(
+async def call_with_retries(
     work: Callable[[], Awaitable[R]],
     *,
     idempotent: bool,
     attempts_max: int,
-    seconds_max: float,
+    timeout_seconds: float,
     first_delay_seconds: float = 0.05,
     delay_seconds_max: float = 1.0,
     budget: RetryBudget | None = None,
@@ -38,7 +38,7 @@ async def retrying(
 
     Args:
         work: Makes one attempt.
-        idempotent: If true, every failure of `as_failure` is retried. Otherwise only `Unavailable` is. An open
+        idempotent: If true, every failure of `as_failure` is retried. Otherwise only `UnavailableError` is. An open
             circuit breaker is never retried.
         attempts_max: The number of attempts, including the first.
         seconds_max: The deadline for all attempts and delays together.
@@ -49,19 +49,19 @@ async def retrying(
 
     Raises:
         Unavailable: No attempt had an effect.
-        InDoubt: The deadline passed, or an attempt may have had an effect, even if a later one was `Unavailable`.
+        InDoubt: The deadline passed, or an attempt may have had an effect, even if a later one was `UnavailableError`.
     """
-    if seconds_max <= 0:
-        raise Unavailable("the deadline passed before the first attempt", code="deadline-exceeded")
+    if timeout_seconds <= 0:
+        raise UnavailableError("the deadline passed before the first attempt", code="deadline-exceeded")
     clock = clock or SystemClock()
-    ends_at = clock.monotonic() + seconds_max
+    ends_at = clock.monotonic() + timeout_seconds
     if budget is not None:
         budget.deposit()
     jitter = tenacity.wait_random_exponential(first_delay_seconds, delay_seconds_max)
     retry = tenacity.AsyncRetrying(
         sleep=clock.sleep,
         retry=tenacity.retry_if_exception(lambda error: _is_retryable(error, idempotent)),
-        wait=lambda state: max(jitter(state), _failure(state).retry_after_seconds or 0.0),
+        wait=lambda state: max(jitter(state), _last_failure(state).retry_after_seconds or 0.0),
         stop=lambda state: (
             state.attempt_number >= attempts_max
             or clock.monotonic() + state.upcoming_sleep >= ends_at
@@ -70,14 +70,14 @@ async def retrying(
         before_sleep=_record_retry,
         reraise=True,
     )
-    deadline = asyncio.timeout(seconds_max)
+    deadline = asyncio.timeout(timeout_seconds)
     try:
         async with deadline:
             return await _run(retry, work)
     except TimeoutError as error:
         if not deadline.expired():
             raise
-        raise InDoubt(f"no response within {seconds_max:g} seconds", code="deadline-exceeded") from error
+        raise InDoubtError(f"no response within {timeout_seconds:g} seconds", code="deadline-exceeded") from error
 
 
 async def _run(retry: tenacity.AsyncRetrying, work: Callable[[], Awaitable[R]]) -> R:
@@ -87,16 +87,16 @@ async def _run(retry: tenacity.AsyncRetrying, work: Callable[[], Awaitable[R]]) 
             number = attempt.retry_state.attempt_number
             # The context tells the next service that this is a retry, so that it does not multiply the attempts.
             context = request if number == 1 else replace(request, attempt=number)
-            with attempt, serving(context):
+            with attempt, use_request_context(context):
                 try:
                     return await work()
-                except (InDoubt, httpx.HTTPError) as error:
-                    in_doubt |= isinstance(as_failure(error), InDoubt)
+                except (InDoubtError, httpx.HTTPError) as error:
+                    in_doubt |= isinstance(as_failure(error), InDoubtError)
                     raise
-    except Unavailable as error:
+    except UnavailableError as error:
         if not in_doubt:
             raise
-        raise InDoubt(error.message, code=error.code, retry_after_seconds=retry_after(error)) from error
+        raise InDoubtError(error.message, code=error.code, retry_after_seconds=get_retry_after(error)) from error
     raise AssertionError("tenacity ends with a result or an error")
 
 
@@ -104,10 +104,10 @@ def _is_retryable(error: BaseException, idempotent: bool) -> bool:
     failure = as_failure(error)
     if failure is None or failure.code == "breaker-open":  # An open breaker must fail fast.
         return False
-    return idempotent or isinstance(error, Unavailable)
+    return idempotent or isinstance(error, UnavailableError)
 
 
-def _failure(state: tenacity.RetryCallState) -> Unavailable | InDoubt:
+def _last_failure(state: tenacity.RetryCallState) -> UnavailableError | InDoubtError:
     failure = as_failure(state.outcome.exception() if state.outcome else None)
     assert failure is not None, "only failures are retried"
     return failure
@@ -115,5 +115,5 @@ def _failure(state: tenacity.RetryCallState) -> Unavailable | InDoubt:
 
 def _record_retry(state: tenacity.RetryCallState) -> None:
     span = trace.get_current_span()
-    record_error(span, _failure(state))
+    record_error(span, _last_failure(state))
     span.add_event(names.RETRY, {names.ATTEMPT: state.attempt_number + 1})

@@ -61,7 +61,7 @@ class Rows(list[Any]):
         return [row[0] for row in self]
 
 
-class _Compiled(NamedTuple):
+class _CompiledStatement(NamedTuple):
     sql: str
     parameter_names: tuple[str, ...]
     defaults: Values
@@ -84,11 +84,11 @@ def _bind(statement: TextClause, values: Values) -> list[Any]:
 
 
 @lru_cache(maxsize=COMPILED_STATEMENTS_MAX)
-def _compile(statement: TextClause) -> _Compiled:
+def _compile(statement: TextClause) -> _CompiledStatement:
     compiled = statement.compile(dialect=DIALECT)
     binds = compiled.binds
     needs_processing = any(bind.expanding or isinstance(bind.type, JSON) for bind in binds.values())
     if needs_processing or type(statement) is not TextClause:
         raise TypeError("only text() with plain parameters can run as a fixed statement; use `connection.session`")
     defaults = {name: bind.value for name, bind in binds.items() if not bind.required}
-    return _Compiled(str(compiled), tuple(compiled.positiontup or ()), defaults)
+    return _CompiledStatement(str(compiled), tuple(compiled.positiontup or ()), defaults)

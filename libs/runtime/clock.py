@@ -31,11 +31,11 @@ class SystemClock:
         return time.monotonic()
 
     async def sleep(self, seconds: float) -> None:
-        heed_cancellation()
+        raise_if_cancelled()
         await asyncio.sleep(seconds)
 
 
-def heed_cancellation() -> None:
+def raise_if_cancelled() -> None:
     """Raises CancelledError in a task that was cancelled and goes on.
 
     Clients clean up after a cancellation, and what fails there takes its place: who only heard that error would try
@@ -46,7 +46,7 @@ def heed_cancellation() -> None:
         raise asyncio.CancelledError
 
 
-class Ids:
+class IdGenerator:
     """Makes identifiers that sort by the time they were made."""
 
     def __init__(self, clock: Clock) -> None:
@@ -56,6 +56,6 @@ class Ids:
         return sortable_id(prefix, self._clock.unix_ms(), os.urandom(RANDOM_BYTES))
 
 
-def chance() -> float:
+def random_fraction() -> float:
     """A number from 0 up to 1, any as likely as any other."""
     return int.from_bytes(os.urandom(4)) / 2**32

@@ -10,17 +10,17 @@ import asyncpg
 from sqlalchemy import TextClause, event, exc
 from sqlalchemy.ext.asyncio import AsyncConnection, AsyncSession, AsyncTransaction
 
-from libs.kernel.errors import InDoubt
+from libs.kernel.errors import InDoubtError
 from libs.runtime import _fixed_statements as fixed
 from libs.runtime._fixed_statements import Row, Rows, Values
-from libs.runtime.database_failures import DATABASE_ERRORS, is_connection_lost, is_stale
+from libs.runtime.database_errors import DATABASE_ERRORS, is_connection_lost, is_stale
 from libs.telemetry import metrics
 
-__all__ = ["Connection", "Row", "Rows", "Values", "literal"]
+__all__ = ["Connection", "Row", "Rows", "Values", "quote_literal"]
 
 NO_VALUES: Values = MappingProxyType({})
 # How often a listening connection checks that the server is still reachable.
-LISTEN_PING_SECONDS = 30.0
+LISTEN_PING_INTERVAL_SECONDS = 30.0
 
 
 class Connection:
@@ -100,7 +100,7 @@ class Connection:
             await self._driver.add_listener(channel, lambda _driver, _pid, _channel, payload: on_payload(payload))
             while True:
                 with suppress(TimeoutError):
-                    async with asyncio.timeout(LISTEN_PING_SECONDS):
+                    async with asyncio.timeout(LISTEN_PING_INTERVAL_SECONDS):
                         await closed.wait()
                 await self._driver.execute("SELECT")
 
@@ -124,11 +124,11 @@ class Connection:
             with self._using_driver():
                 if self._prepare_as:
                     # SQLAlchemy expects an open transaction, so it gets an empty one to commit.
-                    await self._driver.execute(f"PREPARE TRANSACTION {literal(self._prepare_as)}; BEGIN")
+                    await self._driver.execute(f"PREPARE TRANSACTION {quote_literal(self._prepare_as)}; BEGIN")
                 await self._transaction.commit()
         except DATABASE_ERRORS as error:
             if is_connection_lost(error):
-                raise InDoubt("the connection to the database was lost during a commit") from error
+                raise InDoubtError("the connection to the database was lost during a commit") from error
             raise
         metrics.DATABASE_COMMITS.inc()
 
@@ -185,6 +185,6 @@ class Connection:
         self._is_planner_tuned = False
 
 
-def literal(text: str) -> str:
+def quote_literal(text: str) -> str:
     """Quote a string for a command that takes no parameters."""
     return "'" + text.replace("'", "''") + "'"

@@ -11,19 +11,19 @@ from sqlalchemy.exc import DisconnectionError
 from sqlalchemy.ext.asyncio import create_async_engine
 from sqlalchemy.pool import ConnectionPoolEntry
 
-from libs.kernel.errors import InDoubt, Unavailable
+from libs.kernel.errors import InDoubtError, UnavailableError
 from libs.runtime import postgres
 from libs.runtime.clock import SystemClock
-from libs.runtime.connection import Connection, Rows, Values, literal
-from libs.runtime.database_failures import DATABASE_ERRORS, is_connection_lost, is_stale, translating_errors
+from libs.runtime.connection import Connection, Rows, Values, quote_literal
+from libs.runtime.database_errors import DATABASE_ERRORS, is_connection_lost, is_stale, translate_errors
 from libs.runtime.request_context import current_request
 from libs.telemetry import metrics
 
 STATEMENT_TIMEOUT_MS = 10_000
 LOCK_TIMEOUT_MS = 5_000
 # For work that must not wait for locks. An unblocked transaction ends within a few milliseconds.
-PROMPT_LOCK_TIMEOUT_MS = 100
-PROMPT_CONNECTIONS = 4
+SHORT_LOCK_TIMEOUT_MS = 100
+SHORT_LOCK_POOL_SIZE = 4
 # Releases a frozen process's locks before its lease expires and before other transactions time out on them.
 IDLE_IN_TRANSACTION_TIMEOUT_MS = 3_000
 # The client's own limit, for a server or network that has stopped responding.
@@ -32,7 +32,7 @@ POOL_TIMEOUT_SECONDS = 5.0
 # A connection that was idle for longer is replaced: a NAT gateway or firewall may have dropped it silently.
 IDLE_SECONDS_MAX = 30.0
 # Bounds how long a plan that was made for a small table is reused.
-PREPARED_STATEMENT_SECONDS = 30
+PREPARED_STATEMENT_TTL_SECONDS = 30
 
 # What the libraries depend on, whatever the server's defaults are. They are sent with SET because PgBouncer rejects or
 # drops start-up parameters.
@@ -44,7 +44,7 @@ SESSION_SETTINGS = {
     "idle_session_timeout": "0",
 }
 # An acknowledged commit must survive a crash. Every other value guarantees that, and is kept.
-COMMIT_DURABLY = (
+ENSURE_SYNCHRONOUS_COMMIT = (
     "SELECT set_config('synchronous_commit', 'on', false) WHERE current_setting('synchronous_commit') = 'off'"
 )
 IS_READ_ONLY = text("SELECT current_setting('transaction_read_only')::boolean")
@@ -108,15 +108,15 @@ class Database:
         if first_schema:
             settings["search_path"] = f"{first_schema}, public"
         database = cls(url, pool_size, application_name, settings)
-        metrics.CONNECTIONS_MAX.labels(pool).set(pool_size)
-        metrics.CONNECTIONS.labels(pool).set_function(database._connections_in_use)
+        metrics.DATABASE_CONNECTIONS_MAX.labels(pool).set(pool_size)
+        metrics.DATABASE_CONNECTIONS.labels(pool).set_function(database._connections_in_use)
         return database
 
     @classmethod
-    def open_prompt(cls, url: str, application_name: str) -> "Database":
+    def open_short_lock_pool(cls, url: str, application_name: str) -> "Database":
         """Create a pool for work that does not wait for locks, so that work which releases locks can always run."""
         return cls.open(
-            url, PROMPT_CONNECTIONS, application_name, lock_timeout_ms=PROMPT_LOCK_TIMEOUT_MS, pool="short_lock"
+            url, SHORT_LOCK_POOL_SIZE, application_name, lock_timeout_ms=SHORT_LOCK_TIMEOUT_MS, pool="short_lock"
         )
 
     @asynccontextmanager
@@ -135,25 +135,25 @@ class Database:
     @asynccontextmanager
     async def read(self) -> AsyncIterator[Connection]:
         """Yield a connection on which each fixed statement commits by itself. Raises Unavailable."""
-        with translating_errors(self.name):
+        with translate_errors(self.name):
             async with self.engine.connect() as pooled:
                 driver = (await pooled.get_raw_connection()).driver_connection
                 connection = Connection(pooled, driver, self._mark_stale)
                 try:
-                    current_request().check()
+                    current_request().raise_if_expired()
                     yield connection
                 except BaseException as error:
                     await connection.abort(error)
                     raise
 
-    async def change(self, statement: TextClause, values: Values) -> Rows:
+    async def execute_write(self, statement: TextClause, values: Values) -> Rows:
         """Run one fixed statement as its own transaction and return its rows. Raises as `transaction` does."""
         async with self.read() as connection:
             try:
                 rows = await connection.execute(statement, values)
             except DATABASE_ERRORS as error:
                 if is_connection_lost(error):
-                    raise InDoubt(f"the connection to database {self.name} was lost during a write") from error
+                    raise InDoubtError(f"the connection to database {self.name} was lost during a write") from error
                 raise
         metrics.DATABASE_COMMITS.inc()
         return rows
@@ -163,7 +163,7 @@ class Database:
         async with self.read() as connection:
             if await connection.scalar(IS_READ_ONLY):
                 self._mark_stale()
-                raise Unavailable(f"database {self.name} is read-only")
+                raise UnavailableError(f"database {self.name} is read-only")
 
     async def check_server(self) -> None:
         """Check at start-up that the server is usable. Raises CannotStart."""
@@ -178,21 +178,25 @@ class Database:
             return await self._open_connection()
         except OSError as error:
             # This message reaches API clients, so it leaves out the server's address.
-            raise Unavailable(f"database {self.name} cannot be reached") from error
+            raise UnavailableError(f"database {self.name} cannot be reached") from error
         except postgres.CONNECT_ERRORS as error:
-            raise Unavailable(f"cannot connect to database {self.name} ({postgres.describe(error)})") from error
+            raise UnavailableError(
+                f"cannot connect to database {self.name} ({postgres.describe_connect_error(error)})"
+            ) from error
 
     async def _open_connection(self) -> "asyncpg.Connection[Any]":
         driver = await postgres.connect(
             self._url,
             target_session_attrs="read-write",
             command_timeout=RESPONSE_TIMEOUT_SECONDS,
-            max_cached_statement_lifetime=PREPARED_STATEMENT_SECONDS,
+            max_cached_statement_lifetime=PREPARED_STATEMENT_TTL_SECONDS,
             server_settings={"application_name": self._application_name},
         )
-        settings = ", ".join(f"set_config('{name}', {literal(value)}, false)" for name, value in self._settings.items())
+        settings = ", ".join(
+            f"set_config('{name}', {quote_literal(value)}, false)" for name, value in self._settings.items()
+        )
         try:
-            await driver.execute(f"SELECT {settings}; {COMMIT_DURABLY}")
+            await driver.execute(f"SELECT {settings}; {ENSURE_SYNCHRONOUS_COMMIT}")
         except BaseException:
             driver.terminate()
             raise

@@ -17,18 +17,18 @@ def declare(*names: str) -> None:
     _declared.update(dict.fromkeys(names))
 
 
-def declared() -> tuple[str, ...]:
+def declared_names() -> tuple[str, ...]:
     """Every declared name, in order of declaration."""
     return tuple(_declared)
 
 
-def arm(places: str) -> None:
+def arm(names: str) -> None:
     """Make the process die at a place. An empty string disarms.
 
     With several comma-separated places, the process dies at the last one after passing the others in order. For
     example, "commit.after,commit.before" is just before the second commit, however many attempts the first one took.
     """
-    _armed[:] = places.split(",") if places else []
+    _armed[:] = names.split(",") if names else []
 
 
 def failpoint(name: str) -> None:

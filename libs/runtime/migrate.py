@@ -15,11 +15,11 @@ from sqlalchemy import Connection, text
 from sqlalchemy.exc import DBAPIError
 from sqlalchemy.ext.asyncio import AsyncEngine, create_async_engine
 
-from libs.kernel.errors import CannotStart
+from libs.kernel.errors import StartupError
 from libs.runtime import postgres
 from libs.runtime.clock import SystemClock
 from libs.runtime.database import Database
-from libs.runtime.database_failures import DEADLOCK, LOCK_TIMEOUT, sqlstate
+from libs.runtime.database_errors import DEADLOCK, LOCK_TIMEOUT, sqlstate
 
 # Serialises the migrations of one database.
 ADVISORY_LOCK = 0x0D0C_5CA1E
@@ -27,7 +27,7 @@ ADVISORY_LOCK = 0x0D0C_5CA1E
 # retries: for half a minute in total.
 LOCK_TIMEOUT_MS = 2000
 LOCK_ATTEMPTS = 10
-LOCK_PAUSE_SECONDS = 1.0
+LOCK_RETRY_DELAY_SECONDS = 1.0
 
 _ENVIRONMENT = Path(__file__).parent / "alembic_env"
 _OLDEST_CODE = "oldest_code="
@@ -36,7 +36,7 @@ _REVISION = text("SELECT version_num, coalesce(obj_description('alembic_version'
 _PREPARED = text("SELECT string_agg(gid, ', ') FROM pg_prepared_xacts WHERE database = current_database()")
 
 
-class SchemaMismatchError(CannotStart):
+class SchemaMismatchError(StartupError):
     """This version of the service cannot run on the database's schema."""
 
 
@@ -59,16 +59,16 @@ async def check_schema(database: Database, directory: Path) -> None:
     revisions = [script.revision for script in ScriptDirectory(directory).walk_revisions()]
     async with database.read() as connection:
         is_migrated = await connection.scalar(_IS_MIGRATED)
-        found, comment = (await connection.execute(_REVISION)).one() if is_migrated else ("", "")
-    _reject_pre_release(database.name, found, comment, revisions)
-    if not found or found in revisions[1:]:
+        current, comment = (await connection.execute(_REVISION)).one() if is_migrated else ("", "")
+    _reject_pre_release(database.name, current, comment, revisions)
+    if not current or current in revisions[1:]:
         raise SchemaMismatchError(
-            f"database {database.name} has schema revision {found or 'none'}, but this version needs {revisions[0]}:"
+            f"database {database.name} has schema revision {current or 'none'}, but this version needs {revisions[0]}:"
             f" run `python -m services {directory.parent.name} migrate`"
         )
-    if found not in revisions and comment.removeprefix(_OLDEST_CODE) not in revisions:
+    if current not in revisions and comment.removeprefix(_OLDEST_CODE) not in revisions:
         raise SchemaMismatchError(
-            f"database {database.name} has schema revision {found}, which is incompatible with this version"
+            f"database {database.name} has schema revision {current}, which is incompatible with this version"
             f" ({revisions[0]}): start a newer version"
         )
 
@@ -101,8 +101,8 @@ async def migrate(url: str, directory: Path) -> bool:
             except DBAPIError as error:
                 if sqlstate(error) not in (LOCK_TIMEOUT, DEADLOCK):
                     raise
-            await SystemClock().sleep(LOCK_PAUSE_SECONDS)
-        raise CannotStart(await _describe_blockers(engine))
+            await SystemClock().sleep(LOCK_RETRY_DELAY_SECONDS)
+        raise StartupError(await _describe_blockers(engine))
     finally:
         await engine.dispose()
 
@@ -113,9 +113,9 @@ def _upgrade(connection: Connection, directory: Path) -> bool:
     connection.execute(text("SELECT pg_advisory_xact_lock(:lock)"), {"lock": ADVISORY_LOCK})
     connection.exec_driver_sql(f"SET LOCAL lock_timeout = {LOCK_TIMEOUT_MS}")
     if connection.scalar(_IS_MIGRATED):
-        found, comment = connection.execute(_REVISION).one()
-        _reject_pre_release(connection.scalar(text("SELECT current_database()")), found, comment, revisions)
-        if found not in revisions[1:]:
+        current, comment = connection.execute(_REVISION).one()
+        _reject_pre_release(connection.scalar(text("SELECT current_database()")), current, comment, revisions)
+        if current not in revisions[1:]:
             return False
     command.upgrade(_alembic_config(connection, directory), "head")
     declared = (script.module.oldest_code for script in scripts if hasattr(script.module, "oldest_code"))
@@ -131,11 +131,11 @@ def _alembic_config(connection: Connection, directory: Path) -> Config:
     return config
 
 
-def _reject_pre_release(database: str, found: str, comment: str, revisions: list[str]) -> None:
+def _reject_pre_release(database: str, current: str, comment: str, revisions: list[str]) -> None:
     """Recognise a pre-release schema: its revision is a number that this code lacks, and it has no `oldest_code=`."""
-    if found.isdigit() and found not in revisions and not comment.startswith(_OLDEST_CODE):
+    if current.isdigit() and current not in revisions and not comment.startswith(_OLDEST_CODE):
         raise PreReleaseSchemaError(
-            f"database {database} has the pre-release schema revision {found}, which cannot be migrated:"
+            f"database {database} has the pre-release schema revision {current}, which cannot be migrated:"
             " replace it with an empty database (in Compose: `docker compose down --volumes`)"
         )
 

@@ -6,7 +6,7 @@ from urllib.parse import parse_qsl, quote, unquote, urlencode, urlsplit
 
 import asyncpg
 
-from libs.kernel.errors import CannotStart
+from libs.kernel.errors import StartupError
 
 CONNECT_TIMEOUT_SECONDS = 5.0
 
@@ -52,7 +52,7 @@ async def connect(url: str, **arguments: Any) -> "asyncpg.Connection[Any]":
     return await asyncpg.connect(dsn, timeout=timeout if timeout > 0 else CONNECT_TIMEOUT_SECONDS, **arguments)
 
 
-def describe(error: BaseException) -> str:
+def describe_connect_error(error: BaseException) -> str:
     """Return the reason for a failed `connect` as one line."""
     if isinstance(error, asyncpg.TargetServerAttributeNotMatched):
         return "the server is read-only"
@@ -73,12 +73,12 @@ async def check_server(url: str) -> None:
     try:
         has_own_session = await _has_own_session(url)
     except CONNECT_ERRORS as error:
-        raise CannotStart(
-            f"cannot connect to database {database_name(url)} ({describe(error)});"
+        raise StartupError(
+            f"cannot connect to database {database_name(url)} ({describe_connect_error(error)});"
             " check the database URL and that the server is running"
         ) from error
     if not has_own_session:
-        raise CannotStart(
+        raise StartupError(
             f"database {database_name(url)} is behind a connection pooler in transaction mode, which does not keep"
             " session settings or LISTEN; set pool_mode = session, or connect directly"
         )

@@ -17,7 +17,7 @@ from redis.asyncio import BlockingConnectionPool, Redis
 from redis.asyncio.retry import Retry
 from redis.backoff import NoBackoff
 
-from libs.kernel.errors import CannotStart
+from libs.kernel.errors import StartupError
 from libs.runtime.clock import Clock, SystemClock
 
 TIMEOUT_SECONDS = 15.0
@@ -84,7 +84,7 @@ def open_redis(url: str, *, timeout_seconds: float = TIMEOUT_SECONDS, clock: Clo
         )
         pool.make_connection()  # type: ignore[no-untyped-call]  # Validates the TLS options without connecting.
     except (ValueError, TypeError, exceptions.RedisError):
-        raise CannotStart(f"the Redis URL is malformed or has an invalid option: use {URL_FORMS}") from None
+        raise StartupError(f"the Redis URL is malformed or has an invalid option: use {URL_FORMS}") from None
     return Redis.from_pool(pool)
 
 
@@ -98,9 +98,11 @@ def _check_url(url: str) -> None:
     for option, value in parse_qsl(parts.query):
         if option not in URL_OPTIONS and not (parts.scheme == "rediss" and option.startswith("ssl_")):
             supported = ", ".join(URL_OPTIONS)
-            raise CannotStart(f"the Redis URL has the option {option}: use only {supported} and, with rediss://, ssl_*")
+            raise StartupError(
+                f"the Redis URL has the option {option}: use only {supported} and, with rediss://, ssl_*"
+            )
         if option in ("ssl_ca_certs", "ssl_certfile", "ssl_keyfile") and not Path(value).is_file():
-            raise CannotStart(f"the Redis URL has {option}={value}, which is not a file")
+            raise StartupError(f"the Redis URL has {option}={value}, which is not a file")
 
 
 async def check_server(redis: Redis, namespace: str) -> None:
@@ -115,7 +117,7 @@ async def check_server(redis: Redis, namespace: str) -> None:
     except exceptions.ResponseError:
         info = {}
     if problem := unsupported_configuration(info):
-        raise CannotStart(f"{describe(redis)} {problem}")
+        raise StartupError(f"{describe_server(redis)} {problem}")
     await redis.register_script(_WRITE_PROBE)([f"{namespace}:probe"])
 
 
@@ -141,7 +143,7 @@ def is_misconfiguration(error: BaseException | None) -> bool:
     return isinstance(error, exceptions.AuthenticationError | ssl.SSLCertVerificationError)
 
 
-def describe(redis: Redis) -> str:
+def describe_server(redis: Redis) -> str:
     """Name the client's server for a message, without credentials."""
     options = redis.connection_pool.connection_kwargs
     return f"Redis at {options.get('path') or '{}:{}'.format(options.get('host'), options.get('port', 6379))}"

@@ -15,15 +15,15 @@ from enum import IntEnum
 
 import msgspec
 
-from libs.kernel.errors import Unavailable
+from libs.kernel.errors import UnavailableError
 from libs.runtime.clock import SystemClock
 
 # Under this name an HTTP application finds the context of an ordinary request over its connection (an ASGI extension).
-REQUEST = "dockyard.request"
-PRIORITY = "priority"
-ATTEMPT = "dockyard-attempt"
-_URGENCY = re.compile(r"(?:^|,)\s*u=([0-7])")
-_COUNT = re.compile(r"[1-9][0-9]{0,3}")
+REQUEST_CONTEXT_EXTENSION = "dockyard.request"
+PRIORITY_HEADER = "priority"
+ATTEMPT_HEADER = "dockyard-attempt"
+_URGENCY_PATTERN = re.compile(r"(?:^|,)\s*u=([0-7])")
+_ATTEMPT_PATTERN = re.compile(r"[1-9][0-9]{0,3}")
 _monotonic = SystemClock().monotonic
 
 
@@ -37,57 +37,57 @@ class Priority(IntEnum):
     SHEDDABLE = 6
 
 
-class Caller:
+class ClientConnectionState:
     """Whether the one who asked still listens; the same object for all that comes over one connection."""
 
-    __slots__ = ("has_left",)
+    __slots__ = ("is_disconnected",)
 
     def __init__(self) -> None:
-        self.has_left = False
+        self.is_disconnected = False
 
 
-_SOMEBODY = Caller()
+_ALWAYS_CONNECTED = ClientConnectionState()
 
 
 class RequestContext(msgspec.Struct, frozen=True):
     """`until`: nobody waits after it, by this process's monotonic clock. `attempt` counts from 1."""
 
-    until: float = math.inf
+    deadline: float = math.inf
     priority: Priority = Priority.NORMAL
     attempt: int = 1
-    caller: Caller = _SOMEBODY
+    client: ClientConnectionState = _ALWAYS_CONNECTED
 
     @property
-    def seconds_left(self) -> float:
+    def remaining_seconds(self) -> float:
         """Until nobody waits any more."""
-        return max(self.until - _monotonic(), 0.0)
+        return max(self.deadline - _monotonic(), 0.0)
 
-    def is_over(self, now: float) -> bool:
+    def is_expired(self, now: float) -> bool:
         """Whether nobody waits for the answer any more."""
-        return self.caller.has_left or self.until <= now
+        return self.client.is_disconnected or self.deadline <= now
 
-    def check(self) -> None:
+    def raise_if_expired(self) -> None:
         """Raises Unavailable when nobody waits for the answer any more: what was not begun is not begun."""
-        if self.caller.has_left or (self.until != math.inf and self.until <= _monotonic()):
-            raise Unavailable("nobody waits for this any more", code="deadline-exceeded")
+        if self.client.is_disconnected or (self.deadline != math.inf and self.deadline <= _monotonic()):
+            raise UnavailableError("nobody waits for this any more", code="deadline-exceeded")
 
     @property
     def headers(self) -> tuple[tuple[str, str], ...]:
         """What to send along besides the time that is left; nothing for a first and ordinary request."""
-        sent = []
+        headers = []
         if self.priority is not Priority.NORMAL:
-            sent.append((PRIORITY, f"u={self.priority.value}"))
+            headers.append((PRIORITY_HEADER, f"u={self.priority.value}"))
         if self.attempt > 1:
-            sent.append((ATTEMPT, str(self.attempt)))
-        return tuple(sent)
+            headers.append((ATTEMPT_HEADER, str(self.attempt)))
+        return tuple(headers)
 
 
-NOBODY = RequestContext()
-_current: ContextVar[RequestContext] = ContextVar("request", default=NOBODY)
+BACKGROUND_CONTEXT = RequestContext()
+_current: ContextVar[RequestContext] = ContextVar("request", default=BACKGROUND_CONTEXT)
 current_request = _current.get
 
 
-class serving:  # noqa: N801  (a block, like `suppress`; as a generator it would cost every request a microsecond)
+class use_request_context:  # noqa: N801  (a block, like `suppress`; as a generator it would cost every request a microsecond)
     """Everything in the block is done for this request."""
 
     __slots__ = ("_context", "_token")
@@ -102,25 +102,27 @@ class serving:  # noqa: N801  (a block, like `suppress`; as a generator it would
         _current.reset(self._token)
 
 
-def enter(context: RequestContext) -> None:
+def set_request_context(context: RequestContext) -> None:
     """Everything that this task does from now on is done for this request, or for NOBODY."""
     _current.set(context)
 
 
-def priority_of(urgency: str) -> Priority:
+def parse_priority(urgency: str) -> Priority:
     """The nearest that we tell apart; what cannot be read says nothing."""
-    found = _URGENCY.search(urgency)
-    if found is None:
+    match = _URGENCY_PATTERN.search(urgency)
+    if match is None:
         return Priority.NORMAL
-    return min(Priority, key=lambda one: abs(one - int(found[1])))
+    return min(Priority, key=lambda priority: abs(priority - int(match[1])))
 
 
-def received(headers: Iterable[tuple[str, str | bytes]], until: float, priority: Priority) -> RequestContext:
+def parse_request_context(
+    headers: Iterable[tuple[str, str | bytes]], deadline: float, priority: Priority
+) -> RequestContext:
     """The context that came with a call of one of our services, which has this `priority` if it does not say one."""
     attempt = 1
     for name, value in headers:
-        if name == PRIORITY:
-            priority = priority_of(str(value))
-        elif name == ATTEMPT and _COUNT.fullmatch(str(value)):
+        if name == PRIORITY_HEADER:
+            priority = parse_priority(str(value))
+        elif name == ATTEMPT_HEADER and _ATTEMPT_PATTERN.fullmatch(str(value)):
             attempt = int(value)
-    return RequestContext(until, priority, attempt)
+    return RequestContext(deadline, priority, attempt)

@@ -15,8 +15,8 @@ from pydantic.fields import FieldInfo
 from pydantic_core import PydanticCustomError
 from pydantic_settings import BaseSettings, PydanticBaseSettingsSource, SettingsConfigDict
 
-from libs.runtime.connections import Connections
-from libs.runtime.server_urls import WRITE_IT_SO, can_be_taken_apart
+from libs.runtime.grpc_connection_options import GrpcConnectionOptions
+from libs.runtime.url_validation import MALFORMED_URL_MESSAGE, is_parseable_url
 
 SECRET_FILE_CHARACTERS_MAX = 65_536
 
@@ -34,7 +34,7 @@ class _UnusableFile:
     reason: str
 
 
-class _FilesAndUnknownVariables(PydanticBaseSettingsSource):
+class _FileAndUnknownVariableSource(PydanticBaseSettingsSource):
     """Source for the prefixed variables that are not fields: `_FILE` variables, and unknown ones to be rejected."""
 
     def get_field_value(self, field: FieldInfo, field_name: str) -> tuple[Any, str, bool]:
@@ -75,7 +75,7 @@ class Settings(BaseSettings):
     ) -> tuple[PydanticBaseSettingsSource, ...]:
         return (
             init_settings,
-            _FilesAndUnknownVariables(settings_cls),
+            _FileAndUnknownVariableSource(settings_cls),
             env_settings,
             dotenv_settings,
             file_secret_settings,
@@ -100,9 +100,9 @@ class DatabaseSettings(Settings):
 
     @field_validator("database_url", "redis_url", check_fields=False)
     @classmethod
-    def _can_be_taken_apart(cls, url: str) -> str:
-        if not can_be_taken_apart(url):
-            raise PydanticCustomError("server_url", WRITE_IT_SO)
+    def _validate_url(cls, url: str) -> str:
+        if not is_parseable_url(url):
+            raise PydanticCustomError("server_url", MALFORMED_URL_MESSAGE)
         return url
 
 
@@ -119,7 +119,7 @@ class ServiceSettings(DatabaseSettings):
         default="",
         pattern=r"^[A-Za-z0-9._-]{0,64}$",
         validate_default=True,
-        description="Prefix of all Redis keys, required with `REDIS_URL`. Must be the same in all services of one"
+        description="Prefix of all Redis keys, required with `REDIS_URL_ENV`. Must be the same in all services of one"
         " installation, and differ from that of any other installation on the same Redis.",
     )
     host: str = Field(default="127.0.0.1", description="Address to listen on. `::` listens on all interfaces.")
@@ -180,19 +180,19 @@ class ServiceSettings(DatabaseSettings):
 
     @field_validator("redis_namespace")
     @classmethod
-    def _is_set_with_redis_url(cls, namespace: str, info: ValidationInfo) -> str:
+    def _require_with_redis_url(cls, namespace: str, info: ValidationInfo) -> str:
         # There is no default: two installations that shared it would execute each other's orders.
         if info.data.get("redis_url") and not namespace:
             raise PydanticCustomError("redis_namespace", "required with a Redis URL; name this installation")
         return namespace
 
     @property
-    def connections(self) -> Connections:
+    def grpc_connection_options(self) -> GrpcConnectionOptions:
         """Those of callers over gRPC."""
-        return Connections.of(self.shutdown_delay_seconds, shares_port=self.reuse_port)
+        return GrpcConnectionOptions.from_shutdown_delay(self.shutdown_delay_seconds, reuse_port=self.reuse_port)
 
 
-class KeepingSettings(ServiceSettings):
+class RetentionSettings(ServiceSettings):
     """Retention settings, for services that store idempotency keys and timelines."""
 
     idempotency_key_retention_days: float = Field(
@@ -213,7 +213,7 @@ class KeepingSettings(ServiceSettings):
     )
 
 
-class ParticipantSettings(KeepingSettings):
+class ParticipantSettings(RetentionSettings):
     """The settings of every participant in distributed transactions."""
 
     coordinator_address: str = Field(
@@ -240,7 +240,7 @@ class ParticipantSettings(KeepingSettings):
     )
 
 
-def load(cls: type[S]) -> S:
+def load_settings(cls: type[S]) -> S:
     """Read the settings from the environment.
 
     Raises:
@@ -251,8 +251,8 @@ def load(cls: type[S]) -> S:
     except ValidationError as error:
         prefix = cls.model_config["env_prefix"]
         problems = [
-            _describe(prefix + "_".join(map(str, one["loc"])).upper(), one["type"], one["msg"])
-            for one in error.errors()
+            _format_problem(prefix + "_".join(map(str, detail["loc"])).upper(), detail["type"], detail["msg"])
+            for detail in error.errors()
         ]
         raise InvalidSettingsError("invalid settings:\n  " + "\n  ".join(problems)) from None
 
@@ -267,7 +267,7 @@ def load_database_url(cls: type[ServiceSettings]) -> str:
     class MigrationSettings(DatabaseSettings):
         model_config = SettingsConfigDict(env_prefix=cls.model_config["env_prefix"], extra="ignore")
 
-    return load(MigrationSettings).database_url
+    return load_settings(MigrationSettings).database_url
 
 
 def _read_secret(path: str) -> str | _UnusableFile:
@@ -283,7 +283,7 @@ def _read_secret(path: str) -> str | _UnusableFile:
     return value.rstrip("\r\n")
 
 
-def _describe(variable: str, error_type: str, message: str) -> str:
+def _format_problem(variable: str, error_type: str, message: str) -> str:
     match error_type:
         case "extra_forbidden":
             return f"{variable} is not a setting of this service; remove it or correct its name"

@@ -15,25 +15,25 @@ import msgspec
 
 from libs.participant.barrier import ExecutionMode, Operation
 
-ATTEMPTS_LIMIT = 1000
-SECONDS_LIMIT = 3600.0
+ATTEMPTS_MAX = 1000
+DURATION_SECONDS_MAX = 3600.0
 
 
-class Kind(StrEnum):
+class StepKind(StrEnum):
     COMPENSATABLE = "compensatable"
     PIVOT = "pivot"
     RETRIABLE = "retriable"
 
 
-class _Nothing(Enum):
+class _NoCompensation(Enum):
     TO_UNDO = auto()
 
 
 # Says that a compensatable step leaves nothing behind (a question, a check): nothing is sent when the saga goes back.
-NOTHING_TO_UNDO: Final = _Nothing.TO_UNDO
+NOTHING_TO_UNDO: Final = _NoCompensation.TO_UNDO
 
 
-class BadSaga(ValueError):
+class InvalidSagaError(ValueError):
     """The definition could leave something half-done, or never end; raised where the saga is defined."""
 
 
@@ -55,11 +55,11 @@ class Command(msgspec.Struct, frozen=True):
 
 
 # Made from the saga's input and the results of the steps done so far, by step name.
-MakeCommand = Callable[[Any, Mapping[str, Any]], Command]
+CommandFactory = Callable[[Any, Mapping[str, Any]], Command]
 
 
 @dataclass(frozen=True, slots=True)
-class Retry:
+class RetryPolicy:
     """Retry policy of a step: exponential backoff from `first_delay_seconds` up to `delay_seconds_max`.
 
     `attempts_max` limits the attempts that a reachable participant fails. Before the pivot it also limits, with a
@@ -86,39 +86,39 @@ class Step:
     """
 
     name: str
-    do: MakeCommand
-    undo: MakeCommand | Literal[_Nothing.TO_UNDO] | None = None
-    kind: Kind = Kind.COMPENSATABLE
-    retry: Retry = Retry()
-    undo_retry: Retry = Retry(attempts_max=60, delay_seconds_max=2.0)
+    do: CommandFactory
+    undo: CommandFactory | Literal[_NoCompensation.TO_UNDO] | None = None
+    kind: StepKind = StepKind.COMPENSATABLE
+    retry: RetryPolicy = RetryPolicy()
+    undo_retry: RetryPolicy = RetryPolicy(attempts_max=60, delay_seconds_max=2.0)
     timeout_seconds: float = 5.0
     group: str = ""
     do_verb: str = ""
     undo_verb: str = "compensate"
 
     @property
-    def undone_by(self) -> MakeCommand | None:
+    def compensation(self) -> CommandFactory | None:
         """What undoes it, if anything is to be sent at all."""
         return None if self.undo is NOTHING_TO_UNDO else self.undo
 
 
-Group = tuple[Step, ...]
+StepGroup = tuple[Step, ...]
 
 
 @dataclass(frozen=True, slots=True)
 class Saga:
     """Steps in order: compensatable ones, then at most one pivot, then retriable ones. Raises BadSaga.
 
-    Of one with `at_once_max` no more run at once; the others wait their turn with nothing begun. For `patience_seconds`
+    Of one with `concurrency_max` no more run at once; the others wait their turn with nothing begun. For `patience_seconds`
     it waits for a participant that is away, also before the pivot: for sagas whose steps keep nothing from others.
     """
 
     name: str
     steps: tuple[Step, ...]
     version: int = 1
-    at_once_max: int | None = None
-    patience_seconds: float = 0.0
-    _groups: tuple[Group, ...] = field(init=False, repr=False, compare=False)
+    concurrency_max: int | None = None
+    outage_wait_seconds: float = 0.0
+    _groups: tuple[StepGroup, ...] = field(init=False, repr=False, compare=False)
     _by_name: Mapping[str, Step] = field(init=False, repr=False, compare=False)
 
     def __post_init__(self) -> None:
@@ -126,11 +126,11 @@ class Saga:
         # Asked at every step of every saga: worked out once.
         object.__setattr__(self, "_groups", tuple(tuple(steps) for _, steps in grouped))
         object.__setattr__(self, "_by_name", {step.name: step for step in self.steps})
-        problems = _problems(self)
+        problems = _find_problems(self)
         if problems:
-            raise BadSaga(f"saga {self.name}: {'; '.join(problems)}")
+            raise InvalidSagaError(f"saga {self.name}: {'; '.join(problems)}")
 
-    def groups(self) -> tuple[Group, ...]:
+    def groups(self) -> tuple[StepGroup, ...]:
         """The steps as they run: one after another, those of one group together."""
         return self._groups
 
@@ -143,49 +143,49 @@ def _group_key(step: Step) -> tuple[str, str]:
     return (step.group, "") if step.group else ("", step.name)
 
 
-def _problems(saga: Saga) -> list[str]:
-    return [*_shape_problems(saga), *(problem for step in saga.steps for problem in _step_problems(step))]
+def _find_problems(saga: Saga) -> list[str]:
+    return [*_find_structure_problems(saga), *(problem for step in saga.steps for problem in _find_step_problems(step))]
 
 
-def _shape_problems(saga: Saga) -> list[str]:
+def _find_structure_problems(saga: Saga) -> list[str]:
     names = [step.name for step in saga.steps]
-    order = [list(Kind).index(step.kind) for step in saga.steps]
+    order = [list(StepKind).index(step.kind) for step in saga.steps]
     groups = saga.groups()
     keys = [_group_key(group[0]) for group in groups]
-    found = []
+    problems = []
     if not saga.steps:
-        found.append("it has no step")
-    if saga.at_once_max is not None and saga.at_once_max < 1:
-        found.append("none of it may run")
-    if not (math.isfinite(saga.patience_seconds) and 0 <= saga.patience_seconds <= SECONDS_LIMIT):
-        found.append("its patience has no limit")
+        problems.append("it has no step")
+    if saga.concurrency_max is not None and saga.concurrency_max < 1:
+        problems.append("none of it may run")
+    if not (math.isfinite(saga.outage_wait_seconds) and 0 <= saga.outage_wait_seconds <= DURATION_SECONDS_MAX):
+        problems.append("its patience has no limit")
     if len(set(names)) != len(names):
-        found.append("two steps have one name")
+        problems.append("two steps have one name")
     if order != sorted(order):
-        found.append("its steps are not in the order compensatable, pivot, retriable")
-    if sum(step.kind is Kind.PIVOT for step in saga.steps) > 1:
-        found.append("it has two pivots, but only one step can decide")
+        problems.append("its steps are not in the order compensatable, pivot, retriable")
+    if sum(step.kind is StepKind.PIVOT for step in saga.steps) > 1:
+        problems.append("it has two pivots, but only one step can decide")
     if len(set(keys)) != len(keys):
-        found.append("the steps of a group do not stand together")
+        problems.append("the steps of a group do not stand together")
     if any(len({step.kind for step in group}) > 1 for group in groups):
-        found.append("a group mixes kinds")
-    return found
+        problems.append("a group mixes kinds")
+    return problems
 
 
-def _step_problems(step: Step) -> list[str]:
-    found = []
+def _find_step_problems(step: Step) -> list[str]:
+    problems = []
     if not step.name or ":" in step.name or "." in step.name:
-        found.append(f"step name {step.name!r} is empty or holds a colon or dot")
-    if step.kind is Kind.COMPENSATABLE and step.undo is None:
-        found.append(f"step {step.name} is compensatable and has no undo")
-    if step.kind is not Kind.COMPENSATABLE and step.undo is not None:
-        found.append(f"step {step.name} is {step.kind} and is never undone, yet has an undo")
+        problems.append(f"step name {step.name!r} is empty or holds a colon or dot")
+    if step.kind is StepKind.COMPENSATABLE and step.undo is None:
+        problems.append(f"step {step.name} is compensatable and has no undo")
+    if step.kind is not StepKind.COMPENSATABLE and step.undo is not None:
+        problems.append(f"step {step.name} is {step.kind} and is never undone, yet has an undo")
     for retry in (step.retry, step.undo_retry):
-        if not 1 <= retry.attempts_max <= ATTEMPTS_LIMIT:
-            found.append(f"step {step.name} has no limit of attempts between 1 and {ATTEMPTS_LIMIT}")
+        if not 1 <= retry.attempts_max <= ATTEMPTS_MAX:
+            problems.append(f"step {step.name} has no limit of attempts between 1 and {ATTEMPTS_MAX}")
         delays = (retry.first_delay_seconds, retry.delay_seconds_max)
-        if not all(math.isfinite(delay) and 0 <= delay <= SECONDS_LIMIT for delay in delays):
-            found.append(f"step {step.name} has a delay without limit")
-    if not (math.isfinite(step.timeout_seconds) and 0 < step.timeout_seconds <= SECONDS_LIMIT):
-        found.append(f"step {step.name} has no time limit")
-    return found
+        if not all(math.isfinite(delay) and 0 <= delay <= DURATION_SECONDS_MAX for delay in delays):
+            problems.append(f"step {step.name} has a delay without limit")
+    if not (math.isfinite(step.timeout_seconds) and 0 < step.timeout_seconds <= DURATION_SECONDS_MAX):
+        problems.append(f"step {step.name} has no time limit")
+    return problems

@@ -20,7 +20,7 @@ class FaultKind(StrEnum):
     IN_DOUBT = "in-doubt"
 
 
-class Entry(msgspec.Struct, frozen=True, tag_field="type"):
+class BaseEntry(msgspec.Struct, frozen=True, tag_field="type"):
     """Base class of saga log entries. Each subclass sets an explicit `tag`, which is stored as the entry's `type`."""
 
     @property
@@ -29,11 +29,11 @@ class Entry(msgspec.Struct, frozen=True, tag_field="type"):
         return str(self.__struct_config__.tag)
 
 
-class Started(Entry, frozen=True, tag="Started"):
+class Started(BaseEntry, frozen=True, tag="Started"):
     pass
 
 
-class TakenOver(Entry, frozen=True, tag="TakenOver"):
+class TakenOver(BaseEntry, frozen=True, tag="TakenOver"):
     """Another process carries on here: what was done after the line before is not known. Durable before it does.
 
     The name makes this line differ from a rival's in the same place, so that only one of them can write on.
@@ -42,18 +42,18 @@ class TakenOver(Entry, frozen=True, tag="TakenOver"):
     replica: str
 
 
-class StepDone(Entry, frozen=True, tag="StepDone"):
+class StepDone(BaseEntry, frozen=True, tag="StepDone"):
     step: str
     result: Any = None
 
 
-class StepRejected(Entry, frozen=True, tag="StepRejected"):
+class StepRejected(BaseEntry, frozen=True, tag="StepRejected"):
     step: str
     code: str
     message: str
 
 
-class StepFailed(Entry, frozen=True, tag="StepFailed"):
+class StepFailed(BaseEntry, frozen=True, tag="StepFailed"):
     """A try of a do that got no answer; it may be tried again.
 
     `awaits_recovery`: if nobody was there, the saga has time to wait for them, and this does not count as a try.
@@ -66,13 +66,13 @@ class StepFailed(Entry, frozen=True, tag="StepFailed"):
     awaits_recovery: bool = False
 
 
-class PivotDecided(Entry, frozen=True, tag="PivotDecided"):
+class PivotDecided(BaseEntry, frozen=True, tag="PivotDecided"):
     """From here on the pivot may have been sent. Durable before it is."""
 
     step: str
 
 
-class UndoDecided(Entry, frozen=True, tag="UndoDecided"):
+class UndoDecided(BaseEntry, frozen=True, tag="UndoDecided"):
     """From here on nothing is done any more, only undone. Durable before the first undo is sent."""
 
     step: str
@@ -80,39 +80,39 @@ class UndoDecided(Entry, frozen=True, tag="UndoDecided"):
     message: str
 
 
-class UndoDone(Entry, frozen=True, tag="UndoDone"):
+class UndoDone(BaseEntry, frozen=True, tag="UndoDone"):
     step: str
     result: Any = None
 
 
-class UndoFailed(Entry, frozen=True, tag="UndoFailed"):
+class UndoFailed(BaseEntry, frozen=True, tag="UndoFailed"):
     step: str
     attempt: int
     message: str
     kind: FaultKind = FaultKind.IN_DOUBT
 
 
-class CancelRequested(Entry, frozen=True, tag="CancelRequested"):
+class CancelRequested(BaseEntry, frozen=True, tag="CancelRequested"):
     """Somebody wants the saga to go back; the code says who: its customer, or an operator."""
 
     reason: str
     code: str = CANCEL_REQUESTED
 
 
-class Parked(Entry, frozen=True, tag="Parked"):
+class Parked(BaseEntry, frozen=True, tag="Parked"):
     """Nobody goes on by himself: the reason says which step needs an operator."""
 
     reason: str
 
 
-class Resumed(Entry, frozen=True, tag="Resumed"):
+class Resumed(BaseEntry, frozen=True, tag="Resumed"):
     """An operator lets a parked saga try again."""
 
     operator: str
     justification: str
 
 
-class Skipped(Entry, frozen=True, tag="Skipped"):
+class Skipped(BaseEntry, frozen=True, tag="Skipped"):
     """An operator proves that a step of a parked saga was done, or undone if it goes back: it counts as that.
 
     Nothing is sent for it any more, and the saga goes on.
@@ -124,14 +124,14 @@ class Skipped(Entry, frozen=True, tag="Skipped"):
     evidence: str
 
 
-class ForceClosed(Entry, frozen=True, tag="ForceClosed"):
+class ForceClosed(BaseEntry, frozen=True, tag="ForceClosed"):
     """An operator ends a parked saga as it stands: nothing more is done, nothing is undone."""
 
     operator: str
     justification: str
 
 
-class Ended(Entry, frozen=True, tag="Ended"):
+class Ended(BaseEntry, frozen=True, tag="Ended"):
     outcome: str
 
 

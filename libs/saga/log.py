@@ -8,7 +8,7 @@ import msgspec
 from opentelemetry.context import Context
 
 from libs.saga.entries import AnyEntry, Ended, ForceClosed, Parked, Resumed, Skipped, TakenOver, UndoDecided
-from libs.saga.machine import FORCED
+from libs.saga.state_machine import FORCED
 
 RUNNING = "running"
 COMPENSATING = "compensating"
@@ -18,10 +18,10 @@ ENDED = "ended"
 RESUMED = "resumed"
 
 
-class Instance(msgspec.Struct, frozen=True):
+class SagaInstance(msgspec.Struct, frozen=True):
     """A saga to run: its definition's name and version, what it is about, and the trace it belongs to.
 
-    `runner` is the fencing token of the process that may write its log (`libs.coordination`); with 0, any
+    `runner` is the fencing token of the process that may write its log (`libs.cluster`); with 0, any
     process may take it over. `trace_context` adds the request's tracestate and baggage; the log stores only
     `traceparent`.
     """
@@ -33,10 +33,10 @@ class Instance(msgspec.Struct, frozen=True):
     traceparent: str
     started_at: datetime
     trace_context: Context | None = None
-    runner: int = 0
+    owner_token: int = 0
 
 
-class LogLine(msgspec.Struct, frozen=True):
+class LogRecord(msgspec.Struct, frozen=True):
     """A log entry with its place in the log and its time."""
 
     seq: int
@@ -44,15 +44,15 @@ class LogLine(msgspec.Struct, frozen=True):
     entry: AnyEntry
 
 
-class Remembered(msgspec.Struct, frozen=True):
+class StoredSaga(msgspec.Struct, frozen=True):
     """An instance with its whole log, oldest line first."""
 
-    instance: Instance
+    instance: SagaInstance
     status: str
-    lines: Sequence[LogLine]
+    records: Sequence[LogRecord]
 
 
-class Tail(msgspec.Struct, frozen=True):
+class LogAppend(msgspec.Struct, frozen=True):
     """Lines to add to one saga's log.
 
     They are refused unless the `runner` may write there. TakenOver among them makes it so. Without a runner they are an
@@ -60,21 +60,21 @@ class Tail(msgspec.Struct, frozen=True):
     """
 
     saga_id: str
-    lines: Sequence[LogLine]
-    runner: int = 0
+    records: Sequence[LogRecord]
+    owner_token: int = 0
 
     @property
-    def takes_over(self) -> bool:
-        return any(isinstance(line.entry, TakenOver) for line in self.lines)
+    def is_takeover(self) -> bool:
+        return any(isinstance(record.entry, TakenOver) for record in self.records)
 
 
-def status_after(lines: Sequence[LogLine]) -> tuple[str, str, str] | None:
+def status_after(records: Sequence[LogRecord]) -> tuple[str, str, str] | None:
     """The status these lines lead to, with outcome and parked reason; None when they do not change it.
 
     RESUMED stands for compensating in a log that holds UndoDecided, and for running in any other.
     """
-    for line in reversed(lines):
-        match line.entry:
+    for record in reversed(records):
+        match record.entry:
             case Ended(outcome=outcome):
                 return ENDED, outcome, ""
             case ForceClosed():
@@ -99,7 +99,7 @@ class LogConflictError(Exception):
 class SagaLog(Protocol):
     """The promise: what `write` took survives, and of two writers of one saga one finds out."""
 
-    async def write(self, tails: Sequence[Tail]) -> Collection[str]:
+    async def write(self, appends: Sequence[LogAppend]) -> Collection[str]:
         """Adds the lines of many sagas in one transaction.
 
         Writing the same lines again changes nothing. A saga that another process runs by now, or that has another line
@@ -107,13 +107,13 @@ class SagaLog(Protocol):
         """
         ...
 
-    async def unfinished(self, after: str, limit: int, others: Collection[int] = ()) -> Mapping[str, int]:
+    async def list_unfinished(self, after: str, limit: int, excluded_owners: Collection[int] = ()) -> Mapping[str, int]:
         """The ids, in order, of sagas that are neither ended nor parked, after this id, and who runs each.
 
         Without those that any of the `others` runs.
         """
         ...
 
-    async def load(self, saga_ids: Sequence[str]) -> Mapping[str, Remembered]:
+    async def load(self, saga_ids: Sequence[str]) -> Mapping[str, StoredSaga]:
         """The sagas that exist among these, without those that this process cannot read: a newer one wrote them."""
         ...

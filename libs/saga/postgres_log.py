@@ -8,17 +8,17 @@ from sqlalchemy import text
 
 from libs.runtime.connection import Connection
 from libs.runtime.database import Database
-from libs.runtime.sql import bigints, instants, integers, texts
+from libs.runtime.sql import bigint_arrays, integer_arrays, text_arrays, timestamp_arrays
 from libs.saga.entries import AnyEntry
 from libs.saga.log import (
     COMPENSATING,
     RESUMED,
     RUNNING,
-    Instance,
+    LogAppend,
     LogConflictError,
-    LogLine,
-    Remembered,
-    Tail,
+    LogRecord,
+    SagaInstance,
+    StoredSaga,
     status_after,
 )
 from libs.telemetry.logs import get_logger
@@ -53,7 +53,7 @@ SAGA_DDL = (
 )
 
 # New sagas, in the transaction that decided on them; one that exists stays as it is.
-START = text(
+INSERT_SAGAS = text(
     """
     INSERT INTO sagas (saga_id, saga, version, input, traceparent, started_at, updated_at, owner_token)
     SELECT saga_id, saga, version, input::jsonb, traceparent, started_at, started_at, owner_token
@@ -62,14 +62,14 @@ START = text(
     ON CONFLICT (saga_id) DO NOTHING
     """
 ).bindparams(
-    *texts("saga_ids", "sagas", "inputs", "traceparents"),
-    *integers("versions"),
-    *instants("started_at"),
-    *bigints("runners"),
+    *text_arrays("saga_ids", "sagas", "inputs", "traceparents"),
+    *integer_arrays("versions"),
+    *timestamp_arrays("started_at"),
+    *bigint_arrays("runners"),
 )
 
 # Lines of many logs; a line that is there already stays as it is, and is missing from the count.
-ADD_LINES = text(
+INSERT_RECORDS = text(
     """
     INSERT INTO saga_log (saga_id, seq, at, entry)
     SELECT saga_id, seq, at, entry::jsonb
@@ -77,19 +77,19 @@ ADD_LINES = text(
     ON CONFLICT DO NOTHING
     """
 ).bindparams(
-    *texts("saga_ids", "entries"),
-    *integers("seqs"),
-    *instants("times"),
+    *text_arrays("saga_ids", "entries"),
+    *integer_arrays("seqs"),
+    *timestamp_arrays("times"),
 )
 
 # The fence: returns the sagas that their writer no longer runs. A concurrent takeover adds a line with the same number
 # as the writer's, so only one of the two can commit.
-FENCED_OFF = text(
+SELECT_FENCED_OFF = text(
     """
     SELECT saga_id FROM unnest(:saga_ids, :runners) AS ours (saga_id, owner_token) LEFT JOIN sagas USING (saga_id)
      WHERE sagas.owner_token IS DISTINCT FROM ours.owner_token
     """
-).bindparams(*texts("saga_ids"), *bigints("runners"))
+).bindparams(*text_arrays("saga_ids"), *bigint_arrays("runners"))
 
 # The sagas whose status or runner these lines changed. With one that has ended nobody pays any more: its card is
 # forgotten.
@@ -103,53 +103,55 @@ SET_STATUS = text(
            AS new (saga_id, status, outcome, parked_reason, at, owner_token)
      WHERE sagas.saga_id = new.saga_id
     """
-).bindparams(*texts("saga_ids", "statuses", "outcomes", "reasons"), *instants("times"), *bigints("runners"))
+).bindparams(
+    *text_arrays("saga_ids", "statuses", "outcomes", "reasons"), *timestamp_arrays("times"), *bigint_arrays("runners")
+)
 
 # Those of these lines in whose place another one stands.
-OVERTAKEN = text(
+SELECT_CONFLICTS = text(
     """
     SELECT DISTINCT saga_id
       FROM unnest(:saga_ids, :seqs, :times, :entries) AS new (saga_id, seq, at, entry)
       JOIN saga_log AS kept USING (saga_id, seq)
      WHERE kept.entry <> new.entry::jsonb OR kept.at <> new.at
     """
-).bindparams(*texts("saga_ids", "entries"), *integers("seqs"), *instants("times"))
+).bindparams(*text_arrays("saga_ids", "entries"), *integer_arrays("seqs"), *timestamp_arrays("times"))
 
 # Those of these sagas that had begun to go back.
-GOING_BACK = text(
+SELECT_COMPENSATING = text(
     "SELECT DISTINCT saga_id FROM saga_log WHERE saga_id = ANY(:saga_ids) AND entry->>'type' = 'UndoDecided'"
-).bindparams(*texts("saga_ids"))
+).bindparams(*text_arrays("saga_ids"))
 
 # By the partial index of those that are under way.
-UNFINISHED = text(
+SELECT_UNFINISHED = text(
     """
     SELECT saga_id, owner_token FROM sagas
      WHERE status IN ('running', 'compensating') AND saga_id > :after AND owner_token <> ALL(:others)
      ORDER BY saga_id LIMIT :limit
     """
-).bindparams(*bigints("others"))
-BY_ID = text(
+).bindparams(*bigint_arrays("others"))
+SELECT_BY_ID = text(
     """
     SELECT saga_id, saga, version, status, input::text, traceparent, started_at, owner_token FROM sagas
      WHERE saga_id = ANY(:saga_ids) ORDER BY saga_id
     """
-).bindparams(*texts("saga_ids"))
-LINES = text(
+).bindparams(*text_arrays("saga_ids"))
+SELECT_RECORDS = text(
     "SELECT saga_id, seq, at, entry::text FROM saga_log WHERE saga_id = ANY(:saga_ids) ORDER BY saga_id, seq"
-).bindparams(*texts("saga_ids"))
+).bindparams(*text_arrays("saga_ids"))
 
 _decode_entry = msgspec.json.Decoder(AnyEntry).decode
 # What is raised of a saga that this process does not know: a newer one may have written it.
-UNREADABLE = (LookupError, msgspec.MsgspecError)
+DECODE_ERRORS = (LookupError, msgspec.MsgspecError)
 
 log = get_logger(__name__)
 
 
-async def start_rows(connection: Connection, instances: Sequence[Instance]) -> None:
+async def insert_sagas(connection: Connection, instances: Sequence[SagaInstance]) -> None:
     """Records new sagas inside the caller's transaction; run them when it has committed."""
     if instances:
         await connection.execute(
-            START,
+            INSERT_SAGAS,
             {
                 "saga_ids": [instance.saga_id for instance in instances],
                 "sagas": [instance.saga for instance in instances],
@@ -157,55 +159,64 @@ async def start_rows(connection: Connection, instances: Sequence[Instance]) -> N
                 "inputs": [msgspec.json.encode(instance.input).decode() for instance in instances],
                 "traceparents": [instance.traceparent for instance in instances],
                 "started_at": [instance.started_at for instance in instances],
-                "runners": [instance.runner for instance in instances],
+                "runners": [instance.owner_token for instance in instances],
             },
         )
 
 
-async def add_lines(connection: Connection, tails: Sequence[Tail]) -> None:
+async def append_records(connection: Connection, appends: Sequence[LogAppend]) -> None:
     """Add the lines and update each saga's status, inside the caller's transaction.
 
     Raises:
         LogConflictError: The caller must roll back.
     """
     # Sorted, so that two coordinators that write at the same time cannot deadlock.
-    columns = _line_columns(sorted(tails, key=lambda tail: tail.saga_id))
-    if await connection.count(ADD_LINES, columns) < len(columns["seqs"]):
+    columns = _record_columns(sorted(appends, key=lambda log_append: log_append.saga_id))
+    if await connection.count(INSERT_RECORDS, columns) < len(columns["seqs"]):
         # Rare: a retry after a commit in doubt, or a second coordinator.
-        conflicts = (await connection.execute(OVERTAKEN, columns)).column()
+        conflicts = (await connection.execute(SELECT_CONFLICTS, columns)).column()
         if conflicts:
             raise LogConflictError(conflicts)
-    if (held := _held(tails)) and (fenced_off := (await connection.execute(FENCED_OFF, held)).column()):
+    if (fence_params := _fence_params(appends)) and (
+        fenced_off := (await connection.execute(SELECT_FENCED_OFF, fence_params)).column()
+    ):
         raise LogConflictError(fenced_off)
-    await _set_status(connection, tails)
+    await _set_status(connection, appends)
 
 
-def _held(tails: Sequence[Tail]) -> dict[str, list[Any]]:
+def _fence_params(appends: Sequence[LogAppend]) -> dict[str, list[Any]]:
     """Who must still run each of these sagas; nothing where that does not matter."""
-    held = [tail for tail in tails if tail.runner and not tail.takes_over]
-    return {"saga_ids": [one.saga_id for one in held], "runners": [one.runner for one in held]} if held else {}
+    owned = [log_append for log_append in appends if log_append.owner_token and not log_append.is_takeover]
+    return (
+        {
+            "saga_ids": [log_append.saga_id for log_append in owned],
+            "runners": [log_append.owner_token for log_append in owned],
+        }
+        if owned
+        else {}
+    )
 
 
-def _line_columns(tails: Sequence[Tail]) -> dict[str, list[Any]]:
-    lines = [(tail.saga_id, line) for tail in tails for line in tail.lines]
+def _record_columns(appends: Sequence[LogAppend]) -> dict[str, list[Any]]:
+    records = [(log_append.saga_id, record) for log_append in appends for record in log_append.records]
     return {
-        "saga_ids": [saga_id for saga_id, _ in lines],
-        "seqs": [line.seq for _, line in lines],
-        "times": [line.at for _, line in lines],
-        "entries": [msgspec.json.encode(line.entry).decode() for _, line in lines],
+        "saga_ids": [saga_id for saga_id, _ in records],
+        "seqs": [record.seq for _, record in records],
+        "times": [record.at for _, record in records],
+        "entries": [msgspec.json.encode(record.entry).decode() for _, record in records],
     }
 
 
-async def _set_status(connection: Connection, tails: Sequence[Tail]) -> None:
+async def _set_status(connection: Connection, appends: Sequence[LogAppend]) -> None:
     changed = [
-        (tail.saga_id, *(status or (None, "", "")), tail.lines[-1].at, tail.runner)
-        for tail in tails
-        if (status := status_after(tail.lines)) is not None or tail.takes_over
+        (log_append.saga_id, *(status or (None, "", "")), log_append.records[-1].at, log_append.owner_token)
+        for log_append in appends
+        if (status := status_after(log_append.records)) is not None or log_append.is_takeover
     ]
     if changed:
-        saga_ids, statuses, outcomes, reasons, times, runners = map(list, zip(*changed, strict=True))
+        saga_ids, statuses, outcomes, reasons, times, owner_tokens = map(list, zip(*changed, strict=True))
         if RESUMED in statuses:
-            statuses = await _resolved(connection, saga_ids, statuses)
+            statuses = await _resolve_resumed_statuses(connection, saga_ids, statuses)
         await connection.execute(
             SET_STATUS,
             {
@@ -214,17 +225,19 @@ async def _set_status(connection: Connection, tails: Sequence[Tail]) -> None:
                 "outcomes": outcomes,
                 "reasons": reasons,
                 "times": times,
-                "runners": runners,
+                "runners": owner_tokens,
             },
         )
 
 
-async def _resolved(connection: Connection, saga_ids: list[str], statuses: list[str | None]) -> list[str | None]:
+async def _resolve_resumed_statuses(
+    connection: Connection, saga_ids: list[str], statuses: list[str | None]
+) -> list[str | None]:
     """What was resumed is where it had been before it was parked."""
     resumed = [saga_id for saga_id, status in zip(saga_ids, statuses, strict=True) if status == RESUMED]
-    back = set((await connection.execute(GOING_BACK, {"saga_ids": resumed})).column())
+    compensating = set((await connection.execute(SELECT_COMPENSATING, {"saga_ids": resumed})).column())
     return [
-        status if status != RESUMED else COMPENSATING if saga_id in back else RUNNING
+        status if status != RESUMED else COMPENSATING if saga_id in compensating else RUNNING
         for saga_id, status in zip(saga_ids, statuses, strict=True)
     ]
 
@@ -232,51 +245,51 @@ async def _resolved(connection: Connection, saga_ids: list[str], statuses: list[
 class PostgresSagaLog:
     """`inputs` says which type each saga's input is read back as."""
 
-    def __init__(self, database: Database, inputs: Mapping[str, type]) -> None:
+    def __init__(self, database: Database, input_types: Mapping[str, type]) -> None:
         self._database = database
-        self._inputs = inputs
+        self._input_types = input_types
         self._unreadable: set[tuple[str, int]] = set()
 
-    async def write(self, tails: Sequence[Tail]) -> Collection[str]:
+    async def write(self, appends: Sequence[LogAppend]) -> Collection[str]:
         rejected: set[str] = set()
-        while left := [tail for tail in tails if tail.saga_id not in rejected]:
+        while remaining := [log_append for log_append in appends if log_append.saga_id not in rejected]:
             try:
                 async with self._database.transaction() as connection:
-                    await add_lines(connection, left)
+                    await append_records(connection, remaining)
                 break
             except LogConflictError as conflict:
                 rejected.update(conflict.saga_ids)
         return rejected
 
-    async def unfinished(self, after: str, limit: int, others: Collection[int] = ()) -> Mapping[str, int]:
+    async def list_unfinished(self, after: str, limit: int, excluded_owners: Collection[int] = ()) -> Mapping[str, int]:
         async with self._database.read() as connection:
-            wanted = {"after": after, "limit": limit, "others": list(others)}
-            return dict(map(tuple, await connection.execute(UNFINISHED, wanted)))
+            params = {"after": after, "limit": limit, "others": list(excluded_owners)}
+            return dict(map(tuple, await connection.execute(SELECT_UNFINISHED, params)))
 
-    async def load(self, saga_ids: Sequence[str]) -> Mapping[str, Remembered]:
+    async def load(self, saga_ids: Sequence[str]) -> Mapping[str, StoredSaga]:
         async with self._database.read() as connection:
-            rows = await connection.execute(BY_ID, {"saga_ids": list(saga_ids)})
-            return {one.instance.saga_id: one for one in await self._remembered(connection, rows)}
+            rows = await connection.execute(SELECT_BY_ID, {"saga_ids": list(saga_ids)})
+            return {stored.instance.saga_id: stored for stored in await self._load_records(connection, rows)}
 
-    async def _remembered(self, connection: Connection, rows: Sequence[Any]) -> list[Remembered]:
-        lines: dict[str, list[Any]] = {row[0]: [] for row in rows}
-        for saga_id, *line in await connection.execute(LINES, {"saga_ids": list(lines)}):
-            lines[saga_id].append(line)
-        return [one for row in rows if (one := self._read(row, lines[row.saga_id])) is not None]
+    async def _load_records(self, connection: Connection, rows: Sequence[Any]) -> list[StoredSaga]:
+        records: dict[str, list[Any]] = {row[0]: [] for row in rows}
+        for saga_id, *record in await connection.execute(SELECT_RECORDS, {"saga_ids": list(records)}):
+            records[saga_id].append(record)
+        return [stored for row in rows if (stored := self._decode_saga(row, records[row.saga_id])) is not None]
 
-    def _read(self, row: Any, lines: Sequence[Any]) -> Remembered | None:
+    def _decode_saga(self, row: Any, records: Sequence[Any]) -> StoredSaga | None:
         """None for what this process cannot read, which it says once of each definition."""
         try:
-            read = [LogLine(seq, at, _decode_entry(entry)) for seq, at, entry in lines]
-            return Remembered(self._instance(*row), row.status, read)
-        except UNREADABLE:
+            decoded = [LogRecord(seq, at, _decode_entry(entry)) for seq, at, entry in records]
+            return StoredSaga(self._decode_instance(*row), row.status, decoded)
+        except DECODE_ERRORS:
             if (row.saga, row.version) not in self._unreadable:
                 self._unreadable.add((row.saga, row.version))
                 log.exception("a saga cannot be read here", extra={"saga_id": row.saga_id, "saga": row.saga})
             return None
 
-    def _instance(
-        self, saga_id: str, saga: str, version: int, _: str, body: str, traceparent: str, at: Any, runner: int
-    ) -> Instance:
-        given: Any = msgspec.json.decode(body, type=self._inputs[saga])
-        return Instance(saga_id, saga, version, given, traceparent, at, runner=runner)
+    def _decode_instance(
+        self, saga_id: str, saga: str, version: int, _: str, body: str, traceparent: str, at: Any, owner_token: int
+    ) -> SagaInstance:
+        saga_input: Any = msgspec.json.decode(body, type=self._input_types[saga])
+        return SagaInstance(saga_id, saga, version, saga_input, traceparent, at, owner_token=owner_token)

@@ -2,7 +2,7 @@
 
 TCC is defined as a saga and runs on the saga executor: the tries are one group of compensatable steps, the decision is
 the pivot, and the confirms are retriable steps. Participants implement the reservations, called holds. When a hold
-expires, its participant asks the coordinator for the outcome (`libs.participant.inquiry`).
+expires, its participant asks the coordinator for the outcome (`libs.participant.hold_resolver`).
 
 See Pardon and Pautasso, "Atomic Distributed Transactions: a RESTful Design", 2014.
 """
@@ -10,35 +10,47 @@ See Pardon and Pautasso, "Atomic Distributed Transactions: a RESTful Design", 20
 from collections.abc import Sequence
 
 from libs.participant.barrier import ExecutionMode
-from libs.saga.definition import Kind, MakeCommand, Retry, Saga, Step
-from libs.saga.effect import Effect
+from libs.saga.definition import CommandFactory, RetryPolicy, Saga, Step, StepKind
+from libs.saga.remote_action import RemoteAction
 
 
-def try_confirm_cancel(
-    name: str, opening: Step, effects: Sequence[Effect], decision: MakeCommand, *, patience: Retry, outcome: Retry
+def build_tcc_saga(
+    name: str,
+    first_step: Step,
+    actions: Sequence[RemoteAction],
+    decision: CommandFactory,
+    *,
+    try_retry: RetryPolicy,
+    completion_retry: RetryPolicy,
 ) -> Saga:
     """The transaction over these effects; `opening` goes first and is undone last.
 
     A try is repeated as often as `patience` allows before everything is cancelled; confirms and cancels as often as
     `outcome` allows before an operator is asked. Raises BadSaga.
     """
-    hold = ExecutionMode.RESERVE
+    mode = ExecutionMode.RESERVE
     tries = [
         Step(
-            f"hold-{one.subject}",
-            one.do(hold),
-            one.undo(hold),
-            retry=patience,
-            undo_retry=outcome,
+            f"hold-{action.resource}",
+            action.do(mode),
+            action.undo(mode),
+            retry=try_retry,
+            undo_retry=completion_retry,
             group="try",
             do_verb="try",
             undo_verb="cancel",
         )
-        for one in effects
+        for action in actions
     ]
     confirms = [
-        Step(f"confirm-{one.subject}", one.confirm(hold), kind=Kind.RETRIABLE, retry=outcome, group="confirm")
-        for one in effects
+        Step(
+            f"confirm-{action.resource}",
+            action.confirm(mode),
+            kind=StepKind.RETRIABLE,
+            retry=completion_retry,
+            group="confirm",
+        )
+        for action in actions
     ]
-    pivot = Step("decide-confirm", do=decision, kind=Kind.PIVOT, retry=outcome)
-    return Saga(name, steps=(opening, *tries, pivot, *confirms))
+    pivot = Step("decide-confirm", do=decision, kind=StepKind.PIVOT, retry=completion_retry)
+    return Saga(name, steps=(first_step, *tries, pivot, *confirms))

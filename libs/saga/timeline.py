@@ -24,29 +24,29 @@ from libs.saga.entries import (
     UndoDone,
     UndoFailed,
 )
-from libs.saga.log import LogLine
-from libs.saga.machine import Action, Do, Record, Undo, fold, next_actions
+from libs.saga.log import LogRecord
+from libs.saga.state_machine import DoAction, LogAction, SagaAction, UndoAction, fold, next_actions
 
 
 @dataclass(frozen=True, slots=True)
-class Moment:
+class TimelineEvent:
     """One line of a timeline; `step` and `attempt` are empty and 0 where it is about the whole saga."""
 
     at: datetime
-    what: str
+    description: str
     step: str = ""
     attempt: int = 0
     detail: str = ""
 
 
-def moments(lines: Sequence[LogLine]) -> list[Moment]:
+def to_events(records: Sequence[LogRecord]) -> list[TimelineEvent]:
     """The log in words, oldest first."""
-    return [Moment(line.at, *_words(line.entry)) for line in lines]
+    return [TimelineEvent(record.at, *_describe_entry(record.entry)) for record in records]
 
 
-def state_of(lines: Sequence[LogLine]) -> str:
+def describe_state(records: Sequence[LogRecord]) -> str:
     """running, compensating, parked, completed, undone or forced."""
-    state = fold(line.entry for line in lines)
+    state = fold(record.entry for record in records)
     if state.outcome is not None:
         return state.outcome
     if state.parked is not None:
@@ -54,42 +54,42 @@ def state_of(lines: Sequence[LogLine]) -> str:
     return "compensating" if state.undo is not None else "running"
 
 
-def waits_for(saga: Saga, lines: Sequence[LogLine]) -> str:
+def describe_wait_since(saga: Saga, records: Sequence[LogRecord]) -> str:
     """What an unfinished saga waits for since when; "" when it has ended."""
-    what, colon, reason = awaited(saga, lines).partition(": ")
-    since = f" since {moved_at(lines).isoformat(timespec='milliseconds')}" if what and lines else ""
-    return f"{what}{since}{colon}{reason}"
+    blocker, colon, reason = describe_wait(saga, records).partition(": ")
+    since = f" since {last_progress_at(records).isoformat(timespec='milliseconds')}" if blocker and records else ""
+    return f"{blocker}{since}{colon}{reason}"
 
 
-def moved_at(lines: Sequence[LogLine]) -> datetime:
+def last_progress_at(records: Sequence[LogRecord]) -> datetime:
     """When something last happened to it; that another process carries on changes nothing."""
-    return next((line.at for line in reversed(lines) if not isinstance(line.entry, TakenOver)), lines[0].at)
+    return next((record.at for record in reversed(records) if not isinstance(record.entry, TakenOver)), records[0].at)
 
 
-def awaited(saga: Saga, lines: Sequence[LogLine]) -> str:
+def describe_wait(saga: Saga, records: Sequence[LogRecord]) -> str:
     """What an unfinished saga waits for since its last line; "" when it has ended."""
-    state = fold(line.entry for line in lines)
+    state = fold(record.entry for record in records)
     if state.outcome is not None:
         return ""
     if state.parked is not None:
         return f"an operator: {state.parked}"
     actions = next_actions(saga, state)
-    asked = [state.of(action.step) for action in actions if isinstance(action, Do | Undo)]
-    cause = next((f": {one.message}" for one in asked if one.away), "")
-    return " and ".join(_awaited(action) for action in actions) + cause
+    step_states = [state.step_state(action.step) for action in actions if isinstance(action, DoAction | UndoAction)]
+    cause = next((f": {step_state.message}" for step_state in step_states if step_state.unreachable), "")
+    return " and ".join(_describe_action(action) for action in actions) + cause
 
 
-def _awaited(action: Action) -> str:
+def _describe_action(action: SagaAction) -> str:
     match action:
-        case Do(step=step, attempt=attempt):
+        case DoAction(step=step, attempt=attempt):
             return f"{step} (try {attempt})"
-        case Undo(step=step, attempt=attempt):
+        case UndoAction(step=step, attempt=attempt):
             return f"the undo of {step} (try {attempt})"
-        case Record():
+        case LogAction():
             return "its log"
 
 
-def _words(entry: AnyEntry) -> tuple[str, str, int, str]:
+def _describe_entry(entry: AnyEntry) -> tuple[str, str, int, str]:
     """What happened, at which step, at which try, and what more there is to say."""
     match entry:
         case Started():
@@ -102,7 +102,7 @@ def _words(entry: AnyEntry) -> tuple[str, str, int, str]:
                 f"{replica}; what was answered since the line before is asked again",
             )
         case StepDone(step=step, result=result):
-            return f"{step} done", step, 0, _detail(result)
+            return f"{step} done", step, 0, _format_result(result)
         case StepRejected(step=step, code=code, message=message):
             return f"{step} refused: {code}", step, 0, message
         case StepFailed(step=step, attempt=attempt, kind=kind, message=message):
@@ -112,7 +112,7 @@ def _words(entry: AnyEntry) -> tuple[str, str, int, str]:
         case UndoDecided(step=step, code=code, message=message):
             return f"undo decided: {code}", step, 0, message
         case UndoDone(step=step, result=result):
-            return f"{step} undone", step, 0, _detail(result)
+            return f"{step} undone", step, 0, _format_result(result)
         case UndoFailed(step=step, attempt=attempt, message=message):
             return f"undo of {step} failed", step, attempt, message
         case CancelRequested(reason=reason, code=code):
@@ -129,7 +129,7 @@ def _words(entry: AnyEntry) -> tuple[str, str, int, str]:
             return f"saga ended: {outcome}", "", 0, ""
 
 
-def _detail(result: Any) -> str:
+def _format_result(result: Any) -> str:
     if isinstance(result, dict):
         return " ".join(f"{name}={value}" for name, value in result.items())
     return "" if result is None else str(result)

@@ -18,15 +18,15 @@ from opentelemetry.trace import INVALID_SPAN, Span, SpanKind
 from libs.participant.barrier import Operation
 from libs.saga import entries
 from libs.saga.definition import Step
-from libs.saga.log import PARKED, Instance, LogLine
-from libs.saga.machine import COMPLETED
+from libs.saga.log import PARKED, LogRecord, SagaInstance
+from libs.saga.state_machine import COMPLETED
 from libs.telemetry import names
 from libs.telemetry.tracing import (
     add_error_event,
     mark_failed,
     restore_context,
     span_id_from,
-    start_child,
+    start_child_span,
     use_context,
     use_span,
 )
@@ -35,14 +35,14 @@ from libs.telemetry.tracing import (
 class SagaTrace:
     """Records one process's run of a saga in the trace of the request that started it."""
 
-    def __init__(self, instance: Instance) -> None:
+    def __init__(self, instance: SagaInstance) -> None:
         self._instance = instance
-        self._saga: Span = INVALID_SPAN
-        self._steps: dict[str, Span] = {}
+        self._saga_span: Span = INVALID_SPAN
+        self._step_spans: dict[str, Span] = {}
         self._has_stopped = False
 
     @contextmanager
-    def running(self, runner: int, lines: Sequence[LogLine]) -> Iterator[None]:
+    def run_span(self, owner_token: int, records: Sequence[LogRecord]) -> Iterator[None]:
         """Open the saga's span for a block.
 
         Args:
@@ -52,68 +52,74 @@ class SagaTrace:
         instance = self._instance
         name = f"saga {instance.saga}"
         with use_context(instance.trace_context or restore_context(instance.traceparent)):
-            if instance.runner not in {0, runner}:
-                since = max((line.at for line in lines if isinstance(line.entry, entries.TakenOver)), default=None)
-                self._start(f"{name} (interrupted)", instance.runner, lines, since or instance.started_at).end()
-            if lines or instance.runner != runner:
-                self._saga = self._start(f"{name} (resumed)", runner, lines)
-                self._saga.add_event(names.TAKEOVER)
+            if instance.owner_token not in {0, owner_token}:
+                since = max(
+                    (record.at for record in records if isinstance(record.entry, entries.TakenOver)), default=None
+                )
+                self._start_span(
+                    f"{name} (interrupted)", instance.owner_token, records, since or instance.started_at
+                ).end()
+            if records or instance.owner_token != owner_token:
+                self._saga_span = self._start_span(f"{name} (resumed)", owner_token, records)
+                self._saga_span.add_event(names.TAKEOVER)
             else:
-                self._saga = self._start(name, runner, lines)
+                self._saga_span = self._start_span(name, owner_token, records)
             try:
-                with use_span(self._saga):
+                with use_span(self._saga_span):
                     yield
             finally:
-                self._end_steps()
+                self._end_step_spans()
         if self._has_stopped:
-            self._saga.end()
+            self._saga_span.end()
 
-    def _start(self, name: str, runner: int, lines: Sequence[LogLine], at: datetime | None = None) -> Span:
+    def _start_span(
+        self, name: str, owner_token: int, records: Sequence[LogRecord], start_time: datetime | None = None
+    ) -> Span:
         """Start the span of a run, with an id that another process can compute from the saga's row and log."""
-        times_parked = sum(isinstance(line.entry, entries.Parked) for line in lines)
-        with span_id_from(f"{self._instance.saga_id} {runner} {times_parked}"):
-            return start_child(name, attributes={names.SAGA_ID: self._instance.saga_id}, start_time=at)
+        times_parked = sum(isinstance(record.entry, entries.Parked) for record in records)
+        with span_id_from(f"{self._instance.saga_id} {owner_token} {times_parked}"):
+            return start_child_span(name, attributes={names.SAGA_ID: self._instance.saga_id}, start_time=start_time)
 
     @contextmanager
-    def attempt(self, step: Step, operation: Operation, number: int, *, is_remote: bool) -> Iterator[None]:
+    def attempt_span(self, step: Step, operation: Operation, attempt: int, *, is_remote: bool) -> Iterator[None]:
         """Make the step's span current for one attempt. The first attempt starts the span."""
-        if step.name in self._steps:
-            if number > 1:
-                self._steps[step.name].add_event(names.RETRY, {names.ATTEMPT: number})
+        if step.name in self._step_spans:
+            if attempt > 1:
+                self._step_spans[step.name].add_event(names.RETRY, {names.ATTEMPT: attempt})
         else:
             verb = step.do_verb if operation is Operation.DO else step.undo_verb
-            self._steps[step.name] = start_child(
+            self._step_spans[step.name] = start_child_span(
                 f"{verb} {step.name}".lstrip(),
-                trace.set_span_in_context(self._saga),
+                trace.set_span_in_context(self._saga_span),
                 kind=SpanKind.CLIENT if is_remote else SpanKind.INTERNAL,
                 attributes={names.SAGA_ID: self._instance.saga_id, names.SAGA_STEP: step.name},
             )
-        with use_span(self._steps[step.name]):
+        with use_span(self._step_spans[step.name]):
             yield
 
     def record(self, entry: entries.AnyEntry) -> None:
         """Update the spans for a new entry of the saga's log."""
         match entry:
             case entries.StepDone() | entries.UndoDone() | entries.StepRejected():
-                self._steps.pop(entry.step, INVALID_SPAN).end()
+                self._step_spans.pop(entry.step, INVALID_SPAN).end()
             case entries.CancelRequested():
-                add_error_event(self._saga, names.CANCEL_REQUESTED, entry.code, entry.reason)
+                add_error_event(self._saga_span, names.CANCEL_REQUESTED, entry.code, entry.reason)
             case entries.UndoDecided():
-                add_error_event(self._saga, names.COMPENSATION_STARTED, entry.code, entry.message)
-                mark_failed(self._steps.get(entry.step, INVALID_SPAN), entry.code, entry.message)
-                mark_failed(self._saga, entry.code, entry.message)
-                self._end_steps()
+                add_error_event(self._saga_span, names.COMPENSATION_STARTED, entry.code, entry.message)
+                mark_failed(self._step_spans.get(entry.step, INVALID_SPAN), entry.code, entry.message)
+                mark_failed(self._saga_span, entry.code, entry.message)
+                self._end_step_spans()
             case entries.Parked():
                 self._has_stopped = True
-                self._saga.set_attribute(names.SAGA_OUTCOME, PARKED)
-                for span in (self._saga, *self._steps.values()):
+                self._saga_span.set_attribute(names.SAGA_OUTCOME, PARKED)
+                for span in (self._saga_span, *self._step_spans.values()):
                     mark_failed(span, PARKED, entry.reason)
             case entries.Ended():
                 self._has_stopped = True
-                self._saga.set_attribute(
+                self._saga_span.set_attribute(
                     names.SAGA_OUTCOME, "completed" if entry.outcome == COMPLETED else "compensated"
                 )
 
-    def _end_steps(self) -> None:
-        while self._steps:
-            self._steps.popitem()[1].end()
+    def _end_step_spans(self) -> None:
+        while self._step_spans:
+            self._step_spans.popitem()[1].end()

@@ -11,10 +11,10 @@ import msgspec
 from libs.telemetry.tracing import current_ids
 
 # What logging itself puts on a record; everything else came from `extra` and belongs in the line.
-_STANDARD = frozenset(vars(logging.makeLogRecord({}))) | {"message", "asctime", "taskName"}
+_STANDARD_RECORD_ATTRIBUTES = frozenset(vars(logging.makeLogRecord({}))) | {"message", "asctime", "taskName"}
 
 
-class _JsonLines(logging.Formatter):
+class _JsonFormatter(logging.Formatter):
     def __init__(self, service: str) -> None:
         super().__init__()
         self._service = service
@@ -31,7 +31,7 @@ class _JsonLines(logging.Formatter):
         if trace_id:
             line |= {"trace_id": trace_id, "span_id": span_id}
         for name, value in vars(record).items():
-            if name not in _STANDARD:
+            if name not in _STANDARD_RECORD_ATTRIBUTES:
                 line.setdefault(name, value)
         if record.exc_info:
             line["exception"] = self.formatException(record.exc_info)
@@ -45,7 +45,7 @@ class _JsonLines(logging.Formatter):
 def configure_logging(service: str, level: str, stream: TextIO = sys.stderr) -> None:
     """Sends every log line of this process to `stream` as JSON."""
     handler = logging.StreamHandler(stream)
-    handler.setFormatter(_JsonLines(service))
+    handler.setFormatter(_JsonFormatter(service))
     root = logging.getLogger()
     root.handlers[:] = [handler]
     root.setLevel(level)

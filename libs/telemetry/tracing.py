@@ -24,7 +24,7 @@ from opentelemetry.trace import NonRecordingSpan, Span, SpanContext, SpanKind, S
 from opentelemetry.trace.propagation.tracecontext import TraceContextTextMapPropagator
 from opentelemetry.util.types import Attributes
 
-from libs.kernel.errors import DockyardError, InDoubt, Unavailable
+from libs.kernel.errors import DockyardError, InDoubtError, UnavailableError
 from libs.telemetry import names
 
 # Keeps an export of 512 spans below gRPC's 4 MB message limit.
@@ -44,7 +44,7 @@ UNTRACED = trace.set_span_in_context(_UNTRACED_SPAN, Context())
 """The context of background work. Its span is not sampled, so instrumented calls under it start no traces."""
 
 
-def unsampled_trace() -> Context:
+def new_unsampled_context() -> Context:
     """Return the context of a new trace that is never exported. Log lines and error responses still get its id."""
     ids = SpanContext(randbits(128), randbits(64), is_remote=False)
     return trace.set_span_in_context(NonRecordingSpan(ids), Context())
@@ -76,19 +76,19 @@ def derived_span_id() -> int | None:
     return int.from_bytes(blake2b(key.encode(), digest_size=8).digest()) if key else None
 
 
-def traceparent_of(span: Span) -> str:
+def format_traceparent(span: Span) -> str:
     """Return the W3C `traceparent` of a span, or an empty string if the span is invalid."""
     carrier: dict[str, str] = {}
     _TRACE_CONTEXT.inject(carrier, trace.set_span_in_context(span, Context()))
     return carrier.get("traceparent", "")
 
 
-UNTRACED_TRACEPARENT = traceparent_of(_UNTRACED_SPAN)
+UNTRACED_TRACEPARENT = format_traceparent(_UNTRACED_SPAN)
 
 
 def current_traceparent() -> str:
     """Return the W3C `traceparent` of the current span, to store in a row."""
-    return traceparent_of(trace.get_current_span())
+    return format_traceparent(trace.get_current_span())
 
 
 def save_context() -> dict[str, str]:
@@ -114,12 +114,12 @@ def current_ids(context: Context | None = None) -> tuple[str, str]:
     return trace.format_trace_id(ids.trace_id), trace.format_span_id(ids.span_id)
 
 
-def trace_id_of(traceparent: str) -> str:
+def parse_trace_id(traceparent: str) -> str:
     """Return the trace id in a `traceparent`, or an empty string if it is malformed."""
     return current_ids(restore_context(traceparent))[0]
 
 
-def start_child(
+def start_child_span(
     name: str,
     parent: Context | None = None,
     *,
@@ -146,7 +146,7 @@ def use_span(span: Span) -> AbstractContextManager[Span]:
 @contextmanager
 def child_span(name: str, *, kind: SpanKind = SpanKind.INTERNAL, attributes: Attributes = None) -> Iterator[Span]:
     """Run a block in a child of the current span, and record its exception with `record_error`."""
-    span = start_child(name, kind=kind, attributes=attributes)
+    span = start_child_span(name, kind=kind, attributes=attributes)
     try:
         with use_span(span):
             yield span
@@ -178,10 +178,10 @@ def batch_context(spans: Sequence[Span]) -> Context:
 def record_error(span: Span, error: Exception) -> None:
     """Record an error on a span.
 
-    An error that the caller can retry (`Unavailable`, `InDoubt`) is only an event: the operation may still succeed.
+    An error that the caller can retry (`UnavailableError`, `InDoubtError`) is only an event: the operation may still succeed.
     A rejection or an unexpected exception marks the span as failed.
     """
-    if isinstance(error, Unavailable | InDoubt):
+    if isinstance(error, UnavailableError | InDoubtError):
         event = names.BREAKER_OPEN if error.code == "breaker-open" else names.ATTEMPT_FAILED
         add_error_event(span, event, error.code, error.message)
     elif isinstance(error, DockyardError):
@@ -193,15 +193,15 @@ def record_error(span: Span, error: Exception) -> None:
 
 def add_error_event(span: Span, event: str, code: str, message: str) -> None:
     """Add an event with an error's code and message. The span's status does not change."""
-    span.add_event(event, {names.ERROR_TYPE: code, names.ERROR_MESSAGE: _exportable(message)})
+    span.add_event(event, {names.ERROR_TYPE: code, names.ERROR_MESSAGE: _sanitise_message(message)})
 
 
 def mark_failed(span: Span, code: str, message: str) -> None:
     """Set the span's status to error. Jaeger shows such a span in red."""
     span.set_attribute(names.ERROR_TYPE, code)
-    span.set_status(StatusCode.ERROR, _exportable(message))
+    span.set_status(StatusCode.ERROR, _sanitise_message(message))
 
 
-def _exportable(message: str) -> str:
+def _sanitise_message(message: str) -> str:
     """Shorten a message and replace lone surrogates, which would make the exporter drop its whole batch."""
     return message[:ERROR_MESSAGE_CHARS_MAX].encode(errors="replace").decode()

@@ -1,12 +1,12 @@
 """Inventory's part of the choreographed checkout."""
 
-from libs.choreography.rules import Part, Rule
+from libs.choreography.rules import ChoreographyRule, ServiceRules
 
-PART = Part(
+RULES = ServiceRules(
     "inventory",
     (
-        Rule(on="OrderPlaced", effect="deduct-stock", then="StockDeducted", refused="StockRejected"),
-        Rule(on="PaymentRejected", effect="restock", then="StockReturned"),
-        Rule(on="PaymentRefunded", effect="restock", then="StockReturned"),
+        ChoreographyRule(on="OrderPlaced", effect="deduct-stock", then="StockDeducted", on_rejection="StockRejected"),
+        ChoreographyRule(on="PaymentRejected", effect="restock", then="StockReturned"),
+        ChoreographyRule(on="PaymentRefunded", effect="restock", then="StockReturned"),
     ),
 )

@@ -7,35 +7,35 @@ from typing import Any
 import msgspec
 from msgspec.structs import replace
 
-from libs.kernel.errors import DockyardError, Locked, NotFound, Refused
-from libs.participant.answers import Answer, refusal
-from libs.participant.barrier import Entry, ExecutionMode, Key, Operation
-from libs.participant.commands import Command, entry_of, transaction_of
+from libs.kernel.errors import DockyardError, LockTimeoutError, NotFoundError, RejectedError
+from libs.participant.barrier import BarrierKey, ClaimRequest, ExecutionMode, Operation
+from libs.participant.commands import Command, build_claim_request, get_transaction_id
+from libs.participant.results import StoredResult, rejection_result
 from services.inventory.domain import (
-    BEGINNING,
-    BEGINNINGS,
-    ENDING,
+    INITIAL_MOVEMENTS,
+    INITIAL_STATUS,
+    TRANSITION_MOVEMENTS,
+    DeductionStatus,
     Line,
     Product,
-    Status,
-    checked,
-    ended,
     receive,
-    relist,
+    status_after,
+    update_listing,
+    validate_lines,
 )
-from services.inventory.ports import Deduction, Listing, NewDeduction, UnitOfWork
+from services.inventory.ports import Deduction, NewDeduction, ProductListing, UnitOfWork
 
 DEDUCT_STOCK = "deduct-stock"
 
 
-class Deduct(msgspec.Struct, frozen=True):
+class DeductStock(msgspec.Struct, frozen=True):
     """Stock that is only held asks after `lease_ms` what became of its transaction."""
 
     lines: tuple[Line, ...]
     lease_ms: int = 0
 
 
-class End(msgspec.Struct, frozen=True):
+class ConfirmOrUndo(msgspec.Struct, frozen=True):
     """Makes a deduction final, or puts it back: its key's operation says which."""
 
 
@@ -49,152 +49,169 @@ class ReceiveStock(msgspec.Struct, frozen=True):
     quantity: int
 
 
-Effect = Deduct | End | CreateProducts | ReceiveStock
+InventoryAction = DeductStock | ConfirmOrUndo | CreateProducts | ReceiveStock
 
 
-class Done(msgspec.Struct, frozen=True):
+class InventoryResult(msgspec.Struct, frozen=True):
     """The answer: the lines taken, confirmed or put back, or the skus created or stocked."""
 
     lines: tuple[Line, ...] = ()
     skus: tuple[str, ...] = ()
 
 
-Answered = Answer[Done] | DockyardError
+CommandOutcome = StoredResult[InventoryResult] | DockyardError
 
 
-def deduction(
+def build_deduct_command(
     transaction_id: str, lines: Sequence[Line], mode: ExecutionMode = ExecutionMode.IMMEDIATE, lease_ms: int = 0
-) -> Command[Effect]:
+) -> Command[InventoryAction]:
     """The command to take stock: all lines or none. Raises Invalid."""
-    wanted = checked(lines)
-    return command(Key(transaction_id, DEDUCT_STOCK, Operation.DO), wanted, Deduct(wanted, lease_ms), mode)
+    validated = validate_lines(lines)
+    return build_command(
+        BarrierKey(transaction_id, DEDUCT_STOCK, Operation.DO), validated, DeductStock(validated, lease_ms), mode
+    )
 
 
-def ending(transaction_id: str, operation: Operation, mode: ExecutionMode = ExecutionMode.IMMEDIATE) -> Command[Effect]:
+def build_completion_command(
+    transaction_id: str, operation: Operation, mode: ExecutionMode = ExecutionMode.IMMEDIATE
+) -> Command[InventoryAction]:
     """The command to make final what is held or prepared, or to put stock back, however it was taken."""
-    return command(Key(transaction_id, DEDUCT_STOCK, operation), None, End(), mode)
+    return build_command(BarrierKey(transaction_id, DEDUCT_STOCK, operation), None, ConfirmOrUndo(), mode)
 
 
-def command(key: Key, asked: Any, effect: Effect, mode: ExecutionMode = ExecutionMode.IMMEDIATE) -> Command[Effect]:
+def build_command(
+    key: BarrierKey, payload: Any, effect: InventoryAction, mode: ExecutionMode = ExecutionMode.IMMEDIATE
+) -> Command[InventoryAction]:
     """The effect under its key; `asked` is what tells a repeat from another request."""
-    return Command(entry_of(key, msgspec.json.encode(asked), mode), effect)
+    return Command(build_claim_request(key, msgspec.json.encode(payload), mode), effect)
 
 
-def prepared_before(command: Command[Effect]) -> Done:
+def build_prepared_result(command: Command[InventoryAction]) -> InventoryResult:
     """The answer to a deduction that an earlier try has prepared."""
-    assert isinstance(command.effect, Deduct), "only deductions are prepared"
-    return Done(lines=command.effect.lines)
+    assert isinstance(command.effect, DeductStock), "only deductions are prepared"
+    return InventoryResult(lines=command.effect.lines)
 
 
 @dataclass(slots=True)
-class _Batch:
+class _BatchState:
     """The stock as the commands so far left it, what was taken before, and what is to be recorded of them.
 
     `kept`: skus, and transactions, whose rows somebody else keeps.
     """
 
     stock: dict[str, Product]
-    taken: Mapping[str, Deduction]
-    kept: Collection[str]
-    listings: dict[str, Listing] = field(default_factory=dict)
-    new: list[NewDeduction] = field(default_factory=list)
-    ended: list[Deduction] = field(default_factory=list)
+    deductions: Mapping[str, Deduction]
+    contended: Collection[str]
+    listings: dict[str, ProductListing] = field(default_factory=dict)
+    new_deductions: list[NewDeduction] = field(default_factory=list)
+    changed_deductions: list[Deduction] = field(default_factory=list)
 
-    def keep(self, products: Sequence[Product]) -> None:
+    def update_stock(self, products: Sequence[Product]) -> None:
         self.stock.update((product.sku, product) for product in products)
 
 
-async def work(unit: UnitOfWork, commands: Sequence[Command[Effect]]) -> list[Answered]:
+async def handle_batch(unit: UnitOfWork, commands: Sequence[Command[InventoryAction]]) -> list[CommandOutcome]:
     """Decides each command on the stock that the ones before it left, then records all of it.
 
     In this order everybody locks: deductions, then products.
     """
-    taken, kept = await unit.deductions.lock([transaction_of(one) for one in commands if isinstance(one.effect, End)])
-    before, kept_products = await unit.products.lock({sku for command in commands for sku in _skus(command, taken)})
-    batch = _Batch(dict(before), taken, {*kept, *kept_products})
-    answers = [_answer(batch, command) for command in commands]
-    known = [product for sku, product in batch.stock.items() if sku in before and product is not before[sku]]
-    await unit.products.save_stock(known)
-    await unit.products.relist([product for product in known if product.sku in batch.listings])
-    await unit.products.add([product for sku, product in batch.stock.items() if sku not in before])
-    await unit.deductions.add(batch.new)
-    await unit.deductions.save_statuses(batch.ended)
-    await unit.catalogue.announce(list(batch.listings.values()))
-    return answers
+    deductions, contended = await unit.deductions.lock(
+        [get_transaction_id(command) for command in commands if isinstance(command.effect, ConfirmOrUndo)]
+    )
+    original_stock, contended_skus = await unit.products.lock(
+        {sku for command in commands for sku in _affected_skus(command, deductions)}
+    )
+    batch = _BatchState(dict(original_stock), deductions, {*contended, *contended_skus})
+    outcomes = [_handle_command(batch, command) for command in commands]
+    changed = [
+        product for sku, product in batch.stock.items() if sku in original_stock and product is not original_stock[sku]
+    ]
+    await unit.products.save_stock(changed)
+    await unit.products.save_listings([product for product in changed if product.sku in batch.listings])
+    await unit.products.add([product for sku, product in batch.stock.items() if sku not in original_stock])
+    await unit.deductions.add(batch.new_deductions)
+    await unit.deductions.save_statuses(batch.changed_deductions)
+    await unit.catalogue.publish(list(batch.listings.values()))
+    return outcomes
 
 
-def _answer(batch: _Batch, command: Command[Effect]) -> Answered:
-    for row in (transaction_of(command), *_skus(command, batch.taken)):
-        if row in batch.kept:
-            return Locked.by(row)
+def _handle_command(batch: _BatchState, command: Command[InventoryAction]) -> CommandOutcome:
+    for row in (get_transaction_id(command), *_affected_skus(command, batch.deductions)):
+        if row in batch.contended:
+            return LockTimeoutError.for_row(row)
     try:
-        return Answer(_decide(batch, command.entry, command.effect))
-    except Refused as error:
-        return refusal(error)
+        return StoredResult(_apply_action(batch, command.claim_request, command.effect))
+    except RejectedError as error:
+        return rejection_result(error)
     except DockyardError as error:
         return error
 
 
-def _decide(batch: _Batch, entry: Entry, effect: Effect) -> Done:
+def _apply_action(batch: _BatchState, claim_request: ClaimRequest, effect: InventoryAction) -> InventoryResult:
     """Has the effect; one that raises has changed nothing."""
     match effect:
-        case Deduct():
-            return _begin(batch, entry, effect)
-        case End():
-            return _end(batch, batch.taken.get(entry.key.transaction_id), entry.key.operation)
+        case DeductStock():
+            return _deduct(batch, claim_request, effect)
+        case ConfirmOrUndo():
+            return _confirm_or_undo(
+                batch, batch.deductions.get(claim_request.key.transaction_id), claim_request.key.operation
+            )
         case CreateProducts(products=products, traceparent=traceparent):
-            for wanted in products:
-                _list(batch, wanted, traceparent)
-            return Done(skus=tuple(product.sku for product in products))
+            for requested in products:
+                _upsert_product(batch, requested, traceparent)
+            return InventoryResult(skus=tuple(product.sku for product in products))
         case ReceiveStock(sku=sku, quantity=quantity):
-            batch.keep([receive(_existing(batch.stock, sku), quantity)])
-            return Done(skus=(sku,))
+            batch.update_stock([receive(_get_product(batch.stock, sku), quantity)])
+            return InventoryResult(skus=(sku,))
 
 
-def _begin(batch: _Batch, entry: Entry, effect: Deduct) -> Done:
-    status = BEGINNINGS[entry.mode]
-    batch.keep(BEGINNING[status](batch.stock, effect.lines))
-    begun = Deduction(entry.key.transaction_id, effect.lines, status)
-    batch.new.append(NewDeduction(begun, effect.lease_ms if status is Status.HELD else None))
-    return Done(lines=effect.lines)
+def _deduct(batch: _BatchState, claim_request: ClaimRequest, effect: DeductStock) -> InventoryResult:
+    status = INITIAL_STATUS[claim_request.mode]
+    batch.update_stock(INITIAL_MOVEMENTS[status](batch.stock, effect.lines))
+    deduction = Deduction(claim_request.key.transaction_id, effect.lines, status)
+    batch.new_deductions.append(NewDeduction(deduction, effect.lease_ms if status is DeductionStatus.HELD else None))
+    return InventoryResult(lines=effect.lines)
 
 
-def _end(batch: _Batch, before: Deduction | None, operation: Operation) -> Done:
+def _confirm_or_undo(batch: _BatchState, deduction: Deduction | None, operation: Operation) -> InventoryResult:
     """Makes final, or puts back, what was taken; the lines are empty where nothing is left to do that with."""
-    status = ended(before.status if before else None, operation)
-    if before is None or before.status is Status.RESTOCKED:
-        return Done()
-    if status is not before.status:
-        batch.keep(ENDING[before.status, status](batch.stock, before.lines))
-        batch.ended.append(replace(before, status=status))
-    return Done(lines=before.lines)
+    status = status_after(deduction.status if deduction else None, operation)
+    if deduction is None or deduction.status is DeductionStatus.RESTOCKED:
+        return InventoryResult()
+    if status is not deduction.status:
+        batch.update_stock(TRANSITION_MOVEMENTS[deduction.status, status](batch.stock, deduction.lines))
+        batch.changed_deductions.append(replace(deduction, status=status))
+    return InventoryResult(lines=deduction.lines)
 
 
-def _list(batch: _Batch, wanted: Product, traceparent: str) -> None:
+def _upsert_product(batch: _BatchState, requested: Product, traceparent: str) -> None:
     """Adds the product, or gives the one that exists its new name and price."""
-    known = batch.stock.get(wanted.sku)
-    product = wanted if known is None else relist(known, wanted)
-    if product is not known:
+    existing = batch.stock.get(requested.sku)
+    product = requested if existing is None else update_listing(existing, requested)
+    if product is not existing:
         batch.stock[product.sku] = product
-        batch.listings[product.sku] = Listing(product, traceparent)
+        batch.listings[product.sku] = ProductListing(product, traceparent)
 
 
-def _skus(command: Command[Effect], taken: Mapping[str, Deduction]) -> Sequence[str]:
+def _affected_skus(command: Command[InventoryAction], deductions: Mapping[str, Deduction]) -> Sequence[str]:
     """The products a command may change; an end that changes nothing waits for no product."""
     match command.effect:
-        case Deduct(lines=lines):
+        case DeductStock(lines=lines):
             return [line.sku for line in lines]
-        case End():
-            before = taken.get(transaction_of(command))
-            moves = before is not None and ended(before.status, command.entry.key.operation) is not before.status
-            return [line.sku for line in before.lines] if before is not None and moves else []
+        case ConfirmOrUndo():
+            deduction = deductions.get(get_transaction_id(command))
+            moves_stock = (
+                deduction is not None
+                and status_after(deduction.status, command.claim_request.key.operation) is not deduction.status
+            )
+            return [line.sku for line in deduction.lines] if deduction is not None and moves_stock else []
         case CreateProducts(products=products):
             return [product.sku for product in products]
         case ReceiveStock(sku=sku):
             return [sku]
 
 
-def _existing(stock: Mapping[str, Product], sku: str) -> Product:
+def _get_product(stock: Mapping[str, Product], sku: str) -> Product:
     if sku not in stock:
-        raise NotFound(f"there is no product {sku}")
+        raise NotFoundError(f"there is no product {sku}")
     return stock[sku]

@@ -4,19 +4,19 @@ from functools import partial
 from pathlib import Path
 
 from dockyard_contracts.inventory.v1 import inventory_pb2, inventory_pb2_grpc
-from libs.participant.answers import Answer
-from libs.participant.handlers import Handlers
-from libs.participant.request_keys import RequestKeys
-from libs.participant.service import Participant, Resources
+from libs.participant.batch_handler import IdempotentBatchHandler
+from libs.participant.idempotency_keys import IdempotencyKeyStore
+from libs.participant.results import StoredResult
+from libs.participant.service import ParticipantDefinition, ParticipantResources
 from services.inventory.adapters.queries import HOLDS, InventoryQueries
 from services.inventory.adapters.unit_of_work import InventoryUnitOfWork
-from services.inventory.application import Application
-from services.inventory.choreography import PART
+from services.inventory.application import InventoryApplicationService
+from services.inventory.choreography import RULES
 from services.inventory.config import InventorySettings
-from services.inventory.entrypoints.events import EFFECTS
+from services.inventory.entrypoints.events import COMMAND_BUILDERS
 from services.inventory.entrypoints.grpc import InventoryServicer
-from services.inventory.entrypoints.http import router
-from services.inventory.handlers import Done, ending, prepared_before, work
+from services.inventory.entrypoints.http import create_router
+from services.inventory.handlers import InventoryResult, build_completion_command, build_prepared_result, handle_batch
 
 MIGRATIONS = Path(__file__).parent / "migrations"
 
@@ -24,23 +24,27 @@ MIGRATIONS = Path(__file__).parent / "migrations"
 class InventoryService:
     """The service without its entrances and loops."""
 
-    def __init__(self, resources: Resources[InventorySettings]) -> None:
-        units = resources.units(partial(InventoryUnitOfWork, clock=resources.clock, ids=resources.ids))
-        self.handlers = Handlers(units, work, Answer[Done], Done())
-        self.role = resources.role(self.handlers, ending, prepared_before)
+    def __init__(self, resources: ParticipantResources[InventorySettings]) -> None:
+        units = resources.create_unit_factory(partial(InventoryUnitOfWork, clock=resources.clock, ids=resources.ids))
+        self.handlers = IdempotentBatchHandler(units, handle_batch, StoredResult[InventoryResult], InventoryResult())
+        self.dispatcher = resources.create_dispatcher(self.handlers, build_completion_command, build_prepared_result)
         self.queries = InventoryQueries(resources.database, resources.prepared)
-        self.application = Application(self.role, self.queries, RequestKeys(units), resources.lease_ms)
-        self.checkouts = resources.reactor(PART, EFFECTS, self.handlers.join)
-        self.events = [self.checkouts]
+        self.application = InventoryApplicationService(
+            self.dispatcher, self.queries, IdempotencyKeyStore(units), resources.lease_ms
+        )
+        self.checkout_handler = resources.create_choreography_handler(
+            RULES, COMMAND_BUILDERS, self.handlers.execute_in_transaction
+        )
+        self.event_handlers = [self.checkout_handler]
 
 
-PROCESS = Participant(
+PROCESS = ParticipantDefinition(
     name="inventory",
     description="Products, their prices and their stock.",
     settings=InventorySettings,
     migrations=MIGRATIONS,
     assemble=InventoryService,
-    router=router,
+    router=create_router,
     servicer=lambda inventory, clock: InventoryServicer(inventory.application, clock),
     add_servicer=inventory_pb2_grpc.add_InventoryServiceServicer_to_server,
     grpc_service=inventory_pb2.DESCRIPTOR.services_by_name["InventoryService"].full_name,

@@ -9,8 +9,8 @@ from typing import Protocol
 
 import msgspec
 
-from libs.participant.trail import Trail
-from services.inventory.domain import Line, Product, Status
+from libs.participant.audit_trail import AuditTrail
+from services.inventory.domain import DeductionStatus, Line, Product
 
 
 class Deduction(msgspec.Struct, frozen=True):
@@ -18,7 +18,7 @@ class Deduction(msgspec.Struct, frozen=True):
 
     transaction_id: str
     lines: tuple[Line, ...]
-    status: Status
+    status: DeductionStatus
 
 
 class NewDeduction(msgspec.Struct, frozen=True):
@@ -28,14 +28,14 @@ class NewDeduction(msgspec.Struct, frozen=True):
     lease_ms: int | None = None
 
 
-class Listing(msgspec.Struct, frozen=True):
+class ProductListing(msgspec.Struct, frozen=True):
     """A product as it is offered from now on, and the trace in which that was asked for."""
 
     product: Product
     traceparent: str
 
 
-class Products(Protocol):
+class ProductRepository(Protocol):
     async def lock(self, skus: Collection[str]) -> tuple[Mapping[str, Product], Collection[str]]:
         """Those of these products that exist, held until the transaction ends; in order: nobody waits in a circle.
 
@@ -47,7 +47,7 @@ class Products(Protocol):
         """Keeps the stock of products that were locked."""
         ...
 
-    async def relist(self, products: Sequence[Product]) -> None:
+    async def save_listings(self, products: Sequence[Product]) -> None:
         """Keeps the name, price and revision of products that were locked."""
         ...
 
@@ -56,14 +56,14 @@ class Products(Protocol):
         ...
 
 
-class Catalogue(Protocol):
-    async def announce(self, listings: Sequence[Listing]) -> None:
+class CataloguePublisher(Protocol):
+    async def publish(self, listings: Sequence[ProductListing]) -> None:
         """Tells the world, if the transaction commits."""
         ...
 
 
-class Deductions(Protocol):
-    async def add(self, new: Sequence[NewDeduction]) -> None: ...
+class DeductionRepository(Protocol):
+    async def add(self, new_deductions: Sequence[NewDeduction]) -> None: ...
 
     async def lock(self, transaction_ids: Collection[str]) -> tuple[Mapping[str, Deduction], Collection[str]]:
         """The deductions of those of these transactions that have one, held until the transaction ends; in order.
@@ -81,26 +81,26 @@ class UnitOfWork(Protocol):
     """The tables of one transaction."""
 
     @property
-    def products(self) -> Products: ...
+    def products(self) -> ProductRepository: ...
     @property
-    def catalogue(self) -> Catalogue: ...
+    def catalogue(self) -> CataloguePublisher: ...
     @property
-    def deductions(self) -> Deductions: ...
+    def deductions(self) -> DeductionRepository: ...
 
 
 class Queries(Protocol):
-    async def get(self, sku: str) -> Product:
+    async def get_product(self, sku: str) -> Product:
         """Raises NotFound."""
         ...
 
-    async def many(self, skus: Sequence[str]) -> list[Product]:
+    async def get_products(self, skus: Sequence[str]) -> list[Product]:
         """Those of these products that exist, in this order."""
         ...
 
-    async def page(self, after: str, limit: int) -> tuple[list[Product], str]:
+    async def list_products(self, after: str, limit: int) -> tuple[list[Product], str]:
         """Products by sku, and the key of the next page; "" at the end."""
         ...
 
-    async def trail(self, transaction_id: str) -> Trail:
+    async def get_trail(self, transaction_id: str) -> AuditTrail:
         """What inventory did for a transaction; nothing for one it does not know."""
         ...

@@ -5,13 +5,13 @@ from collections.abc import Mapping
 from pydantic import Field
 from pydantic_settings import SettingsConfigDict
 
-from libs.coordination.lease import LEASE_SECONDS_MAX
-from libs.runtime.sealing import KEY_PATTERN
-from libs.runtime.settings import KeepingSettings
+from libs.cluster.lease import LEASE_TTL_SECONDS_MAX
+from libs.runtime.envelope_encryption import KEY_PATTERN
+from libs.runtime.settings import RetentionSettings
 from services.order.choreography import DEADLINE_SECONDS
 
 
-class OrderSettings(KeepingSettings):
+class OrderSettings(RetentionSettings):
     """Read once, when the process starts."""
 
     model_config = SettingsConfigDict(env_prefix="DOCKYARD_ORDER_")
@@ -32,7 +32,7 @@ class OrderSettings(KeepingSettings):
     lease_seconds: float = Field(
         default=4,
         ge=1,
-        le=LEASE_SECONDS_MAX,
+        le=LEASE_TTL_SECONDS_MAX,
         description="How long after a replica's last heartbeat other replicas take over its sagas.",
     )
     lease_store_url: str = Field(

@@ -13,7 +13,7 @@ from enum import StrEnum
 import msgspec
 from msgspec.structs import replace
 
-from libs.kernel.errors import Conflict, Invalid, Refused
+from libs.kernel.errors import ConflictError, InvalidRequestError, RejectedError
 from libs.kernel.money import MINOR_UNITS_MAX, Money, total
 
 LINES_MAX = 100  # bounds one order's rows in every service
@@ -26,12 +26,12 @@ TOTAL_TOO_LARGE = "total-too-large"
 CANCEL_REQUESTED = "cancel-requested"
 # A checkout that nobody coordinates is taken for abandoned when nothing happened to it for so long. A naive one is
 # over, one way or the other, within its calls' deadlines.
-UNMOVED_SECONDS = 60.0
+ABANDONED_AFTER_SECONDS = 60.0
 # Customers and products are known to other services by names of this kind.
-IDENTIFIER = re.compile(r"[A-Za-z0-9._:-]{1,64}")
+IDENTIFIER_PATTERN = re.compile(r"[A-Za-z0-9._:-]{1,64}")
 
 
-class Status(StrEnum):
+class OrderStatus(StrEnum):
     PENDING = "pending"
     CONFIRMED = "confirmed"
     SHIPPED = "shipped"
@@ -39,7 +39,7 @@ class Status(StrEnum):
     CANCELLED = "cancelled"
 
 
-class Line(msgspec.Struct, frozen=True):
+class OrderLine(msgspec.Struct, frozen=True):
     sku: str
     quantity: int
 
@@ -65,7 +65,7 @@ class PlaceOrder(msgspec.Struct, frozen=True):
 
     order_id: str
     customer_id: str
-    lines: tuple[Line, ...]
+    lines: tuple[OrderLine, ...]
     card: str
     ship_to: Address
     coordination: str
@@ -120,13 +120,13 @@ class OrderShipped(msgspec.Struct, frozen=True):
     at: datetime
 
 
-Change = (
+OrderChangeEvent = (
     OrderConfirmed | OrderRejected | CancelRequested | CheckoutAborted | CancelRejected | OrderCancelled | OrderShipped
 )
-Event = OrderPlaced | Change
+OrderEvent = OrderPlaced | OrderChangeEvent
 
 # Stored in the event store and shown by the API. These names must not follow a class rename.
-EVENT_NAMES: Mapping[type[Event], str] = {
+EVENT_NAMES: Mapping[type[OrderEvent], str] = {
     OrderPlaced: "OrderPlaced",
     OrderConfirmed: "OrderConfirmed",
     OrderRejected: "OrderRejected",
@@ -136,25 +136,25 @@ EVENT_NAMES: Mapping[type[Event], str] = {
     OrderCancelled: "OrderCancelled",
     OrderShipped: "OrderShipped",
 }
-EVENT_TYPES: tuple[type[Event], ...] = tuple(EVENT_NAMES)
+EVENT_TYPES: tuple[type[OrderEvent], ...] = tuple(EVENT_NAMES)
 
-TRANSITIONS: Mapping[Status, Mapping[type[Change], Status]] = {
-    Status.PENDING: {
-        OrderConfirmed: Status.CONFIRMED,
-        OrderRejected: Status.REJECTED,
-        CancelRequested: Status.PENDING,
-        CheckoutAborted: Status.PENDING,
-        OrderCancelled: Status.CANCELLED,
+TRANSITIONS: Mapping[OrderStatus, Mapping[type[OrderChangeEvent], OrderStatus]] = {
+    OrderStatus.PENDING: {
+        OrderConfirmed: OrderStatus.CONFIRMED,
+        OrderRejected: OrderStatus.REJECTED,
+        CancelRequested: OrderStatus.PENDING,
+        CheckoutAborted: OrderStatus.PENDING,
+        OrderCancelled: OrderStatus.CANCELLED,
     },
-    Status.CONFIRMED: {
-        OrderShipped: Status.SHIPPED,
-        CancelRequested: Status.CONFIRMED,
-        CancelRejected: Status.CONFIRMED,
-        OrderCancelled: Status.CANCELLED,
+    OrderStatus.CONFIRMED: {
+        OrderShipped: OrderStatus.SHIPPED,
+        CancelRequested: OrderStatus.CONFIRMED,
+        CancelRejected: OrderStatus.CONFIRMED,
+        OrderCancelled: OrderStatus.CANCELLED,
     },
-    Status.SHIPPED: {CancelRejected: Status.SHIPPED},
-    Status.REJECTED: {},
-    Status.CANCELLED: {},
+    OrderStatus.SHIPPED: {CancelRejected: OrderStatus.SHIPPED},
+    OrderStatus.REJECTED: {},
+    OrderStatus.CANCELLED: {},
 }
 
 
@@ -167,7 +167,7 @@ class Order(msgspec.Struct, frozen=True):
 
     order_id: str
     customer_id: str
-    status: Status
+    status: OrderStatus
     reason: str
     coordination: str
     lines: tuple[PricedLine, ...]
@@ -182,17 +182,17 @@ class Order(msgspec.Struct, frozen=True):
     card: str = ""
 
     @property
-    def decided(self) -> bool:
+    def is_decided(self) -> bool:
         """The checkout is over, one way or the other."""
-        return self.status is not Status.PENDING
+        return self.status is not OrderStatus.PENDING
 
 
-def opened(event: OrderPlaced) -> Order:
+def create_order(event: OrderPlaced) -> Order:
     """The order its first event makes."""
     return Order(
         order_id=event.order_id,
         customer_id=event.customer_id,
-        status=Status.PENDING,
+        status=OrderStatus.PENDING,
         reason="",
         coordination=event.coordination,
         lines=event.lines,
@@ -204,7 +204,7 @@ def opened(event: OrderPlaced) -> Order:
     )
 
 
-def evolve(order: Order, event: Change) -> Order:
+def evolve(order: Order, event: OrderChangeEvent) -> Order:
     """The order after one more event; a pair missing from the table is a bug."""
     target = TRANSITIONS[order.status].get(type(event))
     assert target is not None, f"{type(event).__name__} cannot follow {order.status} in {order.order_id}"
@@ -222,34 +222,36 @@ def evolve(order: Order, event: Change) -> Order:
             return changed
 
 
-def fold(events: Iterable[Event]) -> Order:
+def fold(events: Iterable[OrderEvent]) -> Order:
     """The order these events, all of one order and oldest first, add up to."""
     stream = iter(events)
     first = next(stream)
     assert isinstance(first, OrderPlaced), f"an order opens with OrderPlaced, not {type(first).__name__}"
-    order = opened(first)
+    order = create_order(first)
     for event in stream:
         assert not isinstance(event, OrderPlaced), f"{order.order_id} was placed twice"
         order = evolve(order, event)
     return order
 
 
-def checked(command: PlaceOrder) -> PlaceOrder:
+def validate_place_order(command: PlaceOrder) -> PlaceOrder:
     """The command, if it is one a shop could ever fulfil; raises Invalid otherwise."""
     if not command.lines:
-        raise Invalid("an order has at least one line")
+        raise InvalidRequestError("an order has at least one line")
     if len(command.lines) > LINES_MAX:
-        raise Invalid(f"an order has at most {LINES_MAX} lines, not {len(command.lines)}")
+        raise InvalidRequestError(f"an order has at most {LINES_MAX} lines, not {len(command.lines)}")
     for field, name in (("customer_id", command.customer_id), *(("sku", line.sku) for line in command.lines)):
-        if not IDENTIFIER.fullmatch(name):
-            raise Invalid(f"{field} has 1 to 64 letters, digits or ._:- and is not {name[:64]!r}")
+        if not IDENTIFIER_PATTERN.fullmatch(name):
+            raise InvalidRequestError(f"{field} has 1 to 64 letters, digits or ._:- and is not {name[:64]!r}")
     for line in command.lines:
         if not 1 <= line.quantity <= QUANTITY_MAX:
-            raise Invalid(f"quantity of {line.sku} must be 1 to {QUANTITY_MAX}, not {line.quantity}")
+            raise InvalidRequestError(f"quantity of {line.sku} must be 1 to {QUANTITY_MAX}, not {line.quantity}")
     if len({line.sku for line in command.lines}) != len(command.lines):
-        raise Invalid("each product appears in one line only; add the quantities up")
+        raise InvalidRequestError("each product appears in one line only; add the quantities up")
     if command.coordination not in COORDINATIONS:
-        raise Invalid(f"coordination must be one of {', '.join(COORDINATIONS)}, not {command.coordination!r}")
+        raise InvalidRequestError(
+            f"coordination must be one of {', '.join(COORDINATIONS)}, not {command.coordination!r}"
+        )
     return command
 
 
@@ -258,20 +260,20 @@ def place(command: PlaceOrder, prices: Mapping[str, Money]) -> tuple[OrderPlaced
     lines = tuple(PricedLine(line.sku, line.quantity, prices.get(line.sku)) for line in command.lines)
     currencies = sorted({line.unit_price.currency for line in lines if line.unit_price})
     currency = currencies[0] if currencies else "EUR"
-    refusal = _why_not_priced(lines, currencies)
+    rejection = _find_pricing_error(lines, currencies)
     placed = OrderPlaced(
         order_id=command.order_id,
         customer_id=command.customer_id,
         lines=lines,
-        total=Money(0, currency) if refusal else _total(lines, currency),
+        total=Money(0, currency) if rejection else _compute_total(lines, currency),
         ship_to=command.ship_to,
         coordination=command.coordination,
         at=command.at,
     )
-    return (placed, OrderRejected(*refusal, command.at)) if refusal else (placed,)
+    return (placed, OrderRejected(*rejection, command.at)) if rejection else (placed,)
 
 
-def _why_not_priced(lines: Sequence[PricedLine], currencies: Sequence[str]) -> tuple[str, str] | None:
+def _find_pricing_error(lines: Sequence[PricedLine], currencies: Sequence[str]) -> tuple[str, str] | None:
     """The reason and a sentence about it, where the lines have no total."""
     unknown = [line.sku for line in lines if line.unit_price is None]
     if unknown:
@@ -283,35 +285,35 @@ def _why_not_priced(lines: Sequence[PricedLine], currencies: Sequence[str]) -> t
     return None
 
 
-def _total(lines: Sequence[PricedLine], currency: str) -> Money:
+def _compute_total(lines: Sequence[PricedLine], currency: str) -> Money:
     return total((line.unit_price * line.quantity for line in lines if line.unit_price), currency)
 
 
 def confirm(order: Order, at: datetime) -> OrderConfirmed | None:
     """Confirms a pending order; nothing when it already is. Refuses one whose checkout was given up."""
-    if order.status in {Status.CONFIRMED, Status.SHIPPED}:
+    if order.status in {OrderStatus.CONFIRMED, OrderStatus.SHIPPED}:
         return None
     if order.cancel_requested:
-        raise Refused("the customer asked to cancel first", code=CANCEL_REQUESTED)
+        raise RejectedError("the customer asked to cancel first", code=CANCEL_REQUESTED)
     if order.withdrawn:
-        raise Refused("the checkout was given up before", code=order.withdrawn)
-    if order.status is not Status.PENDING:
-        raise Refused(f"the order is {order.status}", code=f"order-{order.status}")
+        raise RejectedError("the checkout was given up before", code=order.withdrawn)
+    if order.status is not OrderStatus.PENDING:
+        raise RejectedError(f"the order is {order.status}", code=f"order-{order.status}")
     return OrderConfirmed(at)
 
 
-def withdraw(order: Order, code: str, message: str, at: datetime) -> CheckoutAborted | None:
+def abort_checkout(order: Order, code: str, message: str, at: datetime) -> CheckoutAborted | None:
     """Gives up the checkout of a pending order; nothing when that was done before. Raises Conflict if it has ended."""
-    if order.decided:
-        raise Conflict(f"the order is {order.status}", code=f"order-{order.status}")
+    if order.is_decided:
+        raise ConflictError(f"the order is {order.status}", code=f"order-{order.status}")
     return None if order.withdrawn or order.cancel_requested else CheckoutAborted(code, message, at)
 
 
-def end_unconfirmed(order: Order, reason: str, message: str, at: datetime) -> OrderRejected | OrderCancelled | None:
+def close_unconfirmed(order: Order, reason: str, message: str, at: datetime) -> OrderRejected | OrderCancelled | None:
     """Ends a pending order whose effects were all undone: cancelled if its customer asked for it, else rejected."""
-    if order.status in {Status.REJECTED, Status.CANCELLED}:
+    if order.status in {OrderStatus.REJECTED, OrderStatus.CANCELLED}:
         return None
-    assert order.status is Status.PENDING, f"{order.order_id} is {order.status}: its effects must not be undone"
+    assert order.status is OrderStatus.PENDING, f"{order.order_id} is {order.status}: its effects must not be undone"
     if order.cancel_requested:
         return OrderCancelled(order.cancel_requested, at)
     return OrderRejected(reason, message, at)
@@ -323,42 +325,44 @@ def request_cancel(order: Order, reason: str, at: datetime) -> CancelRequested |
     Raises Conflict where nobody would do it.
     """
     if _is_abandoned(order, at):
-        raise Conflict(
+        raise ConflictError(
             "its calls ended without a decision and nobody takes them back: an operator ends it, `dockyard tx close`",
             code="abandoned",
         )
-    if order.status is Status.CANCELLED or order.cancel_requested:
+    if order.status is OrderStatus.CANCELLED or order.cancel_requested:
         return None
-    if order.status is Status.SHIPPED:
-        raise Conflict("the parcel has left", code="already-shipped")
-    if order.status is Status.REJECTED:
-        raise Conflict("the order was rejected, there is nothing to cancel", code="already-rejected")
+    if order.status is OrderStatus.SHIPPED:
+        raise ConflictError("the parcel has left", code="already-shipped")
+    if order.status is OrderStatus.REJECTED:
+        raise ConflictError("the order was rejected, there is nothing to cancel", code="already-rejected")
     return CancelRequested(reason, at)
 
 
 def _is_abandoned(order: Order, at: datetime) -> bool:
     return (
-        order.coordination == NAIVE and not order.decided and at - order.updated_at > timedelta(seconds=UNMOVED_SECONDS)
+        order.coordination == NAIVE
+        and not order.is_decided
+        and at - order.updated_at > timedelta(seconds=ABANDONED_AFTER_SECONDS)
     )
 
 
 def cancel(order: Order, at: datetime) -> OrderCancelled | None:
     """Ends a confirmed order whose effects were all taken back."""
-    if order.status is Status.CANCELLED:
+    if order.status is OrderStatus.CANCELLED:
         return None
-    assert order.status is Status.CONFIRMED, f"{order.order_id} is {order.status}"
+    assert order.status is OrderStatus.CONFIRMED, f"{order.order_id} is {order.status}"
     return OrderCancelled(order.cancel_requested, at)
 
 
-def refuse_cancel(order: Order, reason: str, at: datetime) -> CancelRejected | None:
+def reject_cancel(order: Order, reason: str, at: datetime) -> CancelRejected | None:
     """The order stays: the parcel had left before the cancellation reached it."""
-    return CancelRejected(reason, at) if order.cancel_requested and order.decided else None
+    return CancelRejected(reason, at) if order.cancel_requested and order.is_decided else None
 
 
 def ship(order: Order, shipment_id: str, at: datetime) -> OrderShipped | None:
     """Notes that the parcel left; nothing when it was noted before."""
-    if order.status is Status.SHIPPED:
+    if order.status is OrderStatus.SHIPPED:
         return None
-    if order.status is not Status.CONFIRMED:
-        raise Refused(f"a parcel left for an order that is {order.status}", code=f"order-{order.status}")
+    if order.status is not OrderStatus.CONFIRMED:
+        raise RejectedError(f"a parcel left for an order that is {order.status}", code=f"order-{order.status}")
     return OrderShipped(shipment_id, at)

@@ -7,17 +7,39 @@ import msgspec
 from msgspec.structs import replace
 from opentelemetry.context import Context
 
-from libs.kernel.errors import DockyardError, Mismatch, NotFound, Unavailable
-from libs.participant.barrier import Claim, Entry, First, Key, Operation, Replay, Unfinished
-from libs.participant.barrier import Mismatch as OtherRequest
+from libs.kernel.errors import DockyardError, IdempotencyKeyReusedError, NotFoundError, UnavailableError
+from libs.participant.barrier import (
+    BarrierKey,
+    ClaimRequest,
+    ClaimResult,
+    FingerprintMismatch,
+    FirstAttempt,
+    InProgress,
+    Operation,
+    Replay,
+)
 from services.order import domain
-from services.order.choreography import Stage, stage_of
+from services.order.choreography import ChoreographyStage, get_stage
 from services.order.domain import Order, PlaceOrder
-from services.order.ports import Appended, ChoreographyStart, ChoreographyTurn, SagaStart, UnitOfWork, UnitsOfWork
-from services.order.saga import CANCELLATION, CHECKOUTS, Cancellation, cancellation_id, checkout_id, checkout_of
+from services.order.ports import (
+    ChoreographyStart,
+    ChoreographyTransition,
+    OrderAppend,
+    SagaStart,
+    UnitOfWork,
+    UnitOfWorkFactory,
+)
+from services.order.saga import (
+    CANCELLATION,
+    CHECKOUT_SAGAS,
+    CancellationInput,
+    cancellation_saga_id,
+    checkout_saga_id,
+    to_checkout_input,
+)
 
 
-class Placing(msgspec.Struct, frozen=True):
+class PlaceOrderRequest(msgspec.Struct, frozen=True):
     """A request to place an order. `key` is the caller's idempotency key, `fingerprint` a digest of what it asked."""
 
     command: PlaceOrder
@@ -27,13 +49,13 @@ class Placing(msgspec.Struct, frozen=True):
     trace_context: Context | None = None
 
 
-class Confirm(msgspec.Struct, frozen=True):
+class ConfirmOrder(msgspec.Struct, frozen=True):
     order_id: str
     at: datetime
     traceparent: str = ""
 
 
-class EndUnconfirmed(msgspec.Struct, frozen=True):
+class CloseUnconfirmedOrder(msgspec.Struct, frozen=True):
     order_id: str
     reason: str
     message: str
@@ -57,21 +79,21 @@ class MarkCancelled(msgspec.Struct, frozen=True):
     traceparent: str = ""
 
 
-class RefuseCancel(msgspec.Struct, frozen=True):
+class RejectCancel(msgspec.Struct, frozen=True):
     order_id: str
     reason: str
     at: datetime
     traceparent: str = ""
 
 
-class Ship(msgspec.Struct, frozen=True):
+class MarkShipped(msgspec.Struct, frozen=True):
     order_id: str
     shipment_id: str
     at: datetime
     traceparent: str = ""
 
 
-class Withdraw(msgspec.Struct, frozen=True):
+class AbortCheckout(msgspec.Struct, frozen=True):
     """The checkout of a pending order is given up."""
 
     order_id: str
@@ -82,12 +104,14 @@ class Withdraw(msgspec.Struct, frozen=True):
 
 
 # A request whose first try was refused left its claim without an answer: it is decided again.
-FRESH = (First, Unfinished)
+UNPROCESSED_CLAIMS = (FirstAttempt, InProgress)
 
-OrderCommand = Confirm | EndUnconfirmed | RequestCancel | Withdraw | MarkCancelled | RefuseCancel | Ship
+OrderCommand = (
+    ConfirmOrder | CloseUnconfirmedOrder | RequestCancel | AbortCheckout | MarkCancelled | RejectCancel | MarkShipped
+)
 
 
-class Written(msgspec.Struct, frozen=True):
+class OrderWriteResult(msgspec.Struct, frozen=True):
     """The order after the request, whether the request changed it, and whether an earlier one did the work."""
 
     order: Order
@@ -95,215 +119,235 @@ class Written(msgspec.Struct, frozen=True):
     replayed: bool = False
 
 
-Result = Written | DockyardError
+ResultOrError = OrderWriteResult | DockyardError
 
 
 class OrderHandlers:
     """The write side: each method takes a batch and answers each request on its own."""
 
-    def __init__(self, units: UnitsOfWork) -> None:
-        self._units = units
+    def __init__(self, uow_factory: UnitOfWorkFactory) -> None:
+        self._uow_factory = uow_factory
 
-    async def place(self, requests: Sequence[Placing]) -> Sequence[Result]:
-        async with self._units.open() as unit:
-            return await place_orders(unit, requests)
+    async def place(self, requests: Sequence[PlaceOrderRequest]) -> Sequence[ResultOrError]:
+        async with self._uow_factory.open() as uow:
+            return await place_orders(uow, requests)
 
-    async def change(self, changes: Sequence[OrderCommand]) -> Sequence[Result]:
-        async with self._units.open() as unit:
-            return await change_orders(unit, changes)
+    async def execute(self, commands: Sequence[OrderCommand]) -> Sequence[ResultOrError]:
+        async with self._uow_factory.open() as uow:
+            return await execute_commands(uow, commands)
 
 
-async def place_orders(unit: UnitOfWork, requests: Sequence[Placing]) -> list[Result]:
+async def place_orders(uow: UnitOfWork, requests: Sequence[PlaceOrderRequest]) -> list[ResultOrError]:
     """Appends each new order and starts its checkout; repeats get the order they made before."""
-    claims = await unit.barrier.claim(
-        [Entry(place_key(one.key), one.fingerprint, one.command.order_id.encode()) for one in requests]
+    claims = await uow.barrier.claim(
+        [
+            ClaimRequest(place_barrier_key(request.key), request.fingerprint, request.command.order_id.encode())
+            for request in requests
+        ]
     )
-    fresh = [request for request, claim in zip(requests, claims, strict=True) if isinstance(claim, First)]
-    prices = await unit.catalogue.prices({line.sku for request in fresh for line in request.command.lines})
-    decisions = [domain.place(request.command, prices) for request in fresh]
+    new_requests = [request for request, claim in zip(requests, claims, strict=True) if isinstance(claim, FirstAttempt)]
+    prices = await uow.catalogue.get_prices({line.sku for request in new_requests for line in request.command.lines})
+    decisions = [domain.place(request.command, prices) for request in new_requests]
     appends = [
-        Appended(_placed(events, request.command), 0, events, request.traceparent)
-        for request, events in zip(fresh, decisions, strict=True)
+        OrderAppend(_build_placed_order(events, request.command), 0, events, request.traceparent)
+        for request, events in zip(new_requests, decisions, strict=True)
     ]
-    stored = await unit.orders.append(appends)
-    written = {request.key: _written(order) for request, order in zip(fresh, stored, strict=True)}
-    begun = [
-        (append.after, request) for append, request in zip(appends, fresh, strict=True) if not append.after.decided
+    stored = await uow.orders.append(appends)
+    results = {request.key: _to_result(order) for request, order in zip(new_requests, stored, strict=True)}
+    pending = [
+        (append.after, request)
+        for append, request in zip(appends, new_requests, strict=True)
+        if not append.after.is_decided
     ]
-    await unit.sagas.start([_checkout(order, request) for order, request in begun if order.coordination in CHECKOUTS])
-    await unit.choreographies.begin(
+    await uow.sagas.start(
+        [_build_checkout_start(order, request) for order, request in pending if order.coordination in CHECKOUT_SAGAS]
+    )
+    await uow.choreographies.start(
         [
             ChoreographyStart(order.order_id, request.traceparent, order.placed_at)
-            for order, request in begun
+            for order, request in pending
             if order.coordination == domain.CHOREOGRAPHED
         ]
     )
-    replays = await _replayed(unit, claims)
+    replays = await _load_replayed_orders(uow, claims)
     return [
-        written.get(request.key) or _settled(claim, replays) for request, claim in zip(requests, claims, strict=True)
+        results.get(request.key) or _resolve_duplicate(claim, replays)
+        for request, claim in zip(requests, claims, strict=True)
     ]
 
 
-def _placed(events: Sequence[domain.Event], command: PlaceOrder) -> Order:
+def _build_placed_order(events: Sequence[domain.OrderEvent], command: PlaceOrder) -> Order:
     """The order with the card for those whom this transaction tells to charge it."""
     return replace(domain.fold(events), card=command.card)
 
 
-async def change_orders(unit: UnitOfWork, changes: Sequence[OrderCommand]) -> list[Result]:
+async def execute_commands(uow: UnitOfWork, commands: Sequence[OrderCommand]) -> list[ResultOrError]:
     """Apply each change to its order. A repeated change has no effect and returns the same result."""
-    keyed = [change for change in changes if isinstance(change, RequestCancel)]
+    cancel_requests = [command for command in commands if isinstance(command, RequestCancel)]
     claims = dict(
         zip(
-            [change.key for change in keyed],
-            await unit.barrier.claim([Entry(cancel_key(change.key), change.fingerprint) for change in keyed]),
+            [command.key for command in cancel_requests],
+            await uow.barrier.claim(
+                [ClaimRequest(cancel_barrier_key(command.key), command.fingerprint) for command in cancel_requests]
+            ),
             strict=True,
         )
     )
-    orders = await _load(unit, {change.order_id for change in changes})
-    outcomes = [_decided(change, orders.get(change.order_id), claims) for change in changes]
-    appends = [outcome for outcome in outcomes if isinstance(outcome, Appended)]
-    stored = iter(await unit.orders.append(appends))
-    results = [_written(next(stored)) if isinstance(outcome, Appended) else outcome for outcome in outcomes]
-    await unit.choreographies.turn(_turns(orders, results))
-    await unit.sagas.start(_cancellations(changes, outcomes, results))
-    await unit.barrier.answer(
+    orders = await _load_and_lock(uow, {command.order_id for command in commands})
+    outcomes = [_evaluate_command(command, orders.get(command.order_id), claims) for command in commands]
+    appends = [outcome for outcome in outcomes if isinstance(outcome, OrderAppend)]
+    stored = iter(await uow.orders.append(appends))
+    results = [_to_result(next(stored)) if isinstance(outcome, OrderAppend) else outcome for outcome in outcomes]
+    await uow.choreographies.update_stages(_build_transitions(orders, results))
+    await uow.sagas.start(_build_cancellation_starts(commands, outcomes, results))
+    await uow.barrier.store_results(
         [
-            (cancel_key(change.key), change.order_id.encode())
-            for change, result in zip(changes, results, strict=True)
-            if isinstance(change, RequestCancel)
-            and isinstance(claims[change.key], FRESH)
-            and isinstance(result, Written)
+            (cancel_barrier_key(command.key), command.order_id.encode())
+            for command, result in zip(commands, results, strict=True)
+            if isinstance(command, RequestCancel)
+            and isinstance(claims[command.key], UNPROCESSED_CLAIMS)
+            and isinstance(result, OrderWriteResult)
         ]
     )
     return results
 
 
-async def _load(unit: UnitOfWork, order_ids: Collection[str]) -> Mapping[str, Order]:
+async def _load_and_lock(uow: UnitOfWork, order_ids: Collection[str]) -> Mapping[str, Order]:
     """The orders; those whose checkout nobody coordinates as they are while nobody else changes them.
 
     Their changes come from other services' events, from deadlines and from customers at once: they wait for each other.
     """
-    orders = await unit.orders.load(order_ids)
-    contended = {order_id for order_id, order in orders.items() if _is_choreographed(order)}
+    orders = await uow.orders.load(order_ids)
+    contended = {order_id for order_id, order in orders.items() if _is_pending_choreography(order)}
     if not contended:
         return orders
-    await unit.choreographies.lock(contended)
-    return {**orders, **await unit.orders.load(contended)}
+    await uow.choreographies.lock(contended)
+    return {**orders, **await uow.orders.load(contended)}
 
 
-def _is_choreographed(order: Order) -> bool:
-    return order.coordination == domain.CHOREOGRAPHED and not order.decided
+def _is_pending_choreography(order: Order) -> bool:
+    return order.coordination == domain.CHOREOGRAPHED and not order.is_decided
 
 
-def _turns(orders: Mapping[str, Order], results: Sequence[Result]) -> list[ChoreographyTurn]:
+def _build_transitions(orders: Mapping[str, Order], results: Sequence[ResultOrError]) -> list[ChoreographyTransition]:
     """Where the choreographed checkouts of changed orders are now."""
-    after = [result.order for result in results if isinstance(result, Written) and result.changed]
+    changed_orders = [result.order for result in results if isinstance(result, OrderWriteResult) and result.changed]
     return [
-        ChoreographyTurn(order.order_id, stage, "CheckoutAborted" if stage is Stage.ABORTED else "")
-        for order in after
-        if _is_choreographed(orders[order.order_id])
-        for stage in (stage_of(order),)
+        ChoreographyTransition(order.order_id, stage, "CheckoutAborted" if stage is ChoreographyStage.ABORTED else "")
+        for order in changed_orders
+        if _is_pending_choreography(orders[order.order_id])
+        for stage in (get_stage(order),)
     ]
 
 
-def _decided(change: OrderCommand, order: Order | None, claims: dict[str, Claim]) -> Appended | Written | DockyardError:
+def _evaluate_command(
+    command: OrderCommand, order: Order | None, claims: dict[str, ClaimResult]
+) -> OrderAppend | OrderWriteResult | DockyardError:
     """The events the change makes, or the order as it is when it makes none."""
     if order is None:
-        return NotFound(f"there is no order {change.order_id}")
-    if isinstance(change, RequestCancel) and not isinstance(claims[change.key], FRESH):
-        return _repeated(claims[change.key], order)
+        return NotFoundError(f"there is no order {command.order_id}")
+    if isinstance(command, RequestCancel) and not isinstance(claims[command.key], UNPROCESSED_CLAIMS):
+        return _replay_cancel(claims[command.key], order)
     try:
-        event = _decide(change, order)
-    except DockyardError as refusal:
-        return refusal
+        event = _decide(command, order)
+    except DockyardError as error:
+        return error
     if event is None:
-        return Written(order, changed=False)
-    return Appended(domain.evolve(order, event), order.version, (event,), change.traceparent)
+        return OrderWriteResult(order, changed=False)
+    return OrderAppend(domain.evolve(order, event), order.version, (event,), command.traceparent)
 
 
-def _decide(change: OrderCommand, order: Order) -> domain.Change | None:
-    match change:
-        case Confirm(at=at):
+def _decide(command: OrderCommand, order: Order) -> domain.OrderChangeEvent | None:
+    match command:
+        case ConfirmOrder(at=at):
             return domain.confirm(order, at)
-        case EndUnconfirmed(reason=reason, message=message, at=at):
-            return domain.end_unconfirmed(order, reason, message, at)
+        case CloseUnconfirmedOrder(reason=reason, message=message, at=at):
+            return domain.close_unconfirmed(order, reason, message, at)
         case RequestCancel(reason=reason, at=at):
             return domain.request_cancel(order, reason, at)
-        case Withdraw(code=code, message=message, at=at):
-            return domain.withdraw(order, code, message, at)
+        case AbortCheckout(code=code, message=message, at=at):
+            return domain.abort_checkout(order, code, message, at)
         case MarkCancelled(at=at):
             return domain.cancel(order, at)
-        case RefuseCancel(reason=reason, at=at):
-            return domain.refuse_cancel(order, reason, at)
-        case Ship(shipment_id=shipment_id, at=at):
+        case RejectCancel(reason=reason, at=at):
+            return domain.reject_cancel(order, reason, at)
+        case MarkShipped(shipment_id=shipment_id, at=at):
             return domain.ship(order, shipment_id, at)
 
 
-def _repeated(claim: Claim, order: Order) -> Written | Mismatch:
+def _replay_cancel(claim: ClaimResult, order: Order) -> OrderWriteResult | IdempotencyKeyReusedError:
     """The order as it is, if it is the one that the key was used for."""
-    if isinstance(claim, Replay) and claim.answer.decode() == order.order_id:
-        return Written(order, changed=False, replayed=True)
-    return _other_request()
+    if isinstance(claim, Replay) and claim.result.decode() == order.order_id:
+        return OrderWriteResult(order, changed=False, replayed=True)
+    return _key_reused_error()
 
 
-def _written(stored: Order | None) -> Written | Unavailable:
-    return Written(stored) if stored else Unavailable("the order changed meanwhile", code="version-conflict")
-
-
-def _checkout(order: Order, request: Placing) -> SagaStart:
-    saga = CHECKOUTS[order.coordination]
-    return SagaStart(
-        checkout_id(order.order_id), saga.name, checkout_of(order), request.traceparent, request.trace_context
+def _to_result(stored: Order | None) -> OrderWriteResult | UnavailableError:
+    return (
+        OrderWriteResult(stored) if stored else UnavailableError("the order changed meanwhile", code="version-conflict")
     )
 
 
-def _cancellations(
-    changes: Sequence[OrderCommand], outcomes: Sequence[object], results: Sequence[Result]
+def _build_checkout_start(order: Order, request: PlaceOrderRequest) -> SagaStart:
+    saga = CHECKOUT_SAGAS[order.coordination]
+    return SagaStart(
+        checkout_saga_id(order.order_id),
+        saga.name,
+        to_checkout_input(order),
+        request.traceparent,
+        request.trace_context,
+    )
+
+
+def _build_cancellation_starts(
+    commands: Sequence[OrderCommand], outcomes: Sequence[object], results: Sequence[ResultOrError]
 ) -> list[SagaStart]:
     """A confirmed order is taken back by a saga of its own; a pending one by its checkout, which undoes itself."""
     return [
         SagaStart(
-            cancellation_id(change.order_id, result.order.version),
+            cancellation_saga_id(command.order_id, result.order.version),
             CANCELLATION.name,
-            Cancellation(change.order_id),
-            change.traceparent,
-            change.trace_context,
+            CancellationInput(command.order_id),
+            command.traceparent,
+            command.trace_context,
         )
-        for change, outcome, result in zip(changes, outcomes, results, strict=True)
-        if isinstance(change, RequestCancel)
-        and isinstance(outcome, Appended)
-        and isinstance(result, Written)
-        and result.order.decided
+        for command, outcome, result in zip(commands, outcomes, results, strict=True)
+        if isinstance(command, RequestCancel)
+        and isinstance(outcome, OrderAppend)
+        and isinstance(result, OrderWriteResult)
+        and result.order.is_decided
     ]
 
 
-async def _replayed(unit: UnitOfWork, claims: Sequence[Claim]) -> dict[bytes, Written]:
+async def _load_replayed_orders(uow: UnitOfWork, claims: Sequence[ClaimResult]) -> dict[bytes, OrderWriteResult]:
     """The orders that earlier requests under the same keys made, by what the barrier kept: their ids."""
-    order_ids = {claim.answer.decode() for claim in claims if isinstance(claim, Replay)}
+    order_ids = {claim.result.decode() for claim in claims if isinstance(claim, Replay)}
     if not order_ids:
         return {}
-    orders = await unit.orders.load(order_ids)
-    return {order_id.encode(): Written(order, changed=False, replayed=True) for order_id, order in orders.items()}
+    orders = await uow.orders.load(order_ids)
+    return {
+        order_id.encode(): OrderWriteResult(order, changed=False, replayed=True) for order_id, order in orders.items()
+    }
 
 
-def _settled(claim: Claim, replays: dict[bytes, Written]) -> Result:
+def _resolve_duplicate(claim: ClaimResult, replays: dict[bytes, OrderWriteResult]) -> ResultOrError:
     match claim:
-        case Replay(answer=kept):
-            return replays[kept]
-        case OtherRequest():
-            return _other_request()
+        case Replay(result=order_id):
+            return replays[order_id]
+        case FingerprintMismatch():
+            return _key_reused_error()
         case _:
             # Claim and answer share one commit here, so no other claim can be seen.
             raise AssertionError(f"unexpected claim {claim}")
 
 
-def _other_request() -> Mismatch:
-    return Mismatch("this Idempotency-Key was used with a different request; use a new key")
+def _key_reused_error() -> IdempotencyKeyReusedError:
+    return IdempotencyKeyReusedError("this Idempotency-Key was used with a different request; use a new key")
 
 
-def place_key(key: str) -> Key:
-    return Key(f"key:{key}", "place-order", Operation.DO)
+def place_barrier_key(key: str) -> BarrierKey:
+    return BarrierKey(f"key:{key}", "place-order", Operation.DO)
 
 
-def cancel_key(key: str) -> Key:
-    return Key(f"key:{key}", "cancel-order", Operation.DO)
+def cancel_barrier_key(key: str) -> BarrierKey:
+    return BarrierKey(f"key:{key}", "cancel-order", Operation.DO)

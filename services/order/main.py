@@ -18,58 +18,66 @@ from dockyard_contracts.order.v1 import (
     projections_pb2,
     projections_pb2_grpc,
 )
-from libs.coordination.stores import open_leases
-from libs.edge.certificates import certificates_in
+from libs.cluster.lease_store_factory import open_lease_store
+from libs.edge.certificates import get_certificate_store
+from libs.edge.dead_letters_grpc import MESSAGE_SERVICE, add_dead_letter_servicer
+from libs.edge.dead_letters_http import dead_letter_router
 from libs.edge.grpc import create_server
 from libs.edge.http import create_admin_app, create_app
-from libs.edge.messages_grpc import MESSAGE_SERVICE, add_messages
-from libs.edge.messages_http import message_router
-from libs.edge.serve import Entrances, Loop, Process
-from libs.eventsourcing.rebuild import Rebuild
-from libs.messaging.operators import PostgresWaitingMessages
+from libs.edge.serve import BackgroundTask, ServiceComponents, ServiceDefinition
+from libs.eventsourcing.rebuild import ProjectionRebuilder
+from libs.messaging.dead_letter_admin import PostgresDeadLetterAdmin
 from libs.messaging.redis_streams import RedisStreamsBroker
 from libs.messaging.relay import Relay
 from libs.participant.safeguards import ALL_SAFEGUARDS, Safeguards
 from libs.resilience.admission_http import add_admission_control
-from libs.resilience.peer import Peer
-from libs.resilience.rate import RatePolicy
-from libs.resilience.rate_limiter import LocalRateLimiter, RateLimiter, shared_rates
+from libs.resilience.gcra import RateLimitPolicy
+from libs.resilience.rate_limiter import LocalRateLimiter, RateLimiter, open_rate_limiter
+from libs.resilience.service_client import ServiceClient
+from libs.runtime.backlog_monitor import BacklogMonitor
 from libs.runtime.database import Database
-from libs.runtime.lookout import Lookout
+from libs.runtime.envelope_encryption import Encryptor
 from libs.runtime.migrate import check_schema
 from libs.runtime.request_context import Priority
-from libs.runtime.sealing import Sealer
-from services.order.adapters.availability import InventoryAvailability
-from services.order.adapters.catalogue import CatalogueLookup
-from services.order.adapters.forgetting import OrderEndings, purges
-from services.order.adapters.interventions import PostgresInterventions
-from services.order.adapters.lookout import CHECKOUTS, CHECKOUTS_EVERY_SECONDS, LOOKS
-from services.order.adapters.operations import OperationsReader
-from services.order.adapters.participants import CONTRACTS
-from services.order.adapters.timelines import OrderTimelines
-from services.order.adapters.trails import ParticipantRecords, ParticipantTrails
-from services.order.adapters.view import VIEW_NAME, apply
-from services.order.application import Application
-from services.order.assembly import Followers, Ordering, Runners, Told, consumers, publishing, teller
+from services.order.adapters.admin_actions import PostgresAdminActionService
+from services.order.adapters.admin_queries import PostgresAdminQueries
+from services.order.adapters.availability import CachedProductAvailability
+from services.order.adapters.backlog_queries import BACKLOG_QUERIES, CHECKOUT_BACKLOG, CHECKOUT_POLL_INTERVAL_SECONDS
+from services.order.adapters.catalogue import ReadThroughCatalogue
+from services.order.adapters.order_projection import PROJECTION_NAME, apply_events
+from services.order.adapters.participant_contracts import CONTRACTS
+from services.order.adapters.participant_history import GrpcAuditTrailReader, GrpcParticipantStateReader
+from services.order.adapters.retention import FinishedOrderLookup, build_purge_jobs
+from services.order.adapters.timeline_reader import PostgresTimelineReader
+from services.order.application import OrderApplicationService
 from services.order.config import OrderSettings
-from services.order.coordination.coordinator import OrderCoordinator
-from services.order.coordination.deadlines import Deadlines
-from services.order.entrypoints import http, http_operations, http_products, http_views
+from services.order.coordination.choreography_timeouts import ChoreographyTimeoutMonitor
+from services.order.coordination.decision_log import OrderDecisionLog
+from services.order.entrypoints import http, http_admin, http_products, http_projections
 from services.order.entrypoints.grpc import OrderServicer
+from services.order.entrypoints.grpc_admin import TransactionServicer
 from services.order.entrypoints.grpc_coordinator import CoordinatorServicer
-from services.order.entrypoints.grpc_operations import TransactionServicer
 from services.order.entrypoints.grpc_products import ProductServicer
-from services.order.entrypoints.grpc_views import ProjectionServicer
+from services.order.entrypoints.grpc_projections import ProjectionServicer
 from services.order.saga import SAGAS
+from services.order.wiring import (
+    CheckoutCoordinators,
+    CommitListener,
+    OrderCore,
+    OrderListeners,
+    build_commit_listener,
+    build_consumers,
+    build_relay_listener,
+)
 
-MIGRATIONS = Path(__file__).parent / "migrations"
-CUSTOMER_WINDOW_SECONDS = 10
-SERVICES = (
+MIGRATIONS_DIR = Path(__file__).parent / "migrations"
+RATE_LIMIT_WINDOW_SECONDS = 10
+GRPC_SERVICES = (
     order_pb2.DESCRIPTOR.services_by_name["OrderService"].full_name,
     products_pb2.DESCRIPTOR.services_by_name["ProductService"].full_name,
     coordination_pb2.DESCRIPTOR.services_by_name["CoordinatorService"].full_name,
 )
-ADMIN_SERVICES = (
+ADMIN_GRPC_SERVICES = (
     admin_pb2.DESCRIPTOR.services_by_name["TransactionService"].full_name,
     projections_pb2.DESCRIPTOR.services_by_name["ProjectionService"].full_name,
     MESSAGE_SERVICE,
@@ -77,155 +85,164 @@ ADMIN_SERVICES = (
 
 
 @asynccontextmanager
-async def build(settings: OrderSettings, safeguards: Safeguards = ALL_SAFEGUARDS) -> AsyncIterator[Entrances]:
+async def build(settings: OrderSettings, safeguards: Safeguards = ALL_SAFEGUARDS) -> AsyncIterator[ServiceComponents]:
     """Opens what the order service needs, wires it, and closes it again."""
-    async with AsyncExitStack() as closing:
+    async with AsyncExitStack() as stack:
         database = Database.open(settings.database_url, settings.database_pool_size, "dockyard-order")
-        closing.push_async_callback(database.close)
-        await check_schema(database, MIGRATIONS)
+        stack.push_async_callback(database.close)
+        await check_schema(database, MIGRATIONS_DIR)
 
         # One connection listens to the other processes. Another renews the lease, whatever else there is to do.
-        meeting = Database.open(settings.database_url, 2, "dockyard-order-cluster", pool="cluster")
-        closing.push_async_callback(meeting.close)
-        certificates = certificates_in(settings.tls_directory)
-        leases = await closing.enter_async_context(
-            open_leases(
+        cluster_database = Database.open(settings.database_url, 2, "dockyard-order-cluster", pool="cluster")
+        stack.push_async_callback(cluster_database.close)
+        certificates = get_certificate_store(settings.tls_directory)
+        leases = await stack.enter_async_context(
+            open_lease_store(
                 settings.lease_store_url,
                 settings.lease_seconds,
-                meeting,
+                cluster_database,
                 "order",
                 certificates.for_http_client() if certificates else None,
             )
         )
-        ordering = Ordering.of(database, leases, settings, safeguards)
-        peers = {
-            name: await closing.enter_async_context(
-                Peer.open(name, settings.addresses[name], certificates, safeguards.call_policy(name, ordering.clock))
+        core = OrderCore.create(database, leases, settings, safeguards)
+        clients = {
+            name: await stack.enter_async_context(
+                ServiceClient.open(
+                    name, settings.addresses[name], certificates, safeguards.call_policy(name, core.clock)
+                )
             )
             for name in CONTRACTS
         }
-        runners = Runners.of(ordering, peers, settings)
-        projector, clock = ordering.projector, ordering.clock
-        followers = Followers.of(settings, clock, safeguards)
-        processes = followers.others(ordering, runners, meeting)
-        runs = (
+        coordinators = CheckoutCoordinators.create(core, clients, settings)
+        projector, clock = core.projector, core.clock
+        listeners = OrderListeners.create(settings, clock, safeguards)
+        notifier = listeners.create_replica_notifier(core, coordinators, cluster_database)
+        workers = (
             projector,
-            runners.executor,
-            Deadlines(ordering.units, clock),
-            Lookout(database, LOOKS, clock),
-            Lookout(database, [CHECKOUTS], clock, CHECKOUTS_EVERY_SECONDS),
-            processes,
+            coordinators.executor,
+            ChoreographyTimeoutMonitor(core.uow_factory, clock),
+            BacklogMonitor(database, BACKLOG_QUERIES, clock),
+            BacklogMonitor(database, [CHECKOUT_BACKLOG], clock, CHECKOUT_POLL_INTERVAL_SECONDS),
+            notifier,
         )
-        loops: list[Loop] = [*(one.run for one in runs), *(one.run for one in purges(database, settings, clock))]
-        others: list[Told] = [ordering.committed]
-        rates: RateLimiter = LocalRateLimiter(clock)
+        tasks: list[BackgroundTask] = [
+            *(worker.run for worker in workers),
+            *(worker.run for worker in build_purge_jobs(database, settings, clock)),
+        ]
+        commit_listeners: list[CommitListener] = [core.on_commit]
+        rate_limiter: RateLimiter = LocalRateLimiter(clock)
         if settings.redis_url:
             broker = RedisStreamsBroker.open(settings.redis_url, settings.redis_namespace)
-            closing.push_async_callback(broker.close)
+            stack.push_async_callback(broker.close)
             await broker.check()
-            relay = Relay(database, broker, "order", clock, lambda: ordering.membership.leads("relay"))
-            others.append(publishing(relay))
-            loops += [relay.run, *consumers(ordering, broker)]
-            rates = await closing.enter_async_context(
-                shared_rates(settings.redis_url, settings.redis_namespace, "order", clock)
+            relay = Relay(database, broker, "order", clock, lambda: core.membership.is_leader("relay"))
+            commit_listeners.append(build_relay_listener(relay))
+            tasks += [relay.run, *build_consumers(core, broker)]
+            rate_limiter = await stack.enter_async_context(
+                open_rate_limiter(settings.redis_url, settings.redis_namespace, "order", clock)
             )
-        ordering.units.on_commit = teller(followers, runners, processes, others)
-        yield OrderService(ordering, runners, peers, followers, rates, settings).entrances(loops)
+        core.uow_factory.on_commit = build_commit_listener(listeners, coordinators, notifier, commit_listeners)
+        yield OrderApiBuilder(core, coordinators, clients, listeners, rate_limiter, settings).build_components(tasks)
 
 
-class OrderService:
+class OrderApiBuilder:
     """What can be asked for, by callers and by operators, and the entrances at which they ask."""
 
     def __init__(
         self,
-        ordering: Ordering,
-        runners: Runners,
-        peers: Mapping[str, Peer],
-        followers: Followers,
-        rates: RateLimiter,
+        core: OrderCore,
+        coordinators: CheckoutCoordinators,
+        clients: Mapping[str, ServiceClient],
+        listeners: OrderListeners,
+        rate_limiter: RateLimiter,
         settings: OrderSettings,
     ) -> None:
-        self._ordering, self._runners, self._followers, self._settings = ordering, runners, followers, settings
-        self._rates = ordering.safeguards.rate_limiter or rates
-        self._order_rate = RatePolicy("orders", settings.rate_limit_orders_per_10s, CUSTOMER_WINDOW_SECONDS)
-        database, clock, queries = ordering.database, ordering.clock, ordering.queries
-        self._catalogue = CatalogueLookup(database, peers["inventory"])
-        self._availability = InventoryAvailability(
-            database, peers["inventory"], clock, lambda: ordering.membership.leads("availability")
+        self._core, self._coordinators, self._listeners, self._settings = core, coordinators, listeners, settings
+        self._rate_limiter = core.safeguards.rate_limiter or rate_limiter
+        self._order_rate = RateLimitPolicy("orders", settings.rate_limit_orders_per_10s, RATE_LIMIT_WINDOW_SECONDS)
+        database, clock, queries = core.database, core.clock, core.queries
+        self._catalogue = ReadThroughCatalogue(database, clients["inventory"])
+        self._availability = CachedProductAvailability(
+            database, clients["inventory"], clock, lambda: core.membership.is_leader("availability")
         )
-        self._application = Application(
-            ordering.placing,
-            ordering.changing,
+        self._application = OrderApplicationService(
+            core.place_batcher,
+            core.command_batcher,
             queries,
             self._catalogue,
-            followers.watch,
+            listeners.subscriptions,
             clock,
-            ordering.ids,
-            Sealer(settings.card_public_key, clock.monotonic),
-            followers.admission,
+            core.ids,
+            Encryptor(settings.card_public_key, clock.monotonic),
+            listeners.admission,
             allow_naive=settings.allow_naive,
         )
-        trails = ParticipantTrails(peers, clock, settings.audit_trail_timeout_seconds)
-        self._timelines = OrderTimelines(database, ordering.saga_log, queries, trails, clock)
-        self._operations = OperationsReader(database, SAGAS, ordering.saga_log, queries, clock)
-        records = ParticipantRecords(trails)
-        self._interventions = PostgresInterventions(
-            database, self._operations, ordering.units, runners.executor, records, clock
+        trails = GrpcAuditTrailReader(clients, clock, settings.audit_trail_timeout_seconds)
+        self._timelines = PostgresTimelineReader(database, core.saga_log, queries, trails, clock)
+        self._admin_queries = PostgresAdminQueries(database, SAGAS, core.saga_log, queries, clock)
+        participant_states = GrpcParticipantStateReader(trails)
+        self._admin_actions = PostgresAdminActionService(
+            database, self._admin_queries, core.uow_factory, coordinators.executor, participant_states, clock
         )
-        self._messages = PostgresWaitingMessages(database)
-        self._rebuild = Rebuild(settings.database_url, VIEW_NAME, apply, clock)
+        self._dead_letters = PostgresDeadLetterAdmin(database)
+        self._rebuild = ProjectionRebuilder(settings.database_url, PROJECTION_NAME, apply_events, clock)
 
-    def entrances(self, loops: Sequence[Loop]) -> Entrances:
+    def build_components(self, tasks: Sequence[BackgroundTask]) -> ServiceComponents:
         """The entrances, and how what they began is ended."""
-        connections, ready = self._settings.connections, [self._ordering.database.ping]
+        connection_options, readiness_checks = self._settings.grpc_connection_options, [self._core.database.ping]
         admin_routes = [
-            http_operations.router(self._operations, self._interventions),
-            http_views.router(self._rebuild),
-            message_router(self._messages),
+            http_admin.create_router(self._admin_queries, self._admin_actions),
+            http_projections.create_router(self._rebuild),
+            dead_letter_router(self._dead_letters),
         ]
-        return Entrances(
-            app=self._app(ready),
-            admin_app=create_admin_app("order", ready, admin_routes),
-            grpc=create_server(SERVICES, self._add_services, connections),
-            admin_grpc=create_server(ADMIN_SERVICES, self._add_admin_services, connections, Priority.CRITICAL),
-            loops=[*loops, self._availability.run],
-            answer_now=self._followers.watch.end_waits,
+        return ServiceComponents(
+            app=self._create_app(readiness_checks),
+            admin_app=create_admin_app("order", readiness_checks, admin_routes),
+            grpc=create_server(GRPC_SERVICES, self._add_services, connection_options),
+            admin_grpc=create_server(
+                ADMIN_GRPC_SERVICES, self._add_admin_services, connection_options, Priority.CRITICAL
+            ),
+            background_tasks=[*tasks, self._availability.run],
+            release_waiters=self._listeners.subscriptions.close_all,
             drain=[
                 self._catalogue.drain,
                 self._availability.drain,
-                self._ordering.placing.drain,
-                self._runners.naive.drain,
-                self._ordering.changing.drain,
-                self._runners.executor.drain,
-                *(one.drain for one in self._runners.remote),
+                self._core.place_batcher.drain,
+                self._coordinators.naive.drain,
+                self._core.command_batcher.drain,
+                self._coordinators.executor.drain,
+                *(participant.drain for participant in self._coordinators.remote_participants),
             ],
         )
 
-    def _app(self, ready: Sequence[Callable[[], Awaitable[None]]]) -> FastAPI:
+    def _create_app(self, readiness_checks: Sequence[Callable[[], Awaitable[None]]]) -> FastAPI:
         routes = APIRouter()
-        routes.include_router(http.router(self._application, self._ordering.queries, self._timelines, self._order_rate))
-        routes.include_router(http_products.router(self._availability))
-        app = create_app("order", "Takes orders and owns their life.", routes, ready)
-        add_admission_control(app, self._rates, self._followers.admission, reject_early=["POST /v1/orders"])
+        routes.include_router(
+            http.create_router(self._application, self._core.queries, self._timelines, self._order_rate)
+        )
+        routes.include_router(http_products.create_router(self._availability))
+        app = create_app("order", "Takes orders and owns their life.", routes, readiness_checks)
+        add_admission_control(app, self._rate_limiter, self._listeners.admission, reject_early=["POST /v1/orders"])
         return app
 
     def _add_services(self, server: grpc.aio.Server) -> None:
-        queries = self._ordering.queries
-        orders = OrderServicer(self._application, queries, self._timelines, self._rates, self._order_rate)
+        queries = self._core.queries
+        orders = OrderServicer(self._application, queries, self._timelines, self._rate_limiter, self._order_rate)
         order_pb2_grpc.add_OrderServiceServicer_to_server(orders, server)
         products_pb2_grpc.add_ProductServiceServicer_to_server(ProductServicer(self._availability), server)
-        coordinator = OrderCoordinator(
-            queries, self._ordering.changing, self._ordering.clock, self._ordering.safeguards.decide
+        coordinator = OrderDecisionLog(
+            queries, self._core.command_batcher, self._core.clock, self._core.safeguards.decide
         )
         coordination_pb2_grpc.add_CoordinatorServiceServicer_to_server(
-            CoordinatorServicer(coordinator, OrderEndings(self._ordering.database)), server
+            CoordinatorServicer(coordinator, FinishedOrderLookup(self._core.database)), server
         )
 
     def _add_admin_services(self, server: grpc.aio.Server) -> None:
-        transactions = TransactionServicer(self._operations, self._interventions)
+        transactions = TransactionServicer(self._admin_queries, self._admin_actions)
         admin_pb2_grpc.add_TransactionServiceServicer_to_server(transactions, server)
         projections_pb2_grpc.add_ProjectionServiceServicer_to_server(ProjectionServicer(self._rebuild), server)
-        add_messages(server, self._messages)
+        add_dead_letter_servicer(server, self._dead_letters)
 
 
-PROCESS = Process("order", OrderSettings, MIGRATIONS, build)
+PROCESS = ServiceDefinition("order", OrderSettings, MIGRATIONS_DIR, build)

@@ -14,18 +14,18 @@ from opentelemetry.context import Context
 
 from libs.kernel.money import Money
 from libs.participant.barrier import Barrier
-from libs.saga.log import Tail
-from services.order.choreography import Stage
-from services.order.domain import Event, Order
-from services.order.saga import Cancellation, Checkout
+from libs.saga.log import LogAppend
+from services.order.choreography import ChoreographyStage
+from services.order.domain import Order, OrderEvent
+from services.order.saga import CancellationInput, CheckoutInput
 
 
-class Appended(msgspec.Struct, frozen=True):
+class OrderAppend(msgspec.Struct, frozen=True):
     """Events that follow `version` events already in the order's stream, and the order they make."""
 
     after: Order
     version: int
-    events: tuple[Event, ...]
+    events: tuple[OrderEvent, ...]
     traceparent: str = ""
 
 
@@ -34,7 +34,7 @@ class SagaStart(msgspec.Struct, frozen=True):
 
     saga_id: str
     saga: str
-    input: Checkout | Cancellation
+    input: CheckoutInput | CancellationInput
     traceparent: str
     trace_context: Context | None = None
 
@@ -47,15 +47,15 @@ class ChoreographyStart(msgspec.Struct, frozen=True):
     at: datetime
 
 
-class ChoreographyTurn(msgspec.Struct, frozen=True):
+class ChoreographyTransition(msgspec.Struct, frozen=True):
     """Where its order's own event took a choreographed checkout; an `event` that the others are told of, or none."""
 
     order_id: str
-    stage: Stage
+    stage: ChoreographyStage
     event: str = ""
 
 
-class Heard(msgspec.Struct, frozen=True):
+class ObservedEvent(msgspec.Struct, frozen=True):
     """An event that shows that a choreographed checkout moves, and what it says in a word."""
 
     order_id: str
@@ -63,11 +63,11 @@ class Heard(msgspec.Struct, frozen=True):
     detail: str
 
 
-class Overdue(msgspec.Struct, frozen=True):
+class StalledCheckout(msgspec.Struct, frozen=True):
     """A choreographed checkout that stood still for too long."""
 
     order_id: str
-    stage: Stage
+    stage: ChoreographyStage
     last_event: str
     traceparent: str
 
@@ -92,36 +92,36 @@ class ListedProduct(Protocol):
     def revision(self) -> int: ...
 
 
-class Orders(Protocol):
+class OrderRepository(Protocol):
     """The event streams of orders."""
 
     async def load(self, order_ids: Collection[str]) -> Mapping[str, Order]:
         """Each existing order as its events add up to now."""
         ...
 
-    async def unreadable(self, order_ids: Collection[str]) -> Collection[str]:
+    async def find_unreadable(self, order_ids: Collection[str]) -> Collection[str]:
         """Those of these orders whose events this process does not know."""
         ...
 
-    async def append(self, appends: Sequence[Appended]) -> Sequence[Order | None]:
+    async def append(self, appends: Sequence[OrderAppend]) -> Sequence[Order | None]:
         """Adds events, and tells the world through the outbox: the orders as stored, None where another was faster."""
         ...
 
 
-class Catalogue(Protocol):
+class CatalogueRepository(Protocol):
     """The local copy of inventory's products."""
 
-    async def prices(self, skus: Collection[str]) -> Mapping[str, Money]:
+    async def get_prices(self, skus: Collection[str]) -> Mapping[str, Money]:
         """The price of each product that is known."""
         ...
 
-    async def keep(self, products: Collection[ListedProduct]) -> None:
+    async def upsert(self, products: Collection[ListedProduct]) -> None:
         """Writes down products, each at most once; of each the newest revision stays."""
         ...
 
 
-class Sagas(Protocol):
-    async def write(self, tails: Sequence[Tail]) -> None:
+class SagaRepository(Protocol):
+    async def append_log(self, log_appends: Sequence[LogAppend]) -> None:
         """Add lines to the saga log. Raises LogConflictError if another coordinator has taken over a saga."""
         ...
 
@@ -130,8 +130,8 @@ class Sagas(Protocol):
         ...
 
 
-class Choreographies(Protocol):
-    async def begin(self, starts: Sequence[ChoreographyStart]) -> None:
+class ChoreographyRepository(Protocol):
+    async def start(self, starts: Sequence[ChoreographyStart]) -> None:
         """Notes them, so that one that stalls is found."""
         ...
 
@@ -139,15 +139,15 @@ class Choreographies(Protocol):
         """From here on nobody else changes these orders, until this transaction has ended."""
         ...
 
-    async def turn(self, turns: Sequence[ChoreographyTurn]) -> None:
+    async def update_stages(self, transitions: Sequence[ChoreographyTransition]) -> None:
         """Notes where they are now, with a new deadline."""
         ...
 
-    async def hear(self, heard: Sequence[Heard]) -> None:
+    async def record_events(self, events: Sequence[ObservedEvent]) -> None:
         """Notes what was heard, one event of an order at most; locks what it is about."""
         ...
 
-    async def overdue(self, limit: int) -> Sequence[Overdue]:
+    async def lock_stalled(self, limit: int) -> Sequence[StalledCheckout]:
         """Locks those whose deadline has passed, longest ago first."""
         ...
 
@@ -160,30 +160,30 @@ class UnitOfWork(Protocol):
     """One transaction: everything done through it commits together or not at all."""
 
     @property
-    def orders(self) -> Orders: ...
+    def orders(self) -> OrderRepository: ...
     @property
-    def catalogue(self) -> Catalogue: ...
+    def catalogue(self) -> CatalogueRepository: ...
     @property
-    def sagas(self) -> Sagas: ...
+    def sagas(self) -> SagaRepository: ...
     @property
-    def choreographies(self) -> Choreographies: ...
+    def choreographies(self) -> ChoreographyRepository: ...
     @property
     def barrier(self) -> Barrier: ...
 
 
-class UnitsOfWork(Protocol):
+class UnitOfWorkFactory(Protocol):
     def open(self) -> AbstractAsyncContextManager[UnitOfWork]:
         """Begins a transaction; leaving without an error commits it, and tells whoever acts on what it did."""
         ...
 
-    def joining(self, connection: Any) -> UnitOfWork:
+    def join(self, connection: Any) -> UnitOfWork:
         """The tables of a transaction that somebody else began and commits; then `tell` is to be called."""
         ...
 
-    def tell(self, unit: Any) -> None:
+    def notify_committed(self, uow: Any) -> None:
         """Tells whoever acts on it what a transaction that was joined has done; to be called once it is committed."""
         ...
 
-    async def is_anything_overdue(self) -> bool:
+    async def has_stalled_checkouts(self) -> bool:
         """Whether the deadline of a choreographed checkout has passed. Raises Unavailable."""
         ...

@@ -11,12 +11,12 @@ from typing import Protocol
 
 import msgspec
 
-from libs.eventsourcing.position import START
-from libs.eventsourcing.store import Recorded
+from libs.eventsourcing.position import START_POSITION
+from libs.eventsourcing.store import RecordedEvent
 from libs.kernel.money import Money
 from services.order.domain import Address, Order, PricedLine
 
-Reached = Callable[[Order], bool]
+OrderPredicate = Callable[[Order], bool]
 
 
 class OrderView(msgspec.Struct, frozen=True):
@@ -36,7 +36,7 @@ class OrderView(msgspec.Struct, frozen=True):
     parked_reason: str = ""
 
 
-def view_of(order: Order, parked_reason: str = "") -> OrderView:
+def to_order_view(order: Order, parked_reason: str = "") -> OrderView:
     """What readers see of an order that was just folded from its events."""
     return OrderView(
         order_id=order.order_id,
@@ -54,7 +54,7 @@ def view_of(order: Order, parked_reason: str = "") -> OrderView:
     )
 
 
-class Page(msgspec.Struct, frozen=True):
+class OrderPage(msgspec.Struct, frozen=True):
     """One page of orders, and the key to ask for the next one with; empty at the end."""
 
     orders: Sequence[OrderView]
@@ -75,7 +75,7 @@ class ProductView(msgspec.Struct, frozen=True):
     age_seconds: float | None = None
 
 
-class EntryKind(StrEnum):
+class TimelineEntryKind(StrEnum):
     """Where a line of a timeline is known from."""
 
     EVENT = "event"  # the order's own events
@@ -95,26 +95,26 @@ class TimelineEntry(msgspec.Struct, frozen=True):
     step: str = ""
     attempt: int = 0
     detail: str = ""
-    kind: EntryKind = EntryKind.EVENT
+    kind: TimelineEntryKind = TimelineEntryKind.EVENT
 
 
-class Kept(msgspec.Struct, frozen=True):
+class HoldInterval(msgspec.Struct, frozen=True):
     """What a service kept from others for the order; `until` is None while it still does."""
 
     description: str
     service: str
     since: datetime
-    until: datetime | None
+    wait_until: datetime | None
 
 
-class ServiceTrail(msgspec.Struct, frozen=True):
+class ParticipantHistory(msgspec.Struct, frozen=True):
     """One service's part of a timeline: what it did, or that it could not be asked."""
 
     entries: Sequence[TimelineEntry]
-    holds: Sequence[Kept] = ()
+    holds: Sequence[HoldInterval] = ()
 
 
-class Timeline(msgspec.Struct, frozen=True):
+class OrderTimeline(msgspec.Struct, frozen=True):
     """`state` is that of the newest saga, else of the choreography, else the order's; an unfinished one waits.
 
     `trace_id` names the trace of the request that placed the order.
@@ -127,33 +127,35 @@ class Timeline(msgspec.Struct, frozen=True):
     waits_for: str
     waits_since: datetime | None
     entries: tuple[TimelineEntry, ...]
-    holds: tuple[Kept, ...]
+    holds: tuple[HoldInterval, ...]
 
 
-class Queries(Protocol):
+class OrderQueries(Protocol):
     """Reads orders: from the view, or folded from their events when that is what was asked."""
 
-    async def get(self, order_id: str, after: int = START) -> tuple[OrderView, int]:
+    async def get(self, order_id: str, after: int = START_POSITION) -> tuple[OrderView, int]:
         """The order, at least as new as `after`, and the position that it covers. Raises NotFound, Invalid."""
         ...
 
-    async def page(self, customer_id: str, limit: int, before: str, after: int = START) -> tuple[Page, int]:
+    async def list_orders(
+        self, customer_id: str, limit: int, before: str, after: int = START_POSITION
+    ) -> tuple[OrderPage, int]:
         """Orders below `before`, newest first. Raises Invalid, and Unavailable if it cannot catch up with `after`."""
         ...
 
-    async def events(self, order_id: str) -> Sequence[Recorded]:
+    async def get_events(self, order_id: str) -> Sequence[RecordedEvent]:
         """Every event of the order, oldest first. Raises NotFound."""
         ...
 
-    async def fold(self, order_id: str) -> Order | None:
+    async def load(self, order_id: str) -> Order | None:
         """The order as its events add up to now."""
         ...
 
-    async def folds(self, order_ids: Sequence[str]) -> Mapping[str, Order | None]:
+    async def load_many(self, order_ids: Sequence[str]) -> Mapping[str, Order | None]:
         """Those of these orders that exist, each as its events add up to now; None where they cannot be read here."""
         ...
 
-    async def as_of(
+    async def get_as_of(
         self, order_id: str, *, version: int | None = None, time: datetime | None = None
     ) -> tuple[OrderView, int]:
         """The order as it was, after its first `version` events or at an instant, and the position that it covers.
@@ -163,32 +165,32 @@ class Queries(Protocol):
         ...
 
 
-class Timelines(Protocol):
-    async def of(self, order_id: str) -> tuple[Timeline, int]:
+class TimelineReader(Protocol):
+    async def get(self, order_id: str) -> tuple[OrderTimeline, int]:
         """One order's story, oldest first, and the position that it covers. Raises NotFound."""
         ...
 
 
-class Trails(Protocol):
-    async def of(self, order_id: str) -> Sequence[ServiceTrail]:
+class AuditTrailReader(Protocol):
+    async def fetch(self, order_id: str) -> Sequence[ParticipantHistory]:
         """What every participant did for the order; one that does not answer soon is an entry, not an error."""
         ...
 
 
-class Products(Protocol):
-    async def complete(self, skus: Collection[str]) -> None:
+class CatalogueLoader(Protocol):
+    async def ensure_loaded(self, skus: Collection[str]) -> None:
         """Returns when each of these is in the catalogue or does not exist. Raises Unavailable when nobody can tell."""
         ...
 
 
-class Availability(Protocol):
-    async def of(self, sku: str) -> ProductView:
+class ProductAvailability(Protocol):
+    async def get(self, sku: str) -> ProductView:
         """The product, stale while inventory is away. Raises NotFound, and Unavailable when nothing is known of it."""
         ...
 
 
-class Followed(Protocol):
-    async def until(self, reached: Reached, version: int) -> Order:
+class OrderSubscription(Protocol):
+    async def wait_until(self, predicate: OrderPredicate, version: int) -> Order:
         """The order once `reached` holds for this version of it or a later one.
 
         Raises TimeoutError when this process waits for nothing any more.
@@ -196,8 +198,8 @@ class Followed(Protocol):
         ...
 
 
-class Watch(Protocol):
-    def follow(self, order_id: str, *, is_new: bool = False) -> AbstractContextManager[Followed]:
+class OrderSubscriptions(Protocol):
+    def subscribe(self, order_id: str, *, is_new: bool = False) -> AbstractContextManager[OrderSubscription]:
         """What becomes of an order; enter before the request whose outcome is waited for.
 
         `is_new`: that request places it, so no other process can know of it yet.

@@ -6,42 +6,42 @@ from dataclasses import dataclass
 from datetime import datetime, timedelta
 
 from libs.saga import timeline
-from libs.saga.log import Remembered
-from services.order.choreography import BACKWARD, HEARD, Stage
+from libs.saga.log import StoredSaga
+from services.order.choreography import COMPENSATION_EVENTS, CONSUMED_EVENTS, ChoreographyStage
 from services.order.domain import (
+    ABANDONED_AFTER_SECONDS,
     EVENT_NAMES,
     NAIVE,
-    UNMOVED_SECONDS,
     CancelRejected,
     CancelRequested,
     CheckoutAborted,
-    Event,
     Order,
     OrderCancelled,
     OrderConfirmed,
+    OrderEvent,
     OrderPlaced,
     OrderRejected,
     OrderShipped,
-    Status,
+    OrderStatus,
 )
-from services.order.read_model import EntryKind, ServiceTrail, Timeline, TimelineEntry
+from services.order.read_model import OrderTimeline, ParticipantHistory, TimelineEntry, TimelineEntryKind
 from services.order.saga import SAGAS
 
-FULFILLED = frozenset({Status.CONFIRMED, Status.SHIPPED})
+FULFILLED_STATUSES = frozenset({OrderStatus.CONFIRMED, OrderStatus.SHIPPED})
 # They have the time at which they were asked for.
-MISSING = frozenset({EntryKind.UNAVAILABLE, EntryKind.PURGED})
+PLACEHOLDER_KINDS = frozenset({TimelineEntryKind.UNAVAILABLE, TimelineEntryKind.PURGED})
 
 
 @dataclass(frozen=True, slots=True)
-class Occurrence:
+class TimedEvent:
     """An event of the order, and when it was written down."""
 
     at: datetime
-    event: Event
+    event: OrderEvent
 
 
 @dataclass(frozen=True, slots=True)
-class Message:
+class ChoreographyLogEntry:
     """An event of a choreographed checkout that the order heard, or that it was parked."""
 
     at: datetime
@@ -50,29 +50,29 @@ class Message:
 
 
 @dataclass(frozen=True, slots=True)
-class Choreography:
+class ChoreographyState:
     """What the order knows of a checkout that nobody coordinates."""
 
-    stage: Stage
+    stage: ChoreographyStage
     last_event: str
     last_progress_at: datetime
     parked_reason: str
-    messages: Sequence[Message] = ()
+    messages: Sequence[ChoreographyLogEntry] = ()
 
 
 @dataclass(frozen=True, slots=True)
-class Known:
+class OrderFacts:
     """What the order service itself knows of an order. `trace_id` is that of the request that placed it."""
 
     order: Order
     trace_id: str
-    events: Sequence[Occurrence]
-    sagas: Sequence[Remembered] = ()
-    choreography: Choreography | None = None
+    events: Sequence[TimedEvent]
+    sagas: Sequence[StoredSaga] = ()
+    choreography: ChoreographyState | None = None
 
 
 @dataclass(frozen=True, slots=True)
-class Standing:
+class CheckoutProgress:
     """How far it is: a state, and for an unfinished one what it waits for since when."""
 
     state: str
@@ -80,92 +80,110 @@ class Standing:
     since: datetime | None = None
 
 
-def build_timeline(known: Known, trails: Sequence[ServiceTrail], now: datetime) -> Timeline:
+def build_timeline(facts: OrderFacts, trails: Sequence[ParticipantHistory], now: datetime) -> OrderTimeline:
     """The whole story, oldest first: what was said, tried and done, and what is or was kept from others."""
-    entries = [_event_entry(event) for event in known.events]
-    entries += [entry for saga in known.sagas for entry in _log_entries(saga)]
-    if known.choreography is not None:
-        entries += [*_said(known.events), *(_heard(message) for message in known.choreography.messages)]
-    if _is_forgotten(known):
-        entries.append(forgotten(now, "order"))
+    entries = [_event_entry(event) for event in facts.events]
+    entries += [entry for saga in facts.sagas for entry in _saga_log_entries(saga)]
+    if facts.choreography is not None:
+        entries += [
+            *_published_entries(facts.events),
+            *(_consumed_entry(message) for message in facts.choreography.messages),
+        ]
+    if _is_purged(facts):
+        entries.append(purged_placeholder(now, "order"))
     entries += [entry for trail in trails for entry in trail.entries]
     entries.sort(key=lambda entry: entry.at)
-    kept = sorted((one for trail in trails for one in trail.holds), key=lambda one: one.since)
-    standing = _standing(known, entries, now)
-    return Timeline(
-        order_id=known.order.order_id,
-        trace_id=known.trace_id,
-        coordination=known.order.coordination,
-        state=standing.state,
-        waits_for=standing.waits_for,
-        waits_since=standing.since,
+    holds = sorted((hold for trail in trails for hold in trail.holds), key=lambda hold: hold.since)
+    progress = _get_progress(facts, entries, now)
+    return OrderTimeline(
+        order_id=facts.order.order_id,
+        trace_id=facts.trace_id,
+        coordination=facts.order.coordination,
+        state=progress.state,
+        waits_for=progress.waits_for,
+        waits_since=progress.since,
         entries=tuple(entries),
-        holds=tuple(kept),
+        holds=tuple(holds),
     )
 
 
-def forgotten(now: datetime, service: str) -> TimelineEntry:
+def purged_placeholder(now: datetime, service: str) -> TimelineEntry:
     """In the place of what a service had to tell of an order that ended long ago."""
-    return TimelineEntry(now, service, "not kept any more", kind=EntryKind.PURGED)
+    return TimelineEntry(now, service, "not kept any more", kind=TimelineEntryKind.PURGED)
 
 
-def _is_forgotten(known: Known) -> bool:
+def _is_purged(facts: OrderFacts) -> bool:
     """Whether there was a checkout, and nothing is left of it but the order's events."""
-    placed, *later = known.events
-    was_refused_at_once = bool(later) and isinstance(later[0].event, OrderRejected) and later[0].at == placed.at
-    has_record = known.choreography is not None or any(
-        saga.instance.saga_id == known.order.order_id for saga in known.sagas
+    placed, *later = facts.events
+    was_rejected_immediately = bool(later) and isinstance(later[0].event, OrderRejected) and later[0].at == placed.at
+    has_record = facts.choreography is not None or any(
+        saga.instance.saga_id == facts.order.order_id for saga in facts.sagas
     )
-    return known.order.decided and known.order.coordination != NAIVE and not was_refused_at_once and not has_record
+    return (
+        facts.order.is_decided and facts.order.coordination != NAIVE and not was_rejected_immediately and not has_record
+    )
 
 
-def _standing(known: Known, entries: Sequence[TimelineEntry], now: datetime) -> Standing:
+def _get_progress(facts: OrderFacts, entries: Sequence[TimelineEntry], now: datetime) -> CheckoutProgress:
     """The newest saga's: a cancellation is one whatever the checkout was; else the checkout's own."""
-    if known.sagas:
-        return _of_saga(known.sagas[-1])
-    if known.choreography is not None:
-        return _of_choreography(known.choreography, known.order)
-    if known.order.coordination == NAIVE:
-        moved = max(entry.at for entry in entries if entry.kind not in MISSING)
-        return _of_calls(known.order, moved, now)
+    if facts.sagas:
+        return _saga_progress(facts.sagas[-1])
+    if facts.choreography is not None:
+        return _choreography_progress(facts.choreography, facts.order)
+    if facts.order.coordination == NAIVE:
+        last_progress_at = max(entry.at for entry in entries if entry.kind not in PLACEHOLDER_KINDS)
+        return _naive_progress(facts.order, last_progress_at, now)
     # It was rejected as it was placed, or ended long ago.
-    return Standing("ended" if _is_forgotten(known) and known.order.status not in FULFILLED else "completed")
+    return CheckoutProgress(
+        "ended" if _is_purged(facts) and facts.order.status not in FULFILLED_STATUSES else "completed"
+    )
 
 
-def _of_saga(saga: Remembered) -> Standing:
-    state, awaited = timeline.state_of(saga.lines), timeline.awaited(SAGAS[saga.instance.saga], saga.lines)
+def _saga_progress(saga: StoredSaga) -> CheckoutProgress:
+    state, awaited = (
+        timeline.describe_state(saga.records),
+        timeline.describe_wait(SAGAS[saga.instance.saga], saga.records),
+    )
     if not awaited:
-        return Standing(state)
-    return Standing(state, awaited, saga.lines[-1].at if saga.lines else saga.instance.started_at)
+        return CheckoutProgress(state)
+    return CheckoutProgress(state, awaited, saga.records[-1].at if saga.records else saga.instance.started_at)
 
 
-def _of_choreography(choreography: Choreography, order: Order) -> Standing:
-    last, since = choreography.last_event, choreography.last_progress_at
+def _choreography_progress(choreography: ChoreographyState, order: Order) -> CheckoutProgress:
+    last_event, since = choreography.last_event, choreography.last_progress_at
     match choreography.stage:
-        case Stage.ENDED:
-            return Standing("completed" if order.status in FULFILLED else "undone")
-        case Stage.PARKED:
-            return Standing("parked", f"an operator: {choreography.parked_reason}", since)
+        case ChoreographyStage.ENDED:
+            return CheckoutProgress("completed" if order.status in FULFILLED_STATUSES else "undone")
+        case ChoreographyStage.PARKED:
+            return CheckoutProgress("parked", f"an operator: {choreography.parked_reason}", since)
         case stage:
-            goes_back = stage is Stage.ABORTED or last in BACKWARD
-            waits_for = f"what follows {last}" if last else "its first reaction"
-            return Standing("compensating" if goes_back else "running", waits_for, since)
+            is_compensating = stage is ChoreographyStage.ABORTED or last_event in COMPENSATION_EVENTS
+            waits_for = f"what follows {last_event}" if last_event else "its first reaction"
+            return CheckoutProgress("compensating" if is_compensating else "running", waits_for, since)
 
 
-def _of_calls(order: Order, moved: datetime, now: datetime) -> Standing:
+def _naive_progress(order: Order, last_progress_at: datetime, now: datetime) -> CheckoutProgress:
     """Nobody knows how far a row of calls is; when nothing has moved for long, nobody makes the next one."""
-    if order.decided:
-        return Standing("completed" if order.status in FULFILLED else "ended")
-    if now - moved < timedelta(seconds=UNMOVED_SECONDS):
-        return Standing("running", "the answer to its next call", moved)
-    return Standing("parked", "an operator: its calls ended without a decision, nobody goes on with it", moved)
+    if order.is_decided:
+        return CheckoutProgress("completed" if order.status in FULFILLED_STATUSES else "ended")
+    if now - last_progress_at < timedelta(seconds=ABANDONED_AFTER_SECONDS):
+        return CheckoutProgress("running", "the answer to its next call", last_progress_at)
+    return CheckoutProgress(
+        "parked", "an operator: its calls ended without a decision, nobody goes on with it", last_progress_at
+    )
 
 
-def _event_entry(one: Occurrence) -> TimelineEntry:
-    return TimelineEntry(one.at, "order", EVENT_NAMES[type(one.event)], detail=_why(one.event), kind=EntryKind.EVENT)
+def _event_entry(timed: TimedEvent) -> TimelineEntry:
+    return TimelineEntry(
+        timed.at,
+        "order",
+        EVENT_NAMES[type(timed.event)],
+        detail=_event_detail(timed.event),
+        kind=TimelineEntryKind.EVENT,
+    )
 
 
-def _why(event: Event) -> str:
+def _event_detail(event: OrderEvent) -> str:
     match event:
         case OrderRejected(reason=code, message=message) | CheckoutAborted(code=code, message=message):
             return f"{code}: {message}" if message else code
@@ -177,40 +195,40 @@ def _why(event: Event) -> str:
             return ""
 
 
-def _log_entries(saga: Remembered) -> list[TimelineEntry]:
-    services = _services(saga)
+def _saga_log_entries(saga: StoredSaga) -> list[TimelineEntry]:
+    services = _participants_by_step(saga)
     return [
         TimelineEntry(
-            moment.at,
-            services.get(moment.step, "order"),
-            moment.what,
-            moment.step,
-            moment.attempt,
-            moment.detail,
-            EntryKind.LOG,
+            event.at,
+            services.get(event.step, "order"),
+            event.description,
+            event.step,
+            event.attempt,
+            event.detail,
+            TimelineEntryKind.LOG,
         )
-        for moment in timeline.moments(saga.lines)
+        for event in timeline.to_events(saga.records)
     ]
 
 
-def _services(saga: Remembered) -> dict[str, str]:
+def _participants_by_step(saga: StoredSaga) -> dict[str, str]:
     """Which service each step is about: the definition says it, given the saga's own input."""
     steps = SAGAS[saga.instance.saga].steps
     return {step.name: step.do(saga.instance.input, {}).participant for step in steps}
 
 
-def _heard(message: Message) -> TimelineEntry:
+def _consumed_entry(message: ChoreographyLogEntry) -> TimelineEntry:
     """What is no event is what the order did about its checkout: "parked"."""
-    what = f"received {message.event}" if message.event in HEARD else message.event.lower()
-    return TimelineEntry(message.at, "order", what, detail=message.detail, kind=EntryKind.MESSAGE)
+    description = f"received {message.event}" if message.event in CONSUMED_EVENTS else message.event.lower()
+    return TimelineEntry(message.at, "order", description, detail=message.detail, kind=TimelineEntryKind.MESSAGE)
 
 
-def _said(events: Sequence[Occurrence]) -> Iterator[TimelineEntry]:
+def _published_entries(events: Sequence[TimedEvent]) -> Iterator[TimelineEntry]:
     """What the others were told of a checkout that nobody coordinates, up to its end."""
-    for one in events:
-        event = one.event
+    for timed in events:
+        event = timed.event
         if isinstance(event, OrderConfirmed | OrderRejected | OrderCancelled):
             return
         if isinstance(event, OrderPlaced | CheckoutAborted | CancelRequested):
             name = EVENT_NAMES[OrderPlaced if isinstance(event, OrderPlaced) else CheckoutAborted]
-            yield TimelineEntry(one.at, "order", f"published {name}", kind=EntryKind.MESSAGE)
+            yield TimelineEntry(timed.at, "order", f"published {name}", kind=TimelineEntryKind.MESSAGE)

@@ -1,18 +1,18 @@
 """Payment's part of the choreographed checkout."""
 
-from libs.choreography.rules import Part, Rule
+from libs.choreography.rules import ChoreographyRule, ServiceRules
 
-PART = Part(
+RULES = ServiceRules(
     "payment",
     (
-        Rule(
+        ChoreographyRule(
             on="StockDeducted",
             effect="charge",
             then="PaymentCharged",
-            refused="PaymentRejected",
-            forgets=("card",),
+            on_rejection="PaymentRejected",
+            redacted_fields=("card",),
         ),
-        Rule(on="ShipmentRejected", effect="refund", then="PaymentRefunded"),
-        Rule(on="ShipmentCancelled", effect="refund", then="PaymentRefunded"),
+        ChoreographyRule(on="ShipmentRejected", effect="refund", then="PaymentRefunded"),
+        ChoreographyRule(on="ShipmentCancelled", effect="refund", then="PaymentRefunded"),
     ),
 )

@@ -3,7 +3,7 @@
 from pydantic import Field
 from pydantic_settings import SettingsConfigDict
 
-from libs.runtime.sealing import KEY_PATTERN
+from libs.runtime.envelope_encryption import KEY_PATTERN
 from libs.runtime.settings import ParticipantSettings
 
 

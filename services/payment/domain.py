@@ -8,18 +8,18 @@ from enum import Enum, StrEnum, auto
 import msgspec
 from msgspec.structs import replace
 
-from libs.kernel.errors import Invalid, Refused
-from libs.kernel.fields import check
+from libs.kernel.errors import InvalidRequestError, RejectedError
+from libs.kernel.field_constraints import validate_field
 from libs.kernel.money import Money
 from libs.participant.barrier import Operation
 
-MERCHANT = "merchant"
+MERCHANT_ACCOUNT = "merchant"
 CHARGE = "charge"
 # Why there is no charge where the processor itself gave an authorisation up.
 AUTHORISATION_VOIDED = "authorisation-voided"
 
 
-class Status(StrEnum):
+class PaymentStatus(StrEnum):
     CHARGING = "charging"
     AUTHORISING = "authorising"
     AUTHORISED = "authorised"
@@ -32,19 +32,21 @@ class Status(StrEnum):
     REFUNDED = "refunded"
 
 
-TRANSITIONS: Mapping[Status, frozenset[Status]] = {
+TRANSITIONS: Mapping[PaymentStatus, frozenset[PaymentStatus]] = {
     # Straight to refunding when the money was wanted back before it was known to be there.
-    Status.CHARGING: frozenset({Status.CHARGED, Status.DECLINED, Status.REFUNDING}),
+    PaymentStatus.CHARGING: frozenset({PaymentStatus.CHARGED, PaymentStatus.DECLINED, PaymentStatus.REFUNDING}),
     # To voided when the processor itself gave it up.
-    Status.AUTHORISING: frozenset({Status.AUTHORISED, Status.DECLINED, Status.VOIDING, Status.VOIDED}),
-    Status.AUTHORISED: frozenset({Status.CAPTURING, Status.VOIDING}),
-    Status.CAPTURING: frozenset({Status.CHARGED, Status.REFUNDING}),
-    Status.CHARGED: frozenset({Status.REFUNDING}),
-    Status.VOIDING: frozenset({Status.VOIDED}),
-    Status.REFUNDING: frozenset({Status.REFUNDED}),
-    Status.DECLINED: frozenset(),
-    Status.VOIDED: frozenset(),
-    Status.REFUNDED: frozenset(),
+    PaymentStatus.AUTHORISING: frozenset(
+        {PaymentStatus.AUTHORISED, PaymentStatus.DECLINED, PaymentStatus.VOIDING, PaymentStatus.VOIDED}
+    ),
+    PaymentStatus.AUTHORISED: frozenset({PaymentStatus.CAPTURING, PaymentStatus.VOIDING}),
+    PaymentStatus.CAPTURING: frozenset({PaymentStatus.CHARGED, PaymentStatus.REFUNDING}),
+    PaymentStatus.CHARGED: frozenset({PaymentStatus.REFUNDING}),
+    PaymentStatus.VOIDING: frozenset({PaymentStatus.VOIDED}),
+    PaymentStatus.REFUNDING: frozenset({PaymentStatus.REFUNDED}),
+    PaymentStatus.DECLINED: frozenset(),
+    PaymentStatus.VOIDED: frozenset(),
+    PaymentStatus.REFUNDED: frozenset(),
 }
 
 
@@ -62,7 +64,7 @@ class Payment(msgspec.Struct, frozen=True):
     account_id: str
     amount: Money
     card: str
-    status: Status
+    status: PaymentStatus
     created_at: datetime
     decline_code: str = ""
     provider_reference: str = ""
@@ -70,39 +72,39 @@ class Payment(msgspec.Struct, frozen=True):
     publish_result: bool = False
 
 
-class Charged(msgspec.Struct, frozen=True):
+class ChargeApproval(msgspec.Struct, frozen=True):
     """The processor has the money, or has set it aside; `reference` is its name for the charge."""
 
     reference: str
 
 
-class Declined(msgspec.Struct, frozen=True):
+class ChargeDecline(msgspec.Struct, frozen=True):
     code: str
     message: str
 
 
-class GivenUp(msgspec.Struct, frozen=True):
+class VoidedBeforeAuthorisation(msgspec.Struct, frozen=True):
     """The authorisation was voided before it arrived: it never will be one."""
 
 
-Verdict = Charged | Declined | GivenUp
+ProviderVerdict = ChargeApproval | ChargeDecline | VoidedBeforeAuthorisation
 
 
-class Outcome(Enum):
+class DecisionOutcome(Enum):
     """What can be answered without asking the processor."""
 
     DONE = auto()
     # There is nothing left to take, or to give back.
-    NOTHING = auto()
+    NO_OP = auto()
     # It was taken back before it was done, and never will be.
-    NEVER = auto()
+    ALREADY_COMPENSATED = auto()
 
 
-class Decision(msgspec.Struct, frozen=True):
+class PaymentDecision(msgspec.Struct, frozen=True):
     """The payment from here on, and what to answer; None while the processor has to be asked."""
 
     payment: Payment
-    outcome: Outcome | None = None
+    outcome: DecisionOutcome | None = None
 
 
 class LedgerEntry(msgspec.Struct, frozen=True):
@@ -116,7 +118,7 @@ class LedgerEntry(msgspec.Struct, frozen=True):
     memo: str
 
 
-def payment_id_of(transaction_id: str, step: str) -> str:
+def derive_payment_id(transaction_id: str, step: str) -> str:
     """Always the same for the same effect: a restarted process asks the processor under the same key."""
     return "pay_" + hashlib.sha256(f"{transaction_id}\0{step}".encode()).hexdigest()[:32]
 
@@ -129,126 +131,138 @@ def new_payment(
     created_at: datetime,
     *,
     step: str = CHARGE,
-    status: Status = Status.CHARGING,
+    status: PaymentStatus = PaymentStatus.CHARGING,
     publish_result: bool = False,
 ) -> Payment:
     """What is about to be charged or, as its status says, authorised."""
-    payment_id = payment_id_of(transaction_id, step)
+    payment_id = derive_payment_id(transaction_id, step)
     return Payment(
         payment_id, transaction_id, step, account_id, amount, card, status, created_at, publish_result=publish_result
     )
 
 
-def checked(payment: Payment) -> Payment:
+def validate_payment(payment: Payment) -> Payment:
     """The payment, if it could ever be charged. Raises Invalid."""
     if payment.amount.minor_units <= 0:
-        raise Invalid("the amount is more than nothing")
+        raise InvalidRequestError("the amount is more than nothing")
     for name in ("account_id", "card"):
-        check(name, getattr(payment, name))
+        validate_field(name, getattr(payment, name))
     return payment
 
 
-def moved(payment: Payment, status: Status) -> Payment:
+def transition(payment: Payment, status: PaymentStatus) -> Payment:
     """The payment in its next status; a pair missing from the table is a bug."""
     assert status in TRANSITIONS[payment.status], f"{payment.payment_id}: {payment.status} cannot become {status}"
     return replace(payment, status=status)
 
 
-def charge_again(payment: Payment) -> Decision:
+def retry_charge(payment: Payment) -> PaymentDecision:
     """Of a charge that was begun and is not answered; it may have been taken back meanwhile."""
-    return Decision(payment, Outcome.NEVER if payment.status in {Status.VOIDING, Status.VOIDED} else None)
+    return PaymentDecision(
+        payment,
+        DecisionOutcome.ALREADY_COMPENSATED
+        if payment.status in {PaymentStatus.VOIDING, PaymentStatus.VOIDED}
+        else None,
+    )
 
 
-def confirm(payment: Payment | None) -> Decision:
+def confirm(payment: Payment | None) -> PaymentDecision:
     """Wants what was authorised for good. Raises Refused where there is none."""
-    if payment is None or payment.status is Status.DECLINED:
-        raise Refused("there is nothing held or prepared to confirm", code="hold-not-found")
+    if payment is None or payment.status is PaymentStatus.DECLINED:
+        raise RejectedError("there is nothing held or prepared to confirm", code="hold-not-found")
     match payment.status:
-        case Status.AUTHORISED:
-            return Decision(moved(payment, Status.CAPTURING))
-        case Status.CHARGED:
-            return Decision(payment, Outcome.DONE)
-        case Status.VOIDING | Status.VOIDED | Status.REFUNDING | Status.REFUNDED:
-            return Decision(payment, Outcome.NOTHING)
+        case PaymentStatus.AUTHORISED:
+            return PaymentDecision(transition(payment, PaymentStatus.CAPTURING))
+        case PaymentStatus.CHARGED:
+            return PaymentDecision(payment, DecisionOutcome.DONE)
+        case PaymentStatus.VOIDING | PaymentStatus.VOIDED | PaymentStatus.REFUNDING | PaymentStatus.REFUNDED:
+            return PaymentDecision(payment, DecisionOutcome.NO_OP)
         case _:
-            return Decision(payment)
+            return PaymentDecision(payment)
 
 
-def take_back(payment: Payment) -> Decision:
+def reverse(payment: Payment) -> PaymentDecision:
     """Wants back what there is: a charge is refunded, an authorisation given up."""
     match payment.status:
-        case Status.DECLINED:
-            return Decision(payment, Outcome.NOTHING)
-        case Status.REFUNDED | Status.VOIDED:
-            return Decision(payment, Outcome.DONE)
-        case Status.CHARGING | Status.CAPTURING:
-            return Decision(replace(payment, refund_requested=True))
-        case Status.CHARGED:
-            return Decision(moved(payment, Status.REFUNDING))
-        case Status.AUTHORISING | Status.AUTHORISED:
-            return Decision(moved(payment, Status.VOIDING))
+        case PaymentStatus.DECLINED:
+            return PaymentDecision(payment, DecisionOutcome.NO_OP)
+        case PaymentStatus.REFUNDED | PaymentStatus.VOIDED:
+            return PaymentDecision(payment, DecisionOutcome.DONE)
+        case PaymentStatus.CHARGING | PaymentStatus.CAPTURING:
+            return PaymentDecision(replace(payment, refund_requested=True))
+        case PaymentStatus.CHARGED:
+            return PaymentDecision(transition(payment, PaymentStatus.REFUNDING))
+        case PaymentStatus.AUTHORISING | PaymentStatus.AUTHORISED:
+            return PaymentDecision(transition(payment, PaymentStatus.VOIDING))
         case _:
-            return Decision(payment)
+            return PaymentDecision(payment)
 
 
-def prepare(payment: Payment) -> Decision:
+def prepare(payment: Payment) -> PaymentDecision:
     """Of one whose authorisation was answered: from here on it can be captured whatever happens."""
-    if payment.status is Status.AUTHORISED:
-        return Decision(moved(payment, Status.CAPTURING), Outcome.DONE)
-    return Decision(payment, Outcome.NEVER if payment.status in {Status.VOIDING, Status.VOIDED} else Outcome.DONE)
+    if payment.status is PaymentStatus.AUTHORISED:
+        return PaymentDecision(transition(payment, PaymentStatus.CAPTURING), DecisionOutcome.DONE)
+    return PaymentDecision(
+        payment,
+        DecisionOutcome.ALREADY_COMPENSATED
+        if payment.status in {PaymentStatus.VOIDING, PaymentStatus.VOIDED}
+        else DecisionOutcome.DONE,
+    )
 
 
-def judged(payment: Payment, verdict: Verdict) -> tuple[Payment, LedgerEntry | None]:
+def apply_verdict(payment: Payment, verdict: ProviderVerdict) -> tuple[Payment, LedgerEntry | None]:
     """What the processor's verdict makes of the payment and adds to the ledger; heard again it does neither."""
-    if payment.status not in {Status.CHARGING, Status.AUTHORISING}:
+    if payment.status not in {PaymentStatus.CHARGING, PaymentStatus.AUTHORISING}:
         return payment, None
     match verdict:
-        case Charged(reference=reference) if payment.status is Status.AUTHORISING:
-            return replace(moved(payment, Status.AUTHORISED), provider_reference=reference), None
-        case Charged(reference=reference):
-            after, entry = captured(payment)
-            return replace(after, provider_reference=reference), entry
-        case Declined(code=code):
-            return replace(moved(payment, Status.DECLINED), decline_code=code), None
-        case GivenUp():
-            return replace(moved(payment, Status.VOIDED), decline_code=AUTHORISATION_VOIDED), None
+        case ChargeApproval(reference=reference) if payment.status is PaymentStatus.AUTHORISING:
+            return replace(transition(payment, PaymentStatus.AUTHORISED), provider_reference=reference), None
+        case ChargeApproval(reference=reference):
+            updated, entry = apply_capture(payment)
+            return replace(updated, provider_reference=reference), entry
+        case ChargeDecline(code=code):
+            return replace(transition(payment, PaymentStatus.DECLINED), decline_code=code), None
+        case VoidedBeforeAuthorisation():
+            return replace(transition(payment, PaymentStatus.VOIDED), decline_code=AUTHORISATION_VOIDED), None
 
 
-def captured(payment: Payment) -> tuple[Payment, LedgerEntry | None]:
+def apply_capture(payment: Payment) -> tuple[Payment, LedgerEntry | None]:
     """The payment after the processor took the money, and its ledger entry; heard again it changes nothing."""
-    if payment.status in {Status.CHARGED, Status.REFUNDING, Status.REFUNDED}:
+    if payment.status in {PaymentStatus.CHARGED, PaymentStatus.REFUNDING, PaymentStatus.REFUNDED}:
         return payment, None
-    after = moved(payment, Status.REFUNDING if payment.refund_requested else Status.CHARGED)
-    return after, _entry(payment, "charge", debit=_customer(payment), credit=MERCHANT)
+    updated = transition(payment, PaymentStatus.REFUNDING if payment.refund_requested else PaymentStatus.CHARGED)
+    return updated, _build_ledger_entry(payment, "charge", debit=_customer_account(payment), credit=MERCHANT_ACCOUNT)
 
 
-def voided(payment: Payment) -> Payment:
+def apply_void(payment: Payment) -> Payment:
     """The payment after the processor let the money go: nothing was ever taken."""
-    return payment if payment.status is Status.VOIDED else moved(payment, Status.VOIDED)
+    return payment if payment.status is PaymentStatus.VOIDED else transition(payment, PaymentStatus.VOIDED)
 
 
-def refunded(payment: Payment) -> tuple[Payment, LedgerEntry | None]:
+def apply_refund(payment: Payment) -> tuple[Payment, LedgerEntry | None]:
     """The payment after the processor gave the money back, and its ledger entry; heard again it changes nothing."""
-    if payment.status is Status.REFUNDED:
+    if payment.status is PaymentStatus.REFUNDED:
         return payment, None
-    return moved(payment, Status.REFUNDED), _entry(payment, "refund", debit=MERCHANT, credit=_customer(payment))
+    return transition(payment, PaymentStatus.REFUNDED), _build_ledger_entry(
+        payment, "refund", debit=MERCHANT_ACCOUNT, credit=_customer_account(payment)
+    )
 
 
 def was_never_authorised(payment: Payment) -> bool:
     """Whether it was given up before the processor said that the money is set aside."""
-    return payment.status in {Status.VOIDING, Status.VOIDED} and not payment.provider_reference
+    return payment.status in {PaymentStatus.VOIDING, PaymentStatus.VOIDED} and not payment.provider_reference
 
 
-def operation_under_way(payment: Payment) -> Operation:
+def pending_operation(payment: Payment) -> Operation:
     """Which of the effects on it an unfinished payment is in the middle of."""
-    if payment.refund_requested or payment.status in {Status.REFUNDING, Status.VOIDING}:
+    if payment.refund_requested or payment.status in {PaymentStatus.REFUNDING, PaymentStatus.VOIDING}:
         return Operation.UNDO
-    return Operation.CONFIRM if payment.status is Status.CAPTURING else Operation.DO
+    return Operation.CONFIRM if payment.status is PaymentStatus.CAPTURING else Operation.DO
 
 
-def _customer(payment: Payment) -> str:
+def _customer_account(payment: Payment) -> str:
     return f"customer:{payment.account_id}"
 
 
-def _entry(payment: Payment, memo: str, *, debit: str, credit: str) -> LedgerEntry:
+def _build_ledger_entry(payment: Payment, memo: str, *, debit: str, credit: str) -> LedgerEntry:
     return LedgerEntry(f"{payment.payment_id}/{memo}", payment.payment_id, debit, credit, payment.amount, memo)

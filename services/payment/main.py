@@ -4,23 +4,23 @@ from functools import partial
 from pathlib import Path
 
 from dockyard_contracts.payment.v1 import payment_pb2, payment_pb2_grpc
-from libs.participant.request_keys import RequestKeys
-from libs.participant.role import Role
-from libs.participant.service import Participant, Resources
-from services.payment.adapters.processor import BREAKER, HttpProcessor
-from services.payment.adapters.queries import BACKLOG, PaymentQueries
+from libs.participant.command_dispatcher import CommandDispatcher
+from libs.participant.idempotency_keys import IdempotencyKeyStore
+from libs.participant.service import ParticipantDefinition, ParticipantResources
+from services.payment.adapters.payment_provider import BREAKER_CONFIG, HttpPaymentProvider
+from services.payment.adapters.queries import BACKLOG_QUERIES, PaymentQueries
 from services.payment.adapters.unit_of_work import PaymentUnitOfWork
-from services.payment.application import Application
-from services.payment.background import Background
-from services.payment.cashier import Cashier
-from services.payment.commands import ending
+from services.payment.application import PaymentApplicationService
+from services.payment.charge_preparer import ChargePreparer
+from services.payment.commands import build_completion_command
 from services.payment.config import PaymentSettings
-from services.payment.entrypoints.events import CheckoutReactor, effects
+from services.payment.entrypoints.events import CheckoutEventHandler, create_command_builders
 from services.payment.entrypoints.grpc import PaymentServicer
-from services.payment.entrypoints.http import router
-from services.payment.handlers import PaymentHandlers, prepare, prepared_before
-from services.payment.ports import Processor
-from services.payment.preparations import ChargePreparations
+from services.payment.entrypoints.http import create_router
+from services.payment.handlers import PaymentHandlers, build_prepared_result, prepare
+from services.payment.payment_flow import PaymentFlow
+from services.payment.payment_worker import PaymentWorkerPool
+from services.payment.ports import PaymentProvider
 
 MIGRATIONS = Path(__file__).parent / "migrations"
 
@@ -28,43 +28,51 @@ MIGRATIONS = Path(__file__).parent / "migrations"
 class PaymentService:
     """The service without its entrances and loops."""
 
-    def __init__(self, resources: Resources[PaymentSettings], processor: Processor) -> None:
-        clock, wanted = resources.clock, resources.settings
-        self.units = units = resources.units(partial(PaymentUnitOfWork, clock=clock, ids=resources.ids))
-        self.cashier = Cashier(PaymentHandlers(units), processor, clock)
-        captures = resources.preparations(units, prepare, prepared_before)
-        resources.drain.append(self.cashier.drain)
-        self.role = Role(self.cashier.execute, ChargePreparations(self.cashier, captures), ending)
-        self.queries = PaymentQueries(resources.database)
-        self.application = Application(self.role, self.queries, RequestKeys(units), clock, resources.lease_ms)
-        # Payments were written down a little earlier than they are taken on here.
-        self.background = Background(self.cashier.carry_on, clock, wanted.recovery_min_age_seconds / 2)
-        self.checkouts = CheckoutReactor(units, effects(clock), self.background.take_on, resources.publish)
-        self.events = [self.checkouts]
-        resume = partial(
-            self.cashier.resume, self.queries, wanted.recovery_min_age_seconds, wanted.recovery_interval_seconds
+    def __init__(self, resources: ParticipantResources[PaymentSettings], provider: PaymentProvider) -> None:
+        clock, settings = resources.clock, resources.settings
+        self.units = units = resources.create_unit_factory(partial(PaymentUnitOfWork, clock=clock, ids=resources.ids))
+        self.flow = PaymentFlow(PaymentHandlers(units), provider, clock)
+        captures = resources.create_prepare_manager(units, prepare, build_prepared_result)
+        resources.drain_hooks.append(self.flow.drain)
+        self.dispatcher = CommandDispatcher(
+            self.flow.execute, ChargePreparer(self.flow, captures), build_completion_command
         )
-        resources.loops.extend([resume, self.background.run])
-        self.answer_within_seconds = wanted.batch_response_timeout_seconds
+        self.queries = PaymentQueries(resources.database)
+        self.application = PaymentApplicationService(
+            self.dispatcher, self.queries, IdempotencyKeyStore(units), clock, resources.lease_ms
+        )
+        # Payments were written down a little earlier than they are taken on here.
+        self.workers = PaymentWorkerPool(self.flow.resume, clock, settings.recovery_min_age_seconds / 2)
+        self.checkout_handler = CheckoutEventHandler(
+            units, create_command_builders(clock), self.workers.enqueue, resources.wake_relay
+        )
+        self.event_handlers = [self.checkout_handler]
+        recovery = partial(
+            self.flow.run_recovery, self.queries, settings.recovery_min_age_seconds, settings.recovery_interval_seconds
+        )
+        resources.background_tasks.extend([recovery, self.workers.run])
+        self.response_timeout_seconds = settings.batch_response_timeout_seconds
 
 
-def assemble(resources: Resources[PaymentSettings]) -> PaymentService:
-    own = resources.settings
-    policy = resources.safeguards.call_policy("card processor", resources.clock, BREAKER, own.psp_calls_in_flight_max)
-    processor = HttpProcessor(own.psp_url, own.card_private_keys, own.psp_timeout_seconds, policy)
-    resources.closing.push_async_callback(processor.close)
-    return PaymentService(resources, processor)
+def build_service(resources: ParticipantResources[PaymentSettings]) -> PaymentService:
+    settings = resources.settings
+    policy = resources.safeguards.call_policy(
+        "card processor", resources.clock, BREAKER_CONFIG, settings.psp_calls_in_flight_max
+    )
+    provider = HttpPaymentProvider(settings.psp_url, settings.card_private_keys, settings.psp_timeout_seconds, policy)
+    resources.exit_stack.push_async_callback(provider.close)
+    return PaymentService(resources, provider)
 
 
-PROCESS = Participant(
+PROCESS = ParticipantDefinition(
     name="payment",
     description="Accounts, payments and their ledger.",
     settings=PaymentSettings,
     migrations=MIGRATIONS,
-    assemble=assemble,
-    router=router,
-    servicer=lambda payment, clock: PaymentServicer(payment.application, clock, payment.answer_within_seconds),
+    assemble=build_service,
+    router=create_router,
+    servicer=lambda payment, clock: PaymentServicer(payment.application, clock, payment.response_timeout_seconds),
     add_servicer=payment_pb2_grpc.add_PaymentServiceServicer_to_server,
     grpc_service=payment_pb2.DESCRIPTOR.services_by_name["PaymentService"].full_name,
-    backlog=BACKLOG,
+    backlog=BACKLOG_QUERIES,
 ).process

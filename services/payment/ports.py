@@ -10,30 +10,30 @@ from typing import Protocol
 
 import msgspec
 
-from libs.choreography.events import Reaction
-from libs.kernel.errors import InDoubt, Refused
+from libs.choreography.events import RuleMatch
+from libs.kernel.errors import InDoubtError, RejectedError
 from libs.kernel.money import Money
-from libs.participant.barrier import Barrier, Key
-from libs.participant.trail import Trail
-from services.payment.domain import LedgerEntry, Payment, Verdict
+from libs.participant.audit_trail import AuditTrail
+from libs.participant.barrier import Barrier, BarrierKey
+from services.payment.domain import LedgerEntry, Payment, ProviderVerdict
 
 
-class StillOwed(InDoubt):
+class ManualActionRequiredError(InDoubtError):
     """The provider rejected a request that must succeed or that may have moved money. An operator has to check."""
 
 
-class Processor(Protocol):
+class PaymentProvider(Protocol):
     """The payment provider. Every call is idempotent under the payment's id.
 
     A call retries transient failures until the current request's deadline. It then raises `Unavailable` if no attempt
-    had an effect, and `InDoubt` if one may have. A rejection is `Refused`, or `StillOwed` after an attempt in doubt.
+    had an effect, and `InDoubtError` if one may have. A rejection is `RejectedError`, or `ManualActionRequiredError` after an attempt in doubt.
     """
 
-    async def charge(self, payment: Payment) -> Verdict:
+    async def charge(self, payment: Payment) -> ProviderVerdict:
         """Takes the payment's amount from its card, once; every repeat gives the same verdict."""
         ...
 
-    async def authorise(self, payment: Payment) -> Verdict:
+    async def authorise(self, payment: Payment) -> ProviderVerdict:
         """Sets the payment's amount aside on its card, once; after a void the verdict is GivenUp."""
         ...
 
@@ -57,36 +57,36 @@ class NewPayment(msgspec.Struct, frozen=True):
     lease_ms: int | None = None
 
 
-class Payments(Protocol):
+class PaymentRepository(Protocol):
     async def lock(self, transactions: Collection[tuple[str, str]]) -> Mapping[tuple[str, str], Payment]:
         """The payments of these (transaction, step) pairs, held until the transaction ends."""
         ...
 
-    async def add(self, new: Sequence[NewPayment]) -> None:
+    async def add(self, new_payments: Sequence[NewPayment]) -> None:
         """Adds new payments, opening the accounts that do not exist yet."""
         ...
 
     async def save(self, payments: Sequence[Payment]) -> None: ...
 
-    async def post(self, entries: Sequence[LedgerEntry]) -> None:
+    async def post_entries(self, entries: Sequence[LedgerEntry]) -> None:
         """Adds ledger entries; an entry that exists stays as it is."""
         ...
 
-    async def name_accounts(self, names: Mapping[str, str]) -> None:
+    async def upsert_accounts(self, names: Mapping[str, str]) -> None:
         """Gives accounts their names, opening those that do not exist yet."""
         ...
 
 
-class Announcements(Protocol):
-    async def say(self, answered: Sequence[tuple[Key, str | Refused]]) -> None:
+class EventPublisher(Protocol):
+    async def publish_deferred(self, results: Sequence[tuple[BarrierKey, str | RejectedError]]) -> None:
         """Says what is owed of these effects, if anything is: the payment's id, or why there is none."""
         ...
 
-    async def owe(self, owed: Sequence[tuple[Key, Reaction]]) -> None:
+    async def defer_events(self, deferred: Sequence[tuple[BarrierKey, RuleMatch]]) -> None:
         """Remembers what is to be said of each effect when it has ended."""
         ...
 
-    async def announce(self, outcomes: Sequence[tuple[Reaction, str | Refused]]) -> None:
+    async def publish(self, outcomes: Sequence[tuple[RuleMatch, str | RejectedError]]) -> None:
         """Says what came of each event: a payment's id, or a refusal. Raises UndoRefused."""
         ...
 
@@ -95,15 +95,15 @@ class UnitOfWork(Protocol):
     """The tables of one transaction."""
 
     @property
-    def payments(self) -> Payments: ...
+    def payments(self) -> PaymentRepository: ...
     @property
     def barrier(self) -> Barrier: ...
     @property
-    def announcements(self) -> Announcements: ...
+    def publisher(self) -> EventPublisher: ...
 
 
-class UnfinishedPayments(Protocol):
-    async def unfinished(self, before: datetime, after: Payment | None, limit: int) -> Sequence[Payment]:
+class UnfinishedPaymentQueries(Protocol):
+    async def list_unfinished(self, before: datetime, after: Payment | None, limit: int) -> Sequence[Payment]:
         """Payments made `before` whose processor has not been heard of yet, oldest first, from the one `after` on."""
         ...
 
@@ -127,18 +127,18 @@ class Posting(msgspec.Struct, frozen=True):
 
 
 class Queries(Protocol):
-    async def account(self, account_id: str) -> Account:
+    async def get_account(self, account_id: str) -> Account:
         """Raises NotFound."""
         ...
 
-    async def postings(self, account_id: str, before: str, limit: int) -> tuple[list[Posting], str]:
+    async def list_postings(self, account_id: str, before: str, limit: int) -> tuple[list[Posting], str]:
         """The account's statement, newest first, and the key of the next page; "" at the end. Raises NotFound."""
         ...
 
-    async def payment(self, payment_id: str) -> Payment:
+    async def get_payment(self, payment_id: str) -> Payment:
         """Raises NotFound."""
         ...
 
-    async def trail(self, transaction_id: str) -> Trail:
+    async def get_trail(self, transaction_id: str) -> AuditTrail:
         """What payment did for a transaction; nothing for one it does not know."""
         ...

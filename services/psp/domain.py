@@ -6,13 +6,19 @@ from enum import StrEnum
 
 import msgspec
 
-from libs.kernel.errors import DockyardError, Invalid, Mismatch, NotFound, Refused
+from libs.kernel.errors import (
+    DockyardError,
+    IdempotencyKeyReusedError,
+    InvalidRequestError,
+    NotFoundError,
+    RejectedError,
+)
 
 # How many tries of one key fail before tok_flaky and tok_rate_limited give in.
-FAILING_TRIES = 2
+FAILING_ATTEMPTS = 2
 
 
-class Conduct(StrEnum):
+class SimulatedBehaviour(StrEnum):
     """What happens to a try."""
 
     CHARGE = "charge"
@@ -31,7 +37,7 @@ DECLINES: Mapping[str, tuple[str, str]] = {
 UNKNOWN_CARD = "unknown-card"
 
 
-class Status(StrEnum):
+class ChargeStatus(StrEnum):
     """What became of the money: set aside, taken, or let go."""
 
     AUTHORISED = "authorised"
@@ -60,17 +66,17 @@ class Charge(msgspec.Struct, frozen=True):
     currency: str
     refunded_minor: int
     capture: bool = True
-    status: Status = Status.CAPTURED
+    status: ChargeStatus = ChargeStatus.CAPTURED
 
 
-class Ending(msgspec.Struct, frozen=True):
+class CaptureOrVoid(msgspec.Struct, frozen=True):
     """An authorisation is to be captured, or voided."""
 
     charge_id: str
-    status: Status
+    status: ChargeStatus
 
 
-class Reversal(msgspec.Struct, frozen=True):
+class ReversalRequest(msgspec.Struct, frozen=True):
     """Whatever was authorised under `key` is to be voided, also when it arrives later.
 
     It repeats what it takes back, as a reversal of ISO 8583 does, because that may never have arrived.
@@ -94,76 +100,78 @@ class Refund(msgspec.Struct, frozen=True):
     amount_minor: int
 
 
-def kind_of(token: str) -> str:
+def parse_card_kind(token: str) -> str:
     """By what a card misbehaves. What follows a colon tells cards of one kind apart: `tok_ok:ada`."""
     return token.partition(":")[0]
 
 
-def conduct(token: str, key: str, tries: int) -> Conduct:
+def choose_behaviour(token: str, key: str, previous_attempts: int) -> SimulatedBehaviour:
     """What happens to a try of `key` after `tries` earlier ones. Raises Invalid for a card that does not exist."""
-    kind = kind_of(token)
+    kind = parse_card_kind(token)
     if kind in DECLINES:
-        return Conduct.DECLINE
-    first, failing = tries == 0, tries < FAILING_TRIES
+        return SimulatedBehaviour.DECLINE
+    is_first, should_fail = previous_attempts == 0, previous_attempts < FAILING_ATTEMPTS
     match kind:
         case "tok_ok":
-            return Conduct.CHARGE
+            return SimulatedBehaviour.CHARGE
         case "tok_slow":
             # Only the first: a repeat asks for an answer that is there by then.
-            return Conduct.CHARGE_SLOWLY if first else Conduct.CHARGE
+            return SimulatedBehaviour.CHARGE_SLOWLY if is_first else SimulatedBehaviour.CHARGE
         case "tok_lost_response":
-            return Conduct.CHARGE_AND_HANG_UP if first else Conduct.CHARGE
+            return SimulatedBehaviour.CHARGE_AND_HANG_UP if is_first else SimulatedBehaviour.CHARGE
         case "tok_flaky":
-            return _failure(key, tries) if failing else Conduct.CHARGE
+            return _choose_failure(key, previous_attempts) if should_fail else SimulatedBehaviour.CHARGE
         case "tok_rate_limited":
-            return Conduct.RATE_LIMIT if failing else Conduct.CHARGE
+            return SimulatedBehaviour.RATE_LIMIT if should_fail else SimulatedBehaviour.CHARGE
         case _:
-            raise Invalid(f"there is no card {token[:64]!r}", code=UNKNOWN_CARD)
+            raise InvalidRequestError(f"there is no card {token[:64]!r}", code=UNKNOWN_CARD)
 
 
-def _failure(key: str, tries: int) -> Conduct:
+def _choose_failure(key: str, previous_attempts: int) -> SimulatedBehaviour:
     """An honest 503 or a dropped connection; the same key always fares the same."""
-    return Conduct.FAIL if zlib.crc32(f"{key}/{tries}".encode()) % 2 else Conduct.HANG_UP
+    return (
+        SimulatedBehaviour.FAIL if zlib.crc32(f"{key}/{previous_attempts}".encode()) % 2 else SimulatedBehaviour.HANG_UP
+    )
 
 
-def charge_outcome(request: ChargeRequest, kept: Charge) -> Charge | DockyardError:
+def charge_outcome(request: ChargeRequest, stored: Charge) -> Charge | DockyardError:
     """What a key's charge answers to this request under the same key; one that was voided never charges again."""
-    if not _same(request, kept):
-        return Mismatch("this Idempotency-Key charged something else before")
-    if kept.status is Status.VOIDED:
-        return Refused("this charge was voided", code="charge-voided")
-    if kept.capture is not request.capture:
-        return Mismatch("this Idempotency-Key charged in another way before")
-    return kept
+    if not _matches_charge(request, stored):
+        return IdempotencyKeyReusedError("this Idempotency-Key charged something else before")
+    if stored.status is ChargeStatus.VOIDED:
+        return RejectedError("this charge was voided", code="charge-voided")
+    if stored.capture is not request.capture:
+        return IdempotencyKeyReusedError("this Idempotency-Key charged in another way before")
+    return stored
 
 
-def reversal_outcome(request: Reversal, kept: Charge) -> Charge | DockyardError:
+def reversal_outcome(request: ReversalRequest, stored: Charge) -> Charge | DockyardError:
     """What a key's charge answers to its reversal."""
-    if not _same(request, kept):
-        return Mismatch("this key charged something else")
-    return ending_outcome(Ending(kept.charge_id, Status.VOIDED), kept)
+    if not _matches_charge(request, stored):
+        return IdempotencyKeyReusedError("this key charged something else")
+    return capture_or_void_outcome(CaptureOrVoid(stored.charge_id, ChargeStatus.VOIDED), stored)
 
 
-def _same(request: ChargeRequest | Reversal, kept: Charge) -> bool:
-    asked = request.reference, request.amount_minor, request.currency
-    return asked == (kept.reference, kept.amount_minor, kept.currency)
+def _matches_charge(request: ChargeRequest | ReversalRequest, stored: Charge) -> bool:
+    requested = request.reference, request.amount_minor, request.currency
+    return requested == (stored.reference, stored.amount_minor, stored.currency)
 
 
-def ending_outcome(request: Ending, kept: Charge | None) -> Charge | DockyardError:
+def capture_or_void_outcome(request: CaptureOrVoid, stored: Charge | None) -> Charge | DockyardError:
     """What a charge that was to be captured or voided answers; it ends once, in one way."""
-    if kept is None:
-        return NotFound(f"there is no charge {request.charge_id}")
-    if kept.status is not request.status:
-        return Refused(f"this charge was {kept.status}", code=f"charge-{kept.status}")
-    return kept
+    if stored is None:
+        return NotFoundError(f"there is no charge {request.charge_id}")
+    if stored.status is not request.status:
+        return RejectedError(f"this charge was {stored.status}", code=f"charge-{stored.status}")
+    return stored
 
 
-def refund_outcome(request: RefundRequest, kept: Refund | None, charge_exists: bool) -> Refund | DockyardError:
+def refund_outcome(request: RefundRequest, stored: Refund | None, charge_exists: bool) -> Refund | DockyardError:
     """What a key's refund, if there is one, answers to this request under the same key."""
-    if kept is None:
+    if stored is None:
         if not charge_exists:
-            return NotFound(f"there is no charge {request.charge_id}")
-        return Refused("there is not that much left to refund", code="refund-too-large")
-    if (kept.charge_id, kept.amount_minor) != (request.charge_id, request.amount_minor):
-        return Mismatch("this Idempotency-Key refunded something else before")
-    return kept
+            return NotFoundError(f"there is no charge {request.charge_id}")
+        return RejectedError("there is not that much left to refund", code="refund-too-large")
+    if (stored.charge_id, stored.amount_minor) != (request.charge_id, request.amount_minor):
+        return IdempotencyKeyReusedError("this Idempotency-Key refunded something else before")
+    return stored

@@ -6,42 +6,49 @@ from contextlib import AsyncExitStack, asynccontextmanager
 from pathlib import Path
 
 from libs.edge.http import create_admin_app, create_app
-from libs.edge.serve import Entrances, Process
+from libs.edge.serve import ServiceComponents, ServiceDefinition
 from libs.runtime.batching import Batcher
-from libs.runtime.clock import Ids, SystemClock
+from libs.runtime.clock import IdGenerator, SystemClock
 from libs.runtime.database import Database
 from libs.runtime.migrate import check_schema
-from services.psp.adapters.postgres import PostgresCharges
+from services.psp.adapters.postgres import PostgresChargeRepository
 from services.psp.config import PspSettings
-from services.psp.entrypoints.http import CardProcessor, Work, router
+from services.psp.entrypoints.http import ChargeBatchers, SimulatedProvider, create_router
 
 MIGRATIONS = Path(__file__).parent / "migrations"
 # What the HTTP server says of an answer that is never given: here that is no mistake.
-HUNG_UP = "ASGI callable returned without completing response."
+INCOMPLETE_RESPONSE_MESSAGE = "ASGI callable returned without completing response."
 
 
 @asynccontextmanager
-async def build(settings: PspSettings) -> AsyncIterator[Entrances]:
+async def build(settings: PspSettings) -> AsyncIterator[ServiceComponents]:
     """Opens what the card processor needs, wires it, and closes it again."""
     clock = SystemClock()
-    logging.getLogger("uvicorn.error").addFilter(lambda record: record.msg != HUNG_UP)
-    async with AsyncExitStack() as closing:
+    logging.getLogger("uvicorn.error").addFilter(lambda record: record.msg != INCOMPLETE_RESPONSE_MESSAGE)
+    async with AsyncExitStack() as stack:
         database = Database.open(settings.database_url, settings.database_pool_size, "dockyard-psp")
-        closing.push_async_callback(database.close)
+        stack.push_async_callback(database.close)
         await check_schema(database, MIGRATIONS)
-        store = PostgresCharges(database, Ids(clock))
-        work = Work(
-            Batcher("charges", store.charge, key=lambda one: one.key),
-            Batcher("refunds", store.refund, key=lambda one: one.charge_id),
-            Batcher("captures and voids", store.end, key=lambda one: one.charge_id),
-            Batcher("reversals", store.reverse, key=lambda one: one.key),
+        store = PostgresChargeRepository(database, IdGenerator(clock))
+        batchers = ChargeBatchers(
+            Batcher("charges", store.charge, key=lambda request: request.key),
+            Batcher("refunds", store.refund, key=lambda request: request.charge_id),
+            Batcher("captures and voids", store.capture_or_void, key=lambda request: request.charge_id),
+            Batcher("reversals", store.reverse, key=lambda request: request.key),
         )
-        processor = CardProcessor(work, store, clock, settings.slow_card_delay_seconds)
-        yield Entrances(
-            app=create_app("psp", "A card processor that misbehaves on demand.", router(processor), [database.ping]),
+        provider = SimulatedProvider(batchers, store, clock, settings.slow_card_delay_seconds)
+        yield ServiceComponents(
+            app=create_app(
+                "psp", "A card processor that misbehaves on demand.", create_router(provider), [database.ping]
+            ),
             admin_app=create_admin_app("psp", [database.ping]),
-            drain=[work.charging.drain, work.refunding.drain, work.ending.drain, work.reversing.drain],
+            drain=[
+                batchers.charges.drain,
+                batchers.refunds.drain,
+                batchers.completions.drain,
+                batchers.reversals.drain,
+            ],
         )
 
 
-PROCESS = Process("psp", PspSettings, MIGRATIONS, build)
+PROCESS = ServiceDefinition("psp", PspSettings, MIGRATIONS, build)

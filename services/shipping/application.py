@@ -5,81 +5,102 @@ from collections.abc import Sequence
 import msgspec
 
 from libs.edge.page_tokens import decode_page_token, encode_page_token
-from libs.kernel.errors import Invalid
-from libs.kernel.fields import check
-from libs.participant.barrier import Key, Operation
-from libs.participant.commands import Command, entry_of
-from libs.participant.request_keys import RequestKeys
-from libs.participant.role import Role
-from libs.participant.terms import AT_ONCE, Terms
-from libs.participant.trail import Trail
+from libs.kernel.errors import InvalidRequestError
+from libs.kernel.field_constraints import validate_field
+from libs.participant.audit_trail import AuditTrail
+from libs.participant.barrier import BarrierKey, Operation
+from libs.participant.command_dispatcher import CommandDispatcher
+from libs.participant.command_options import DEFAULT_OPTIONS, CommandOptions
+from libs.participant.commands import Command, build_claim_request
+from libs.participant.idempotency_keys import IdempotencyKeyStore
 from libs.runtime.clock import Clock
 from libs.telemetry.tracing import current_traceparent
-from services.shipping.domain import PARCELS_PER_DAY_MAX, Address, Service
-from services.shipping.handlers import Book, CreateCarrier, Dispatch, Done, Effect, booking, ending
+from services.shipping.domain import PARCELS_PER_DAY_MAX, Address, CarrierZone
+from services.shipping.handlers import (
+    BookShipment,
+    CreateCarrier,
+    DispatchShipment,
+    ShippingAction,
+    ShippingResult,
+    build_booking_command,
+    build_completion_command,
+)
 from services.shipping.ports import Queries, Shipment
 
 ZONES_MAX = 300
 
 
-class Application:
+class ShippingApplicationService:
     """Everything that is asked is checked here first: what could never succeed does not reach a batch.
 
     `lease_ms` is how long a place is held before we ask, unless the command says otherwise.
     """
 
     def __init__(
-        self, role: Role[Command[Effect], Done], queries: Queries, keys: RequestKeys, clock: Clock, lease_ms: int
+        self,
+        dispatcher: CommandDispatcher[Command[ShippingAction], ShippingResult],
+        queries: Queries,
+        idempotency_keys: IdempotencyKeyStore,
+        clock: Clock,
+        lease_ms: int,
     ) -> None:
-        self.keys = keys
-        self._role = role
+        self.idempotency_keys = idempotency_keys
+        self._dispatcher = dispatcher
         self._queries = queries
         self._clock = clock
         self._lease_ms = lease_ms
 
-    async def book(self, transaction_id: str, address: Address, parcels: int, terms: Terms = AT_ONCE) -> Done:
-        wanted = Book(address, parcels, self._clock.now(), terms.lease_ms or self._lease_ms)
-        return await self._role.execute(booking(transaction_id, wanted, terms.mode), terms)
+    async def book(
+        self, transaction_id: str, address: Address, parcels: int, options: CommandOptions = DEFAULT_OPTIONS
+    ) -> ShippingResult:
+        action = BookShipment(address, parcels, self._clock.now(), options.lease_ms or self._lease_ms)
+        return await self._dispatcher.execute(build_booking_command(transaction_id, action, options.mode), options)
 
-    async def confirm(self, transaction_id: str, terms: Terms = AT_ONCE) -> Done:
+    async def confirm(self, transaction_id: str, options: CommandOptions = DEFAULT_OPTIONS) -> ShippingResult:
         """Makes final what is held or, in that mode, prepared; once."""
-        return await self._role.execute(ending(transaction_id, Operation.CONFIRM, terms.mode), terms)
+        return await self._dispatcher.execute(
+            build_completion_command(transaction_id, Operation.CONFIRM, options.mode), options
+        )
 
-    async def cancel(self, transaction_id: str, terms: Terms = AT_ONCE) -> Done:
+    async def cancel(self, transaction_id: str, options: CommandOptions = DEFAULT_OPTIONS) -> ShippingResult:
         """Takes back what is there, however it was booked; what is prepared only in that mode."""
-        return await self._role.execute(ending(transaction_id, Operation.UNDO, terms.mode), terms)
+        return await self._dispatcher.execute(
+            build_completion_command(transaction_id, Operation.UNDO, options.mode), options
+        )
 
-    async def trail(self, transaction_id: str) -> Trail:
+    async def get_trail(self, transaction_id: str) -> AuditTrail:
         """What was done for a transaction."""
-        return await self._queries.trail(check("transaction_id", transaction_id))
+        return await self._queries.get_trail(validate_field("transaction_id", transaction_id))
 
-    async def shipment(self, shipment_id: str) -> Shipment:
+    async def get_shipment(self, shipment_id: str) -> Shipment:
         """Raises NotFound."""
-        return await self._queries.shipment(check("shipment_id", shipment_id))
+        return await self._queries.get_shipment(validate_field("shipment_id", shipment_id))
 
     async def dispatch(self, key: str, shipment_id: str) -> Shipment:
         """The shipment as it is then."""
-        effect = Dispatch(check("shipment_id", shipment_id), self._clock.now(), current_traceparent())
+        effect = DispatchShipment(validate_field("shipment_id", shipment_id), self._clock.now(), current_traceparent())
         await self._submit(key, "dispatch", shipment_id.encode(), effect)
-        return await self._queries.shipment(shipment_id)
+        return await self._queries.get_shipment(shipment_id)
 
-    async def create_carrier(self, key: str, carrier_id: str, name: str, services: Sequence[Service]) -> None:
+    async def create_carrier(self, key: str, carrier_id: str, name: str, carrier_zones: Sequence[CarrierZone]) -> None:
         """Raises Invalid."""
-        check("carrier_id", carrier_id)
-        check("name", name)
-        for one in services:
-            check("zone", one.zone)
-        if not 1 <= len(services) <= ZONES_MAX or len({one.zone for one in services}) != len(services):
-            raise Invalid(f"a carrier serves 1 to {ZONES_MAX} zones, each named once")
-        if any(not 0 <= one.parcels_per_day <= PARCELS_PER_DAY_MAX for one in services):
-            raise Invalid(f"a carrier takes 0 to {PARCELS_PER_DAY_MAX} parcels a day")
-        asked = msgspec.json.encode((carrier_id, name, services))
-        await self._submit(key, "create-carrier", asked, CreateCarrier(carrier_id, name, tuple(services)))
+        validate_field("carrier_id", carrier_id)
+        validate_field("name", name)
+        for item in carrier_zones:
+            validate_field("zone", item.zone)
+        if not 1 <= len(carrier_zones) <= ZONES_MAX or len({item.zone for item in carrier_zones}) != len(carrier_zones):
+            raise InvalidRequestError(f"a carrier serves 1 to {ZONES_MAX} zones, each named once")
+        if any(not 0 <= item.parcels_per_day <= PARCELS_PER_DAY_MAX for item in carrier_zones):
+            raise InvalidRequestError(f"a carrier takes 0 to {PARCELS_PER_DAY_MAX} parcels a day")
+        payload = msgspec.json.encode((carrier_id, name, carrier_zones))
+        await self._submit(key, "create-carrier", payload, CreateCarrier(carrier_id, name, tuple(carrier_zones)))
 
-    async def carriers(self, token: str, limit: int) -> tuple[list[tuple[str, str, list[Service]]], str]:
+    async def list_carriers(self, page_token: str, limit: int) -> tuple[list[tuple[str, str, list[CarrierZone]]], str]:
         """Carriers (id, name, what they promise) by id, and the token of the next page."""
-        found, following = await self._queries.carriers(decode_page_token(token, "carriers"), limit)
-        return found, encode_page_token(following, "carriers")
+        carriers, next_cursor = await self._queries.list_carriers(decode_page_token(page_token, "carriers"), limit)
+        return carriers, encode_page_token(next_cursor, "carriers")
 
-    async def _submit(self, key: str, operation: str, asked: bytes, effect: Effect) -> None:
-        await self._role.execute(Command(entry_of(Key(f"key:{key}", operation, Operation.DO), asked), effect))
+    async def _submit(self, key: str, operation: str, payload: bytes, effect: ShippingAction) -> None:
+        await self._dispatcher.execute(
+            Command(build_claim_request(BarrierKey(f"key:{key}", operation, Operation.DO), payload), effect)
+        )

@@ -1,11 +1,13 @@
 """Shipping's part of the choreographed checkout."""
 
-from libs.choreography.rules import Part, Rule
+from libs.choreography.rules import ChoreographyRule, ServiceRules
 
-PART = Part(
+RULES = ServiceRules(
     "shipping",
     (
-        Rule(on="PaymentCharged", effect="book-shipment", then="ShipmentBooked", refused="ShipmentRejected"),
-        Rule(on="CheckoutAborted", effect="cancel-booking", then="ShipmentCancelled"),
+        ChoreographyRule(
+            on="PaymentCharged", effect="book-shipment", then="ShipmentBooked", on_rejection="ShipmentRejected"
+        ),
+        ChoreographyRule(on="CheckoutAborted", effect="cancel-booking", then="ShipmentCancelled"),
     ),
 )

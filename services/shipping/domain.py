@@ -7,15 +7,15 @@ from enum import StrEnum
 
 import msgspec
 
-from libs.kernel.errors import Invalid, Refused
-from libs.kernel.fields import check
+from libs.kernel.errors import InvalidRequestError, RejectedError
+from libs.kernel.field_constraints import validate_field
 from libs.participant.barrier import ExecutionMode, Operation
 
 PARCELS_MAX = 100
 PARCELS_PER_DAY_MAX = 10**9
 
 
-class Status(StrEnum):
+class ShipmentStatus(StrEnum):
     HELD = "held"
     BOOKED = "booked"
     RELEASED = "released"
@@ -24,24 +24,24 @@ class Status(StrEnum):
 
 
 # What a shipment is at first: one that is prepared is seen only when its order is confirmed, and may leave then.
-BEGINNINGS: Mapping[ExecutionMode, Status] = {
-    ExecutionMode.IMMEDIATE: Status.BOOKED,
-    ExecutionMode.RESERVE: Status.HELD,
-    ExecutionMode.PREPARE: Status.RELEASED,
+INITIAL_STATUS: Mapping[ExecutionMode, ShipmentStatus] = {
+    ExecutionMode.IMMEDIATE: ShipmentStatus.BOOKED,
+    ExecutionMode.RESERVE: ShipmentStatus.HELD,
+    ExecutionMode.PREPARE: ShipmentStatus.RELEASED,
 }
 # What confirming and cancelling make of a shipment; what has left cannot be cancelled.
-CONFIRMING: Mapping[Status, Status] = {
-    Status.HELD: Status.RELEASED,
-    Status.BOOKED: Status.BOOKED,
-    Status.RELEASED: Status.RELEASED,
-    Status.DISPATCHED: Status.DISPATCHED,
-    Status.CANCELLED: Status.CANCELLED,
+STATUS_AFTER_CONFIRM: Mapping[ShipmentStatus, ShipmentStatus] = {
+    ShipmentStatus.HELD: ShipmentStatus.RELEASED,
+    ShipmentStatus.BOOKED: ShipmentStatus.BOOKED,
+    ShipmentStatus.RELEASED: ShipmentStatus.RELEASED,
+    ShipmentStatus.DISPATCHED: ShipmentStatus.DISPATCHED,
+    ShipmentStatus.CANCELLED: ShipmentStatus.CANCELLED,
 }
-CANCELLING: Mapping[Status, Status] = {
-    Status.HELD: Status.CANCELLED,
-    Status.BOOKED: Status.CANCELLED,
-    Status.RELEASED: Status.CANCELLED,
-    Status.CANCELLED: Status.CANCELLED,
+STATUS_AFTER_CANCEL: Mapping[ShipmentStatus, ShipmentStatus] = {
+    ShipmentStatus.HELD: ShipmentStatus.CANCELLED,
+    ShipmentStatus.BOOKED: ShipmentStatus.CANCELLED,
+    ShipmentStatus.RELEASED: ShipmentStatus.CANCELLED,
+    ShipmentStatus.CANCELLED: ShipmentStatus.CANCELLED,
 }
 
 
@@ -53,7 +53,7 @@ class Address(msgspec.Struct, frozen=True):
     zone: str
 
 
-class Service(msgspec.Struct, frozen=True):
+class CarrierZone(msgspec.Struct, frozen=True):
     """A carrier's promise for one zone."""
 
     carrier_id: str
@@ -61,11 +61,11 @@ class Service(msgspec.Struct, frozen=True):
     parcels_per_day: int
 
 
-Day = tuple[str, str, date]
+CapacityKey = tuple[str, str, date]
 """A carrier, a zone, a day: what capacity is counted for."""
 
 
-class Place(msgspec.Struct, frozen=True):
+class Slot(msgspec.Struct, frozen=True):
     """Where a parcel was booked."""
 
     carrier_id: str
@@ -74,72 +74,78 @@ class Place(msgspec.Struct, frozen=True):
     parcels: int
 
     @property
-    def day(self) -> Day:
+    def capacity_key(self) -> CapacityKey:
         return self.carrier_id, self.zone, self.ship_date
 
 
-def checked_address(address: Address) -> Address:
+def validate_address(address: Address) -> Address:
     """Raises Invalid."""
     for name in ("name", "street", "city", "postcode", "zone"):
-        check(name, getattr(address, name))
+        validate_field(name, getattr(address, name))
     return address
 
 
-def checked_parcels(parcels: int) -> int:
+def validate_parcels(parcels: int) -> int:
     """Raises Invalid."""
     if not 1 <= parcels <= PARCELS_MAX:
-        raise Invalid(f"1 to {PARCELS_MAX} parcels at a time, not {parcels}")
+        raise InvalidRequestError(f"1 to {PARCELS_MAX} parcels at a time, not {parcels}")
     return parcels
 
 
-def shipment_id_of(transaction_id: str) -> str:
+def derive_shipment_id(transaction_id: str) -> str:
     """A transaction has one shipment, and its name is known before anybody can see it."""
     return f"shp_{hashlib.sha256(transaction_id.encode()).hexdigest()[:32]}"
 
 
-def days_from(today: date, booking_window_days: int) -> list[date]:
+def bookable_dates(today: date, booking_window_days: int) -> list[date]:
     """The days a parcel may leave on: tomorrow first."""
-    return [today + timedelta(days=number) for number in range(1, booking_window_days + 1)]
+    return [today + timedelta(days=offset) for offset in range(1, booking_window_days + 1)]
 
 
-def days_of(services: Iterable[Service], days: Iterable[date]) -> set[Day]:
+def capacity_keys(carrier_zones: Iterable[CarrierZone], days: Iterable[date]) -> set[CapacityKey]:
     """What these services are counted for on these days."""
     days = list(days)
-    return {(service.carrier_id, service.zone, day) for service in services for day in days}
+    return {(carrier_zone.carrier_id, carrier_zone.zone, day) for carrier_zone in carrier_zones for day in days}
 
 
-def choose(
-    zone: str, parcels: int, services: Sequence[Service], left: Mapping[Day, int], days: Sequence[date]
-) -> Place:
+def choose_slot(
+    zone: str,
+    parcels: int,
+    carrier_zones: Sequence[CarrierZone],
+    remaining: Mapping[CapacityKey, int],
+    days: Sequence[date],
+) -> Slot:
     """The earliest day with places left, and of the carriers that have them the first by id. Raises Refused."""
-    if all(service.zone != zone for service in services):
-        raise Refused(f"no carrier serves {zone}", code="zone-not-served", details={"zone": zone})
+    if all(carrier_zone.zone != zone for carrier_zone in carrier_zones):
+        raise RejectedError(f"no carrier serves {zone}", code="zone-not-served", details={"zone": zone})
     for day in days:
-        place = room(zone, parcels, services, left, day)
-        if place is not None:
-            return place
-    raise Refused(f"no carrier has room for {zone} until {days[-1]}", code="no-capacity", details={"zone": zone})
+        slot = find_slot_on_day(zone, parcels, carrier_zones, remaining, day)
+        if slot is not None:
+            return slot
+    raise RejectedError(f"no carrier has room for {zone} until {days[-1]}", code="no-capacity", details={"zone": zone})
 
 
-def room(zone: str, parcels: int, services: Sequence[Service], left: Mapping[Day, int], day: date) -> Place | None:
+def find_slot_on_day(
+    zone: str, parcels: int, carrier_zones: Sequence[CarrierZone], remaining: Mapping[CapacityKey, int], day: date
+) -> Slot | None:
     """The first carrier by id with room on this day; None when all are full."""
-    for service in sorted((one for one in services if one.zone == zone), key=lambda one: one.carrier_id):
-        if left[service.carrier_id, zone, day] >= parcels:
-            return Place(service.carrier_id, zone, day, parcels)
+    for carrier_zone in sorted((item for item in carrier_zones if item.zone == zone), key=lambda item: item.carrier_id):
+        if remaining[carrier_zone.carrier_id, zone, day] >= parcels:
+            return Slot(carrier_zone.carrier_id, zone, day, parcels)
     return None
 
 
-def ended(status: Status | None, operation: Operation) -> Status:
+def status_after(status: ShipmentStatus | None, operation: Operation) -> ShipmentStatus:
     """What confirming, or cancelling, makes of a shipment; one that never was is as good as cancelled.
 
     Raises Refused.
     """
     if operation is Operation.CONFIRM:
         if status is None:
-            raise Refused("there is nothing held or prepared to confirm", code="hold-not-found")
-        return CONFIRMING[status]
+            raise RejectedError("there is nothing held or prepared to confirm", code="hold-not-found")
+        return STATUS_AFTER_CONFIRM[status]
     if status is None:
-        return Status.CANCELLED
-    if status not in CANCELLING:
-        raise Refused("the parcel has left", code="already-dispatched")
-    return CANCELLING[status]
+        return ShipmentStatus.CANCELLED
+    if status not in STATUS_AFTER_CANCEL:
+        raise RejectedError("the parcel has left", code="already-dispatched")
+    return STATUS_AFTER_CANCEL[status]

@@ -8,32 +8,32 @@ from typing import TypeVar
 import msgspec
 from msgspec.structs import replace
 
-from libs.kernel.errors import Conflict, DockyardError, Locked, NotFound, Refused
-from libs.participant.answers import Answer, refusal
-from libs.participant.barrier import Entry, ExecutionMode, Key, Operation
-from libs.participant.commands import Command, entry_of, transaction_of
+from libs.kernel.errors import ConflictError, DockyardError, LockTimeoutError, NotFoundError, RejectedError
+from libs.participant.barrier import BarrierKey, ClaimRequest, ExecutionMode, Operation
+from libs.participant.commands import Command, build_claim_request, get_transaction_id
+from libs.participant.results import StoredResult, rejection_result
 from services.shipping.domain import (
-    BEGINNINGS,
+    INITIAL_STATUS,
     Address,
-    Day,
-    Place,
-    Service,
-    Status,
-    checked_address,
-    checked_parcels,
-    choose,
-    days_from,
-    days_of,
-    ended,
-    room,
-    shipment_id_of,
+    CapacityKey,
+    CarrierZone,
+    ShipmentStatus,
+    Slot,
+    bookable_dates,
+    capacity_keys,
+    choose_slot,
+    derive_shipment_id,
+    find_slot_on_day,
+    status_after,
+    validate_address,
+    validate_parcels,
 )
 from services.shipping.ports import NewShipment, Shipment, UnitOfWork
 
 BOOK_SHIPMENT = "book-shipment"
 
 
-class Book(msgspec.Struct, frozen=True):
+class BookShipment(msgspec.Struct, frozen=True):
     """A place that is only held asks after `lease_ms` what became of its transaction."""
 
     address: Address
@@ -42,11 +42,11 @@ class Book(msgspec.Struct, frozen=True):
     lease_ms: int = 0
 
 
-class End(msgspec.Struct, frozen=True):
+class ConfirmOrUndo(msgspec.Struct, frozen=True):
     """Makes a booking final, or takes it back: its key's operation says which."""
 
 
-class Dispatch(msgspec.Struct, frozen=True):
+class DispatchShipment(msgspec.Struct, frozen=True):
     shipment_id: str
     at: datetime
     traceparent: str = ""
@@ -55,13 +55,13 @@ class Dispatch(msgspec.Struct, frozen=True):
 class CreateCarrier(msgspec.Struct, frozen=True):
     carrier_id: str
     name: str
-    services: tuple[Service, ...]
+    carrier_zones: tuple[CarrierZone, ...]
 
 
-Effect = Book | End | Dispatch | CreateCarrier
+ShippingAction = BookShipment | ConfirmOrUndo | DispatchShipment | CreateCarrier
 
 
-class Done(msgspec.Struct, frozen=True):
+class ShippingResult(msgspec.Struct, frozen=True):
     """The answer; everything is empty where there was nothing to cancel, or nothing left to confirm."""
 
     shipment_id: str = ""
@@ -69,201 +69,241 @@ class Done(msgspec.Struct, frozen=True):
     ship_date: str = ""
 
 
-Answered = Answer[Done] | DockyardError
-Decided = dict[int, Answered]
-E = TypeVar("E", bound=Effect)
+CommandOutcome = StoredResult[ShippingResult] | DockyardError
+OutcomesByIndex = dict[int, CommandOutcome]
+E = TypeVar("E", bound=ShippingAction)
 
-NOTHING = Answer(Done())
+EMPTY_RESULT = StoredResult(ShippingResult())
 
 
-def booking(transaction_id: str, book: Book, mode: ExecutionMode = ExecutionMode.IMMEDIATE) -> Command[Effect]:
+def build_booking_command(
+    transaction_id: str, booking: BookShipment, mode: ExecutionMode = ExecutionMode.IMMEDIATE
+) -> Command[ShippingAction]:
     """The command to book. Raises Invalid."""
-    asked = msgspec.json.encode((checked_address(book.address), checked_parcels(book.parcels)))
-    return Command(entry_of(Key(transaction_id, BOOK_SHIPMENT, Operation.DO), asked, mode), book)
+    payload = msgspec.json.encode((validate_address(booking.address), validate_parcels(booking.parcels)))
+    return Command(build_claim_request(BarrierKey(transaction_id, BOOK_SHIPMENT, Operation.DO), payload, mode), booking)
 
 
-def ending(transaction_id: str, operation: Operation, mode: ExecutionMode = ExecutionMode.IMMEDIATE) -> Command[Effect]:
+def build_completion_command(
+    transaction_id: str, operation: Operation, mode: ExecutionMode = ExecutionMode.IMMEDIATE
+) -> Command[ShippingAction]:
     """The command to make final what is held or prepared, or to take a booking back, however it was made."""
-    return Command(entry_of(Key(transaction_id, BOOK_SHIPMENT, operation), b"", mode), End())
+    return Command(
+        build_claim_request(BarrierKey(transaction_id, BOOK_SHIPMENT, operation), b"", mode), ConfirmOrUndo()
+    )
 
 
-def prepared_before(command: Command[Effect]) -> Done:
+def build_prepared_result(command: Command[ShippingAction]) -> ShippingResult:
     """The answer to a booking that an earlier try has prepared: its shipment alone is known."""
-    return Done(shipment_id_of(transaction_of(command)))
+    return ShippingResult(derive_shipment_id(get_transaction_id(command)))
 
 
-async def work(unit: UnitOfWork, commands: Sequence[Command[Effect]], booking_window_days: int) -> list[Answered]:
+async def handle_batch(
+    unit: UnitOfWork, commands: Sequence[Command[ShippingAction]], booking_window_days: int
+) -> list[CommandOutcome]:
     """In this order everybody locks: shipments, then days."""
-    created = await _create(unit, _asked(commands, CreateCarrier))
-    dispatched = await _dispatch(unit, _asked(commands, Dispatch))
-    ends = await _ends(unit, _asked(commands, End))
-    asked = _asked(commands, Book)
-    given_back = {end.gives_back.day for end in ends if end.gives_back}
-    there = await _lock_room(unit, list(asked.values()), given_back, booking_window_days)
-    answers = created | dispatched | await _end(unit, ends, there) | await _book(unit, asked, there)
-    await unit.shipping.count({day: parcels for day, parcels in there.taken.items() if parcels})
-    return [answers[number] for number in range(len(commands))]
+    created = await _create_carriers(unit, _select_commands(commands, CreateCarrier))
+    dispatched = await _dispatch_shipments(unit, _select_commands(commands, DispatchShipment))
+    completions = await _plan_completions(unit, _select_commands(commands, ConfirmOrUndo))
+    bookings = _select_commands(commands, BookShipment)
+    freed_keys = {completion.freed_slot.capacity_key for completion in completions if completion.freed_slot}
+    capacity = await _lock_capacity(unit, list(bookings.values()), freed_keys, booking_window_days)
+    outcomes = (
+        created
+        | dispatched
+        | await _apply_completions(unit, completions, capacity)
+        | await _book_shipments(unit, bookings, capacity)
+    )
+    await unit.shipping.adjust_booked({key: parcels for key, parcels in capacity.booked_delta.items() if parcels})
+    return [outcomes[index] for index in range(len(commands))]
 
 
-def _asked(commands: Sequence[Command[Effect]], kind: type[E]) -> dict[int, tuple[Entry, E]]:
+def _select_commands(
+    commands: Sequence[Command[ShippingAction]], action_type: type[E]
+) -> dict[int, tuple[ClaimRequest, E]]:
     """The commands of this kind, by their places."""
     return {
-        number: (command.entry, command.effect)
-        for number, command in enumerate(commands)
-        if isinstance(command.effect, kind)
+        index: (command.claim_request, command.effect)
+        for index, command in enumerate(commands)
+        if isinstance(command.effect, action_type)
     }
 
 
-class _End(msgspec.Struct, frozen=True):
-    """What becomes of one shipment: `changed` is to be saved, and the place it `gives_back` is free again."""
+class _CompletionPlan(msgspec.Struct, frozen=True):
+    """What becomes of one shipment: `changed` is to be saved, and the place it `freed_slot` is free again."""
 
-    number: int
-    answer: Answered
+    index: int
+    outcome: CommandOutcome
     changed: Shipment | None = None
 
     @property
-    def gives_back(self) -> Place | None:
-        return self.changed.place if self.changed and self.changed.status is Status.CANCELLED else None
+    def freed_slot(self) -> Slot | None:
+        return self.changed.slot if self.changed and self.changed.status is ShipmentStatus.CANCELLED else None
 
 
-async def _ends(unit: UnitOfWork, asked: Mapping[int, tuple[Entry, End]]) -> list[_End]:
+async def _plan_completions(
+    unit: UnitOfWork, requests: Mapping[int, tuple[ClaimRequest, ConfirmOrUndo]]
+) -> list[_CompletionPlan]:
     """Decides what to make final, and what to take back, of what is there."""
-    found, kept = await unit.shipping.lock_shipments({entry.key.transaction_id for entry, _ in asked.values()})
+    shipments, contended = await unit.shipping.lock_shipments(
+        {claim_request.key.transaction_id for claim_request, _ in requests.values()}
+    )
     return [
-        _End(number, Locked.by(entry.key.transaction_id))
-        if entry.key.transaction_id in kept
-        else _decided(number, entry.key.operation, found.get(entry.key.transaction_id))
-        for number, (entry, _) in asked.items()
+        _CompletionPlan(index, LockTimeoutError.for_row(claim_request.key.transaction_id))
+        if claim_request.key.transaction_id in contended
+        else _plan_completion(index, claim_request.key.operation, shipments.get(claim_request.key.transaction_id))
+        for index, (claim_request, _) in requests.items()
     ]
 
 
-def _decided(number: int, operation: Operation, shipment: Shipment | None) -> _End:
+def _plan_completion(index: int, operation: Operation, shipment: Shipment | None) -> _CompletionPlan:
     try:
-        status = ended(shipment.status if shipment else None, operation)
-    except Refused as error:
-        return _End(number, refusal(error))
-    if shipment is None or (status is Status.CANCELLED and operation is Operation.CONFIRM):
-        return _End(number, NOTHING)
-    return _End(number, _done(shipment), replace(shipment, status=status) if status is not shipment.status else None)
+        status = status_after(shipment.status if shipment else None, operation)
+    except RejectedError as error:
+        return _CompletionPlan(index, rejection_result(error))
+    if shipment is None or (status is ShipmentStatus.CANCELLED and operation is Operation.CONFIRM):
+        return _CompletionPlan(index, EMPTY_RESULT)
+    return _CompletionPlan(
+        index, _success_result(shipment), replace(shipment, status=status) if status is not shipment.status else None
+    )
 
 
-async def _end(unit: UnitOfWork, ends: Sequence[_End], there: "_Room") -> Decided:
+async def _apply_completions(
+    unit: UnitOfWork, completions: Sequence[_CompletionPlan], capacity: "_Capacity"
+) -> OutcomesByIndex:
     """Saves what was decided, and frees the places; those on a day that somebody else keeps stay as they are."""
-    decided: Decided = {}
+    outcomes: OutcomesByIndex = {}
     changed: list[Shipment] = []
-    for end in ends:
-        place = end.gives_back
-        if place is not None and place.day in there.kept:
-            decided[end.number] = Locked.by(place.zone)
+    for completion in completions:
+        slot = completion.freed_slot
+        if slot is not None and slot.capacity_key in capacity.contended:
+            outcomes[completion.index] = LockTimeoutError.for_row(slot.zone)
             continue
-        decided[end.number] = end.answer
-        changed += [end.changed] if end.changed else []
-        if place is not None:
-            there.take(place.day, -place.parcels)
+        outcomes[completion.index] = completion.outcome
+        changed += [completion.changed] if completion.changed else []
+        if slot is not None:
+            capacity.allocate(slot.capacity_key, -slot.parcels)
     await unit.shipping.save_statuses(changed)
-    return decided
+    return outcomes
 
 
 @dataclass(slots=True)
-class _Room:
+class _Capacity:
     """Who serves, on which days, and the places left there; what this batch took; and the days somebody else keeps."""
 
-    services: Sequence[Service] = ()
+    carrier_zones: Sequence[CarrierZone] = ()
     days: Sequence[date] = ()
-    left: dict[Day, int] = field(default_factory=dict)
-    kept: Collection[Day] = ()
-    taken: dict[Day, int] = field(default_factory=dict)
+    remaining: dict[CapacityKey, int] = field(default_factory=dict)
+    contended: Collection[CapacityKey] = ()
+    booked_delta: dict[CapacityKey, int] = field(default_factory=dict)
 
-    def take(self, day: Day, parcels: int) -> None:
-        self.left[day] -= parcels
-        self.taken[day] = self.taken.get(day, 0) + parcels
+    def allocate(self, key: CapacityKey, parcels: int) -> None:
+        self.remaining[key] -= parcels
+        self.booked_delta[key] = self.booked_delta.get(key, 0) + parcels
 
 
-async def _book(unit: UnitOfWork, asked: Mapping[int, tuple[Entry, Book]], there: _Room) -> Decided:
+async def _book_shipments(
+    unit: UnitOfWork, requests: Mapping[int, tuple[ClaimRequest, BookShipment]], capacity: _Capacity
+) -> OutcomesByIndex:
     """Gives each parcel the earliest place, one after another, counting those before it."""
-    kept_zones = {zone for _, zone, _ in there.kept}
-    decided: Decided = {}
-    new: list[NewShipment] = []
-    for number, (entry, book) in asked.items():
-        if book.address.zone in kept_zones:
-            decided[number] = Locked.by(book.address.zone)
+    contended_zones = {zone for _, zone, _ in capacity.contended}
+    outcomes: OutcomesByIndex = {}
+    new_shipments: list[NewShipment] = []
+    for index, (claim_request, booking) in requests.items():
+        if booking.address.zone in contended_zones:
+            outcomes[index] = LockTimeoutError.for_row(booking.address.zone)
             continue
         try:
-            place = choose(book.address.zone, book.parcels, there.services, there.left, there.days)
-        except Refused as error:
-            decided[number] = refusal(error)
+            slot = choose_slot(
+                booking.address.zone, booking.parcels, capacity.carrier_zones, capacity.remaining, capacity.days
+            )
+        except RejectedError as error:
+            outcomes[index] = rejection_result(error)
             continue
-        there.take(place.day, place.parcels)
-        new.append(_new_shipment(entry, book, place))
-        decided[number] = _done(new[-1].shipment)
-    await unit.shipping.add_shipments(new)
-    return decided
+        capacity.allocate(slot.capacity_key, slot.parcels)
+        new_shipments.append(_build_shipment(claim_request, booking, slot))
+        outcomes[index] = _success_result(new_shipments[-1].shipment)
+    await unit.shipping.add_shipments(new_shipments)
+    return outcomes
 
 
-async def _lock_room(
-    unit: UnitOfWork, asked: Sequence[tuple[Entry, Book]], given_back: Collection[Day], booking_window_days: int
-) -> _Room:
-    if not asked:
-        left, kept = await unit.shipping.lock_days(given_back)
-        return _Room(left=dict(left), kept=kept)
-    services = await unit.shipping.services({book.address.zone for _, book in asked})
-    days = days_from(min(book.at for _, book in asked).date(), booking_window_days)
-    match asked:
-        case [(Entry(mode=ExecutionMode.PREPARE), book)]:
-            return _Room(services, days, *await _lock_until_room(unit, book, services, days))
+async def _lock_capacity(
+    unit: UnitOfWork,
+    requests: Sequence[tuple[ClaimRequest, BookShipment]],
+    freed_keys: Collection[CapacityKey],
+    booking_window_days: int,
+) -> _Capacity:
+    if not requests:
+        remaining, contended = await unit.shipping.lock_capacity(freed_keys)
+        return _Capacity(remaining=dict(remaining), contended=contended)
+    carrier_zones = await unit.shipping.get_carrier_zones({booking.address.zone for _, booking in requests})
+    days = bookable_dates(min(booking.at for _, booking in requests).date(), booking_window_days)
+    match requests:
+        case [(ClaimRequest(mode=ExecutionMode.PREPARE), booking)]:
+            return _Capacity(carrier_zones, days, *await _lock_until_free_slot(unit, booking, carrier_zones, days))
         case _:
-            left, kept = await unit.shipping.lock_days(days_of(services, days) | set(given_back))
-            return _Room(services, days, dict(left), kept)
+            remaining, contended = await unit.shipping.lock_capacity(
+                capacity_keys(carrier_zones, days) | set(freed_keys)
+            )
+            return _Capacity(carrier_zones, days, dict(remaining), contended)
 
 
-async def _lock_until_room(
-    unit: UnitOfWork, book: Book, services: Sequence[Service], days: Sequence[date]
-) -> tuple[dict[Day, int], Collection[Day]]:
+async def _lock_until_free_slot(
+    unit: UnitOfWork, booking: BookShipment, carrier_zones: Sequence[CarrierZone], days: Sequence[date]
+) -> tuple[dict[CapacityKey, int], Collection[CapacityKey]]:
     """Locks day after day, none behind the first with room or that somebody else keeps: what a prepared transaction
     locks stays locked.
     """
-    left: dict[Day, int] = {}
+    remaining: dict[CapacityKey, int] = {}
     for day in days:
-        free, kept = await unit.shipping.lock_days(days_of(services, [day]))
-        left |= free
-        if kept or room(book.address.zone, book.parcels, services, left, day):
-            return left, kept
-    return left, ()
+        free, contended = await unit.shipping.lock_capacity(capacity_keys(carrier_zones, [day]))
+        remaining |= free
+        if contended or find_slot_on_day(booking.address.zone, booking.parcels, carrier_zones, remaining, day):
+            return remaining, contended
+    return remaining, ()
 
 
-def _new_shipment(entry: Entry, book: Book, place: Place) -> NewShipment:
-    transaction_id = entry.key.transaction_id
-    shipment_id = shipment_id_of(transaction_id)
-    label = f"{place.carrier_id.upper()}-{place.ship_date:%Y%m%d}-{shipment_id[-12:].upper()}"
-    address = msgspec.json.encode(book.address).decode()
-    status = BEGINNINGS[entry.mode]
-    shipment = Shipment(shipment_id, transaction_id, place, address, status, label, book.at)
-    return NewShipment(shipment, book.lease_ms if status is Status.HELD else None)
+def _build_shipment(claim_request: ClaimRequest, booking: BookShipment, slot: Slot) -> NewShipment:
+    transaction_id = claim_request.key.transaction_id
+    shipment_id = derive_shipment_id(transaction_id)
+    label = f"{slot.carrier_id.upper()}-{slot.ship_date:%Y%m%d}-{shipment_id[-12:].upper()}"
+    address = msgspec.json.encode(booking.address).decode()
+    status = INITIAL_STATUS[claim_request.mode]
+    shipment = Shipment(shipment_id, transaction_id, slot, address, status, label, booking.at)
+    return NewShipment(shipment, booking.lease_ms if status is ShipmentStatus.HELD else None)
 
 
-def _done(shipment: Shipment) -> Answer[Done]:
-    return Answer(Done(shipment.shipment_id, shipment.place.carrier_id, shipment.place.ship_date.isoformat()))
+def _success_result(shipment: Shipment) -> StoredResult[ShippingResult]:
+    return StoredResult(
+        ShippingResult(shipment.shipment_id, shipment.slot.carrier_id, shipment.slot.ship_date.isoformat())
+    )
 
 
-async def _dispatch(unit: UnitOfWork, asked: Mapping[int, tuple[Entry, Dispatch]]) -> Decided:
+async def _dispatch_shipments(
+    unit: UnitOfWork, requests: Mapping[int, tuple[ClaimRequest, DispatchShipment]]
+) -> OutcomesByIndex:
     """Hands each released shipment to its carrier, and tells the world."""
-    return {number: await _dispatch_one(unit, effect) for number, (_, effect) in asked.items()}
+    return {index: await _dispatch_shipment(unit, effect) for index, (_, effect) in requests.items()}
 
 
-async def _dispatch_one(unit: UnitOfWork, effect: Dispatch) -> Answered:
+async def _dispatch_shipment(unit: UnitOfWork, effect: DispatchShipment) -> CommandOutcome:
     shipment = await unit.shipping.lock_shipment(effect.shipment_id)
     if shipment is None:
-        return NotFound(f"there is no shipment {effect.shipment_id}")
-    if shipment.status not in {Status.RELEASED, Status.DISPATCHED}:
-        return Conflict(f"the shipment is {shipment.status}; its order must be confirmed first", code="not-released")
-    if shipment.status is Status.RELEASED:
+        return NotFoundError(f"there is no shipment {effect.shipment_id}")
+    if shipment.status not in {ShipmentStatus.RELEASED, ShipmentStatus.DISPATCHED}:
+        return ConflictError(
+            f"the shipment is {shipment.status}; its order must be confirmed first", code="not-released"
+        )
+    if shipment.status is ShipmentStatus.RELEASED:
         await unit.shipping.dispatch(shipment, effect.at, effect.traceparent)
-    return _done(shipment)
+    return _success_result(shipment)
 
 
-async def _create(unit: UnitOfWork, asked: Mapping[int, tuple[Entry, CreateCarrier]]) -> Decided:
-    decided: Decided = {}
-    for number, (_, effect) in asked.items():
-        await unit.shipping.create_carrier(effect.carrier_id, effect.name, effect.services)
-        decided[number] = Answer(Done(carrier_id=effect.carrier_id))
-    return decided
+async def _create_carriers(
+    unit: UnitOfWork, requests: Mapping[int, tuple[ClaimRequest, CreateCarrier]]
+) -> OutcomesByIndex:
+    outcomes: OutcomesByIndex = {}
+    for index, (_, effect) in requests.items():
+        await unit.shipping.create_carrier(effect.carrier_id, effect.name, effect.carrier_zones)
+        outcomes[index] = StoredResult(ShippingResult(carrier_id=effect.carrier_id))
+    return outcomes

@@ -10,8 +10,8 @@ from typing import Protocol
 
 import msgspec
 
-from libs.participant.trail import Trail
-from services.shipping.domain import Day, Place, Service, Status
+from libs.participant.audit_trail import AuditTrail
+from services.shipping.domain import CapacityKey, CarrierZone, ShipmentStatus, Slot
 
 
 class Shipment(msgspec.Struct, frozen=True):
@@ -19,9 +19,9 @@ class Shipment(msgspec.Struct, frozen=True):
 
     shipment_id: str
     transaction_id: str
-    place: Place
+    slot: Slot
     address: str
-    status: Status
+    status: ShipmentStatus
     label: str
     booked_at: datetime
 
@@ -33,23 +33,25 @@ class NewShipment(msgspec.Struct, frozen=True):
     lease_ms: int | None = None
 
 
-class Shipping(Protocol):
-    async def services(self, zones: Collection[str]) -> Sequence[Service]:
+class ShippingRepository(Protocol):
+    async def get_carrier_zones(self, zones: Collection[str]) -> Sequence[CarrierZone]:
         """Every carrier's promise for these zones."""
         ...
 
-    async def lock_days(self, days: Collection[Day]) -> tuple[Mapping[Day, int], Collection[Day]]:
+    async def lock_capacity(
+        self, keys: Collection[CapacityKey]
+    ) -> tuple[Mapping[CapacityKey, int], Collection[CapacityKey]]:
         """The places left on these days, held until the transaction ends; in order, so nobody waits in a circle.
 
         And the days that somebody else keeps, in a unit of work that does not wait for them.
         """
         ...
 
-    async def count(self, parcels: Mapping[Day, int]) -> None:
+    async def adjust_booked(self, parcels: Mapping[CapacityKey, int]) -> None:
         """Adds parcels to (or, below zero, takes them off) the counters of days that were locked."""
         ...
 
-    async def add_shipments(self, new: Sequence[NewShipment]) -> None: ...
+    async def add_shipments(self, new_shipments: Sequence[NewShipment]) -> None: ...
 
     async def lock_shipments(self, transaction_ids: Collection[str]) -> tuple[Mapping[str, Shipment], Collection[str]]:
         """The shipments of those of these transactions that have one, held until the transaction ends; in order.
@@ -68,7 +70,7 @@ class Shipping(Protocol):
         """Marks it as gone and announces it, in the trace of who asked."""
         ...
 
-    async def create_carrier(self, carrier_id: str, name: str, services: Sequence[Service]) -> None:
+    async def create_carrier(self, carrier_id: str, name: str, carrier_zones: Sequence[CarrierZone]) -> None:
         """Adds a carrier, or changes what it promises; a place that was given stays given."""
         ...
 
@@ -77,18 +79,18 @@ class UnitOfWork(Protocol):
     """The tables of one transaction."""
 
     @property
-    def shipping(self) -> Shipping: ...
+    def shipping(self) -> ShippingRepository: ...
 
 
 class Queries(Protocol):
-    async def shipment(self, shipment_id: str) -> Shipment:
+    async def get_shipment(self, shipment_id: str) -> Shipment:
         """Raises NotFound."""
         ...
 
-    async def carriers(self, after: str, limit: int) -> tuple[list[tuple[str, str, list[Service]]], str]:
+    async def list_carriers(self, after: str, limit: int) -> tuple[list[tuple[str, str, list[CarrierZone]]], str]:
         """Carriers (id, name, what they promise) by id, and the key of the next page; "" at the end."""
         ...
 
-    async def trail(self, transaction_id: str) -> Trail:
+    async def get_trail(self, transaction_id: str) -> AuditTrail:
         """What shipping did for a transaction; nothing for one it does not know."""
         ...

@@ -8,10 +8,12 @@ from pathlib import Path
 from typing import Final
 
 ROOT: Final = Path(__file__).parents[2]
-CODE: Final = ("libs", "services", "dockyard", "dockyard_contracts", "proto", "tests")
+CODE_DIRECTORIES: Final = ("libs", "services", "dockyard", "dockyard_contracts", "proto", "tests")
 # Not ours to judge: what tools write, and what is generated from the contracts.
-SKIPPED: Final = frozenset({".git", ".venv", "__pycache__", ".dockyard", ".hypothesis", "dist", "node_modules"})
-GENERATED: Final = ("_pb2.py", "_pb2.pyi", "_pb2_grpc.py", "_pb2_grpc.pyi")
+SKIPPED_DIRECTORIES: Final = frozenset(
+    {".git", ".venv", "__pycache__", ".dockyard", ".hypothesis", "dist", "node_modules"}
+)
+GENERATED_SUFFIXES: Final = ("_pb2.py", "_pb2.pyi", "_pb2_grpc.py", "_pb2_grpc.pyi")
 
 
 @cache
@@ -19,7 +21,9 @@ def files() -> tuple[Path, ...]:
     """Every file that is committed or could be, sorted."""
     found: list[Path] = []
     for directory, subdirectories, names in os.walk(ROOT):
-        subdirectories[:] = [name for name in subdirectories if name not in SKIPPED and not name.endswith("_cache")]
+        subdirectories[:] = [
+            name for name in subdirectories if name not in SKIPPED_DIRECTORIES and not name.endswith("_cache")
+        ]
         found += [Path(directory, name) for name in names if not name.endswith(".pyc")]
     return tuple(sorted(found))
 
@@ -27,7 +31,7 @@ def files() -> tuple[Path, ...]:
 def text_files() -> Iterator[tuple[str, str]]:
     """(path from the root, text) of every file that is text and written by people."""
     for path in files():
-        if not path.name.endswith(GENERATED):
+        if not path.name.endswith(GENERATED_SUFFIXES):
             try:
                 yield str(path.relative_to(ROOT)), path.read_text(encoding="utf-8")
             except UnicodeDecodeError:
@@ -38,16 +42,20 @@ def modules(*packages: str) -> Iterator[tuple[str, ast.Module]]:
     """(path from the root, syntax tree) of every Python file written by people, in these packages or in all."""
     for path in files():
         relative = path.relative_to(ROOT)
-        if path.suffix == ".py" and relative.parts[0] in (packages or CODE) and not path.name.endswith(GENERATED):
-            yield str(relative), parsed(path)
+        if (
+            path.suffix == ".py"
+            and relative.parts[0] in (packages or CODE_DIRECTORIES)
+            and not path.name.endswith(GENERATED_SUFFIXES)
+        ):
+            yield str(relative), parse_file(path)
 
 
 @cache
-def parsed(path: Path) -> ast.Module:
+def parse_file(path: Path) -> ast.Module:
     return ast.parse(path.read_text(encoding="utf-8"), str(path))
 
 
-def called(call: ast.Call) -> str:
+def callee_name(call: ast.Call) -> str:
     """The last name of what is called: `sleep` for `asyncio.sleep(1)`."""
     match call.func:
         case ast.Name(id=name) | ast.Attribute(attr=name):
@@ -57,9 +65,9 @@ def called(call: ast.Call) -> str:
 
 
 @cache
-def defined(path: Path) -> frozenset[str]:
+def defined_names(path: Path) -> frozenset[str]:
     """Every name a module gives to something: functions, classes, `Class.method`, constants, fields."""
-    return frozenset(_names(parsed(path), ""))
+    return frozenset(_names(parse_file(path), ""))
 
 
 def _names(node: ast.AST, prefix: str) -> Iterator[str]:

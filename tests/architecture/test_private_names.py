@@ -5,7 +5,7 @@ from collections.abc import Iterator
 
 import pytest
 
-from tests.architecture.sources import CODE, called, modules
+from tests.architecture.sources import CODE_DIRECTORIES, callee_name, modules
 
 # Documented by the standard library: parts of named tuples, and `os._exit`.
 PUBLIC = frozenset({"_asdict", "_exit", "_fields", "_make", "_replace"})
@@ -29,7 +29,11 @@ def accessed_attribute(node: ast.AST) -> str:
     match node:
         case ast.Attribute(attr=name):
             return name
-        case ast.Call(args=[_, ast.Constant(value=str(name)), *_]) if called(node) in ("getattr", "setattr", "hasattr"):
+        case ast.Call(args=[_, ast.Constant(value=str(name)), *_]) if callee_name(node) in (
+            "getattr",
+            "setattr",
+            "hasattr",
+        ):
             return name
         case _:
             return ""
@@ -58,7 +62,7 @@ def foreign_private_names(tree: ast.Module, inherited: frozenset[str] = frozense
     own = set(own_attributes(tree))
     for node in ast.walk(tree):
         for path in imported_paths(node):
-            if path.partition(".")[0] not in CODE and any(map(is_private, path.split("."))):
+            if path.partition(".")[0] not in CODE_DIRECTORIES and any(map(is_private, path.split("."))):
                 yield path
         name = accessed_attribute(node)
         if is_private(name) and name not in own and not (name in inherited and ast.unparse(node) == f"self.{name}"):

@@ -3,13 +3,13 @@
 import ast
 from collections.abc import Iterator
 
-from tests.architecture.sources import called, modules
+from tests.architecture.sources import callee_name, modules
 
 
 def sleeps_outside_loops(node: ast.AST, looping: bool = False) -> Iterator[int]:
     """Yield the lines that sleep, except in a polling loop or in a clock's own `sleep` method."""
     looping = looping or (isinstance(node, ast.AsyncFunctionDef) and node.name == "sleep")
-    if isinstance(node, ast.Call) and called(node) == "sleep" and not looping:
+    if isinstance(node, ast.Call) and callee_name(node) == "sleep" and not looping:
         zero = bool(node.args) and isinstance(node.args[0], ast.Constant) and node.args[0].value == 0
         if not zero:
             yield node.lineno

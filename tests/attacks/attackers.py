@@ -10,16 +10,16 @@ from contextlib import suppress
 
 import uvloop
 
-from dockyard.load.http import post
+from dockyard.load.http_client import encode_post
 
 HUGE_BYTES = 60_000_000
-PIECE_BYTES = 1_000_000
+CHUNK_BYTES = 1_000_000
 BODIES_PER_SECOND = 6
 NESTED_LEVELS = 100_000
 # How long an attack runs before it is reported as ready.
 WARM_UP_SECONDS = 2.0
 # An answer is at most waited for as long as this; the attacker has other things to do.
-ANSWER_SECONDS = 5.0
+RESPONSE_TIMEOUT_SECONDS = 5.0
 READY = "ready"
 
 LINE = {"sku": "lamp", "quantity": 1}
@@ -29,34 +29,34 @@ EMPTY_LINES = b'{"lines":[' + b"{}," * 79_999 + b"{}]}"
 Attack = Callable[[str, int], Awaitable[None]]
 
 
-async def send(host: str, port: int, pieces: Iterable[bytes]) -> None:
+async def send(host: str, port: int, chunks: Iterable[bytes]) -> None:
     """All of it on a connection of its own, as far as the server takes it; then whatever it answers."""
     with suppress(OSError, TimeoutError):
         reader, writer = await asyncio.open_connection(host, port)
         try:
-            async with asyncio.timeout(ANSWER_SECONDS):
-                for piece in pieces:
-                    writer.write(piece)
+            async with asyncio.timeout(RESPONSE_TIMEOUT_SECONDS):
+                for chunk in chunks:
+                    writer.write(chunk)
                     await writer.drain()
                 await reader.read(65536)
         finally:
             writer.transport.abort()
 
 
-def huge(start: bytes) -> Attack:
+def oversized_request_attack(start: bytes) -> Attack:
     """Requests that go on and on, one after the other."""
-    pieces = [start, *[b"a" * PIECE_BYTES] * (HUGE_BYTES // PIECE_BYTES)]
+    chunks = [start, *[b"a" * CHUNK_BYTES] * (HUGE_BYTES // CHUNK_BYTES)]
 
     async def attack(host: str, port: int) -> None:
         while True:
-            await send(host, port, pieces)
+            await send(host, port, chunks)
 
     return attack
 
 
-def bodies(body: bytes) -> Attack:
+def repeated_body_attack(body: bytes) -> Attack:
     async def attack(host: str, port: int) -> None:
-        request = post(host, "/v1/orders", body, key="attack")
+        request = encode_post(host, "/v1/orders", body, key="attack")
         async with asyncio.TaskGroup() as group:
             while True:
                 group.create_task(send(host, port, [request]))
@@ -66,11 +66,13 @@ def bodies(body: bytes) -> Attack:
 
 
 ATTACKS: Mapping[str, Attack] = {
-    "headers of 60 MB": huge(b"GET /healthz HTTP/1.1\r\nHost: a\r\nA: "),
-    "bodies of 60 MB": huge(b"POST /v1/orders HTTP/1.1\r\nHost: a\r\nContent-Length: %d\r\n\r\n" % HUGE_BYTES),
-    "unknown keys": bodies(json.dumps(UNKNOWN_KEYS, separators=(",", ":")).encode()),
-    "80,000 lines": bodies(EMPTY_LINES),
-    "100,000 levels": bodies(b"[" * NESTED_LEVELS),
+    "headers of 60 MB": oversized_request_attack(b"GET /healthz HTTP/1.1\r\nHost: a\r\nA: "),
+    "bodies of 60 MB": oversized_request_attack(
+        b"POST /v1/orders HTTP/1.1\r\nHost: a\r\nContent-Length: %d\r\n\r\n" % HUGE_BYTES
+    ),
+    "unknown keys": repeated_body_attack(json.dumps(UNKNOWN_KEYS, separators=(",", ":")).encode()),
+    "80,000 lines": repeated_body_attack(EMPTY_LINES),
+    "100,000 levels": repeated_body_attack(b"[" * NESTED_LEVELS),
 }
 
 

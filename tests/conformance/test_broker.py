@@ -13,11 +13,11 @@ from libs.messaging.event import OutgoingEvent
 from libs.messaging.redis_streams import RedisStreamsBroker
 from tests.fakes.broker import MemoryBroker
 from tests.redis_keys import NAMESPACE
-from tests.waiting import HANGS_SECONDS
+from tests.waiting import WAIT_TIMEOUT_SECONDS
 
 STREAM, OTHER = "orders:order:0", "orders:order:1"
 AT = datetime(2026, 1, 31, 12, tzinfo=UTC)
-TRACE = "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01"
+TRACEPARENT = "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01"
 
 
 class Broker(Publisher, Subscriber, Protocol):
@@ -35,91 +35,99 @@ async def broker(request: pytest.FixtureRequest, clean_redis: str) -> AsyncItera
 
 
 def events(*ids: str) -> list[OutgoingEvent]:
-    return [OutgoingEvent(id_, "orders", "Test", "/services/order", "ord_1", AT, TRACE, b"\0\xff") for id_ in ids]
+    return [OutgoingEvent(id_, "orders", "Test", "/services/order", "ord_1", AT, TRACEPARENT, b"\0\xff") for id_ in ids]
 
 
 async def read(broker: Broker, after: int = 0, count: int = 100) -> list[tuple[int, str]]:
-    return [(one.number, one.id) for one in await broker.read({STREAM: after}, count, 0)]
+    return [(delivery.number, delivery.id) for delivery in await broker.read({STREAM: after}, count, 0)]
 
 
 async def test_an_event_arrives_as_it_was_added(broker: Broker) -> None:
-    await broker.begin(STREAM, "w", 0)
-    assert await broker.add({STREAM: (0, events("a"))}) == {STREAM: 1}
-    (found,) = await broker.read({STREAM: 0, OTHER: 0}, 10, 0)
-    assert (found.id, found.topic, found.type, found.source) == ("a", "orders", "Test", "/services/order")
-    assert (found.subject, found.time, found.traceparent) == ("ord_1", AT.isoformat(), TRACE)
-    assert (found.data, found.stream, found.number) == (b"\0\xff", STREAM, 1)
+    await broker.reset_stream(STREAM, "w", 0)
+    assert await broker.publish({STREAM: (0, events("a"))}) == {STREAM: 1}
+    (delivery,) = await broker.read({STREAM: 0, OTHER: 0}, 10, 0)
+    assert (delivery.id, delivery.topic, delivery.type, delivery.source) == ("a", "orders", "Test", "/services/order")
+    assert (delivery.subject, delivery.time, delivery.traceparent) == ("ord_1", AT.isoformat(), TRACEPARENT)
+    assert (delivery.data, delivery.stream, delivery.number) == (b"\0\xff", STREAM, 1)
 
 
-async def test_an_event_says_how_long_it_had_been_there(broker: Broker) -> None:
-    await broker.begin(STREAM, "w", 0)
-    await broker.add({STREAM: (0, events("a"))})
-    (young,) = await broker.read({STREAM: 0}, 1, 0)
-    assert 0 <= young.age_seconds < HANGS_SECONDS
-    async with asyncio.timeout(HANGS_SECONDS):
-        while (await broker.read({STREAM: 0}, 1, 0))[0].age_seconds < young.age_seconds + 0.01:  # noqa: ASYNC110  (time itself)
+async def test_delivery_reports_its_age(broker: Broker) -> None:
+    await broker.reset_stream(STREAM, "w", 0)
+    await broker.publish({STREAM: (0, events("a"))})
+    (fresh,) = await broker.read({STREAM: 0}, 1, 0)
+    assert 0 <= fresh.age_seconds < WAIT_TIMEOUT_SECONDS
+    async with asyncio.timeout(WAIT_TIMEOUT_SECONDS):
+        while (await broker.read({STREAM: 0}, 1, 0))[0].age_seconds < fresh.age_seconds + 0.01:  # noqa: ASYNC110  (time itself)
             await asyncio.sleep(0.001)
 
 
-async def test_events_are_read_in_order_behind_a_number(broker: Broker) -> None:
-    await broker.begin(STREAM, "w", 0)
-    await broker.add({STREAM: (0, events("a", "b", "c", "d"))})
+async def test_events_are_read_in_order_after_an_offset(broker: Broker) -> None:
+    await broker.reset_stream(STREAM, "w", 0)
+    await broker.publish({STREAM: (0, events("a", "b", "c", "d"))})
     assert await read(broker, 1, 2) == [(2, "b"), (3, "c")]
     assert await read(broker, 4) == []
 
 
-async def test_what_is_there_already_is_not_added_again(broker: Broker) -> None:
-    await broker.begin(STREAM, "w", 0)
-    await broker.add({STREAM: (0, events("a", "b"))})
-    assert await broker.add({STREAM: (0, events("a", "b", "c"))}) == {STREAM: 2}
-    assert await broker.add({STREAM: (1, events("b"))}) == {STREAM: 2}
+async def test_repeated_publish_adds_no_duplicates(broker: Broker) -> None:
+    await broker.reset_stream(STREAM, "w", 0)
+    await broker.publish({STREAM: (0, events("a", "b"))})
+    assert await broker.publish({STREAM: (0, events("a", "b", "c"))}) == {STREAM: 2}
+    assert await broker.publish({STREAM: (1, events("b"))}) == {STREAM: 2}
     assert await read(broker) == [(1, "a"), (2, "b")]
 
 
-async def test_who_waits_for_several_streams_is_given_what_was_added_to_them_together(broker: Broker) -> None:
+async def test_blocking_read_returns_a_multi_stream_publish_together(broker: Broker) -> None:
     """Were he woken for each of them, he would work once for each."""
     for stream in (STREAM, OTHER):
-        await broker.begin(stream, "w", 0)
+        await broker.reset_stream(stream, "w", 0)
     for after in range(20):
         async with asyncio.TaskGroup() as group:
-            reading = group.create_task(broker.read({STREAM: after, OTHER: after}, 10, HANGS_SECONDS))
+            read_task = group.create_task(broker.read({STREAM: after, OTHER: after}, 10, WAIT_TIMEOUT_SECONDS))
             await asyncio.sleep(0.005)  # so that most of them do wait
-            await broker.add({STREAM: (after, events("a")), OTHER: (after, events("b"))})
-        assert [(one.stream, one.number) for one in reading.result()] == [(STREAM, after + 1), (OTHER, after + 1)]
+            await broker.publish({STREAM: (after, events("a")), OTHER: (after, events("b"))})
+        assert [(delivery.stream, delivery.number) for delivery in read_task.result()] == [
+            (STREAM, after + 1),
+            (OTHER, after + 1),
+        ]
 
 
-async def test_nothing_is_added_behind_a_hole_or_to_a_stream_that_is_gone(broker: Broker) -> None:
-    await broker.begin(STREAM, "w", 0)
-    assert await broker.add({STREAM: (1, events("b")), OTHER: (0, events("a"))}) == {STREAM: 0, OTHER: -1}
+async def test_publish_after_a_gap_or_to_a_missing_stream_adds_nothing(broker: Broker) -> None:
+    await broker.reset_stream(STREAM, "w", 0)
+    assert await broker.publish({STREAM: (1, events("b")), OTHER: (0, events("a"))}) == {STREAM: 0, OTHER: -1}
     assert await read(broker) == []
 
 
-async def test_a_stream_may_begin_anywhere(broker: Broker) -> None:
-    await broker.begin(STREAM, "w", 0)
-    await broker.add({STREAM: (0, events("a"))})
-    await broker.tell("g", {STREAM: 1})
-    await broker.begin(STREAM, "v", 7)
-    assert (await broker.kept([STREAM]))[STREAM].read == {}
-    await broker.add({STREAM: (7, events("h"))})
+async def test_stream_can_be_recreated_at_any_offset(broker: Broker) -> None:
+    await broker.reset_stream(STREAM, "w", 0)
+    await broker.publish({STREAM: (0, events("a"))})
+    await broker.commit_offsets("g", {STREAM: 1})
+    await broker.reset_stream(STREAM, "v", 7)
+    assert (await broker.describe_streams([STREAM]))[STREAM].group_offsets == {}
+    await broker.publish({STREAM: (7, events("h"))})
     assert await read(broker) == [(8, "h")]
 
 
-async def test_it_says_what_it_keeps_and_how_far_it_was_read(broker: Broker) -> None:
-    await broker.begin(STREAM, "w", 2)
-    assert (await broker.kept([STREAM]))[STREAM].holds("w", 2, 2)
-    await broker.add({STREAM: (2, events("c", "d"))})
-    assert await broker.tell("g", {STREAM: 3}) == {STREAM: 2}
-    kept = await broker.kept([STREAM, OTHER])
-    assert list(kept) == [STREAM]
-    assert (kept[STREAM].writer, kept[STREAM].first, kept[STREAM].last, kept[STREAM].count) == ("w", 3, 4, 2)
-    assert (kept[STREAM].newest, kept[STREAM].read) == ("d", {"g": 3})
+async def test_stream_info_reports_the_retained_range_and_offsets(broker: Broker) -> None:
+    await broker.reset_stream(STREAM, "w", 2)
+    assert (await broker.describe_streams([STREAM]))[STREAM].is_intact("w", 2, 2)
+    await broker.publish({STREAM: (2, events("c", "d"))})
+    assert await broker.commit_offsets("g", {STREAM: 3}) == {STREAM: 2}
+    stream_info = await broker.describe_streams([STREAM, OTHER])
+    assert list(stream_info) == [STREAM]
+    assert (
+        stream_info[STREAM].writer,
+        stream_info[STREAM].first,
+        stream_info[STREAM].last,
+        stream_info[STREAM].count,
+    ) == ("w", 3, 4, 2)
+    assert (stream_info[STREAM].last_event_id, stream_info[STREAM].group_offsets) == ("d", {"g": 3})
 
 
-async def test_what_is_forgotten_is_said_and_what_is_not_is_kept(broker: Broker) -> None:
-    await broker.begin(STREAM, "w", 0)
-    await broker.add({STREAM: (0, events(*(f"{number}" for number in range(1, 301))))})
-    await broker.forget({STREAM: 290})
-    assert await broker.tell("g", {STREAM: 290}) == {STREAM: 290}
-    assert (await broker.kept([STREAM]))[STREAM].holds("w", 290, 300)
-    assert (await broker.kept([STREAM]))[STREAM].count < 300
+async def test_trimming_is_reported_and_keeps_newer_events(broker: Broker) -> None:
+    await broker.reset_stream(STREAM, "w", 0)
+    await broker.publish({STREAM: (0, events(*(f"{number}" for number in range(1, 301))))})
+    await broker.trim({STREAM: 290})
+    assert await broker.commit_offsets("g", {STREAM: 290}) == {STREAM: 290}
+    assert (await broker.describe_streams([STREAM]))[STREAM].is_intact("w", 290, 300)
+    assert (await broker.describe_streams([STREAM]))[STREAM].count < 300
     assert [number for number, _ in await read(broker, 290)] == list(range(291, 301))

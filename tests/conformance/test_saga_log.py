@@ -11,7 +11,7 @@ import pytest
 import pytest_asyncio
 from sqlalchemy import text
 
-from libs.kernel.errors import InDoubt, Unavailable
+from libs.kernel.errors import InDoubtError, UnavailableError
 from libs.runtime.database import Database
 from libs.saga.entries import (
     AnyEntry,
@@ -32,15 +32,17 @@ from libs.saga.entries import (
     UndoDone,
     UndoFailed,
 )
-from libs.saga.log import COMPENSATING, ENDED, PARKED, RUNNING, Instance, LogLine, SagaLog, Tail
-from libs.saga.postgres_log import SAGA_DDL, PostgresSagaLog, start_rows
+from libs.saga.log import COMPENSATING, ENDED, PARKED, RUNNING, LogAppend, LogRecord, SagaInstance, SagaLog
+from libs.saga.postgres_log import SAGA_DDL, PostgresSagaLog, insert_sagas
 from tests.fakes.saga_log import MemorySagaLog
 from tests.transactions import rolled_back
-from tests.waiting import HANGS_SECONDS
+from tests.waiting import WAIT_TIMEOUT_SECONDS
 
 MakeDatabase = Callable[..., Awaitable[str]]
 NOON = datetime(2026, 3, 1, 12, 0, 0, 123456, UTC)
-WAITING = text("SELECT count(*) FROM pg_stat_activity WHERE datname = current_database() AND wait_event_type = 'Lock'")
+COUNT_LOCK_WAITERS = text(
+    "SELECT count(*) FROM pg_stat_activity WHERE datname = current_database() AND wait_event_type = 'Lock'"
+)
 
 EVERY_ENTRY: tuple[AnyEntry, ...] = (
     Started(),
@@ -61,7 +63,7 @@ EVERY_ENTRY: tuple[AnyEntry, ...] = (
 )
 
 
-CUT_AT_COMMIT = (
+DISCONNECT_AT_COMMIT = (
     """
     CREATE FUNCTION cut() RETURNS trigger LANGUAGE plpgsql AS
     $$ BEGIN PERFORM pg_terminate_backend(pg_backend_pid()); RETURN NULL; END $$
@@ -74,17 +76,17 @@ CUT_AT_COMMIT = (
 
 
 @dataclass(frozen=True)
-class Body:
+class SagaInput:
     order_id: str
-    lines: tuple[str, ...] = ()
+    records: tuple[str, ...] = ()
 
 
 @dataclass
-class Subject:
+class SagaLogBackend:
     """A log, and how sagas get into it."""
 
     log: SagaLog
-    start: Callable[[Sequence[Instance]], Awaitable[None]]
+    start: Callable[[Sequence[SagaInstance]], Awaitable[None]]
 
 
 @asynccontextmanager
@@ -104,102 +106,109 @@ async def database(make_database: MakeDatabase) -> AsyncIterator[Database]:
 
 
 @pytest_asyncio.fixture(params=["memory", "postgres"])
-async def subject(request: pytest.FixtureRequest, make_database: MakeDatabase) -> AsyncIterator[Subject]:
+async def backend(request: pytest.FixtureRequest, make_database: MakeDatabase) -> AsyncIterator[SagaLogBackend]:
     if request.param == "memory":
         memory = MemorySagaLog()
 
-        async def remember(instances: Sequence[Instance]) -> None:
+        async def start(instances: Sequence[SagaInstance]) -> None:
             memory.start(instances)
 
-        yield Subject(memory, remember)
+        yield SagaLogBackend(memory, start)
         return
     async with _postgres(make_database) as opened:
-        yield Subject(PostgresSagaLog(opened, {"checkout": Body}), _starter(opened))
+        yield SagaLogBackend(PostgresSagaLog(opened, {"checkout": SagaInput}), _make_starter(opened))
 
 
-def _starter(database: Database) -> Callable[[Sequence[Instance]], Awaitable[None]]:
-    async def start(instances: Sequence[Instance]) -> None:
+def _make_starter(database: Database) -> Callable[[Sequence[SagaInstance]], Awaitable[None]]:
+    async def start(instances: Sequence[SagaInstance]) -> None:
         async with database.transaction() as connection:
-            await start_rows(connection, instances)
+            await insert_sagas(connection, instances)
 
     return start
 
 
-def instance(saga_id: str = "o1", runner: int = 0) -> Instance:
-    return Instance(saga_id, "checkout", 3, Body(saga_id, ("lamp", "chair")), "00-trace-01", NOON, runner=runner)
+def instance(saga_id: str = "o1", owner_token: int = 0) -> SagaInstance:
+    return SagaInstance(
+        saga_id, "checkout", 3, SagaInput(saga_id, ("lamp", "chair")), "00-trace-01", NOON, owner_token=owner_token
+    )
 
 
-def tail(saga_id: str, *entries: AnyEntry, after: int = 0, by: timedelta = timedelta(), runner: int = 0) -> Tail:
-    lines = [LogLine(seq, NOON + timedelta(seconds=seq) + by, entry) for seq, entry in enumerate(entries, after + 1)]
-    return Tail(saga_id, lines, runner)
+def log_append(
+    saga_id: str, *entries: AnyEntry, after: int = 0, time_offset: timedelta = timedelta(), owner_token: int = 0
+) -> LogAppend:
+    records = [
+        LogRecord(seq, NOON + timedelta(seconds=seq) + time_offset, entry)
+        for seq, entry in enumerate(entries, after + 1)
+    ]
+    return LogAppend(saga_id, records, owner_token)
 
 
-async def test_a_saga_is_read_back_as_it_was_started(subject: Subject) -> None:
-    await subject.start([instance("o1"), instance("o2")])
-    found = await subject.log.load(["o1", "o9"])
-    assert list(found) == ["o1"]
-    assert (found["o1"].instance, found["o1"].status, list(found["o1"].lines)) == (instance("o1"), RUNNING, [])
+async def test_a_saga_is_read_back_as_it_was_started(backend: SagaLogBackend) -> None:
+    await backend.start([instance("o1"), instance("o2")])
+    stored = await backend.log.load(["o1", "o9"])
+    assert list(stored) == ["o1"]
+    assert (stored["o1"].instance, stored["o1"].status, list(stored["o1"].records)) == (instance("o1"), RUNNING, [])
 
 
-async def test_a_saga_that_is_started_again_stays_as_it_is(subject: Subject) -> None:
-    await subject.start([instance()])
-    await subject.log.write([tail("o1", Started(), StepDone("take"))])
-    await subject.start([instance()])
-    assert len((await subject.log.load(["o1"]))["o1"].lines) == 2
+async def test_starting_a_saga_twice_is_idempotent(backend: SagaLogBackend) -> None:
+    await backend.start([instance()])
+    await backend.log.write([log_append("o1", Started(), StepDone("take"))])
+    await backend.start([instance()])
+    assert len((await backend.log.load(["o1"]))["o1"].records) == 2
 
 
-async def test_every_kind_of_line_is_read_back_as_it_was_written(subject: Subject) -> None:
-    await subject.start([instance()])
-    written = tail("o1", *EVERY_ENTRY)
-    assert not await subject.log.write([written])
-    assert list((await subject.log.load(["o1"]))["o1"].lines) == list(written.lines)
+async def test_every_entry_type_round_trips(backend: SagaLogBackend) -> None:
+    await backend.start([instance()])
+    written = log_append("o1", *EVERY_ENTRY)
+    assert not await backend.log.write([written])
+    assert list((await backend.log.load(["o1"]))["o1"].records) == list(written.records)
 
 
-async def test_lines_follow_each_other_over_many_writes_and_many_sagas(subject: Subject) -> None:
-    await subject.start([instance("o1"), instance("o2")])
-    await subject.log.write([tail("o2", Started()), tail("o1", Started(), StepDone("take"))])
-    await subject.log.write([tail("o1", StepDone("charge"), after=2), tail("o2", StepDone("take"), after=1)])
-    found = await subject.log.load(["o1", "o2"])
-    assert [line.entry for line in found["o1"].lines] == [Started(), StepDone("take"), StepDone("charge")]
-    assert [line.entry for line in found["o2"].lines] == [Started(), StepDone("take")]
+async def test_entries_stay_in_order_across_writes_and_sagas(backend: SagaLogBackend) -> None:
+    await backend.start([instance("o1"), instance("o2")])
+    await backend.log.write([log_append("o2", Started()), log_append("o1", Started(), StepDone("take"))])
+    await backend.log.write(
+        [log_append("o1", StepDone("charge"), after=2), log_append("o2", StepDone("take"), after=1)]
+    )
+    stored = await backend.log.load(["o1", "o2"])
+    assert [record.entry for record in stored["o1"].records] == [Started(), StepDone("take"), StepDone("charge")]
+    assert [record.entry for record in stored["o2"].records] == [Started(), StepDone("take")]
 
 
-async def test_writing_nothing_is_allowed(subject: Subject) -> None:
-    assert not await subject.log.write([])
-    assert not await subject.log.load([])
+async def test_writing_nothing_is_allowed(backend: SagaLogBackend) -> None:
+    assert not await backend.log.write([])
+    assert not await backend.log.load([])
 
 
-async def test_writing_the_same_lines_again_changes_nothing(subject: Subject) -> None:
+async def test_writing_the_same_entries_again_is_idempotent(backend: SagaLogBackend) -> None:
     """A commit in doubt is repeated."""
-    await subject.start([instance("o1"), instance("o2")])
-    twice = [tail("o1", *EVERY_ENTRY), tail("o2", Started(), Ended("completed"))]
-    assert not await subject.log.write(twice)
-    assert not await subject.log.write([*twice])
-    found = await subject.log.load(["o1", "o2"])
-    assert [len(found[saga_id].lines) for saga_id in ("o1", "o2")] == [len(EVERY_ENTRY), 2]
-    assert found["o2"].status == ENDED
+    await backend.start([instance("o1"), instance("o2")])
+    appends = [log_append("o1", *EVERY_ENTRY), log_append("o2", Started(), Ended("completed"))]
+    assert not await backend.log.write(appends)
+    assert not await backend.log.write([*appends])
+    stored = await backend.log.load(["o1", "o2"])
+    assert [len(stored[saga_id].records) for saga_id in ("o1", "o2")] == [len(EVERY_ENTRY), 2]
+    assert stored["o2"].status == ENDED
 
 
 @pytest.mark.parametrize(
     "rival",
     [
-        tail("o1", Started(), TakenOver("run_2"), Ended("completed")),
-        tail("o1", Started(), StepDone("take"), Ended("undone")),
-        tail("o1", Started(), TakenOver("run_1"), by=timedelta(microseconds=1)),
+        log_append("o1", Started(), TakenOver("run_2"), Ended("completed")),
+        log_append("o1", Started(), StepDone("take"), Ended("undone")),
+        log_append("o1", Started(), TakenOver("run_1"), time_offset=timedelta(microseconds=1)),
     ],
     ids=["another entry", "another result", "another time"],
 )
-async def test_of_two_writers_of_one_saga_the_later_one_finds_out_and_writes_nothing(
-    subject: Subject, rival: Tail
-) -> None:
-    await subject.start([instance("o1"), instance("o2")])
-    first = tail("o1", Started(), TakenOver("run_1"), StepDone("take"))
-    await subject.log.write([first])
-    assert set(await subject.log.write([rival, tail("o2", Started(), Ended("completed"))])) == {"o1"}
-    found = await subject.log.load(["o1", "o2"])
-    assert list(found["o1"].lines) == list(first.lines)
-    assert found["o1"].status == RUNNING
-    assert (found["o2"].status, len(found["o2"].lines)) == (ENDED, 2)
+async def test_conflicting_write_is_reported_and_stores_nothing(backend: SagaLogBackend, rival: LogAppend) -> None:
+    await backend.start([instance("o1"), instance("o2")])
+    first = log_append("o1", Started(), TakenOver("run_1"), StepDone("take"))
+    await backend.log.write([first])
+    assert set(await backend.log.write([rival, log_append("o2", Started(), Ended("completed"))])) == {"o1"}
+    stored = await backend.log.load(["o1", "o2"])
+    assert list(stored["o1"].records) == list(first.records)
+    assert stored["o1"].status == RUNNING
+    assert (stored["o2"].status, len(stored["o2"].records)) == (ENDED, 2)
 
 
 @pytest.mark.parametrize(
@@ -221,75 +230,77 @@ async def test_of_two_writers_of_one_saga_the_later_one_finds_out_and_writes_not
         ((Started(), UndoDecided("take", "no", ""), Ended("undone")), ENDED),
     ],
 )
-async def test_the_last_decision_is_the_status(subject: Subject, entries: tuple[AnyEntry, ...], status: str) -> None:
-    await subject.start([instance()])
-    await subject.log.write([tail("o1", *entries)])
-    assert (await subject.log.load(["o1"]))["o1"].status == status
+async def test_the_last_decision_is_the_status(
+    backend: SagaLogBackend, entries: tuple[AnyEntry, ...], status: str
+) -> None:
+    await backend.start([instance()])
+    await backend.log.write([log_append("o1", *entries)])
+    assert (await backend.log.load(["o1"]))["o1"].status == status
 
 
-async def test_unfinished_sagas_come_in_order_and_in_pages(subject: Subject) -> None:
+async def test_unfinished_sagas_come_in_order_and_in_pages(backend: SagaLogBackend) -> None:
     names = [f"o{number}" for number in range(6)]
-    await subject.start([instance(name) for name in reversed(names)])
-    await subject.log.write(
+    await backend.start([instance(name) for name in reversed(names)])
+    await backend.log.write(
         [
-            tail("o0", Started(), Ended("completed")),
-            tail("o1", Started(), UndoDecided("take", "no", "")),
-            tail("o2", Started(), Parked("stuck")),
+            log_append("o0", Started(), Ended("completed")),
+            log_append("o1", Started(), UndoDecided("take", "no", "")),
+            log_append("o2", Started(), Parked("stuck")),
         ]
     )
-    assert list(await subject.log.unfinished("", 10)) == ["o1", "o3", "o4", "o5"]
-    assert list(await subject.log.unfinished("", 2)) == ["o1", "o3"]
-    assert list(await subject.log.unfinished("o3", 2)) == ["o4", "o5"]
-    assert list(await subject.log.unfinished("o5", 2)) == []
+    assert list(await backend.log.list_unfinished("", 10)) == ["o1", "o3", "o4", "o5"]
+    assert list(await backend.log.list_unfinished("", 2)) == ["o1", "o3"]
+    assert list(await backend.log.list_unfinished("o3", 2)) == ["o4", "o5"]
+    assert list(await backend.log.list_unfinished("o5", 2)) == []
 
 
-async def test_a_parked_saga_that_is_resumed_is_unfinished_again(subject: Subject) -> None:
-    await subject.start([instance()])
-    await subject.log.write([tail("o1", Started(), Parked("stuck"))])
-    assert list(await subject.log.unfinished("", 10)) == []
-    await subject.log.write([tail("o1", Resumed("ops", "fixed"), after=2)])
-    assert list(await subject.log.unfinished("", 10)) == ["o1"]
+async def test_a_parked_saga_that_is_resumed_is_unfinished_again(backend: SagaLogBackend) -> None:
+    await backend.start([instance()])
+    await backend.log.write([log_append("o1", Started(), Parked("stuck"))])
+    assert list(await backend.log.list_unfinished("", 10)) == []
+    await backend.log.write([log_append("o1", Resumed("ops", "fixed"), after=2)])
+    assert list(await backend.log.list_unfinished("", 10)) == ["o1"]
 
 
-async def test_a_saga_that_is_resumed_on_its_way_back_is_still_on_its_way_back(subject: Subject) -> None:
-    await subject.start([instance("o1"), instance("o2")])
-    await subject.log.write([tail("o1", Started(), UndoDecided("take", "no", ""), Parked("stuck"))])
-    await subject.log.write([tail("o2", Started(), Parked("stuck"))])
+async def test_saga_parked_while_compensating_resumes_as_compensating(backend: SagaLogBackend) -> None:
+    await backend.start([instance("o1"), instance("o2")])
+    await backend.log.write([log_append("o1", Started(), UndoDecided("take", "no", ""), Parked("stuck"))])
+    await backend.log.write([log_append("o2", Started(), Parked("stuck"))])
     resumed = Resumed("ops", "fixed")
-    await subject.log.write([tail("o1", resumed, after=3), tail("o2", resumed, after=2)])
-    found = await subject.log.load(["o1", "o2"])
-    assert {name: one.status for name, one in found.items()} == {"o1": COMPENSATING, "o2": RUNNING}
+    await backend.log.write([log_append("o1", resumed, after=3), log_append("o2", resumed, after=2)])
+    stored = await backend.log.load(["o1", "o2"])
+    assert {name: saga.status for name, saga in stored.items()} == {"o1": COMPENSATING, "o2": RUNNING}
 
 
-async def test_of_two_operators_one_finds_out(subject: Subject) -> None:
-    await subject.start([instance()])
-    await subject.log.write([tail("o1", Started(), Parked("stuck"))])
-    assert not await subject.log.write([tail("o1", Resumed("ann", "fixed"), after=2)])
-    assert set(await subject.log.write([tail("o1", ForceClosed("bob", "enough"), after=2)])) == {"o1"}
-    assert (await subject.log.load(["o1"]))["o1"].status == RUNNING
+async def test_second_concurrent_admin_action_conflicts(backend: SagaLogBackend) -> None:
+    await backend.start([instance()])
+    await backend.log.write([log_append("o1", Started(), Parked("stuck"))])
+    assert not await backend.log.write([log_append("o1", Resumed("ann", "fixed"), after=2)])
+    assert set(await backend.log.write([log_append("o1", ForceClosed("bob", "enough"), after=2)])) == {"o1"}
+    assert (await backend.log.load(["o1"]))["o1"].status == RUNNING
 
 
-async def test_only_who_runs_a_saga_writes_its_log(subject: Subject) -> None:
-    await subject.start([instance("o1", runner=7), instance("o2", runner=8), instance("o3", runner=8)])
-    wanted = [tail(name, Started(), StepDone("take"), runner=8) for name in ("o1", "o2", "o3")]
-    assert set(await subject.log.write(wanted)) == {"o1"}
-    found = await subject.log.load(["o1", "o2", "o3"])
-    assert [len(found[name].lines) for name in ("o1", "o2", "o3")] == [0, 2, 2]
+async def test_only_the_owner_can_write_a_saga_log(backend: SagaLogBackend) -> None:
+    await backend.start([instance("o1", owner_token=7), instance("o2", owner_token=8), instance("o3", owner_token=8)])
+    appends = [log_append(name, Started(), StepDone("take"), owner_token=8) for name in ("o1", "o2", "o3")]
+    assert set(await backend.log.write(appends)) == {"o1"}
+    stored = await backend.log.load(["o1", "o2", "o3"])
+    assert [len(stored[name].records) for name in ("o1", "o2", "o3")] == [0, 2, 2]
 
 
-async def test_who_takes_a_saga_up_fences_off_who_ran_it(subject: Subject) -> None:
-    await subject.start([instance("o1", runner=7), instance("o2", runner=7)])
-    assert not await subject.log.write([tail("o1", Started(), StepDone("take"), runner=7)])
-    assert not await subject.log.write([tail("o1", TakenOver("run_2"), after=2, runner=9)])
-    assert (await subject.log.load(["o1"]))["o1"].instance.runner == 9
+async def test_takeover_fences_off_the_previous_owner(backend: SagaLogBackend) -> None:
+    await backend.start([instance("o1", owner_token=7), instance("o2", owner_token=7)])
+    assert not await backend.log.write([log_append("o1", Started(), StepDone("take"), owner_token=7)])
+    assert not await backend.log.write([log_append("o1", TakenOver("run_2"), after=2, owner_token=9)])
+    assert (await backend.log.load(["o1"]))["o1"].instance.owner_token == 9
     # Whatever it knew of the log, and whatever it wants to write.
     for after in (1, 2, 3):
         for entry in (StepDone("charge"), UndoDecided("take", "no", ""), Ended("completed")):
-            assert set(await subject.log.write([tail("o1", entry, after=after, runner=7)])) == {"o1"}
-    assert not await subject.log.write([tail("o2", Started(), runner=7)])
-    assert not await subject.log.write([tail("o1", UndoDecided("take", "no", ""), after=3, runner=9)])
-    found = await subject.log.load(["o1"])
-    assert (len(found["o1"].lines), found["o1"].status) == (4, COMPENSATING)
+            assert set(await backend.log.write([log_append("o1", entry, after=after, owner_token=7)])) == {"o1"}
+    assert not await backend.log.write([log_append("o2", Started(), owner_token=7)])
+    assert not await backend.log.write([log_append("o1", UndoDecided("take", "no", ""), after=3, owner_token=9)])
+    stored = await backend.log.load(["o1"])
+    assert (len(stored["o1"].records), stored["o1"].status) == (4, COMPENSATING)
 
 
 @pytest.mark.parametrize(
@@ -301,99 +312,97 @@ async def test_who_takes_a_saga_up_fences_off_who_ran_it(subject: Subject) -> No
     ],
     ids=["another saga", "another input", "another line"],
 )
-async def test_what_a_newer_process_wrote_does_not_keep_an_older_one_from_the_others(
-    database: Database, change: str
-) -> None:
-    await _starter(database)([instance("o1"), instance("o2")])
-    log = PostgresSagaLog(database, {"checkout": Body})
-    await log.write([tail("o1", Started()), tail("o2", Started())])
+async def test_undecodable_saga_does_not_prevent_loading_the_others(database: Database, change: str) -> None:
+    await _make_starter(database)([instance("o1"), instance("o2")])
+    log = PostgresSagaLog(database, {"checkout": SagaInput})
+    await log.write([log_append("o1", Started()), log_append("o2", Started())])
     async with database.transaction() as connection:
         await connection.execute(text(change.replace(":", r"\:")))
     assert list(await log.load(["o1", "o2"])) == ["o2"]
 
 
-async def test_of_two_who_take_one_saga_up_one_has_it(subject: Subject) -> None:
-    await subject.start([instance("o1", runner=7)])
-    assert not await subject.log.write([tail("o1", Started(), TakenOver("run_2"), runner=8)])
-    assert set(await subject.log.write([tail("o1", Started(), TakenOver("run_3"), runner=9)])) == {"o1"}
-    assert (await subject.log.load(["o1"]))["o1"].instance.runner == 8
+async def test_only_one_of_two_takeovers_succeeds(backend: SagaLogBackend) -> None:
+    await backend.start([instance("o1", owner_token=7)])
+    assert not await backend.log.write([log_append("o1", Started(), TakenOver("run_2"), owner_token=8)])
+    assert set(await backend.log.write([log_append("o1", Started(), TakenOver("run_3"), owner_token=9)])) == {"o1"}
+    assert (await backend.log.load(["o1"]))["o1"].instance.owner_token == 8
 
 
-async def test_what_others_run_is_left_out_of_what_is_unfinished(subject: Subject) -> None:
-    await subject.start([instance(f"o{runner}", runner=runner) for runner in range(4)])
-    assert dict(await subject.log.unfinished("", 10)) == {"o0": 0, "o1": 1, "o2": 2, "o3": 3}
-    assert dict(await subject.log.unfinished("", 2, [1, 3])) == {"o0": 0, "o2": 2}
-    assert dict(await subject.log.unfinished("o0", 1, [1])) == {"o2": 2}
+async def test_listing_unfinished_sagas_omits_excluded_owners(backend: SagaLogBackend) -> None:
+    await backend.start([instance(f"o{owner_token}", owner_token=owner_token) for owner_token in range(4)])
+    assert dict(await backend.log.list_unfinished("", 10)) == {"o0": 0, "o1": 1, "o2": 2, "o3": 3}
+    assert dict(await backend.log.list_unfinished("", 2, [1, 3])) == {"o0": 0, "o2": 2}
+    assert dict(await backend.log.list_unfinished("o0", 1, [1])) == {"o2": 2}
 
 
-async def test_what_an_operator_resumed_is_nobodys(subject: Subject) -> None:
-    await subject.start([instance("o1", runner=7)])
-    await subject.log.write([tail("o1", Started(), Parked("stuck"), runner=7)])
-    assert not await subject.log.write([tail("o1", Resumed("ops", "fixed"), after=2)])
-    assert dict(await subject.log.unfinished("", 10, [7])) == {"o1": 0}
+async def test_resumed_saga_has_no_owner(backend: SagaLogBackend) -> None:
+    await backend.start([instance("o1", owner_token=7)])
+    await backend.log.write([log_append("o1", Started(), Parked("stuck"), owner_token=7)])
+    assert not await backend.log.write([log_append("o1", Resumed("ops", "fixed"), after=2)])
+    assert dict(await backend.log.list_unfinished("", 10, [7])) == {"o1": 0}
 
 
 async def test_a_forced_end_has_an_outcome(database: Database) -> None:
-    log = PostgresSagaLog(database, {"checkout": Body})
-    await _starter(database)([instance()])
-    await log.write([tail("o1", Started(), Parked("stuck"), ForceClosed("ops", "enough"))])
+    log = PostgresSagaLog(database, {"checkout": SagaInput})
+    await _make_starter(database)([instance()])
+    await log.write([log_append("o1", Started(), Parked("stuck"), ForceClosed("ops", "enough"))])
     async with database.read() as connection:
         row = (await connection.execute(text("SELECT status, outcome, parked_reason FROM sagas"))).one()
     assert tuple(row) == ("ended", "forced", "")
 
 
-async def test_two_writers_at_once_do_not_wait_for_each_other_for_ever(database: Database) -> None:
+async def test_concurrent_writers_do_not_deadlock(database: Database) -> None:
     """Somebody keeps both waiting at the same saga, and they had come to it from opposite ends."""
-    log = PostgresSagaLog(database, {"checkout": Body})
+    log = PostgresSagaLog(database, {"checkout": SagaInput})
     names = [f"o{number:02}" for number in range(50)]
-    await _starter(database)([instance(name) for name in names])
-    mine = [tail(name, Started(), TakenOver("mine")) for name in names]
-    other = [tail(name, Started(), TakenOver("other")) for name in reversed(names)]
-    async with asyncio.timeout(HANGS_SECONDS), asyncio.TaskGroup() as group, rolled_back(database) as connection:
+    await _make_starter(database)([instance(name) for name in names])
+    mine = [log_append(name, Started(), TakenOver("mine")) for name in names]
+    other = [log_append(name, Started(), TakenOver("other")) for name in reversed(names)]
+    async with asyncio.timeout(WAIT_TIMEOUT_SECONDS), asyncio.TaskGroup() as group, rolled_back(database) as connection:
         await connection.execute(text("INSERT INTO saga_log VALUES ('o25', 1, now(), '{}')"))
         writers = [group.create_task(log.write(tails)) for tails in (mine, other)]
-        while await _waiting(database) < len(writers):
+        while await _count_lock_waiters(database) < len(writers):
             pass
-    lost = [set(writer.result()) for writer in writers]
-    assert not lost[0] & lost[1] and lost[0] | lost[1] == set(names)
+    conflicts = [set(writer.result()) for writer in writers]
+    assert not conflicts[0] & conflicts[1] and conflicts[0] | conflicts[1] == set(names)
 
 
-async def _waiting(database: Database) -> int:
+async def _count_lock_waiters(database: Database) -> int:
     async with database.read() as connection:
-        return int(await connection.scalar(WAITING) or 0)
+        return int(await connection.scalar(COUNT_LOCK_WAITERS) or 0)
 
 
 async def test_sagas_start_only_if_their_transaction_commits(database: Database) -> None:
     async def start_and_fail() -> None:
         async with database.transaction() as connection:
-            await start_rows(connection, [instance()])
-            raise Unavailable("changed my mind")
+            await insert_sagas(connection, [instance()])
+            raise UnavailableError("changed my mind")
 
-    with pytest.raises(Unavailable):
+    with pytest.raises(UnavailableError):
         await start_and_fail()
-    assert await PostgresSagaLog(database, {"checkout": Body}).load(["o1"]) == {}
+    assert await PostgresSagaLog(database, {"checkout": SagaInput}).load(["o1"]) == {}
 
 
 async def test_starting_no_saga_is_allowed_and_starts_none(database: Database) -> None:
-    await _starter(database)([instance("o1")])
-    await _starter(database)([])
-    assert list(await PostgresSagaLog(database, {"checkout": Body}).unfinished("", 10)) == ["o1"]
+    await _make_starter(database)([instance("o1")])
+    await _make_starter(database)([])
+    assert list(await PostgresSagaLog(database, {"checkout": SagaInput}).list_unfinished("", 10)) == ["o1"]
 
 
 async def test_a_write_whose_commit_was_lost_is_in_doubt_and_may_be_repeated(database: Database) -> None:
     """The server drops the connection while it commits: whoever writes cannot know what was kept."""
-    log = PostgresSagaLog(database, {"checkout": Body})
-    await _starter(database)([instance("o1")])
+    log = PostgresSagaLog(database, {"checkout": SagaInput})
+    await _make_starter(database)([instance("o1")])
     async with database.transaction() as connection:
-        for statement in CUT_AT_COMMIT:
+        for statement in DISCONNECT_AT_COMMIT:
             await connection.execute(text(statement))
-    lines = [tail("o1", Started(), StepDone("take"))]
-    with pytest.raises(InDoubt):
-        await log.write(lines)
+    records = [log_append("o1", Started(), StepDone("take"))]
+    with pytest.raises(InDoubtError):
+        await log.write(records)
     async with database.transaction() as connection:
         await connection.execute(text("DROP TRIGGER cut ON saga_log"))
-    assert not await log.write(lines)
-    assert len((await log.load(["o1"]))["o1"].lines) == 2
+    assert not await log.write(records)
+    assert len((await log.load(["o1"]))["o1"].records) == 2
 
 
 async def test_the_sweep_reads_an_index_and_not_the_table(database: Database, make_database: MakeDatabase) -> None:

@@ -15,7 +15,7 @@ from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption,
 
 from dockyard.local.ports import free_port
 from libs.topology import HOST
-from tests.deploy.programs import cache, go, listens, running
+from tests.deploy.external_tools import cache_directory, listening_probe, run_go, run_process
 
 # The newest that requirements/deploy.in asks kubectl for.
 VERSION = "1.37.2"
@@ -28,76 +28,78 @@ PACKAGES = (
 Manifest = dict[str, Any]
 
 
-def programs() -> Path:
+def build_binaries() -> Path:
     """The directory with the three programs. The first time they are built, which takes up to an hour."""
-    module = cache(f"kubernetes-{VERSION}")
-    built = module / "bin"
-    if not built.exists():
+    module = cache_directory(f"kubernetes-{VERSION}")
+    bin_dir = module / "bin"
+    if not bin_dir.exists():
         _write_module(module)
         _, minor, _ = VERSION.split(".")
-        named = {"gitVersion": f"v{VERSION}", "gitMajor": "1", "gitMinor": minor}
-        flags = " ".join(f"-X k8s.io/component-base/version.{name}={value}" for name, value in named.items())
+        version_info = {"gitVersion": f"v{VERSION}", "gitMajor": "1", "gitMinor": minor}
+        flags = " ".join(f"-X k8s.io/component-base/version.{name}={value}" for name, value in version_info.items())
         (module / "new").mkdir(exist_ok=True)
-        go(module, "build", "-mod=mod", f"-ldflags=-s -w {flags}", "-o", "new/", *PACKAGES)
-        (module / "new").rename(built)
-    return built
+        run_go(module, "build", "-mod=mod", f"-ldflags=-s -w {flags}", "-o", "new/", *PACKAGES)
+        (module / "new").rename(bin_dir)
+    return bin_dir
 
 
 def _write_module(directory: Path) -> None:
     """Kubernetes is no library: its parts are beside it in its own repository, and have to be named to others."""
     (directory / "go.mod").write_text("module scratch\n")
-    its_own = json.loads(go(directory, "mod", "download", "-json", f"k8s.io/kubernetes@v{VERSION}"))["GoMod"]
-    parts = [one["Old"]["Path"] for one in json.loads(go(directory, "mod", "edit", "-json", its_own))["Replace"]]
+    go_mod = json.loads(run_go(directory, "mod", "download", "-json", f"k8s.io/kubernetes@v{VERSION}"))["GoMod"]
+    parts = [entry["Old"]["Path"] for entry in json.loads(run_go(directory, "mod", "edit", "-json", go_mod))["Replace"]]
     replaced = [f"-replace={part}={part}@v{VERSION.replace('1', '0', 1)}" for part in parts]
-    go(directory, "mod", "edit", f"-require=k8s.io/kubernetes@v{VERSION}", *replaced)
+    run_go(directory, "mod", "edit", f"-require=k8s.io/kubernetes@v{VERSION}", *replaced)
 
 
 @dataclass(frozen=True, slots=True)
-class Cluster:
+class KubernetesCluster:
     """What its administrator does with kubectl. Nothing runs in it: `serve` and `finish` say that pods did."""
 
     kubeconfig: Path
 
     def kubectl(self, *command: str | Path, warning: str = "") -> str:
         """What it printed. A warning is a failure, unless it is the one that is expected."""
-        whole = ["kubectl", f"--kubeconfig={self.kubeconfig}", "--namespace=dockyard", *command]
-        done = subprocess.run(whole, capture_output=True, text=True, check=False)
-        warned_as_expected = warning in done.stderr if warning else not done.stderr
-        assert done.returncode == 0 and warned_as_expected, f"{command}\n{done.stdout}{done.stderr}"
-        return done.stdout
+        argv = ["kubectl", f"--kubeconfig={self.kubeconfig}", "--namespace=dockyard", *command]
+        result = subprocess.run(argv, capture_output=True, text=True, check=False)
+        warned_as_expected = warning in result.stderr if warning else not result.stderr
+        assert result.returncode == 0 and warned_as_expected, f"{command}\n{result.stdout}{result.stderr}"
+        return result.stdout
 
-    def all(self, kinds: str) -> list[Manifest]:
+    def get_all(self, kinds: str) -> list[Manifest]:
         return list(json.loads(self.kubectl("get", kinds, "--output=json"))["items"])
 
-    def serve(self) -> None:
+    def mark_pods_ready(self) -> None:
         """The pods that wait for a node are ready, and have been for longer than anybody wants to wait."""
         ready = {"type": "Ready", "status": "True", "lastTransitionTime": "2000-01-01T00:00:00Z"}
-        self._say({"phase": "Running", "conditions": [ready]}, "status.phase=Pending")
+        self._patch_pod_status({"phase": "Running", "conditions": [ready]}, "status.phase=Pending")
 
-    def finish(self, job: str) -> None:
+    def complete_job(self, job: str) -> None:
         """The pods of this Job have done their work."""
-        self._say({"phase": "Succeeded"}, "status.phase!=Succeeded", f"batch.kubernetes.io/job-name={job}")
+        self._patch_pod_status({"phase": "Succeeded"}, "status.phase!=Succeeded", f"batch.kubernetes.io/job-name={job}")
 
-    def _say(self, status: Manifest, which: str, labels: str = "") -> None:
-        found = self.kubectl("get", "pods", f"--field-selector={which}", f"--selector={labels}", "--output=name")
-        for pod in found.split():
+    def _patch_pod_status(self, status: Manifest, field_selector: str, labels: str = "") -> None:
+        pods = self.kubectl(
+            "get", "pods", f"--field-selector={field_selector}", f"--selector={labels}", "--output=name"
+        )
+        for pod in pods.split():
             self.kubectl("patch", pod, "--subresource=status", f"--patch={json.dumps({'status': status})}")
 
 
 @contextmanager
-def cluster(programs: Path, directory: Path) -> Iterator[Cluster]:
+def run_cluster(bin_dir: Path, directory: Path) -> Iterator[KubernetesCluster]:
     """An empty one until the block ends."""
     database, peers, api, controllers = (free_port() for _ in range(4))
-    kubeconfig = _credentials(directory, f"https://{HOST}:{api}")
+    kubeconfig = _write_credentials(directory, f"https://{HOST}:{api}")
     etcd = [
-        f"{programs}/server",
+        f"{bin_dir}/server",
         f"--data-dir={directory}/etcd",
         f"--listen-client-urls=http://{HOST}:{database}",
         f"--advertise-client-urls=http://{HOST}:{database}",
         f"--listen-peer-urls=http://{HOST}:{peers}",
     ]
     apiserver = [
-        f"{programs}/kube-apiserver",
+        f"{bin_dir}/kube-apiserver",
         f"--bind-address={HOST}",
         f"--secure-port={api}",
         f"--cert-dir={directory}",
@@ -113,7 +115,7 @@ def cluster(programs: Path, directory: Path) -> Iterator[Cluster]:
         "--endpoint-reconciler-type=none",
     ]
     manager = [
-        f"{programs}/kube-controller-manager",
+        f"{bin_dir}/kube-controller-manager",
         f"--bind-address={HOST}",
         f"--secure-port={controllers}",
         f"--cert-dir={directory}",
@@ -122,14 +124,14 @@ def cluster(programs: Path, directory: Path) -> Iterator[Cluster]:
         "--leader-elect=false",
     ]
     with (
-        running(etcd, directory / "etcd.log", listens(database)),
-        running(apiserver, directory / "apiserver.log", lambda: _is_ready(kubeconfig)),
-        running(manager, directory / "manager.log", listens(controllers)),
+        run_process(etcd, directory / "etcd.log", listening_probe(database)),
+        run_process(apiserver, directory / "apiserver.log", lambda: _is_ready(kubeconfig)),
+        run_process(manager, directory / "manager.log", listening_probe(controllers)),
     ):
-        yield Cluster(kubeconfig)
+        yield KubernetesCluster(kubeconfig)
 
 
-def _credentials(directory: Path, server: str) -> Path:
+def _write_credentials(directory: Path, server: str) -> Path:
     """The key that signs for service accounts, and the administrator's token; returns his configuration of kubectl."""
     key = ec.generate_private_key(ec.SECP256R1())
     (directory / "key.pem").write_bytes(

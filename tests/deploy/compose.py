@@ -13,59 +13,61 @@ from typing import Any
 
 import httpx
 
-from dockyard.local.waiting import wait_until
+from dockyard.local.polling import wait_until
 from libs.runtime.clock import SystemClock
-from libs.topology import NAMES, SERVICES
+from libs.topology import SERVICE_NAMES, SERVICES
 
 ROOT = Path(__file__).parents[2]
-UP_SECONDS = 300.0
-TRACE_SECONDS = 60.0
+UP_TIMEOUT_SECONDS = 300.0
+TRACE_TIMEOUT_SECONDS = 60.0
 # What is in docker-compose.yml and is no job.
-LASTING = ("postgres", "redis", *(service.name for service in SERVICES))
+LONG_RUNNING_SERVICES = ("postgres", "redis", *(service.name for service in SERVICES))
 
 
-class NoEngine(Exception):
+class DockerUnavailableError(Exception):
     """There is no Docker engine here; the message says what was asked."""
 
 
 @dataclass(frozen=True, slots=True)
-class Docker:
+class DockerClient:
     """A client that reaches an engine, and compose in whichever version is there."""
 
     client: str
     compose: tuple[str, ...]
 
     @classmethod
-    def find(cls) -> "Docker":
+    def find(cls) -> "DockerClient":
         """Raises NoEngine."""
         client = os.environ.get("DOCKER") or shutil.which("docker")
         if client is None or _fails([client, "info"]):
-            raise NoEngine("no Docker engine answers: start one, or name its client with DOCKER and DOCKER_HOST")
-        beside = str(Path(client).with_name("docker-compose"))
-        for compose in ((client, "compose"), (beside,), ("docker-compose",)):
+            raise DockerUnavailableError(
+                "no Docker engine answers: start one, or name its client with DOCKER and DOCKER_HOST"
+            )
+        sibling = str(Path(client).with_name("docker-compose"))
+        for compose in ((client, "compose"), (sibling,), ("docker-compose",)):
             if shutil.which(compose[0]) and not _fails([*compose, "version"]):
                 return cls(client, compose)
-        raise NoEngine("docker compose is not installed")
+        raise DockerUnavailableError("docker compose is not installed")
 
     def run(self, *arguments: str, environ: Mapping[str, str] | None = None) -> str:
-        return _said([self.client, *arguments], environ)
+        return _check_output([self.client, *arguments], environ)
 
     def build(self, version: str = "local", tree: Path = ROOT) -> None:
         """Both images from a checkout."""
-        _said([str(tree / "deploy" / "images")], {"DOCKER": self.client, "DOCKYARD_VERSION": version})
+        _check_output([str(tree / "deploy" / "images")], {"DOCKER": self.client, "DOCKYARD_VERSION": version})
 
 
 @dataclass(slots=True)
-class Instance:
+class ComposeProject:
     """`ports` are the first two digits of the ports for HTTP and gRPC on this machine."""
 
-    docker: Docker
+    docker: DockerClient
     name: str
     ports: tuple[int, int]
     environ: dict[str, str] = field(default_factory=dict)
 
     def compose(self, *arguments: str) -> str:
-        return _said([*self._command, *arguments], self._environ)
+        return _check_output([*self._command, *arguments], self._environ)
 
     @property
     def _command(self) -> list[str]:
@@ -74,8 +76,8 @@ class Instance:
     @property
     def _environ(self) -> dict[str, str]:
         http, grpc = self.ports
-        own = {"DOCKYARD_PORT_PREFIX": str(http), "DOCKYARD_GRPC_PORT_PREFIX": str(grpc)}
-        return {**own, "COMPOSE": " ".join(self._command), **self.environ}
+        port_environ = {"DOCKYARD_PORT_PREFIX": str(http), "DOCKYARD_GRPC_PORT_PREFIX": str(grpc)}
+        return {**port_environ, "COMPOSE": " ".join(self._command), **self.environ}
 
     def backup(self, file: Path) -> None:
         with file.open("wb") as out:
@@ -90,14 +92,16 @@ class Instance:
     def up(self, *services: str) -> None:
         """Starts what is missing and returns when every service is healthy."""
         self.compose("up", "--detach", "--no-build", *services)
-        assert wait_until(self._is_well, SystemClock(), UP_SECONDS), f"not healthy:\n{self.compose('ps')}"
+        assert wait_until(self._is_all_healthy, SystemClock(), UP_TIMEOUT_SECONDS), (
+            f"not healthy:\n{self.compose('ps')}"
+        )
 
     def trace_an_order(self) -> str:
         """Order a sample product, search Jaeger for the order, and return the URL of its trace.
 
         Fails unless the order is confirmed and one trace has spans of every service.
         """
-        order = self.dockyard("order", "place", "lamp=1")
+        order = self.run_cli("order", "place", "lamp=1")
         assert order["status"] == "confirmed", order
         with httpx.Client(base_url=f"http://127.0.0.1:{self.ports[0]}86", timeout=60, trust_env=False) as jaeger:
             search = {"service": "order", "tags": json.dumps({"dockyard.order.id": order["order_id"]})}
@@ -105,22 +109,28 @@ class Instance:
 
             def is_complete() -> bool:
                 traces[:] = jaeger.get("/api/traces", params=search).raise_for_status().json()["data"]
-                return [{one["serviceName"] for one in trace["processes"].values()} for trace in traces] == [{*NAMES}]
+                return [{item["serviceName"] for item in trace["processes"].values()} for trace in traces] == [
+                    {*SERVICE_NAMES}
+                ]
 
-            assert wait_until(is_complete, SystemClock(), TRACE_SECONDS), f"Jaeger has no complete trace: {traces}"
+            assert wait_until(is_complete, SystemClock(), TRACE_TIMEOUT_SECONDS), (
+                f"Jaeger has no complete trace: {traces}"
+            )
             return str(jaeger.base_url.join(f"/trace/{traces[0]['traceID']}"))
 
     def replace(self, job: str, service: str) -> None:
         """Runs a job to its end, then starts the service anew; both as the settings say now."""
         self.compose("up", "--no-deps", "--no-build", "--exit-code-from", job, job)
         self.compose("up", "--detach", "--no-deps", "--no-build", service)
-        assert wait_until(lambda: self.is_healthy(service), SystemClock(), UP_SECONDS), f"{service} is not healthy"
+        assert wait_until(lambda: self.is_healthy(service), SystemClock(), UP_TIMEOUT_SECONDS), (
+            f"{service} is not healthy"
+        )
 
     def down(self) -> None:
         self.compose("down", "--volumes", "--remove-orphans", "--timeout", "20")
 
-    def _is_well(self) -> bool:
-        return all(self.is_healthy(name) for name in LASTING)
+    def _is_all_healthy(self) -> bool:
+        return all(self.is_healthy(name) for name in LONG_RUNNING_SERVICES)
 
     def is_healthy(self, service: str) -> bool:
         return str(self.state(service)["Health"]["Status"]) == "healthy"
@@ -137,43 +147,45 @@ class Instance:
         os.kill(pid, signal.SIGKILL)
         return pid
 
-    def target(self, directory: Path) -> Path:
+    def write_target(self, directory: Path) -> Path:
         """The file by which commands find it from this machine; its databases cannot be reached from here."""
         http, grpc = self.ports
         services = {
-            one.name: {
+            item.name: {
                 "host": "127.0.0.1",
-                "http_port": http * 100 + one.http_port % 100,
-                "grpc_port": grpc * 100 + one.grpc_port % 100 if one.grpc_port else 0,
+                "http_port": http * 100 + item.http_port % 100,
+                "grpc_port": grpc * 100 + item.grpc_port % 100 if item.grpc_port else 0,
             }
-            for one in SERVICES
+            for item in SERVICES
         }
         path = directory / f"{self.name}.json"
         path.write_text(json.dumps({"services": services}))
         return path
 
-    def dockyard(self, *arguments: str) -> dict[str, Any]:
+    def run_cli(self, *arguments: str) -> dict[str, Any]:
         """What a command of the tools' image answers, beside the services."""
         return dict(json.loads(self.compose("run", "--rm", "-T", "dockyard", *arguments, "--json")))
 
-    def memory_mib(self) -> dict[str, float]:
+    def peak_memory_mib(self) -> dict[str, float]:
         """The peak of each container so far."""
-        found = {}
-        for name in LASTING:
+        peaks = {}
+        for name in LONG_RUNNING_SERVICES:
             container = self.docker.run("inspect", "--format", "{{.Id}}", self.container(name)).strip()
-            found[name] = _peak_bytes(container) / 2**20
-        return found
+            peaks[name] = _peak_bytes(container) / 2**20
+        return peaks
 
 
 @contextmanager
-def instance(docker: Docker, name: str, ports: tuple[int, int], **environ: str) -> Iterator[Instance]:
+def compose_project(
+    docker: DockerClient, name: str, ports: tuple[int, int], **environ: str
+) -> Iterator[ComposeProject]:
     """Up as long as the block lasts; nothing of it stays."""
-    running = Instance(docker, name, ports, environ)
+    project = ComposeProject(docker, name, ports, environ)
     try:
-        running.up()
-        yield running
+        project.up()
+        yield project
     finally:
-        running.down()
+        project.down()
 
 
 def _peak_bytes(container: str) -> int:
@@ -188,11 +200,11 @@ def _fails(command: Sequence[str]) -> bool:
     return subprocess.run(command, capture_output=True, check=False).returncode != 0
 
 
-def _said(command: Sequence[str], environ: Mapping[str, str] | None = None) -> str:
+def _check_output(command: Sequence[str], environ: Mapping[str, str] | None = None) -> str:
     """What it wrote; an error has all of it."""
-    done = subprocess.run(
+    result = subprocess.run(
         command, cwd=ROOT, env={**os.environ, **(environ or {})}, capture_output=True, text=True, check=False
     )
-    if done.returncode != 0:
-        raise RuntimeError(f"{' '.join(command)} ended with {done.returncode}:\n{done.stdout}{done.stderr}")
-    return done.stdout
+    if result.returncode != 0:
+        raise RuntimeError(f"{' '.join(command)} ended with {result.returncode}:\n{result.stdout}{result.stderr}")
+    return result.stdout

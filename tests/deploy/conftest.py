@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from dockyard.secrets import Secrets, Servers
+from dockyard.secrets import SecretsDirectory, ServerAddresses
 
 ROOT = Path(__file__).parents[2]
 
@@ -15,5 +15,5 @@ def k8s(tmp_path_factory: pytest.TempPathFactory) -> Path:
     """A copy of k8s/ in which `dev` can be built."""
     copy = tmp_path_factory.mktemp("kubernetes") / "k8s"
     shutil.copytree(ROOT / "k8s", copy, ignore=shutil.ignore_patterns("secrets"))
-    Secrets(copy / "overlays/dev/secrets").make(Servers("postgres:5432", "redis:6379"))
+    SecretsDirectory(copy / "overlays/dev/secrets").generate(ServerAddresses("postgres:5432", "redis:6379"))
     return copy

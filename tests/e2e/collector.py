@@ -6,10 +6,10 @@ from contextlib import contextmanager
 from dataclasses import dataclass
 from pathlib import Path
 
-from dockyard.traces.receiver import receiving
+from dockyard.traces.receiver import run_receiver
 from dockyard.traces.spans import Span
-from dockyard.traces.store import Requests
-from dockyard.traces.trace import load
+from dockyard.traces.store import SpanStore
+from dockyard.traces.trace import load_trace
 
 
 @dataclass(frozen=True, slots=True)
@@ -21,17 +21,17 @@ class Collector:
     """
 
     endpoint: str
-    requests: Requests
+    requests: SpanStore
 
     def spans(self, trace_id: str) -> list[Span]:
         """Return the spans of a trace that have arrived, parents first."""
-        return [row.span for row in load(self.requests, trace_id).rows]
+        return [row.span for row in load_trace(self.requests, trace_id).rows]
 
 
 @contextmanager
 def collecting() -> Iterator[Collector]:
     """Run a collector until the block ends."""
     with tempfile.TemporaryDirectory(prefix="dockyard-traces-") as directory:
-        requests = Requests(Path(directory))
-        with receiving(requests) as endpoint:
+        requests = SpanStore(Path(directory))
+        with run_receiver(requests) as endpoint:
             yield Collector(endpoint, requests)

@@ -5,11 +5,11 @@ from contextlib import contextmanager
 
 import pytest
 
-from dockyard.local.options import Options
-from dockyard.local.platform import Platform
+from dockyard.local.options import PlatformOptions
+from dockyard.local.platform import LocalPlatform
 from tests.conftest import StartPlatform
 from tests.e2e.collector import Collector, collecting
-from tests.e2e.shop import Shop
+from tests.e2e.shop import ShopClient
 
 # A busy machine can exceed the defaults: a second or less for reads, 30 s for a choreography across a restart.
 LONG_TIMEOUTS = {
@@ -28,27 +28,27 @@ def collector() -> Iterator[Collector]:
 
 
 @pytest.fixture(scope="package")
-def platform(start_platform: StartPlatform, collector: Collector) -> Iterator[Platform]:
-    with start_platform(Options(otlp_endpoint=collector.endpoint, environ=LONG_TIMEOUTS)) as platform:
+def platform(start_platform: StartPlatform, collector: Collector) -> Iterator[LocalPlatform]:
+    with start_platform(PlatformOptions(otlp_endpoint=collector.endpoint, environ=LONG_TIMEOUTS)) as platform:
         yield platform
 
 
 @pytest.fixture(scope="package")
-def shop(platform: Platform) -> Iterator[Shop]:
-    with opened(platform) as shop:
+def shop(platform: LocalPlatform) -> Iterator[ShopClient]:
+    with open_shop(platform) as shop:
         yield shop
 
 
 @pytest.fixture(scope="package")
-def fuzzed(start_platform: StartPlatform) -> Iterator[Platform]:
+def fuzz_platform(start_platform: StartPlatform) -> Iterator[LocalPlatform]:
     """For those who send whatever comes to mind: nobody else wants the prices and carriers that they leave behind."""
-    with start_platform(Options()) as platform, opened(platform):
+    with start_platform(PlatformOptions()) as platform, open_shop(platform):
         yield platform
 
 
 @contextmanager
-def opened(platform: Platform) -> Iterator[Shop]:
-    shop = Shop(platform)
+def open_shop(platform: LocalPlatform) -> Iterator[ShopClient]:
+    shop = ShopClient(platform)
     try:
         shop.open()
         yield shop

@@ -9,7 +9,7 @@ import sys
 
 import pytest
 
-from dockyard.drill.drills import DRILLS
+from dockyard.drill.registry import DRILLS
 from tests.e2e.test_readme import drill_commands
 
 DRILL_TIMEOUT_SECONDS = 1800
@@ -20,6 +20,6 @@ COMMANDS = sorted({*drill_commands().values(), *(f"dockyard drill {name}" for na
 def test_drill_passes(command: str) -> None:
     arguments = [sys.executable, "-m", *shlex.split(command), "--seconds", "5"]
 
-    done = subprocess.run(arguments, capture_output=True, text=True, timeout=DRILL_TIMEOUT_SECONDS, check=False)
+    result = subprocess.run(arguments, capture_output=True, text=True, timeout=DRILL_TIMEOUT_SECONDS, check=False)
 
-    assert done.returncode == 0, done.stdout + done.stderr
+    assert result.returncode == 0, result.stdout + result.stderr

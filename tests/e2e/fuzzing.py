@@ -12,7 +12,7 @@ from schemathesis.openapi.checks import RejectedPositiveData
 from schemathesis.specs.openapi.checks import positive_data_acceptance
 
 # By the code of the problem: what depends on more than the request.
-UNFORESEEABLE: Mapping[str, str] = {
+STATE_DEPENDENT_CODES: Mapping[str, str] = {
     "idempotency-key-reused": "which keys were used before",
     "naive-not-allowed": "whether naive checkouts are switched on",
     "page-token-invalid": "which tokens a page gave out",
@@ -20,7 +20,7 @@ UNFORESEEABLE: Mapping[str, str] = {
     "unknown-card": "which cards there are",
 }
 # By operation: lists whose objects name each value of a field once. JSON Schema has no words for that.
-ONCE: Mapping[str, tuple[str, str]] = {
+UNIQUE_FIELDS: Mapping[str, tuple[str, str]] = {
     "POST /v1/carriers": ("zones", "zone"),
     "POST /v1/products": ("products", "sku"),
     "POST /v1/deductions": ("lines", "sku"),
@@ -31,20 +31,20 @@ AS_OF = "as_of"
 
 
 @schemathesis.check
-def accepts_what_it_documents(context: CheckContext, response: Response, case: Case[Any]) -> bool | None:
+def accepts_documented_requests(context: CheckContext, response: Response, case: Case[Any]) -> bool | None:
     """The tool's own check, but for the refusals above."""
     try:
         return positive_data_acceptance(context, response, case)
     except RejectedPositiveData:
-        if response.json()["code"] in UNFORESEEABLE or _is_unsayable(case):
+        if response.json()["code"] in STATE_DEPENDENT_CODES or _breaks_rule_outside_schema(case):
             return None
         raise
 
 
-def _is_unsayable(case: Case[Any]) -> bool:
-    if case.operation.label not in ONCE:
+def _breaks_rule_outside_schema(case: Case[Any]) -> bool:
+    if case.operation.label not in UNIQUE_FIELDS:
         return AS_OF in (case.query or {})
-    objects, field = ONCE[case.operation.label]
+    list_name, field = UNIQUE_FIELDS[case.operation.label]
     body: Any = case.body
-    named = [one[field] for one in body[objects]]
-    return len(set(named)) < len(named)
+    values = [item[field] for item in body[list_name]]
+    return len(set(values)) < len(values)

@@ -9,8 +9,8 @@ from google.protobuf.message_factory import GetMessageClass
 
 DEPTH_MAX = 5
 # Most of a message is sensible, or nothing would get further than the first check.
-ABSENT, ODD = 0.04, 0.08
-SENSIBLE = {
+ABSENT_PROBABILITY, EXTREME_PROBABILITY = 0.04, 0.08
+VALID_VALUES = {
     "zone": "DE",
     "currency": "EUR",
     "coordination": "tcc",
@@ -21,7 +21,7 @@ SENSIBLE = {
     "card_token": "tok_ok",
     "sku": "lamp",
 }
-TEXTS = (
+EXTREME_STRINGS = (
     "",
     "x",
     "a b",
@@ -36,52 +36,54 @@ TEXTS = (
     "..",
     "%s",
 )
-SMALL, LARGE = (0, 1, -1, 2, 2**31 - 1, -(2**31)), (0, 1, -1, 5, 2**63 - 1, -(2**63), 10**12, 10**15 + 1)
+INT32_VALUES, INT64_VALUES = (0, 1, -1, 2, 2**31 - 1, -(2**31)), (0, 1, -1, 5, 2**63 - 1, -(2**63), 10**12, 10**15 + 1)
 GARBAGE = (b"\xff", b"\x0a\xff\xff\xff\xff\x0f", b"\x08", b"\x0a\x02\xc3\x28", b"\x13\x13\x13", b"\x0a\x80" * 50)
 
 
-def message_of(kind: Descriptor, chance: Random, depth: int = 0) -> Message:
+def random_message(descriptor: Descriptor, rng: Random, depth: int = 0) -> Message:
     """A message with some of its fields set."""
-    message = GetMessageClass(kind)()
-    for field in kind.fields:
-        if chance.random() < ABSENT:
+    message = GetMessageClass(descriptor)()
+    for field in descriptor.fields:
+        if rng.random() < ABSENT_PROBABILITY:
             continue
         if field.is_repeated:
-            count = 1 if chance.random() > ODD else chance.choice((2, 3, 120))
-            values = [_value(field, chance, depth) for _ in range(count)]
-            getattr(message, field.name).extend([one for one in values if one is not None])
+            count = 1 if rng.random() > EXTREME_PROBABILITY else rng.choice((2, 3, 120))
+            values = [_random_value(field, rng, depth) for _ in range(count)]
+            getattr(message, field.name).extend([value for value in values if value is not None])
         elif field.message_type is not None:
             if depth < DEPTH_MAX:
-                getattr(message, field.name).CopyFrom(message_of(field.message_type, chance, depth + 1))
+                getattr(message, field.name).CopyFrom(random_message(field.message_type, rng, depth + 1))
         else:
-            setattr(message, field.name, _value(field, chance, depth))
+            setattr(message, field.name, _random_value(field, rng, depth))
     return message
 
 
-def _value(field: FieldDescriptor, chance: Random, depth: int) -> object:
+def _random_value(field: FieldDescriptor, rng: Random, depth: int) -> object:
     if field.message_type is not None:
-        return message_of(field.message_type, chance, depth + 1) if depth < DEPTH_MAX else None
-    return _SCALARS[field.cpp_type](field, chance)
+        return random_message(field.message_type, rng, depth + 1) if depth < DEPTH_MAX else None
+    return _SCALAR_GENERATORS[field.cpp_type](field, rng)
 
 
-def _text(field: FieldDescriptor, chance: Random) -> object:
+def _random_string(field: FieldDescriptor, rng: Random) -> object:
     if field.type == FieldDescriptor.TYPE_BYTES:
-        return chance.choice(GARBAGE)
-    sensible = SENSIBLE.get(field.name, f"{field.name}-{chance.randrange(50)}")
-    return sensible if chance.random() > ODD else chance.choice(TEXTS)
+        return rng.choice(GARBAGE)
+    valid = VALID_VALUES.get(field.name, f"{field.name}-{rng.randrange(50)}")
+    return valid if rng.random() > EXTREME_PROBABILITY else rng.choice(EXTREME_STRINGS)
 
 
-def _enum(field: FieldDescriptor, chance: Random) -> object:
+def _random_enum(field: FieldDescriptor, rng: Random) -> object:
     assert field.enum_type is not None
     known = [value.number for value in field.enum_type.values]
-    return chance.choice(known) if chance.random() > ODD else chance.choice(SMALL)
+    return rng.choice(known) if rng.random() > EXTREME_PROBABILITY else rng.choice(INT32_VALUES)
 
 
-_SCALARS: dict[int, Callable[[FieldDescriptor, Random], object]] = {
-    FieldDescriptor.CPPTYPE_STRING: _text,
-    FieldDescriptor.CPPTYPE_BOOL: lambda _, chance: chance.random() < 0.5,
-    FieldDescriptor.CPPTYPE_DOUBLE: lambda _, chance: chance.choice((0.0, -1.5, float("inf"), float("nan"))),
-    FieldDescriptor.CPPTYPE_INT32: lambda _, chance: 1 if chance.random() > ODD else chance.choice(SMALL),
-    FieldDescriptor.CPPTYPE_INT64: lambda _, chance: 1000 if chance.random() > ODD else chance.choice(LARGE),
-    FieldDescriptor.CPPTYPE_ENUM: _enum,
+_SCALAR_GENERATORS: dict[int, Callable[[FieldDescriptor, Random], object]] = {
+    FieldDescriptor.CPPTYPE_STRING: _random_string,
+    FieldDescriptor.CPPTYPE_BOOL: lambda _, rng: rng.random() < 0.5,
+    FieldDescriptor.CPPTYPE_DOUBLE: lambda _, rng: rng.choice((0.0, -1.5, float("inf"), float("nan"))),
+    FieldDescriptor.CPPTYPE_INT32: lambda _, rng: 1 if rng.random() > EXTREME_PROBABILITY else rng.choice(INT32_VALUES),
+    FieldDescriptor.CPPTYPE_INT64: lambda _, rng: (
+        1000 if rng.random() > EXTREME_PROBABILITY else rng.choice(INT64_VALUES)
+    ),
+    FieldDescriptor.CPPTYPE_ENUM: _random_enum,
 }

@@ -7,16 +7,16 @@ from typing import Any
 
 import httpx
 
-from dockyard.local.platform import Platform
-from dockyard.local.waiting import wait_until
+from dockyard.local.platform import LocalPlatform
+from dockyard.local.polling import wait_until
 from libs.runtime.clock import SystemClock
-from tests.waiting import HANGS_SECONDS
+from tests.waiting import WAIT_TIMEOUT_SECONDS
 
 PRODUCTS = {"lamp": 4900, "rope": 250, "buoy": 15_000}
 STOCK = 1_000_000
-HARBOUR = {"name": "Ada", "street": "Quay 1", "city": "Hamburg", "postcode": "20457", "zone": "DE"}
-ANTARCTICA = HARBOUR | {"zone": "AQ"}
-REQUEST_SECONDS = 40.0
+SERVED_ADDRESS = {"name": "Ada", "street": "Quay 1", "city": "Hamburg", "postcode": "20457", "zone": "DE"}
+UNSERVED_ADDRESS = SERVED_ADDRESS | {"zone": "AQ"}
+REQUEST_TIMEOUT_SECONDS = 40.0
 
 
 def fresh_key(prefix: str = "test") -> str:
@@ -24,13 +24,13 @@ def fresh_key(prefix: str = "test") -> str:
 
 
 @dataclass(slots=True)
-class Shop:
-    platform: Platform
+class ShopClient:
+    platform: LocalPlatform
     client: httpx.Client
 
-    def __init__(self, platform: Platform) -> None:
+    def __init__(self, platform: LocalPlatform) -> None:
         self.platform = platform
-        self.client = httpx.Client(timeout=REQUEST_SECONDS, trust_env=False)
+        self.client = httpx.Client(timeout=REQUEST_TIMEOUT_SECONDS, trust_env=False)
 
     def open(self) -> None:
         """Lists the products, hires a carrier, and waits until orders know the prices."""
@@ -41,10 +41,10 @@ class Shop:
         self.post("inventory", "/v1/products", {"products": products}).raise_for_status()
         carrier = {"carrier_id": "gull", "name": "Gull", "zones": [{"zone": "DE", "parcels_per_day": 100_000}]}
         self.post("shipping", "/v1/carriers", carrier).raise_for_status()
-        assert wait_until(self._prices_known, SystemClock(), HANGS_SECONDS), "the catalogue never arrived at order"
+        assert wait_until(self._has_prices, SystemClock(), WAIT_TIMEOUT_SECONDS), "the catalogue never arrived at order"
 
-    def _prices_known(self) -> bool:
-        order = self.place(lines=dict.fromkeys(PRODUCTS, 1), ship_to=ANTARCTICA).json()
+    def _has_prices(self) -> bool:
+        order = self.place(lines=dict.fromkeys(PRODUCTS, 1), ship_to=UNSERVED_ADDRESS).json()
         return bool(order.get("reason") == "zone-not-served")
 
     def close(self) -> None:
@@ -58,8 +58,8 @@ class Shop:
         return self.client.get(self.url(service, path), headers=_headers(headers))
 
     def post(self, service: str, path: str, body: Any = None, *, key: str = "", **headers: str) -> httpx.Response:
-        given = {"Idempotency-Key": key or fresh_key(), **_headers(headers)}
-        return self.client.post(self.url(service, path), json=body, headers=given)
+        all_headers = {"Idempotency-Key": key or fresh_key(), **_headers(headers)}
+        return self.client.post(self.url(service, path), json=body, headers=all_headers)
 
     def place(
         self,
@@ -90,19 +90,21 @@ class Shop:
             "coordination": coordination,
             "lines": [{"sku": sku, "quantity": quantity} for sku, quantity in (lines or {"lamp": 2}).items()],
             "card_token": card,
-            "ship_to": dict(ship_to or HARBOUR),
+            "ship_to": dict(ship_to or SERVED_ADDRESS),
         }
 
-    def eventually(self, order_id: str, status: str) -> dict[str, Any]:
+    def wait_for_status(self, order_id: str, status: str) -> dict[str, Any]:
         """The order once readers see it in this status."""
-        seen: dict[str, Any] = {}
+        order: dict[str, Any] = {}
 
-        def reached() -> bool:
-            seen.update(self.get("order", f"/v1/orders/{order_id}").json())
-            return bool(seen["status"] == status)
+        def has_status() -> bool:
+            order.update(self.get("order", f"/v1/orders/{order_id}").json())
+            return bool(order["status"] == status)
 
-        assert wait_until(reached, SystemClock(), HANGS_SECONDS), f"{order_id} is {seen['status']}, not {status}"
-        return seen
+        assert wait_until(has_status, SystemClock(), WAIT_TIMEOUT_SECONDS), (
+            f"{order_id} is {order['status']}, not {status}"
+        )
+        return order
 
 
 def _headers(headers: Mapping[str, str]) -> dict[str, str]:

@@ -6,51 +6,57 @@ from collections.abc import Iterator
 import httpx
 import pytest
 
-from dockyard.audit.run import audit_databases
-from dockyard.local.options import Options
-from dockyard.local.waiting import wait_until
+from dockyard.audit.runner import audit_databases
+from dockyard.local.options import PlatformOptions
+from dockyard.local.polling import wait_until
 from libs.runtime.clock import SystemClock
-from services.order.adapters.lookout import BEHIND_MAX, WAITING_MAX
+from services.order.adapters.backlog_queries import LAG_SECONDS_MAX, SLOW_SAGAS_TOLERATED
 from tests.conftest import StartPlatform
-from tests.e2e.conftest import opened
-from tests.e2e.shop import Shop
-from tests.waiting import HANGS_SECONDS
+from tests.e2e.conftest import open_shop
+from tests.e2e.shop import ShopClient
+from tests.waiting import WAIT_TIMEOUT_SECONDS
 
 CLOCK = SystemClock()
 # With the queue that was waited for.
-ENDS_SECONDS = 3 * HANGS_SECONDS
+DRAIN_TIMEOUT_SECONDS = 3 * WAIT_TIMEOUT_SECONDS
 
 
 @pytest.fixture(scope="module")
-def own(start_platform: StartPlatform) -> Iterator[Shop]:
-    with start_platform(Options()) as platform, opened(platform) as shop:
+def private_shop(start_platform: StartPlatform) -> Iterator[ShopClient]:
+    with start_platform(PlatformOptions()) as platform, open_shop(platform) as shop:
         yield shop
 
 
-async def test_while_payment_stands_still_new_orders_are_refused_and_all_others_get_on(own: Shop) -> None:
-    before = own.place().json()
+async def test_stalled_payment_rejects_new_orders_but_not_cancellations(private_shop: ShopClient) -> None:
+    before = private_shop.place().json()
     assert before["status"] == "confirmed"
-    answers: list[httpx.Response] = []
+    responses: list[httpx.Response] = []
 
-    def held_back() -> bool:
-        answers.append(own.place(wait=0))
-        return answers[-1].status_code == 429 and answers[-1].json()["code"] == "backpressure"
+    def is_backpressured() -> bool:
+        responses.append(private_shop.place(wait=0))
+        return responses[-1].status_code == 429 and responses[-1].json()["code"] == "backpressure"
 
-    own.platform.kill("payment", signal.SIGSTOP)
+    private_shop.platform.kill("payment", signal.SIGSTOP)
     try:
-        assert wait_until(held_back, CLOCK, ENDS_SECONDS)
-        assert BEHIND_MAX["checkouts"] <= int(answers[-1].headers["Retry-After"]) <= 60
-        cancelled = own.post("order", f"/v1/orders/{before['order_id']}/cancel")
+        assert wait_until(is_backpressured, CLOCK, DRAIN_TIMEOUT_SECONDS)
+        assert LAG_SECONDS_MAX["checkouts"] <= int(responses[-1].headers["Retry-After"]) <= 60
+        cancelled = private_shop.post("order", f"/v1/orders/{before['order_id']}/cancel")
         assert cancelled.status_code == 202, "who wants something back is not held up"
         trail = f"/v1/transactions/{before['order_id']}/trail"
-        assert wait_until(lambda: "booking cancelled" in own.get("shipping", trail).text, CLOCK, HANGS_SECONDS)
+        assert wait_until(
+            lambda: "booking cancelled" in private_shop.get("shipping", trail).text, CLOCK, WAIT_TIMEOUT_SECONDS
+        )
     finally:
-        own.platform.kill("payment", signal.SIGCONT)
+        private_shop.platform.kill("payment", signal.SIGCONT)
 
-    taken = [answer.json()["order_id"] for answer in answers if answer.status_code == 202]
-    assert len(taken) > WAITING_MAX, "a few that wait hold nobody up"
-    own.eventually(before["order_id"], "cancelled")
-    assert wait_until(lambda: own.place().status_code == 201, CLOCK, ENDS_SECONDS), "orders are taken again"
-    report = await audit_databases(own.platform.database_urls, CLOCK, ENDS_SECONDS, print)
+    accepted = [response.json()["order_id"] for response in responses if response.status_code == 202]
+    assert len(accepted) > SLOW_SAGAS_TOLERATED, "a few that wait hold nobody up"
+    private_shop.wait_for_status(before["order_id"], "cancelled")
+    assert wait_until(lambda: private_shop.place().status_code == 201, CLOCK, DRAIN_TIMEOUT_SECONDS), (
+        "orders are taken again"
+    )
+    report = await audit_databases(private_shop.platform.database_urls, CLOCK, DRAIN_TIMEOUT_SECONDS, print)
     assert (report.settled, report.violations) == (True, ())
-    assert "pending" not in {own.get("order", f"/v1/orders/{order_id}").json()["status"] for order_id in taken}
+    assert "pending" not in {
+        private_shop.get("order", f"/v1/orders/{order_id}").json()["status"] for order_id in accepted
+    }

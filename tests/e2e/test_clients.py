@@ -10,7 +10,7 @@ from typing import Any
 
 import pytest
 
-from tests.e2e.shop import Shop, fresh_key
+from tests.e2e.shop import ShopClient, fresh_key
 from tests.waiting import eventually
 
 GENERATOR = Path(sys.prefix, "generator/bin/openapi-python-client")
@@ -21,7 +21,7 @@ pytestmark = [
 ]
 
 
-class Generated:
+class GeneratedClient:
     """One service's client: `call("orders", "get_order", order_id="…")`, `model("OrderIn", {…})`."""
 
     def __init__(self, package: str, url: str) -> None:
@@ -30,8 +30,10 @@ class Generated:
 
     def call(self, tag: str, operation: str, **arguments: Any) -> tuple[int, Any]:
         """The answer's status, and its body as the client understands it."""
-        answer = import_module(f"{self._package}.api.{tag}.{operation}").sync_detailed(client=self._client, **arguments)
-        return answer.status_code, answer.parsed
+        response = import_module(f"{self._package}.api.{tag}.{operation}").sync_detailed(
+            client=self._client, **arguments
+        )
+        return response.status_code, response.parsed
 
     def write(self, tag: str, operation: str, **arguments: Any) -> tuple[int, Any]:
         return self.call(tag, operation, idempotency_key=fresh_key(), **arguments)
@@ -44,7 +46,7 @@ class Generated:
 
 
 @pytest.fixture(scope="module")
-def clients(shop: Shop, tmp_path_factory: pytest.TempPathFactory) -> Iterator[dict[str, Generated]]:
+def clients(shop: ShopClient, tmp_path_factory: pytest.TempPathFactory) -> Iterator[dict[str, GeneratedClient]]:
     """A client of every service, generated without a warning."""
     directory = tmp_path_factory.mktemp("clients")
     config = directory / "config.json"
@@ -54,35 +56,35 @@ def clients(shop: Shop, tmp_path_factory: pytest.TempPathFactory) -> Iterator[di
         document = directory / f"{service}.json"
         document.write_bytes(shop.client.get(f"{url}/openapi.json").content)
         paths = ("--path", document, "--config", config, "--output-path", directory / f"{service}_client")
-        made = subprocess.run(
+        result = subprocess.run(
             [GENERATOR, "generate", *paths, "--meta", "none", "--fail-on-warning"],
             capture_output=True,
             text=True,
             check=False,
         )
-        assert made.returncode == 0, made.stdout + made.stderr
+        assert result.returncode == 0, result.stdout + result.stderr
     with pytest.MonkeyPatch.context() as patch:
         patch.syspath_prepend(directory)
-        found = {service: Generated(f"{service}_client", url) for service, url in urls.items()}
-        yield found
-        for client in found.values():
+        by_service = {service: GeneratedClient(f"{service}_client", url) for service, url in urls.items()}
+        yield by_service
+        for client in by_service.values():
             client.close()
 
 
-def test_an_order_is_placed_read_listed_and_cancelled(shop: Shop, clients: dict[str, Generated]) -> None:
+def test_an_order_is_placed_read_listed_and_cancelled(shop: ShopClient, clients: dict[str, GeneratedClient]) -> None:
     order = clients["order"]
-    wanted = order.model("OrderIn", shop.body(customer="generated"))
-    status, placed = order.write("orders", "place_order", body=wanted, prefer="wait=20")
+    body = order.model("OrderIn", shop.body(customer="generated"))
+    status, placed = order.write("orders", "place_order", body=body, prefer="wait=20")
     assert (status, placed.status.value, placed.total.minor_units) == (201, "confirmed", 9800)
 
-    shop.eventually(placed.order_id, "confirmed")
+    shop.wait_for_status(placed.order_id, "confirmed")
     status, read = order.call("orders", "get_order", order_id=placed.order_id)
     assert (status, read.order_id, read.placed_at) == (200, placed.order_id, placed.placed_at)
 
     # A single order is read from its events while the read model lags. A list is not.
     def is_listed() -> None:
         _, page = order.call("orders", "list_orders", customer="generated")
-        assert [one.order_id for one in page.orders] == [placed.order_id]
+        assert [item.order_id for item in page.orders] == [placed.order_id]
 
     eventually(is_listed)
 
@@ -90,31 +92,31 @@ def test_an_order_is_placed_read_listed_and_cancelled(shop: Shop, clients: dict[
     assert (status, cancelled.status.value) == (200, "cancelled")
 
 
-def test_what_is_refused_is_a_problem_with_its_code(clients: dict[str, Generated]) -> None:
+def test_an_error_is_parsed_as_a_problem_with_its_code(clients: dict[str, GeneratedClient]) -> None:
     status, problem = clients["order"].call("orders", "get_order", order_id="ord_nowhere")
     assert (status, problem.code) == (404, "not-found")
 
 
-def test_products_are_created_and_listed(clients: dict[str, Generated]) -> None:
+def test_products_are_created_and_listed(clients: dict[str, GeneratedClient]) -> None:
     inventory = clients["inventory"]
     oar = {"sku": "oar", "name": "Oar", "price": {"minor_units": 3500, "currency": "EUR"}, "on_hand": 7}
-    status, made = inventory.write(
+    status, result = inventory.write(
         "inventory", "create_products", body=inventory.model("ProductsIn", {"products": [oar]})
     )
-    assert (status, [one.on_hand for one in made.products]) == (201, [7])
+    assert (status, [item.on_hand for item in result.products]) == (201, [7])
     status, page = inventory.call("inventory", "list_products", sku=["oar"])
-    assert (status, [one.price.minor_units for one in page.products]) == (200, [3500])
+    assert (status, [item.price.minor_units for item in page.products]) == (200, [3500])
 
 
-def test_carriers_are_created_and_listed(clients: dict[str, Generated]) -> None:
+def test_carriers_are_created_and_listed(clients: dict[str, GeneratedClient]) -> None:
     shipping = clients["shipping"]
     tern = {"carrier_id": "tern", "name": "Tern", "zones": [{"zone": "IS", "parcels_per_day": 3}]}
     assert shipping.write("shipping", "create_carrier", body=shipping.model("CarrierIn", tern))[0] == 201
     status, page = shipping.call("shipping", "list_carriers")
-    assert status == 200 and "tern" in {one.carrier_id for one in page.carriers}
+    assert status == 200 and "tern" in {item.carrier_id for item in page.carriers}
 
 
-def test_an_account_is_opened_and_read(clients: dict[str, Generated]) -> None:
+def test_an_account_is_opened_and_read(clients: dict[str, GeneratedClient]) -> None:
     payment = clients["payment"]
     grace = payment.model("AccountIn", {"account_id": "grace", "name": "Grace"})
     assert payment.write("payment", "open_account", body=grace)[0] == 201
@@ -122,7 +124,7 @@ def test_an_account_is_opened_and_read(clients: dict[str, Generated]) -> None:
     assert (status, account.name, account.charged.minor_units) == (200, "Grace", 0)
 
 
-def test_charges_are_listed(clients: dict[str, Generated]) -> None:
+def test_charges_are_listed(clients: dict[str, GeneratedClient]) -> None:
     psp = clients["psp"]
     status, page = psp.call("card_processor", "list_charges", page_size=1)
     assert (status, len(page.charges)) == (200, 1)

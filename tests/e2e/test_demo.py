@@ -8,19 +8,19 @@ from typing import Any
 
 import pytest
 
-from dockyard.load.orders import Coordination
-from dockyard.local.options import Options
-from dockyard.local.platform import Platform
+from dockyard.load.order_generator import CoordinationMode
+from dockyard.local.options import PlatformOptions
+from dockyard.local.platform import LocalPlatform
 from tests import forked_module
 from tests.conftest import StartPlatform
 
-HONEST = [style for style in Coordination if style is not Coordination.NAIVE]
+SAFE_MODES = [coordination for coordination in CoordinationMode if coordination is not CoordinationMode.NAIVE]
 ORDERS = 40
 # Several orders per customer, so that some start after each kill however the first ones are batched.
 NAIVE_ORDERS = 200
-DEMO_SECONDS = 300
+DEMO_TIMEOUT_SECONDS = 300
 # On a busy machine an order of many lines may wait for others for longer than participants are patient with it.
-PATIENT = {
+LONG_PREPARE_TIMEOUTS = {
     service: {f"DOCKYARD_{service.upper()}_PREPARED_TX_RESOLVE_AFTER_SECONDS": "300"}
     for service in ("inventory", "payment", "shipping")
 }
@@ -31,47 +31,57 @@ pytestmark = pytest.mark.xdist_group("demo")
 
 
 @pytest.fixture(scope="module")
-def stage(start_platform: StartPlatform) -> Iterator[Platform]:
+def demo_platform(start_platform: StartPlatform) -> Iterator[LocalPlatform]:
     """A platform of its own: what naive orders leave behind stays with whoever audits it next."""
-    with start_platform(Options(environ=PATIENT)) as platform:
+    with start_platform(PlatformOptions(environ=LONG_PREPARE_TIMEOUTS)) as platform:
         yield platform
 
 
-def dockyard(platform: Platform, *arguments: str) -> "subprocess.CompletedProcess[str]":
+def dockyard(platform: LocalPlatform, *arguments: str) -> "subprocess.CompletedProcess[str]":
     arguments = (*arguments, "--json", "--home", str(platform.home.path))
-    return forked_module.run("dockyard", *arguments, environ=os.environ, seconds=DEMO_SECONDS)
+    return forked_module.run("dockyard", *arguments, environ=os.environ, timeout_seconds=DEMO_TIMEOUT_SECONDS)
 
 
-def demo(platform: Platform, style: str, orders: int = ORDERS) -> "subprocess.CompletedProcess[str]":
-    return dockyard(platform, "demo", "--coordination", style, "--orders", str(orders))
+def demo(platform: LocalPlatform, coordination: str, orders: int = ORDERS) -> "subprocess.CompletedProcess[str]":
+    return dockyard(platform, "demo", "--coordination", coordination, "--orders", str(orders))
 
 
-@pytest.mark.parametrize("style", [HONEST[0], *(pytest.param(style, marks=pytest.mark.sweep) for style in HONEST[1:])])
-def test_every_order_ends_as_it_must_though_two_services_are_killed(style: str, stage: Platform) -> None:
-    done = demo(stage, style)
-    assert done.returncode == 0, done.stdout + done.stderr
-    said: dict[str, Any] = json.loads(done.stdout)
-    assert (said["coordination"], said["placed"], said["finished"]) == (style, ORDERS, ORDERS)
-    assert (said["violations"], said["parked"], said["unexpected_outcomes"], said["settled"]) == (0, 0, [], True)
-    assert said["killed"] == ["payment", "order"]
-    assert said["shipped"] > 0
+@pytest.mark.parametrize(
+    "coordination",
+    [SAFE_MODES[0], *(pytest.param(coordination, marks=pytest.mark.sweep) for coordination in SAFE_MODES[1:])],
+)
+def test_every_order_finishes_correctly_although_two_services_are_killed(
+    coordination: str, demo_platform: LocalPlatform
+) -> None:
+    result = demo(demo_platform, coordination)
+    assert result.returncode == 0, result.stdout + result.stderr
+    summary: dict[str, Any] = json.loads(result.stdout)
+    assert (summary["coordination"], summary["placed"], summary["finished"]) == (coordination, ORDERS, ORDERS)
+    assert (summary["violations"], summary["parked"], summary["unexpected_outcomes"], summary["settled"]) == (
+        0,
+        0,
+        [],
+        True,
+    )
+    assert summary["killed"] == ["payment", "order"]
+    assert summary["shipped"] > 0
 
 
 # After the others: its violations stay.
 @pytest.mark.sweep
-def test_calls_in_a_row_are_refused_until_they_are_allowed_and_then_lose_money(stage: Platform) -> None:
-    refused = demo(stage, Coordination.NAIVE)
-    assert (refused.returncode, refused.stdout) == (2, "")
-    assert "dockyard up --allow-naive" in refused.stderr.splitlines()[-1]
+def test_naive_mode_needs_opt_in_and_violates_invariants(demo_platform: LocalPlatform) -> None:
+    rejected = demo(demo_platform, CoordinationMode.NAIVE)
+    assert (rejected.returncode, rejected.stdout) == (2, "")
+    assert "dockyard up --allow-naive" in rejected.stderr.splitlines()[-1]
 
-    allowed = dockyard(stage, "up", "--allow-naive")
+    allowed = dockyard(demo_platform, "up", "--allow-naive")
     assert allowed.returncode == 0, allowed.stderr
     assert json.loads(allowed.stdout)["already_up"]
 
-    done = demo(stage, Coordination.NAIVE, NAIVE_ORDERS)
-    assert done.returncode == 1, done.stdout + done.stderr
-    said: dict[str, Any] = json.loads(done.stdout)
-    assert said["violations"] > 0
-    assert set(said["violations_by_coordination"]) == {Coordination.NAIVE}
+    result = demo(demo_platform, CoordinationMode.NAIVE, NAIVE_ORDERS)
+    assert result.returncode == 1, result.stdout + result.stderr
+    summary: dict[str, Any] = json.loads(result.stdout)
+    assert summary["violations"] > 0
+    assert set(summary["violations_by_coordination"]) == {CoordinationMode.NAIVE}
     # Payment was killed at their charge: their stock is taken, and nobody knows of them any more.
-    assert {one["rule"] for one in said["violation_details"]} >= {"abandoned", "stock-not-released"}
+    assert {violation["rule"] for violation in summary["violation_details"]} >= {"abandoned", "stock-not-released"}

@@ -6,10 +6,10 @@ from collections.abc import Mapping
 import httpx
 import pytest
 
-from dockyard.local.waiting import wait_until
+from dockyard.local.polling import wait_until
 from libs.runtime.clock import SystemClock
-from tests.e2e.shop import ANTARCTICA, Shop, fresh_key
-from tests.waiting import HANGS_SECONDS, eventually
+from tests.e2e.shop import UNSERVED_ADDRESS, ShopClient, fresh_key
+from tests.waiting import WAIT_TIMEOUT_SECONDS, eventually
 
 PROBLEM = "application/problem+json"
 
@@ -22,41 +22,43 @@ def assert_problem(response: httpx.Response, status: int, code: str) -> None:
     assert problem["title"] and problem["detail"] and problem["instance"]
 
 
-def on_hand(shop: Shop, sku: str) -> int:
+def on_hand(shop: ShopClient, sku: str) -> int:
     return int(shop.get("inventory", f"/v1/products/{sku}").json()["on_hand"])
 
 
-def test_an_order_is_accepted_at_once_and_found_under_its_location(shop: Shop) -> None:
+def test_an_order_is_accepted_at_once_and_found_under_its_location(shop: ShopClient) -> None:
     accepted = shop.place(wait=0)
     assert (accepted.status_code, accepted.json()["status"]) == (202, "pending")
-    order = shop.eventually(accepted.json()["order_id"], "confirmed")
+    order = shop.wait_for_status(accepted.json()["order_id"], "confirmed")
     assert accepted.headers["location"] == f"/v1/orders/{order['order_id']}"
     assert order["total"] == {"minor_units": 9800, "currency": "EUR"}
 
 
-def test_who_prefers_to_wait_gets_the_end(shop: Shop) -> None:
+def test_prefer_wait_returns_the_final_status(shop: ShopClient) -> None:
     confirmed = shop.place(wait=20)
     assert (confirmed.status_code, confirmed.json()["status"]) == (201, "confirmed")
 
 
 @pytest.mark.parametrize(
-    ("wish", "reason"),
+    ("overrides", "reason"),
     [
         ({"card": "tok_declined"}, "card-declined"),
         ({"card": "tok_insufficient"}, "insufficient-funds"),
-        ({"ship_to": ANTARCTICA}, "zone-not-served"),
+        ({"ship_to": UNSERVED_ADDRESS}, "zone-not-served"),
         ({"lines": {"lamp": 1, "unicorn": 1}}, "unknown-product"),
     ],
 )
-def test_a_refused_order_says_why_and_keeps_no_stock(shop: Shop, wish: Mapping[str, object], reason: str) -> None:
+def test_a_rejected_order_has_a_reason_and_holds_no_stock(
+    shop: ShopClient, overrides: Mapping[str, object], reason: str
+) -> None:
     before = on_hand(shop, "lamp")
-    rejected = shop.place(**wish).json()  # type: ignore[arg-type]
+    rejected = shop.place(**overrides).json()  # type: ignore[arg-type]
     assert (rejected["status"], rejected["reason"]) == ("rejected", reason)
     assert on_hand(shop, "lamp") == before
 
 
 @pytest.mark.parametrize("card", ["tok_flaky", "tok_lost_response", "tok_slow", "tok_rate_limited"])
-def test_a_difficult_processor_is_outlasted_and_charges_once(shop: Shop, card: str) -> None:
+def test_an_unreliable_provider_is_retried_and_charges_once(shop: ShopClient, card: str) -> None:
     customer = fresh_key("patient")
     order = shop.place(card=card, customer=customer).json()
     assert order["status"] == "confirmed"
@@ -64,14 +66,14 @@ def test_a_difficult_processor_is_outlasted_and_charges_once(shop: Shop, card: s
     assert [posting["amount"]["minor_units"] for posting in postings] == [9800]
 
 
-def test_the_same_key_answers_the_same_order(shop: Shop) -> None:
+def test_the_same_idempotency_key_returns_the_same_order(shop: ShopClient) -> None:
     key = fresh_key()
     first, second = shop.place(key=key), shop.place(key=key)
     assert first.json()["order_id"] == second.json()["order_id"]
     assert second.status_code == first.status_code == 201
 
 
-def test_whitespace_key_order_and_defaults_do_not_change_a_request(shop: Shop) -> None:
+def test_whitespace_key_order_and_defaults_do_not_change_a_request(shop: ShopClient) -> None:
     key, body = fresh_key(), shop.body()
     first = shop.post("order", "/v1/orders", body, key=key)
     del body["coordination"]
@@ -80,22 +82,22 @@ def test_whitespace_key_order_and_defaults_do_not_change_a_request(shop: Shop) -
     assert repeat.json().get("order_id") == first.json()["order_id"], repeat.text
 
 
-def test_the_same_key_for_another_order_is_refused(shop: Shop) -> None:
+def test_reusing_an_idempotency_key_for_another_order_is_rejected(shop: ShopClient) -> None:
     key = fresh_key()
     shop.place(key=key)
     assert_problem(shop.place(key=key, lines={"rope": 1}), 422, "idempotency-key-reused")
 
 
-def test_a_second_request_while_the_first_is_worked_on_is_told_to_wait(shop: Shop) -> None:
-    with httpx.Client(timeout=HANGS_SECONDS, trust_env=False) as client:
+def test_a_duplicate_of_a_running_request_is_replayed_or_conflicts(shop: ShopClient) -> None:
+    with httpx.Client(timeout=WAIT_TIMEOUT_SECONDS, trust_env=False) as client:
         headers = {"Idempotency-Key": fresh_key()}
         url, body = shop.url("order", "/v1/orders"), shop.body()
-        answers = [client.post(url, json=body, headers=headers).status_code for _ in range(3)]
+        responses = [client.post(url, json=body, headers=headers).status_code for _ in range(3)]
     # 201 when it has ended by then.
-    assert set(answers) <= {201, 202, 409}
+    assert set(responses) <= {201, 202, 409}
 
 
-def test_an_order_without_a_key_is_refused(shop: Shop) -> None:
+def test_an_order_without_an_idempotency_key_is_rejected(shop: ShopClient) -> None:
     response = shop.client.post(shop.url("order", "/v1/orders"), json=shop.body())
     assert_problem(response, 400, "idempotency-key-missing")
 
@@ -111,19 +113,21 @@ def test_an_order_without_a_key_is_refused(shop: Shop) -> None:
         ("GET", "/v1/orders?page_token=%25%25", None, 422, "invalid-request"),
     ],
 )
-def test_every_error_is_a_problem(shop: Shop, method: str, path: str, body: object, status: int, code: str) -> None:
+def test_every_error_is_a_problem(
+    shop: ShopClient, method: str, path: str, body: object, status: int, code: str
+) -> None:
     headers = {"Idempotency-Key": fresh_key()}
     assert_problem(shop.client.request(method, shop.url("order", path), json=body, headers=headers), status, code)
 
 
-def test_a_reader_who_says_what_it_wrote_sees_it(shop: Shop) -> None:
+def test_a_position_header_gives_read_your_writes(shop: ShopClient) -> None:
     written = shop.place()
     position = written.headers["dockyard-position"]
     page = shop.get("order", "/v1/orders?page_size=5", dockyard_after=position)
     assert written.json()["order_id"] in [order["order_id"] for order in page.json()["orders"]]
 
 
-def test_history_tells_every_event_and_as_of_goes_back_in_time(shop: Shop) -> None:
+def test_history_lists_every_event_and_as_of_returns_past_state(shop: ShopClient) -> None:
     order = shop.place().json()
     path = f"/v1/orders/{order['order_id']}"
     events = shop.get("order", f"{path}/history").json()["events"]
@@ -133,24 +137,24 @@ def test_history_tells_every_event_and_as_of_goes_back_in_time(shop: Shop) -> No
     assert_problem(shop.get("order", f"{path}?as_of=2000-01-01T00:00:00Z"), 404, "not-found")
 
 
-def test_a_customers_orders_come_in_pages_newest_first(shop: Shop) -> None:
+def test_a_customers_orders_come_in_pages_newest_first(shop: ShopClient) -> None:
     customer = fresh_key("pager")
-    answers = [shop.place(customer=customer) for _ in range(5)]
-    placed = [answer.json()["order_id"] for answer in answers]
-    seen = answers[-1].headers["Dockyard-Position"]
-    found: list[str] = []
+    responses = [shop.place(customer=customer) for _ in range(5)]
+    placed = [response.json()["order_id"] for response in responses]
+    position = responses[-1].headers["Dockyard-Position"]
+    listed: list[str] = []
     token = ""
     for _ in range(3):
-        asked = f"/v1/orders?customer={customer}&page_size=2&page_token={token}"
-        page = shop.get("order", asked, dockyard_after=seen).json()
-        found += [order["order_id"] for order in page["orders"]]
+        path = f"/v1/orders?customer={customer}&page_size=2&page_token={token}"
+        page = shop.get("order", path, dockyard_after=position).json()
+        listed += [order["order_id"] for order in page["orders"]]
         token = page["next_page_token"]
-    assert found == placed[::-1]
+    assert listed == placed[::-1]
     assert token == ""
 
 
-def test_the_timeline_tells_what_each_service_did(shop: Shop) -> None:
-    order = shop.place(ship_to=ANTARCTICA).json()
+def test_the_timeline_shows_the_steps_of_each_service(shop: ShopClient) -> None:
+    order = shop.place(ship_to=UNSERVED_ADDRESS).json()
 
     def is_complete() -> None:
         timeline = shop.get("order", f"/v1/orders/{order['order_id']}/timeline").json()
@@ -161,7 +165,7 @@ def test_the_timeline_tells_what_each_service_did(shop: Shop) -> None:
     eventually(is_complete)
 
 
-def test_a_confirmed_order_can_be_cancelled_and_everything_is_given_back(shop: Shop) -> None:
+def test_cancelling_a_confirmed_order_refunds_it(shop: ShopClient) -> None:
     customer = fresh_key("fickle")
     order = shop.place(customer=customer).json()
     response = shop.post("order", f"/v1/orders/{order['order_id']}/cancel", {"reason": "too late"}, prefer="wait=20")
@@ -171,7 +175,7 @@ def test_a_confirmed_order_can_be_cancelled_and_everything_is_given_back(shop: S
     assert account["charged"]["minor_units"] == 0
 
 
-def test_a_parcel_leaves_once_its_order_is_confirmed_and_then_nothing_can_be_cancelled(shop: Shop) -> None:
+def test_a_confirmed_order_ships_and_then_cannot_be_cancelled(shop: ShopClient) -> None:
     order = shop.place().json()
     path = f"/v1/orders/{order['order_id']}"
     shipment_id = shop.get("shipping", f"/v1/transactions/{order['order_id']}/shipment").json()["shipment_id"]
@@ -179,7 +183,7 @@ def test_a_parcel_leaves_once_its_order_is_confirmed_and_then_nothing_can_be_can
     def released() -> bool:
         return bool(shop.get("shipping", f"/v1/shipments/{shipment_id}").json()["status"] == "released")
 
-    assert wait_until(released, SystemClock(), HANGS_SECONDS)
+    assert wait_until(released, SystemClock(), WAIT_TIMEOUT_SECONDS)
     assert shop.post("shipping", f"/v1/shipments/{shipment_id}/dispatch").json()["status"] == "dispatched"
-    shop.eventually(order["order_id"], "shipped")
+    shop.wait_for_status(order["order_id"], "shipped")
     assert_problem(shop.post("order", f"{path}/cancel"), 409, "already-shipped")

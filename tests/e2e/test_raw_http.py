@@ -3,10 +3,10 @@
 import httpx
 import pytest
 
-from dockyard.local.platform import Platform
-from tests.integration.edge.raw_requests import TABLES
+from dockyard.local.platform import LocalPlatform
+from tests.integration.edge.raw_requests import CASE_GROUPS
 from tests.integration.edge.test_raw_http import connect, receive, send, statuses
-from tests.waiting import HANGS_SECONDS
+from tests.waiting import WAIT_TIMEOUT_SECONDS
 
 # Where each service takes a body, in the place of the piers.
 TARGETS = {
@@ -19,12 +19,14 @@ TARGETS = {
 
 
 @pytest.mark.parametrize("service", TARGETS)
-async def test_no_bytes_make_it_hang_or_fail(service: str, fuzzed: Platform) -> None:
-    cases = {name: case for table in TABLES.values() for name, case in table.items()}
-    async with httpx.AsyncClient(base_url=fuzzed.urls[service], timeout=HANGS_SECONDS, trust_env=False) as client:
+async def test_malformed_http_causes_no_hang_or_server_error(service: str, fuzz_platform: LocalPlatform) -> None:
+    cases = {name: case for table in CASE_GROUPS.values() for name, case in table.items()}
+    async with httpx.AsyncClient(
+        base_url=fuzz_platform.urls[service], timeout=WAIT_TIMEOUT_SECONDS, trust_env=False
+    ) as client:
         for name, (request, expected) in cases.items():
             async with connect(client) as connection:
                 await send(connection, [request.replace(b"/v1/piers", TARGETS[service])])
-                found = statuses(await receive(connection, len(expected)))
-            assert found and 500 not in found, name
+                codes = statuses(await receive(connection, len(expected)))
+            assert codes and 500 not in codes, name
         assert (await client.get("/healthz")).status_code == 200

@@ -11,8 +11,8 @@ from pathlib import Path
 
 import pytest
 
-from libs.runtime.clock import Ids, SystemClock
-from tests.conftest import own_offset
+from libs.runtime.clock import IdGenerator, SystemClock
+from tests.conftest import private_port_offset
 from tests.waiting import eventually
 
 ROOT = Path(__file__).parents[2]
@@ -69,12 +69,12 @@ class Shell:
         inherited = {name: value for name, value in os.environ.items() if not name.startswith(("MAKE", "MFLAGS"))}
         path = f"{Path(sys.executable).parent}{os.pathsep}{os.environ['PATH']}"
         self._environ = {**inherited, "PATH": path, "DOCKYARD_HOME": str(home), "ARGS": ""}
-        self._port_offset = own_offset()
+        self._port_offset = private_port_offset()
         self.order_id = "ORDER_ID"
 
     def run(self, command: str) -> str:
         """Run a command and return its output. It must succeed, unless its comment says `exit code 1`."""
-        done = subprocess.run(
+        result = subprocess.run(
             ["bash", "-c", self._adapt(command)],
             cwd=ROOT,
             env=self._environ,
@@ -84,10 +84,10 @@ class Shell:
             timeout=COMMAND_TIMEOUT_SECONDS,
             check=False,
         )
-        assert done.returncode == (1 if "# exit code 1" in command else 0), f"{command}\n{done.stdout}"
-        if re.search("order place|Idempotency-Key", command) and (placed := ORDER_ID.search(done.stdout)):
+        assert result.returncode == (1 if "# exit code 1" in command else 0), f"{command}\n{result.stdout}"
+        if re.search("order place|Idempotency-Key", command) and (placed := ORDER_ID.search(result.stdout)):
             self.order_id = placed[0]
-        return done.stdout
+        return result.stdout
 
     def follow(self, page: str) -> None:
         """Run and check a page's blocks in order."""
@@ -129,7 +129,7 @@ def split_commands(text: str) -> list[str]:
     return re.split(r"\n(?=\S)", text.strip())
 
 
-def way_in(program: str) -> list[str]:
+def quick_start_commands(program: str) -> list[str]:
     """Return the commands of the README's quick start that uses `program`."""
     (block,) = (block for block in blocks("README.md") if block.calls(program))
     return block.commands
@@ -158,7 +158,7 @@ def anchors(page: Path) -> set[str]:
 
 @pytest.fixture
 def shell(server_directory: Path) -> Iterator[Shell]:
-    shell = Shell(server_directory / Ids(SystemClock()).new("docs"))
+    shell = Shell(server_directory / IdGenerator(SystemClock()).new("docs"))
     yield shell
     shell.run("dockyard down")
 

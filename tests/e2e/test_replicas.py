@@ -6,76 +6,78 @@ from functools import partial
 
 import pytest
 
-from dockyard.audit.run import audit_databases
-from dockyard.local.options import Options
-from dockyard.local.waiting import wait_until
+from dockyard.audit.runner import audit_databases
+from dockyard.local.options import PlatformOptions
+from dockyard.local.polling import wait_until
 from libs.runtime.clock import SystemClock
 from libs.topology import PARTICIPANTS
-from services.order.saga import CHECKOUTS
+from services.order.saga import CHECKOUT_SAGAS
 from tests.conftest import StartPlatform
-from tests.e2e.conftest import opened
-from tests.e2e.shop import Shop, fresh_key
-from tests.waiting import HANGS_SECONDS, eventually
+from tests.e2e.conftest import open_shop
+from tests.e2e.shop import ShopClient, fresh_key
+from tests.waiting import WAIT_TIMEOUT_SECONDS, eventually
 
 CLOCK = SystemClock()
-STYLES = (*CHECKOUTS, "choreographed")
-ELSEWHERE = {"order": "order-2", "order-2": "order-3", "order-3": "order"}
+COORDINATION_MODES = (*CHECKOUT_SAGAS, "choreographed")
+NEXT_REPLICA = {"order": "order-2", "order-2": "order-3", "order-3": "order"}
 
 
 @pytest.fixture(scope="module")
-def crowd(start_platform: StartPlatform) -> Iterator[Shop]:
-    replicas = {"order": len(ELSEWHERE), **dict.fromkeys(PARTICIPANTS, 2)}
-    with start_platform(Options(replicas=replicas)) as platform, opened(platform) as shop:
+def replicated_shop(start_platform: StartPlatform) -> Iterator[ShopClient]:
+    replicas = {"order": len(NEXT_REPLICA), **dict.fromkeys(PARTICIPANTS, 2)}
+    with start_platform(PlatformOptions(replicas=replicas)) as platform, open_shop(platform) as shop:
         yield shop
 
 
-@pytest.mark.parametrize("style", STYLES)
-def test_an_order_is_one_order_whichever_processes_are_asked(crowd: Shop, style: str) -> None:
-    for process, elsewhere in ELSEWHERE.items():
-        key, body = fresh_key(), crowd.body(coordination=style)
-        order = crowd.post(process, "/v1/orders", body, key=key, prefer="wait=20").json()
+@pytest.mark.parametrize("coordination", COORDINATION_MODES)
+def test_idempotency_and_cancellation_work_across_replicas(replicated_shop: ShopClient, coordination: str) -> None:
+    for process, other_replica in NEXT_REPLICA.items():
+        key, body = fresh_key(), replicated_shop.body(coordination=coordination)
+        order = replicated_shop.post(process, "/v1/orders", body, key=key, prefer="wait=20").json()
         assert order["status"] == "confirmed"
-        repeated = crowd.post(elsewhere, "/v1/orders", body, key=key, prefer="wait=20").json()
+        repeated = replicated_shop.post(other_replica, "/v1/orders", body, key=key, prefer="wait=20").json()
         assert (repeated["order_id"], repeated["status"]) == (order["order_id"], "confirmed")
-        crowd.post(elsewhere, f"/v1/orders/{order['order_id']}/cancel").raise_for_status()
-        crowd.eventually(order["order_id"], "cancelled")
+        replicated_shop.post(other_replica, f"/v1/orders/{order['order_id']}/cancel").raise_for_status()
+        replicated_shop.wait_for_status(order["order_id"], "cancelled")
 
 
-def test_a_running_order_hears_of_its_cancellation_whoever_was_told(crowd: Shop) -> None:
+def test_a_running_order_can_be_cancelled_on_another_replica(replicated_shop: ShopClient) -> None:
     """While payment stands still nobody can have confirmed it."""
     for process in ("payment", "payment-2"):
-        crowd.platform.kill(process, signal.SIGSTOP)
+        replicated_shop.platform.kill(process, signal.SIGSTOP)
     try:
-        order_id = crowd.post("order-2", "/v1/orders", crowd.body()).json()["order_id"]
-        crowd.post("order-3", f"/v1/orders/{order_id}/cancel").raise_for_status()
+        order_id = replicated_shop.post("order-2", "/v1/orders", replicated_shop.body()).json()["order_id"]
+        replicated_shop.post("order-3", f"/v1/orders/{order_id}/cancel").raise_for_status()
     finally:
         for process in ("payment", "payment-2"):
-            crowd.platform.kill(process, signal.SIGCONT)
-    crowd.eventually(order_id, "cancelled")
+            replicated_shop.platform.kill(process, signal.SIGCONT)
+    replicated_shop.wait_for_status(order_id, "cancelled")
 
 
-def confirms_an_order(shop: Shop, process: str, key: str) -> None:
+def assert_confirms_an_order(shop: ShopClient, process: str, key: str) -> None:
     response = shop.post(process, "/v1/orders", shop.body(), key=key, prefer="wait=20")
     assert response.json()["status"] == "confirmed", response.text
 
 
-def test_others_go_on_with_the_orders_of_a_process_that_stands_still_and_it_changes_nothing(crowd: Shop) -> None:
-    for process, elsewhere in ELSEWHERE.items():
+def test_replicas_take_over_the_orders_of_a_frozen_process(replicated_shop: ShopClient) -> None:
+    for process, other_replica in NEXT_REPLICA.items():
         # Its card takes a second and a half.
-        order_id = crowd.post(process, "/v1/orders", crowd.body(card="tok_slow")).json()["order_id"]
-        crowd.platform.kill(process, signal.SIGSTOP)
+        order_id = replicated_shop.post(process, "/v1/orders", replicated_shop.body(card="tok_slow")).json()["order_id"]
+        replicated_shop.platform.kill(process, signal.SIGSTOP)
         try:
 
-            def is_confirmed(order_id: str = order_id, elsewhere: str = elsewhere) -> bool:
-                return bool(crowd.get(elsewhere, f"/v1/orders/{order_id}").json()["status"] == "confirmed")
+            def is_confirmed(order_id: str = order_id, other_replica: str = other_replica) -> bool:
+                return bool(
+                    replicated_shop.get(other_replica, f"/v1/orders/{order_id}").json()["status"] == "confirmed"
+                )
 
-            assert wait_until(is_confirmed, CLOCK, HANGS_SECONDS)
+            assert wait_until(is_confirmed, CLOCK, WAIT_TIMEOUT_SECONDS)
         finally:
-            crowd.platform.kill(process, signal.SIGCONT)
+            replicated_shop.platform.kill(process, signal.SIGCONT)
         # The process may have to replace connections that timed out, and its lease, before it accepts an order.
-        eventually(partial(confirms_an_order, crowd, process, fresh_key()))
+        eventually(partial(assert_confirms_an_order, replicated_shop, process, fresh_key()))
 
 
-async def test_nothing_is_wrong_afterwards(crowd: Shop) -> None:
-    report = await audit_databases(crowd.platform.database_urls, CLOCK, HANGS_SECONDS, print)
+async def test_the_audit_finds_no_violations_afterwards(replicated_shop: ShopClient) -> None:
+    report = await audit_databases(replicated_shop.platform.database_urls, CLOCK, WAIT_TIMEOUT_SECONDS, print)
     assert (report.settled, report.violations) == (True, ())

@@ -9,15 +9,15 @@ from typing import Any
 import httpx
 import pytest
 
-from dockyard.load.orders import Coordination
-from dockyard.local.options import Options, allowing_naive
-from dockyard.local.platform import Platform
+from dockyard.load.order_generator import CoordinationMode
+from dockyard.local.options import PlatformOptions, with_naive_allowed
+from dockyard.local.platform import LocalPlatform
 from dockyard.local.ports import free_port
-from libs.topology import HOST, NAMES
+from libs.topology import HOST, SERVICE_NAMES
 from tests.conftest import StartPlatform
 from tests.e2e.openapi_examples import GENERATED_IDS, example_requests, operations
-from tests.integration.local.test_commands import answer, dockyard
-from tests.waiting import HANGS_SECONDS
+from tests.integration.local.test_commands import run_cli, run_json
+from tests.waiting import WAIT_TIMEOUT_SECONDS
 
 pytestmark = pytest.mark.xdist_group("sample-data")
 
@@ -26,25 +26,25 @@ CONFLICTS = {("shipping", "dispatch_shipment"), ("psp", "void")}
 
 
 @pytest.fixture(scope="module")
-def seeded(start_platform: StartPlatform) -> Iterator[Platform]:
-    with start_platform(allowing_naive(Options())) as platform:
+def seeded(start_platform: StartPlatform) -> Iterator[LocalPlatform]:
+    with start_platform(with_naive_allowed(PlatformOptions())) as platform:
         assert "lamp" in run(platform, "seed")["created"]["products"]
         yield platform
 
 
-def run(platform: Platform, command: str) -> dict[str, Any]:
-    return answer(*command.split(), "--home", str(platform.home.path))
+def run(platform: LocalPlatform, command: str) -> dict[str, Any]:
+    return run_json(*command.split(), "--home", str(platform.home.path))
 
 
-def place(platform: Platform, arguments: str) -> dict[str, Any]:
-    done = dockyard("order", "place", *arguments.split(), "--wait", "50", "--json", "--home", str(platform.home.path))
-    order: dict[str, Any] = json.loads(done.stdout)
+def place(platform: LocalPlatform, arguments: str) -> dict[str, Any]:
+    result = run_cli("order", "place", *arguments.split(), "--wait", "50", "--json", "--home", str(platform.home.path))
+    order: dict[str, Any] = json.loads(result.stdout)
     return order
 
 
 @pytest.fixture(scope="module")
 def client() -> Iterator[httpx.Client]:
-    with httpx.Client(timeout=HANGS_SECONDS, trust_env=False) as client:
+    with httpx.Client(timeout=WAIT_TIMEOUT_SECONDS, trust_env=False) as client:
         yield client
 
 
@@ -57,12 +57,12 @@ def client() -> Iterator[httpx.Client]:
         ("lamp=1 --zone AQ", "rejected", "zone-not-served"),
     ],
 )
-def test_sample_data_gives_the_advertised_outcomes(seeded: Platform, order: str, status: str, reason: str) -> None:
+def test_sample_data_gives_the_advertised_outcomes(seeded: LocalPlatform, order: str, status: str, reason: str) -> None:
     placed = place(seeded, order)
     assert (placed["status"], placed["reason"]) == (status, reason)
 
 
-def test_seeding_again_keeps_the_users_changes(seeded: Platform) -> None:
+def test_seeding_again_keeps_the_users_changes(seeded: LocalPlatform) -> None:
     run(seeded, "product add bulb --price 1.00")
     run(seeded, "product receive bulb 7")
     run(seeded, "carrier add albatross-air JP=3")
@@ -72,32 +72,32 @@ def test_seeding_again_keeps_the_users_changes(seeded: Platform) -> None:
     assert (run(seeded, "product list"), run(seeded, "carrier list")) == before
 
 
-def test_seed_prints_the_public_url(seeded: Platform) -> None:
-    done = dockyard("seed", "--home", str(seeded.home.path), "--public-url", "http://shop.example")
-    assert "http://shop.example/docs" in done.stdout
+def test_seed_prints_the_public_url(seeded: LocalPlatform) -> None:
+    result = run_cli("seed", "--home", str(seeded.home.path), "--public-url", "http://shop.example")
+    assert "http://shop.example/docs" in result.stdout
 
 
 def test_seed_names_the_service_that_is_not_ready(tmp_path: Path) -> None:
     target = tmp_path / "target.json"
     closed = {"host": HOST, "http_port": free_port(), "grpc_port": free_port()}
-    target.write_text(json.dumps({"services": dict.fromkeys(NAMES, closed)}))
-    done = dockyard("seed", "--target", str(target), "--timeout", "0")
-    assert done.returncode == 1
-    assert "timed out waiting for order" in done.stderr
+    target.write_text(json.dumps({"services": dict.fromkeys(SERVICE_NAMES, closed)}))
+    result = run_cli("seed", "--target", str(target), "--timeout", "0")
+    assert result.returncode == 1
+    assert "timed out waiting for order" in result.stderr
 
 
-def test_a_price_in_yen_is_charged_in_yen(seeded: Platform) -> None:
+def test_a_price_in_yen_is_charged_in_yen(seeded: LocalPlatform) -> None:
     run(seeded, "product add fan --price 500 --currency JPY --stock 1")
     assert place(seeded, "fan=1")["total"] == {"minor_units": 500, "currency": "JPY"}
 
 
-@pytest.mark.parametrize("coordination", list(Coordination))
-def test_a_confirmed_order_can_be_shipped(seeded: Platform, coordination: str) -> None:
+@pytest.mark.parametrize("coordination", list(CoordinationMode))
+def test_a_confirmed_order_can_be_shipped(seeded: LocalPlatform, coordination: str) -> None:
     order_id = place(seeded, f"lamp=1 --coordination {coordination}")["order_id"]
     assert run(seeded, f"order ship {order_id}")["status"] == "shipped"
 
 
-def test_ship_explains_why_an_order_cannot_be_shipped(seeded: Platform) -> None:
+def test_ship_explains_why_an_order_cannot_be_shipped(seeded: LocalPlatform) -> None:
     rejected, cancelled, shipped = (place(seeded, f"{sku}=1")["order_id"] for sku in ("lantern", "lamp", "lamp"))
     run(seeded, f"order cancel {cancelled} --wait 50")
     run(seeded, f"order ship {shipped}")
@@ -109,14 +109,14 @@ def test_ship_explains_why_an_order_cannot_be_shipped(seeded: Platform) -> None:
         shipped: "already-shipped",
     }
     for order_id, code in errors.items():
-        done = dockyard("order", "ship", order_id, "--json", "--home", str(seeded.home.path))
-        error = json.loads(done.stderr)["error"]
-        assert (done.returncode, error["code"]) == (1, code)
+        result = run_cli("order", "ship", order_id, "--json", "--home", str(seeded.home.path))
+        error = json.loads(result.stderr)["error"]
+        assert (result.returncode, error["code"]) == (1, code)
         assert order_id in error["detail"]
 
 
-@pytest.mark.parametrize("service", NAMES)
-def test_the_documented_examples_succeed(seeded: Platform, client: httpx.Client, service: str) -> None:
+@pytest.mark.parametrize("service", SERVICE_NAMES)
+def test_the_documented_examples_succeed(seeded: LocalPlatform, client: httpx.Client, service: str) -> None:
     url = seeded.urls[service]
     generated_ids: dict[str, str] = {}
     for example in example_requests(client.get(f"{url}/openapi.json").json()):
@@ -131,8 +131,10 @@ def test_the_documented_examples_succeed(seeded: Platform, client: httpx.Client,
             assert client.request(**example.arguments(url, {}, Prefer="wait=50")).json()["status"] == "confirmed"
 
 
-@pytest.mark.parametrize("service", NAMES)
-def test_the_documented_admin_examples_pass_validation(seeded: Platform, client: httpx.Client, service: str) -> None:
+@pytest.mark.parametrize("service", SERVICE_NAMES)
+def test_the_documented_admin_examples_pass_validation(
+    seeded: LocalPlatform, client: httpx.Client, service: str
+) -> None:
     url = seeded.admin_urls[service]
     for example in example_requests(client.get(f"{url}/openapi.json").json()):
         response = client.request(**example.arguments(url, {}))
@@ -140,8 +142,8 @@ def test_the_documented_admin_examples_pass_validation(seeded: Platform, client:
         assert response.status_code in {200, 404}, f"{example.operation_id}: {response.text}"
 
 
-@pytest.mark.parametrize("service", NAMES)
-def test_reformatted_json_is_the_same_request(seeded: Platform, client: httpx.Client, service: str) -> None:
+@pytest.mark.parametrize("service", SERVICE_NAMES)
+def test_reformatted_json_is_the_same_request(seeded: LocalPlatform, client: httpx.Client, service: str) -> None:
     url = seeded.urls[service]
     generated_ids: dict[str, str] = {}
     for example in example_requests(client.get(f"{url}/openapi.json").json()):
@@ -156,8 +158,8 @@ def test_reformatted_json_is_the_same_request(seeded: Platform, client: httpx.Cl
         generated_ids |= ids
 
 
-@pytest.mark.parametrize("service", NAMES)
-def test_docs_list_each_operation_once(seeded: Platform, client: httpx.Client, service: str) -> None:
+@pytest.mark.parametrize("service", SERVICE_NAMES)
+def test_docs_list_each_operation_once(seeded: LocalPlatform, client: httpx.Client, service: str) -> None:
     for url in (seeded.urls[service], seeded.admin_urls[service]):
         response = client.get(f"{url}/openapi.json")
         # Swagger UI lists an operation under each of its tags.

@@ -9,23 +9,23 @@ from pathlib import Path
 import grpc
 import pytest
 
-from dockyard.local.options import Options, allowing_naive
-from dockyard.local.platform import Platform
-from dockyard.traces.spans import Span, read
-from dockyard.traces.trace import find
+from dockyard.local.options import PlatformOptions, with_naive_allowed
+from dockyard.local.platform import LocalPlatform
+from dockyard.traces.spans import Span, decode_spans
+from dockyard.traces.trace import find_traces
 from dockyard_contracts.kernel.v1 import kernel_pb2
 from dockyard_contracts.order.v1 import order_pb2, order_pb2_grpc
 from libs.telemetry import names
-from libs.topology import NAMES
+from libs.topology import SERVICE_NAMES
 from tests.conftest import StartPlatform
 from tests.e2e.collector import Collector, collecting
-from tests.e2e.conftest import opened
-from tests.e2e.shop import ANTARCTICA, HARBOUR, Shop
-from tests.integration.local.test_commands import dockyard
+from tests.e2e.conftest import open_shop
+from tests.e2e.shop import SERVED_ADDRESS, UNSERVED_ADDRESS, ShopClient
+from tests.integration.local.test_commands import run_cli
 from tests.waiting import eventually
 
-CALLER = "00f067aa0ba902b7"
-STATE = "rojo=00f067aa0ba902b7"
+CALLER_SPAN_ID = "00f067aa0ba902b7"
+TRACESTATE = "rojo=00f067aa0ba902b7"
 ROOT = "order: POST /v1/orders"
 
 # The first hops of a choreography: each consumer is the child of its publisher.
@@ -91,15 +91,15 @@ def paths(spans: Iterable[Span]) -> set[str]:
     return set(map(path, by_id.values()))
 
 
-def trace_with(
-    collector: Collector, trace_id: str, wanted: Iterable[str], root: str = ROOT, failed: Set[str] = frozenset()
+def wait_for_trace(
+    collector: Collector, trace_id: str, expected_paths: Iterable[str], root: str = ROOT, failed: Set[str] = frozenset()
 ) -> list[Span]:
     """Wait until the trace is connected, has these paths below its root and exactly these failed spans.
 
     Returns:
         The spans that have arrived. Only the wanted and the failed spans, and their ancestors, are sure to be there.
     """
-    expected = {f"{root} > {path}" for path in wanted}
+    expected = {f"{root} > {path}" for path in expected_paths}
 
     def complete() -> list[Span]:
         spans = collector.spans(trace_id)
@@ -111,10 +111,12 @@ def trace_with(
     return eventually(complete)
 
 
-def place(shop: Shop, mode: str, card: str = "tok_ok", ship_to: dict[str, str] = HARBOUR) -> tuple[str, str]:
+def place(
+    shop: ShopClient, mode: str, card: str = "tok_ok", ship_to: dict[str, str] = SERVED_ADDRESS
+) -> tuple[str, str]:
     """Place an order in a new trace. Return the trace id and the order id."""
     trace_id = secrets.token_hex(16)
-    headers = {"traceparent": f"00-{trace_id}-{CALLER}-01", "tracestate": STATE}
+    headers = {"traceparent": f"00-{trace_id}-{CALLER_SPAN_ID}-01", "tracestate": TRACESTATE}
     response = shop.post(
         "order", "/v1/orders", shop.body(card=card, ship_to=ship_to, coordination=mode), prefer="wait=30", **headers
     )
@@ -123,9 +125,9 @@ def place(shop: Shop, mode: str, card: str = "tok_ok", ship_to: dict[str, str] =
 
 
 @pytest.mark.parametrize("mode", CONFIRMED)
-def test_a_confirmed_order_is_one_trace_without_errors(mode: str, shop: Shop, collector: Collector) -> None:
+def test_a_confirmed_order_is_one_trace_without_errors(mode: str, shop: ShopClient, collector: Collector) -> None:
     trace_id, order_id = place(shop, mode)
-    root, *others = trace_with(collector, trace_id, CONFIRMED[mode])
+    root, *others = wait_for_trace(collector, trace_id, CONFIRMED[mode])
     assert (root.kind, root.attributes[names.ORDER_ID], root.attributes[names.COORDINATION]) == (
         "server",
         order_id,
@@ -134,21 +136,21 @@ def test_a_confirmed_order_is_one_trace_without_errors(mode: str, shop: Shop, co
     kinds = {(span.name.split()[0], span.kind) for span in others if span.name.startswith(("publish", "process"))}
     assert kinds <= {("publish", "producer"), ("process", "consumer")}
     if mode != "choreographed":
-        assert {span.state for span in others if span.kind == "server"} == {STATE}
+        assert {span.state for span in others if span.kind == "server"} == {TRACESTATE}
 
 
 @pytest.mark.parametrize("mode", COMPENSATED)
 def test_a_rejected_order_marks_the_failed_step_and_shows_compensation(
-    mode: str, shop: Shop, collector: Collector
+    mode: str, shop: ShopClient, collector: Collector
 ) -> None:
     failed, compensation = COMPENSATED[mode]
-    trace_id, _ = place(shop, mode, ship_to=ANTARCTICA)
-    trace_with(collector, trace_id, [compensation], failed=failed)
+    trace_id, _ = place(shop, mode, ship_to=UNSERVED_ADDRESS)
+    wait_for_trace(collector, trace_id, [compensation], failed=failed)
 
 
 @pytest.mark.parametrize("card", ["tok_flaky", "tok_lost_response"])
 def test_an_order_that_succeeds_after_retries_has_events_and_no_error(
-    card: str, shop: Shop, collector: Collector
+    card: str, shop: ShopClient, collector: Collector
 ) -> None:
     trace_id, _ = place(shop, "orchestrated", card)
 
@@ -156,39 +158,43 @@ def test_an_order_that_succeeds_after_retries_has_events_and_no_error(
         assert names.RETRY in {event for span in collector.spans(trace_id) for event in span.events}
 
     eventually(has_retry)
-    trace_with(collector, trace_id, CONFIRMED["orchestrated"])
+    wait_for_trace(collector, trace_id, CONFIRMED["orchestrated"])
 
 
-def test_an_order_that_is_rejected_before_its_checkout_marks_the_request(shop: Shop, collector: Collector) -> None:
+def test_an_order_that_is_rejected_before_its_checkout_marks_the_request(
+    shop: ShopClient, collector: Collector
+) -> None:
     trace_id = secrets.token_hex(16)
-    shop.place(lines={"no-such-product": 1}, traceparent=f"00-{trace_id}-{CALLER}-01")
-    root = trace_with(collector, trace_id, ["order: project OrderRejected"], failed={ROOT})[0]
+    shop.place(lines={"no-such-product": 1}, traceparent=f"00-{trace_id}-{CALLER_SPAN_ID}-01")
+    root = wait_for_trace(collector, trace_id, ["order: project OrderRejected"], failed={ROOT})[0]
     assert (root.failure, root.events) == ("unknown-product", (names.REJECTED,))
 
 
-def test_an_order_over_grpc_has_the_method_as_its_root(shop: Shop, collector: Collector, platform: Platform) -> None:
+def test_an_order_over_grpc_has_the_method_as_its_root(
+    shop: ShopClient, collector: Collector, platform: LocalPlatform
+) -> None:
     trace_id = secrets.token_hex(16)
     request = order_pb2.PlaceOrderRequest(
         idempotency_key=trace_id,
         customer_id="ada",
         lines=[kernel_pb2.Line(sku="lamp", quantity=1)],
         card_token="tok_ok",
-        ship_to=kernel_pb2.Address(**HARBOUR),
+        ship_to=kernel_pb2.Address(**SERVED_ADDRESS),
         wait_seconds=20,
     )
     with grpc.insecure_channel(platform.services["order"].grpc_address) as channel:
-        caller = (("traceparent", f"00-{trace_id}-{CALLER}-01"),)
+        caller = (("traceparent", f"00-{trace_id}-{CALLER_SPAN_ID}-01"),)
         response = order_pb2_grpc.OrderServiceStub(channel).PlaceOrder(request, metadata=caller, timeout=30)
     method = "order: dockyard.order.v1.OrderService/PlaceOrder"
-    root = trace_with(collector, trace_id, CONFIRMED["orchestrated"], method)[0]
+    root = wait_for_trace(collector, trace_id, CONFIRMED["orchestrated"], method)[0]
     assert (root.attributes[names.ORDER_ID], root.attributes[names.RPC_STATUS]) == (response.order.order_id, "OK")
 
 
 def test_the_cli_names_the_trace_when_spans_go_to_another_collector(
-    shop: Shop, collector: Collector, platform: Platform
+    shop: ShopClient, collector: Collector, platform: LocalPlatform
 ) -> None:
     trace_id, order_id = place(shop, "orchestrated")
-    result = dockyard("trace", order_id, "--home", str(platform.home.path), "--json")
+    result = run_cli("trace", order_id, "--home", str(platform.home.path), "--json")
     error = json.loads(result.stderr)["error"]
     assert (result.returncode, error["code"]) == (1, "trace-elsewhere")
     assert error["details"] == {"collector": collector.endpoint, "trace_id": trace_id}
@@ -196,7 +202,7 @@ def test_the_cli_names_the_trace_when_spans_go_to_another_collector(
 
 @pytest.mark.parametrize("mode", CONFIRMED)
 def test_an_order_keeps_its_trace_when_the_order_service_is_killed(
-    mode: str, shop: Shop, collector: Collector, platform: Platform
+    mode: str, shop: ShopClient, collector: Collector, platform: LocalPlatform
 ) -> None:
     # Unexported spans die with the process. The paused provider leaves work, and so spans, for the next process.
     platform.kill("psp", signal.SIGSTOP)
@@ -208,12 +214,12 @@ def test_an_order_keeps_its_trace_when_the_order_service_is_killed(
         platform.kill("psp", signal.SIGCONT)
     order_id = placed.json()["order_id"]
     platform.wait_ready("order", not_pid=killed)
-    shop.eventually(order_id, "confirmed")
+    shop.wait_for_status(order_id, "confirmed")
     trace_id = shop.get("order", f"/v1/orders/{order_id}/timeline").json()["trace_id"]
 
     def is_one_trace() -> None:
-        assert {span.service for span in collector.spans(trace_id)} == set(NAMES)
-        assert [trace.trace_id for trace in find(collector.requests, order_id)] == [trace_id]
+        assert {span.service for span in collector.spans(trace_id)} == set(SERVICE_NAMES)
+        assert [trace.trace_id for trace in find_traces(collector.requests, order_id)] == [trace_id]
 
     eventually(is_one_trace)
 
@@ -222,12 +228,12 @@ def test_application_spans_join_the_order_and_only_requests_start_traces(start_p
     instrumented = {"shipping": {"PYTHONPATH": str(Path(__file__).parent / "instrumented")}}
     in_handler = "shipping: book-shipment > shipping: check the address > shipping: GET > shipping: GET /v1/carriers"
     with collecting() as collector:
-        options = allowing_naive(Options(otlp_endpoint=collector.endpoint, environ=instrumented))
-        with start_platform(options, anew=True) as platform, opened(platform) as shop:
+        options = with_naive_allowed(PlatformOptions(otlp_endpoint=collector.endpoint, environ=instrumented))
+        with start_platform(options, spawn=True) as platform, open_shop(platform) as shop:
             trace_id, _ = place(shop, "orchestrated")
-            trace_with(collector, trace_id, [f"order: saga checkout > order: book-shipment > {in_handler}"])
+            wait_for_trace(collector, trace_id, [f"order: saga checkout > order: book-shipment > {in_handler}"])
             trace_id, _ = place(shop, "naive")
-            trace_with(collector, trace_id, [in_handler])
-        spans = [span for request in collector.requests.mentioning(b"") for span in read(request)]
+            wait_for_trace(collector, trace_id, [in_handler])
+        spans = [span for request in collector.requests.search(b"") for span in decode_spans(request)]
     roots = {span.name for span in spans if not span.parent_id}
     assert roots == {"POST /v1/products", "POST /v1/carriers", "POST /v1/orders"}

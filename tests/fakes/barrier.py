@@ -4,31 +4,40 @@ from collections.abc import Sequence
 
 from msgspec.structs import replace
 
-from libs.participant.barrier import Claim, Entry, Key, Operation, Row, check_batch, do_key, read_claim
+from libs.participant.barrier import (
+    BarrierKey,
+    BarrierRow,
+    ClaimRequest,
+    ClaimResult,
+    Operation,
+    check_batch,
+    do_key,
+    evaluate_claim,
+)
 
 
 class MemoryBarrier:
     """Every call is a transaction of its own."""
 
     def __init__(self) -> None:
-        self._rows: dict[Key, Row] = {}
+        self._rows: dict[BarrierKey, BarrierRow] = {}
 
-    async def claim(self, entries: Sequence[Entry]) -> Sequence[Claim]:
-        check_batch(entries)
-        return [self._claim(entry) for entry in entries]
+    async def claim(self, requests: Sequence[ClaimRequest]) -> Sequence[ClaimResult]:
+        check_batch(requests)
+        return [self._claim(request) for request in requests]
 
-    def _claim(self, entry: Entry) -> Claim:
-        do = do_key(entry.key)
-        own_before, do_before = self._rows.get(entry.key), self._rows.get(do)
-        self._rows.setdefault(entry.key, Row(entry.fingerprint, entry.answer, entry.key.operation))
-        if entry.key.operation is Operation.UNDO:
-            self._rows.setdefault(do, Row(b"", None, Operation.UNDO))
-        return read_claim(entry, own_before is None, do_before is None, own_before, do_before)
+    def _claim(self, request: ClaimRequest) -> ClaimResult:
+        action_key = do_key(request.key)
+        own_before, do_before = self._rows.get(request.key), self._rows.get(action_key)
+        self._rows.setdefault(request.key, BarrierRow(request.fingerprint, request.result, request.key.operation))
+        if request.key.operation is Operation.UNDO:
+            self._rows.setdefault(action_key, BarrierRow(b"", None, Operation.UNDO))
+        return evaluate_claim(request, own_before is None, do_before is None, own_before, do_before)
 
-    async def answer(self, answers: Sequence[tuple[Key, bytes]]) -> None:
-        for key, answer in answers:
-            self._rows[key] = replace(self._rows[key], answer=answer)
+    async def store_results(self, results: Sequence[tuple[BarrierKey, bytes]]) -> None:
+        for key, result in results:
+            self._rows[key] = replace(self._rows[key], result=result)
 
-    async def forget(self, keys: Sequence[Key]) -> None:
+    async def release(self, keys: Sequence[BarrierKey]) -> None:
         for key in keys:
             del self._rows[key]

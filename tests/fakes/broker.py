@@ -4,7 +4,7 @@ import asyncio
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 
-from libs.messaging.broker import Kept
+from libs.messaging.broker import StreamInfo
 from libs.messaging.event import Delivery, OutgoingEvent
 from libs.messaging.streams import topic_of
 from libs.runtime.clock import Clock, SystemClock
@@ -16,10 +16,10 @@ class _Stream:
 
     writer: str
     last: int
-    forgotten: int
+    trimmed_up_to: int
     events: dict[int, OutgoingEvent] = field(default_factory=dict)
-    added: dict[int, float] = field(default_factory=dict)
-    read: dict[str, int] = field(default_factory=dict)
+    added_at: dict[int, float] = field(default_factory=dict)
+    offsets: dict[str, int] = field(default_factory=dict)
 
 
 class MemoryBroker:
@@ -30,13 +30,13 @@ class MemoryBroker:
         self._streams: dict[str, _Stream] = {}
         self._added = asyncio.Condition()
 
-    async def kept(self, streams: Sequence[str]) -> Mapping[str, Kept]:
-        return {name: _kept(self._streams[name]) for name in streams if name in self._streams}
+    async def describe_streams(self, streams: Sequence[str]) -> Mapping[str, StreamInfo]:
+        return {name: _stream_info(self._streams[name]) for name in streams if name in self._streams}
 
-    async def begin(self, stream: str, writer: str, after: int) -> None:
+    async def reset_stream(self, stream: str, writer: str, after: int) -> None:
         self._streams[stream] = _Stream(writer, after, after)
 
-    async def add(self, batches: Mapping[str, tuple[int, Sequence[OutgoingEvent]]]) -> Mapping[str, int]:
+    async def publish(self, batches: Mapping[str, tuple[int, Sequence[OutgoingEvent]]]) -> Mapping[str, int]:
         ends = {name: self._add(name, after, events) for name, (after, events) in batches.items()}
         async with self._added:
             self._added.notify_all()
@@ -48,44 +48,47 @@ class MemoryBroker:
             return -1
         if stream.last == after:
             stream.events |= dict(enumerate(events, start=after + 1))
-            stream.added |= dict.fromkeys(range(after + 1, after + 1 + len(events)), self._clock.monotonic())
+            stream.added_at |= dict.fromkeys(range(after + 1, after + 1 + len(events)), self._clock.monotonic())
             stream.last = after + len(events)
         return stream.last
 
-    async def forget(self, upto: Mapping[str, int]) -> None:
-        for name, number in upto.items():
+    async def trim(self, offsets: Mapping[str, int]) -> None:
+        for name, number in offsets.items():
             stream = self._streams[name]
-            stream.forgotten = number
-            stream.events = {at: event for at, event in stream.events.items() if at > number}
+            stream.trimmed_up_to = number
+            stream.events = {position: event for position, event in stream.events.items() if position > number}
 
-    async def read(self, after: Mapping[str, int], count: int, seconds: float) -> Sequence[Delivery]:
+    async def read(self, after: Mapping[str, int], count: int, timeout_seconds: float) -> Sequence[Delivery]:
         try:
-            async with asyncio.timeout(seconds), self._added:
-                await self._added.wait_for(lambda: self._next(after, count))
+            async with asyncio.timeout(timeout_seconds), self._added:
+                await self._added.wait_for(lambda: self._read_available(after, count))
         except TimeoutError:
             return []
-        return self._next(after, count)
+        return self._read_available(after, count)
 
-    def _next(self, after: Mapping[str, int], count: int) -> list[Delivery]:
-        found: list[Delivery] = []
+    def _read_available(self, after: Mapping[str, int], count: int) -> list[Delivery]:
+        deliveries: list[Delivery] = []
         now = self._clock.monotonic()
         for name, number in after.items():
             if (stream := self._streams.get(name)) is not None:
-                wanted = [at for at in sorted(stream.events) if at > number][:count]
-                found += [_delivery(name, at, stream.events[at], now - stream.added[at]) for at in wanted]
-        return found
+                numbers = [position for position in sorted(stream.events) if position > number][:count]
+                deliveries += [
+                    _delivery(name, position, stream.events[position], now - stream.added_at[position])
+                    for position in numbers
+                ]
+        return deliveries
 
-    async def tell(self, group: str, read: Mapping[str, int]) -> Mapping[str, int]:
-        for name, number in read.items():
+    async def commit_offsets(self, group: str, offsets: Mapping[str, int]) -> Mapping[str, int]:
+        for name, number in offsets.items():
             if name in self._streams:
-                self._streams[name].read[group] = number
-        return {name: self._streams[name].forgotten if name in self._streams else 0 for name in read}
+                self._streams[name].offsets[group] = number
+        return {name: self._streams[name].trimmed_up_to if name in self._streams else 0 for name in offsets}
 
 
-def _kept(stream: _Stream) -> Kept:
+def _stream_info(stream: _Stream) -> StreamInfo:
     first = min(stream.events, default=stream.last + 1)
     newest = stream.events[stream.last].id if stream.last in stream.events else ""
-    return Kept(stream.writer, first, stream.last, len(stream.events), newest, dict(stream.read))
+    return StreamInfo(stream.writer, first, stream.last, len(stream.events), newest, dict(stream.offsets))
 
 
 def _delivery(stream: str, number: int, event: OutgoingEvent, age_seconds: float) -> Delivery:

@@ -22,15 +22,15 @@ class ManualClock:
         return self._elapsed
 
     async def sleep(self, seconds: float) -> None:
-        woken: asyncio.Future[None] = asyncio.get_running_loop().create_future()
-        self._sleepers.append((self._elapsed + seconds, woken))
-        await woken
+        wakeup: asyncio.Future[None] = asyncio.get_running_loop().create_future()
+        self._sleepers.append((self._elapsed + seconds, wakeup))
+        await wakeup
 
     def advance(self, seconds: float) -> None:
         """Moves time on and wakes everybody whose sleep is over, in the order in which they wanted to wake."""
         self._elapsed += seconds
-        due = sorted((sleeper for sleeper in self._sleepers if sleeper[0] <= self._elapsed), key=lambda one: one[0])
+        due = sorted((sleeper for sleeper in self._sleepers if sleeper[0] <= self._elapsed), key=lambda item: item[0])
         self._sleepers = [sleeper for sleeper in self._sleepers if sleeper[0] > self._elapsed]
-        for _, woken in due:
-            if not woken.done():
-                woken.set_result(None)
+        for _, wakeup in due:
+            if not wakeup.done():
+                wakeup.set_result(None)

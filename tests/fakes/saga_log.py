@@ -11,62 +11,73 @@ from libs.saga.log import (
     PARKED,
     RESUMED,
     RUNNING,
-    Instance,
-    LogLine,
-    Remembered,
-    Tail,
+    LogAppend,
+    LogRecord,
+    SagaInstance,
+    StoredSaga,
     status_after,
 )
 
 
 class MemorySagaLog:
     def __init__(self) -> None:
-        self._instances: dict[str, Instance] = {}
-        self._lines: dict[str, dict[int, LogLine]] = {}
+        self._instances: dict[str, SagaInstance] = {}
+        self._records: dict[str, dict[int, LogRecord]] = {}
         self._status: dict[str, str] = {}
-        self._runners: dict[str, int] = {}
+        self._owner_tokens: dict[str, int] = {}
 
-    def start(self, instances: Sequence[Instance]) -> None:
+    def start(self, instances: Sequence[SagaInstance]) -> None:
         for instance in instances:
             if instance.saga_id not in self._instances:
                 self._instances[instance.saga_id] = instance
-                self._lines[instance.saga_id] = {}
+                self._records[instance.saga_id] = {}
                 self._status[instance.saga_id] = RUNNING
-                self._runners[instance.saga_id] = instance.runner
+                self._owner_tokens[instance.saga_id] = instance.owner_token
 
-    async def write(self, tails: Sequence[Tail]) -> Collection[str]:
-        return {tail.saga_id for tail in tails if not self._added(tail)}
+    async def write(self, appends: Sequence[LogAppend]) -> Collection[str]:
+        return {log_append.saga_id for log_append in appends if not self._try_append(log_append)}
 
-    def takes(self, tail: Tail) -> bool:
+    def can_append(self, log_append: LogAppend) -> bool:
         """Whether these lines may be written."""
-        kept = self._lines[tail.saga_id]
-        is_held = not tail.runner or tail.takes_over or self._runners[tail.saga_id] == tail.runner
-        return is_held and all(kept.get(line.seq, line) == line for line in tail.lines)
+        stored = self._records[log_append.saga_id]
+        is_owner = (
+            not log_append.owner_token
+            or log_append.is_takeover
+            or self._owner_tokens[log_append.saga_id] == log_append.owner_token
+        )
+        return is_owner and all(stored.get(record.seq, record) == record for record in log_append.records)
 
-    def _added(self, tail: Tail) -> bool:
-        if not self.takes(tail):
+    def _try_append(self, log_append: LogAppend) -> bool:
+        if not self.can_append(log_append):
             return False
-        self._lines[tail.saga_id].update((line.seq, line) for line in tail.lines)
-        changed = status_after(tail.lines)
-        if changed is not None or tail.takes_over:
-            self._runners[tail.saga_id] = tail.runner
+        self._records[log_append.saga_id].update((record.seq, record) for record in log_append.records)
+        changed = status_after(log_append.records)
+        if changed is not None or log_append.is_takeover:
+            self._owner_tokens[log_append.saga_id] = log_append.owner_token
         if changed is not None:
             status = changed[0]
-            self._status[tail.saga_id] = self._where_it_was(tail.saga_id) if status == RESUMED else status
+            self._status[log_append.saga_id] = (
+                self._status_before_parking(log_append.saga_id) if status == RESUMED else status
+            )
         return True
 
-    def _where_it_was(self, saga_id: str) -> str:
-        goes_back = any(isinstance(line.entry, UndoDecided) for line in self._lines[saga_id].values())
-        return COMPENSATING if goes_back else RUNNING
+    def _status_before_parking(self, saga_id: str) -> str:
+        is_compensating = any(isinstance(record.entry, UndoDecided) for record in self._records[saga_id].values())
+        return COMPENSATING if is_compensating else RUNNING
 
-    async def unfinished(self, after: str, limit: int, others: Collection[int] = ()) -> Mapping[str, int]:
-        ids = sorted(one for one, status in self._status.items() if status not in {ENDED, PARKED} and one > after)
-        return {one: self._runners[one] for one in [one for one in ids if self._runners[one] not in others][:limit]}
+    async def list_unfinished(self, after: str, limit: int, excluded_owners: Collection[int] = ()) -> Mapping[str, int]:
+        ids = sorted(
+            saga_id for saga_id, status in self._status.items() if status not in {ENDED, PARKED} and saga_id > after
+        )
+        return {
+            saga_id: self._owner_tokens[saga_id]
+            for saga_id in [saga_id for saga_id in ids if self._owner_tokens[saga_id] not in excluded_owners][:limit]
+        }
 
-    async def load(self, saga_ids: Sequence[str]) -> Mapping[str, Remembered]:
-        return {one: self._remembered(one) for one in saga_ids if one in self._instances}
+    async def load(self, saga_ids: Sequence[str]) -> Mapping[str, StoredSaga]:
+        return {saga_id: self._load_one(saga_id) for saga_id in saga_ids if saga_id in self._instances}
 
-    def _remembered(self, saga_id: str) -> Remembered:
-        lines = [line for _, line in sorted(self._lines[saga_id].items())]
-        instance = replace(self._instances[saga_id], runner=self._runners[saga_id])
-        return Remembered(instance, self._status[saga_id], lines)
+    def _load_one(self, saga_id: str) -> StoredSaga:
+        records = [record for _, record in sorted(self._records[saga_id].items())]
+        instance = replace(self._instances[saga_id], owner_token=self._owner_tokens[saga_id])
+        return StoredSaga(instance, self._status[saga_id], records)

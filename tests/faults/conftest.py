@@ -4,15 +4,15 @@ from collections.abc import Iterator
 
 import pytest
 
-from dockyard.local.options import Options
+from dockyard.local.options import PlatformOptions
 from tests.conftest import StartPlatform
-from tests.faults.faulty_platform import SECONDS, FaultyPlatform
+from tests.faults.faulty_platform import FAULT_SECONDS, FaultyPlatform
 
 
 @pytest.fixture(scope="package")
 def faulty(start_platform: StartPlatform) -> Iterator[FaultyPlatform]:
-    with start_platform(Options(provide_only=True)) as platform:
-        faulty = FaultyPlatform(platform, SECONDS)
+    with start_platform(PlatformOptions(provision_only=True)) as platform:
+        faulty = FaultyPlatform(platform, FAULT_SECONDS)
         faulty.open()
         yield faulty
         faulty.close()

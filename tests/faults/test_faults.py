@@ -17,24 +17,24 @@ import asyncpg
 import httpx
 import pytest
 
-from dockyard.local.options import Options
-from dockyard.local.platform import Platform
+from dockyard.local.health import fetch_health
+from dockyard.local.options import PlatformOptions
+from dockyard.local.platform import LocalPlatform
+from dockyard.local.polling import pause, wait_until
 from dockyard.local.ports import free_port
-from dockyard.local.vitals import ask
-from dockyard.local.waiting import pause, wait_until
 from libs.runtime.clock import SystemClock
 from libs.topology import HOST, PARTICIPANTS
 from services.order.choreography import DEADLINE_SECONDS
-from tests.conftest import own_offset
-from tests.disks import full, small_disk
+from tests.conftest import private_port_offset
+from tests.disks import fill_disk, small_disk
 from tests.e2e.shop import fresh_key
-from tests.faults.faulty_platform import SECONDS, FaultyPlatform, Trade
-from tests.forked import Forked
-from tests.integration.coordination.trial import HONEST, Broken, Wanted
-from tests.waiting import HANGS_SECONDS
+from tests.faults.faulty_platform import FAULT_SECONDS, FaultyPlatform, OrderTraffic
+from tests.forked_service import ForkedService
+from tests.integration.coordination.harness import SAFE_COORDINATIONS, ContractViolationError, OrderRequest
+from tests.waiting import WAIT_TIMEOUT_SECONDS
 
 ORDERS_MIN = 10
-QUIET_SECONDS = 120.0
+PROGRESS_TIMEOUT_SECONDS = 120.0
 
 # All on one platform.
 pytestmark = pytest.mark.xdist_group("faults")
@@ -42,31 +42,33 @@ pytestmark = pytest.mark.xdist_group("faults")
 Fault = Callable[[FaultyPlatform], None]
 
 
-def passes(seconds: float) -> None:
+def let_fault_last(seconds: float) -> None:
     """Lets the fault last: here time itself is what the test is about."""
-    until = SystemClock().monotonic() + seconds
-    while SystemClock().monotonic() < until:
+    deadline = SystemClock().monotonic() + seconds
+    while SystemClock().monotonic() < deadline:
         pause()
 
 
-def some_end(trade: Trade, more: int = ORDERS_MIN) -> None:
+def wait_for_orders(traffic: OrderTraffic, count: int = ORDERS_MIN) -> None:
     """Returns when so many more orders have ended: the platform is at work."""
-    wanted = len(trade.ended) + more
-    if not wait_until(lambda: len(trade.ended) >= wanted, SystemClock(), QUIET_SECONDS):
-        raise Broken(f"only {len(trade.ended)} of {wanted} orders ended within {QUIET_SECONDS:.0f} s")
+    target = len(traffic.finished) + count
+    if not wait_until(lambda: len(traffic.finished) >= target, SystemClock(), PROGRESS_TIMEOUT_SECONDS):
+        raise ContractViolationError(
+            f"only {len(traffic.finished)} of {target} orders ended within {PROGRESS_TIMEOUT_SECONDS:.0f} s"
+        )
 
 
-def everything_is_well(faulty: FaultyPlatform, trade: Trade) -> None:
+def assert_consistent(faulty: FaultyPlatform, traffic: OrderTraffic) -> None:
     """Raises Broken."""
-    left = {order["order_id"]: order["parked_reason"] for order in trade.ended if order["parked_reason"]}
-    if left:
-        raise Broken(f"parked: {left}")
-    faulty.trial.check_all(trade.order_ids)
+    parked = {order["order_id"]: order["parked_reason"] for order in traffic.finished if order["parked_reason"]}
+    if parked:
+        raise ContractViolationError(f"parked: {parked}")
+    faulty.harness.check_all(traffic.order_ids)
 
 
-def nobody_was_refused(trade: Trade, but: str = "") -> None:
-    if refused := trade.refused(but):
-        raise Broken(f"refused although nothing was wrong with them: {dict(refused)}")
+def assert_no_rejections(traffic: OrderTraffic, except_mode: str = "") -> None:
+    if rejections := traffic.count_rejections(except_mode):
+        raise ContractViolationError(f"refused although nothing was wrong with them: {dict(rejections)}")
 
 
 # What may be done to the platform without anybody being refused for it.
@@ -75,90 +77,90 @@ def nobody_was_refused(trade: Trade, but: str = "") -> None:
 def connections_to_redis_reset(faulty: FaultyPlatform) -> None:
     for _ in range(10):
         faulty.network.reset("redis")
-        passes(SECONDS / 10)
+        let_fault_last(FAULT_SECONDS / 10)
 
 
 def connections_to_postgres_reset(faulty: FaultyPlatform) -> None:
     for _ in range(5):
         faulty.network.reset("postgres")
-        passes(SECONDS / 5)
+        let_fault_last(FAULT_SECONDS / 5)
 
 
-def redis_emptied_again_and_again(faulty: FaultyPlatform) -> None:
+def redis_flushed_repeatedly(faulty: FaultyPlatform) -> None:
     for _ in range(3):
-        faulty.trial.redis.flushdb()
-        passes(SECONDS / 3)
+        faulty.harness.redis.flushdb()
+        let_fault_last(FAULT_SECONDS / 3)
 
 
-def redis_emptied_while_a_reader_is_away(faulty: FaultyPlatform) -> None:
-    with faulty.network.cut("redis", of=["shipping"]):
-        passes(SECONDS / 2)
-        faulty.trial.redis.flushdb()
+def redis_flushed_while_a_consumer_is_down(faulty: FaultyPlatform) -> None:
+    with faulty.network.cut("redis", sources=["shipping"]):
+        let_fault_last(FAULT_SECONDS / 2)
+        faulty.harness.redis.flushdb()
         # Longer than the relays need to look at what the others have read.
-        passes(max(SECONDS, 5))
+        let_fault_last(max(FAULT_SECONDS, 5))
 
 
 def redis_partly_lost(faulty: FaultyPlatform) -> None:
     """One stream is deleted, another one trimmed, single entries of a third are deleted."""
-    redis: Any = faulty.trial.redis
+    redis: Any = faulty.harness.redis
     for _ in range(3):
         streams = sorted(key for key in redis.scan_iter() if redis.type(key) == b"stream")
-        for at, stream in enumerate(streams):
-            if at % 3 == 0:
+        for index, stream in enumerate(streams):
+            if index % 3 == 0:
                 redis.delete(stream)
-            elif at % 3 == 1:
+            elif index % 3 == 1:
                 redis.xtrim(stream, maxlen=1, approximate=False)
             else:
                 for entry, _ in redis.xrange(stream)[::2]:
                     redis.xdel(stream, entry)
-        passes(SECONDS / 3)
+        let_fault_last(FAULT_SECONDS / 3)
 
 
-def redis_away(faulty: FaultyPlatform) -> None:
+def redis_unreachable(faulty: FaultyPlatform) -> None:
     with faulty.network.cut("redis"):
-        passes(SECONDS)
+        let_fault_last(FAULT_SECONDS)
 
 
-def redis_silent(faulty: FaultyPlatform) -> None:
-    with faulty.network.frozen("redis"):
-        passes(SECONDS)
+def redis_unresponsive(faulty: FaultyPlatform) -> None:
+    with faulty.network.freeze("redis"):
+        let_fault_last(FAULT_SECONDS)
 
 
-HARMLESS: tuple[Fault, ...] = (
+TRANSPARENT_FAULTS: tuple[Fault, ...] = (
     connections_to_redis_reset,
     connections_to_postgres_reset,
-    redis_emptied_again_and_again,
-    redis_emptied_while_a_reader_is_away,
+    redis_flushed_repeatedly,
+    redis_flushed_while_a_consumer_is_down,
     redis_partly_lost,
-    redis_away,
-    redis_silent,
+    redis_unreachable,
+    redis_unresponsive,
 )
 
 
 # Messages were lost here once, and nobody knew.
-EVERY_DAY = (redis_emptied_while_a_reader_is_away, redis_partly_lost)
+DEFAULT_RUN_FAULTS = (redis_flushed_while_a_consumer_is_down, redis_partly_lost)
 
 # A choreographed checkout goes by the broker, and every participant has to read it: one that cannot go on is given up
 # at its deadline. The other styles need the broker for nothing that their customers wait for.
-NO_WAY_FOR_MESSAGES = (redis_emptied_while_a_reader_is_away, redis_away, redis_silent)
+BROKER_OUTAGES = (redis_flushed_while_a_consumer_is_down, redis_unreachable, redis_unresponsive)
 
 
 @pytest.mark.parametrize(
     "fault",
-    [pytest.param(one, marks=() if one in EVERY_DAY else pytest.mark.sweep) for one in HARMLESS],
+    [pytest.param(item, marks=() if item in DEFAULT_RUN_FAULTS else pytest.mark.sweep) for item in TRANSPARENT_FAULTS],
     ids=lambda fault: fault.__name__,
 )
-def test_nobody_notices(fault: Fault, faulty: FaultyPlatform) -> None:
+def test_orders_are_unaffected_by_the_fault(fault: Fault, faulty: FaultyPlatform) -> None:
     before = faulty.pids()
-    with faulty.trading() as trade:
-        some_end(trade)
+    with faulty.run_traffic() as traffic:
+        wait_for_orders(traffic)
         fault(faulty)
-        some_end(trade)
+        wait_for_orders(traffic)
     assert faulty.pids() == before, "a process ended by what its peers did"
-    nobody_was_refused(
-        trade, "choreographed" if fault in NO_WAY_FOR_MESSAGES and SECONDS > DEADLINE_SECONDS / 2 else ""
+    assert_no_rejections(
+        traffic, "choreographed" if fault in BROKER_OUTAGES and FAULT_SECONDS > DEADLINE_SECONDS / 2 else ""
     )
-    everything_is_well(faulty, trade)
+    assert_consistent(faulty, traffic)
 
 
 # Somebody is away whom the orders need: they may be refused for it, honestly, and none is lost.
@@ -166,156 +168,158 @@ def test_nobody_notices(fault: Fault, faulty: FaultyPlatform) -> None:
 
 @pytest.mark.sweep
 @pytest.mark.parametrize("service", PARTICIPANTS)
-def test_a_participant_cannot_be_reached(service: str, faulty: FaultyPlatform) -> None:
+def test_stays_consistent_while_a_participant_is_unreachable(service: str, faulty: FaultyPlatform) -> None:
     before = faulty.pids()
-    with faulty.trading() as trade:
-        some_end(trade)
+    with faulty.run_traffic() as traffic:
+        wait_for_orders(traffic)
         with faulty.network.cut(service):
-            passes(SECONDS)
-        some_end(trade)
+            let_fault_last(FAULT_SECONDS)
+        wait_for_orders(traffic)
     assert faulty.pids() == before
-    everything_is_well(faulty, trade)
+    assert_consistent(faulty, traffic)
 
 
 @pytest.mark.sweep
-def test_orders_wait_for_a_card_processor_that_is_down(faulty: FaultyPlatform) -> None:
+def test_orders_wait_while_the_payment_provider_is_down(faulty: FaultyPlatform) -> None:
     """Payment soon leaves it alone, and nobody is refused or parked for that."""
     payment = faulty.platform.admin_urls["payment"]
 
-    def is_left_alone() -> bool:
-        told = ask(payment)
-        return told is not None and told.breakers["card processor"] == "open"
+    def is_breaker_open() -> bool:
+        health = fetch_health(payment)
+        return health is not None and health.breakers["card processor"] == "open"
 
-    trial = faulty.trial
+    harness = faulty.harness
     with faulty.network.cut("psp"):
-        bodies = [trial.shop.body(lines={"lamp": 1}, customer=f"customer-{number}") for number in range(2 * ORDERS_MIN)]
-        wanted = [Wanted(fresh_key("waits"), body) for body in bodies]
-        for one in wanted:
-            trial.place(one)
-        assert wait_until(is_left_alone, SystemClock(), QUIET_SECONDS)
-        passes(SECONDS)
-    trade = Trade(wanted, [trial.ending(one) for one in wanted])
-    nobody_was_refused(trade)
-    everything_is_well(faulty, trade)
-    assert wait_until(lambda: not is_left_alone(), SystemClock(), QUIET_SECONDS)
+        bodies = [
+            harness.shop.body(lines={"lamp": 1}, customer=f"customer-{number}") for number in range(2 * ORDERS_MIN)
+        ]
+        requests = [OrderRequest(fresh_key("waits"), body) for body in bodies]
+        for item in requests:
+            harness.place(item)
+        assert wait_until(is_breaker_open, SystemClock(), PROGRESS_TIMEOUT_SECONDS)
+        let_fault_last(FAULT_SECONDS)
+    traffic = OrderTraffic(requests, [harness.place_and_wait(item) for item in requests])
+    assert_no_rejections(traffic)
+    assert_consistent(faulty, traffic)
+    assert wait_until(lambda: not is_breaker_open(), SystemClock(), PROGRESS_TIMEOUT_SECONDS)
 
 
 @pytest.mark.sweep
 @pytest.mark.parametrize("service", [*PARTICIPANTS, "order", "psp"])
-def test_a_process_stands_still(service: str, faulty: FaultyPlatform) -> None:
-    with faulty.trading() as trade:
-        some_end(trade)
-        faulty.trial.services[service].signal(signal.SIGSTOP)
+def test_stays_consistent_while_a_process_is_frozen(service: str, faulty: FaultyPlatform) -> None:
+    with faulty.run_traffic() as traffic:
+        wait_for_orders(traffic)
+        faulty.harness.services[service].signal(signal.SIGSTOP)
         try:
-            passes(SECONDS)
+            let_fault_last(FAULT_SECONDS)
         finally:
-            faulty.trial.services[service].signal(signal.SIGCONT)
-        some_end(trade)
-    everything_is_well(faulty, trade)
+            faulty.harness.services[service].signal(signal.SIGCONT)
+        wait_for_orders(traffic)
+    assert_consistent(faulty, traffic)
 
 
 @pytest.mark.sweep
-def test_the_disk_is_full(server_directory: Path) -> None:
+def test_stays_consistent_while_the_disk_is_full(server_directory: Path) -> None:
     """Of the databases, of Redis and of the logs: nothing can be written down, and nothing that was is lost."""
     with small_disk(server_directory / "faulty", megabytes=600) as disk:
-        platform = Platform.open(disk / "home")
-        platform.up(Options(provide_only=True, port_offset=own_offset()), tethered=True)
-        faulty = FaultyPlatform(platform, SECONDS)
+        platform = LocalPlatform.open(disk / "home")
+        platform.up(PlatformOptions(provision_only=True, port_offset=private_port_offset()), stop_with_parent=True)
+        faulty = FaultyPlatform(platform, FAULT_SECONDS)
         try:
             faulty.open()
             before = faulty.pids()
-            with faulty.trading() as trade:
-                some_end(trade)
-                with full(disk):
-                    passes(SECONDS)
-                some_end(trade)
+            with faulty.run_traffic() as traffic:
+                wait_for_orders(traffic)
+                with fill_disk(disk):
+                    let_fault_last(FAULT_SECONDS)
+                wait_for_orders(traffic)
             assert faulty.pids() == before
-            everything_is_well(faulty, trade)
+            assert_consistent(faulty, traffic)
         finally:
             faulty.close()
             platform.down()
 
 
-def test_every_process_is_killed_in_turn(faulty: FaultyPlatform) -> None:
-    with faulty.trading() as trade:
-        for service in faulty.trial.services:
-            some_end(trade, 4)
-            faulty.trial.restart(service)
-        some_end(trade)
-    nobody_was_refused(trade)
-    everything_is_well(faulty, trade)
+def test_no_order_is_lost_when_each_process_is_killed(faulty: FaultyPlatform) -> None:
+    with faulty.run_traffic() as traffic:
+        for service in faulty.harness.services:
+            wait_for_orders(traffic, 4)
+            faulty.harness.restart(service)
+        wait_for_orders(traffic)
+    assert_no_rejections(traffic)
+    assert_consistent(faulty, traffic)
 
 
 def has_executed(url: str) -> bool:
     """Whether a participant has had commands."""
-    metrics = httpx.get(f"{url}/metrics", timeout=HANGS_SECONDS, trust_env=False).text
+    metrics = httpx.get(f"{url}/metrics", timeout=WAIT_TIMEOUT_SECONDS, trust_env=False).text
     return re.search(r'code="OK",method="[^"]+/Execute"} [1-9]', metrics) is not None
 
 
 @pytest.mark.sweep
-def test_participants_run_twice_and_one_of_each_dies(faulty: FaultyPlatform) -> None:
+def test_orders_continue_when_one_replica_of_each_participant_dies(faulty: FaultyPlatform) -> None:
     """As in a cluster: the order service finds both processes by one address, and they take turns."""
-    others = {name: other_process(faulty, name) for name in PARTICIPANTS}
+    others = {name: start_second_replica(faulty, name) for name in PARTICIPANTS}
     try:
-        faulty.trial.restart("order", **{f"{name}_address": address for name, (_, address) in others.items()})
-        with faulty.trading() as trade:
+        faulty.harness.restart("order", **{f"{name}_address": address for name, (_, address) in others.items()})
+        with faulty.run_traffic() as traffic:
             for name, (other, _) in others.items():
-                if not wait_until(partial(has_executed, other.url), SystemClock(), QUIET_SECONDS):
-                    raise Broken(f"the other process of {name} has nothing to do")
+                if not wait_until(partial(has_executed, other.url), SystemClock(), PROGRESS_TIMEOUT_SECONDS):
+                    raise ContractViolationError(f"the other process of {name} has nothing to do")
             for other, _ in others.values():
                 other.kill()
-            some_end(trade)
+            wait_for_orders(traffic)
     finally:
         for other, _ in others.values():
             other.kill()
-        faulty.trial.restart("order")
-    nobody_was_refused(trade)
-    everything_is_well(faulty, trade)
+        faulty.harness.restart("order")
+    assert_no_rejections(traffic)
+    assert_consistent(faulty, traffic)
 
 
-def other_process(faulty: FaultyPlatform, service: str) -> tuple[Forked, str]:
+def start_second_replica(faulty: FaultyPlatform, service: str) -> tuple[ForkedService, str]:
     """A second process of this service, and the address of both."""
-    own = faulty.platform.environment(service)
+    environ = faulty.platform.environment(service)
     ports = {name: str(free_port()) for name in ("http_port", "grpc_port", "admin_http_port", "admin_grpc_port")}
     url = f"http://{HOST}:{ports['admin_http_port']}"
-    other = Forked(service, own, url, faulty.platform.home.log(f"{service}-other"))
+    other = ForkedService(service, environ, url, faulty.platform.home.log(f"{service}-other"))
     other.start(**ports)
-    first = own[f"DOCKYARD_{service.upper()}_GRPC_PORT"]
+    first = environ[f"DOCKYARD_{service.upper()}_GRPC_PORT"]
     return other, f"ipv4:{HOST}:{first},{HOST}:{ports['grpc_port']}"
 
 
 @pytest.mark.sweep
 @pytest.mark.parametrize("minutes", [10, -10])
-def test_the_clock_of_a_service_is_wrong(minutes: int, faulty: FaultyPlatform) -> None:
+def test_orders_succeed_despite_clock_skew(minutes: int, faulty: FaultyPlatform) -> None:
     for service in ("payment", "order"):
-        faulty.trial.services[service].ahead_seconds = minutes * 60
-        faulty.trial.restart(service)
+        faulty.harness.services[service].clock_offset_seconds = minutes * 60
+        faulty.harness.restart(service)
         try:
-            with faulty.trading() as trade:
-                some_end(trade)
+            with faulty.run_traffic() as traffic:
+                wait_for_orders(traffic)
         finally:
-            faulty.trial.services[service].ahead_seconds = 0
-            faulty.trial.restart(service)
-        nobody_was_refused(trade)
-        everything_is_well(faulty, trade)
+            faulty.harness.services[service].clock_offset_seconds = 0
+            faulty.harness.restart(service)
+        assert_no_rejections(traffic)
+        assert_consistent(faulty, traffic)
 
 
 @pytest.mark.sweep
-def test_a_prepared_transaction_is_left_behind(faulty: FaultyPlatform) -> None:
+def test_an_orphaned_prepared_transaction_blocks_no_other_product(faulty: FaultyPlatform) -> None:
     """Nobody will ever decide on it; it keeps a product from those who want that one, and nothing from anybody else."""
-    faulty.trial.list_product("kept", on_hand=1)
+    faulty.harness.create_product("kept", on_hand=1)
     prepare = ("BEGIN", "UPDATE products SET name = 'Kept' WHERE sku = 'kept'", "PREPARE TRANSACTION 'left behind'")
-    asyncio.run(said(faulty, *prepare))
+    asyncio.run(execute_in_inventory(faulty, *prepare))
     try:
-        with faulty.trading() as trade:
-            some_end(trade, 3 * ORDERS_MIN)
-        nobody_was_refused(trade)
+        with faulty.run_traffic() as traffic:
+            wait_for_orders(traffic, 3 * ORDERS_MIN)
+        assert_no_rejections(traffic)
     finally:
-        asyncio.run(said(faulty, "ROLLBACK PREPARED 'left behind'"))
-    everything_is_well(faulty, trade)
+        asyncio.run(execute_in_inventory(faulty, "ROLLBACK PREPARED 'left behind'"))
+    assert_consistent(faulty, traffic)
 
 
-async def said(faulty: FaultyPlatform, *statements: str) -> None:
+async def execute_in_inventory(faulty: FaultyPlatform, *statements: str) -> None:
     """Tells inventory's database these, on one connection."""
     connection = await asyncpg.connect(faulty.platform.database_urls["inventory"])
     try:
@@ -325,8 +329,10 @@ async def said(faulty: FaultyPlatform, *statements: str) -> None:
         await connection.close()
 
 
-def test_every_style_at_once_wants_one_product(faulty: FaultyPlatform) -> None:
-    with faulty.trading([style for style in HONEST for _ in range(2)], customers=12, products=["lamp"]) as trade:
-        some_end(trade, 5 * ORDERS_MIN)
-    nobody_was_refused(trade)
-    everything_is_well(faulty, trade)
+def test_all_coordination_modes_can_contend_for_one_product(faulty: FaultyPlatform) -> None:
+    with faulty.run_traffic(
+        [coordination for coordination in SAFE_COORDINATIONS for _ in range(2)], customers=12, products=["lamp"]
+    ) as traffic:
+        wait_for_orders(traffic, 5 * ORDERS_MIN)
+    assert_no_rejections(traffic)
+    assert_consistent(faulty, traffic)

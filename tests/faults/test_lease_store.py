@@ -9,24 +9,24 @@ from pathlib import Path
 
 import pytest
 
-from dockyard.audit.run import audit_databases
-from dockyard.drill.ground import PARCELS_PER_DAY, STOCK
-from dockyard.drill.spread import Spread
-from dockyard.load.orders import Draw, Lines
-from dockyard.load.seed import seed
-from dockyard.local.options import Options
-from dockyard.local.platform import Platform
+from dockyard.audit.runner import audit_databases
+from dockyard.drill.environment import INITIAL_STOCK, PARCELS_PER_DAY
+from dockyard.drill.failover_client import FailoverLoadClient
+from dockyard.load.order_generator import OrderGenerator, OrderSize
+from dockyard.load.seed import seed_platform
+from dockyard.local.options import PlatformOptions
+from dockyard.local.platform import LocalPlatform
 from libs.runtime.clock import SystemClock
 from libs.topology import HOST
 from tests.conftest import StartPlatform
-from tests.etcd import Etcd, find_etcd, running_etcd
-from tests.faults.faulty_platform import SECONDS
-from tests.waiting import HANGS_SECONDS, until
+from tests.etcd import EtcdCluster, find_etcd, running_etcd
+from tests.faults.faulty_platform import FAULT_SECONDS
+from tests.waiting import WAIT_TIMEOUT_SECONDS, until
 
 CLOCK = SystemClock()
 # One every three seconds of the fault.
-TIMES = max(1, round(SECONDS / 3))
-ORDERS_BETWEEN = 20
+LEADER_KILLS = max(1, round(FAULT_SECONDS / 3))
+ORDERS_BETWEEN_FAULTS = 20
 # By then every lease is over that was not renewed at a new leader.
 LEASE_SECONDS = 5.0
 CUSTOMERS = 2
@@ -36,7 +36,7 @@ pytestmark = pytest.mark.skipif(find_etcd() is None, reason="etcd is not install
 
 
 @pytest.fixture
-def etcd(server_directory: Path) -> Iterator[Etcd]:
+def etcd(server_directory: Path) -> Iterator[EtcdCluster]:
     directory = server_directory / "lease-store"
     directory.mkdir()
     with running_etcd(directory) as etcd:
@@ -44,41 +44,44 @@ def etcd(server_directory: Path) -> Iterator[Etcd]:
 
 
 @pytest.fixture
-def platform(start_platform: StartPlatform, etcd: Etcd) -> Iterator[Platform]:
+def platform(start_platform: StartPlatform, etcd: EtcdCluster) -> Iterator[LocalPlatform]:
     leases = {"order": {"DOCKYARD_ORDER_LEASE_STORE_URL": etcd.url}}
-    with start_platform(Options(replicas={"order": 2}, environ=leases)) as platform:
+    with start_platform(PlatformOptions(replicas={"order": 2}, environ=leases)) as platform:
         yield platform
 
 
-async def test_orders_go_on_whoever_leads_the_lease_store(platform: Platform, etcd: Etcd) -> None:
-    shops = {name: (one.host, one.http_port) for name, one in platform.addresses.items()}
-    await seed(shops, CLOCK, run=RUN, stock=STOCK, parcels_per_day=PARCELS_PER_DAY)
-    processes = {name: (HOST, one.http_port) for name, one in platform.replicas("order").items()}
-    customers, over = Spread(processes, iter(Draw(1, {}, Lines.ONE, RUN)), CLOCK), asyncio.Event()
+async def test_orders_continue_across_etcd_leader_failures(platform: LocalPlatform, etcd: EtcdCluster) -> None:
+    addresses = {name: (process.host, process.http_port) for name, process in platform.addresses.items()}
+    await seed_platform(addresses, CLOCK, run_id=RUN, stock=INITIAL_STOCK, parcels_per_day=PARCELS_PER_DAY)
+    processes = {name: (HOST, process.http_port) for name, process in platform.replicas("order").items()}
+    customers, stop = (
+        FailoverLoadClient(processes, iter(OrderGenerator(1, {}, OrderSize.ONE, RUN)), CLOCK),
+        asyncio.Event(),
+    )
 
-    async def some_end() -> None:
-        told = customers.told
-        wanted = len(told.ended) + ORDERS_BETWEEN
+    async def wait_for_orders() -> None:
+        results = customers.results
+        target = len(results.finished) + ORDERS_BETWEEN_FAULTS
 
-        async def have_ended() -> bool:
-            return len(told.ended) >= wanted or bool(told.failed)
+        async def have_finished() -> bool:
+            return len(results.finished) >= target or bool(results.failed)
 
-        await until(have_ended)
+        await until(have_finished)
 
     async with asyncio.TaskGroup() as group:
-        group.create_task(customers.load(CUSTOMERS, over))
+        group.create_task(customers.run(CUSTOMERS, stop))
         try:
-            for _ in range(TIMES):
-                leader = await asyncio.to_thread(etcd.leader)
+            for _ in range(LEADER_KILLS):
+                leader = await asyncio.to_thread(etcd.find_leader)
                 assert leader is not None
                 etcd.kill(leader)
                 await asyncio.sleep(LEASE_SECONDS)
-                await some_end()
+                await wait_for_orders()
                 etcd.start(leader)
                 await asyncio.to_thread(etcd.wait_ready)
-                await some_end()
+                await wait_for_orders()
         finally:
-            over.set()
-    assert customers.told.failed == []
-    report = await audit_databases(platform.database_urls, CLOCK, HANGS_SECONDS, print)
+            stop.set()
+    assert customers.results.failed == []
+    report = await audit_databases(platform.database_urls, CLOCK, WAIT_TIMEOUT_SECONDS, print)
     assert (report.settled, report.violations) == (True, ())

@@ -13,21 +13,21 @@ import pytest
 import pytest_asyncio
 from aiohttp import web
 
-from libs.kernel.errors import Unavailable
-from libs.resilience.breaker import BreakerConfig, CircuitBreaker
+from libs.kernel.errors import UnavailableError
 from libs.resilience.call_policy import CallPolicy
+from libs.resilience.circuit_breaker import BreakerConfig, CircuitBreaker
 from libs.resilience.http_client import HttpInDoubtError, HttpUnavailableError, ResilientClient
 from libs.runtime.clock import SystemClock
-from libs.runtime.request_context import RequestContext, serving
+from libs.runtime.request_context import RequestContext, use_request_context
 from tests.fakes.manual_clock import ManualClock
-from tests.integration.edge.serving import closed_port
-from tests.waiting import HANGS_SECONDS, until
+from tests.integration.edge.servers import closed_port
+from tests.waiting import WAIT_TIMEOUT_SECONDS, until
 
 Handler = Callable[[web.BaseRequest], Awaitable[web.StreamResponse]]
 
 ATTEMPTS = 3
 KEY = {"Idempotency-Key": "key-1"}
-BREAKER = BreakerConfig(calls_min=2 * ATTEMPTS, open_seconds=100 * HANGS_SECONDS)
+BREAKER = BreakerConfig(calls_min=2 * ATTEMPTS, open_seconds=100 * WAIT_TIMEOUT_SECONDS)
 
 
 class InstantClock(ManualClock):
@@ -89,7 +89,11 @@ class Server:
         return CallPolicy("server", self.clock, breaker=self.breaker, calls_max=calls_max)
 
     def client(self, calls_max: int = 16, **options: Any) -> ResilientClient:
-        options = {"attempts_max": ATTEMPTS, "deadline_seconds": HANGS_SECONDS, "timeout": HANGS_SECONDS} | options
+        options = {
+            "attempts_max": ATTEMPTS,
+            "deadline_seconds": WAIT_TIMEOUT_SECONDS,
+            "timeout": WAIT_TIMEOUT_SECONDS,
+        } | options
         return ResilientClient(self.url, self.policy(calls_max), **options)
 
 
@@ -125,19 +129,19 @@ async def test_plain_httpx_inside_a_call_policy_gives_retries_and_opens_the_brea
     server: Server, failure: Handler
 ) -> None:
     server.script, policy = [failure], server.policy()
-    async with httpx.AsyncClient(trust_env=False, timeout=HANGS_SECONDS) as client:
+    async with httpx.AsyncClient(trust_env=False, timeout=WAIT_TIMEOUT_SECONDS) as client:
 
         async def get() -> httpx.Response:
             return (await client.get(server.url)).raise_for_status()
 
-        for error in (httpx.HTTPError, httpx.HTTPError, Unavailable):
+        for error in (httpx.HTTPError, httpx.HTTPError, UnavailableError):
             with pytest.raises(error):
-                await policy.call(get, idempotent=True, attempts_max=ATTEMPTS, seconds_max=HANGS_SECONDS)
+                await policy.call(get, idempotent=True, attempts_max=ATTEMPTS, timeout_seconds=WAIT_TIMEOUT_SECONDS)
     assert (server.breaker.state, len(server.bodies)) == ("open", 2 * ATTEMPTS)
 
 
 @pytest.mark.parametrize("failure", [status(502), status(503), status(429), disconnect, truncate, garble])
-async def test_a_request_with_a_key_is_sent_again_after_a_failure(server: Server, failure: Handler) -> None:
+async def test_a_request_with_an_idempotency_key_is_retried_after_a_failure(server: Server, failure: Handler) -> None:
     server.script = [failure, status(201, text="created")]
     async with server.client() as client:
         assert (await client.post("/", content=b"body", headers=KEY)).text == "created"
@@ -205,8 +209,11 @@ async def test_a_server_that_hangs_leaves_the_request_in_doubt(server: Server) -
     server.script = [hang]
     async with server.client() as client:
         with pytest.raises(HttpInDoubtError, match="timed out"):
-            await client.post("/", timeout=httpx.Timeout(HANGS_SECONDS, read=0.05))
-        with serving(RequestContext(until=0.05)), pytest.raises(HttpInDoubtError, match="no response within"):
+            await client.post("/", timeout=httpx.Timeout(WAIT_TIMEOUT_SECONDS, read=0.05))
+        with (
+            use_request_context(RequestContext(deadline=0.05)),
+            pytest.raises(HttpInDoubtError, match="no response within"),
+        ):
             await client.post("/")
 
 
@@ -234,7 +241,7 @@ async def test_one_stale_connection_replaces_all_idle_ones(server: Server) -> No
     connections = 2 * ATTEMPTS
     all_open = asyncio.Barrier(connections)
 
-    async def together(request: web.BaseRequest) -> web.StreamResponse:
+    async def wait_for_all(request: web.BaseRequest) -> web.StreamResponse:
         await all_open.wait()
         return web.Response()
 
@@ -244,7 +251,7 @@ async def test_one_stale_connection_replaces_all_idle_ones(server: Server) -> No
     async def stale_are_closed() -> bool:
         return all(connection.is_closing() for connection in stale)
 
-    server.script = [together]
+    server.script = [wait_for_all]
     async with server.client() as client:
         await asyncio.gather(*(client.post("/") for _ in range(connections)))
         stale, server.script = set(server.connections), [drop_stale]

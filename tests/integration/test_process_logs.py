@@ -5,7 +5,7 @@ import sys
 from pathlib import Path
 
 from tests.architecture.sources import ROOT
-from tests.waiting import HANGS_SECONDS
+from tests.waiting import WAIT_TIMEOUT_SECONDS
 
 TESTS = """
 import os, shutil
@@ -28,16 +28,16 @@ def test_fails(tmp_path):
 def test_a_failure_shows_the_end_of_each_log_that_changed(tmp_path: Path) -> None:
     (tmp_path / "test_example.py").write_text(TESTS)
     options = ["-p", "tests.process_logs", "--disable-plugin-autoload", f"--basetemp={tmp_path / 'temp'}"]
-    done = subprocess.run(
+    result = subprocess.run(
         [sys.executable, "-m", "pytest", *options, tmp_path],
         cwd=ROOT,
         capture_output=True,
         text=True,
-        timeout=HANGS_SECONDS,
+        timeout=WAIT_TIMEOUT_SECONDS,
         check=False,
     )
-    assert "1 failed, 1 passed" in done.stdout, done.stdout + done.stderr
-    assert "line 999." in done.stdout
-    assert "line 900." not in done.stdout
-    assert "deleted home" in done.stdout
-    assert "line of a passing test" not in done.stdout
+    assert "1 failed, 1 passed" in result.stdout, result.stdout + result.stderr
+    assert "line 999." in result.stdout
+    assert "line 900." not in result.stdout
+    assert "deleted home" in result.stdout
+    assert "line of a passing test" not in result.stdout

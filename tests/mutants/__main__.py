@@ -14,18 +14,18 @@ from queue import SimpleQueue
 
 from libs.runtime.clock import SystemClock
 from tests.architecture.sources import ROOT
-from tests.mutants.bug import Bug, Stale
-from tests.mutants.bugs import BUGS
-from tests.mutants.grounds import Grounds, grounds
+from tests.mutants.all_mutants import MUTANTS
+from tests.mutants.mutant import Mutant, StaleMutantError
+from tests.mutants.worktrees import Worktree, create_worktrees
 from tests.servers import running_postgres
 
-CAUGHT, SURVIVED, HUNG, DISORDER = "caught", "SURVIVED", "HUNG", "DISORDER"
+CAUGHT, SURVIVED, HUNG, ERRORED = "caught", "SURVIVED", "HUNG", "DISORDER"
 # pytest's exit codes: 0 all passed, 1 some failed; whatever else happened says nothing about the bug.
 VERDICTS = {0: SURVIVED, 1: CAUGHT, None: HUNG}
 
 
 @dataclass(frozen=True, slots=True)
-class Result:
+class MutantResult:
     """What became of one bug; `output` is what noticed it, or pytest's last words where nothing did."""
 
     bug: str
@@ -40,65 +40,71 @@ def main(arguments: Sequence[str]) -> int:
     parser.add_argument("--jobs", type=int, default=os.cpu_count() or 1, help="how many at once")
     parser.add_argument("--json", action="store_true", help="one JSON object a bug, and nothing else")
     options = parser.parse_args(arguments)
-    bugs = [bug for bug in BUGS if not options.only or any(one in f"{bug.name} {bug.path}" for one in options.only)]
-    if not bugs:
+    mutants = [
+        mutant
+        for mutant in MUTANTS
+        if not options.only or any(term in f"{mutant.name} {mutant.path}" for term in options.only)
+    ]
+    if not mutants:
         parser.error(f"no bug is called like {' or '.join(options.only)}")
     try:
-        for bug in bugs:
-            bug.check(ROOT)
-    except Stale as stale:
-        sys.stderr.write(f"{stale}\n")
+        for mutant in mutants:
+            mutant.check(ROOT)
+    except StaleMutantError as error:
+        sys.stderr.write(f"{error}\n")
         return 2
-    with running_postgres() as url, grounds(url, min(options.jobs, len(bugs))) as made:
-        if not _sound(made[0], bugs):
+    with running_postgres() as url, create_worktrees(url, min(options.jobs, len(mutants))) as worktrees:
+        if not _passes_unmutated(worktrees[0], mutants):
             return 2
-        results = list(_each(made, bugs, as_json=options.json))
-    return _summary(results, as_json=options.json)
+        results = list(_run_all(worktrees, mutants, as_json=options.json))
+    return _print_summary(results, as_json=options.json)
 
 
-def _sound(ground: Grounds, bugs: Sequence[Bug]) -> bool:
+def _passes_unmutated(worktree: Worktree, mutants: Sequence[Mutant]) -> bool:
     """Whether the tests pass without any bug: otherwise their failures would say nothing."""
-    tests = sorted({test for bug in bugs for test in bug.tests})
-    ran = ground.run_all(tests)
-    if ran.code != 0:
-        sys.stderr.write(f"the tests fail without any bug:\n{ran.output}\n")
-    return ran.code == 0
+    tests = sorted({test for mutant in mutants for test in mutant.tests})
+    run = worktree.run_all(tests)
+    if run.code != 0:
+        sys.stderr.write(f"the tests fail without any bug:\n{run.output}\n")
+    return run.code == 0
 
 
-def _each(made: Sequence[Grounds], bugs: Sequence[Bug], *, as_json: bool) -> Sequence[Result]:
-    free: SimpleQueue[Grounds] = SimpleQueue()
-    for ground in made:
-        free.put(ground)
+def _run_all(worktrees: Sequence[Worktree], mutants: Sequence[Mutant], *, as_json: bool) -> Sequence[MutantResult]:
+    free: SimpleQueue[Worktree] = SimpleQueue()
+    for worktree in worktrees:
+        free.put(worktree)
 
-    def one(bug: Bug) -> Result:
-        ground = free.get()
+    def run_one(mutant: Mutant) -> MutantResult:
+        worktree = free.get()
         try:
-            return _plant(ground, bug)
+            return _run_mutant(worktree, mutant)
         finally:
-            free.put(ground)
+            free.put(worktree)
 
     results = []
-    with ThreadPoolExecutor(len(made)) as workers:
-        for number, done in enumerate(as_completed([workers.submit(one, bug) for bug in bugs]), start=1):
-            result = done.result()
+    with ThreadPoolExecutor(len(worktrees)) as workers:
+        for number, future in enumerate(as_completed([workers.submit(run_one, mutant) for mutant in mutants]), start=1):
+            result = future.result()
             results.append(result)
             if as_json:
                 print(json.dumps(asdict(result)), flush=True)
             else:
-                print(f"{number:4}/{len(bugs)} {result.verdict:8} {result.seconds:5.1f} s  {result.bug}", flush=True)
+                print(f"{number:4}/{len(mutants)} {result.verdict:8} {result.seconds:5.1f} s  {result.bug}", flush=True)
     return results
 
 
-def _plant(ground: Grounds, bug: Bug) -> Result:
+def _run_mutant(worktree: Worktree, mutant: Mutant) -> MutantResult:
     clock = SystemClock()
-    began = clock.monotonic()
-    with ground.planted(bug):
-        ran = ground.run_until_one_fails(bug.tests)
-    verdict = VERDICTS.get(ran.code, DISORDER)
-    return Result(bug.name, verdict, clock.monotonic() - began, ran.failure if verdict == CAUGHT else ran.output)
+    started_at = clock.monotonic()
+    with worktree.mutated(mutant):
+        run = worktree.run_until_one_fails(mutant.tests)
+    verdict = VERDICTS.get(run.code, ERRORED)
+    return MutantResult(
+        mutant.name, verdict, clock.monotonic() - started_at, run.failure if verdict == CAUGHT else run.output
+    )
 
 
-def _summary(results: Sequence[Result], *, as_json: bool) -> int:
+def _print_summary(results: Sequence[MutantResult], *, as_json: bool) -> int:
     missed = [result for result in results if result.verdict != CAUGHT]
     if not as_json:
         for result in missed:

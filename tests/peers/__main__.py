@@ -14,90 +14,93 @@ from statistics import median
 
 import uvloop
 
-from dockyard.commands.bench import target_of
-from dockyard.load import floor
-from dockyard.load.floor import Floor
-from dockyard.load.machine import describe, format_machine
-from dockyard.load.measure import POSTGRES, WARM_UP_SECONDS, Bench
-from dockyard.load.orders import Coordination, Lines
-from dockyard.local.options import Options
-from dockyard.local.own import own_platform
-from dockyard.local.platform import Platform
-from dockyard.terminal import complain
-from libs.runtime.clock import SystemClock, chance
+from dockyard.commands.bench import build_target
+from dockyard.load import baseline
+from dockyard.load.baseline import BaselineResult
+from dockyard.load.benchmark import POSTGRES, WARM_UP_SECONDS, BenchmarkRunner
+from dockyard.load.machine_info import describe_machine, format_machine
+from dockyard.load.order_generator import CoordinationMode, OrderSize
+from dockyard.local.options import PlatformOptions
+from dockyard.local.platform import LocalPlatform
+from dockyard.local.temp_platform import temporary_platform
+from dockyard.terminal import print_stderr
+from libs.runtime.clock import SystemClock, random_fraction
 from tests.peers import by_hand
-from tests.peers.engines import Engines
+from tests.peers.engines import EngineLauncher
 from tests.peers.steps import SCHEMA
 
 CUSTOMERS = (1, 16, 64)
-FLOOR, RESTATE, DOCKYARD = "four bare commits", "Restate", "**Dockyard**"
+BASELINE, RESTATE, DOCKYARD = "four bare commits", "Restate", "**Dockyard**"
 
 # Measures one engine, given the number of concurrent customers and the duration in seconds.
-Measure = Callable[[int, float], Awaitable[Floor]]
+Measure = Callable[[int, float], Awaitable[BaselineResult]]
 # The result of each round, by engine and number of customers.
-Results = Mapping[str, Mapping[int, Sequence[Floor]]]
+Results = Mapping[str, Mapping[int, Sequence[BaselineResult]]]
 
 
-async def measure(platform: Platform, rounds: int, seconds: float) -> Results:
+async def measure(platform: LocalPlatform, rounds: int, seconds: float) -> Results:
     """Start all engines and measure them. Raises AssertionError if Dockyard's audit finds a violation."""
-    target, clock = target_of(platform), SystemClock()
-    bench, postgres = Bench(target, Coordination.ORCHESTRATED, 1, clock, complain), target.pids[POSTGRES]
+    target, clock = build_target(platform), SystemClock()
+    bench, postgres = (
+        BenchmarkRunner(target, CoordinationMode.ORCHESTRATED, 1, clock, print_stderr),
+        target.pids[POSTGRES],
+    )
 
-    async def dockyard(customers: int, seconds: float) -> Floor:
-        await bench.load(customers, Lines.ONE, min(seconds, 1.0))
-        ours = await bench.measure(customers, Lines.ONE, seconds)
-        return Floor(ours.orders_per_s, ours.p50_ms, ours.cpu_ms_per_order)
+    async def dockyard(customers: int, seconds: float) -> BaselineResult:
+        await bench.run_load(customers, OrderSize.ONE, min(seconds, 1.0))
+        ours = await bench.measure(customers, OrderSize.ONE, seconds)
+        return BaselineResult(ours.orders_per_s, ours.p50_ms, ours.cpu_ms_per_order)
 
-    await bench.open()
-    await bench.load(max(CUSTOMERS), Lines.ONE, WARM_UP_SECONDS)
+    await bench.prepare()
+    await bench.run_load(max(CUSTOMERS), OrderSize.ONE, WARM_UP_SECONDS)
     async with AsyncExitStack() as closing:
-        for name, tables in floor.TABLES.items():
+        for name, tables in baseline.DDL_BY_SERVICE.items():
             await closing.enter_async_context(
-                floor.temporary_schema(target.database_urls[name], SCHEMA, f"{tables};{by_hand.TABLE}")
+                baseline.temporary_schema(target.database_urls[name], SCHEMA, f"{tables};{by_hand.TABLE}")
             )
-        start = Engines(closing.enter_context(ExitStack()), platform.home.path, target.database_urls)
+        launcher = EngineLauncher(closing.enter_context(ExitStack()), platform.home.path, target.database_urls)
         others = {
-            "hand-written saga": await start.serve("by_hand"),
-            RESTATE: await start.restate(),
-            "DBOS": await start.serve("on_dbos"),
+            "hand-written saga": await launcher.serve("by_hand"),
+            RESTATE: await launcher.restate(),
+            "DBOS": await launcher.serve("on_dbos"),
         }
-        measures = {name: partial(one.measure, postgres, clock=clock) for name, one in others.items()}
-        results = await run_rounds({FLOOR: bench.floor, **measures, DOCKYARD: dockyard}, rounds, seconds)
+        measures = {name: partial(item.measure, postgres, clock=clock) for name, item in others.items()}
+        results = await run_rounds({BASELINE: bench.run_baseline, **measures, DOCKYARD: dockyard}, rounds, seconds)
     audit = await bench.audit()
     assert audit.settled and not audit.violations, audit
     return results
 
 
 async def run_rounds(measures: Mapping[str, Measure], rounds: int, seconds: float) -> Results:
-    results: dict[str, dict[int, list[Floor]]] = {name: defaultdict(list) for name in measures}
+    results: dict[str, dict[int, list[BaselineResult]]] = {name: defaultdict(list) for name in measures}
     for number in range(1, rounds + 1):
         for customers in CUSTOMERS:
-            for name in sorted(measures, key=lambda _: chance()):
+            for name in sorted(measures, key=lambda _: random_fraction()):
                 results[name][customers].append(await measures[name](customers, seconds))
-            rates = ", ".join(f"{name} {one[customers][-1].orders_per_s:.0f}" for name, one in results.items())
-            complain(f"[{number}/{rounds}] orders/s with {customers} customers: {rates}")
+            rates = ", ".join(f"{name} {item[customers][-1].orders_per_s:.0f}" for name, item in results.items())
+            print_stderr(f"[{number}/{rounds}] orders/s with {customers} customers: {rates}")
     return results
 
 
-def table(results: Results) -> str:
+def format_table(results: Results) -> str:
     """Format the medians of all rounds as Markdown, followed by the median and range of the per-round ratios."""
 
-    def figures(rounds: Sequence[Floor]) -> str:
-        rate, p50, cpu = (median(getattr(one, name) for one in rounds) for name in Floor.__slots__)
+    def format_medians(rounds: Sequence[BaselineResult]) -> str:
+        rate, p50, cpu = (median(getattr(item, name) for item in rounds) for name in BaselineResult.__slots__)
         return f"{rate:,.0f}; {p50:.1f}; {cpu:.1f}"
 
-    def ratios(figure: str, other: str, digits: int) -> list[str]:
-        pairs = (zip(results[DOCKYARD][one], results[other][one], strict=True) for one in CUSTOMERS)
-        each = [[getattr(ours, figure) / getattr(theirs, figure) for ours, theirs in rounds] for rounds in pairs]
-        return [f"{median(one):.{digits}f} ({min(one):.{digits}f} to {max(one):.{digits}f})" for one in each]
+    def ratios(metric: str, other: str, digits: int) -> list[str]:
+        pairs = (zip(results[DOCKYARD][item], results[other][item], strict=True) for item in CUSTOMERS)
+        ratio_lists = [[getattr(ours, metric) / getattr(theirs, metric) for ours, theirs in rounds] for rounds in pairs]
+        return [f"{median(item):.{digits}f} ({min(item):.{digits}f} to {max(item):.{digits}f})" for item in ratio_lists]
 
     rows = [
         ["orders/s; median latency in ms; CPU ms per order", "1 customer", *map(str, CUSTOMERS[1:])],
         ["---"] * (1 + len(CUSTOMERS)),
-        *([name, *(figures(loads[one]) for one in CUSTOMERS)] for name, loads in results.items()),
+        *([name, *(format_medians(loads[item]) for item in CUSTOMERS)] for name, loads in results.items()),
         ["throughput, Dockyard / Restate", *ratios("orders_per_s", RESTATE, 2)],
-        ["CPU, Dockyard / four bare commits", *ratios("cpu_ms_per_order", FLOOR, 1)],
-        ["latency, Dockyard / four bare commits", *ratios("p50_ms", FLOOR, 1)],
+        ["CPU, Dockyard / four bare commits", *ratios("cpu_ms_per_order", BASELINE, 1)],
+        ["latency, Dockyard / four bare commits", *ratios("p50_ms", BASELINE, 1)],
     ]
     return "".join(f"| {' | '.join(row)} |\n" for row in rows)
 
@@ -109,10 +112,10 @@ def main(arguments: Sequence[str]) -> None:
     options = parser.parse_args(arguments)
     if options.rounds < 1 or options.seconds <= 0:
         parser.error("--rounds and --seconds must be greater than 0")
-    with own_platform("peers", Options(), complain) as platform:
+    with temporary_platform("peers", PlatformOptions(), print_stderr) as platform:
         results = uvloop.run(measure(platform, options.rounds, options.seconds))
-    print(table(results))
-    print(f"Rounds: {options.rounds} of {options.seconds:g} s. Machine: {format_machine(describe())}.")
+    print(format_table(results))
+    print(f"Rounds: {options.rounds} of {options.seconds:g} s. Machine: {format_machine(describe_machine())}.")
 
 
 if __name__ == "__main__":

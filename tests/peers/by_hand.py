@@ -1,11 +1,11 @@
 """A hand-written saga: one row per order and one commit per step, with no recovery after a crash."""
 
-from tests.peers.steps import Steps, asgi_app, checkout
+from tests.peers.steps import CheckoutSteps, asgi_app, checkout
 
 TABLE = "CREATE TABLE sagas (order_id int PRIMARY KEY, step text NOT NULL) WITH (fillfactor = 60)"
 INSERT, UPDATE = "INSERT INTO sagas VALUES ($1, '')", "UPDATE sagas SET step = $2 WHERE order_id = $1"
 
-steps = Steps()
+steps = CheckoutSteps()
 
 
 async def place(number: int) -> str:

@@ -14,14 +14,14 @@ from pathlib import Path
 
 import httpx
 
-from dockyard.load.cpu import tree_seconds
-from dockyard.load.floor import Floor, load, summarize
-from dockyard.load.http import Connection, post
+from dockyard.load.baseline import BaselineResult, run_load, summarize
+from dockyard.load.http_client import HttpConnection, encode_post
+from dockyard.load.process_stats import read_tree_cpu_seconds
 from dockyard.local.ports import free_port
 from libs.runtime.clock import Clock
 from libs.topology import HOST
 from tests.peers.steps import CONFIRMED, DATABASES, REJECTED
-from tests.waiting import HANGS_SECONDS, until
+from tests.waiting import WAIT_TIMEOUT_SECONDS, until
 
 ROOT = Path(__file__).parents[2]
 ENVIRONMENT = ROOT / ".venv" / "peers"
@@ -40,30 +40,30 @@ class Engine:
     path: str
     pids: Sequence[int]
 
-    async def measure(self, postgres: int, customers: int, seconds: float, clock: Clock) -> Floor:
+    async def measure(self, postgres: int, customers: int, seconds: float, clock: Clock) -> BaselineResult:
         """Warm up, then measure. CPU time includes the engine, PostgreSQL and the load generator."""
-        idle = [Connection(HOST, self.port) for _ in range(customers)]
+        idle = [HttpConnection(HOST, self.port) for _ in range(customers)]
 
         async def order(number: int) -> None:
             connection = idle.pop()
-            request = post(HOST, self.path, b"%d" % number, key=f"order-{number}")
-            response = await connection.send(request, HANGS_SECONDS)
+            request = encode_post(HOST, self.path, b"%d" % number, key=f"order-{number}")
+            response = await connection.send(request, WAIT_TIMEOUT_SECONDS)
             assert response.status == 200 and json.loads(response.body) in {CONFIRMED, REJECTED}, response
             idle.append(connection)
 
         def cpu_seconds() -> float:
-            return sum(tree_seconds([postgres, *self.pids]).values()) + time.process_time()
+            return sum(read_tree_cpu_seconds([postgres, *self.pids]).values()) + time.process_time()
 
-        await load(order, _numbers, customers, clock, min(seconds, 1.0))
-        before, began = cpu_seconds(), clock.monotonic()
-        latencies = await load(order, _numbers, customers, clock, seconds)
-        result = summarize(latencies, clock.monotonic() - began, cpu_seconds() - before)
+        await run_load(order, _numbers, customers, clock, min(seconds, 1.0))
+        before, started_at = cpu_seconds(), clock.monotonic()
+        latencies = await run_load(order, _numbers, customers, clock, seconds)
+        result = summarize(latencies, clock.monotonic() - started_at, cpu_seconds() - before)
         for connection in idle:
             connection.close()
         return result
 
 
-class Engines:
+class EngineLauncher:
     """A launcher for engines, which stop when `stack` closes. Logs and Restate's data go to `directory`."""
 
     def __init__(self, stack: ExitStack, directory: Path, database_urls: Mapping[str, str]) -> None:
@@ -74,8 +74,8 @@ class Engines:
     async def serve(self, module: str, *options: str) -> Engine:
         """Serve the module's `app` with granian. Raises TimeoutError if it does not start."""
         port = free_port()
-        where = ["--host", HOST, "--port", str(port), "--loop", "uvloop", "--log-level", "error"]
-        argv = [str(ENVIRONMENT / "bin" / "granian"), *where, *(options or ("--interface", "asginl"))]
+        server_options = ["--host", HOST, "--port", str(port), "--loop", "uvloop", "--log-level", "error"]
+        argv = [str(ENVIRONMENT / "bin" / "granian"), *server_options, *(options or ("--interface", "asginl"))]
         pid = self._start(module, [*argv, f"tests.peers.{module}:app"], self._environ)
         await until(lambda: _is_listening(port))
         return Engine(port, "/", [pid])
@@ -99,7 +99,7 @@ class Engines:
         (server,) = ENVIRONMENT.glob("node_modules/@restatedev/restate-server-*/bin/restate-server")
         environ = {f"RESTATE_{name}": str(value) for name, value in settings.items()}
         pid = self._start("restate", [str(server), "--no-logo"], environ)
-        await until(lambda: _try_register(admin, service.port), every_seconds=0.25)
+        await until(lambda: _try_register(admin, service.port), interval_seconds=0.25)
         return Engine(ingress, "/orders/place", [pid, *service.pids])
 
     def _start(self, name: str, argv: Sequence[str], environ: Mapping[str, str]) -> int:

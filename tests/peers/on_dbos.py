@@ -2,9 +2,9 @@
 
 from dbos import DBOS, SetWorkflowID
 
-from tests.peers.steps import Steps, asgi_app, checkout, database_urls
+from tests.peers.steps import CheckoutSteps, asgi_app, checkout, database_urls
 
-steps = Steps()
+steps = CheckoutSteps()
 
 
 @DBOS.step()

@@ -2,9 +2,9 @@
 
 import restate
 
-from tests.peers.steps import Steps, checkout
+from tests.peers.steps import CheckoutSteps, checkout
 
-steps = Steps()
+steps = CheckoutSteps()
 orders = restate.Service("orders")
 
 

@@ -1,4 +1,4 @@
-"""The baseline checkout (`dockyard.load.floor`) as separate steps that a workflow engine can run.
+"""The baseline checkout (`dockyard.load.baseline`) as separate steps that a workflow engine can run.
 
 This module runs in the engines' virtual environment. `PEERS_DATABASES` is a JSON object of database URLs by service.
 """
@@ -9,7 +9,7 @@ import os
 from collections.abc import Awaitable, Callable, Mapping
 from typing import Any
 
-from dockyard.load import floor
+from dockyard.load import baseline
 
 DATABASES = "PEERS_DATABASES"
 SCHEMA = "dockyard_peers"
@@ -20,18 +20,18 @@ RunStep = Callable[[str], Awaitable[object]]
 
 # Each step's database and statement.
 STATEMENTS = {
-    "deduct": ("inventory", floor.TAKE),
-    "restock": ("inventory", floor.PUT_BACK),
-    "charge": ("payment", floor.CHARGE),
-    "refund": ("payment", floor.REFUND),
-    "ship": ("shipping", floor.SHIP),
-    "confirm": ("order", floor.CONFIRM),
+    "deduct": ("inventory", baseline.DEDUCT_SQL),
+    "restock": ("inventory", baseline.RESTOCK_SQL),
+    "charge": ("payment", baseline.CHARGE_SQL),
+    "refund": ("payment", baseline.REFUND_SQL),
+    "ship": ("shipping", baseline.SHIP_SQL),
+    "confirm": ("order", baseline.CONFIRM_SQL),
 }
 
 
 async def checkout(number: int, do: RunStep) -> str:
     """Run an order's steps and return its status. Shipping rejects every tenth order, which is compensated."""
-    is_rejected = number % floor.REFUSED_EVERY == 0
+    is_rejected = number % baseline.ORDERS_PER_REJECTION == 0
     for step in ("deduct", "charge", *(("reject", "refund", "restock") if is_rejected else ("ship", "confirm"))):
         await do(step)
     return REJECTED if is_rejected else CONFIRMED
@@ -42,7 +42,7 @@ def database_urls() -> Mapping[str, str]:
     return urls
 
 
-class Steps:
+class CheckoutSteps:
     """The checkout steps. Each is one commit, except for shipping's rejection. Pools open on first use."""
 
     def __init__(self) -> None:
@@ -52,14 +52,14 @@ class Steps:
     async def do(self, step: str, number: int) -> None:
         if step in STATEMENTS:
             service, statement = STATEMENTS[step]
-            sku = (number % floor.PRODUCTS,) if service == "inventory" else ()
+            sku = (number % baseline.PRODUCT_COUNT,) if service == "inventory" else ()
             await self.execute(service, statement, number, *sku)
 
     async def execute(self, service: str, statement: str, *values: object) -> None:
         if service not in self._pools:
             async with self._opening:
                 if service not in self._pools:
-                    self._pools[service] = await floor.open_pool(database_urls()[service], SCHEMA)
+                    self._pools[service] = await baseline.open_pool(database_urls()[service], SCHEMA)
         await self._pools[service].execute(statement, *values)
 
 

@@ -13,34 +13,34 @@ from typing import Any
 
 import pytest
 
-from libs.coordination.leases import Member
-from libs.coordination.membership import Membership
-from libs.kernel.errors import DockyardError, InDoubt, Unavailable
-from libs.saga.calls import CommandContext
-from libs.saga.definition import Command, Kind, Retry, Saga, Step
+from libs.cluster.lease_store import Member
+from libs.cluster.membership import ClusterMembership
+from libs.kernel.errors import DockyardError, InDoubtError, UnavailableError
+from libs.saga.definition import Command, RetryPolicy, Saga, Step, StepKind
 from libs.saga.entries import Ended
-from libs.saga.executor import Executor
-from libs.saga.log import Instance, Remembered, SagaLog, Tail
-from libs.saga.machine import State
-from tests.fakes.leases import MemoryLeases
+from libs.saga.executor import SagaExecutor
+from libs.saga.log import LogAppend, SagaInstance, SagaLog, StoredSaga
+from libs.saga.state_machine import SagaState
+from libs.saga.step_invoker import CommandContext
+from tests.fakes.lease_store import MemoryLeaseStore
 from tests.fakes.manual_clock import ManualClock
 from tests.fakes.saga_log import MemorySagaLog
-from tests.simulation.closer import MemoryCloser
-from tests.simulation.machine import Machine, Remote
-from tests.simulation.shop import Deliver, Shop, settle
-from tests.unit.saga.sagas import command
+from tests.simulation.fake_participant import Deliver, FakeParticipant, run_until_idle
+from tests.simulation.freezable_process import FreezableParticipantClient, FreezableProcess
+from tests.simulation.local_committer import MemoryLocalCommitter
+from tests.unit.saga.step_builders import command
 
-SAGAS_A_RUN = 200
-SECONDS_MAX = 900
+SAGAS_PER_RUN = 200
+RUN_SECONDS_MAX = 900
 # Who crashes more often than a retry's longest delay, and never stops, gets nowhere: that is not what is promised.
 CRASHES_MAX = 10
 FREEZES_UNTIL_SECONDS = 30.0
-PATIENT = Retry(attempts_max=40, first_delay_seconds=0.1, delay_seconds_max=1.0)
-BRISK = Retry(attempts_max=4, first_delay_seconds=0.1, delay_seconds_max=0.4)
+LONG_RETRY = RetryPolicy(attempts_max=40, first_delay_seconds=0.1, delay_seconds_max=1.0)
+SHORT_RETRY = RetryPolicy(attempts_max=4, first_delay_seconds=0.1, delay_seconds_max=0.4)
 
 
 def _undoable(name: str, group: str = "") -> Step:
-    return Step(name, command(name), command(f"undo-{name}"), retry=BRISK, undo_retry=PATIENT, group=group)
+    return Step(name, command(name), command(f"undo-{name}"), retry=SHORT_RETRY, undo_retry=LONG_RETRY, group=group)
 
 
 CHECKOUT = Saga(
@@ -49,249 +49,264 @@ CHECKOUT = Saga(
         _undoable("take"),
         _undoable("charge", group="reserve"),
         _undoable("book", group="reserve"),
-        Step("confirm", command("confirm"), kind=Kind.PIVOT, retry=PATIENT),
-        Step("tell", command("tell"), kind=Kind.RETRIABLE, retry=PATIENT),
+        Step("confirm", command("confirm"), kind=StepKind.PIVOT, retry=LONG_RETRY),
+        Step("tell", command("tell"), kind=StepKind.RETRIABLE, retry=LONG_RETRY),
     ),
 )
 
 
 @dataclass(frozen=True, slots=True)
-class Weather:
+class FaultProfile:
     """How likely each misfortune is, for each command or write."""
 
     never_sent: float = 0.0
-    answer_lost: float = 0.0
+    response_lost: float = 0.0
     arrives_later: float = 0.0
     arrives_twice: float = 0.0
     write_fails: float = 0.0
-    refused: float = 0.1
+    rejected: float = 0.1
     cancelled: float = 0.1
-    crash_every_seconds: float = 0.0
-    freeze_every_seconds: float = 0.0
-    overlooked: float = 0.0
+    crash_interval_seconds: float = 0.0
+    freeze_interval_seconds: float = 0.0
+    member_omitted: float = 0.0
     coordinators: int = 1
-    closes: bool = False
+    local_commit: bool = False
 
 
-class Network:
+class FaultyNetwork:
     """Loses, delays, repeats and reorders commands; a late one arrives whatever became of its sender."""
 
-    def __init__(self, weather: Weather, random: Random, clock: ManualClock, group: asyncio.TaskGroup) -> None:
-        self._weather = weather
+    def __init__(self, profile: FaultProfile, random: Random, clock: ManualClock, group: asyncio.TaskGroup) -> None:
+        self._profile = profile
         self._random = random
         # The manual clock's: it passes when the test says so.
         self._wait = clock.sleep
         self._group = group
 
     async def __call__(self, _: Command, __: CommandContext, deliver: Deliver) -> Any:
-        weather = self._weather
+        profile = self._profile
         await self._wait(self._random.uniform(0, 0.2))
-        if self._random.random() < weather.never_sent:
-            raise Unavailable("closed")
-        if self._random.random() < weather.arrives_later:
-            self._group.create_task(self._later(deliver))
-            raise InDoubt("no answer")
-        if self._random.random() < weather.arrives_twice:
-            self._group.create_task(self._later(deliver))
-        answer = await deliver()
-        if self._random.random() < weather.answer_lost:
-            raise InDoubt("no answer")
-        return answer
+        if self._random.random() < profile.never_sent:
+            raise UnavailableError("closed")
+        if self._random.random() < profile.arrives_later:
+            self._group.create_task(self._deliver_later(deliver))
+            raise InDoubtError("no answer")
+        if self._random.random() < profile.arrives_twice:
+            self._group.create_task(self._deliver_later(deliver))
+        response = await deliver()
+        if self._random.random() < profile.response_lost:
+            raise InDoubtError("no answer")
+        return response
 
-    async def _later(self, deliver: Deliver) -> None:
+    async def _deliver_later(self, deliver: Deliver) -> None:
         await self._wait(self._random.expovariate(0.3))
         with suppress(DockyardError):
             await deliver()
 
 
-class Line:
+class FaultyLogConnection:
     """One coordinator's connection to the log: fails now and then, before or after the write, and can be cut."""
 
-    def __init__(self, log: MemorySagaLog, machine: Machine, weather: Weather, random: Random) -> None:
+    def __init__(self, log: MemorySagaLog, process: FreezableProcess, profile: FaultProfile, random: Random) -> None:
         self._log = log
-        self._machine = machine
-        self._weather = weather
+        self._process = process
+        self._profile = profile
         self._random = random
-        self.cut = False
+        self.is_disconnected = False
 
-    async def write(self, tails: Sequence[Tail]) -> Collection[str]:
-        await self._machine.turn()
-        self.before()
-        overtaken = await self._log.write(tails)
-        self.after()
-        await self._machine.turn()
-        return overtaken
+    async def write(self, appends: Sequence[LogAppend]) -> Collection[str]:
+        await self._process.wait_until_running()
+        self.maybe_fail_before_commit()
+        conflicts = await self._log.write(appends)
+        self.maybe_fail_after_commit()
+        await self._process.wait_until_running()
+        return conflicts
 
-    def before(self) -> None:
-        self._maybe_fail(Unavailable("the log is gone"))
+    def maybe_fail_before_commit(self) -> None:
+        self._maybe_fail(UnavailableError("the log is gone"))
 
-    def after(self) -> None:
-        self._maybe_fail(InDoubt("lost in the commit"))
+    def maybe_fail_after_commit(self) -> None:
+        self._maybe_fail(InDoubtError("lost in the commit"))
 
-    async def unfinished(self, after: str, limit: int, others: Collection[int] = ()) -> Mapping[str, int]:
-        self._maybe_fail(Unavailable("the log is gone"))
-        return await self._log.unfinished(after, limit, others)
+    async def list_unfinished(self, after: str, limit: int, excluded_owners: Collection[int] = ()) -> Mapping[str, int]:
+        self._maybe_fail(UnavailableError("the log is gone"))
+        return await self._log.list_unfinished(after, limit, excluded_owners)
 
-    async def load(self, saga_ids: Sequence[str]) -> Mapping[str, Remembered]:
-        found = await self._log.load(saga_ids)
-        await self._machine.turn()
-        return found
+    async def load(self, saga_ids: Sequence[str]) -> Mapping[str, StoredSaga]:
+        stored = await self._log.load(saga_ids)
+        await self._process.wait_until_running()
+        return stored
 
     def _maybe_fail(self, error: DockyardError) -> None:
-        if self.cut or self._random.random() < self._weather.write_fails:
+        if self.is_disconnected or self._random.random() < self._profile.write_fails:
             raise error
 
 
-class LeaseLine:
+class FaultyLeaseStore:
     """The same to the leases. Now and then it forgets somebody: then two take up what is one's."""
 
-    def __init__(self, leases: MemoryLeases, line: Line, machine: Machine, weather: Weather, random: Random) -> None:
-        self.seconds = leases.seconds
+    def __init__(
+        self,
+        leases: MemoryLeaseStore,
+        connection: FaultyLogConnection,
+        process: FreezableProcess,
+        profile: FaultProfile,
+        random: Random,
+    ) -> None:
+        self.ttl_seconds = leases.ttl_seconds
         self._leases = leases
-        self._line = line
-        self._machine = machine
-        self._weather = weather
+        self._connection = connection
+        self._process = process
+        self._profile = profile
         self._random = random
 
-    async def join(self, process: str) -> int:
-        self._line.before()
+    async def acquire(self, process: str) -> int:
+        self._connection.maybe_fail_before_commit()
         # Nobody here is a process of this machine that could be seen to end.
-        return await self._leases.join("")
+        return await self._leases.acquire("")
 
     async def renew(self, token: int) -> Sequence[Member]:
-        await self._machine.turn()
-        self._line.before()
+        await self._process.wait_until_running()
+        self._connection.maybe_fail_before_commit()
         members = await self._leases.renew(token)
-        await self._machine.turn()
-        return [one for one in members if self._random.random() >= self._weather.overlooked]
+        await self._process.wait_until_running()
+        return [member for member in members if self._random.random() >= self._profile.member_omitted]
 
-    async def leave(self, token: int) -> None:
-        self._line.before()
-        await self._leases.leave(token)
+    async def release(self, token: int) -> None:
+        self._connection.maybe_fail_before_commit()
+        await self._leases.release(token)
 
 
 @dataclass(frozen=True, slots=True)
 class Coordinator:
-    executor: Executor
-    membership: Membership
-    line: Line
-    machine: Machine
+    executor: SagaExecutor
+    membership: ClusterMembership
+    connection: FaultyLogConnection
+    process: FreezableProcess
     task: asyncio.Task[None]
 
 
-class Run:
+class Simulation:
     """Everything one simulated run consists of."""
 
-    def __init__(self, weather: Weather, seed: int, sagas: int = SAGAS_A_RUN) -> None:
-        self.weather = weather
+    def __init__(self, profile: FaultProfile, seed: int, sagas: int = SAGAS_PER_RUN) -> None:
+        self.profile = profile
         self.random = Random(seed)  # noqa: S311
         self.clock = ManualClock()
         # It passes when the test says so.
         self._wait = self.clock.sleep
         self.log = MemorySagaLog()
-        self.leases = MemoryLeases(self.clock)
-        self.rested: list[tuple[str, State]] = []
+        self.leases = MemoryLeaseStore(self.clock)
+        self.stopped: list[tuple[str, SagaState]] = []
         self.crashes = 0
-        names = [f"o{number:03}" for number in range(sagas)]
-        steps = [step.name for step in CHECKOUT.steps if step.kind is not Kind.RETRIABLE]
-        pairs = [(name, step) for name in names for step in steps]
-        self.sold_out = frozenset(pair for pair in pairs if self.random.random() < weather.refused / len(steps))
-        self.names = names
-        self.shop = Shop()
+        saga_ids = [f"o{number:03}" for number in range(sagas)]
+        steps = [step.name for step in CHECKOUT.steps if step.kind is not StepKind.RETRIABLE]
+        pairs = [(name, step) for name in saga_ids for step in steps]
+        self.rejected_steps = frozenset(pair for pair in pairs if self.random.random() < profile.rejected / len(steps))
+        self.saga_ids = saga_ids
+        self.shop = FakeParticipant()
 
-    async def play(self) -> None:
-        async with asyncio.TaskGroup() as late, asyncio.TaskGroup() as coordinators:
-            self.shop = Shop(Network(self.weather, self.random, self.clock, late), self.sold_out)
-            running = [self._coordinator(coordinators) for _ in range(self.weather.coordinators)]
-            await settle(5)
-            self._place(running)
-            next_crash = self.weather.crash_every_seconds or SECONDS_MAX
-            next_freeze = self.weather.freeze_every_seconds or SECONDS_MAX
-            while await self.log.unfinished("", 1):
+    async def run(self) -> None:
+        async with asyncio.TaskGroup() as late_messages, asyncio.TaskGroup() as coordinators:
+            self.shop = FakeParticipant(
+                FaultyNetwork(self.profile, self.random, self.clock, late_messages), self.rejected_steps
+            )
+            running = [self._start_coordinator(coordinators) for _ in range(self.profile.coordinators)]
+            await run_until_idle(5)
+            self._start_sagas(running)
+            next_crash = self.profile.crash_interval_seconds or RUN_SECONDS_MAX
+            next_freeze = self.profile.freeze_interval_seconds or RUN_SECONDS_MAX
+            while await self.log.list_unfinished("", 1):
                 await self._tick(running)
                 now = self.clock.monotonic()
                 if now > next_crash and self.crashes < CRASHES_MAX:
-                    next_crash += self.weather.crash_every_seconds
+                    next_crash += self.profile.crash_interval_seconds
                     self._crash(running.pop(0))
-                    running.append(self._coordinator(coordinators))
+                    running.append(self._start_coordinator(coordinators))
                 if now > next_freeze and now < FREEZES_UNTIL_SECONDS:
-                    next_freeze += self.weather.freeze_every_seconds
+                    next_freeze += self.profile.freeze_interval_seconds
                     coordinators.create_task(self._freeze(self.random.choice(running)))
-                assert now < SECONDS_MAX, "some sagas never end"
-            for one in running:
-                one.machine.thaw()
-                one.task.cancel()
+                assert now < RUN_SECONDS_MAX, "some sagas never end"
+            for coordinator in running:
+                coordinator.process.thaw()
+                coordinator.task.cancel()
             await self._let_late_messages_arrive()
 
-    def _place(self, running: Sequence[Coordinator]) -> None:
+    def _start_sagas(self, running: Sequence[Coordinator]) -> None:
         """Each coordinator has taken some orders, and some are nobody's."""
-        for number, name in enumerate(self.names):
-            taker = running[number % (len(running) + 1)] if number % (len(running) + 1) < len(running) else None
-            runner = taker.membership.token if taker else 0
-            instance = Instance(name, "checkout", 1, {}, "", self.clock.now(), runner=runner)
+        for number, name in enumerate(self.saga_ids):
+            owner = running[number % (len(running) + 1)] if number % (len(running) + 1) < len(running) else None
+            owner_token = owner.membership.token if owner else 0
+            instance = SagaInstance(name, "checkout", 1, {}, "", self.clock.now(), owner_token=owner_token)
             self.log.start([instance])
-            if taker:
-                taker.executor.start([instance])
+            if owner:
+                owner.executor.start([instance])
 
     async def _tick(self, running: Sequence[Coordinator]) -> None:
-        await settle(15)
-        if self.random.random() < self.weather.cancelled:
-            running[0].executor.request_cancel(self.random.choice(self.names), "changed my mind")
+        await run_until_idle(15)
+        if self.random.random() < self.profile.cancelled:
+            running[0].executor.request_cancel(self.random.choice(self.saga_ids), "changed my mind")
         self.clock.advance(0.1)
 
-    def _coordinator(self, group: asyncio.TaskGroup) -> Coordinator:
-        machine = Machine(self.clock)
-        line = Line(self.log, machine, self.weather, self.random)
-        membership = Membership(LeaseLine(self.leases, line, machine, self.weather, self.random), machine)
-        executor = Executor(
-            {"checkout": CHECKOUT},
-            {"shop": Remote(self.shop, machine)},
-            line,
-            membership,
-            machine,
-            in_flight_max=120,
-            on_rest=lambda instance, state: self.rested.append((instance.saga_id, state)),
-            closer=MemoryCloser(self.log, self.shop, line.before, line.after) if self.weather.closes else None,
+    def _start_coordinator(self, group: asyncio.TaskGroup) -> Coordinator:
+        process = FreezableProcess(self.clock)
+        connection = FaultyLogConnection(self.log, process, self.profile, self.random)
+        membership = ClusterMembership(
+            FaultyLeaseStore(self.leases, connection, process, self.profile, self.random), process
         )
-        return Coordinator(executor, membership, line, machine, group.create_task(executor.run()))
+        executor = SagaExecutor(
+            {"checkout": CHECKOUT},
+            {"shop": FreezableParticipantClient(self.shop, process)},
+            connection,
+            membership,
+            process,
+            in_flight_max=120,
+            on_stop=lambda instance, state: self.stopped.append((instance.saga_id, state)),
+            committer=MemoryLocalCommitter(
+                self.log, self.shop, connection.maybe_fail_before_commit, connection.maybe_fail_after_commit
+            )
+            if self.profile.local_commit
+            else None,
+        )
+        return Coordinator(executor, membership, connection, process, group.create_task(executor.run()))
 
-    def _crash(self, one: Coordinator) -> None:
+    def _crash(self, coordinator: Coordinator) -> None:
         """From here on it writes nothing and sends nothing; what it noted is lost."""
-        one.line.cut = True
-        one.machine.thaw()
-        one.task.cancel()
+        coordinator.connection.is_disconnected = True
+        coordinator.process.thaw()
+        coordinator.task.cancel()
         self.crashes += 1
 
-    async def _freeze(self, one: Coordinator) -> None:
+    async def _freeze(self, coordinator: Coordinator) -> None:
         """For a moment, or for so long that others go on with what it did."""
-        one.machine.freeze()
-        await self._wait(self.random.uniform(0.2, 3) * self.leases.seconds)
-        one.machine.thaw()
+        coordinator.process.freeze()
+        await self._wait(self.random.uniform(0.2, 3) * self.leases.ttl_seconds)
+        coordinator.process.thaw()
 
     async def _let_late_messages_arrive(self) -> None:
         for _ in range(100):
-            await settle(5)
+            await run_until_idle(5)
             self.clock.advance(5)
 
 
-FAIR = Weather(refused=0.4)
-LOSSY = Weather(never_sent=0.15, answer_lost=0.15, arrives_later=0.1, arrives_twice=0.1)
-WEATHERS = {
-    "fair": FAIR,
+NO_FAULTS = FaultProfile(rejected=0.4)
+LOSSY = FaultProfile(never_sent=0.15, response_lost=0.15, arrives_later=0.1, arrives_twice=0.1)
+FAULT_PROFILES = {
+    "fair": NO_FAULTS,
     "lossy": LOSSY,
     "the log fails too": replace(LOSSY, write_fails=0.05),
-    "crashes": replace(LOSSY, write_fails=0.02, crash_every_seconds=0.7),
-    "two coordinators and crashes": replace(LOSSY, coordinators=2, crash_every_seconds=1.0, write_fails=0.02),
-    "three processes that freeze": replace(LOSSY, coordinators=3, freeze_every_seconds=1.5),
-    "processes that overlook each other": replace(LOSSY, coordinators=3, overlooked=0.3, write_fails=0.02),
-    "closing at once": replace(LOSSY, closes=True, write_fails=0.05),
+    "crashes": replace(LOSSY, write_fails=0.02, crash_interval_seconds=0.7),
+    "two coordinators and crashes": replace(LOSSY, coordinators=2, crash_interval_seconds=1.0, write_fails=0.02),
+    "three processes that freeze": replace(LOSSY, coordinators=3, freeze_interval_seconds=1.5),
+    "processes that overlook each other": replace(LOSSY, coordinators=3, member_omitted=0.3, write_fails=0.02),
+    "closing at once": replace(LOSSY, local_commit=True, write_fails=0.05),
     "all of it": replace(
         LOSSY,
-        closes=True,
+        local_commit=True,
         coordinators=3,
-        crash_every_seconds=2.0,
-        freeze_every_seconds=2.5,
-        overlooked=0.1,
+        crash_interval_seconds=2.0,
+        freeze_interval_seconds=2.5,
+        member_omitted=0.1,
         write_fails=0.02,
     ),
 }
@@ -299,31 +314,33 @@ WEATHERS = {
 
 # Small worlds of many more seeds are played by `make simulate`.
 @pytest.mark.parametrize("seed", range(2))
-@pytest.mark.parametrize("weather", WEATHERS.values(), ids=WEATHERS.keys())
-async def test_every_saga_ends_whole_or_not_at_all(weather: Weather, seed: int) -> None:
-    run = Run(weather, seed)
-    await run.play()
-    await check(run)
+@pytest.mark.parametrize("profile", FAULT_PROFILES.values(), ids=FAULT_PROFILES.keys())
+async def test_every_saga_completes_or_is_fully_compensated(profile: FaultProfile, seed: int) -> None:
+    simulation = Simulation(profile, seed)
+    await simulation.run()
+    await check_invariants(simulation)
 
 
-async def check(run: Run) -> None:
+async def check_invariants(simulation: Simulation) -> None:
     """Raises AssertionError unless every saga ended, whole or not at all, and everybody was told the same."""
-    found = await run.log.load(run.names)
-    outcomes = {name: _outcome(found[name]) for name in run.names}
+    stored = await simulation.log.load(simulation.saga_ids)
+    outcomes = {name: _outcome(stored[name]) for name in simulation.saga_ids}
     assert set(outcomes.values()) <= {"completed", "undone"}
-    assert max(run.shop.dos.values()) == 1 and max(run.shop.undos.values(), default=1) == 1
+    assert max(simulation.shop.dos.values()) == 1 and max(simulation.shop.undos.values(), default=1) == 1
     for name, outcome in outcomes.items():
-        standing = {step.name: run.shop.standing(name, step.name) for step in CHECKOUT.steps}
-        assert set(standing.values()) == {1 if outcome == "completed" else 0}, f"{name} {outcome}: {standing}"
-    told = dict(run.rested)
-    assert all(outcomes[name] == state.outcome for name, state in told.items())
+        active_effects = {step.name: simulation.shop.active_effects(name, step.name) for step in CHECKOUT.steps}
+        assert set(active_effects.values()) == {1 if outcome == "completed" else 0}, (
+            f"{name} {outcome}: {active_effects}"
+        )
+    reported = dict(simulation.stopped)
+    assert all(outcomes[name] == state.outcome for name, state in reported.items())
 
 
-def _outcome(saga: Remembered) -> str:
-    last = saga.lines[-1].entry
+def _outcome(saga: StoredSaga) -> str:
+    last = saga.records[-1].entry
     return last.outcome if isinstance(last, Ended) else saga.status
 
 
-async def test_a_memory_log_behind_a_line_is_a_saga_log() -> None:
-    line: SagaLog = Line(MemorySagaLog(), Machine(ManualClock()), FAIR, Random(1))  # noqa: S311
-    assert not await line.unfinished("", 1)
+async def test_faulty_log_connection_implements_the_saga_log() -> None:
+    connection: SagaLog = FaultyLogConnection(MemorySagaLog(), FreezableProcess(ManualClock()), NO_FAULTS, Random(1))  # noqa: S311
+    assert not await connection.list_unfinished("", 1)

@@ -3,25 +3,25 @@
 import os
 from dataclasses import replace
 
-from libs.choreography.rules import Part, Rule, diagram, problems
-from services.inventory.choreography import PART as INVENTORY
-from services.order.choreography import BEGINS
-from services.order.choreography import PART as ORDER
-from services.payment.choreography import PART as PAYMENT
-from services.shipping.choreography import PART as SHIPPING
+from libs.choreography.rules import ChoreographyRule, ServiceRules, render_diagram, validate_rules
+from services.inventory.choreography import RULES as INVENTORY
+from services.order.choreography import PUBLISHED_EVENTS
+from services.order.choreography import RULES as ORDER
+from services.payment.choreography import RULES as PAYMENT
+from services.shipping.choreography import RULES as SHIPPING
 from tests.architecture.sources import ROOT
 
-PARTS = (ORDER, INVENTORY, PAYMENT, SHIPPING)
+RULE_SETS = (ORDER, INVENTORY, PAYMENT, SHIPPING)
 PAGE = ROOT / "docs" / "coordination.md"
 FENCE, END = "```mermaid\nflowchart LR\n", "```\n"
 
 
-def test_every_event_is_said_and_heard() -> None:
-    assert problems(PARTS, BEGINS, ()) == []
+def test_every_event_has_a_publisher_and_a_consumer() -> None:
+    assert validate_rules(RULE_SETS, PUBLISHED_EVENTS, ()) == []
 
 
-def test_a_part_that_is_left_out_is_missed() -> None:
-    assert problems((ORDER, INVENTORY, SHIPPING), BEGINS, ()) == [
+def test_missing_service_is_reported() -> None:
+    assert validate_rules((ORDER, INVENTORY, SHIPPING), PUBLISHED_EVENTS, ()) == [
         "nobody says PaymentCharged, yet somebody waits for it",
         "nobody says PaymentRefunded, yet somebody waits for it",
         "nobody says PaymentRejected, yet somebody waits for it",
@@ -31,22 +31,26 @@ def test_a_part_that_is_left_out_is_missed() -> None:
     ]
 
 
-def test_an_event_calls_for_one_effect_of_a_service() -> None:
-    twice = replace(SHIPPING, rules=(*SHIPPING.rules, Rule(on="PaymentCharged", effect="weigh")))
-    assert problems((ORDER, INVENTORY, PAYMENT, twice), BEGINS, ()) == ["shipping has two rules on PaymentCharged"]
+def test_two_rules_for_one_event_are_reported() -> None:
+    with_duplicate_rule = replace(
+        SHIPPING, rules=(*SHIPPING.rules, ChoreographyRule(on="PaymentCharged", effect="weigh"))
+    )
+    assert validate_rules((ORDER, INVENTORY, PAYMENT, with_duplicate_rule), PUBLISHED_EVENTS, ()) == [
+        "shipping has two rules on PaymentCharged"
+    ]
 
 
-def test_what_begins_it_must_be_heard() -> None:
-    assert problems((Part("order", ()),), ("OrderPlaced",), ()) == ["nobody listens to OrderPlaced"]
+def test_initial_event_without_a_consumer_is_reported() -> None:
+    assert validate_rules((ServiceRules("order", ()),), ("OrderPlaced",), ()) == ["nobody listens to OrderPlaced"]
 
 
-def test_the_documentation_draws_it_as_it_is() -> None:
+def test_documented_diagram_matches_the_rules() -> None:
     page = PAGE.read_text(encoding="utf-8")
     begin = page.index(FENCE)
     before, rest = page[:begin], page[begin:]
     after = rest[rest.index(END, 1) :]
-    drawn = before + "```mermaid\n" + diagram(PARTS, BEGINS) + after
+    generated = before + "```mermaid\n" + render_diagram(RULE_SETS, PUBLISHED_EVENTS) + after
     if os.environ.get("DOCKYARD_REWRITE_TRANSCRIPTS"):
-        PAGE.write_text(drawn, encoding="utf-8")
+        PAGE.write_text(generated, encoding="utf-8")
     else:
-        assert page == drawn, "run `make transcripts` and review the diff"
+        assert page == generated, "run `make transcripts` and review the diff"

@@ -27,40 +27,43 @@ SERVICES: dict[str, type[ServiceSettings]] = {
 }
 
 
-def table() -> str:
+def render_table() -> str:
     """A setting a line: what all services have, what several have, then each one's own."""
-    having: dict[str, list[str]] = defaultdict(list)
+    services_by_setting: dict[str, list[str]] = defaultdict(list)
     fields: dict[str, FieldInfo] = {}
     for service, settings in SERVICES.items():
         for name, field in settings.model_fields.items():
-            having[name].append(service)
+            services_by_setting[name].append(service)
             fields[name] = field
-    rows = [_row(services, name, fields[name]) for name, services in sorted(having.items(), key=_most_first)]
+    rows = [
+        _row(services, name, fields[name])
+        for name, services in sorted(services_by_setting.items(), key=_most_shared_first)
+    ]
     return "\n".join(["| Setting | Services | Default | Range | Description |", "|---|---|---|---|---|", *rows, ""])
 
 
-def _most_first(setting: tuple[str, list[str]]) -> int:
+def _most_shared_first(setting: tuple[str, list[str]]) -> int:
     return -len(setting[1])
 
 
 def _row(services: list[str], name: str, field: FieldInfo) -> str:
     assert field.description, f"{name} has no description"
-    of = "all" if len(services) == len(SERVICES) else ", ".join(services)
-    default = "required" if field.is_required() else _shown(field.default)
-    return f"| `{name.upper()}` | {of} | {default} | {' to '.join(_bounds(field))} | {field.description} |"
+    service_names = "all" if len(services) == len(SERVICES) else ", ".join(services)
+    default = "required" if field.is_required() else _format_value(field.default)
+    return f"| `{name.upper()}` | {service_names} | {default} | {' to '.join(_bounds(field))} | {field.description} |"
 
 
 def _bounds(field: FieldInfo) -> Iterator[str]:
     for bound in field.metadata:
         if hasattr(bound, "gt"):
-            yield f"> {_shown(bound.gt)}"
+            yield f"> {_format_value(bound.gt)}"
         elif hasattr(bound, "ge"):
-            yield _shown(bound.ge)
+            yield _format_value(bound.ge)
         elif hasattr(bound, "le"):
-            yield _shown(bound.le)
+            yield _format_value(bound.le)
 
 
-def _shown(value: object) -> str:
+def _format_value(value: object) -> str:
     if isinstance(value, bool):
         return str(value).lower()
     return f"{value:,g}" if isinstance(value, float | int) else str(value)
@@ -70,22 +73,22 @@ def test_the_configuration_page_lists_every_setting() -> None:
     text = PAGE.read_text()
     before, _, rest = text.partition(BEGIN)
     _, _, after = rest.partition(END)
-    generated = f"{before}{BEGIN}{table()}{END}{after}"
+    generated = f"{before}{BEGIN}{render_table()}{END}{after}"
     if os.environ.get("DOCKYARD_REWRITE_TRANSCRIPTS"):
         PAGE.write_text(generated)
 
     assert PAGE.read_text() == generated, "run `make transcripts` to regenerate the table"
 
 
-def test_the_configuration_page_names_every_variable_that_the_command_line_reads() -> None:
-    named = {
+def test_configuration_page_lists_every_cli_environment_variable() -> None:
+    variables = {
         name
         for path in (ROOT / "dockyard").rglob("*.py")
         for name in re.findall(r"\"(DOCKYARD_[A-Z_]*[A-Z])\"", path.read_text())
         if name.split("_")[1].lower() not in SERVICES
     }
 
-    assert {name for name in named if f"`{name}`" not in PAGE.read_text()} == set()
+    assert {name for name in variables if f"`{name}`" not in PAGE.read_text()} == set()
 
 
 def test_every_setting_is_read() -> None:

@@ -6,46 +6,46 @@ from pathlib import Path
 
 import pytest
 
-from tests.transcripts.saga_table import SagaTable
-from tests.transcripts.transcript import RULER, Exchange, Interpreter, play, read, write
+from tests.transcripts.saga_interpreter import SagaInterpreter
+from tests.transcripts.transcript import SEPARATOR, Interpreter, TranscriptCase, read, run_cases, write
 
 HERE = Path(__file__).parent
 REWRITE = "DOCKYARD_REWRITE_TRANSCRIPTS"
 
 # Who plays a transcript, by the first word of its name: saga-refused.txt
-INTERPRETERS: dict[str, Callable[[], Interpreter]] = {"saga": SagaTable}
+INTERPRETERS: dict[str, Callable[[], Interpreter]] = {"saga": SagaInterpreter}
 
 TRANSCRIPTS = sorted(HERE.glob("*.txt"))
 
 
 @pytest.mark.parametrize("path", TRANSCRIPTS, ids=lambda path: path.stem)
-def test_it_happens_as_it_is_written_down(path: Path) -> None:
-    written = read(path)
-    happened = play(written, INTERPRETERS[path.stem.partition("-")[0]]())
+def test_output_matches_the_transcript(path: Path) -> None:
+    expected = read(path)
+    actual = run_cases(expected, INTERPRETERS[path.stem.partition("-")[0]]())
     if os.environ.get(REWRITE):
-        write(path, happened)
+        write(path, actual)
     else:
-        assert happened == written, "run `make transcripts` and review the diff"
+        assert actual == expected, "run `make transcripts` and review the diff"
 
 
-def test_there_are_transcripts() -> None:
+def test_every_interpreter_has_transcripts() -> None:
     assert {path.stem.partition("-")[0] for path in TRANSCRIPTS} == set(INTERPRETERS)
 
 
-def test_a_transcript_is_written_as_it_is_read(tmp_path: Path) -> None:
+def test_transcript_round_trips(tmp_path: Path) -> None:
     path = tmp_path / "demo.txt"
     path.write_text("# why\nsay this\nand that\n----\nit happens\n\nsay more\n----\n")
     exchanges = read(path)
     assert exchanges == [
-        Exchange(("# why",), ("say this", "and that"), ("it happens",)),
-        Exchange((), ("say more",), ()),
+        TranscriptCase(("# why",), ("say this", "and that"), ("it happens",)),
+        TranscriptCase((), ("say more",), ()),
     ]
-    write(path, play(exchanges, lambda said: [line.upper() for line in said]))
+    write(path, run_cases(exchanges, lambda inputs: [line.upper() for line in inputs]))
     assert path.read_text() == "# why\nsay this\nand that\n----\nSAY THIS\nAND THAT\n\nsay more\n----\nSAY MORE\n"
 
 
-def test_an_exchange_without_a_ruler_is_no_exchange(tmp_path: Path) -> None:
+def test_case_without_a_separator_is_rejected(tmp_path: Path) -> None:
     path = tmp_path / "demo.txt"
     path.write_text("say this\n")
-    with pytest.raises(AssertionError, match=RULER):
+    with pytest.raises(AssertionError, match=SEPARATOR):
         read(path)

@@ -7,40 +7,42 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from pathlib import Path
 
-RULER = "----"
+SEPARATOR = "----"
 
 # Takes what is said, line by line, and answers with the lines of what happened.
 Interpreter = Callable[[list[str]], list[str]]
 
 
 @dataclass(frozen=True, slots=True)
-class Exchange:
+class TranscriptCase:
     """`remarks` stand above what was said and are kept as they are."""
 
-    remarks: tuple[str, ...]
-    said: tuple[str, ...]
-    happened: tuple[str, ...]
+    comments: tuple[str, ...]
+    inputs: tuple[str, ...]
+    outputs: tuple[str, ...]
 
 
-def read(path: Path) -> list[Exchange]:
-    return [_exchange(path, block) for block in path.read_text().strip().split("\n\n")]
+def read(path: Path) -> list[TranscriptCase]:
+    return [_parse_case(path, block) for block in path.read_text().strip().split("\n\n")]
 
 
-def write(path: Path, exchanges: list[Exchange]) -> None:
-    blocks = ["\n".join([*one.remarks, *one.said, RULER, *one.happened]) for one in exchanges]
+def write(path: Path, cases: list[TranscriptCase]) -> None:
+    blocks = ["\n".join([*case.comments, *case.inputs, SEPARATOR, *case.outputs]) for case in cases]
     path.write_text("\n\n".join(blocks) + "\n")
 
 
-def play(exchanges: list[Exchange], interpret: Interpreter) -> list[Exchange]:
+def run_cases(cases: list[TranscriptCase], interpret: Interpreter) -> list[TranscriptCase]:
     """The same exchanges with what really happened."""
-    return [Exchange(one.remarks, one.said, tuple(interpret(list(one.said)))) for one in exchanges]
+    return [TranscriptCase(case.comments, case.inputs, tuple(interpret(list(case.inputs)))) for case in cases]
 
 
-def _exchange(path: Path, block: str) -> Exchange:
+def _parse_case(path: Path, block: str) -> TranscriptCase:
     lines = block.split("\n")
-    assert lines.count(RULER) == 1, f"{path.name}: one {RULER} between what is said and what happens, not in:\n{block}"
-    ruler = lines.index(RULER)
-    remarks = tuple(line for line in lines[:ruler] if line.startswith("#"))
-    said = tuple(line for line in lines[:ruler] if not line.startswith("#"))
-    assert said, f"{path.name}: nothing is said in:\n{block}"
-    return Exchange(remarks, said, tuple(lines[ruler + 1 :]))
+    assert lines.count(SEPARATOR) == 1, (
+        f"{path.name}: one {SEPARATOR} between what is said and what happens, not in:\n{block}"
+    )
+    separator_index = lines.index(SEPARATOR)
+    comments = tuple(line for line in lines[:separator_index] if line.startswith("#"))
+    inputs = tuple(line for line in lines[:separator_index] if not line.startswith("#"))
+    assert inputs, f"{path.name}: nothing is said in:\n{block}"
+    return TranscriptCase(comments, inputs, tuple(lines[separator_index + 1 :]))

@@ -2,13 +2,13 @@
 
 from typing import get_args
 
-from libs.edge.grpc_errors import CODES, WIRE_NAMES
+from libs.edge.grpc_errors import STATUS_CODES, WIRE_NAMES
 from libs.saga.entries import AnyEntry
-from services.order.domain import EVENT_NAMES, Event
+from services.order.domain import EVENT_NAMES, OrderEvent
 
 
 def test_every_error_class_has_a_stable_wire_name() -> None:
-    assert WIRE_NAMES.keys() == CODES.keys()
+    assert WIRE_NAMES.keys() == STATUS_CODES.keys()
     assert list(WIRE_NAMES.values()) == [
         "invalid-request",
         "not-found",
@@ -45,7 +45,7 @@ def test_every_saga_log_entry_has_a_stable_tag() -> None:
 
 
 def test_every_order_event_has_a_stable_name() -> None:
-    assert EVENT_NAMES.keys() == set(get_args(Event))
+    assert EVENT_NAMES.keys() == set(get_args(OrderEvent))
     assert list(EVENT_NAMES.values()) == [
         "OrderPlaced",
         "OrderConfirmed",

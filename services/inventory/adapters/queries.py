@@ -4,19 +4,19 @@ from collections.abc import Mapping, Sequence
 
 from sqlalchemy import text
 
-from libs.kernel.errors import NotFound
+from libs.kernel.errors import NotFoundError
+from libs.participant.audit_trail import TrailLabels
 from libs.participant.barrier import ExecutionMode, Operation
-from libs.participant.prepared import Prepared
-from libs.participant.queries import Holds, ParticipantQueries
-from libs.participant.trail import Words
+from libs.participant.prepared_transactions import PreparedTransactions
+from libs.participant.queries import HoldQueries, ParticipantQueries
 from libs.runtime.database import Database
-from libs.runtime.sql import texts
-from services.inventory.adapters.rows import PRODUCT_COLUMNS, product_of
+from libs.runtime.sql import text_arrays
+from services.inventory.adapters.rows import PRODUCT_COLUMNS, product_from_row
 from services.inventory.domain import Product
 from services.inventory.handlers import DEDUCT_STOCK
 
-WORDS: Mapping[str, Words] = {
-    DEDUCT_STOCK: Words(
+TRAIL_LABELS: Mapping[str, TrailLabels] = {
+    DEDUCT_STOCK: TrailLabels(
         effects={
             (Operation.DO, ExecutionMode.IMMEDIATE): "stock deducted",
             (Operation.DO, ExecutionMode.RESERVE): "stock held",
@@ -24,41 +24,41 @@ WORDS: Mapping[str, Words] = {
             (Operation.CONFIRM, ExecutionMode.IMMEDIATE): "deduction confirmed",
             (Operation.UNDO, ExecutionMode.IMMEDIATE): "stock returned",
         },
-        kept={ExecutionMode.RESERVE: "stock held", ExecutionMode.PREPARE: "rows locked by a prepared transaction"},
+        holds={ExecutionMode.RESERVE: "stock held", ExecutionMode.PREPARE: "rows locked by a prepared transaction"},
     )
 }
 
-_PRODUCTS = f"SELECT {PRODUCT_COLUMNS} FROM products"  # noqa: S608  (the columns are a constant)
-ONE = text(_PRODUCTS + " WHERE sku = :sku")
-MANY = text(_PRODUCTS + " WHERE sku = ANY(:skus)").bindparams(*texts("skus"))
-PAGE = text(_PRODUCTS + " WHERE sku > :after ORDER BY sku LIMIT :limit")
+_SELECT_PRODUCTS = f"SELECT {PRODUCT_COLUMNS} FROM products"  # noqa: S608  (the columns are a constant)
+SELECT_PRODUCT = text(_SELECT_PRODUCTS + " WHERE sku = :sku")
+SELECT_PRODUCTS_BY_SKU = text(_SELECT_PRODUCTS + " WHERE sku = ANY(:skus)").bindparams(*text_arrays("skus"))
+SELECT_PRODUCT_PAGE = text(_SELECT_PRODUCTS + " WHERE sku > :after ORDER BY sku LIMIT :limit")
 
-HOLDS = Holds("deductions")
+HOLDS = HoldQueries("deductions")
 
 
 class InventoryQueries(ParticipantQueries):
     """Reads products and trails."""
 
-    def __init__(self, database: Database, prepared: Prepared) -> None:
-        super().__init__(database, WORDS, HOLDS, prepared)
+    def __init__(self, database: Database, prepared: PreparedTransactions) -> None:
+        super().__init__(database, TRAIL_LABELS, HOLDS, prepared)
 
-    async def get(self, sku: str) -> Product:
+    async def get_product(self, sku: str) -> Product:
         """Raises NotFound."""
         async with self._database.read() as connection:
-            row = (await connection.execute(ONE, {"sku": sku})).one_or_none()
+            row = (await connection.execute(SELECT_PRODUCT, {"sku": sku})).one_or_none()
         if row is None:
-            raise NotFound(f"there is no product {sku}")
-        return product_of(*row)
+            raise NotFoundError(f"there is no product {sku}")
+        return product_from_row(*row)
 
-    async def many(self, skus: Sequence[str]) -> list[Product]:
+    async def get_products(self, skus: Sequence[str]) -> list[Product]:
         async with self._database.read() as connection:
-            rows = await connection.execute(MANY, {"skus": list(skus)})
-            found = {row[0]: product_of(*row) for row in rows}
-        return [found[sku] for sku in skus if sku in found]
+            rows = await connection.execute(SELECT_PRODUCTS_BY_SKU, {"skus": list(skus)})
+            products = {row[0]: product_from_row(*row) for row in rows}
+        return [products[sku] for sku in skus if sku in products]
 
-    async def page(self, after: str, limit: int) -> tuple[list[Product], str]:
+    async def list_products(self, after: str, limit: int) -> tuple[list[Product], str]:
         """Products by sku, and the key of the next page; "" at the end."""
         async with self._database.read() as connection:
-            rows = await connection.execute(PAGE, {"after": after, "limit": limit + 1})
-            products = [product_of(*row) for row in rows]
+            rows = await connection.execute(SELECT_PRODUCT_PAGE, {"after": after, "limit": limit + 1})
+            products = [product_from_row(*row) for row in rows]
         return products[:limit], products[limit - 1].sku if len(products) > limit else ""

@@ -1,19 +1,19 @@
 """What inventory does when it hears of a checkout: the effects that its part's rules name."""
 
-from libs.choreography.events import Reaction
-from libs.choreography.reactor import Effects
+from libs.choreography.event_handler import CommandBuilders
+from libs.choreography.events import RuleMatch
 from libs.participant.barrier import Operation
 from libs.participant.commands import Command
 from services.inventory.domain import Line
-from services.inventory.handlers import Effect, deduction, ending
+from services.inventory.handlers import InventoryAction, build_completion_command, build_deduct_command
 
 
-def _deduct_stock(reaction: Reaction) -> Command[Effect]:
-    return deduction(reaction.order_id, [Line(line.sku, line.quantity) for line in reaction.event.lines])
+def _deduct_stock(rule_match: RuleMatch) -> Command[InventoryAction]:
+    return build_deduct_command(rule_match.order_id, [Line(line.sku, line.quantity) for line in rule_match.event.lines])
 
 
-def _restock(reaction: Reaction) -> Command[Effect]:
-    return ending(reaction.order_id, Operation.UNDO)
+def _restock(rule_match: RuleMatch) -> Command[InventoryAction]:
+    return build_completion_command(rule_match.order_id, Operation.UNDO)
 
 
-EFFECTS: Effects[Command[Effect]] = {"deduct-stock": _deduct_stock, "restock": _restock}
+COMMAND_BUILDERS: CommandBuilders[Command[InventoryAction]] = {"deduct-stock": _deduct_stock, "restock": _restock}

@@ -5,66 +5,72 @@ from typing import Annotated
 from fastapi import APIRouter, Depends, Query
 from pydantic import Field
 
-from libs.edge.bodies import Body, PageToken, ResponseBody, Route, limits
+from libs.edge.bodies import PageToken, RequestBody, ResponseBody, StrictJsonRoute, field_constraints
 from libs.edge.http import idempotency_key
 from libs.kernel.money import Money
-from libs.participant.trail_schema import TrailOut, trail_out
-from services.inventory.application import Application
+from libs.participant.audit_trail_schema import AuditTrailOut, trail_to_response
+from services.inventory.application import InventoryApplicationService
 from services.inventory.domain import LINES_MAX, ON_HAND_MAX, QUANTITY_MAX, Line, new_product
 from services.inventory.handlers import DEDUCT_STOCK
 
 PAGE_SIZE_MAX = 1000
 PRODUCTS_MAX = 1000
 # A request with 1,000 products has about 150 KiB.
-MAX_PRODUCTS_BODY_BYTES = 256 * 1024
+PRODUCTS_BODY_BYTES_MAX = 256 * 1024
 RESTOCK = "restock"
 
-Sku = Annotated[str, limits("sku"), Field(description="The product's stock keeping unit (SKU).", examples=["lamp"])]
+Sku = Annotated[
+    str, field_constraints("sku"), Field(description="The product's stock keeping unit (SKU).", examples=["lamp"])
+]
 TransactionId = Annotated[
     str,
-    limits("transaction_id"),
+    field_constraints("transaction_id"),
     Field(description="A transaction id. A checkout uses the id of its order.", examples=["example-1"]),
 ]
 IdempotencyKey = Annotated[str, Depends(idempotency_key)]
 
 
-class MoneyIn(Body):
+class MoneyIn(RequestBody):
     minor_units: int = Field(
         gt=0,
         le=10**12,
         description="The amount in the currency's minor unit: 4999 is 49.99 EUR, but 4999 JPY.",
         examples=[4999],
     )
-    currency: Annotated[str, limits("currency"), Field(description="ISO 4217 currency code.", examples=["EUR"])]
-
-
-class ProductIn(Body):
-    sku: Annotated[
-        str, limits("sku"), Field(description="The stock keeping unit (SKU) that orders refer to.", examples=["chair"])
+    currency: Annotated[
+        str, field_constraints("currency"), Field(description="ISO 4217 currency code.", examples=["EUR"])
     ]
-    name: Annotated[str, limits("name"), Field(description="The display name.", examples=["Office chair"])]
+
+
+class ProductIn(RequestBody):
+    sku: Annotated[
+        str,
+        field_constraints("sku"),
+        Field(description="The stock keeping unit (SKU) that orders refer to.", examples=["chair"]),
+    ]
+    name: Annotated[str, field_constraints("name"), Field(description="The display name.", examples=["Office chair"])]
     price: MoneyIn = Field(description="The price of one unit.")
     on_hand: int = Field(
         default=0, ge=0, le=ON_HAND_MAX, description="The initial stock. Ignored if the product exists.", examples=[100]
     )
 
 
-class ProductsIn(Body):
+class ProductsIn(RequestBody):
     products: list[ProductIn] = Field(
         min_length=1, max_length=PRODUCTS_MAX, description="The products to create or update."
     )
 
 
-class ReceiptIn(Body):
+class ReceiptIn(RequestBody):
     quantity: int = Field(ge=1, le=ON_HAND_MAX, description="The number of units delivered.", examples=[10])
 
 
-class LineIn(Body):
+class LineIn(RequestBody):
     sku: Sku
     quantity: int = Field(ge=1, le=QUANTITY_MAX, description="The number of units.", examples=[1])
 
 
-class DeductionIn(Body):
+class DeductionIn(RequestBody):
     """Stock to deduct for one transaction."""
 
     transaction_id: TransactionId | None = Field(
@@ -112,23 +118,23 @@ class StockMovementOut(ResponseBody):
     lines: list[LineOut]
 
 
-def router(application: Application) -> APIRouter:
+def create_router(application: InventoryApplicationService) -> APIRouter:
     """The routes of the inventory service."""
-    routes = APIRouter(prefix="/v1", tags=["inventory"], route_class=Route)
+    routes = APIRouter(prefix="/v1", tags=["inventory"], route_class=StrictJsonRoute)
 
-    @routes.post("/products", status_code=201, max_body_size=MAX_PRODUCTS_BODY_BYTES)
+    @routes.post("/products", status_code=201, max_body_size=PRODUCTS_BODY_BYTES_MAX)
     async def create_products(body: ProductsIn, key: IdempotencyKey) -> ProductsOut:
         """Creates products with their first stock; one that exists gets the name and the price, and keeps its stock."""
         products = [
-            new_product(one.sku, one.name, Money(one.price.minor_units, one.price.currency), one.on_hand)
-            for one in body.products
+            new_product(item.sku, item.name, Money(item.price.minor_units, item.price.currency), item.on_hand)
+            for item in body.products
         ]
-        return ProductsOut(products=ProductOut.from_each(await application.create(key, products)))
+        return ProductsOut(products=ProductOut.from_objects(await application.create_products(key, products)))
 
     @routes.get("/products/{sku}")
     async def get_product(sku: Sku) -> ProductOut:
         """One product with its price and stock."""
-        return ProductOut.model_validate(await application.product(sku))
+        return ProductOut.model_validate(await application.get_product(sku))
 
     @routes.get("/products")
     async def list_products(
@@ -140,36 +146,38 @@ def router(application: Application) -> APIRouter:
     ) -> ProductPageOut:
         """Products by sku."""
         if sku:
-            return ProductPageOut(products=ProductOut.from_each(await application.named(sku)), next_page_token="")
-        products, following = await application.page(page_token, page_size)
-        return ProductPageOut(products=ProductOut.from_each(products), next_page_token=following)
+            return ProductPageOut(
+                products=ProductOut.from_objects(await application.get_products(sku)), next_page_token=""
+            )
+        products, next_page_token = await application.list_products(page_token, page_size)
+        return ProductPageOut(products=ProductOut.from_objects(products), next_page_token=next_page_token)
 
     @routes.post("/products/{sku}/receipts", status_code=201)
     async def receive_stock(sku: Sku, body: ReceiptIn, key: IdempotencyKey) -> ProductOut:
         """Adds a delivery to the stock."""
-        return ProductOut.model_validate(await application.receive(key, sku, body.quantity))
+        return ProductOut.model_validate(await application.receive_stock(key, sku, body.quantity))
 
     @routes.post("/deductions", status_code=201)
     async def deduct_stock(body: DeductionIn, key: IdempotencyKey) -> StockMovementOut:
         """Takes stock for a transaction: all lines or none."""
         lines = [Line(line.sku, line.quantity) for line in body.lines]
         if body.transaction_id is not None:
-            await application.keys.bind(key, DEDUCT_STOCK, (body.transaction_id, lines))
+            await application.idempotency_keys.bind(key, DEDUCT_STOCK, (body.transaction_id, lines))
         transaction_id = body.transaction_id or f"key:{key}"
-        done = await application.deduct(transaction_id, lines)
-        return StockMovementOut(transaction_id=transaction_id, lines=LineOut.from_each(done.lines))
+        result = await application.deduct(transaction_id, lines)
+        return StockMovementOut(transaction_id=transaction_id, lines=LineOut.from_objects(result.lines))
 
     @routes.post("/deductions/{transaction_id:path}/restock")
     async def restock(transaction_id: TransactionId, key: IdempotencyKey) -> StockMovementOut:
         """Puts back what a transaction took; one that took nothing can take nothing afterwards."""
-        await application.keys.bind(key, RESTOCK, transaction_id)
-        done = await application.restock(transaction_id)
-        return StockMovementOut(transaction_id=transaction_id, lines=LineOut.from_each(done.lines))
+        await application.idempotency_keys.bind(key, RESTOCK, transaction_id)
+        result = await application.restock(transaction_id)
+        return StockMovementOut(transaction_id=transaction_id, lines=LineOut.from_objects(result.lines))
 
     @routes.get("/transactions/{transaction_id:path}/trail")
-    async def get_trail(transaction_id: TransactionId) -> TrailOut:
+    async def get_trail(transaction_id: TransactionId) -> AuditTrailOut:
         """What inventory did for a transaction, and how long it kept stock from others meanwhile."""
-        trail = await application.trail(transaction_id)
-        return trail_out(transaction_id, trail)
+        trail = await application.get_trail(transaction_id)
+        return trail_to_response(transaction_id, trail)
 
     return routes

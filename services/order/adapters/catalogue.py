@@ -6,22 +6,22 @@ from collections.abc import Collection, Iterable, Sequence
 from sqlalchemy import text
 
 from dockyard_contracts.inventory.v1 import inventory_pb2, inventory_pb2_grpc
-from libs.kernel.errors import InDoubt, Unavailable
-from libs.resilience.peer import Peer
+from libs.kernel.errors import InDoubtError, UnavailableError
+from libs.resilience.service_client import ServiceClient
 from libs.runtime.batching import Batcher
 from libs.runtime.connection import Connection
 from libs.runtime.database import Database
-from libs.runtime.sql import bigints, texts
+from libs.runtime.sql import bigint_arrays, text_arrays
 from services.order.ports import ListedProduct
 
 # How long an order waits for what is known of its products; the rest of its patience is for its checkout.
-ASK_SECONDS = 2.0
+INVENTORY_TIMEOUT_SECONDS = 2.0
 # Orders whose products are asked for in one call: with a hundred lines each, as many as inventory tells at once.
 ORDERS_PER_CALL_MAX = 50
 # How many products a process remembers as present in the copy.
-KNOWN_MAX = 50_000
+CACHED_SKUS_MAX = 50_000
 # So many products a process learns of at once: who asks for one is followed by others who ask for its neighbours.
-NEIGHBOURS = 500
+PREFETCH_SKU_COUNT = 500
 
 # Keeps the newest revision of each product, whoever told of it, and in whatever order.
 UPSERT_PRODUCTS = text(
@@ -33,20 +33,22 @@ UPSERT_PRODUCTS = text(
            revision = excluded.revision
      WHERE catalogue.revision < excluded.revision
     """
-).bindparams(*texts("sku", "name", "currency"), *bigints("price_minor", "revision"))
+).bindparams(*text_arrays("sku", "name", "currency"), *bigint_arrays("price_minor", "revision"))
 # The price of each of these products, as far as the copy knows.
-PRICES = text("SELECT sku, price_minor, currency FROM catalogue WHERE sku = ANY(:skus)").bindparams(*texts("skus"))
+SELECT_PRICES = text("SELECT sku, price_minor, currency FROM catalogue WHERE sku = ANY(:skus)").bindparams(
+    *text_arrays("skus")
+)
 # Those of these products that the copy has, and the products that follow the first one.
-SKUS_AROUND = text(
+SELECT_SKUS_WITH_PREFETCH = text(
     """
     SELECT sku FROM catalogue WHERE sku = ANY(:skus)
      UNION ALL
     (SELECT sku FROM catalogue WHERE sku > :first ORDER BY sku LIMIT :neighbours)
     """
-).bindparams(*texts("skus"))
+).bindparams(*text_arrays("skus"))
 
 
-async def keep(connection: Connection, products: Iterable[ListedProduct]) -> None:
+async def upsert_products(connection: Connection, products: Iterable[ListedProduct]) -> None:
     """Writes down products, each at most once."""
     ordered = sorted(products, key=lambda product: product.sku)
     if ordered:
@@ -62,7 +64,7 @@ async def keep(connection: Connection, products: Iterable[ListedProduct]) -> Non
         )
 
 
-class CatalogueLookup:
+class ReadThroughCatalogue:
     """Completes the copy by what new orders name.
 
     The copy has nearly always what is wanted, and a process remembers that. Only for the rest inventory is asked, one
@@ -70,53 +72,59 @@ class CatalogueLookup:
     is not remembered: it may in a moment.
     """
 
-    def __init__(self, database: Database, inventory: Peer, *, ask_seconds: float = ASK_SECONDS) -> None:
+    def __init__(
+        self, database: Database, inventory: ServiceClient, *, timeout_seconds: float = INVENTORY_TIMEOUT_SECONDS
+    ) -> None:
         self._database = database
-        self._ask_seconds = ask_seconds
+        self._timeout_seconds = timeout_seconds
         self._inventory = inventory
         self._stub = inventory.stub(inventory_pb2_grpc.InventoryServiceStub)
-        self._known: set[str] = set()
-        self._looking: Batcher[Collection[str], Collection[str]] = Batcher("load products", self._look)
-        self._asking: Batcher[Collection[str], Collection[str]] = Batcher(
-            "fetch products", self._ask, batch_rows_max=ORDERS_PER_CALL_MAX
+        self._cached_skus: set[str] = set()
+        self._lookup_batcher: Batcher[Collection[str], Collection[str]] = Batcher(
+            "load products", self._look_up_locally
+        )
+        self._fetch_batcher: Batcher[Collection[str], Collection[str]] = Batcher(
+            "fetch products", self._fetch_from_inventory, batch_size_max=ORDERS_PER_CALL_MAX
         )
 
-    async def complete(self, skus: Collection[str]) -> None:
-        unsure = [sku for sku in skus if sku not in self._known]
-        absent = await self._looking.submit(unsure) if unsure else ()
-        if not absent:
+    async def ensure_loaded(self, skus: Collection[str]) -> None:
+        uncached = [sku for sku in skus if sku not in self._cached_skus]
+        missing = await self._lookup_batcher.submit(uncached) if uncached else ()
+        if not missing:
             return
         try:
-            async with asyncio.timeout(self._ask_seconds):
-                await self._asking.submit(absent)
-        except (TimeoutError, InDoubt) as error:
-            raise Unavailable("inventory does not say whether it has these products") from error
+            async with asyncio.timeout(self._timeout_seconds):
+                await self._fetch_batcher.submit(missing)
+        except (TimeoutError, InDoubtError) as error:
+            raise UnavailableError("inventory does not say whether it has these products") from error
 
     async def drain(self) -> None:
-        await self._looking.drain()
-        await self._asking.drain()
+        await self._lookup_batcher.drain()
+        await self._fetch_batcher.drain()
 
-    async def _look(self, wanted: Sequence[Collection[str]]) -> Sequence[Collection[str]]:
+    async def _look_up_locally(self, skus_per_order: Sequence[Collection[str]]) -> Sequence[Collection[str]]:
         """Of each order's products, those that the copy lacks."""
-        skus = sorted(set().union(*wanted))
+        skus = sorted(set().union(*skus_per_order))
         async with self._database.read() as connection:
-            found = await connection.execute(SKUS_AROUND, {"skus": skus, "first": skus[0], "neighbours": NEIGHBOURS})
-        self._remember(found.column())
-        return self._absent(wanted)
+            rows = await connection.execute(
+                SELECT_SKUS_WITH_PREFETCH, {"skus": skus, "first": skus[0], "neighbours": PREFETCH_SKU_COUNT}
+            )
+        self._add_to_cache(rows.column())
+        return self._filter_missing(skus_per_order)
 
-    async def _ask(self, wanted: Sequence[Collection[str]]) -> Sequence[Collection[str]]:
+    async def _fetch_from_inventory(self, skus_per_order: Sequence[Collection[str]]) -> Sequence[Collection[str]]:
         """Of each order's products, those that do not exist."""
-        request = inventory_pb2.ListProductsRequest(skus=sorted(set().union(*wanted)))
-        products = (await self._inventory.read(self._stub.ListProducts, request, self._ask_seconds)).products
+        request = inventory_pb2.ListProductsRequest(skus=sorted(set().union(*skus_per_order)))
+        products = (await self._inventory.read(self._stub.ListProducts, request, self._timeout_seconds)).products
         async with self._database.transaction() as connection:
-            await keep(connection, products)
-        self._remember([product.sku for product in products])
-        return self._absent(wanted)
+            await upsert_products(connection, products)
+        self._add_to_cache([product.sku for product in products])
+        return self._filter_missing(skus_per_order)
 
-    def _remember(self, skus: Collection[str]) -> None:
-        self._known.update(skus)
-        if len(self._known) > KNOWN_MAX:
-            self._known = set(skus)
+    def _add_to_cache(self, skus: Collection[str]) -> None:
+        self._cached_skus.update(skus)
+        if len(self._cached_skus) > CACHED_SKUS_MAX:
+            self._cached_skus = set(skus)
 
-    def _absent(self, wanted: Sequence[Collection[str]]) -> Sequence[Collection[str]]:
-        return [[sku for sku in skus if sku not in self._known] for skus in wanted]
+    def _filter_missing(self, skus_per_order: Sequence[Collection[str]]) -> Sequence[Collection[str]]:
+        return [[sku for sku in skus if sku not in self._cached_skus] for skus in skus_per_order]

@@ -12,32 +12,34 @@ from dockyard_contracts.events.v1 import events_pb2
 from dockyard_contracts.kernel.v1 import kernel_pb2
 from libs.choreography.events import CHECKOUTS_TOPIC
 from libs.eventsourcing.codec import EventCodec
-from libs.eventsourcing.store import Recorded
+from libs.eventsourcing.store import RecordedEvent
 from libs.messaging.event import OutgoingEvent
-from libs.runtime.clock import Ids
-from libs.runtime.messages import message_of, timestamp
+from libs.runtime.clock import IdGenerator
+from libs.runtime.protobuf_mapping import to_message, to_timestamp
 from services.order import domain
-from services.order.ports import Appended
+from services.order.ports import OrderAppend
 
-CODEC: EventCodec[domain.Event] = EventCodec({name: event for event, name in domain.EVENT_NAMES.items()})
+CODEC: EventCodec[domain.OrderEvent] = EventCodec({name: event for event, name in domain.EVENT_NAMES.items()})
 ORDERS_TOPIC = "orders"
 SOURCE = "/services/order"
 # What is raised of events that this process does not know: a newer one may have written them.
-UNREADABLE = (LookupError, AssertionError, msgspec.MsgspecError)
+DECODE_ERRORS = (LookupError, AssertionError, msgspec.MsgspecError)
 
 
-def order_of(events: Sequence[Recorded]) -> domain.Order:
+def decode_order(events: Sequence[RecordedEvent]) -> domain.Order:
     """The order that its stored events, oldest first, add up to, and where its newest one is. Raises UNREADABLE."""
     order = domain.fold(CODEC.decode(event.type, event.data) for event in events)
     return replace(order, position=events[-1].position)
 
 
-def integration_events(append: Appended, ids: Ids, checkout_seconds: float) -> list[OutgoingEvent]:
+def to_integration_events(
+    append: OrderAppend, ids: IdGenerator, checkout_timeout_seconds: float
+) -> list[OutgoingEvent]:
     """What the world is told of these events; a coordinator's own affairs stay inside.
 
-    A checkout that nobody coordinates may stand still for `checkout_seconds`.
+    A checkout that nobody coordinates may stand still for `checkout_timeout_seconds`.
     """
-    messages = ((event, PUBLISHED.get(type(event))) for event in append.events)
+    converters = ((event, MESSAGE_CONVERTERS.get(type(event))) for event in append.events)
     return [
         OutgoingEvent(
             id=ids.new("evt"),
@@ -47,73 +49,73 @@ def integration_events(append: Appended, ids: Ids, checkout_seconds: float) -> l
             subject=append.after.order_id,
             time=event.at,
             traceparent=append.traceparent,
-            data=_within(checkout_seconds, message).SerializeToString(),
+            data=_with_time_left(checkout_timeout_seconds, message).SerializeToString(),
         )
-        for event, publish in messages
-        if publish is not None and (message := publish(append.after, event)) is not None
+        for event, convert in converters
+        if convert is not None and (message := convert(append.after, event)) is not None
     ]
 
 
-def _within(checkout_seconds: float, message: Message) -> Message:
+def _with_time_left(checkout_timeout_seconds: float, message: Message) -> Message:
     if isinstance(message, events_pb2.OrderPlaced) and message.coordination == domain.CHOREOGRAPHED:
-        message.time_left_ms = int(checkout_seconds * 1000)
+        message.time_left_ms = int(checkout_timeout_seconds * 1000)
     return message
 
 
-def _placed(order: domain.Order, event: domain.OrderPlaced) -> Message | None:
+def _placed_message(order: domain.Order, event: domain.OrderPlaced) -> Message | None:
     """Card and address are for those who charge and ship unasked. What was rejected at once begins nothing."""
-    unasked = event.coordination == domain.CHOREOGRAPHED
-    if unasked and order.decided:
+    is_choreographed = event.coordination == domain.CHOREOGRAPHED
+    if is_choreographed and order.is_decided:
         return None
     return events_pb2.OrderPlaced(
         order_id=order.order_id,
         customer_id=event.customer_id,
         lines=[kernel_pb2.Line(sku=line.sku, quantity=line.quantity) for line in event.lines],
         total=kernel_pb2.Money(minor_units=event.total.minor_units, currency=event.total.currency),
-        ship_to=message_of(kernel_pb2.Address, event.ship_to) if unasked else None,
+        ship_to=to_message(kernel_pb2.Address, event.ship_to) if is_choreographed else None,
         coordination=event.coordination,
-        at=timestamp(event.at),
-        card=order.card if unasked else "",
+        at=to_timestamp(event.at),
+        card=order.card if is_choreographed else "",
     )
 
 
-def _confirmed(order: domain.Order, event: domain.OrderConfirmed) -> Message:
-    return events_pb2.OrderConfirmed(order_id=order.order_id, at=timestamp(event.at))
+def _confirmed_message(order: domain.Order, event: domain.OrderConfirmed) -> Message:
+    return events_pb2.OrderConfirmed(order_id=order.order_id, at=to_timestamp(event.at))
 
 
-def _rejected(order: domain.Order, event: domain.OrderRejected) -> Message:
-    return events_pb2.OrderRejected(order_id=order.order_id, reason=event.reason, at=timestamp(event.at))
+def _rejected_message(order: domain.Order, event: domain.OrderRejected) -> Message:
+    return events_pb2.OrderRejected(order_id=order.order_id, reason=event.reason, at=to_timestamp(event.at))
 
 
-def _cancelled(order: domain.Order, event: domain.OrderCancelled) -> Message:
-    return events_pb2.OrderCancelled(order_id=order.order_id, reason=event.reason, at=timestamp(event.at))
+def _cancelled_message(order: domain.Order, event: domain.OrderCancelled) -> Message:
+    return events_pb2.OrderCancelled(order_id=order.order_id, reason=event.reason, at=to_timestamp(event.at))
 
 
-def _shipped(order: domain.Order, event: domain.OrderShipped) -> Message:
-    return events_pb2.OrderShipped(order_id=order.order_id, shipment_id=event.shipment_id, at=timestamp(event.at))
+def _shipped_message(order: domain.Order, event: domain.OrderShipped) -> Message:
+    return events_pb2.OrderShipped(order_id=order.order_id, shipment_id=event.shipment_id, at=to_timestamp(event.at))
 
 
-def _withdrawn(order: domain.Order, event: domain.CheckoutAborted) -> Message | None:
+def _aborted_message(order: domain.Order, event: domain.CheckoutAborted) -> Message | None:
     """Those who have had effects by themselves must hear it; a coordinator tells its participants."""
-    return _withdrawal(order, event.code, event.message, event.at)
+    return _build_abort_message(order, event.code, event.message, event.at)
 
 
-def _cancel_requested(order: domain.Order, event: domain.CancelRequested) -> Message | None:
-    return _withdrawal(order, domain.CANCEL_REQUESTED, event.reason, event.at)
+def _cancel_requested_message(order: domain.Order, event: domain.CancelRequested) -> Message | None:
+    return _build_abort_message(order, domain.CANCEL_REQUESTED, event.reason, event.at)
 
 
-def _withdrawal(order: domain.Order, code: str, message: str, at: datetime) -> Message | None:
-    if order.coordination != domain.CHOREOGRAPHED or order.decided:
+def _build_abort_message(order: domain.Order, code: str, message: str, at: datetime) -> Message | None:
+    if order.coordination != domain.CHOREOGRAPHED or order.is_decided:
         return None
-    return events_pb2.CheckoutAborted(order_id=order.order_id, code=code, message=message, at=timestamp(at))
+    return events_pb2.CheckoutAborted(order_id=order.order_id, code=code, message=message, at=to_timestamp(at))
 
 
-PUBLISHED: Mapping[type[domain.Event], Callable[[domain.Order, Any], Message | None]] = {
-    domain.OrderPlaced: _placed,
-    domain.OrderConfirmed: _confirmed,
-    domain.OrderRejected: _rejected,
-    domain.OrderCancelled: _cancelled,
-    domain.OrderShipped: _shipped,
-    domain.CheckoutAborted: _withdrawn,
-    domain.CancelRequested: _cancel_requested,
+MESSAGE_CONVERTERS: Mapping[type[domain.OrderEvent], Callable[[domain.Order, Any], Message | None]] = {
+    domain.OrderPlaced: _placed_message,
+    domain.OrderConfirmed: _confirmed_message,
+    domain.OrderRejected: _rejected_message,
+    domain.OrderCancelled: _cancelled_message,
+    domain.OrderShipped: _shipped_message,
+    domain.CheckoutAborted: _aborted_message,
+    domain.CancelRequested: _cancel_requested_message,
 }

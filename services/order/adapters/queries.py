@@ -8,24 +8,24 @@ from typing import Any
 import msgspec
 from sqlalchemy import TextClause, text
 
-from libs.eventsourcing.position import START
+from libs.eventsourcing.position import START_POSITION
 from libs.eventsourcing.projection import Projector
-from libs.eventsourcing.store import PostgresEventStore, Recorded
-from libs.kernel.errors import NotFound, Unavailable
+from libs.eventsourcing.store import PostgresEventStore, RecordedEvent
+from libs.kernel.errors import NotFoundError, UnavailableError
 from libs.kernel.money import Money
 from libs.runtime.database import Database
 from libs.runtime.request_context import current_request
-from libs.runtime.sql import texts
+from libs.runtime.sql import text_arrays
 from libs.telemetry.logs import get_logger
-from services.order.adapters.codec import UNREADABLE, order_of
-from services.order.adapters.view import VIEW_NAME
+from services.order.adapters.codec import DECODE_ERRORS, decode_order
+from services.order.adapters.order_projection import PROJECTION_NAME
 from services.order.domain import Address, Order, PricedLine
-from services.order.read_model import OrderView, Page, view_of
+from services.order.read_model import OrderPage, OrderView, to_order_view
 
 log = get_logger(__name__)
 
 # Whether the view goes on without the order, and what it shows of it.
-_ORDERS = """
+_SELECT_ORDERS = """
     SELECT EXISTS (SELECT FROM quarantined_streams AS aside
                     WHERE aside.projection = :view AND aside.stream_id = view.order_id) AS is_aside,
            view.order_id, view.customer_id, view.status, view.reason, view.coordination, view.lines, view.total_minor,
@@ -37,14 +37,14 @@ _ORDERS = """
 """
 
 
-def _with_position(orders: str) -> TextClause:
+def _with_position(orders_sql: str) -> TextClause:
     """Orders, newest first, and the position of the view as it shows them: one statement sees both at one moment.
 
     There is a row in any case; without an order it has only the position.
     """
     return text(
         f"""
-        WITH shown AS ({orders})
+        WITH shown AS ({orders_sql})
         SELECT reached.position, shown.*
           FROM (SELECT coalesce(max(sequence), 0) AS position FROM projections WHERE name = :view) AS reached
           LEFT JOIN shown ON true
@@ -53,14 +53,14 @@ def _with_position(orders: str) -> TextClause:
     )
 
 
-ONE = _with_position(_ORDERS + " WHERE view.order_id = :order_id")
+SELECT_ORDER = _with_position(_SELECT_ORDERS + " WHERE view.order_id = :order_id")
 # The next page below a key; an empty customer means everybody's.
-PAGE = _with_position(_ORDERS + " WHERE view.order_id < :before ORDER BY view.order_id DESC LIMIT :limit")
-PAGE_OF_CUSTOMER = _with_position(
-    _ORDERS
+SELECT_PAGE = _with_position(_SELECT_ORDERS + " WHERE view.order_id < :before ORDER BY view.order_id DESC LIMIT :limit")
+SELECT_PAGE_BY_CUSTOMER = _with_position(
+    _SELECT_ORDERS
     + " WHERE view.customer_id = :customer_id AND view.order_id < :before ORDER BY view.order_id DESC LIMIT :limit"
 )
-PARKED = text(
+SELECT_PARKED_REASON = text(
     """
     SELECT parked_reason FROM sagas WHERE saga_id = :order_id
      UNION ALL
@@ -69,149 +69,161 @@ PARKED = text(
 )
 
 # The view lags, but asks for no events. What is pending and has a second one is not wanted any more.
-CHANGED = text(
+SELECT_DECIDED_OR_ABORTED = text(
     "SELECT order_id FROM order_view WHERE order_id = ANY(:order_ids) AND (status <> 'pending' OR version > 1)"
-).bindparams(*texts("order_ids"))
+).bindparams(*text_arrays("order_ids"))
 
 # Sorts after every order id.
-NEWEST = "ord_~"
+ORDER_ID_MAX = "ord_~"
 
 
 @dataclass(frozen=True, slots=True)
-class _Shown:
-    is_aside: bool
+class _ProjectedOrder:
+    is_quarantined: bool
     view: OrderView
 
 
-class OrderQueries:
+class PostgresOrderQueries:
     """Reads orders: from the view, or folded from their events when that is what was asked."""
 
-    def __init__(self, database: Database, projector: Projector, *, patience_seconds: float) -> None:
+    def __init__(self, database: Database, projector: Projector, *, catch_up_timeout_seconds: float) -> None:
         self._database = database
         self._projector = projector
-        self._patience_seconds = patience_seconds
+        self._catch_up_timeout_seconds = catch_up_timeout_seconds
 
-    def _patience(self) -> float:
+    def _catch_up_wait_seconds(self) -> float:
         """How long the view is waited for; the write side needs the rest of the time that there is."""
-        return min(self._patience_seconds, current_request().seconds_left / 2)
+        return min(self._catch_up_timeout_seconds, current_request().remaining_seconds / 2)
 
-    async def get(self, order_id: str, after: int = START) -> tuple[OrderView, int]:
+    async def get(self, order_id: str, after: int = START_POSITION) -> tuple[OrderView, int]:
         """The order, at least as new as `after`, and the position that it covers. Raises NotFound, Invalid."""
-        await self._projector.wait_for(after, self._patience())
-        reached, shown = await self._shown(ONE, {"order_id": order_id})
-        if shown and reached >= after and not shown[0].is_aside:
-            return shown[0].view, reached
+        await self._projector.wait_for(after, self._catch_up_wait_seconds())
+        position, projected = await self._query_read_model(SELECT_ORDER, {"order_id": order_id})
+        if projected and position >= after and not projected[0].is_quarantined:
+            return projected[0].view, position
         # The view has not caught up with this order: the write side always has.
-        order = await self.fold(order_id)
+        order = await self.load(order_id)
         if order is None:
-            raise NotFound(f"there is no order {order_id}")
-        return view_of(order, await self.parked_reason(order_id)), max(order.position, after)
+            raise NotFoundError(f"there is no order {order_id}")
+        return to_order_view(order, await self.get_parked_reason(order_id)), max(order.position, after)
 
-    async def page(self, customer_id: str, limit: int, before: str, after: int = START) -> tuple[Page, int]:
+    async def list_orders(
+        self, customer_id: str, limit: int, before: str, after: int = START_POSITION
+    ) -> tuple[OrderPage, int]:
         """Orders below `before`, newest first. Raises Invalid, and Unavailable if it cannot catch up with `after`."""
-        await self._projector.wait_for(after, self._patience())
-        values = {"before": before or NEWEST, "limit": limit + 1}
+        await self._projector.wait_for(after, self._catch_up_wait_seconds())
+        params = {"before": before or ORDER_ID_MAX, "limit": limit + 1}
         if customer_id:
-            reached, shown = await self._shown(PAGE_OF_CUSTOMER, values | {"customer_id": customer_id})
+            position, projected = await self._query_read_model(
+                SELECT_PAGE_BY_CUSTOMER, params | {"customer_id": customer_id}
+            )
         else:
-            reached, shown = await self._shown(PAGE, values)
-        if reached < after:
-            raise Unavailable("the list has not caught up yet", code="read-model-stale", retry_after_seconds=1.0)
-        views = [await self._current(one) for one in shown[:limit]]
-        return Page(views, views[-1].order_id if len(shown) > limit else ""), reached
+            position, projected = await self._query_read_model(SELECT_PAGE, params)
+        if position < after:
+            raise UnavailableError("the list has not caught up yet", code="read-model-stale", retry_after_seconds=1.0)
+        views = [await self._resolve_view(item) for item in projected[:limit]]
+        return OrderPage(views, views[-1].order_id if len(projected) > limit else ""), position
 
-    async def _shown(self, statement: TextClause, values: Mapping[str, Any]) -> tuple[int, list[_Shown]]:
+    async def _query_read_model(
+        self, statement: TextClause, params: Mapping[str, Any]
+    ) -> tuple[int, list[_ProjectedOrder]]:
         """What the view shows, and where it is."""
         async with self._database.read() as connection:
-            rows = await connection.execute(statement, {**values, "view": VIEW_NAME})
+            rows = await connection.execute(statement, {**params, "view": PROJECTION_NAME})
         return rows[0][0], [
-            _Shown(is_aside, _view(columns)) for _, is_aside, *columns in rows if columns[0] is not None
+            _ProjectedOrder(is_quarantined, _view_from_row(columns))
+            for _, is_quarantined, *columns in rows
+            if columns[0] is not None
         ]
 
-    async def _current(self, shown: _Shown) -> OrderView:
+    async def _resolve_view(self, projected: _ProjectedOrder) -> OrderView:
         """The order as the view shows it, or from its events where the view goes on without it."""
-        if not shown.is_aside:
-            return shown.view
+        if not projected.is_quarantined:
+            return projected.view
         try:
-            order = await self.fold(shown.view.order_id)
-        except Unavailable:
-            return shown.view
-        return view_of(order, shown.view.parked_reason) if order else shown.view
+            order = await self.load(projected.view.order_id)
+        except UnavailableError:
+            return projected.view
+        return to_order_view(order, projected.view.parked_reason) if order else projected.view
 
-    async def events(self, order_id: str) -> Sequence[Recorded]:
+    async def get_events(self, order_id: str) -> Sequence[RecordedEvent]:
         """Every event of the order, oldest first. Raises NotFound."""
         async with self._database.read() as connection:
             streams = await PostgresEventStore(connection).load([order_id])
         events = streams.get(order_id)
         if not events:
-            raise NotFound(f"there is no order {order_id}")
+            raise NotFoundError(f"there is no order {order_id}")
         return events
 
-    async def fold(self, order_id: str) -> Order | None:
+    async def load(self, order_id: str) -> Order | None:
         """The order as its events add up to now."""
         try:
-            events = await self.events(order_id)
-        except NotFound:
+            events = await self.get_events(order_id)
+        except NotFoundError:
             return None
-        return _folded(events)
+        return _decode_or_raise(events)
 
-    async def folds(self, order_ids: Sequence[str]) -> Mapping[str, Order | None]:
+    async def load_many(self, order_ids: Sequence[str]) -> Mapping[str, Order | None]:
         """Those of these orders that exist, each as its events add up to now; None where they cannot be read here."""
         async with self._database.read() as connection:
             streams = await PostgresEventStore(connection).load(order_ids)
-        return {order_id: _readable(events) for order_id, events in streams.items()}
+        return {order_id: _decode_or_none(events) for order_id, events in streams.items()}
 
-    async def changed(self, order_ids: Sequence[str]) -> Sequence[Order]:
+    async def load_decided_or_aborted(self, order_ids: Sequence[str]) -> Sequence[Order]:
         """Those of these orders that are decided, or to be taken back, whoever did it."""
         async with self._database.read() as connection:
-            found = (await connection.execute(CHANGED, {"order_ids": order_ids})).column()
-        return [order for order in (await self.folds(found)).values() if order is not None] if found else []
+            matching_ids = (await connection.execute(SELECT_DECIDED_OR_ABORTED, {"order_ids": order_ids})).column()
+        return (
+            [order for order in (await self.load_many(matching_ids)).values() if order is not None]
+            if matching_ids
+            else []
+        )
 
-    async def as_of(
+    async def get_as_of(
         self, order_id: str, *, version: int | None = None, time: datetime | None = None
     ) -> tuple[OrderView, int]:
         """The order as it was, after its first `version` events or at an instant, and the position that it covers.
 
         Raises NotFound before its time.
         """
-        everything = await self.events(order_id)
+        history = await self.get_events(order_id)
         # Each event has the time of the clock that it happened by, so a later one may bear an earlier time.
-        last = max(
+        last_version = max(
             (
                 event.version
-                for event in everything
+                for event in history
                 if (version is None or event.version <= version) and (time is None or event.recorded_at <= time)
             ),
             default=0,
         )
-        events = [event for event in everything if event.version <= last]
+        events = [event for event in history if event.version <= last_version]
         if not events:
-            raise NotFound(f"order {order_id} did not exist then")
-        return view_of(_folded(events)), events[-1].position
+            raise NotFoundError(f"order {order_id} did not exist then")
+        return to_order_view(_decode_or_raise(events)), events[-1].position
 
-    async def parked_reason(self, order_id: str) -> str:
+    async def get_parked_reason(self, order_id: str) -> str:
         async with self._database.read() as connection:
-            return str(await connection.scalar(PARKED, {"order_id": order_id}) or "")
+            return str(await connection.scalar(SELECT_PARKED_REASON, {"order_id": order_id}) or "")
 
 
-def _folded(events: Sequence[Recorded]) -> Order:
+def _decode_or_raise(events: Sequence[RecordedEvent]) -> Order:
     """Raises Unavailable for a history that this process cannot read: a newer one may have written it."""
     try:
-        return order_of(events)
-    except UNREADABLE as error:
+        return decode_order(events)
+    except DECODE_ERRORS as error:
         order_id = events[0].stream_id
         log.exception("history cannot be read", extra={"order_id": order_id})
-        raise Unavailable(f"the history of {order_id} cannot be read here", code="history-unreadable") from error
+        raise UnavailableError(f"the history of {order_id} cannot be read here", code="history-unreadable") from error
 
 
-def _readable(events: Sequence[Recorded]) -> Order | None:
+def _decode_or_none(events: Sequence[RecordedEvent]) -> Order | None:
     try:
-        return _folded(events)
-    except Unavailable:
+        return _decode_or_raise(events)
+    except UnavailableError:
         return None
 
 
-def _view(columns: Sequence[Any]) -> OrderView:
+def _view_from_row(columns: Sequence[Any]) -> OrderView:
     (order_id, customer_id, status, reason, coordination, lines, total_minor, currency, ship_to,
      placed_at, updated_at, version, parked_reason) = columns  # fmt: skip
     return OrderView(
@@ -220,9 +232,9 @@ def _view(columns: Sequence[Any]) -> OrderView:
         status=status,
         reason=reason,
         coordination=coordination,
-        lines=_json(lines, tuple[PricedLine, ...]),
+        lines=_decode_json(lines, tuple[PricedLine, ...]),
         total=Money(total_minor, currency),
-        ship_to=_json(ship_to, Address),
+        ship_to=_decode_json(ship_to, Address),
         placed_at=placed_at,
         updated_at=updated_at,
         version=version,
@@ -230,5 +242,9 @@ def _view(columns: Sequence[Any]) -> OrderView:
     )
 
 
-def _json(value: Any, shape: Any) -> Any:
-    return msgspec.json.decode(value, type=shape) if isinstance(value, str | bytes) else msgspec.convert(value, shape)
+def _decode_json(value: Any, target_type: Any) -> Any:
+    return (
+        msgspec.json.decode(value, type=target_type)
+        if isinstance(value, str | bytes)
+        else msgspec.convert(value, target_type)
+    )

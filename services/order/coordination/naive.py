@@ -7,83 +7,83 @@ taken. An error, or the end of the process, leaves the order pending for ever. N
 import asyncio
 from collections.abc import Mapping, Sequence
 
-from libs.kernel.errors import DockyardError, InDoubt, Overloaded, Refused, Unavailable
+from libs.kernel.errors import DockyardError, InDoubtError, OverloadedError, RejectedError, UnavailableError
 from libs.resilience.deadline import Deadline
 from libs.runtime.batching import Batcher
 from libs.runtime.clock import Clock
-from libs.saga.calls import CommandContext, Participant
+from libs.saga.step_invoker import CommandContext, SagaParticipant
 from libs.telemetry.logs import get_logger
 from libs.telemetry.tracing import current_traceparent
 from services.order.domain import NAIVE, Order
-from services.order.handlers import Confirm, EndUnconfirmed, OrderCommand, Written
-from services.order.saga import CHECKOUT, EFFECTS, Checkout, checkout_of
+from services.order.handlers import CloseUnconfirmedOrder, ConfirmOrder, OrderCommand, OrderWriteResult
+from services.order.saga import CHECKOUT, REMOTE_ACTIONS, CheckoutInput, to_checkout_input
 
 # The same effects as everybody's, at once and in this order.
-CALLS = tuple(CHECKOUT.step(effect.name) for effect in EFFECTS)
+STEPS = tuple(CHECKOUT.step(effect.name) for effect in REMOTE_ACTIONS)
 # Orders that wait for their turn, for each one under way; beyond it they are forgotten, as everything here may be.
-WAITING_PER_RUNNING = 4
+QUEUE_SIZE_FACTOR = 4
 
 log = get_logger(__name__)
 
 
-class NaiveRunner:
+class NaiveCheckoutRunner:
     """Runs each order once, `in_flight_max` at a time; what it does not manage, nobody does."""
 
     def __init__(
         self,
-        participants: Mapping[str, Participant],
-        changing: Batcher[OrderCommand, Written],
+        participants: Mapping[str, SagaParticipant],
+        command_batcher: Batcher[OrderCommand, OrderWriteResult],
         clock: Clock,
         in_flight_max: int,
     ) -> None:
         self._participants = participants
-        self._changing = changing
+        self._command_batcher = command_batcher
         self._clock = clock
-        self._running: Batcher[Order, None] = Batcher(
+        self._batcher: Batcher[Order, None] = Batcher(
             "naive checkouts",
-            self._run,
-            batch_rows_max=1,
-            queue_rows_max=WAITING_PER_RUNNING * in_flight_max,
+            self._run_batch,
+            batch_size_max=1,
+            queue_size_max=QUEUE_SIZE_FACTOR * in_flight_max,
             in_flight_max=in_flight_max,
-            on_lost=_lost,
+            on_error=_log_abandoned,
         )
 
     def start(self, orders: Sequence[Order]) -> None:
         """Runs naive orders that were just placed; for one there is no room for, nobody ever calls anybody."""
         for order in orders:
             try:
-                self._running.offer(order)
-            except (Overloaded, Unavailable) as error:
-                _lost(order, error)
+                self._batcher.offer(order)
+            except (OverloadedError, UnavailableError) as error:
+                _log_abandoned(order, error)
 
     async def drain(self) -> None:
         """Takes nothing new and returns when what was taken is over."""
-        await self._running.drain()
+        await self._batcher.drain()
 
-    async def _run(self, orders: Sequence[Order]) -> Sequence[DockyardError | None]:
-        return [await self._outcome(order) for order in orders]
+    async def _run_batch(self, orders: Sequence[Order]) -> Sequence[DockyardError | None]:
+        return [await self._try_checkout(order) for order in orders]
 
-    async def _outcome(self, order: Order) -> DockyardError | None:
+    async def _try_checkout(self, order: Order) -> DockyardError | None:
         """None when the order was decided; otherwise what made us give it up."""
         try:
-            await self._check_out(order)
+            await self._run_checkout(order)
         except DockyardError as error:
             return error
         return None
 
-    async def _check_out(self, order: Order) -> None:
+    async def _run_checkout(self, order: Order) -> None:
         try:
-            await self._call_everybody(checkout_of(order))
-            await self._changing.submit(Confirm(order.order_id, self._clock.now(), current_traceparent()))
-        except Refused as refusal:
-            rejection = EndUnconfirmed(
-                order.order_id, refusal.code, refusal.message, self._clock.now(), current_traceparent()
+            await self._call_participants(to_checkout_input(order))
+            await self._command_batcher.submit(ConfirmOrder(order.order_id, self._clock.now(), current_traceparent()))
+        except RejectedError as error:
+            rejection = CloseUnconfirmedOrder(
+                order.order_id, error.code, error.message, self._clock.now(), current_traceparent()
             )
-            await self._changing.submit(rejection)
+            await self._command_batcher.submit(rejection)
 
-    async def _call_everybody(self, checkout: Checkout) -> None:
+    async def _call_participants(self, checkout: CheckoutInput) -> None:
         """Raises the first refusal or error: whoever would be next is not called."""
-        for step in CALLS:
+        for step in STEPS:
             command = step.do(checkout, {})
             deadline = Deadline.after(step.timeout_seconds, self._clock.monotonic())
             context = CommandContext(checkout.order_id, step.name, "do", 1, deadline)
@@ -91,9 +91,9 @@ class NaiveRunner:
                 async with asyncio.timeout(step.timeout_seconds):
                     await self._participants[command.participant].execute(command, context)
             except TimeoutError:
-                raise InDoubt(f"{command.participant} did not answer in time", code="timeout") from None
+                raise InDoubtError(f"{command.participant} did not answer in time", code="timeout") from None
 
 
-def _lost(order: Order, error: BaseException) -> None:
+def _log_abandoned(order: Order, error: BaseException) -> None:
     extra = {"order_id": order.order_id, "coordination": NAIVE, "error": str(error)}
     log.warning("a checkout was given up, its order stays pending", extra=extra)

@@ -9,16 +9,16 @@ from google.protobuf.timestamp_pb2 import Timestamp
 
 from dockyard_contracts.kernel.v1 import kernel_pb2
 from dockyard_contracts.order.v1 import order_pb2, order_pb2_grpc
-from libs.edge.page_tokens import decode_page_token, encode_page_token, page_size
+from libs.edge.page_tokens import decode_page_token, encode_page_token, resolve_page_size
 from libs.eventsourcing.position import parse_position
-from libs.kernel.errors import Invalid
-from libs.kernel.fields import check, check_instant, check_version, refuse
-from libs.resilience.rate import RatePolicy
+from libs.kernel.errors import InvalidRequestError
+from libs.kernel.field_constraints import invalid_fields_error, validate_field, validate_timestamp, validate_version
+from libs.resilience.gcra import RateLimitPolicy
 from libs.resilience.rate_limiter import RateLimiter
-from libs.runtime.messages import message_of
-from services.order.application import Application, Request, Wanted
-from services.order.domain import LINES_MAX, Address, Line
-from services.order.read_model import Queries, Timelines, view_of
+from libs.runtime.protobuf_mapping import to_message
+from services.order.application import OrderApplicationService, PlaceOrderInput, RequestOptions
+from services.order.domain import LINES_MAX, Address, OrderLine
+from services.order.read_model import OrderQueries, TimelineReader, to_order_view
 
 WAIT_SECONDS_MAX = 60
 
@@ -30,49 +30,51 @@ class OrderServicer(order_pb2_grpc.OrderServiceServicer):
 
     def __init__(
         self,
-        application: Application,
-        queries: Queries,
-        timelines: Timelines,
-        rates: RateLimiter,
-        order_rate: RatePolicy,
+        application: OrderApplicationService,
+        queries: OrderQueries,
+        timelines: TimelineReader,
+        rate_limiter: RateLimiter,
+        order_rate: RateLimitPolicy,
     ) -> None:
         self._application = application
         self._queries = queries
         self._timelines = timelines
-        self._rates = rates
+        self._rate_limiter = rate_limiter
         self._order_rate = order_rate
 
     async def PlaceOrder(self, request: order_pb2.PlaceOrderRequest, context: Context) -> order_pb2.PlaceOrderResponse:
-        wanted = Wanted(
-            customer_id=check("customer_id", request.customer_id),
-            lines=_lines(request),
-            card_token=check("card_token", request.card_token),
-            ship_to=_address(request.ship_to),
+        order_input = PlaceOrderInput(
+            customer_id=validate_field("customer_id", request.customer_id),
+            lines=_parse_lines(request),
+            card_token=validate_field("card_token", request.card_token),
+            ship_to=_parse_address(request.ship_to),
             coordination=request.coordination or "orchestrated",
         )
-        caller_request = _request(request, request.idempotency_key, request.wait_seconds)
-        (await self._rates.take(self._order_rate, wanted.customer_id)).raise_if_denied()
-        written = await self._application.place(wanted, caller_request)
-        return message_of(
-            order_pb2.PlaceOrderResponse, order=view_of(written.order), position=str(written.order.position)
+        options = _build_options(request, request.idempotency_key, request.wait_seconds)
+        (await self._rate_limiter.acquire(self._order_rate, order_input.customer_id)).raise_if_denied()
+        result = await self._application.place(order_input, options)
+        return to_message(
+            order_pb2.PlaceOrderResponse, order=to_order_view(result.order), position=str(result.order.position)
         )
 
     async def GetOrder(self, request: order_pb2.GetOrderRequest, context: Context) -> order_pb2.GetOrderResponse:
-        order_id = check("order_id", request.order_id)
+        order_id = validate_field("order_id", request.order_id)
         match request.WhichOneof("as_of"):
             case "version":
-                view, position = await self._queries.as_of(order_id, version=check_version(request.version))
+                view, position = await self._queries.get_as_of(order_id, version=validate_version(request.version))
             case "time":
-                view, position = await self._queries.as_of(order_id, time=_instant(request.time))
+                view, position = await self._queries.get_as_of(order_id, time=_parse_timestamp(request.time))
             case _:
                 view, position = await self._queries.get(order_id, parse_position(request.after))
-        return message_of(order_pb2.GetOrderResponse, order=view, position=str(position))
+        return to_message(order_pb2.GetOrderResponse, order=view, position=str(position))
 
     async def ListOrders(self, request: order_pb2.ListOrdersRequest, context: Context) -> order_pb2.ListOrdersResponse:
-        limit = page_size(request.page_size)
+        limit = resolve_page_size(request.page_size)
         before = decode_page_token(request.page_token, "orders", request.customer_id)
-        page, position = await self._queries.page(request.customer_id, limit, before, parse_position(request.after))
-        return message_of(
+        page, position = await self._queries.list_orders(
+            request.customer_id, limit, before, parse_position(request.after)
+        )
+        return to_message(
             order_pb2.ListOrdersResponse,
             orders=page.orders,
             next_page_token=encode_page_token(page.next_before, "orders", request.customer_id),
@@ -82,52 +84,54 @@ class OrderServicer(order_pb2_grpc.OrderServiceServicer):
     async def GetOrderHistory(
         self, request: order_pb2.GetOrderHistoryRequest, context: Context
     ) -> order_pb2.GetOrderHistoryResponse:
-        recorded = await self._queries.events(check("order_id", request.order_id))
-        events = [message_of(order_pb2.HistoryEvent, event, data_json=event.data) for event in recorded]
+        recorded = await self._queries.get_events(validate_field("order_id", request.order_id))
+        events = [to_message(order_pb2.HistoryEvent, event, data_json=event.data) for event in recorded]
         return order_pb2.GetOrderHistoryResponse(events=events, position=str(recorded[-1].position))
 
     async def GetOrderTimeline(
         self, request: order_pb2.GetOrderTimelineRequest, context: Context
     ) -> order_pb2.GetOrderTimelineResponse:
-        timeline, position = await self._timelines.of(check("order_id", request.order_id))
-        return message_of(order_pb2.GetOrderTimelineResponse, timeline, position=str(position))
+        timeline, position = await self._timelines.get(validate_field("order_id", request.order_id))
+        return to_message(order_pb2.GetOrderTimelineResponse, timeline, position=str(position))
 
     async def CancelOrder(
         self, request: order_pb2.CancelOrderRequest, context: Context
     ) -> order_pb2.CancelOrderResponse:
         reason = request.reason or "customer changed their mind"
-        caller_request = _request(request, request.idempotency_key, request.wait_seconds)
-        written = await self._application.cancel(check("order_id", request.order_id), reason, caller_request)
-        return message_of(
-            order_pb2.CancelOrderResponse, order=view_of(written.order), position=str(written.order.position)
+        options = _build_options(request, request.idempotency_key, request.wait_seconds)
+        result = await self._application.cancel(validate_field("order_id", request.order_id), reason, options)
+        return to_message(
+            order_pb2.CancelOrderResponse, order=to_order_view(result.order), position=str(result.order.position)
         )
 
 
-def _request(
+def _build_options(
     message: order_pb2.PlaceOrderRequest | order_pb2.CancelOrderRequest, key: str, wait_seconds: int
-) -> Request:
+) -> RequestOptions:
     """The digest covers what is asked, not how long its caller is willing to wait."""
-    asked = type(message)()
-    asked.CopyFrom(message)  # type: ignore[arg-type]  # both are the one class of the union
-    asked.wait_seconds = 0
-    digest = hashlib.sha256(asked.SerializeToString(deterministic=True)).digest()
-    wait = min(max(wait_seconds, 0), WAIT_SECONDS_MAX)
-    return Request(check("idempotency_key", key), digest, wait)
+    normalised = type(message)()
+    normalised.CopyFrom(message)  # type: ignore[arg-type]  # both are the one class of the union
+    normalised.wait_seconds = 0
+    digest = hashlib.sha256(normalised.SerializeToString(deterministic=True)).digest()
+    clamped_seconds = min(max(wait_seconds, 0), WAIT_SECONDS_MAX)
+    return RequestOptions(validate_field("idempotency_key", key), digest, clamped_seconds)
 
 
-def _lines(request: order_pb2.PlaceOrderRequest) -> list[Line]:
+def _parse_lines(request: order_pb2.PlaceOrderRequest) -> list[OrderLine]:
     if len(request.lines) > LINES_MAX:
-        raise Invalid(f"an order has at most {LINES_MAX} lines, not {len(request.lines)}")
-    return [Line(check("sku", line.sku), line.quantity) for line in request.lines]
+        raise InvalidRequestError(f"an order has at most {LINES_MAX} lines, not {len(request.lines)}")
+    return [OrderLine(validate_field("sku", line.sku), line.quantity) for line in request.lines]
 
 
-def _address(message: kernel_pb2.Address) -> Address:
-    parts = {name: check(name, getattr(message, name)) for name in ("name", "street", "city", "postcode", "zone")}
+def _parse_address(message: kernel_pb2.Address) -> Address:
+    parts = {
+        name: validate_field(name, getattr(message, name)) for name in ("name", "street", "city", "postcode", "zone")
+    }
     return Address(**parts)
 
 
-def _instant(stamp: Timestamp) -> datetime:
+def _parse_timestamp(timestamp: Timestamp) -> datetime:
     try:
-        return check_instant(stamp.ToDatetime(tzinfo=UTC))
+        return validate_timestamp(timestamp.ToDatetime(tzinfo=UTC))
     except (ValueError, OverflowError):
-        raise refuse({"time": "is no instant"}) from None
+        raise invalid_fields_error({"time": "is no instant"}) from None

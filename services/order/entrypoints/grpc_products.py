@@ -6,23 +6,23 @@ from typing import Any
 import grpc
 
 from dockyard_contracts.order.v1 import products_pb2, products_pb2_grpc
-from libs.kernel.fields import check
-from libs.runtime.messages import message_of
-from services.order.read_model import Availability
+from libs.kernel.field_constraints import validate_field
+from libs.runtime.protobuf_mapping import to_message
+from services.order.read_model import ProductAvailability
 
 Context = grpc.aio.ServicerContext[Any, Any]
 
 
 class ProductServicer(products_pb2_grpc.ProductServiceServicer):
-    def __init__(self, availability: Availability) -> None:
+    def __init__(self, availability: ProductAvailability) -> None:
         self._availability = availability
 
     async def GetProduct(
         self, request: products_pb2.GetProductRequest, context: Context
     ) -> products_pb2.GetProductResponse:
-        shown = await self._availability.of(check("sku", request.sku))
-        product = message_of(products_pb2.Product, shown)
-        answer = products_pb2.GetProductResponse(product=product, stale=shown.is_stale)
-        if shown.age_seconds is not None:
-            answer.age.FromTimedelta(timedelta(seconds=shown.age_seconds))
-        return answer
+        view = await self._availability.get(validate_field("sku", request.sku))
+        product = to_message(products_pb2.Product, view)
+        response = products_pb2.GetProductResponse(product=product, stale=view.is_stale)
+        if view.age_seconds is not None:
+            response.age.FromTimedelta(timedelta(seconds=view.age_seconds))
+        return response

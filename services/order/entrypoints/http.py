@@ -7,75 +7,87 @@ from typing import Annotated, Any
 from fastapi import APIRouter, Depends, Header, Query, Request, Response
 from pydantic import Field
 
-from libs.edge.bodies import Body, PageToken, ResponseBody, Route, limits, optional
-from libs.edge.http import DOCKYARD_AFTER, DOCKYARD_POSITION, fingerprint, idempotency_key, prefer_wait
+from libs.edge.bodies import (
+    PageToken,
+    RequestBody,
+    ResponseBody,
+    StrictJsonRoute,
+    field_constraints,
+    optional_field_constraints,
+)
+from libs.edge.http import AFTER_HEADER, POSITION_HEADER, fingerprint, idempotency_key, parse_prefer_wait
 from libs.edge.http_conventions import route_path
-from libs.edge.openapi import AnswerHeader, answers
+from libs.edge.openapi import ResponseHeader, document_responses
 from libs.edge.page_tokens import PAGE_SIZE_MAX, decode_page_token, encode_page_token
 from libs.eventsourcing.position import parse_position
-from libs.kernel.fields import check_instant, check_version, refuse
+from libs.kernel.field_constraints import invalid_fields_error, validate_timestamp, validate_version
 from libs.resilience.admission_http import priority, rate_limit
-from libs.resilience.rate import RatePolicy
+from libs.resilience.gcra import RateLimitPolicy
 from libs.runtime.request_context import Priority
-from services.order.application import Application, Wanted
-from services.order.application import Request as CallerRequest
-from services.order.domain import COORDINATIONS, LINES_MAX, ORCHESTRATED, QUANTITY_MAX, Address, Line, Status
-from services.order.handlers import Written
-from services.order.read_model import EntryKind, OrderView, Queries, Timelines, view_of
+from services.order.application import OrderApplicationService, PlaceOrderInput, RequestOptions
+from services.order.domain import COORDINATIONS, LINES_MAX, ORCHESTRATED, QUANTITY_MAX, Address, OrderLine, OrderStatus
+from services.order.handlers import OrderWriteResult
+from services.order.read_model import OrderQueries, OrderView, TimelineEntryKind, TimelineReader, to_order_view
 
-Sku = Annotated[str, limits("sku"), Field(description="The product's stock keeping unit (SKU).", examples=["lamp"])]
+Sku = Annotated[
+    str, field_constraints("sku"), Field(description="The product's stock keeping unit (SKU).", examples=["lamp"])
+]
 OrderId = Annotated[
     str,
-    limits("order_id"),
+    field_constraints("order_id"),
     Field(
         description="Replace the example with the `order_id` of an order.",
         examples=["ord_01a2b07e47337e338063262182e07f9c"],
     ),
 ]
-Prefer = Annotated[
+PreferHeader = Annotated[
     str,
     Header(
         alias="Prefer", description="`wait=N` waits up to N seconds for the result (RFC 7240).", examples=["wait=10"]
     ),
 ]
-Customer = Annotated[str, optional("customer_id")]
-After = Annotated[
+CustomerFilter = Annotated[str, optional_field_constraints("customer_id")]
+AfterPositionHeader = Annotated[
     str,
     Header(
-        alias=DOCKYARD_AFTER,
-        description=f"a {DOCKYARD_POSITION}: the answer covers it",
+        alias=AFTER_HEADER,
+        description=f"a {POSITION_HEADER}: the answer covers it",
         json_schema_extra={"pattern": "^[0-9]{0,15}$"},
     ),
 ]
 # Another one is refused where orders are decided, for every protocol.
 Coordination = Annotated[str, Field(json_schema_extra={"enum": list(COORDINATIONS)})]
 
-POSITION = AnswerHeader(
-    DOCKYARD_POSITION, f"what the answer covers: {DOCKYARD_AFTER} with it reads the same, or newer", r"^\d+$"
+POSITION_RESPONSE_HEADER = ResponseHeader(
+    POSITION_HEADER, f"what the answer covers: {AFTER_HEADER} with it reads the same, or newer", r"^\d+$"
 )
-LOCATION = AnswerHeader("Location", "the order's address", "^(/.+)?/v1/orders/[A-Za-z0-9._:-]+$")
-RATE = [
-    AnswerHeader(
+LOCATION_HEADER = ResponseHeader("Location", "the order's address", "^(/.+)?/v1/orders/[A-Za-z0-9._:-]+$")
+RATE_LIMIT_HEADERS = [
+    ResponseHeader(
         "RateLimit", "what the customer may still order, and in how many seconds all of it again", "^.+;r=\\d+;t=\\d+$"
     ),
-    AnswerHeader("RateLimit-Policy", "how many orders a customer may place in how many seconds", "^.+;q=\\d+;w=\\d+$"),
+    ResponseHeader(
+        "RateLimit-Policy", "how many orders a customer may place in how many seconds", "^.+;q=\\d+;w=\\d+$"
+    ),
 ]
-READ = answers(200, headers=[POSITION])
+READ_RESPONSES = document_responses(200, headers=[POSITION_RESPONSE_HEADER])
 
 
-class LineIn(Body):
+class LineIn(RequestBody):
     sku: Sku
     quantity: int = Field(ge=1, le=QUANTITY_MAX, description="The number of units.", examples=[1])
 
 
-class AddressIn(Body):
-    name: Annotated[str, limits("name"), Field(description="The recipient.", examples=["Ada Lovelace"])]
-    street: Annotated[str, limits("street"), Field(description="Street and house number.", examples=["Quay 1"])]
-    city: Annotated[str, limits("city"), Field(description="City or town.", examples=["Hamburg"])]
-    postcode: Annotated[str, limits("postcode"), Field(description="Postal code.", examples=["20457"])]
+class AddressIn(RequestBody):
+    name: Annotated[str, field_constraints("name"), Field(description="The recipient.", examples=["Ada Lovelace"])]
+    street: Annotated[
+        str, field_constraints("street"), Field(description="Street and house number.", examples=["Quay 1"])
+    ]
+    city: Annotated[str, field_constraints("city"), Field(description="City or town.", examples=["Hamburg"])]
+    postcode: Annotated[str, field_constraints("postcode"), Field(description="Postal code.", examples=["20457"])]
     zone: Annotated[
         str,
-        limits("zone"),
+        field_constraints("zone"),
         Field(
             description="ISO 3166-1 alpha-2 country code. The sample carriers serve DE and US, but not AQ.",
             examples=["DE"],
@@ -83,37 +95,37 @@ class AddressIn(Body):
     ]
 
 
-class OrderIn(Body):
+class OrderIn(RequestBody):
     """A new order. The example works with the sample data that `dockyard seed` loads."""
 
     customer_id: Annotated[
         str,
-        limits("customer_id"),
+        field_constraints("customer_id"),
         Field(description="Any id for the customer. Rate limits apply per customer.", examples=["ada"]),
     ]
     lines: list[LineIn] = Field(min_length=1, max_length=LINES_MAX, description="The products to order.")
     card_token: Annotated[
         str,
-        limits("card_token"),
+        field_constraints("card_token"),
         Field(
             description="A test card: `tok_ok`, `tok_declined`, or `tok_flaky` (succeeds after retries).",
             examples=["tok_ok"],
         ),
     ]
     ship_to: AddressIn = Field(description="The delivery address.")
-    coordination: Annotated[Coordination, limits("coordination")] = Field(
+    coordination: Annotated[Coordination, field_constraints("coordination")] = Field(
         default=ORCHESTRATED, description="The protocol that coordinates the checkout. `naive` is disabled by default."
     )
 
 
-class CancelIn(Body):
-    reason: Annotated[str, limits("reason"), Field(description="Stored with the order.")] = (
+class CancelIn(RequestBody):
+    reason: Annotated[str, field_constraints("reason"), Field(description="Stored with the order.")] = (
         "customer changed their mind"
     )
 
 
 # What a request without a body says.
-UNEXPLAINED = CancelIn()
+DEFAULT_CANCEL_BODY = CancelIn()
 
 
 class MoneyOut(ResponseBody):
@@ -138,7 +150,7 @@ class AddressOut(ResponseBody):
 class OrderOut(ResponseBody):
     order_id: str
     customer_id: str
-    status: Status
+    status: OrderStatus
     reason: str
     coordination: Coordination
     lines: list[LineOut]
@@ -151,8 +163,10 @@ class OrderOut(ResponseBody):
 
 
 # Accepted, or done already.
-PLACED = answers(202, 201, model=OrderOut, headers=[POSITION, LOCATION, *RATE])
-CANCELLED = answers(202, 200, model=OrderOut, headers=[POSITION, LOCATION])
+PLACE_RESPONSES = document_responses(
+    202, 201, model=OrderOut, headers=[POSITION_RESPONSE_HEADER, LOCATION_HEADER, *RATE_LIMIT_HEADERS]
+)
+CANCEL_RESPONSES = document_responses(202, 200, model=OrderOut, headers=[POSITION_RESPONSE_HEADER, LOCATION_HEADER])
 
 
 class OrderPageOut(ResponseBody):
@@ -179,7 +193,7 @@ class TimelineEntryOut(ResponseBody):
     step: str
     attempt: int
     detail: str
-    kind: EntryKind
+    kind: TimelineEntryKind
 
 
 class HoldIntervalOut(ResponseBody):
@@ -205,117 +219,121 @@ async def customer_id(order: OrderIn) -> str:
     return order.customer_id
 
 
-def router(application: Application, queries: Queries, timelines: Timelines, order_rate: RatePolicy) -> APIRouter:
+def create_router(
+    application: OrderApplicationService, queries: OrderQueries, timelines: TimelineReader, order_rate: RateLimitPolicy
+) -> APIRouter:
     """Create the public routes of the order service."""
-    routes = APIRouter(prefix="/v1", tags=["orders"], route_class=Route)
+    routes = APIRouter(prefix="/v1", tags=["orders"], route_class=StrictJsonRoute)
     rate_limited = Depends(rate_limit(order_rate, key=customer_id))
     normal, sheddable = Depends(priority(Priority.NORMAL)), Depends(priority(Priority.SHEDDABLE))
 
-    @routes.post("/orders", status_code=202, responses=PLACED, dependencies=[rate_limited])
+    @routes.post("/orders", status_code=202, responses=PLACE_RESPONSES, dependencies=[rate_limited])
     async def place_order(
         request: Request,
         response: Response,
         order: OrderIn,
         key: Annotated[str, Depends(idempotency_key)],
-        prefer: Prefer = "",
+        prefer: PreferHeader = "",
     ) -> OrderOut:
-        """Accepts an order durably and answers 202; with `Prefer: wait=N` answers 201 once the order has ended."""
-        wanted = Wanted(
+        """Accepts an order durably and answers 202; with `PreferHeader: wait=N` answers 201 once the order has ended."""
+        order_input = PlaceOrderInput(
             order.customer_id,
-            [Line(line.sku, line.quantity) for line in order.lines],
+            [OrderLine(line.sku, line.quantity) for line in order.lines],
             order.card_token,
-            _address(order.ship_to),
+            _to_address(order.ship_to),
             order.coordination,
         )
-        written = await application.place(wanted, _caller_request(request, order, key, prefer))
-        response.status_code = 201 if written.order.decided else 202
-        return _accepted(request, response, written)
+        result = await application.place(order_input, _build_options(request, order, key, prefer))
+        response.status_code = 201 if result.order.is_decided else 202
+        return _build_write_response(request, response, result)
 
-    @routes.get("/orders/{order_id}", responses=READ, dependencies=[normal])
+    @routes.get("/orders/{order_id}", responses=READ_RESPONSES, dependencies=[normal])
     async def get_order(
         response: Response,
         order_id: OrderId,
         as_of: Annotated[
             str, Query(max_length=40, description="a version (3) or an instant (2026-01-31T12:00:00Z)")
         ] = "",
-        after: After = "",
+        after: AfterPositionHeader = "",
     ) -> OrderOut:
         """The order now, or as it was."""
-        least = parse_position(after)
-        view, position = await (_as_of(queries, order_id, as_of) if as_of else queries.get(order_id, least))
-        response.headers[DOCKYARD_POSITION] = str(position)
+        min_position = parse_position(after)
+        view, position = await (_get_as_of(queries, order_id, as_of) if as_of else queries.get(order_id, min_position))
+        response.headers[POSITION_HEADER] = str(position)
         return OrderOut.model_validate(view)
 
-    @routes.get("/orders", responses=READ, dependencies=[sheddable])
+    @routes.get("/orders", responses=READ_RESPONSES, dependencies=[sheddable])
     async def list_orders(
         response: Response,
-        customer: Customer = "",
+        customer: CustomerFilter = "",
         page_size: Annotated[int, Query(ge=1, le=PAGE_SIZE_MAX)] = 50,
         page_token: PageToken = "",
-        after: After = "",
+        after: AfterPositionHeader = "",
     ) -> OrderPageOut:
         """Orders, newest first."""
         before = decode_page_token(page_token, "orders", customer)
-        page, position = await queries.page(customer, page_size, before, parse_position(after))
-        response.headers[DOCKYARD_POSITION] = str(position)
+        page, position = await queries.list_orders(customer, page_size, before, parse_position(after))
+        response.headers[POSITION_HEADER] = str(position)
         next_page_token = encode_page_token(page.next_before, "orders", customer)
-        return OrderPageOut(orders=OrderOut.from_each(page.orders), next_page_token=next_page_token)
+        return OrderPageOut(orders=OrderOut.from_objects(page.orders), next_page_token=next_page_token)
 
-    @routes.get("/orders/{order_id}/history", responses=READ, dependencies=[sheddable])
-    async def order_history(order_id: OrderId, response: Response) -> HistoryOut:
+    @routes.get("/orders/{order_id}/history", responses=READ_RESPONSES, dependencies=[sheddable])
+    async def get_order_history(order_id: OrderId, response: Response) -> HistoryOut:
         """Every event of the order, oldest first."""
-        recorded = await queries.events(order_id)
+        recorded = await queries.get_events(order_id)
         events = [
-            HistoryEventOut(version=one.version, type=one.type, data=json.loads(one.data), recorded_at=one.recorded_at)
-            for one in recorded
+            HistoryEventOut(
+                version=event.version, type=event.type, data=json.loads(event.data), recorded_at=event.recorded_at
+            )
+            for event in recorded
         ]
-        response.headers[DOCKYARD_POSITION] = str(recorded[-1].position)
+        response.headers[POSITION_HEADER] = str(recorded[-1].position)
         return HistoryOut(order_id=order_id, events=events)
 
-    @routes.get("/orders/{order_id}/timeline", responses=READ, dependencies=[sheddable])
-    async def order_timeline(order_id: OrderId, response: Response) -> TimelineOut:
+    @routes.get("/orders/{order_id}/timeline", responses=READ_RESPONSES, dependencies=[sheddable])
+    async def get_order_timeline(order_id: OrderId, response: Response) -> TimelineOut:
         """What every service did for the order and when, in every style, and what an unfinished one waits for."""
-        timeline, position = await timelines.of(order_id)
-        response.headers[DOCKYARD_POSITION] = str(position)
+        timeline, position = await timelines.get(order_id)
+        response.headers[POSITION_HEADER] = str(position)
         return TimelineOut.model_validate(timeline)
 
-    @routes.post("/orders/{order_id}/cancel", status_code=202, responses=CANCELLED)
+    @routes.post("/orders/{order_id}/cancel", status_code=202, responses=CANCEL_RESPONSES)
     async def cancel_order(
         request: Request,
         response: Response,
         order_id: OrderId,
         key: Annotated[str, Depends(idempotency_key)],
-        cancel: CancelIn = UNEXPLAINED,
-        prefer: Prefer = "",
+        cancel: CancelIn = DEFAULT_CANCEL_BODY,
+        prefer: PreferHeader = "",
     ) -> OrderOut:
         """Asks for the order to be taken back, unless the parcel has left: 202, or 200 once it is cancelled."""
-        written = await application.cancel(order_id, cancel.reason, _caller_request(request, cancel, key, prefer))
-        response.status_code = 200 if written.order.status is Status.CANCELLED else 202
-        return _accepted(request, response, written)
+        result = await application.cancel(order_id, cancel.reason, _build_options(request, cancel, key, prefer))
+        response.status_code = 200 if result.order.status is OrderStatus.CANCELLED else 202
+        return _build_write_response(request, response, result)
 
     return routes
 
 
-def _caller_request(request: Request, body: Body, key: str, prefer: str) -> CallerRequest:
-    return CallerRequest(key, fingerprint(request.method, route_path(request.scope), body), prefer_wait(prefer))
+def _build_options(request: Request, body: RequestBody, key: str, prefer: str) -> RequestOptions:
+    return RequestOptions(key, fingerprint(request.method, route_path(request.scope), body), parse_prefer_wait(prefer))
 
 
-async def _as_of(queries: Queries, order_id: str, as_of: str) -> tuple[OrderView, int]:
+async def _get_as_of(queries: OrderQueries, order_id: str, as_of: str) -> tuple[OrderView, int]:
     if as_of.isascii() and as_of.isdecimal():
-        return await queries.as_of(order_id, version=check_version(int(as_of)))
+        return await queries.get_as_of(order_id, version=validate_version(int(as_of)))
     try:
         time = datetime.fromisoformat(as_of)
     except ValueError:
-        raise refuse({"as_of": "is a version or an ISO 8601 instant"}) from None
-    return await queries.as_of(order_id, time=check_instant(time))
+        raise invalid_fields_error({"as_of": "is a version or an ISO 8601 instant"}) from None
+    return await queries.get_as_of(order_id, time=validate_timestamp(time))
 
 
-def _accepted(request: Request, response: Response, written: Written) -> OrderOut:
+def _build_write_response(request: Request, response: Response, result: OrderWriteResult) -> OrderOut:
     """Set the headers of an accepted write, and return the order as it was written."""
-    response.headers[DOCKYARD_POSITION] = str(written.order.position)
-    response.headers["Location"] = f"{request.scope.get('root_path', '')}/v1/orders/{written.order.order_id}"
-    return OrderOut.model_validate(view_of(written.order))
+    response.headers[POSITION_HEADER] = str(result.order.position)
+    response.headers["Location"] = f"{request.scope.get('root_path', '')}/v1/orders/{result.order.order_id}"
+    return OrderOut.model_validate(to_order_view(result.order))
 
 
-def _address(address: AddressIn) -> Address:
+def _to_address(address: AddressIn) -> Address:
     return Address(address.name, address.street, address.city, address.postcode, address.zone)

@@ -3,9 +3,9 @@
 from fastapi import APIRouter, Response
 from pydantic import Field
 
-from libs.edge.bodies import ResponseBody, Route
+from libs.edge.bodies import ResponseBody, StrictJsonRoute
 from services.order.entrypoints.http import MoneyOut, Sku
-from services.order.read_model import Availability
+from services.order.read_model import ProductAvailability
 
 DOCKYARD_STALE = "Dockyard-Stale"
 
@@ -17,9 +17,9 @@ class ProductOut(ResponseBody):
     available: int | None = Field(description="how many can be ordered; null when that is not known")
 
 
-def router(availability: Availability) -> APIRouter:
+def create_router(availability: ProductAvailability) -> APIRouter:
     """The routes for whoever shows products."""
-    routes = APIRouter(prefix="/v1", tags=["products"], route_class=Route)
+    routes = APIRouter(prefix="/v1", tags=["products"], route_class=StrictJsonRoute)
 
     @routes.get("/products/{sku}")
     async def get_product(sku: Sku, response: Response) -> ProductOut:
@@ -28,11 +28,11 @@ def router(availability: Availability) -> APIRouter:
         While inventory cannot be asked it is as inventory said last: then the answer has `Dockyard-Stale: true`, and
         `Age` in seconds (RFC 9111 §5.1) if it ever said so.
         """
-        shown = await availability.of(sku)
-        if shown.is_stale:
+        view = await availability.get(sku)
+        if view.is_stale:
             response.headers[DOCKYARD_STALE] = "true"
-        if shown.age_seconds is not None:
-            response.headers["Age"] = str(int(shown.age_seconds))
-        return ProductOut.model_validate(shown)
+        if view.age_seconds is not None:
+            response.headers["Age"] = str(int(view.age_seconds))
+        return ProductOut.model_validate(view)
 
     return routes

@@ -7,18 +7,18 @@ from collections.abc import Sequence
 
 from sqlalchemy import text
 
-from libs.choreography.events import MESSAGES, Reaction
-from libs.choreography.reactor import Announcer
-from libs.kernel.errors import Refused
+from libs.choreography.event_handler import EventFactory
+from libs.choreography.events import MESSAGE_TYPES, RuleMatch
+from libs.kernel.errors import RejectedError
 from libs.messaging.outbox import Outbox
-from libs.participant.barrier import Key, Operation
-from libs.runtime.clock import Clock, Ids
+from libs.participant.barrier import BarrierKey, Operation
+from libs.runtime.clock import Clock, IdGenerator
 from libs.runtime.connection import Connection
-from libs.runtime.sql import binaries, texts
-from services.payment.choreography import PART
+from libs.runtime.sql import bytea_arrays, text_arrays
+from services.payment.choreography import RULES
 
 # One debt for each effect: who asks again before it has ended gets the one answer.
-OWE = text(
+INSERT_DEFERRED_EVENTS = text(
     """
     INSERT INTO deferred_events (transaction_id, step, operation, cause, data, traceparent)
     SELECT * FROM unnest(:transaction_ids, :steps, :operations, :causes, :data, :traceparents)
@@ -26,8 +26,8 @@ OWE = text(
     ORDER BY transaction_id COLLATE "C", step COLLATE "C", operation COLLATE "C"
     ON CONFLICT DO NOTHING
     """
-).bindparams(*texts("transaction_ids", "steps", "operations", "causes", "traceparents"), *binaries("data"))
-PAY = text(
+).bindparams(*text_arrays("transaction_ids", "steps", "operations", "causes", "traceparents"), *bytea_arrays("data"))
+DELETE_DEFERRED_EVENTS = text(
     """
     DELETE FROM deferred_events
      USING unnest(:transaction_ids, :steps, :operations) AS ended (transaction_id, step, operation)
@@ -35,57 +35,63 @@ PAY = text(
          = (ended.transaction_id, ended.step, ended.operation)
     RETURNING ended.transaction_id, ended.step, ended.operation, cause, data, traceparent
     """
-).bindparams(*texts("transaction_ids", "steps", "operations"))
+).bindparams(*text_arrays("transaction_ids", "steps", "operations"))
 
 
-class OwedEvents:
+class DeferredEvents:
     """Owes and says, on the caller's connection, inside the caller's transaction."""
 
-    def __init__(self, connection: Connection, outbox: Outbox, clock: Clock, ids: Ids) -> None:
+    def __init__(self, connection: Connection, outbox: Outbox, clock: Clock, ids: IdGenerator) -> None:
         self._connection = connection
         self._outbox = outbox
-        self._announcer = Announcer(PART, clock, ids)
+        self._event_factory = EventFactory(RULES, clock, ids)
 
-    async def owe(self, owed: Sequence[tuple[Key, Reaction]]) -> None:
+    async def defer_events(self, deferred: Sequence[tuple[BarrierKey, RuleMatch]]) -> None:
         """Remembers what is to be said of each effect when it has ended."""
-        if owed:
+        if deferred:
             await self._connection.execute(
-                OWE,
+                INSERT_DEFERRED_EVENTS,
                 {
-                    **_columns([key for key, _ in owed]),
-                    "causes": [reaction.rule.on for _, reaction in owed],
-                    "data": [reaction.event.SerializeToString() for _, reaction in owed],
-                    "traceparents": [reaction.traceparent for _, reaction in owed],
+                    **_key_columns([key for key, _ in deferred]),
+                    "causes": [rule_match.rule.on for _, rule_match in deferred],
+                    "data": [rule_match.event.SerializeToString() for _, rule_match in deferred],
+                    "traceparents": [rule_match.traceparent for _, rule_match in deferred],
                 },
             )
 
-    async def say(self, answered: Sequence[tuple[Key, str | Refused]]) -> None:
-        if not answered:
+    async def publish_deferred(self, results: Sequence[tuple[BarrierKey, str | RejectedError]]) -> None:
+        if not results:
             return
-        outcomes = dict(answered)
-        rows = await self._connection.execute(PAY, _columns(list(outcomes)))
-        await self.announce(
+        results_by_key = dict(results)
+        rows = await self._connection.execute(DELETE_DEFERRED_EVENTS, _key_columns(list(results_by_key)))
+        await self.publish(
             [
-                (_reaction(transaction_id, cause, data, traceparent), outcomes[_key(transaction_id, step, operation)])
+                (
+                    _rule_match_from_row(transaction_id, cause, data, traceparent),
+                    results_by_key[_key_from_row(transaction_id, step, operation)],
+                )
                 for transaction_id, step, operation, cause, data, traceparent in rows
             ]
         )
 
-    async def announce(self, outcomes: Sequence[tuple[Reaction, str | Refused]]) -> None:
+    async def publish(self, outcomes: Sequence[tuple[RuleMatch, str | RejectedError]]) -> None:
         """Says what came of each event: a payment's id, or a refusal. Raises UndoRefused."""
-        told = [(reaction, one, {} if isinstance(one, Refused) else {"payment_id": one}) for reaction, one in outcomes]
-        await self._outbox.add(self._announcer.events(told))
+        entries = [
+            (rule_match, outcome, {} if isinstance(outcome, RejectedError) else {"payment_id": outcome})
+            for rule_match, outcome in outcomes
+        ]
+        await self._outbox.add(self._event_factory.build_events(entries))
 
 
-def _reaction(order_id: str, cause: str, data: bytes, traceparent: str) -> Reaction:
-    return Reaction(PART.on(cause), MESSAGES[cause].FromString(data), order_id, traceparent)
+def _rule_match_from_row(order_id: str, cause: str, data: bytes, traceparent: str) -> RuleMatch:
+    return RuleMatch(RULES.rule_for(cause), MESSAGE_TYPES[cause].FromString(data), order_id, traceparent)
 
 
-def _key(transaction_id: str, step: str, operation: str) -> Key:
-    return Key(transaction_id, step, Operation(operation))
+def _key_from_row(transaction_id: str, step: str, operation: str) -> BarrierKey:
+    return BarrierKey(transaction_id, step, Operation(operation))
 
 
-def _columns(keys: Sequence[Key]) -> dict[str, list[str]]:
+def _key_columns(keys: Sequence[BarrierKey]) -> dict[str, list[str]]:
     return {
         "transaction_ids": [key.transaction_id for key in keys],
         "steps": [key.step for key in keys],

@@ -3,7 +3,7 @@
 from datetime import datetime
 
 from libs.kernel.money import Money
-from services.payment.domain import Payment, Status
+from services.payment.domain import Payment, PaymentStatus
 
 COLUMNS = """
     payment_id, transaction_id, step, account_id, amount_minor, currency, card_token, status, created_at,
@@ -11,7 +11,7 @@ COLUMNS = """
 """
 
 
-def payment_of(  # noqa: PLR0913, PLR0917  (one for each column)
+def payment_from_row(  # noqa: PLR0913, PLR0917  (one for each column)
     payment_id: str,
     transaction_id: str,
     step: str,
@@ -33,7 +33,7 @@ def payment_of(  # noqa: PLR0913, PLR0917  (one for each column)
         account_id,
         Money(amount_minor, currency),
         card,
-        Status(status),
+        PaymentStatus(status),
         created_at,
         decline_code,
         provider_reference,

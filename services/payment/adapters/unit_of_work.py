@@ -6,37 +6,37 @@ from sqlalchemy import text
 
 from libs.participant.barrier import Barrier
 from libs.participant.unit_of_work import PostgresUnitOfWork
-from libs.runtime.clock import Clock, Ids
+from libs.runtime.clock import Clock, IdGenerator
 from libs.runtime.connection import Connection
-from libs.runtime.sql import Locking, bigints, booleans, instants, integers, texts
-from services.payment.adapters.deferred_events import OwedEvents
-from services.payment.adapters.rows import COLUMNS, payment_of
+from libs.runtime.sql import LockingQuery, bigint_arrays, boolean_arrays, integer_arrays, text_arrays, timestamp_arrays
+from services.payment.adapters.deferred_events import DeferredEvents
+from services.payment.adapters.rows import COLUMNS, payment_from_row
 from services.payment.domain import LedgerEntry, Payment
 from services.payment.ports import NewPayment
 
 # Holds the payments of the batch until its end; in key order, so two batches never wait in a circle.
-LOCK = Locking(
+LOCK_PAYMENTS = LockingQuery(
     f"""
     SELECT {COLUMNS}
       FROM payments JOIN unnest(:transaction_ids, :steps) AS asked (transaction_id, step) USING (transaction_id, step)
      ORDER BY payment_id COLLATE "C"
     """,  # noqa: S608  (the columns are a constant)
-    texts("transaction_ids", "steps"),
+    text_arrays("transaction_ids", "steps"),
     of="payments",
 )
 
 # Opens the accounts that are new; in key order, so that two batches never wait in a circle.
-OPEN_ACCOUNTS = text(
+INSERT_ACCOUNTS = text(
     """
     INSERT INTO accounts (account_id, name)
     SELECT account_id, account_id FROM unnest(:account_ids) AS new (account_id)
      GROUP BY account_id ORDER BY account_id COLLATE "C"
     ON CONFLICT DO NOTHING
     """
-).bindparams(*texts("account_ids"))
+).bindparams(*text_arrays("account_ids"))
 
 # The lease of what is to be authorised begins now, by the database's clock.
-ADD = text(
+INSERT_PAYMENTS = text(
     """
     INSERT INTO payments (payment_id, transaction_id, step, account_id, amount_minor, currency, card_token, status,
                           created_at, publish_result, lease_until)
@@ -48,16 +48,16 @@ ADD = text(
                    publish_result, lease_ms)
     """
 ).bindparams(
-    *texts("payment_ids", "transaction_ids", "steps", "account_ids", "currencies", "card_tokens", "statuses"),
-    *bigints("amounts"),
-    *integers("leases_ms"),
-    *booleans("publish_result"),
-    *instants("created_at"),
+    *text_arrays("payment_ids", "transaction_ids", "steps", "account_ids", "currencies", "card_tokens", "statuses"),
+    *bigint_arrays("amounts"),
+    *integer_arrays("leases_ms"),
+    *boolean_arrays("publish_result"),
+    *timestamp_arrays("created_at"),
 )
 
 # Writes down where payments have got to; only what is authorised, or about to be, keeps its lease; and its
 # card only what the processor may have to be asked for again.
-SAVE = text(
+UPDATE_PAYMENTS = text(
     """
     UPDATE payments
        SET status = new.status, decline_code = new.decline_code, provider_reference = new.provider_reference,
@@ -69,11 +69,12 @@ SAVE = text(
      WHERE payments.payment_id = new.payment_id
     """
 ).bindparams(
-    *texts("payment_ids", "statuses", "decline_codes", "references"), *booleans("refunds_requested", "publish_result")
+    *text_arrays("payment_ids", "statuses", "decline_codes", "references"),
+    *boolean_arrays("refunds_requested", "publish_result"),
 )
 
 # Both postings of an entry come from one row, so an entry cannot be out of balance.
-POST = text(
+INSERT_POSTINGS = text(
     """
     INSERT INTO postings (entry_id, account, amount_minor, currency, memo, payment_id)
     SELECT entry_id, CASE sign WHEN 1 THEN debit ELSE credit END, sign * amount_minor, currency, memo, payment_id
@@ -82,19 +83,21 @@ POST = text(
            (VALUES (1), (-1)) AS side (sign)
     ON CONFLICT DO NOTHING
     """
-).bindparams(*texts("entry_ids", "debits", "credits", "currencies", "memos", "payment_ids"), *bigints("amounts"))
+).bindparams(
+    *text_arrays("entry_ids", "debits", "credits", "currencies", "memos", "payment_ids"), *bigint_arrays("amounts")
+)
 
 # Names accounts, opening those that are new; in key order, so two batches never wait in a circle.
-NAME_ACCOUNTS = text(
+UPSERT_ACCOUNTS = text(
     """
     INSERT INTO accounts (account_id, name)
     SELECT * FROM unnest(:account_ids, :names) AS new (account_id) ORDER BY account_id COLLATE "C"
     ON CONFLICT (account_id) DO UPDATE SET name = excluded.name
     """
-).bindparams(*texts("account_ids", "names"))
+).bindparams(*text_arrays("account_ids", "names"))
 
 
-class PostgresPayments:
+class PostgresPaymentRepository:
     def __init__(self, connection: Connection) -> None:
         self._connection = connection
 
@@ -103,17 +106,17 @@ class PostgresPayments:
             return {}
         pairs = list(transactions)
         values = {"transaction_ids": [pair[0] for pair in pairs], "steps": [pair[1] for pair in pairs]}
-        rows, _ = await LOCK.rows(self._connection, values, waits=True)
-        payments = [payment_of(*row) for row in rows]
+        rows, _ = await LOCK_PAYMENTS.lock_rows(self._connection, values, wait_for_locks=True)
+        payments = [payment_from_row(*row) for row in rows]
         return {(payment.transaction_id, payment.step): payment for payment in payments}
 
-    async def add(self, new: Sequence[NewPayment]) -> None:
-        if not new:
+    async def add(self, new_payments: Sequence[NewPayment]) -> None:
+        if not new_payments:
             return
-        payments = [one.payment for one in new]
-        await self._connection.execute(OPEN_ACCOUNTS, {"account_ids": [payment.account_id for payment in payments]})
+        payments = [item.payment for item in new_payments]
+        await self._connection.execute(INSERT_ACCOUNTS, {"account_ids": [payment.account_id for payment in payments]})
         await self._connection.execute(
-            ADD,
+            INSERT_PAYMENTS,
             {
                 "payment_ids": [payment.payment_id for payment in payments],
                 "transaction_ids": [payment.transaction_id for payment in payments],
@@ -125,14 +128,14 @@ class PostgresPayments:
                 "statuses": [payment.status.value for payment in payments],
                 "created_at": [payment.created_at for payment in payments],
                 "publish_result": [payment.publish_result for payment in payments],
-                "leases_ms": [one.lease_ms for one in new],
+                "leases_ms": [item.lease_ms for item in new_payments],
             },
         )
 
     async def save(self, payments: Sequence[Payment]) -> None:
         if payments:
             await self._connection.execute(
-                SAVE,
+                UPDATE_PAYMENTS,
                 {
                     "payment_ids": [payment.payment_id for payment in payments],
                     "statuses": [payment.status.value for payment in payments],
@@ -143,10 +146,10 @@ class PostgresPayments:
                 },
             )
 
-    async def post(self, entries: Sequence[LedgerEntry]) -> None:
+    async def post_entries(self, entries: Sequence[LedgerEntry]) -> None:
         if entries:
             await self._connection.execute(
-                POST,
+                INSERT_POSTINGS,
                 {
                     "entry_ids": [entry.entry_id for entry in entries],
                     "debits": [entry.debit for entry in entries],
@@ -158,15 +161,15 @@ class PostgresPayments:
                 },
             )
 
-    async def name_accounts(self, names: Mapping[str, str]) -> None:
+    async def upsert_accounts(self, names: Mapping[str, str]) -> None:
         if names:
-            await self._connection.execute(NAME_ACCOUNTS, {"account_ids": list(names), "names": list(names.values())})
+            await self._connection.execute(UPSERT_ACCOUNTS, {"account_ids": list(names), "names": list(names.values())})
 
 
 class PaymentUnitOfWork(PostgresUnitOfWork):
     """It waits for a row that somebody else keeps only as long as its connection does: then all of it is Locked."""
 
-    def __init__(self, connection: Connection, barrier: Barrier, _: bool, clock: Clock, ids: Ids) -> None:
+    def __init__(self, connection: Connection, barrier: Barrier, _: bool, clock: Clock, ids: IdGenerator) -> None:
         super().__init__(connection, barrier)
-        self.payments = PostgresPayments(connection)
-        self.announcements = OwedEvents(connection, self.outbox, clock, ids)
+        self.payments = PostgresPaymentRepository(connection)
+        self.publisher = DeferredEvents(connection, self.outbox, clock, ids)

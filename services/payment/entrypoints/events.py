@@ -7,90 +7,94 @@ from collections.abc import Callable, Sequence
 from functools import partial
 from typing import Any
 
-from libs.choreography.events import Reaction, concerns, reactions
-from libs.choreography.reactor import Effects, commands_of
-from libs.choreography.rounds import rounds
-from libs.kernel.errors import DockyardError, Refused
+from libs.choreography.event_handler import CommandBuilders, build_commands
+from libs.choreography.events import RuleMatch, match_rules, should_handle
+from libs.choreography.key_ordering import split_by_key
+from libs.kernel.errors import DockyardError, RejectedError
 from libs.kernel.money import Money
 from libs.messaging.event import Delivery
-from libs.messaging.stragglers import AfterCommit
-from libs.participant.barrier import Key
-from libs.participant.unit_of_work import UnitsOfWork
+from libs.messaging.redelivery import AfterCommit
+from libs.participant.barrier import BarrierKey
+from libs.participant.unit_of_work import UnitOfWorkFactory
 from libs.runtime.clock import Clock
-from services.payment.background import BegunPayment
-from services.payment.choreography import PART
-from services.payment.commands import Begin, charging, taking_back
+from services.payment.choreography import RULES
+from services.payment.commands import BeginCommand, build_charge_command, build_refund_command
 from services.payment.domain import new_payment
-from services.payment.handlers import Ask, Done, begin
+from services.payment.handlers import PaymentResult, ProviderCallRequired, begin
+from services.payment.payment_worker import PendingPayment
 from services.payment.ports import UnitOfWork
 
 
-def effects(clock: Clock) -> Effects[Begin]:
+def create_command_builders(clock: Clock) -> CommandBuilders[BeginCommand]:
     """The effects that the rules of payment's part name."""
 
-    def charge(reaction: Reaction) -> Begin:
-        checkout = reaction.event.checkout
+    def charge(rule_match: RuleMatch) -> BeginCommand:
+        checkout = rule_match.event.checkout
         amount = Money(checkout.total.minor_units, checkout.total.currency)
         payment = new_payment(
-            reaction.order_id, checkout.customer_id, amount, checkout.card, clock.now(), publish_result=True
+            rule_match.order_id, checkout.customer_id, amount, checkout.card, clock.now(), publish_result=True
         )
-        return charging(payment)
+        return build_charge_command(payment)
 
-    def refund(reaction: Reaction) -> Begin:
-        return taking_back(reaction.order_id, publish_result=True)
+    def refund(rule_match: RuleMatch) -> BeginCommand:
+        return build_refund_command(rule_match.order_id, publish_result=True)
 
     return {"charge": charge, "refund": refund}
 
 
-class CheckoutReactor:
+class CheckoutEventHandler:
     """Begins what the events of checkouts call for; the processor is asked after the commit, from the `background`."""
 
     group = "payment-checkouts"
 
     def __init__(
         self,
-        units: UnitsOfWork[Any],
-        effects: Effects[Begin],
-        background: Callable[[Sequence[BegunPayment]], None],
-        publish: Callable[[], None],
+        units: UnitOfWorkFactory[Any],
+        command_builders: CommandBuilders[BeginCommand],
+        enqueue: Callable[[Sequence[PendingPayment]], None],
+        wake_relay: Callable[[], None],
     ) -> None:
-        self.concerns = partial(concerns, PART)
+        self.should_handle = partial(should_handle, RULES)
         self._units = units
-        self._background = background
-        self._publish = publish
-        self._effects = effects
+        self._enqueue = enqueue
+        self._wake_relay = wake_relay
+        self._command_builders = command_builders
 
     async def apply(self, connection: Any, deliveries: Sequence[Delivery]) -> AfterCommit:
         """Raises UndoRefused, DecodeError, and what the database says when the same may be tried again."""
-        unit = self._units.joining(connection)
-        begun = [one for together in rounds(deliveries) for one in await self._react(unit, reactions(PART, together))]
-        return partial(self._carry_on, begun)
+        unit = self._units.from_connection(connection)
+        pending = [
+            payment
+            for sub_batch in split_by_key(deliveries)
+            for payment in await self._begin_payments(unit, match_rules(RULES, sub_batch))
+        ]
+        return partial(self._after_commit, pending)
 
-    def _carry_on(self, begun: Sequence[BegunPayment]) -> None:
-        self._background(begun)
-        self._publish()
+    def _after_commit(self, pending: Sequence[PendingPayment]) -> None:
+        self._enqueue(pending)
+        self._wake_relay()
 
-    async def _react(self, unit: UnitOfWork, asked: Sequence[Reaction]) -> list[BegunPayment]:
+    async def _begin_payments(self, unit: UnitOfWork, matches: Sequence[RuleMatch]) -> list[PendingPayment]:
         """What was begun, and is to be carried on once it is committed."""
-        commands = commands_of(self._effects, asked)
-        outcomes = iter(await begin(unit, [one for one in commands if not isinstance(one, Refused)]))
-        answered: list[tuple[Reaction, str | Refused]] = []
-        owed: list[tuple[Key, Reaction]] = []
-        begun: list[BegunPayment] = []
-        for reaction, command in zip(asked, commands, strict=True):
-            if isinstance(command, Refused):
-                answered.append((reaction, command))
+        commands = build_commands(self._command_builders, matches)
+        outcomes = iter(await begin(unit, [command for command in commands if not isinstance(command, RejectedError)]))
+        results: list[tuple[RuleMatch, str | RejectedError]] = []
+        deferred: list[tuple[BarrierKey, RuleMatch]] = []
+        pending: list[PendingPayment] = []
+        for rule_match, command in zip(matches, commands, strict=True):
+            if isinstance(command, RejectedError):
+                results.append((rule_match, command))
                 continue
             match next(outcomes):
-                case Ask(payment=payment):
-                    owed.append((command.entry.key, reaction))
-                    begun.append(BegunPayment(payment, reaction.traceparent))
-                case Done(payment_id=payment_id):
-                    answered.append((reaction, payment_id))
-                case Refused() as refusal:
-                    answered.append((reaction, refusal))
+                case ProviderCallRequired(payment=payment):
+                    deferred.append((command.claim_request.key, rule_match))
+                    pending.append(PendingPayment(payment, rule_match.traceparent))
+                case PaymentResult(payment_id=payment_id):
+                    results.append((rule_match, payment_id))
+                case RejectedError() as rejection:
+                    results.append((rule_match, rejection))
                 case DockyardError() as error:
                     raise error
-        await unit.announcements.owe(owed)
-        await unit.announcements.announce(answered)
-        return begun
+        await unit.publisher.defer_events(deferred)
+        await unit.publisher.publish(results)
+        return pending

@@ -6,24 +6,24 @@ from typing import Annotated
 from fastapi import APIRouter, Depends, Query
 from pydantic import Field
 
-from libs.edge.bodies import Body, PageToken, ResponseBody, Route, limits
+from libs.edge.bodies import PageToken, RequestBody, ResponseBody, StrictJsonRoute, field_constraints
 from libs.edge.http import idempotency_key
 from libs.edge.page_tokens import PAGE_SIZE_MAX
 from libs.kernel.money import Money
-from libs.participant.trail_schema import TrailOut, trail_out
-from services.payment.application import Application
-from services.payment.domain import CHARGE, Status
+from libs.participant.audit_trail_schema import AuditTrailOut, trail_to_response
+from services.payment.application import PaymentApplicationService
+from services.payment.domain import CHARGE, PaymentStatus
 
 REFUND = "refund"
 
 AccountId = Annotated[
     str,
-    limits("account_id"),
+    field_constraints("account_id"),
     Field(description="The customer's account. Orders use their `customer_id`.", examples=["ada"]),
 ]
 PaymentId = Annotated[
     str,
-    limits("payment_id"),
+    field_constraints("payment_id"),
     Field(
         description="Replace the example with the `payment_id` of a payment.",
         examples=["pay_01a2b07e47337e338063262182e07f9c"],
@@ -31,20 +31,22 @@ PaymentId = Annotated[
 ]
 TransactionId = Annotated[
     str,
-    limits("transaction_id"),
+    field_constraints("transaction_id"),
     Field(description="A transaction id. A checkout uses the id of its order.", examples=["example-1"]),
 ]
 IdempotencyKey = Annotated[str, Depends(idempotency_key)]
 
 
-class MoneyIn(Body):
+class MoneyIn(RequestBody):
     minor_units: int = Field(
         gt=0,
         le=10**12,
         description="The amount in the currency's minor unit: 4999 is 49.99 EUR, but 4999 JPY.",
         examples=[4999],
     )
-    currency: Annotated[str, limits("currency"), Field(description="ISO 4217 currency code.", examples=["EUR"])]
+    currency: Annotated[
+        str, field_constraints("currency"), Field(description="ISO 4217 currency code.", examples=["EUR"])
+    ]
 
 
 class MoneyOut(ResponseBody):
@@ -52,9 +54,9 @@ class MoneyOut(ResponseBody):
     currency: str
 
 
-class AccountIn(Body):
+class AccountIn(RequestBody):
     account_id: AccountId
-    name: Annotated[str, limits("name"), Field(description="The account holder.", examples=["Ada Lovelace"])]
+    name: Annotated[str, field_constraints("name"), Field(description="The account holder.", examples=["Ada Lovelace"])]
 
 
 class AccountOut(ResponseBody):
@@ -63,7 +65,7 @@ class AccountOut(ResponseBody):
     charged: MoneyOut
 
 
-class PaymentIn(Body):
+class PaymentIn(RequestBody):
     """A card payment for one transaction."""
 
     transaction_id: TransactionId | None = Field(
@@ -75,7 +77,7 @@ class PaymentIn(Body):
     amount: MoneyIn = Field(description="The amount to charge.")
     card_token: Annotated[
         str,
-        limits("card_token"),
+        field_constraints("card_token"),
         Field(
             description="A test card: `tok_ok`, `tok_declined`, or `tok_flaky` (succeeds after retries).",
             examples=["tok_ok"],
@@ -88,7 +90,7 @@ class PaymentOut(ResponseBody):
     transaction_id: str
     account_id: str
     amount: MoneyOut
-    status: Status
+    status: PaymentStatus
     decline_code: str
     provider_reference: str
     created_at: datetime
@@ -115,9 +117,9 @@ class StatementOut(ResponseBody):
     next_page_token: str
 
 
-def router(application: Application) -> APIRouter:
+def create_router(application: PaymentApplicationService) -> APIRouter:
     """The routes of the payment service."""
-    routes = APIRouter(prefix="/v1", tags=["payment"], route_class=Route)
+    routes = APIRouter(prefix="/v1", tags=["payment"], route_class=StrictJsonRoute)
 
     @routes.post("/accounts", status_code=201)
     async def open_account(body: AccountIn, key: IdempotencyKey) -> AccountOut:
@@ -127,7 +129,7 @@ def router(application: Application) -> APIRouter:
     @routes.get("/accounts/{account_id}")
     async def get_account(account_id: AccountId) -> AccountOut:
         """An account and what it has been charged on balance."""
-        return AccountOut.model_validate(await application.account(account_id))
+        return AccountOut.model_validate(await application.get_account(account_id))
 
     @routes.get("/accounts/{account_id}/postings")
     async def list_postings(
@@ -136,24 +138,24 @@ def router(application: Application) -> APIRouter:
         page_token: PageToken = "",
     ) -> StatementOut:
         """The account's statement, newest first."""
-        found, following = await application.postings(account_id, page_token, page_size)
-        return StatementOut(postings=PostingOut.from_each(found), next_page_token=following)
+        postings, next_page_token = await application.list_postings(account_id, page_token, page_size)
+        return StatementOut(postings=PostingOut.from_objects(postings), next_page_token=next_page_token)
 
     @routes.post("/payments", status_code=201)
     async def charge(body: PaymentIn, key: IdempotencyKey) -> PaymentOut:
         """Charges a card, at most once."""
         amount = Money(body.amount.minor_units, body.amount.currency)
         if body.transaction_id is not None:
-            asked = (body.transaction_id, body.account_id, amount, body.card_token)
-            await application.keys.bind(key, CHARGE, asked)
+            payload = (body.transaction_id, body.account_id, amount, body.card_token)
+            await application.idempotency_keys.bind(key, CHARGE, payload)
         transaction_id = body.transaction_id or f"key:{key}"
-        done = await application.charge(transaction_id, body.account_id, amount, body.card_token)
-        return PaymentOut.model_validate(await application.payment(done.payment_id))
+        result = await application.charge(transaction_id, body.account_id, amount, body.card_token)
+        return PaymentOut.model_validate(await application.get_payment(result.payment_id))
 
     @routes.get("/payments/{payment_id}")
     async def get_payment(payment_id: PaymentId) -> PaymentOut:
         """One payment."""
-        return PaymentOut.model_validate(await application.payment(payment_id))
+        return PaymentOut.model_validate(await application.get_payment(payment_id))
 
     @routes.post("/transactions/{transaction_id:path}/refund")
     async def refund(transaction_id: TransactionId, key: IdempotencyKey) -> RefundOut:
@@ -161,15 +163,15 @@ def router(application: Application) -> APIRouter:
 
         One that was not charged cannot be charged afterwards.
         """
-        await application.keys.bind(key, REFUND, transaction_id)
-        done = await application.refund(transaction_id)
-        amount = None if done.amount is None else MoneyOut.model_validate(done.amount)
-        return RefundOut(transaction_id=transaction_id, payment_id=done.payment_id, amount=amount)
+        await application.idempotency_keys.bind(key, REFUND, transaction_id)
+        result = await application.refund(transaction_id)
+        amount = None if result.amount is None else MoneyOut.model_validate(result.amount)
+        return RefundOut(transaction_id=transaction_id, payment_id=result.payment_id, amount=amount)
 
     @routes.get("/transactions/{transaction_id:path}/trail")
-    async def get_trail(transaction_id: TransactionId) -> TrailOut:
+    async def get_trail(transaction_id: TransactionId) -> AuditTrailOut:
         """What payment did for a transaction, and how long it kept the customer's money set aside meanwhile."""
-        trail = await application.trail(transaction_id)
-        return trail_out(transaction_id, trail)
+        trail = await application.get_trail(transaction_id)
+        return trail_to_response(transaction_id, trail)
 
     return routes

@@ -4,21 +4,21 @@ from collections.abc import Mapping, Sequence
 
 from sqlalchemy import TextClause, text
 
-from libs.kernel.errors import DockyardError, InDoubt, Unavailable
-from libs.runtime.clock import Ids
+from libs.kernel.errors import DockyardError, InDoubtError, UnavailableError
+from libs.runtime.clock import IdGenerator
 from libs.runtime.connection import Rows
 from libs.runtime.database import Database
-from libs.runtime.sql import bigints, booleans, texts
+from libs.runtime.sql import bigint_arrays, boolean_arrays, text_arrays
 from services.psp.domain import (
+    CaptureOrVoid,
     Charge,
     ChargeRequest,
-    Ending,
+    ChargeStatus,
     Refund,
     RefundRequest,
-    Reversal,
-    Status,
+    ReversalRequest,
+    capture_or_void_outcome,
     charge_outcome,
-    ending_outcome,
     refund_outcome,
     reversal_outcome,
 )
@@ -28,7 +28,7 @@ _COLUMNS = "charge_id, key, reference, amount_minor, currency, refunded_minor, c
 # Everything here locks charges in the order of their keys, so that nobody waits in a circle.
 
 # Takes the money, or sets it aside, once for each key; a key that was used answers its first charge.
-CHARGE = text(
+INSERT_CHARGES = text(
     f"""
     INSERT INTO charges (charge_id, key, reference, amount_minor, currency, capture, status)
     SELECT charge_id, key, reference, amount_minor, currency, capture,
@@ -39,10 +39,14 @@ CHARGE = text(
     ON CONFLICT (key) DO UPDATE SET key = excluded.key
     RETURNING {_COLUMNS}
     """  # noqa: S608  (the columns are a constant)
-).bindparams(*texts("charge_ids", "keys", "references", "currencies"), *bigints("amounts"), *booleans("captures"))
+).bindparams(
+    *text_arrays("charge_ids", "keys", "references", "currencies"),
+    *bigint_arrays("amounts"),
+    *boolean_arrays("captures"),
+)
 
 # Voids what is authorised under each key; where there is nothing, what comes later finds it voided.
-REVERSE = text(
+VOID_BY_KEY = text(
     f"""
     INSERT INTO charges (charge_id, key, reference, amount_minor, currency, capture, status)
     SELECT charge_id, key, reference, amount_minor, currency, false, 'voided'
@@ -56,10 +60,10 @@ REVERSE = text(
         THEN 'voided' ELSE charges.status END
     RETURNING {_COLUMNS}
     """  # noqa: S608
-).bindparams(*texts("charge_ids", "keys", "references", "currencies"), *bigints("amounts"))
+).bindparams(*text_arrays("charge_ids", "keys", "references", "currencies"), *bigint_arrays("amounts"))
 
 # Captures or voids what is authorised, and answers that; every other charge stays as it is.
-END = text(
+CAPTURE_OR_VOID = text(
     f"""
     WITH asked AS (
         SELECT * FROM unnest(:charge_ids, :statuses) AS asked (asked_id, asked_status)
@@ -71,10 +75,10 @@ END = text(
      WHERE charge_id = asked_id AND status = 'authorised'
     RETURNING {_COLUMNS}
     """  # noqa: S608
-).bindparams(*texts("charge_ids", "statuses"))
+).bindparams(*text_arrays("charge_ids", "statuses"))
 
 # Gives the money back once for each key, as far as there is money left to give, and answers what was given now.
-REFUND = text(
+INSERT_REFUNDS = text(
     """
     WITH asked AS (
         SELECT * FROM unnest(:keys, :charge_ids, :amounts) AS asked (key, charge_id, amount_minor)
@@ -93,40 +97,44 @@ REFUND = text(
       FROM added WHERE charges.charge_id = added.charge_id
     RETURNING added.key, added.charge_id, added.amount_minor
     """
-).bindparams(*texts("keys", "charge_ids"), *bigints("amounts"))
+).bindparams(*text_arrays("keys", "charge_ids"), *bigint_arrays("amounts"))
 
-REFUNDED = text("SELECT key, charge_id, amount_minor FROM refunds WHERE key = ANY(:keys)").bindparams(*texts("keys"))
-EXISTING = text("SELECT charge_id FROM charges WHERE charge_id = ANY(:charge_ids)").bindparams(*texts("charge_ids"))
-BY_ID = text(f"SELECT {_COLUMNS} FROM charges WHERE charge_id = ANY(:charge_ids)").bindparams(  # noqa: S608
-    *texts("charge_ids")
+SELECT_REFUNDS = text("SELECT key, charge_id, amount_minor FROM refunds WHERE key = ANY(:keys)").bindparams(
+    *text_arrays("keys")
 )
-PAGE = text(f"SELECT {_COLUMNS} FROM charges WHERE charge_id > :after ORDER BY charge_id LIMIT :limit")  # noqa: S608
-BY_REFERENCE = text(
+SELECT_CHARGE_IDS = text("SELECT charge_id FROM charges WHERE charge_id = ANY(:charge_ids)").bindparams(
+    *text_arrays("charge_ids")
+)
+SELECT_BY_ID = text(f"SELECT {_COLUMNS} FROM charges WHERE charge_id = ANY(:charge_ids)").bindparams(  # noqa: S608
+    *text_arrays("charge_ids")
+)
+SELECT_PAGE = text(f"SELECT {_COLUMNS} FROM charges WHERE charge_id > :after ORDER BY charge_id LIMIT :limit")  # noqa: S608
+SELECT_BY_REFERENCE = text(
     f"SELECT {_COLUMNS} FROM charges WHERE reference = :reference AND charge_id > :after"  # noqa: S608
     " ORDER BY charge_id LIMIT :limit"
 )
-BY_KEY = text(f"SELECT {_COLUMNS} FROM charges WHERE key = :key")  # noqa: S608
+SELECT_BY_KEY = text(f"SELECT {_COLUMNS} FROM charges WHERE key = :key")  # noqa: S608
 
 
-class PostgresCharges:
+class PostgresChargeRepository:
     """A batch charges each key, and refunds each charge, at most once: the batchers' keys see to that."""
 
-    def __init__(self, database: Database, ids: Ids) -> None:
+    def __init__(self, database: Database, ids: IdGenerator) -> None:
         self._database = database
         self._ids = ids
 
     async def charge(self, requests: Sequence[ChargeRequest]) -> Sequence[Charge | DockyardError]:
         """Charges or authorises each key once; the same key for something else is refused."""
-        values = self._columns(requests) | {"captures": [request.capture for request in requests]}
-        charges = await self._written(CHARGE, values)
+        values = self._request_columns(requests) | {"captures": [request.capture for request in requests]}
+        charges = await self._write_charges(INSERT_CHARGES, values)
         return [charge_outcome(request, charges[request.key]) for request in requests]
 
-    async def reverse(self, requests: Sequence[Reversal]) -> Sequence[Charge | DockyardError]:
+    async def reverse(self, requests: Sequence[ReversalRequest]) -> Sequence[Charge | DockyardError]:
         """Voids what each key authorised, or will; what was captured is refused."""
-        charges = await self._written(REVERSE, self._columns(requests))
+        charges = await self._write_charges(VOID_BY_KEY, self._request_columns(requests))
         return [reversal_outcome(request, charges[request.key]) for request in requests]
 
-    def _columns(self, requests: Sequence[ChargeRequest | Reversal]) -> dict[str, Sequence[object]]:
+    def _request_columns(self, requests: Sequence[ChargeRequest | ReversalRequest]) -> dict[str, Sequence[object]]:
         return {
             "charge_ids": [self._ids.new("ch") for _ in requests],
             "keys": [request.key for request in requests],
@@ -135,20 +143,24 @@ class PostgresCharges:
             "currencies": [request.currency for request in requests],
         }
 
-    async def _written(self, statement: TextClause, values: Mapping[str, object]) -> Mapping[str, Charge]:
+    async def _write_charges(self, statement: TextClause, values: Mapping[str, object]) -> Mapping[str, Charge]:
         """The charges of a statement by their keys."""
         return {
-            charge.key: charge for charge in (_charge(*row) for row in await self._database.change(statement, values))
+            charge.key: charge
+            for charge in (_charge_from_row(*row) for row in await self._database.execute_write(statement, values))
         }
 
-    async def end(self, requests: Sequence[Ending]) -> Sequence[Charge | DockyardError]:
+    async def capture_or_void(self, requests: Sequence[CaptureOrVoid]) -> Sequence[Charge | DockyardError]:
         """Captures or voids each authorisation, once; what ended in another way is refused."""
-        values = {"charge_ids": [one.charge_id for one in requests], "statuses": [one.status.value for one in requests]}
-        kept = {charge.charge_id: charge for charge in (await self._written(END, values)).values()}
-        if others := [one.charge_id for one in requests if one.charge_id not in kept]:
-            rows = await self._look(BY_ID, {"charge_ids": others})
-            kept |= {charge.charge_id: charge for charge in (_charge(*row) for row in rows)}
-        return [ending_outcome(request, kept.get(request.charge_id)) for request in requests]
+        values = {
+            "charge_ids": [request.charge_id for request in requests],
+            "statuses": [request.status.value for request in requests],
+        }
+        charges = {charge.charge_id: charge for charge in (await self._write_charges(CAPTURE_OR_VOID, values)).values()}
+        if remaining := [request.charge_id for request in requests if request.charge_id not in charges]:
+            rows = await self._read_after_write(SELECT_BY_ID, {"charge_ids": remaining})
+            charges |= {charge.charge_id: charge for charge in (_charge_from_row(*row) for row in rows)}
+        return [capture_or_void_outcome(request, charges.get(request.charge_id)) for request in requests]
 
     async def refund(self, requests: Sequence[RefundRequest]) -> Sequence[Refund | DockyardError]:
         """Refunds each key once; more than is left of the charge is refused."""
@@ -157,37 +169,44 @@ class PostgresCharges:
             "charge_ids": [request.charge_id for request in requests],
             "amounts": [request.amount_minor for request in requests],
         }
-        kept = {refund.key: refund for refund in (Refund(*row) for row in await self._database.change(REFUND, values))}
-        existing = {refund.charge_id for refund in kept.values()}
-        if others := [one for one in requests if one.key not in kept]:
-            rows = await self._look(REFUNDED, {"keys": [one.key for one in others]})
-            found = await self._look(EXISTING, {"charge_ids": [one.charge_id for one in others]})
-            kept |= {refund.key: refund for refund in (Refund(*row) for row in rows)}
-            existing.update(found.column())
-        return [refund_outcome(one, kept.get(one.key), one.charge_id in existing) for one in requests]
+        refunds = {
+            refund.key: refund
+            for refund in (Refund(*row) for row in await self._database.execute_write(INSERT_REFUNDS, values))
+        }
+        existing_ids = {refund.charge_id for refund in refunds.values()}
+        if remaining := [request for request in requests if request.key not in refunds]:
+            rows = await self._read_after_write(SELECT_REFUNDS, {"keys": [request.key for request in remaining]})
+            id_rows = await self._read_after_write(
+                SELECT_CHARGE_IDS, {"charge_ids": [request.charge_id for request in remaining]}
+            )
+            refunds |= {refund.key: refund for refund in (Refund(*row) for row in rows)}
+            existing_ids.update(id_rows.column())
+        return [
+            refund_outcome(request, refunds.get(request.key), request.charge_id in existing_ids) for request in requests
+        ]
 
-    async def _look(self, statement: TextClause, values: Mapping[str, object]) -> Rows:
+    async def _read_after_write(self, statement: TextClause, values: Mapping[str, object]) -> Rows:
         """Reads what became of some requests of a batch, when the others have moved money: so failing is no refusal."""
         try:
             async with self._database.read() as connection:
                 return await connection.execute(statement, values)
-        except Unavailable as error:
-            raise InDoubt(error.message, retry_after_seconds=error.retry_after_seconds) from error
+        except UnavailableError as error:
+            raise InDoubtError(error.message, retry_after_seconds=error.retry_after_seconds) from error
 
-    async def page(self, reference: str, after: str, limit: int) -> tuple[list[Charge], str]:
+    async def list_charges(self, reference: str, after: str, limit: int) -> tuple[list[Charge], str]:
         values: dict[str, str | int] = {"after": after, "limit": limit + 1}
-        statement = BY_REFERENCE if reference else PAGE
+        statement = SELECT_BY_REFERENCE if reference else SELECT_PAGE
         async with self._database.read() as connection:
             rows = await connection.execute(statement, values | ({"reference": reference} if reference else {}))
-            charges = [_charge(*row) for row in rows]
+            charges = [_charge_from_row(*row) for row in rows]
         return charges[:limit], charges[limit - 1].charge_id if len(charges) > limit else ""
 
-    async def by_key(self, key: str) -> list[Charge]:
+    async def find_by_key(self, key: str) -> list[Charge]:
         async with self._database.read() as connection:
-            return [_charge(*row) for row in await connection.execute(BY_KEY, {"key": key})]
+            return [_charge_from_row(*row) for row in await connection.execute(SELECT_BY_KEY, {"key": key})]
 
 
-def _charge(
+def _charge_from_row(
     charge_id: str,
     key: str,
     reference: str,
@@ -197,4 +216,4 @@ def _charge(
     capture: bool,
     status: str,
 ) -> Charge:
-    return Charge(charge_id, key, reference, amount_minor, currency, refunded_minor, capture, Status(status))
+    return Charge(charge_id, key, reference, amount_minor, currency, refunded_minor, capture, ChargeStatus(status))

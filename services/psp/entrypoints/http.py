@@ -12,48 +12,48 @@ from opentelemetry import trace
 from pydantic import Field
 from starlette.types import Receive, Scope, Send
 
-from libs.edge.bodies import Body, ResponseBody, Route, limits
-from libs.edge.http import KEY_LETTERS_MAX, idempotency_key
-from libs.edge.openapi import problem
+from libs.edge.bodies import RequestBody, ResponseBody, StrictJsonRoute, field_constraints
+from libs.edge.http import IDEMPOTENCY_KEY_LENGTH_MAX, idempotency_key
+from libs.edge.openapi import problem_response_spec
 from libs.edge.page_tokens import decode_page_token, encode_page_token
-from libs.edge.problems import problem_response
-from libs.kernel.errors import Invalid, Overloaded, Unavailable
+from libs.edge.problem_details import problem_response
+from libs.kernel.errors import InvalidRequestError, OverloadedError, UnavailableError
 from libs.runtime.batching import Batcher
 from libs.runtime.clock import Clock
 from libs.telemetry.logs import get_logger
 from services.psp.domain import (
     DECLINES,
     UNKNOWN_CARD,
+    CaptureOrVoid,
     Charge,
     ChargeRequest,
-    Conduct,
-    Ending,
+    ChargeStatus,
     Refund,
     RefundRequest,
-    Reversal,
-    Status,
-    conduct,
-    kind_of,
+    ReversalRequest,
+    SimulatedBehaviour,
+    choose_behaviour,
+    parse_card_kind,
 )
 from services.psp.ports import Queries
 
 AMOUNT_MAX = 10**15
-TEXT_LETTERS_MAX = 128
+TEXT_LENGTH_MAX = 128
 # Keys whose earlier tries are remembered; the oldest is forgotten first.
-TRIES_MAX = 100_000
+TRACKED_KEYS_MAX = 100_000
 RETRY_AFTER_SECONDS = 1.0
 
-CHARGES = "/v1/charges"
-VISIBLE = "^[!-~]+$"
-CHARGE_ID = re.compile(r"ch_[0-9a-f]{32}")
+CHARGES_PATH = "/v1/charges"
+VISIBLE_ASCII_PATTERN = "^[!-~]+$"
+CHARGE_ID_PATTERN = re.compile(r"ch_[0-9a-f]{32}")
 
 IdempotencyKey = Annotated[str, Depends(idempotency_key)]
 Reference = Annotated[
     str,
     Field(
         min_length=1,
-        max_length=TEXT_LETTERS_MAX,
-        pattern=VISIBLE,
+        max_length=TEXT_LENGTH_MAX,
+        pattern=VISIBLE_ASCII_PATTERN,
         description="The merchant's id for the payment.",
         examples=["example-1"],
     ),
@@ -67,12 +67,12 @@ Amount = Annotated[
         examples=[4999],
     ),
 ]
-Currency = Annotated[str, limits("currency"), Field(description="ISO 4217 currency code.", examples=["EUR"])]
+Currency = Annotated[str, field_constraints("currency"), Field(description="ISO 4217 currency code.", examples=["EUR"])]
 ChargeId = Annotated[
     str,
     Path(
-        max_length=TEXT_LETTERS_MAX,
-        pattern=VISIBLE,
+        max_length=TEXT_LENGTH_MAX,
+        pattern=VISIBLE_ASCII_PATTERN,
         description="Replace the example with the `charge_id` of a charge.",
         examples=["ch_01a2b07e47337e338063262182e07f9c"],
     ),
@@ -81,14 +81,14 @@ ChargeId = Annotated[
 log = get_logger(__name__)
 
 
-class ChargeIn(Body):
+class ChargeIn(RequestBody):
     """Without `capture` the money is only set aside, until it is captured or voided."""
 
     amount_minor: Amount
     currency: Currency
     card_token: Annotated[
         str,
-        limits("card_token"),
+        field_constraints("card_token"),
         Field(
             description="A test card: `tok_ok`, `tok_declined`, or `tok_flaky` (succeeds after retries).",
             examples=["tok_ok"],
@@ -98,16 +98,16 @@ class ChargeIn(Body):
     capture: bool = Field(default=True, description="Take the money now. If false, it is only authorised.")
 
 
-class RefundIn(Body):
+class RefundIn(RequestBody):
     amount_minor: Amount
 
 
-class ReversalIn(Body):
+class ReversalIn(RequestBody):
     """What was to be authorised, and under which Idempotency-Key."""
 
     key: Annotated[
         str,
-        limits("idempotency_key"),
+        field_constraints("idempotency_key"),
         Field(description="The Idempotency-Key of the authorisation to void.", examples=["example-authorisation"]),
     ]
     amount_minor: Amount
@@ -123,7 +123,7 @@ class ChargeOut(ResponseBody):
     currency: str
     refunded_minor: int
     capture: bool
-    status: Status
+    status: ChargeStatus
 
 
 class RefundOut(ResponseBody):
@@ -141,7 +141,7 @@ class CardDeclinedError(Exception):
     """The test card is one that the processor declines."""
 
 
-class HangUp(Response):
+class DisconnectResponse(Response):
     """A response that closes the connection without a final status, as a failing network does.
 
     ASGI has no message for this. The server closes the connection when a response is started and not completed, and
@@ -155,30 +155,30 @@ class HangUp(Response):
 
 
 @dataclass(frozen=True, slots=True)
-class Work:
+class ChargeBatchers:
     """What the processor does, in batches."""
 
-    charging: Batcher[ChargeRequest, Charge]
-    refunding: Batcher[RefundRequest, Refund]
-    ending: Batcher[Ending, Charge]
-    reversing: Batcher[Reversal, Charge]
+    charges: Batcher[ChargeRequest, Charge]
+    refunds: Batcher[RefundRequest, Refund]
+    completions: Batcher[CaptureOrVoid, Charge]
+    reversals: Batcher[ReversalRequest, Charge]
 
 
-class CardProcessor:
+class SimulatedProvider:
     """Decides each try by its card, and charges where the card lets it."""
 
     def __init__(
         self,
-        work: Work,
+        batchers: ChargeBatchers,
         store: Queries,
         clock: Clock,
-        slow_seconds: float,
+        slow_delay_seconds: float,
     ) -> None:
-        self._work = work
+        self._batchers = batchers
         self.store = store
         self._clock = clock
-        self._slow_seconds = slow_seconds
-        self._tries: OrderedDict[str, int] = OrderedDict()
+        self._slow_delay_seconds = slow_delay_seconds
+        self._attempts: OrderedDict[str, int] = OrderedDict()
 
     async def charge(self, request: ChargeRequest) -> Charge | None:
         """Charge a card as its test token demands. Returns None if the connection is to be closed without a response.
@@ -186,108 +186,113 @@ class CardProcessor:
         Raises:
             CardDeclinedError: The token is one that is declined.
         """
-        tries = self._count(request.key) if request.card_token != "tok_ok" else 0
-        behaviour = conduct(request.card_token, request.key, tries)
+        previous_attempts = self._record_attempt(request.key) if request.card_token != "tok_ok" else 0
+        behaviour = choose_behaviour(request.card_token, request.key, previous_attempts)
         # A failure that the test card asks for is not an error of the simulator. The caller's span records the retry.
         trace.get_current_span().set_status(trace.StatusCode.OK)
         match behaviour:
-            case Conduct.CHARGE:
-                return await self._work.charging.submit(request)
-            case Conduct.CHARGE_SLOWLY:
-                await self._clock.sleep(self._slow_seconds)
-                return await self._work.charging.submit(request)
-            case Conduct.CHARGE_AND_HANG_UP:
-                charge = await self._work.charging.submit(request)
+            case SimulatedBehaviour.CHARGE:
+                return await self._batchers.charges.submit(request)
+            case SimulatedBehaviour.CHARGE_SLOWLY:
+                await self._clock.sleep(self._slow_delay_seconds)
+                return await self._batchers.charges.submit(request)
+            case SimulatedBehaviour.CHARGE_AND_HANG_UP:
+                charge = await self._batchers.charges.submit(request)
                 log.info("charged, and hanging up before the answer", extra={"charge_id": charge.charge_id})
                 return None
-            case Conduct.HANG_UP:
+            case SimulatedBehaviour.HANG_UP:
                 return None
-            case Conduct.DECLINE:
+            case SimulatedBehaviour.DECLINE:
                 raise CardDeclinedError
-            case Conduct.FAIL:
-                raise Unavailable("the processor is having a bad moment")
-            case Conduct.RATE_LIMIT:
-                raise Overloaded("too many requests for this card", retry_after_seconds=RETRY_AFTER_SECONDS)
+            case SimulatedBehaviour.FAIL:
+                raise UnavailableError("the processor is having a bad moment")
+            case SimulatedBehaviour.RATE_LIMIT:
+                raise OverloadedError("too many requests for this card", retry_after_seconds=RETRY_AFTER_SECONDS)
 
     async def refund(self, request: RefundRequest) -> Refund:
-        return await self._work.refunding.submit(request)
+        return await self._batchers.refunds.submit(request)
 
-    async def end(self, charge_id: str, status: Status) -> Charge:
-        return await self._work.ending.submit(Ending(charge_id, status))
+    async def capture_or_void(self, charge_id: str, status: ChargeStatus) -> Charge:
+        return await self._batchers.completions.submit(CaptureOrVoid(charge_id, status))
 
-    async def reverse(self, request: Reversal) -> Charge:
-        return await self._work.reversing.submit(request)
+    async def reverse(self, request: ReversalRequest) -> Charge:
+        return await self._batchers.reversals.submit(request)
 
-    def _count(self, key: str) -> int:
+    def _record_attempt(self, key: str) -> int:
         """How often this key was tried before."""
-        before = self._tries.pop(key, 0)
-        self._tries[key] = before + 1
-        if len(self._tries) > TRIES_MAX:
-            self._tries.popitem(last=False)
-        return before
+        previous_attempts = self._attempts.pop(key, 0)
+        self._attempts[key] = previous_attempts + 1
+        if len(self._attempts) > TRACKED_KEYS_MAX:
+            self._attempts.popitem(last=False)
+        return previous_attempts
 
 
-def router(processor: CardProcessor) -> APIRouter:
-    routes = APIRouter(prefix="/v1", tags=["card processor"], route_class=Route)
+def create_router(provider: SimulatedProvider) -> APIRouter:
+    routes = APIRouter(prefix="/v1", tags=["card processor"], route_class=StrictJsonRoute)
 
-    declined: dict[int | str, dict[str, Any]] = {402: problem(402)}
+    decline_responses: dict[int | str, dict[str, Any]] = {402: problem_response_spec(402)}
 
-    @routes.post("/charges", status_code=201, response_model=ChargeOut, responses=declined)
+    @routes.post("/charges", status_code=201, response_model=ChargeOut, responses=decline_responses)
     async def charge(request: Request, body: ChargeIn, key: IdempotencyKey) -> ChargeOut | Response:
         """Charges a card, or sets its money aside, once for each Idempotency-Key.
 
         Normally only the payment service calls this. `dockyard audit` reports any other charge as `orphan-charge`.
         """
-        wanted = ChargeRequest(key, body.reference, body.amount_minor, body.currency, body.card_token, body.capture)
+        charge_request = ChargeRequest(
+            key, body.reference, body.amount_minor, body.currency, body.card_token, body.capture
+        )
         try:
-            charged = await processor.charge(wanted)
+            result = await provider.charge(charge_request)
         except CardDeclinedError:
-            return problem_response(402, *DECLINES[kind_of(body.card_token)], request.scope)
-        except Invalid as error:
+            return problem_response(402, *DECLINES[parse_card_kind(body.card_token)], request.scope)
+        except InvalidRequestError as error:
             if error.code != UNKNOWN_CARD:
                 raise
             return problem_response(422, error.code, error.message, request.scope)
-        return HangUp() if charged is None else ChargeOut.model_validate(charged)
+        return DisconnectResponse() if result is None else ChargeOut.model_validate(result)
 
     @routes.post("/charges/{charge_id}/refunds", status_code=201)
     async def refund(body: RefundIn, charge_id: ChargeId, key: IdempotencyKey) -> RefundOut:
         """Gives money back, once for each Idempotency-Key."""
-        return RefundOut.model_validate(await processor.refund(RefundRequest(key, charge_id, body.amount_minor)))
+        return RefundOut.model_validate(await provider.refund(RefundRequest(key, charge_id, body.amount_minor)))
 
     @routes.post("/charges/{charge_id}/captures", status_code=201)
     async def capture(charge_id: ChargeId) -> ChargeOut:
         """Takes the money that an authorisation set aside; a charge is captured once."""
-        return ChargeOut.model_validate(await processor.end(charge_id, Status.CAPTURED))
+        return ChargeOut.model_validate(await provider.capture_or_void(charge_id, ChargeStatus.CAPTURED))
 
     @routes.post("/charges/{charge_id}/voids", status_code=201)
     async def void(charge_id: ChargeId) -> ChargeOut:
         """Lets the money go that an authorisation set aside."""
-        return ChargeOut.model_validate(await processor.end(charge_id, Status.VOIDED))
+        return ChargeOut.model_validate(await provider.capture_or_void(charge_id, ChargeStatus.VOIDED))
 
     @routes.post("/voids", status_code=201)
     async def reverse(body: ReversalIn) -> ChargeOut:
         """Voids what was authorised under a key, whether it has arrived or comes later."""
-        wanted = Reversal(body.key, body.reference, body.amount_minor, body.currency)
-        return ChargeOut.model_validate(await processor.reverse(wanted))
+        reversal = ReversalRequest(body.key, body.reference, body.amount_minor, body.currency)
+        return ChargeOut.model_validate(await provider.reverse(reversal))
 
     @routes.get("/charges")
     async def list_charges(
-        reference: Annotated[str, Query(max_length=TEXT_LETTERS_MAX, pattern="^[!-~]*$")] = "",
-        key: Annotated[str, Query(max_length=KEY_LETTERS_MAX, pattern="^[!-~]*$")] = "",
+        reference: Annotated[str, Query(max_length=TEXT_LENGTH_MAX, pattern="^[!-~]*$")] = "",
+        key: Annotated[str, Query(max_length=IDEMPOTENCY_KEY_LENGTH_MAX, pattern="^[!-~]*$")] = "",
         page_size: Annotated[int, Query(ge=1, le=1000)] = 100,
         page_token: Annotated[str, Query(max_length=200)] = "",
     ) -> ChargePageOut:
         """What was charged, and what became of it, page by page: all, by reference, or what one key charged."""
         if key:
-            return ChargePageOut(charges=ChargeOut.from_each(await processor.store.by_key(key)), next_page_token="")
-        after = decode_page_token(page_token, CHARGES, reference, is_key=_is_charge_id)
-        charges, following = await processor.store.page(reference, after, page_size)
+            return ChargePageOut(
+                charges=ChargeOut.from_objects(await provider.store.find_by_key(key)), next_page_token=""
+            )
+        after = decode_page_token(page_token, CHARGES_PATH, reference, is_key=_is_charge_id)
+        charges, next_cursor = await provider.store.list_charges(reference, after, page_size)
         return ChargePageOut(
-            charges=ChargeOut.from_each(charges), next_page_token=encode_page_token(following, CHARGES, reference)
+            charges=ChargeOut.from_objects(charges),
+            next_page_token=encode_page_token(next_cursor, CHARGES_PATH, reference),
         )
 
     return routes
 
 
 def _is_charge_id(text: str) -> bool:
-    return CHARGE_ID.fullmatch(text) is not None
+    return CHARGE_ID_PATTERN.fullmatch(text) is not None

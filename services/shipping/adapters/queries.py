@@ -4,19 +4,19 @@ from collections.abc import Mapping
 
 from sqlalchemy import text
 
-from libs.kernel.errors import NotFound
+from libs.kernel.errors import NotFoundError
+from libs.participant.audit_trail import TrailLabels
 from libs.participant.barrier import ExecutionMode, Operation
-from libs.participant.prepared import Prepared
-from libs.participant.queries import Holds, ParticipantQueries
-from libs.participant.trail import Words
+from libs.participant.prepared_transactions import PreparedTransactions
+from libs.participant.queries import HoldQueries, ParticipantQueries
 from libs.runtime.database import Database
-from services.shipping.adapters.rows import COLUMNS, shipment_of
-from services.shipping.domain import Service
+from services.shipping.adapters.rows import COLUMNS, shipment_from_row
+from services.shipping.domain import CarrierZone
 from services.shipping.handlers import BOOK_SHIPMENT
 from services.shipping.ports import Shipment
 
-WORDS: Mapping[str, Words] = {
-    BOOK_SHIPMENT: Words(
+TRAIL_LABELS: Mapping[str, TrailLabels] = {
+    BOOK_SHIPMENT: TrailLabels(
         effects={
             (Operation.DO, ExecutionMode.IMMEDIATE): "shipment booked",
             (Operation.DO, ExecutionMode.RESERVE): "place held",
@@ -24,12 +24,12 @@ WORDS: Mapping[str, Words] = {
             (Operation.CONFIRM, ExecutionMode.IMMEDIATE): "booking confirmed",
             (Operation.UNDO, ExecutionMode.IMMEDIATE): "booking cancelled",
         },
-        kept={ExecutionMode.RESERVE: "capacity held", ExecutionMode.PREPARE: "rows locked by a prepared transaction"},
+        holds={ExecutionMode.RESERVE: "capacity held", ExecutionMode.PREPARE: "rows locked by a prepared transaction"},
     )
 }
 
-ONE = text(f"SELECT {COLUMNS} FROM shipments WHERE shipment_id = :shipment_id")  # noqa: S608  (the columns are a constant)
-CARRIERS = text(
+SELECT_SHIPMENT = text(f"SELECT {COLUMNS} FROM shipments WHERE shipment_id = :shipment_id")  # noqa: S608  (the columns are a constant)
+SELECT_CARRIERS = text(
     """
     SELECT carrier_id, name, coalesce(array_agg(zone ORDER BY zone) FILTER (WHERE zone IS NOT NULL), '{}'),
            coalesce(array_agg(parcels_per_day ORDER BY zone) FILTER (WHERE zone IS NOT NULL), '{}')
@@ -38,29 +38,29 @@ CARRIERS = text(
     """
 )
 
-HOLDS = Holds("shipments")
+HOLDS = HoldQueries("shipments")
 
 
 class ShippingQueries(ParticipantQueries):
     """Reads shipments, carriers and trails."""
 
-    def __init__(self, database: Database, prepared: Prepared) -> None:
-        super().__init__(database, WORDS, HOLDS, prepared)
+    def __init__(self, database: Database, prepared: PreparedTransactions) -> None:
+        super().__init__(database, TRAIL_LABELS, HOLDS, prepared)
 
-    async def shipment(self, shipment_id: str) -> Shipment:
+    async def get_shipment(self, shipment_id: str) -> Shipment:
         """Raises NotFound."""
         async with self._database.read() as connection:
-            row = (await connection.execute(ONE, {"shipment_id": shipment_id})).one_or_none()
+            row = (await connection.execute(SELECT_SHIPMENT, {"shipment_id": shipment_id})).one_or_none()
         if row is None:
-            raise NotFound(f"there is no shipment {shipment_id}")
-        return shipment_of(*row)
+            raise NotFoundError(f"there is no shipment {shipment_id}")
+        return shipment_from_row(*row)
 
-    async def carriers(self, after: str, limit: int) -> tuple[list[tuple[str, str, list[Service]]], str]:
+    async def list_carriers(self, after: str, limit: int) -> tuple[list[tuple[str, str, list[CarrierZone]]], str]:
         """Carriers by id with what they promise, and the key of the next page; "" at the end."""
         async with self._database.read() as connection:
-            rows = await connection.execute(CARRIERS, {"after": after, "limit": limit + 1})
-        found = [
-            (carrier_id, name, [Service(carrier_id, *promise) for promise in zip(zones, parcels, strict=True)])
+            rows = await connection.execute(SELECT_CARRIERS, {"after": after, "limit": limit + 1})
+        carriers = [
+            (carrier_id, name, [CarrierZone(carrier_id, *capacity) for capacity in zip(zones, parcels, strict=True)])
             for carrier_id, name, zones, parcels in rows
         ]
-        return found[:limit], found[limit - 1][0] if len(found) > limit else ""
+        return carriers[:limit], carriers[limit - 1][0] if len(carriers) > limit else ""

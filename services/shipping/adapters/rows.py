@@ -2,7 +2,7 @@
 
 from datetime import date, datetime
 
-from services.shipping.domain import Place, Status
+from services.shipping.domain import ShipmentStatus, Slot
 from services.shipping.ports import Shipment
 
 COLUMNS = """
@@ -10,7 +10,7 @@ COLUMNS = """
 """
 
 
-def shipment_of(  # noqa: PLR0913, PLR0917  (one for each column)
+def shipment_from_row(  # noqa: PLR0913, PLR0917  (one for each column)
     shipment_id: str,
     transaction_id: str,
     carrier_id: str,
@@ -22,5 +22,5 @@ def shipment_of(  # noqa: PLR0913, PLR0917  (one for each column)
     label: str,
     booked_at: datetime,
 ) -> Shipment:
-    place = Place(carrier_id, zone, ship_date, parcels)
-    return Shipment(shipment_id, transaction_id, place, address, Status(status), label, booked_at)
+    slot = Slot(carrier_id, zone, ship_date, parcels)
+    return Shipment(shipment_id, transaction_id, slot, address, ShipmentStatus(status), label, booked_at)

@@ -1,23 +1,23 @@
 """What shipping does when it hears of a checkout: the effects that its part's rules name."""
 
-from libs.choreography.events import Reaction
-from libs.choreography.reactor import Effects
+from libs.choreography.event_handler import CommandBuilders
+from libs.choreography.events import RuleMatch
 from libs.participant.barrier import Operation
 from libs.participant.commands import Command
 from libs.runtime.clock import Clock
 from services.shipping.domain import Address
-from services.shipping.handlers import Book, Effect, booking, ending
+from services.shipping.handlers import BookShipment, ShippingAction, build_booking_command, build_completion_command
 
 
-def effects(clock: Clock) -> Effects[Command[Effect]]:
+def create_command_builders(clock: Clock) -> CommandBuilders[Command[ShippingAction]]:
     """The effects that the rules of shipping's part name."""
 
-    def book_shipment(reaction: Reaction) -> Command[Effect]:
-        to = reaction.event.checkout.ship_to
-        address = Address(to.name, to.street, to.city, to.postcode, to.zone)
-        return booking(reaction.order_id, Book(address, 1, clock.now()))
+    def book_shipment(rule_match: RuleMatch) -> Command[ShippingAction]:
+        ship_to = rule_match.event.checkout.ship_to
+        address = Address(ship_to.name, ship_to.street, ship_to.city, ship_to.postcode, ship_to.zone)
+        return build_booking_command(rule_match.order_id, BookShipment(address, 1, clock.now()))
 
-    def cancel_booking(reaction: Reaction) -> Command[Effect]:
-        return ending(reaction.order_id, Operation.UNDO)
+    def cancel_booking(rule_match: RuleMatch) -> Command[ShippingAction]:
+        return build_completion_command(rule_match.order_id, Operation.UNDO)
 
     return {"book-shipment": book_shipment, "cancel-booking": cancel_booking}

@@ -8,17 +8,17 @@ import grpc
 from dockyard_contracts.kernel.v1 import kernel_pb2
 from dockyard_contracts.participant.v1 import participant_pb2
 from dockyard_contracts.shipping.v1 import shipping_pb2, shipping_pb2_grpc
-from libs.edge.page_tokens import page_size
-from libs.kernel.errors import Invalid
-from libs.kernel.fields import check
-from libs.participant.command_stream import CommandStream
-from libs.participant.terms import Terms
-from libs.participant.trail_schema import trail_message
-from libs.participant.wire import execute_batch
+from libs.edge.page_tokens import resolve_page_size
+from libs.kernel.errors import InvalidRequestError
+from libs.kernel.field_constraints import validate_field
+from libs.participant.audit_trail_schema import trail_to_proto
+from libs.participant.command_options import CommandOptions
+from libs.participant.command_stream import CommandStreamHandler
+from libs.participant.grpc_commands import execute_batch
 from libs.runtime.clock import Clock
-from libs.runtime.messages import message_of
-from services.shipping.application import Application
-from services.shipping.domain import Address, Service, Status
+from libs.runtime.protobuf_mapping import to_message
+from services.shipping.application import ShippingApplicationService
+from services.shipping.domain import Address, CarrierZone, ShipmentStatus
 from services.shipping.handlers import BOOK_SHIPMENT
 from services.shipping.ports import Shipment
 
@@ -28,58 +28,64 @@ Context = grpc.aio.ServicerContext[Any, Any]
 class ShippingServicer(shipping_pb2_grpc.ShippingServiceServicer):
     """Translates messages to and from the application."""
 
-    def __init__(self, application: Application, clock: Clock) -> None:
+    def __init__(self, application: ShippingApplicationService, clock: Clock) -> None:
         self._application = application
         self._clock = clock
-        self._commands = CommandStream(self._execute, shipping_pb2.Result, shipping_pb2.ExecuteResponse, clock)
+        self._command_stream = CommandStreamHandler(
+            self._execute, shipping_pb2.Result, shipping_pb2.ExecuteResponse, clock
+        )
 
     async def CreateCarrier(
         self, request: shipping_pb2.CreateCarrierRequest, context: Context
     ) -> shipping_pb2.CreateCarrierResponse:
         carrier = request.carrier
-        services = [Service(carrier.carrier_id, one.zone, one.parcels_per_day) for one in carrier.zones]
+        carrier_zones = [CarrierZone(carrier.carrier_id, item.zone, item.parcels_per_day) for item in carrier.zones]
         await self._application.create_carrier(
-            _key(request.idempotency_key), carrier.carrier_id, carrier.name, services
+            _validate_key(request.idempotency_key), carrier.carrier_id, carrier.name, carrier_zones
         )
         return shipping_pb2.CreateCarrierResponse(carrier=carrier)
 
     async def ListCarriers(
         self, request: shipping_pb2.ListCarriersRequest, context: Context
     ) -> shipping_pb2.ListCarriersResponse:
-        limit = page_size(request.page_size)
-        found, following = await self._application.carriers(request.page_token, limit)
+        limit = resolve_page_size(request.page_size)
+        page, next_page_token = await self._application.list_carriers(request.page_token, limit)
         carriers = [
-            message_of(shipping_pb2.Carrier, carrier_id=carrier_id, name=name, zones=services)
-            for carrier_id, name, services in found
+            to_message(shipping_pb2.Carrier, carrier_id=carrier_id, name=name, zones=carrier_zones)
+            for carrier_id, name, carrier_zones in page
         ]
-        return shipping_pb2.ListCarriersResponse(carriers=carriers, next_page_token=following)
+        return shipping_pb2.ListCarriersResponse(carriers=carriers, next_page_token=next_page_token)
 
     async def GetShipment(
         self, request: shipping_pb2.GetShipmentRequest, context: Context
     ) -> shipping_pb2.GetShipmentResponse:
-        shipment = await self._application.shipment(request.shipment_id)
-        return shipping_pb2.GetShipmentResponse(shipment=_shipment(shipment))
+        shipment = await self._application.get_shipment(request.shipment_id)
+        return shipping_pb2.GetShipmentResponse(shipment=_shipment_to_proto(shipment))
 
     async def BookShipment(
         self, request: shipping_pb2.BookShipmentRequest, context: Context
     ) -> shipping_pb2.BookShipmentResponse:
-        done = await self._application.book(request.transaction_id, _address(request.address), request.parcels or 1)
-        return message_of(shipping_pb2.BookShipmentResponse, booked=done)
+        result = await self._application.book(
+            request.transaction_id, _address_from_proto(request.address), request.parcels or 1
+        )
+        return to_message(shipping_pb2.BookShipmentResponse, booked=result)
 
     async def CancelBooking(
         self, request: shipping_pb2.CancelBookingRequest, context: Context
     ) -> shipping_pb2.CancelBookingResponse:
-        done = await self._application.cancel(request.transaction_id)
-        return message_of(shipping_pb2.CancelBookingResponse, cancelled=done)
+        result = await self._application.cancel(request.transaction_id)
+        return to_message(shipping_pb2.CancelBookingResponse, cancelled=result)
 
     async def DispatchShipment(
         self, request: shipping_pb2.DispatchShipmentRequest, context: Context
     ) -> shipping_pb2.DispatchShipmentResponse:
-        shipment = await self._application.dispatch(_key(request.idempotency_key), request.shipment_id)
-        return shipping_pb2.DispatchShipmentResponse(shipment=_shipment(shipment))
+        shipment = await self._application.dispatch(_validate_key(request.idempotency_key), request.shipment_id)
+        return shipping_pb2.DispatchShipmentResponse(shipment=_shipment_to_proto(shipment))
 
     async def GetTrail(self, request: shipping_pb2.GetTrailRequest, context: Context) -> shipping_pb2.GetTrailResponse:
-        return shipping_pb2.GetTrailResponse(trail=trail_message(await self._application.trail(request.transaction_id)))
+        return shipping_pb2.GetTrailResponse(
+            trail=trail_to_proto(await self._application.get_trail(request.transaction_id))
+        )
 
     async def ExecuteBatch(
         self, request: shipping_pb2.ExecuteBatchRequest, context: Context
@@ -88,44 +94,44 @@ class ShippingServicer(shipping_pb2_grpc.ShippingServiceServicer):
         return shipping_pb2.ExecuteBatchResponse(results=results, responded_at_unix_ms=self._clock.unix_ms())
 
     def Execute(self, requests: AsyncIterator[shipping_pb2.ExecuteRequest], context: Context) -> Any:
-        return self._commands.serve(requests, context)
+        return self._command_stream.serve(requests, context)
 
-    async def _execute(self, command: shipping_pb2.Command, terms: Terms) -> shipping_pb2.Result:
+    async def _execute(self, command: shipping_pb2.Command, options: CommandOptions) -> shipping_pb2.Result:
         key = command.context
         if key.step != BOOK_SHIPMENT:
-            raise Invalid(f"the step of a booking, of its confirmation and of its undo is {BOOK_SHIPMENT}")
+            raise InvalidRequestError(f"the step of a booking, of its confirmation and of its undo is {BOOK_SHIPMENT}")
         match command.WhichOneof("command"), key.operation:
             case "book", participant_pb2.OPERATION_DO:
                 book = command.book
-                address, parcels = _address(book.address), book.parcels or 1
-                done = await self._application.book(key.transaction_id, address, parcels, terms)
-                return message_of(shipping_pb2.Result, booked=done)
+                address, parcels = _address_from_proto(book.address), book.parcels or 1
+                result = await self._application.book(key.transaction_id, address, parcels, options)
+                return to_message(shipping_pb2.Result, booked=result)
             case "confirm", participant_pb2.OPERATION_CONFIRM:
-                done = await self._application.confirm(key.transaction_id, terms)
-                return message_of(shipping_pb2.Result, confirmed=done)
+                result = await self._application.confirm(key.transaction_id, options)
+                return to_message(shipping_pb2.Result, confirmed=result)
             case "cancel", participant_pb2.OPERATION_UNDO:
-                done = await self._application.cancel(key.transaction_id, terms)
-                return message_of(shipping_pb2.Result, cancelled=done)
+                result = await self._application.cancel(key.transaction_id, options)
+                return to_message(shipping_pb2.Result, cancelled=result)
             case _:
-                raise Invalid("a command is book to do, confirm to confirm, or cancel to undo")
+                raise InvalidRequestError("a command is book to do, confirm to confirm, or cancel to undo")
 
 
-def _key(key: str) -> str:
-    return check("idempotency_key", key)
+def _validate_key(key: str) -> str:
+    return validate_field("idempotency_key", key)
 
 
-def _address(message: kernel_pb2.Address) -> Address:
+def _address_from_proto(message: kernel_pb2.Address) -> Address:
     return Address(message.name, message.street, message.city, message.postcode, message.zone)
 
 
-def _shipment(shipment: Shipment) -> shipping_pb2.Shipment:
-    place, status = shipment.place, Status.BOOKED if shipment.status is Status.HELD else shipment.status
+def _shipment_to_proto(shipment: Shipment) -> shipping_pb2.Shipment:
+    slot, status = shipment.slot, ShipmentStatus.BOOKED if shipment.status is ShipmentStatus.HELD else shipment.status
     # The contract has no word of its own for a place that is only held; of those it has, "its order is not confirmed".
-    return message_of(
+    return to_message(
         shipping_pb2.Shipment,
         shipment,
-        carrier_id=place.carrier_id,
-        zone=place.zone,
-        ship_date=place.ship_date.isoformat(),
+        carrier_id=slot.carrier_id,
+        zone=slot.zone,
+        ship_date=slot.ship_date.isoformat(),
         status=status,
     )

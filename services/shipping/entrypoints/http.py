@@ -6,12 +6,19 @@ from typing import Annotated
 from fastapi import APIRouter, Depends, Query
 from pydantic import Field
 
-from libs.edge.bodies import Body, PageToken, ResponseBody, Route, limits
+from libs.edge.bodies import PageToken, RequestBody, ResponseBody, StrictJsonRoute, field_constraints
 from libs.edge.http import idempotency_key
 from libs.edge.page_tokens import PAGE_SIZE_MAX
-from libs.participant.trail_schema import TrailOut, trail_out
-from services.shipping.application import ZONES_MAX, Application
-from services.shipping.domain import PARCELS_MAX, PARCELS_PER_DAY_MAX, Address, Service, Status, shipment_id_of
+from libs.participant.audit_trail_schema import AuditTrailOut, trail_to_response
+from services.shipping.application import ZONES_MAX, ShippingApplicationService
+from services.shipping.domain import (
+    PARCELS_MAX,
+    PARCELS_PER_DAY_MAX,
+    Address,
+    CarrierZone,
+    ShipmentStatus,
+    derive_shipment_id,
+)
 from services.shipping.handlers import BOOK_SHIPMENT
 from services.shipping.ports import Shipment
 
@@ -19,14 +26,14 @@ CANCEL_BOOKING = "cancel-booking"
 
 Zone = Annotated[
     str,
-    limits("zone"),
+    field_constraints("zone"),
     Field(
         description="ISO 3166-1 alpha-2 country code. The sample carriers serve DE and US, but not AQ.", examples=["DE"]
     ),
 ]
 ShipmentId = Annotated[
     str,
-    limits("shipment_id"),
+    field_constraints("shipment_id"),
     Field(
         description="Replace the example with the `shipment_id` of a booking.",
         examples=["shp_01a2b07e47337e338063262182e07f9c"],
@@ -34,24 +41,26 @@ ShipmentId = Annotated[
 ]
 TransactionId = Annotated[
     str,
-    limits("transaction_id"),
+    field_constraints("transaction_id"),
     Field(description="A transaction id. A checkout uses the id of its order.", examples=["example-1"]),
 ]
 IdempotencyKey = Annotated[str, Depends(idempotency_key)]
 
 
-class ZoneIn(Body):
+class ZoneIn(RequestBody):
     zone: Zone
     parcels_per_day: int = Field(
         ge=0, le=PARCELS_PER_DAY_MAX, description="The daily capacity for this country.", examples=[100]
     )
 
 
-class CarrierIn(Body):
+class CarrierIn(RequestBody):
     carrier_id: Annotated[
-        str, limits("carrier_id"), Field(description="A unique id of your choice.", examples=["puffin-parcels"])
+        str,
+        field_constraints("carrier_id"),
+        Field(description="A unique id of your choice.", examples=["puffin-parcels"]),
     ]
-    name: Annotated[str, limits("name"), Field(description="The display name.", examples=["Puffin Parcels"])]
+    name: Annotated[str, field_constraints("name"), Field(description="The display name.", examples=["Puffin Parcels"])]
     zones: list[ZoneIn] = Field(
         min_length=1, max_length=ZONES_MAX, description="The countries that the carrier serves."
     )
@@ -73,15 +82,17 @@ class CarrierPageOut(ResponseBody):
     next_page_token: str
 
 
-class AddressIn(Body):
-    name: Annotated[str, limits("name"), Field(description="The recipient.", examples=["Ada Lovelace"])]
-    street: Annotated[str, limits("street"), Field(description="Street and house number.", examples=["Quay 1"])]
-    city: Annotated[str, limits("city"), Field(description="City or town.", examples=["Hamburg"])]
-    postcode: Annotated[str, limits("postcode"), Field(description="Postal code.", examples=["20457"])]
+class AddressIn(RequestBody):
+    name: Annotated[str, field_constraints("name"), Field(description="The recipient.", examples=["Ada Lovelace"])]
+    street: Annotated[
+        str, field_constraints("street"), Field(description="Street and house number.", examples=["Quay 1"])
+    ]
+    city: Annotated[str, field_constraints("city"), Field(description="City or town.", examples=["Hamburg"])]
+    postcode: Annotated[str, field_constraints("postcode"), Field(description="Postal code.", examples=["20457"])]
     zone: Zone
 
 
-class BookingIn(Body):
+class BookingIn(RequestBody):
     """A shipment to book for one transaction."""
 
     transaction_id: TransactionId | None = Field(
@@ -100,7 +111,7 @@ class ShipmentOut(ResponseBody):
     zone: str
     ship_date: date
     parcels: int
-    status: Status
+    status: ShipmentStatus
     label: str
     booked_at: datetime
 
@@ -110,15 +121,15 @@ class CancellationOut(ResponseBody):
     shipment_id: str
 
 
-def router(application: Application) -> APIRouter:
+def create_router(application: ShippingApplicationService) -> APIRouter:
     """The routes of the shipping service."""
-    routes = APIRouter(prefix="/v1", tags=["shipping"], route_class=Route)
+    routes = APIRouter(prefix="/v1", tags=["shipping"], route_class=StrictJsonRoute)
 
     @routes.post("/carriers", status_code=201)
     async def create_carrier(body: CarrierIn, key: IdempotencyKey) -> CarrierOut:
         """Adds a carrier, or changes what it promises."""
-        services = [Service(body.carrier_id, one.zone, one.parcels_per_day) for one in body.zones]
-        await application.create_carrier(key, body.carrier_id, body.name, services)
+        carrier_zones = [CarrierZone(body.carrier_id, item.zone, item.parcels_per_day) for item in body.zones]
+        await application.create_carrier(key, body.carrier_id, body.name, carrier_zones)
         return CarrierOut.model_validate(body)
 
     @routes.get("/carriers")
@@ -127,61 +138,61 @@ def router(application: Application) -> APIRouter:
         page_token: PageToken = "",
     ) -> CarrierPageOut:
         """Carriers with the zones they serve."""
-        found, following = await application.carriers(page_token, page_size)
+        page, next_page_token = await application.list_carriers(page_token, page_size)
         carriers = [
-            CarrierOut(carrier_id=carrier_id, name=name, zones=ZoneOut.from_each(services))
-            for carrier_id, name, services in found
+            CarrierOut(carrier_id=carrier_id, name=name, zones=ZoneOut.from_objects(carrier_zones))
+            for carrier_id, name, carrier_zones in page
         ]
-        return CarrierPageOut(carriers=carriers, next_page_token=following)
+        return CarrierPageOut(carriers=carriers, next_page_token=next_page_token)
 
     @routes.post("/shipments", status_code=201)
     async def book_shipment(body: BookingIn, key: IdempotencyKey) -> ShipmentOut:
         """Books a place with a carrier that serves the address's zone."""
         address = Address(**body.address.model_dump())
         if body.transaction_id is not None:
-            await application.keys.bind(key, BOOK_SHIPMENT, (body.transaction_id, address, body.parcels))
-        done = await application.book(body.transaction_id or f"key:{key}", address, body.parcels)
-        return _shipment_out(await application.shipment(done.shipment_id))
+            await application.idempotency_keys.bind(key, BOOK_SHIPMENT, (body.transaction_id, address, body.parcels))
+        result = await application.book(body.transaction_id or f"key:{key}", address, body.parcels)
+        return _to_shipment_out(await application.get_shipment(result.shipment_id))
 
     @routes.get("/shipments/{shipment_id}")
     async def get_shipment(shipment_id: ShipmentId) -> ShipmentOut:
         """One shipment."""
-        return _shipment_out(await application.shipment(shipment_id))
+        return _to_shipment_out(await application.get_shipment(shipment_id))
 
     @routes.post("/shipments/{shipment_id}/dispatch")
     async def dispatch_shipment(shipment_id: ShipmentId, key: IdempotencyKey) -> ShipmentOut:
         """Hands a released shipment to its carrier."""
-        return _shipment_out(await application.dispatch(key, shipment_id))
+        return _to_shipment_out(await application.dispatch(key, shipment_id))
 
     @routes.post("/bookings/{transaction_id:path}/cancel")
     async def cancel_booking(transaction_id: TransactionId, key: IdempotencyKey) -> CancellationOut:
         """Gives a transaction's place back; one that booked nothing can book nothing afterwards."""
-        await application.keys.bind(key, CANCEL_BOOKING, transaction_id)
-        done = await application.cancel(transaction_id)
-        return CancellationOut(transaction_id=transaction_id, shipment_id=done.shipment_id)
+        await application.idempotency_keys.bind(key, CANCEL_BOOKING, transaction_id)
+        result = await application.cancel(transaction_id)
+        return CancellationOut(transaction_id=transaction_id, shipment_id=result.shipment_id)
 
     @routes.get("/transactions/{transaction_id:path}/shipment")
     async def get_transaction_shipment(transaction_id: TransactionId) -> ShipmentOut:
         """Get the shipment that was booked for a transaction, such as an order."""
-        return _shipment_out(await application.shipment(shipment_id_of(transaction_id)))
+        return _to_shipment_out(await application.get_shipment(derive_shipment_id(transaction_id)))
 
     @routes.get("/transactions/{transaction_id:path}/trail")
-    async def get_trail(transaction_id: TransactionId) -> TrailOut:
+    async def get_trail(transaction_id: TransactionId) -> AuditTrailOut:
         """What shipping did for a transaction, and how long it kept capacity from others meanwhile."""
-        trail = await application.trail(transaction_id)
-        return trail_out(transaction_id, trail)
+        trail = await application.get_trail(transaction_id)
+        return trail_to_response(transaction_id, trail)
 
     return routes
 
 
-def _shipment_out(shipment: Shipment) -> ShipmentOut:
+def _to_shipment_out(shipment: Shipment) -> ShipmentOut:
     return ShipmentOut(
         shipment_id=shipment.shipment_id,
         transaction_id=shipment.transaction_id,
-        carrier_id=shipment.place.carrier_id,
-        zone=shipment.place.zone,
-        ship_date=shipment.place.ship_date,
-        parcels=shipment.place.parcels,
+        carrier_id=shipment.slot.carrier_id,
+        zone=shipment.slot.zone,
+        ship_date=shipment.slot.ship_date,
+        parcels=shipment.slot.parcels,
         status=shipment.status,
         label=shipment.label,
         booked_at=shipment.booked_at,

@@ -13,15 +13,15 @@ from pathlib import Path
 
 import pytest
 
-from dockyard.local.platform import Platform
-from tests.e2e.shop import Shop
+from dockyard.local.platform import LocalPlatform
+from tests.e2e.shop import ShopClient
 
 HERE = Path(__file__).parent
 Run = Callable[..., str]
 
 
 @pytest.fixture
-def run(platform: Platform, shop: Shop) -> Run:
+def run(platform: LocalPlatform, shop: ShopClient) -> Run:
     """Runs a command in a directory, told where the platform and its contracts are; returns what it printed."""
     environ = {
         **os.environ,
@@ -33,23 +33,23 @@ def run(platform: Platform, shop: Shop) -> Run:
     }
 
     def run(directory: Path, *command: str) -> str:
-        done = subprocess.run(command, cwd=directory, env=environ, capture_output=True, text=True, check=False)
-        assert done.returncode == 0, f"{' '.join(command)}\n{done.stdout}{done.stderr}"
-        return done.stdout
+        result = subprocess.run(command, cwd=directory, env=environ, capture_output=True, text=True, check=False)
+        assert result.returncode == 0, f"{' '.join(command)}\n{result.stdout}{result.stderr}"
+        return result.stdout
 
     return run
 
 
 @pytest.fixture
-def expected(shop: Shop) -> list[str]:
+def expected(shop: ShopClient) -> list[str]:
     price = shop.get("inventory", "/v1/products/lamp").json()["price"]["minor_units"]
     placed = f"placed confirmed {2 * price} eur"
     return [placed, "read confirmed", "listed true", "cancelled cancelled", "refused notfound"]
 
 
-def said(printed: str) -> list[str]:
+def normalise_output(output: str) -> list[str]:
     """Each language and protocol spells the same words in its own way."""
-    return printed.lower().replace("order_status_", "").replace("-", "").splitlines()
+    return output.lower().replace("order_status_", "").replace("-", "").splitlines()
 
 
 @pytest.mark.skipif(not shutil.which("go"), reason="Go is not installed")
@@ -58,7 +58,7 @@ def test_clients_in_go(run: Run, expected: list[str], tmp_path: Path) -> None:
     run(directory, "go", "generate", "./...")
     run(directory, "go", "vet", "./...")
     for protocol in ("rest", "grpc"):
-        assert said(run(directory, "go", "run", f"./{protocol}")) == expected, protocol
+        assert normalise_output(run(directory, "go", "run", f"./{protocol}")) == expected, protocol
 
 
 @pytest.mark.skipif(not shutil.which("npm"), reason="npm is not installed")
@@ -68,4 +68,4 @@ def test_clients_in_typescript(run: Run, expected: list[str], tmp_path: Path) ->
     run(directory, "npm", "run", "generate")
     run(directory, "npm", "run", "build")
     for protocol in ("rest", "grpc"):
-        assert said(run(directory, "node", f"built/{protocol}.js")) == expected, protocol
+        assert normalise_output(run(directory, "node", f"built/{protocol}.js")) == expected, protocol

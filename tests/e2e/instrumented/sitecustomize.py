@@ -10,10 +10,10 @@ import httpx
 from opentelemetry import trace
 from opentelemetry.instrumentation.httpx import HTTPXClientInstrumentor
 
-from libs.participant.handlers import Handlers
+from libs.participant.batch_handler import IdempotentBatchHandler
 
 HTTPXClientInstrumentor().instrument()
-_execute = Handlers.execute_promptly
+_execute = IdempotentBatchHandler.execute_no_wait
 
 
 async def execute_with_a_span(self: Any, commands: Any) -> Any:
@@ -23,4 +23,4 @@ async def execute_with_a_span(self: Any, commands: Any) -> Any:
     return await _execute(self, commands)
 
 
-Handlers.execute_promptly = execute_with_a_span  # type: ignore[method-assign]
+IdempotentBatchHandler.execute_no_wait = execute_with_a_span  # type: ignore[method-assign]

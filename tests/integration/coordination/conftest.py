@@ -5,10 +5,10 @@ from contextlib import contextmanager
 
 import pytest
 
-from dockyard.local.options import Options
+from dockyard.local.options import PlatformOptions
 from tests.conftest import StartPlatform
-from tests.e2e.shop import Shop
-from tests.integration.coordination.trial import Trial
+from tests.e2e.shop import ShopClient
+from tests.integration.coordination.harness import ContractHarness
 
 # Payment recovers sooner than by default. A choreography must outlast several restarts on a busy machine.
 SETTINGS = {
@@ -17,7 +17,7 @@ SETTINGS = {
 }
 
 
-UNOBTAINABLE = {
+SOLD_OUT_PRODUCT = {
     "sku": "unobtainable",
     "name": "Unobtainable",
     "price": {"minor_units": 100, "currency": "EUR"},
@@ -26,19 +26,19 @@ UNOBTAINABLE = {
 
 
 @contextmanager
-def opened(start_platform: StartPlatform) -> Iterator[Trial]:
+def open_harness(start_platform: StartPlatform) -> Iterator[ContractHarness]:
     """A platform that sells everything but the unobtainable."""
-    with start_platform(Options(provide_only=True)) as platform:
-        shop = Shop(platform)
-        trial = Trial(platform, shop, SETTINGS)
-        trial.open()
-        trial.shop.post("inventory", "/v1/products", {"products": [UNOBTAINABLE]}).raise_for_status()
-        yield trial
-        trial.close()
+    with start_platform(PlatformOptions(provision_only=True)) as platform:
+        shop = ShopClient(platform)
+        harness = ContractHarness(platform, shop, SETTINGS)
+        harness.open()
+        harness.shop.post("inventory", "/v1/products", {"products": [SOLD_OUT_PRODUCT]}).raise_for_status()
+        yield harness
+        harness.close()
         shop.close()
 
 
 @pytest.fixture(scope="package")
-def trial(start_platform: StartPlatform) -> Iterator[Trial]:
-    with opened(start_platform) as trial:
-        yield trial
+def harness(start_platform: StartPlatform) -> Iterator[ContractHarness]:
+    with open_harness(start_platform) as harness:
+        yield harness

@@ -2,35 +2,37 @@
 
 import pytest
 
-from tests.integration.coordination.cases import CASES, FAULTS, NAIVE_KEEPS, Case
-from tests.integration.coordination.trial import HONEST, NAIVE, Broken, Trial
+from tests.integration.coordination.contract_cases import CASES, FAULT_CASES, NAIVE_SAFE_CASES, ContractCase
+from tests.integration.coordination.harness import NAIVE, SAFE_COORDINATIONS, ContractHarness, ContractViolationError
 
 # An abandoned naive order stays pending for ever, so the tests that expect a failure do not wait long.
-ABANDONED_SECONDS = 3.0
+ABANDONED_TIMEOUT_SECONDS = 3.0
 
 
-def _named(value: object) -> str:
+def _case_id(value: object) -> str:
     return getattr(value, "__name__", str(value))
 
 
-@pytest.mark.parametrize("style", HONEST)
-@pytest.mark.parametrize("case", CASES, ids=_named)
-def test_the_contract_is_kept(case: Case, style: str, trial: Trial) -> None:
-    case(trial, style)
-
-
-@pytest.mark.parametrize("case", FAULTS, ids=_named)
-def test_calls_in_a_row_break_the_contract_when_something_goes_wrong(
-    case: Case, trial: Trial, monkeypatch: pytest.MonkeyPatch
+@pytest.mark.parametrize("coordination", SAFE_COORDINATIONS)
+@pytest.mark.parametrize("case", CASES, ids=_case_id)
+def test_coordination_mode_satisfies_the_contract(
+    case: ContractCase, coordination: str, harness: ContractHarness
 ) -> None:
-    monkeypatch.setattr(trial, "end_seconds", ABANDONED_SECONDS)
-    with pytest.raises(Broken) as broken:
-        case(trial, NAIVE)
-    print(f"naive {_named(case)}: {broken.value}")
+    case(harness, coordination)
 
 
-@pytest.mark.parametrize("case", NAIVE_KEEPS, ids=_named)
-def test_calls_in_a_row_will_do_as_long_as_nothing_goes_wrong(case: Case, trial: Trial) -> None:
+@pytest.mark.parametrize("case", FAULT_CASES, ids=_case_id)
+def test_naive_mode_violates_the_contract_under_faults(
+    case: ContractCase, harness: ContractHarness, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(harness, "end_seconds", ABANDONED_TIMEOUT_SECONDS)
+    with pytest.raises(ContractViolationError) as raised:
+        case(harness, NAIVE)
+    print(f"naive {_case_id(case)}: {raised.value}")
+
+
+@pytest.mark.parametrize("case", NAIVE_SAFE_CASES, ids=_case_id)
+def test_naive_mode_satisfies_the_contract_without_faults(case: ContractCase, harness: ContractHarness) -> None:
     # Earlier tests restart services. A naive order never retries, so first wait until every participant is reachable.
-    trial.ending(trial.wanted("orchestrated"))
-    case(trial, NAIVE)
+    harness.place_and_wait(harness.make_request("orchestrated"))
+    case(harness, NAIVE)

@@ -12,215 +12,231 @@ from typing import Any
 import pytest
 
 from libs.messaging.relay import AFTER_PUBLISH, BEFORE_PUBLISH
-from libs.saga.executor import failpoints_of
-from libs.topology import TALKING
+from libs.saga.executor import saga_failpoints
+from libs.topology import MESSAGING_SERVICES
 from services.order.domain import ORCHESTRATED, TCC, TWO_PHASE
-from services.order.saga import CHECKOUTS
+from services.order.saga import CHECKOUT_SAGAS
 from tests.conftest import KILLED
-from tests.e2e.shop import ANTARCTICA, HARBOUR
-from tests.integration.coordination.trial import Trial
+from tests.e2e.shop import SERVED_ADDRESS, UNSERVED_ADDRESS
+from tests.integration.coordination.harness import ContractHarness
 
 CHOREOGRAPHED = "choreographed"
-SCENARIOS = {"confirmed": HARBOUR, "rejected": ANTARCTICA}
+SCENARIOS = {"confirmed": SERVED_ADDRESS, "rejected": UNSERVED_ADDRESS}
 # Reached only by a process that finds another's order unfinished: it is killed in its turn.
-TAKEOVERS = ("saga.before-write:TakenOver", "saga.after-write:TakenOver")
+TAKEOVER_FAILPOINTS = ("saga.before-write:TakenOver", "saga.after-write:TakenOver")
 # The steps after which nothing of a checkout is refused any more, and the one that is refused to an unserved country.
-REFUSED = {ORCHESTRATED: "book-shipment", TCC: "hold-shipment", TWO_PHASE: "prepare-shipment"}
+REJECTED_STEPS = {ORCHESTRATED: "book-shipment", TCC: "hold-shipment", TWO_PHASE: "prepare-shipment"}
 # The service's own commits and calls on the way of one order: the first one has an effect, the next makes it final.
-COMMITS = {
+COMMIT_FAILPOINTS = {
     "inventory": ("inventory.commit.before", "inventory.commit.after"),
     "payment": ("payment.commit.before", "payment.commit.after", "payment.call.before", "payment.call.after"),
     "shipping": ("shipping.commit.before", "shipping.commit.after"),
 }
-PREPARES = ("twophase.before-prepare", "twophase.after-prepare", "twophase.before-commit", "twophase.after-commit")
+PREPARE_FAILPOINTS = (
+    "twophase.before-prepare",
+    "twophase.after-prepare",
+    "twophase.before-commit",
+    "twophase.after-commit",
+)
 
 
-def second(name: str) -> str:
+def second_hit(name: str) -> str:
     """Return the failpoint for the second commit or call. An attempt that was rolled back does not count."""
     return f"{name.rpartition('.')[0]}.after,{name}"
 
 
-ORDER_COMMITS = (
+ORDER_COMMIT_FAILPOINTS = (
     "order.commit.before",
     "order.commit.after",
-    second("order.commit.before"),
-    second("order.commit.after"),
+    second_hit("order.commit.before"),
+    second_hit("order.commit.after"),
 )
 
 
 @dataclass(frozen=True, slots=True)
-class Point:
+class CrashPoint:
     """Where which service is killed, on the way of an order that ends how."""
 
-    style: str
+    coordination: str
     outcome: str
     service: str
     failpoint: str
 
     def __str__(self) -> str:
-        return f"{self.style}-{self.outcome}-{self.service}-{self.failpoint}"
+        return f"{self.coordination}-{self.outcome}-{self.service}-{self.failpoint}"
 
 
-def _points() -> Iterator[Point]:
-    for style in CHECKOUTS:
+def _crash_points() -> Iterator[CrashPoint]:
+    for coordination in CHECKOUT_SAGAS:
         for outcome in SCENARIOS:
-            yield from (Point(style, outcome, "order", name) for name in _coordinators(style, outcome))
-        for service, names in COMMITS.items():
+            yield from (
+                CrashPoint(coordination, outcome, "order", name)
+                for name in _coordinator_failpoints(coordination, outcome)
+            )
+        for service, names in COMMIT_FAILPOINTS.items():
             for name in names:
-                yield Point(style, "confirmed", service, name)
+                yield CrashPoint(coordination, "confirmed", service, name)
                 # What is prepared is no commit of the service's own, but the card is authorised in one.
-                if style == TCC or (style == TWO_PHASE and service == "payment"):
-                    yield Point(style, "confirmed", service, second(name))
+                if coordination == TCC or (coordination == TWO_PHASE and service == "payment"):
+                    yield CrashPoint(coordination, "confirmed", service, second_hit(name))
     # Before shipping refuses, the others have taken, held or prepared: their next commit gives it back.
-    for style, service in product(CHECKOUTS, ("inventory", "payment")):
-        is_first = (style, service) == (TWO_PHASE, "inventory")
-        for name in COMMITS[service][:2]:
-            yield Point(style, "rejected", service, name if is_first else second(name))
-    for service in COMMITS:
-        yield from (Point(TWO_PHASE, "confirmed", service, name) for name in PREPARES)
+    for coordination, service in product(CHECKOUT_SAGAS, ("inventory", "payment")):
+        is_first = (coordination, service) == (TWO_PHASE, "inventory")
+        for name in COMMIT_FAILPOINTS[service][:2]:
+            yield CrashPoint(coordination, "rejected", service, name if is_first else second_hit(name))
+    for service in COMMIT_FAILPOINTS:
+        yield from (CrashPoint(TWO_PHASE, "confirmed", service, name) for name in PREPARE_FAILPOINTS)
     # A confirmed order is told to shipping, whoever coordinated it.
-    yield from (Point(ORCHESTRATED, "confirmed", "order", name) for name in (BEFORE_PUBLISH, AFTER_PUBLISH))
-    yield from _choreographed()
+    yield from (CrashPoint(ORCHESTRATED, "confirmed", "order", name) for name in (BEFORE_PUBLISH, AFTER_PUBLISH))
+    yield from _choreography_crash_points()
 
 
-def _coordinators(style: str, outcome: str) -> list[str]:
+def _coordinator_failpoints(coordination: str, outcome: str) -> list[str]:
     """What the run of a checkout passes: going on, all dos; going back, the refused do, and the undos."""
-    saga, refused = CHECKOUTS[style], REFUSED[style]
-    names = [name for name in failpoints_of(saga) if name not in TAKEOVERS and not name.endswith(":Parked")]
+    saga, rejected_step = CHECKOUT_SAGAS[coordination], REJECTED_STEPS[coordination]
+    names = [name for name in saga_failpoints(saga) if name not in TAKEOVER_FAILPOINTS and not name.endswith(":Parked")]
     if outcome == "confirmed":
-        going_on = [name for name in names if not name.endswith((".undo", ":UndoDecided"))]
-        return [*ORDER_COMMITS, *going_on]
-    back = [name for name in names if name.endswith((".undo", ":UndoDecided", ":Ended", f":{refused}.do"))]
-    return [*ORDER_COMMITS[2:], *(name for name in back if f":{refused}.undo" not in name)]
+        forward = [name for name in names if not name.endswith((".undo", ":UndoDecided"))]
+        return [*ORDER_COMMIT_FAILPOINTS, *forward]
+    compensating = [
+        name for name in names if name.endswith((".undo", ":UndoDecided", ":Ended", f":{rejected_step}.do"))
+    ]
+    return [*ORDER_COMMIT_FAILPOINTS[2:], *(name for name in compensating if f":{rejected_step}.undo" not in name)]
 
 
-def _choreographed() -> Iterator[Point]:
-    for service in TALKING:
-        names = [f"consumer.{moment}-commit:{service}-checkouts" for moment in ("before", "after")]
+def _choreography_crash_points() -> Iterator[CrashPoint]:
+    for service in MESSAGING_SERVICES:
+        names = [f"consumer.{phase}-commit:{service}-checkouts" for phase in ("before", "after")]
         names += [BEFORE_PUBLISH, AFTER_PUBLISH]
         if service == "payment":
-            names += COMMITS["payment"]
+            names += COMMIT_FAILPOINTS["payment"]
         if service == "order":
-            names += ORDER_COMMITS[:2]
+            names += ORDER_COMMIT_FAILPOINTS[:2]
         for outcome in SCENARIOS:
             if outcome == "rejected" and service == "shipping":
                 names = names[:4]
-            yield from (Point(CHOREOGRAPHED, outcome, service, name) for name in names)
+            yield from (CrashPoint(CHOREOGRAPHED, outcome, service, name) for name in names)
 
 
-POINTS = list(_points())
+CRASH_POINTS = list(_crash_points())
 # The last for each service and style: there is most to go on with, or to take back.
-EVERY_DAY = {(point.style, point.service): point for point in POINTS}.values()
+DEFAULT_POINTS = {(point.coordination, point.service): point for point in CRASH_POINTS}.values()
 # `make sweep` may run each in a process of its own.
-ONE_STYLE = {style: pytest.mark.xdist_group(style) for style in (*CHECKOUTS, CHOREOGRAPHED)}
+XDIST_GROUPS = {
+    coordination: pytest.mark.xdist_group(coordination) for coordination in (*CHECKOUT_SAGAS, CHOREOGRAPHED)
+}
 
 
-def _marks(point: Point) -> list[pytest.MarkDecorator]:
-    return [ONE_STYLE[point.style], *([] if point in EVERY_DAY else [pytest.mark.sweep])]
+def _marks(point: CrashPoint) -> list[pytest.MarkDecorator]:
+    return [XDIST_GROUPS[point.coordination], *([] if point in DEFAULT_POINTS else [pytest.mark.sweep])]
 
 
-def comparable(style: str, outcome: str, left: dict[str, Any]) -> dict[str, Any]:
+def normalise_records(coordination: str, outcome: str, records: dict[str, Any]) -> dict[str, Any]:
     """Return an order's records without the differences that are not errors.
 
     TCC and two-phase commit call all participants at once. If one rejects, another may have held and then released, or
     never have held at all. Both are correct, so released holds are left out.
     """
-    if outcome == "confirmed" or style not in {TCC, TWO_PHASE}:
-        return left
-    return left | {
-        "stock": [row for row in left["stock"] if row[0] != "restocked"],
-        "payment": [row for row in left["payment"] if row[0] != "voided"],
-        "charges": [row for rows in left["charges"] for row in rows if row[0] != "voided"],
+    if outcome == "confirmed" or coordination not in {TCC, TWO_PHASE}:
+        return records
+    return records | {
+        "stock": [row for row in records["stock"] if row[0] != "restocked"],
+        "payment": [row for row in records["payment"] if row[0] != "voided"],
+        "charges": [row for rows in records["charges"] for row in rows if row[0] != "voided"],
     }
 
 
 @pytest.fixture(scope="module")
-def undisturbed(trial: Trial) -> Callable[[str, str], dict[str, Any]]:
+def baseline(harness: ContractHarness) -> Callable[[str, str], dict[str, Any]]:
     """What an order of this style that ends like this leaves when nobody kills anything."""
 
     @cache
-    def left(style: str, outcome: str) -> dict[str, Any]:
-        order = trial.ending(trial.wanted(style, ship_to=SCENARIOS[outcome]))
+    def baseline_records(coordination: str, outcome: str) -> dict[str, Any]:
+        order = harness.place_and_wait(harness.make_request(coordination, ship_to=SCENARIOS[outcome]))
         assert order["status"] == outcome
-        return comparable(style, outcome, trial.at_rest(order["order_id"]))
+        return normalise_records(coordination, outcome, harness.settled_records(order["order_id"]))
 
-    return left
+    return baseline_records
 
 
 @pytest.fixture(scope="module")
-def ended() -> dict[str, list[str]]:
+def crashed_orders() -> dict[str, list[str]]:
     """The orders that were disturbed, by style."""
     return {}
 
 
-@pytest.mark.parametrize("point", [pytest.param(point, marks=_marks(point)) for point in POINTS], ids=str)
-def test_killed_here_the_order_ends_as_if_nothing_had_happened(
-    point: Point,
-    trial: Trial,
-    undisturbed: Callable[[str, str], dict[str, Any]],
-    ended: dict[str, list[str]],
+@pytest.mark.parametrize("point", [pytest.param(point, marks=_marks(point)) for point in CRASH_POINTS], ids=str)
+def test_order_outcome_is_unchanged_by_a_crash_at_the_failpoint(
+    point: CrashPoint,
+    harness: ContractHarness,
+    baseline: Callable[[str, str], dict[str, Any]],
+    crashed_orders: dict[str, list[str]],
     record_property: Callable[[str, object], None],
 ) -> None:
-    expected = undisturbed(point.style, point.outcome)
-    wanted = trial.wanted(point.style, ship_to=SCENARIOS[point.outcome])
-    trial.services[point.service].arm(point.failpoint)
-    customer = trial.in_background(wanted)
+    expected = baseline(point.coordination, point.outcome)
+    request = harness.make_request(point.coordination, ship_to=SCENARIOS[point.outcome])
+    harness.services[point.service].arm(point.failpoint)
+    customer = harness.send_in_background(request)
     try:
-        assert trial.services[point.service].died(), f"{point.failpoint} was not reached"
+        assert harness.services[point.service].wait_killed(), f"{point.failpoint} was not reached"
     finally:
-        trial.restart(point.service)
+        harness.restart(point.service)
     customer.join()
-    order_id = trial.ending(wanted)["order_id"]
-    assert comparable(point.style, point.outcome, trial.at_rest(order_id)) == expected
-    trial.keeps_its_style(point.style, order_id)
-    ended.setdefault(point.style, []).append(order_id)
-    record_property(KILLED, f"{point.style:14} {point.outcome:10} {point.service:10} {point.failpoint}")
+    order_id = harness.place_and_wait(request)["order_id"]
+    assert normalise_records(point.coordination, point.outcome, harness.settled_records(order_id)) == expected
+    harness.check_mode_guarantees(point.coordination, order_id)
+    crashed_orders.setdefault(point.coordination, []).append(order_id)
+    record_property(KILLED, f"{point.coordination:14} {point.outcome:10} {point.service:10} {point.failpoint}")
 
 
 @pytest.mark.sweep
-@pytest.mark.parametrize("failpoint", TAKEOVERS)
-@pytest.mark.parametrize("style", [pytest.param(style, marks=ONE_STYLE[style]) for style in CHECKOUTS])
-def test_killed_again_while_taking_over_the_order_ends_all_the_same(
-    style: str,
+@pytest.mark.parametrize("failpoint", TAKEOVER_FAILPOINTS)
+@pytest.mark.parametrize(
+    "coordination", [pytest.param(coordination, marks=XDIST_GROUPS[coordination]) for coordination in CHECKOUT_SAGAS]
+)
+def test_order_outcome_is_unchanged_by_a_second_crash_during_takeover(
+    coordination: str,
     failpoint: str,
-    trial: Trial,
-    undisturbed: Callable[[str, str], dict[str, Any]],
-    ended: dict[str, list[str]],
+    harness: ContractHarness,
+    baseline: Callable[[str, str], dict[str, Any]],
+    crashed_orders: dict[str, list[str]],
     record_property: Callable[[str, object], None],
 ) -> None:
-    expected = undisturbed(style, "confirmed")
-    first = f"saga.after-call:{CHECKOUTS[style].steps[2].name}.do"
-    wanted = trial.wanted(style)
-    trial.restart("order", first)
-    customer = trial.in_background(wanted)
-    assert trial.services["order"].died(), f"{first} was not reached"
+    expected = baseline(coordination, "confirmed")
+    first = f"saga.after-call:{CHECKOUT_SAGAS[coordination].steps[2].name}.do"
+    request = harness.make_request(coordination)
+    harness.restart("order", first)
+    customer = harness.send_in_background(request)
+    assert harness.services["order"].wait_killed(), f"{first} was not reached"
     try:
-        trial.start("order", failpoint)
-        assert trial.services["order"].died(), f"{failpoint} was not reached"
+        harness.start("order", failpoint)
+        assert harness.services["order"].wait_killed(), f"{failpoint} was not reached"
     finally:
-        trial.restart("order")
+        harness.restart("order")
     customer.join()
-    order_id = trial.ending(wanted)["order_id"]
-    assert trial.at_rest(order_id) == expected
-    trial.keeps_its_style(style, order_id)
-    ended.setdefault(style, []).append(order_id)
-    record_property(KILLED, f"{style:14} {'confirmed':10} {'order':10} {first}, then {failpoint}")
+    order_id = harness.place_and_wait(request)["order_id"]
+    assert harness.settled_records(order_id) == expected
+    harness.check_mode_guarantees(coordination, order_id)
+    crashed_orders.setdefault(coordination, []).append(order_id)
+    record_property(KILLED, f"{coordination:14} {'confirmed':10} {'order':10} {first}, then {failpoint}")
 
 
 @pytest.mark.parametrize("suite", ["test", pytest.param("sweep", marks=pytest.mark.sweep)])
-@pytest.mark.parametrize("style", [pytest.param(style, marks=mark) for style, mark in ONE_STYLE.items()])
-def test_the_audit_finds_nothing_wrong_with_any_of_them(
-    suite: str, style: str, trial: Trial, ended: dict[str, list[str]]
+@pytest.mark.parametrize(
+    "coordination", [pytest.param(coordination, marks=mark) for coordination, mark in XDIST_GROUPS.items()]
+)
+def test_audit_finds_no_violation_after_the_crashes(
+    suite: str, coordination: str, harness: ContractHarness, crashed_orders: dict[str, list[str]]
 ) -> None:
     """Audit all orders at once, at the end of both `make test` and `make sweep`."""
-    trial.audit(ended.get(style, []))
+    harness.audit(crashed_orders.get(coordination, []))
 
 
-def test_every_named_place_of_every_checkout_is_tried() -> None:
-    tried = {(point.style, point.failpoint) for point in POINTS}
-    for style, saga in CHECKOUTS.items():
+def test_every_checkout_failpoint_is_covered() -> None:
+    covered = {(point.coordination, point.failpoint) for point in CRASH_POINTS}
+    for coordination, saga in CHECKOUT_SAGAS.items():
         # Nothing is parked here: the participants are well. What is refused is not undone.
-        unreached = {f"saga.{moment}-write:Parked" for moment in ("before", "after")} | set(TAKEOVERS)
-        unreached |= {f"saga.{moment}-call:{REFUSED[style]}.undo" for moment in ("before", "after")}
-        missed = {name for name in failpoints_of(saga) if (style, name) not in tried} - unreached
-        assert missed == set(), f"{style} is not killed at {sorted(missed)}"
+        unreached = {f"saga.{phase}-write:Parked" for phase in ("before", "after")} | set(TAKEOVER_FAILPOINTS)
+        unreached |= {f"saga.{phase}-call:{REJECTED_STEPS[coordination]}.undo" for phase in ("before", "after")}
+        missed = {name for name in saga_failpoints(saga) if (coordination, name) not in covered} - unreached
+        assert missed == set(), f"{coordination} is not killed at {sorted(missed)}"

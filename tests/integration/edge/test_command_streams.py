@@ -11,53 +11,53 @@ import pytest
 import pytest_asyncio
 from grpc_health.v1 import health_pb2, health_pb2_grpc
 
-from dockyard.drill.network import Edge
+from dockyard.drill.fault_proxy import FaultProxy
 from dockyard_contracts.inventory.v1 import inventory_pb2, inventory_pb2_grpc
 from dockyard_contracts.participant.v1 import participant_pb2
 from libs.edge import grpc as server
-from libs.edge import grpc_exchange
+from libs.edge import grpc_multiplexer
 from libs.edge.grpc import create_server
-from libs.edge.grpc_client import channel
-from libs.edge.grpc_exchange import Exchange, StreamLost
-from libs.edge.grpc_streams import STREAMS_MAX, Streams
-from libs.kernel.errors import DockyardError, InDoubt, Invalid, Unavailable
+from libs.edge.grpc_client import create_channel
+from libs.edge.grpc_multiplexer import StreamLostError, StreamMultiplexer
+from libs.edge.grpc_stream_limits import STREAMS_MAX, StreamLimiter
+from libs.kernel.errors import DockyardError, InDoubtError, InvalidRequestError, UnavailableError
 from libs.participant import command_stream
-from libs.participant.command_stream import CommandStream
-from libs.participant.terms import Terms
-from libs.participant.wire import COMMANDS_MAX
+from libs.participant.command_options import CommandOptions
+from libs.participant.command_stream import CommandStreamHandler
+from libs.participant.grpc_commands import COMMANDS_MAX
 from libs.resilience.deadline import Deadline
-from libs.resilience.peer import Peer
+from libs.resilience.service_client import ServiceClient
 from libs.runtime.clock import Clock, SystemClock
-from libs.saga.calls import CommandContext
 from libs.saga.definition import Command
-from libs.saga.remote import RemoteParticipant, remote_participant
+from libs.saga.remote_participant import RemoteParticipant, create_remote_participant
+from libs.saga.step_invoker import CommandContext
 from libs.telemetry import metrics, names
-from services.order.adapters.participants import CONTRACTS
-from services.order.domain import Line
+from services.order.adapters.participant_contracts import CONTRACTS
+from services.order.domain import OrderLine
 from services.order.saga import DeductStock
 from tests.fakes.manual_clock import ManualClock
-from tests.integration.edge.serving import closed_port, serve_grpc, standing_still
-from tests.waiting import HANGS_SECONDS, until
+from tests.integration.edge.servers import closed_port, serve_grpc, unresponsive_grpc_server
+from tests.waiting import WAIT_TIMEOUT_SECONDS, until
 
 SERVICE = inventory_pb2.DESCRIPTOR.services_by_name["InventoryService"].full_name
 CLOCK = SystemClock()
 
 
-class Warehouse:
+class FakeInventory:
     """Answers each command with its transaction's name; those that begin with "slow" when the test says so."""
 
     def __init__(self, slow_seconds_max: float = 0.02, clock: Clock = CLOCK) -> None:
-        self.open = asyncio.Event()
-        self.asked: list[str] = []
-        self._stream = CommandStream(
+        self.release = asyncio.Event()
+        self.received: list[str] = []
+        self._stream = CommandStreamHandler(
             self.execute, inventory_pb2.Result, inventory_pb2.ExecuteResponse, clock, slow_seconds_max
         )
 
-    async def execute(self, command: inventory_pb2.Command, terms: Terms) -> inventory_pb2.Result:
+    async def execute(self, command: inventory_pb2.Command, terms: CommandOptions) -> inventory_pb2.Result:
         name = command.context.transaction_id
-        self.asked.append(name)
+        self.received.append(name)
         if name.startswith("slow"):
-            await self.open.wait()
+            await self.release.wait()
         lines = [{"sku": name, "quantity": 1}]
         return inventory_pb2.Result(stock_deducted=inventory_pb2.StockDeducted(lines=lines))  # type: ignore[arg-type]
 
@@ -71,22 +71,22 @@ class Warehouse:
 
 
 @pytest_asyncio.fixture
-async def warehouse() -> Warehouse:
-    return Warehouse()
+async def inventory() -> FakeInventory:
+    return FakeInventory()
 
 
 @pytest_asyncio.fixture
-async def peer(warehouse: Warehouse) -> AsyncIterator[grpc.aio.Channel]:
-    async with serve_grpc(SERVICE, warehouse.add_to) as (_, peer):
+async def peer(inventory: FakeInventory) -> AsyncIterator[grpc.aio.Channel]:
+    async with serve_grpc(SERVICE, inventory.add_to) as (_, peer):
         yield peer
 
 
-def exchange_with(peer: grpc.aio.Channel) -> Exchange:
-    return Exchange(inventory_pb2_grpc.InventoryServiceStub(peer).Execute, inventory_pb2.ExecuteRequest)
+def make_multiplexer(peer: grpc.aio.Channel) -> StreamMultiplexer:
+    return StreamMultiplexer(inventory_pb2_grpc.InventoryServiceStub(peer).Execute, inventory_pb2.ExecuteRequest)
 
 
-def participant_behind(peer: grpc.aio.Channel) -> RemoteParticipant:
-    return remote_participant(Peer("inventory", peer), CONTRACTS["inventory"], CLOCK, 1)
+def make_participant(peer: grpc.aio.Channel) -> RemoteParticipant:
+    return create_remote_participant(ServiceClient("inventory", peer), CONTRACTS["inventory"], CLOCK, 1)
 
 
 def command(name: str) -> inventory_pb2.Command:
@@ -96,263 +96,270 @@ def command(name: str) -> inventory_pb2.Command:
     return inventory_pb2.Command(context=context, deduct_stock=inventory_pb2.DeductStock())
 
 
-def told(result: Any) -> str:
+def result_name(result: Any) -> str:
     name: str = result.stock_deducted.lines[0].sku
     return name
 
 
-async def ask(exchange: Exchange, *names: str, seconds: float = HANGS_SECONDS) -> list[Any]:
-    answers, _ = await exchange.ask([command(name) for name in names], seconds)
-    return [one if isinstance(one, asyncio.Future) else told(one) for one in answers]
+async def send_commands(
+    multiplexer: StreamMultiplexer, *names: str, seconds: float = WAIT_TIMEOUT_SECONDS
+) -> list[Any]:
+    results, _ = await multiplexer.execute([command(name) for name in names], seconds)
+    return [result if isinstance(result, asyncio.Future) else result_name(result) for result in results]
 
 
 async def execute(participant: RemoteParticipant, name: str) -> Mapping[str, str]:
-    wanted = Command("inventory", "deduct-stock", name, DeductStock((Line("lamp", 1),)))
-    deadline = Deadline.after(HANGS_SECONDS, CLOCK.monotonic())
-    return await participant.execute(wanted, CommandContext(name, wanted.name, "do", 1, deadline))
+    saga_command = Command("inventory", "deduct-stock", name, DeductStock((OrderLine("lamp", 1),)))
+    deadline = Deadline.after(WAIT_TIMEOUT_SECONDS, CLOCK.monotonic())
+    return await participant.execute(saga_command, CommandContext(name, saga_command.name, "do", 1, deadline))
 
 
-async def outcome(asking: Any) -> object:
+async def result_or_error(awaitable: Any) -> object:
     try:
-        return await asking
+        return await awaitable
     except DockyardError as error:
         return error
 
 
-async def test_each_is_answered_by_itself_and_the_slow_one_when_it_is_ready(
-    peer: grpc.aio.Channel, warehouse: Warehouse
+async def test_slow_command_gets_a_late_result_without_delaying_others(
+    peer: grpc.aio.Channel, inventory: FakeInventory
 ) -> None:
-    exchange = exchange_with(peer)
-    first, slow, third = await ask(exchange, "a", "slow", "c")
+    multiplexer = make_multiplexer(peer)
+    first, slow, third = await send_commands(multiplexer, "a", "slow", "c")
     assert (first, third) == ("a", "c")
     assert not slow.done()
-    assert await ask(exchange, "d") == ["d"]
-    warehouse.open.set()
-    assert told(await slow) == "slow"
+    assert await send_commands(multiplexer, "d") == ["d"]
+    inventory.release.set()
+    assert result_name(await slow) == "slow"
 
 
-async def test_where_nobody_waits_for_others_all_are_answered_together(warehouse: Warehouse) -> None:
-    patient = Warehouse(slow_seconds_max=float("inf"))
-    async with serve_grpc(SERVICE, patient.add_to) as (_, peer), asyncio.TaskGroup() as group:
-        asked = group.create_task(ask(exchange_with(peer), "a", "slow"))
-        await until(lambda: _is(len(patient.asked) == 2))
-        patient.open.set()
-        assert await asked == ["a", "slow"]
+async def test_batch_returns_together_without_a_slow_threshold(inventory: FakeInventory) -> None:
+    blocking = FakeInventory(slow_seconds_max=float("inf"))
+    async with serve_grpc(SERVICE, blocking.add_to) as (_, peer), asyncio.TaskGroup() as group:
+        submitted = group.create_task(send_commands(make_multiplexer(peer), "a", "slow"))
+        await until(lambda: _as_awaitable(len(blocking.received) == 2))
+        blocking.release.set()
+        assert await submitted == ["a", "slow"]
 
 
-async def _is(true: bool) -> bool:
-    return true
+async def _as_awaitable(value: bool) -> bool:
+    return value
 
 
-async def test_a_slow_command_keeps_no_other_one_of_its_participant(
-    peer: grpc.aio.Channel, warehouse: Warehouse
-) -> None:
-    participant = participant_behind(peer)
+async def test_slow_command_does_not_block_its_participant(peer: grpc.aio.Channel, inventory: FakeInventory) -> None:
+    participant = make_participant(peer)
     async with asyncio.TaskGroup() as group:
         slow = group.create_task(execute(participant, "slow"))
-        await until(lambda: _is(bool(warehouse.asked)))
+        await until(lambda: _as_awaitable(bool(inventory.received)))
         await execute(participant, "fast")
         assert not slow.done()
-        warehouse.open.set()
+        inventory.release.set()
     await participant.drain()
 
 
-async def test_who_gives_up_ends_the_stream_for_nobody_else(peer: grpc.aio.Channel, warehouse: Warehouse) -> None:
-    exchange = exchange_with(peer)
-    patient = Warehouse(slow_seconds_max=float("inf"))
-    async with serve_grpc(SERVICE, patient.add_to) as (_, other):
+async def test_timeout_of_one_command_does_not_close_the_stream(
+    peer: grpc.aio.Channel, inventory: FakeInventory
+) -> None:
+    multiplexer = make_multiplexer(peer)
+    blocking = FakeInventory(slow_seconds_max=float("inf"))
+    async with serve_grpc(SERVICE, blocking.add_to) as (_, other):
         await other.channel_ready()
-        exchange = exchange_with(other)
-        with pytest.raises(InDoubt) as raised:
-            await ask(exchange, "slow", seconds=0.05)
+        multiplexer = make_multiplexer(other)
+        with pytest.raises(InDoubtError) as raised:
+            await send_commands(multiplexer, "slow", seconds=0.05)
         assert raised.value.code == "grpc-deadline-exceeded"
-        assert await ask(exchange, "b") == ["b"]
+        assert await send_commands(multiplexer, "b") == ["b"]
     # The server must report the command as slow before this deadline, so connect first and leave it time.
     await peer.channel_ready()
-    (slow,) = await ask(exchange_with(peer), "slow", seconds=2.0)
-    await asyncio.wait({slow}, timeout=HANGS_SECONDS / 4)
+    (slow,) = await send_commands(make_multiplexer(peer), "slow", seconds=2.0)
+    await asyncio.wait({slow}, timeout=WAIT_TIMEOUT_SECONDS / 4)
     error = slow.exception()
-    assert isinstance(error, InDoubt)
+    assert isinstance(error, InDoubtError)
     assert (error.code, error.retry_after_seconds) == ("request-in-progress", 0.25)
 
 
-async def test_streams_that_nobody_waits_for_leave_room_for_others(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(grpc_exchange, "STREAM_SECONDS", 0.0)
-    patient = Warehouse(slow_seconds_max=float("inf"))
-    async with serve_grpc(SERVICE, patient.add_to) as (_, peer):
+async def test_abandoned_streams_do_not_exhaust_the_stream_limit(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(grpc_multiplexer, "STREAM_LIFETIME_SECONDS", 0.0)
+    blocking = FakeInventory(slow_seconds_max=float("inf"))
+    async with serve_grpc(SERVICE, blocking.add_to) as (_, peer):
         await peer.channel_ready()
-        exchange = exchange_with(peer)
+        multiplexer = make_multiplexer(peer)
         for number in range(STREAMS_MAX + 4):
-            assert isinstance(await outcome(ask(exchange, f"slow-{number}", seconds=0.05)), InDoubt)
-        assert await ask(exchange, "a") == ["a"]
+            assert isinstance(
+                await result_or_error(send_commands(multiplexer, f"slow-{number}", seconds=0.05)), InDoubtError
+            )
+        assert await send_commands(multiplexer, "a") == ["a"]
 
 
-async def test_a_server_that_leaves_answers_first_and_waits_for_nobody_who_is_silent(warehouse: Warehouse) -> None:
-    leaving, _ = create_server([SERVICE], warehouse.add_to)
-    port = leaving.add_insecure_port("127.0.0.1:0")
-    await leaving.start()
-    async with channel(f"127.0.0.1:{port}") as peer, asyncio.TaskGroup() as group:
-        exchange = exchange_with(peer)
+async def test_shutdown_finishes_commands_and_closes_idle_streams(inventory: FakeInventory) -> None:
+    stopping_server, _ = create_server([SERVICE], inventory.add_to)
+    port = stopping_server.add_insecure_port("127.0.0.1:0")
+    await stopping_server.start()
+    async with create_channel(f"127.0.0.1:{port}") as peer, asyncio.TaskGroup() as group:
+        multiplexer = make_multiplexer(peer)
         health: Any = health_pb2_grpc.HealthStub(peer)
         watched = health.Watch(health_pb2.HealthCheckRequest())
         await watched.read()
-        (slow,) = await ask(exchange, "slow")
-        stopping = group.create_task(leaving.stop(HANGS_SECONDS / 2))
-        assert isinstance(await outcome(until_refused(exchange)), StreamLost | Unavailable)
+        (slow,) = await send_commands(multiplexer, "slow")
+        stopping = group.create_task(stopping_server.stop(WAIT_TIMEOUT_SECONDS / 2))
+        assert isinstance(await result_or_error(send_until_rejected(multiplexer)), StreamLostError | UnavailableError)
         assert not stopping.done()
-        warehouse.open.set()
-        assert told(await slow) == "slow"
-        done, _ = await asyncio.wait({stopping}, timeout=HANGS_SECONDS / 4)
+        inventory.release.set()
+        assert result_name(await slow) == "slow"
+        done, _ = await asyncio.wait({stopping}, timeout=WAIT_TIMEOUT_SECONDS / 4)
         assert done
         assert await watched.code() is grpc.StatusCode.OK
 
 
-async def until_refused(exchange: Exchange) -> None:
-    async with asyncio.timeout(HANGS_SECONDS):
+async def send_until_rejected(multiplexer: StreamMultiplexer) -> None:
+    async with asyncio.timeout(WAIT_TIMEOUT_SECONDS):
         while True:
-            await ask(exchange, "more")
+            await send_commands(multiplexer, "more")
 
 
-async def test_a_command_whose_server_dies_is_sent_to_the_next_one(warehouse: Warehouse) -> None:
-    lost = Warehouse(slow_seconds_max=float("inf"))
-    dying, _ = create_server([SERVICE], lost.add_to)
-    port = dying.add_insecure_port("127.0.0.1:0")
-    await dying.start()
-    warehouse.open.set()
+async def test_command_fails_over_when_its_server_dies(inventory: FakeInventory) -> None:
+    doomed = FakeInventory(slow_seconds_max=float("inf"))
+    doomed_server, _ = create_server([SERVICE], doomed.add_to)
+    port = doomed_server.add_insecure_port("127.0.0.1:0")
+    await doomed_server.start()
+    inventory.release.set()
     async with (
-        serve_grpc(SERVICE, warehouse.add_to) as (other, _),
-        channel(f"ipv4:127.0.0.1:{port},{other}") as peer,
+        serve_grpc(SERVICE, inventory.add_to) as (other, _),
+        create_channel(f"ipv4:127.0.0.1:{port},{other}") as peer,
         asyncio.TaskGroup() as group,
     ):
-        participant = participant_behind(peer)
-        asked: list[asyncio.Task[Any]] = []
-        async with asyncio.timeout(HANGS_SECONDS):
-            while not lost.asked:
-                asked.append(group.create_task(execute(participant, f"slow-{len(asked)}")))
-                await asyncio.wait(asked, timeout=0.05)
-        await dying.stop(0)
-    assert lost.asked[0] in warehouse.asked
+        participant = make_participant(peer)
+        submitted: list[asyncio.Task[Any]] = []
+        async with asyncio.timeout(WAIT_TIMEOUT_SECONDS):
+            while not doomed.received:
+                submitted.append(group.create_task(execute(participant, f"slow-{len(submitted)}")))
+                await asyncio.wait(submitted, timeout=0.05)
+        await doomed_server.stop(0)
+    assert doomed.received[0] in inventory.received
 
 
-async def test_a_command_succeeds_after_the_network_reset_the_connection(warehouse: Warehouse) -> None:
-    async with serve_grpc(SERVICE, warehouse.add_to) as (address, _):
-        network = Edge(("127.0.0.1", int(address.rpartition(":")[2])))
+async def test_a_command_succeeds_after_the_network_reset_the_connection(inventory: FakeInventory) -> None:
+    async with serve_grpc(SERVICE, inventory.add_to) as (address, _):
+        network = FaultProxy(("127.0.0.1", int(address.rpartition(":")[2])))
         await network.open()
-        async with channel(f"127.0.0.1:{network.port}") as peer:
-            participant = participant_behind(peer)
+        async with create_channel(f"127.0.0.1:{network.port}") as peer:
+            participant = make_participant(peer)
             await execute(participant, "before")
             await network.reset()
             assert await execute(participant, "after") == {}
         await network.cut()
 
 
-async def test_a_participant_that_is_not_there_was_not_asked() -> None:
+async def test_unreachable_participant_is_unavailable() -> None:
     with closed_port() as port:
-        async with channel(f"127.0.0.1:{port}") as peer:
-            assert type(await outcome(ask(exchange_with(peer), "a"))) is Unavailable
+        async with create_channel(f"127.0.0.1:{port}") as peer:
+            assert type(await result_or_error(send_commands(make_multiplexer(peer), "a"))) is UnavailableError
 
 
-async def test_how_far_a_peers_clock_is_ahead_is_measured_and_changes_nothing() -> None:
-    ahead = Warehouse(clock=ManualClock(CLOCK.now() + timedelta(minutes=10)))
+async def test_clock_skew_is_measured_and_does_not_affect_commands() -> None:
+    ahead = FakeInventory(clock=ManualClock(CLOCK.now() + timedelta(minutes=10)))
     async with serve_grpc(SERVICE, ahead.add_to) as (_, peer):
-        assert await execute(participant_behind(peer), "a") == {}
+        assert await execute(make_participant(peer), "a") == {}
     skew = metrics.REGISTRY.get_sample_value(names.METRIC_CLOCK_SKEW_SECONDS, {"peer": "inventory"})
-    assert skew == pytest.approx(600, abs=HANGS_SECONDS)
+    assert skew == pytest.approx(600, abs=WAIT_TIMEOUT_SECONDS)
 
 
-async def test_processes_with_one_name_take_turns(warehouse: Warehouse, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(grpc_exchange, "STREAM_SECONDS", 0.0)
-    other = Warehouse()
+async def test_streams_are_balanced_across_replicas(inventory: FakeInventory, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(grpc_multiplexer, "STREAM_LIFETIME_SECONDS", 0.0)
+    other = FakeInventory()
     async with (
-        serve_grpc(SERVICE, warehouse.add_to) as (first, _),
+        serve_grpc(SERVICE, inventory.add_to) as (first, _),
         serve_grpc(SERVICE, other.add_to) as (second, _),
-        channel(f"ipv4:{first},{second}") as peer,
-        asyncio.timeout(HANGS_SECONDS),
+        create_channel(f"ipv4:{first},{second}") as peer,
+        asyncio.timeout(WAIT_TIMEOUT_SECONDS),
     ):
-        exchange = exchange_with(peer)
-        while not (warehouse.asked and other.asked):
-            assert await ask(exchange, "a", "b") == ["a", "b"]
+        multiplexer = make_multiplexer(peer)
+        while not (inventory.received and other.received):
+            assert await send_commands(multiplexer, "a", "b") == ["a", "b"]
 
 
-async def test_a_participant_that_stands_still_is_noticed(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_keepalive_detects_an_unresponsive_participant(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(server, "PEER_KEEPALIVE_MS", 100)
     monkeypatch.setattr(server, "PEER_KEEPALIVE_TIMEOUT_MS", 100)
-    async with standing_still() as (port, _), channel(f"127.0.0.1:{port}") as peer:
-        assert type(await outcome(ask(exchange_with(peer), "a"))) is StreamLost
+    async with unresponsive_grpc_server() as (port, _), create_channel(f"127.0.0.1:{port}") as peer:
+        assert type(await result_or_error(send_commands(make_multiplexer(peer), "a"))) is StreamLostError
 
 
-async def test_what_cannot_be_read_ends_its_stream_with_a_reason(peer: grpc.aio.Channel) -> None:
+async def test_malformed_message_ends_the_stream_with_invalid_argument(peer: grpc.aio.Channel) -> None:
     raw: Any = peer.stream_stream(f"/{SERVICE}/Execute")
     too_many = inventory_pb2.ExecuteRequest(commands=[inventory_pb2.Command()] * (COMMANDS_MAX + 1))
     for sent in (b"\xff\xff", too_many.SerializeToString()):
-        calling = raw()
-        await calling.write(sent)
+        call = raw()
+        await call.write(sent)
         with pytest.raises(grpc.aio.AioRpcError) as raised:
-            await calling.read()
+            await call.read()
         assert raised.value.code() is grpc.StatusCode.INVALID_ARGUMENT
-    assert type(await outcome(ask(exchange_with(peer), *["a"] * (COMMANDS_MAX + 1)))) is Invalid
-    assert await ask(exchange_with(peer), "a") == ["a"]
+    assert (
+        type(await result_or_error(send_commands(make_multiplexer(peer), *["a"] * (COMMANDS_MAX + 1))))
+        is InvalidRequestError
+    )
+    assert await send_commands(make_multiplexer(peer), "a") == ["a"]
 
 
-async def test_who_sends_more_than_can_be_had_at_once_is_not_read_until_some_are_answered(
-    peer: grpc.aio.Channel, warehouse: Warehouse, monkeypatch: pytest.MonkeyPatch
+async def test_server_stops_reading_at_the_in_flight_limit(
+    peer: grpc.aio.Channel, inventory: FakeInventory, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(command_stream, "UNDER_WAY_MAX", 2)
-    exchange = exchange_with(peer)
+    monkeypatch.setattr(command_stream, "IN_FLIGHT_MAX", 2)
+    multiplexer = make_multiplexer(peer)
     async with asyncio.TaskGroup() as group:
-        asked = [group.create_task(ask(exchange, f"slow-{number}")) for number in range(8)]
+        submitted = [group.create_task(send_commands(multiplexer, f"slow-{number}")) for number in range(8)]
 
         async def has_settled() -> bool:
-            done, _ = await asyncio.wait(asked, timeout=0.3)
-            return 0 < len(done) == len(warehouse.asked)
+            done, _ = await asyncio.wait(submitted, timeout=0.3)
+            return 0 < len(done) == len(inventory.received)
 
         await until(has_settled)
-        assert len(warehouse.asked) <= 2 * grpc_exchange.STREAMS
-        warehouse.open.set()
+        assert len(inventory.received) <= 2 * grpc_multiplexer.STREAM_POOL_SIZE
+        inventory.release.set()
 
 
-async def test_who_takes_no_answers_is_not_read_for_ever(
-    peer: grpc.aio.Channel, warehouse: Warehouse, monkeypatch: pytest.MonkeyPatch
+async def test_server_applies_backpressure_to_a_client_that_does_not_read(
+    peer: grpc.aio.Channel, inventory: FakeInventory, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(command_stream, "UNDER_WAY_MAX", 100)
-    calling = inventory_pb2_grpc.InventoryServiceStub(peer).Execute()
+    monkeypatch.setattr(command_stream, "IN_FLIGHT_MAX", 100)
+    call = inventory_pb2_grpc.InventoryServiceStub(peer).Execute()
     message = inventory_pb2.ExecuteRequest(commands=[command("x" * 128)] * 100)
 
     async def send() -> None:
         with suppress(asyncio.CancelledError):
             while True:
-                await calling.write(message)
+                await call.write(message)
 
-    async with asyncio.timeout(HANGS_SECONDS), asyncio.TaskGroup() as group:
+    async with asyncio.timeout(WAIT_TIMEOUT_SECONDS), asyncio.TaskGroup() as group:
         sending, before = group.create_task(send()), -1
-        while before != len(warehouse.asked):
-            before = len(warehouse.asked)
+        while before != len(inventory.received):
+            before = len(inventory.received)
             await asyncio.wait({sending}, timeout=0.3)
-        calling.cancel()
+        call.cancel()
 
 
-async def test_many_answers_at_once_are_sent_in_several_messages(peer: grpc.aio.Channel) -> None:
+async def test_large_result_set_is_split_across_messages(peer: grpc.aio.Channel) -> None:
     names = [f"a{number}" for number in range(COMMANDS_MAX)]
-    assert await ask(exchange_with(peer), *names) == names
+    assert await send_commands(make_multiplexer(peer), *names) == names
 
 
-async def test_a_stream_that_begins_while_its_server_leaves_ends_too() -> None:
-    streams = Streams(lambda *_: _is(True))
-    streams.end()
+async def test_stream_opened_during_shutdown_is_closed() -> None:
+    streams = StreamLimiter(lambda *_: _as_awaitable(True))
+    streams.close()
 
     async def listen(requests: AsyncIterator[Any], _: Any) -> None:
         async for _request in requests:
             pass
 
-    async def silence() -> AsyncIterator[Any]:
+    async def no_requests() -> AsyncIterator[Any]:
         await asyncio.Event().wait()
         yield
 
-    class Caller:
+    class FakeServicerContext:
         def peer(self) -> str:
             return "somebody"
 
     handler: Any = grpc.stream_stream_rpc_method_handler(cast("Any", listen))
-    bounded: Any = streams.bounded("test", handler, bytes)
-    async with asyncio.timeout(HANGS_SECONDS):
-        await bounded.stream_stream(silence(), Caller())
+    bounded: Any = streams.wrap_handler("test", handler, bytes)
+    async with asyncio.timeout(WAIT_TIMEOUT_SECONDS):
+        await bounded.stream_stream(no_requests(), FakeServicerContext())

@@ -9,19 +9,19 @@ import pytest_asyncio
 from fastapi import APIRouter, FastAPI
 
 from libs.edge.http import create_app
-from libs.edge.problems import PROBLEM
+from libs.edge.problem_details import PROBLEM_MEDIA_TYPE
 from libs.telemetry import metrics, names
-from tests.integration.edge.serving import serve_http
-from tests.waiting import HANGS_SECONDS
+from tests.integration.edge.servers import serve_http
+from tests.waiting import WAIT_TIMEOUT_SECONDS
 
 PAGES = ["/docs", "/problems", "/problems/out-of-stock"]
 
 
-def piers() -> APIRouter:
+def piers_router() -> APIRouter:
     routes = APIRouter(prefix="/v1")
 
     @routes.get("/piers")
-    async def listed() -> list[str]:
+    async def list_piers() -> list[str]:
         return ["north", "south"]
 
     @routes.post("/piers")
@@ -43,13 +43,13 @@ def piers() -> APIRouter:
 
 @pytest.fixture
 def app() -> FastAPI:
-    return create_app("faulty", "Piers.", piers())
+    return create_app("faulty", "Piers.", piers_router())
 
 
 @pytest_asyncio.fixture
 async def client(app: FastAPI) -> AsyncIterator[httpx.AsyncClient]:
-    async with httpx.AsyncClient(transport=httpx.ASGITransport(app), base_url="http://faulty") as fast:
-        yield fast
+    async with httpx.AsyncClient(transport=httpx.ASGITransport(app), base_url="http://faulty") as http_client:
+        yield http_client
 
 
 @pytest.mark.parametrize(
@@ -57,25 +57,25 @@ async def client(app: FastAPI) -> AsyncIterator[httpx.AsyncClient]:
 )
 async def test_head_is_get_without_the_body(app: FastAPI, path: str) -> None:
     async with serve_http(app) as client:
-        got = await client.get(path, headers={"Connection": "close"})
+        get_response = await client.get(path, headers={"Connection": "close"})
         url = client.base_url
         reader, writer = await asyncio.open_connection(url.host, url.port)
         writer.write(f"HEAD {path} HTTP/1.1\r\nHost: faulty\r\nConnection: close\r\n\r\n".encode())
-        headers, _, body = (await asyncio.wait_for(reader.read(), HANGS_SECONDS)).partition(b"\r\n\r\n")
+        headers, _, body = (await asyncio.wait_for(reader.read(), WAIT_TIMEOUT_SECONDS)).partition(b"\r\n\r\n")
         writer.close()
     status, *lines = headers.decode().split("\r\n")
     assert status == "HTTP/1.1 200 OK" and body == b""
-    asked = {name.lower(): value for name, _, value in (line.partition(": ") for line in lines)}
-    assert {**asked, "date": ""} == {**got.headers, "date": ""}
+    head_headers = {name.lower(): value for name, _, value in (line.partition(": ") for line in lines)}
+    assert {**head_headers, "date": ""} == {**get_response.headers, "date": ""}
 
 
-async def test_head_is_not_where_get_is_not(client: httpx.AsyncClient) -> None:
-    answer = await client.head("/v1/storms")
-    assert (answer.status_code, answer.headers["allow"]) == (405, "POST, OPTIONS")
+async def test_head_is_rejected_on_a_path_without_get(client: httpx.AsyncClient) -> None:
+    response = await client.head("/v1/storms")
+    assert (response.status_code, response.headers["allow"]) == (405, "POST, OPTIONS")
     assert (await client.head("/v1/nowhere")).status_code == 404
 
 
-async def test_head_is_counted_as_what_it_is_and_where(client: httpx.AsyncClient) -> None:
+async def test_head_is_counted_with_its_own_method_and_route(client: httpx.AsyncClient) -> None:
     await client.head("/v1/piers/7")
     labels = {"method": "HEAD", "route": "/v1/piers/{name}", "status": "200"}
     assert metrics.REGISTRY.get_sample_value(f"{names.METRIC_HTTP_REQUESTS}_total", labels)
@@ -94,16 +94,18 @@ async def test_head_is_counted_as_what_it_is_and_where(client: httpx.AsyncClient
         "/v1/tides/a/b",
     ],
 )
-async def test_a_slash_at_the_end_is_another_address_and_leads_nowhere(client: httpx.AsyncClient, path: str) -> None:
-    answer = await client.get(path + "/", headers={"Host": "elsewhere.example"})
-    assert (answer.status_code, answer.headers["content-type"]) == (404, PROBLEM)
-    assert "location" not in answer.headers and "elsewhere" not in answer.text
+async def test_trailing_slash_returns_404_without_a_redirect(client: httpx.AsyncClient, path: str) -> None:
+    response = await client.get(path + "/", headers={"Host": "elsewhere.example"})
+    assert (response.status_code, response.headers["content-type"]) == (404, PROBLEM_MEDIA_TYPE)
+    assert "location" not in response.headers and "elsewhere" not in response.text
 
 
 @pytest.mark.parametrize("method", ["GET", "HEAD", "POST", "PUT", "PATCH", "DELETE", "OPTIONS", "TRACE"])
 @pytest.mark.parametrize(
     "path", ["//", "/%00", "/%ff", "/v1", "/v1//piers", "/..%2f..%2fetc%2fpasswd", "/" + "a" * 5000]
 )
-async def test_an_odd_address_is_a_problem_for_every_method(client: httpx.AsyncClient, method: str, path: str) -> None:
-    answer = await client.request(method, f"http://faulty{path}")
-    assert (answer.status_code, answer.headers["content-type"]) == (404, PROBLEM)
+async def test_unusual_path_returns_a_404_problem_for_every_method(
+    client: httpx.AsyncClient, method: str, path: str
+) -> None:
+    response = await client.request(method, f"http://faulty{path}")
+    assert (response.status_code, response.headers["content-type"]) == (404, PROBLEM_MEDIA_TYPE)

@@ -13,18 +13,18 @@ from fastapi.security import APIKeyQuery, OAuth2PasswordBearer, SecurityScopes
 from fastapi.sse import EventSourceResponse
 from pydantic import BaseModel
 
-from libs.edge.bodies import Body, Route
+from libs.edge.bodies import RequestBody, StrictJsonRoute
 from libs.edge.http import create_app
-from libs.edge.problems import PROBLEM
-from libs.kernel.errors import CannotStart
+from libs.edge.problem_details import PROBLEM_MEDIA_TYPE
+from libs.kernel.errors import StartupError
 from libs.runtime.request_context import current_request
-from tests.integration.edge.serving import HTTP_OPTIONS, serve_http
-from tests.waiting import HANGS_SECONDS
+from tests.integration.edge.servers import HTTP_OPTIONS, serve_http
+from tests.waiting import WAIT_TIMEOUT_SECONDS
 
 SHOP = "https://shop.example"
 
 
-class Lamp(Body):
+class Lamp(RequestBody):
     watts: int
 
 
@@ -34,7 +34,7 @@ class Tick(BaseModel):
 
 @pytest.fixture
 def routes() -> APIRouter:
-    routes = APIRouter(prefix="/v1", route_class=Route)
+    routes = APIRouter(prefix="/v1", route_class=StrictJsonRoute)
 
     @routes.post("/lamps")
     async def create_lamp(lamp: Lamp) -> Lamp:
@@ -43,7 +43,7 @@ def routes() -> APIRouter:
     return routes
 
 
-def app_of(routes: APIRouter) -> FastAPI:
+def make_app(routes: APIRouter) -> FastAPI:
     return create_app("lamps", "Lamps.", routes)
 
 
@@ -55,7 +55,7 @@ async def test_a_dependency_takes_query_parameters_and_can_be_overridden(routes:
     async def list_lamps(page: Annotated[list[int], Depends(paging)]) -> list[int]:
         return page
 
-    app = app_of(routes)
+    app = make_app(routes)
     async with serve_http(app) as client:
         assert (await client.get("/v1/lamps?skip=3&limit=5")).json() == [3, 5]
         assert (await client.get("/v1/lamps?limit=many")).json()["errors"][0]["pointer"] == "/query/limit"
@@ -75,10 +75,10 @@ async def test_security_checks_scopes_and_appears_in_the_openapi_document(routes
     async def show_user(name: Annotated[str, Security(user, scopes=["read"])]) -> str:
         return name
 
-    async with serve_http(app_of(routes)) as client:
+    async with serve_http(make_app(routes)) as client:
         anonymous = await client.get("/v1/me")
         assert (anonymous.status_code, anonymous.headers["www-authenticate"]) == (401, "Bearer")
-        assert anonymous.headers["content-type"] == PROBLEM
+        assert anonymous.headers["content-type"] == PROBLEM_MEDIA_TYPE
         assert (await client.get("/v1/me", headers={"Authorization": "Bearer write"})).status_code == 403
         assert (await client.get("/v1/me", headers={"Authorization": "Bearer read"})).json() == "ada"
         document = (await client.get("/openapi.json")).json()
@@ -88,13 +88,13 @@ async def test_security_checks_scopes_and_appears_in_the_openapi_document(routes
 async def test_a_dependency_of_an_including_router_applies_to_its_routes(routes: APIRouter) -> None:
     protected = APIRouter()
     protected.include_router(routes, dependencies=[Security(APIKeyQuery(name="api_key"))])
-    async with serve_http(app_of(protected)) as client:
+    async with serve_http(make_app(protected)) as client:
         assert (await client.post("/v1/lamps", json={"watts": 7})).status_code == 401
         assert (await client.post("/v1/lamps?api_key=1", json={"watts": 7})).json() == {"watts": 7}
 
 
 async def test_middleware_reads_the_body_and_changes_the_response(routes: APIRouter) -> None:
-    app = app_of(routes)
+    app = make_app(routes)
 
     @app.middleware("http")
     async def measure(request: Request, call_next: Callable[[Request], Awaitable[Response]]) -> Response:
@@ -134,7 +134,7 @@ async def test_a_failing_lifespan_keeps_the_server_from_starting(routes: APIRout
     async def lifespan(app: FastAPI) -> AsyncIterator[None]:
         yield app.state.missing
 
-    with pytest.RaisesGroup(CannotStart):
+    with pytest.RaisesGroup(StartupError):
         async with serve_http(create_app("lamps", "Lamps.", routes, lifespan=lifespan)):
             pass
 
@@ -150,12 +150,12 @@ async def test_server_sent_events_arrive_one_by_one_and_end_when_the_client_disc
         finally:
             ended.set()
 
-    async with serve_http(app_of(routes)) as client:
+    async with serve_http(make_app(routes)) as client:
         async with client.stream("GET", "/v1/ticks") as response:
             assert response.headers["content-type"].startswith("text/event-stream")
             chunks = response.aiter_text()
             assert await anext(chunks) == 'data: {"number":1}\n\n'
-        await asyncio.wait_for(ended.wait(), HANGS_SECONDS)
+        await asyncio.wait_for(ended.wait(), WAIT_TIMEOUT_SECONDS)
 
 
 async def test_is_disconnected_becomes_true_when_the_client_disconnects(routes: APIRouter) -> None:
@@ -168,7 +168,11 @@ async def test_is_disconnected_becomes_true_when_the_client_disconnects(routes: 
             await asyncio.sleep(0.001)
         noticed.set()
 
-    async with serve_http(app_of(routes)) as client, asyncio.TaskGroup() as group, asyncio.timeout(HANGS_SECONDS):
+    async with (
+        serve_http(make_app(routes)) as client,
+        asyncio.TaskGroup() as group,
+        asyncio.timeout(WAIT_TIMEOUT_SECONDS),
+    ):
         waiting = group.create_task(client.post("/v1/waits", json={"watts": 7}))
         await started.wait()
         waiting.cancel()
@@ -177,25 +181,25 @@ async def test_is_disconnected_becomes_true_when_the_client_disconnects(routes: 
 
 async def test_a_background_task_is_not_treated_as_abandoned(routes: APIRouter) -> None:
     received = asyncio.Event()
-    has_left: list[bool] = []
+    disconnect_flags: list[bool] = []
 
     async def follow_up() -> None:
         await received.wait()
-        has_left.append(current_request().caller.has_left)
+        disconnect_flags.append(current_request().client.is_disconnected)
 
     @routes.post("/jobs")
     async def start_job(tasks: BackgroundTasks) -> None:
         tasks.add_task(follow_up)
 
-    async with serve_http(app_of(routes)) as client:
+    async with serve_http(make_app(routes)) as client:
         await client.post("/v1/jobs")
         received.set()
-    assert has_left == [False]
+    assert disconnect_flags == [False]
 
 
 async def test_every_link_has_the_root_path(routes: APIRouter) -> None:
     """The client plays a proxy that has stripped `/shop`."""
-    async with serve_http(app_of(routes), replace(HTTP_OPTIONS, root_path="/shop")) as client:
+    async with serve_http(make_app(routes), replace(HTTP_OPTIONS, root_path="/shop")) as client:
         links = [(await client.post("/v1/lamps", json={})).json()["type"]]
         for page in ("/", "/docs", "/problems", "/problems/not-found"):
             links += re.findall(r'(?:src|href)="([^"]+)"', (await client.get(page)).raise_for_status().text)
@@ -217,7 +221,7 @@ async def test_forwarded_headers_count_only_from_a_trusted_proxy(
         assert request.client is not None
         return [request.client.host, request.url.scheme]
 
-    async with serve_http(app_of(routes), replace(HTTP_OPTIONS, forwarded_allow_ips=trusted)) as client:
+    async with serve_http(make_app(routes), replace(HTTP_OPTIONS, forwarded_allow_ips=trusted)) as client:
         headers = {"X-Forwarded-For": "203.0.113.7", "X-Forwarded-Proto": "https"}
         assert (await client.get("/v1/client", headers=headers)).json() == expected
 
@@ -226,9 +230,9 @@ async def test_forwarded_headers_count_only_from_a_trusted_proxy(
 async def test_cors_allows_only_the_configured_origins(
     routes: APIRouter, origins: list[str], allowed: str | None
 ) -> None:
-    asked = {"Access-Control-Request-Method": "POST", "Access-Control-Request-Headers": "idempotency-key"}
-    async with serve_http(app_of(routes), replace(HTTP_OPTIONS, cors_origins=origins)) as client:
-        preflight = await client.options("/v1/lamps", headers={"Origin": SHOP, **asked})
+    preflight_headers = {"Access-Control-Request-Method": "POST", "Access-Control-Request-Headers": "idempotency-key"}
+    async with serve_http(make_app(routes), replace(HTTP_OPTIONS, cors_origins=origins)) as client:
+        preflight = await client.options("/v1/lamps", headers={"Origin": SHOP, **preflight_headers})
         invalid = await client.post("/v1/lamps", json={}, headers={"Origin": SHOP})
     assert preflight.headers.get("access-control-allow-origin") == allowed
     assert (invalid.status_code, invalid.headers.get("access-control-allow-origin")) == (422, allowed)

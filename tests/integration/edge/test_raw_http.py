@@ -13,26 +13,26 @@ import pytest
 from fastapi import APIRouter, Depends, FastAPI, Header
 from pydantic import Field
 
-from libs.edge.bodies import Body, Route
+from libs.edge.bodies import RequestBody, StrictJsonRoute
 from libs.edge.http import create_app, idempotency_key
 from libs.edge.http_limits import MAX_BODY_BYTES, MAX_HEADER_BYTES
-from libs.edge.problems import PROBLEM, Problem
-from tests.integration.edge.raw_requests import CHUNKED, JSON, PIER, TABLES, Table, chunked, get, post
-from tests.integration.edge.serving import HTTP_OPTIONS, serve_http
-from tests.waiting import HANGS_SECONDS
+from libs.edge.problem_details import PROBLEM_MEDIA_TYPE, Problem
+from tests.integration.edge.raw_requests import CASE_GROUPS, CHUNKED, JSON, PIER_JSON, RequestCases, chunked, get, post
+from tests.integration.edge.servers import HTTP_OPTIONS, serve_http
+from tests.waiting import WAIT_TIMEOUT_SECONDS
 
 STATUS_LINE = re.compile(rb"HTTP/1\.1 (\d{3}) ")
 MEGABYTE = b"a" * 1_000_000
 
 
-class Pier(Body):
+class Pier(RequestBody):
     name: Annotated[str, Field(max_length=20)]
     metres: int
 
 
 @pytest.fixture
 def app() -> FastAPI:
-    routes = APIRouter(prefix="/v1", route_class=Route)
+    routes = APIRouter(prefix="/v1", route_class=StrictJsonRoute)
 
     @routes.post("/piers", status_code=201)
     async def build(pier: Pier) -> int:
@@ -58,7 +58,7 @@ async def connect(client: httpx.AsyncClient) -> AsyncIterator[socket.socket]:
     """Open a plain socket. Unlike an asyncio stream, it can still read a response after a write has failed."""
     with socket.socket() as connection:
         connection.setblocking(False)
-        async with asyncio.timeout(HANGS_SECONDS):
+        async with asyncio.timeout(WAIT_TIMEOUT_SECONDS):
             await asyncio.get_running_loop().sock_connect(connection, (client.base_url.host, client.base_url.port))
             yield connection
 
@@ -88,22 +88,24 @@ def statuses(received: bytes) -> list[int]:
     return [int(status) for status in STATUS_LINE.findall(received)]
 
 
-def problem_in(received: bytes) -> Problem:
+def parse_problem(received: bytes) -> Problem:
     head, _, body = received.partition(b"\r\n\r\n")
-    assert b"content-type: " + PROBLEM.encode() in head
+    assert b"content-type: " + PROBLEM_MEDIA_TYPE.encode() in head
     return Problem.model_validate_json(body)
 
 
-@pytest.mark.parametrize("table", TABLES.values(), ids=TABLES)
-async def test_an_unusual_request_gets_its_status_and_the_server_keeps_serving(app: FastAPI, table: Table) -> None:
-    found = {}
+@pytest.mark.parametrize("cases", CASE_GROUPS.values(), ids=CASE_GROUPS)
+async def test_an_unusual_request_gets_its_status_and_the_server_keeps_serving(
+    app: FastAPI, cases: RequestCases
+) -> None:
+    actual = {}
     async with serve_http(app) as client:
-        for description, (request, expected) in table.items():
+        for description, (request, expected) in cases.items():
             async with connect(client) as connection:
                 await send(connection, [request])
-                found[description] = statuses(await receive(connection, len(expected)))
+                actual[description] = statuses(await receive(connection, len(expected)))
         assert (await client.get("/healthz")).status_code == 200
-    assert found == {description: expected for description, (_, expected) in table.items()}
+    assert actual == {description: expected for description, (_, expected) in cases.items()}
 
 
 @pytest.mark.parametrize(
@@ -125,7 +127,7 @@ async def test_a_huge_request_is_rejected_without_being_read(app: FastAPI, start
         assert (await client.get("/healthz")).status_code == 200
 
 
-async def test_oversized_headers_that_the_parser_lets_through_are_a_problem(app: FastAPI) -> None:
+async def test_oversized_headers_return_431_with_httptools(app: FastAPI) -> None:
     async with serve_http(app, replace(HTTP_OPTIONS, parser="httptools")) as client:
         response = await client.get("/healthz", headers={"Pier": "a" * MAX_HEADER_BYTES})
     assert (response.status_code, response.json()["code"]) == (431, "headers-too-large")
@@ -137,10 +139,10 @@ async def test_a_route_can_raise_the_body_limit(
 ) -> None:
     async with serve_http(app) as client, connect(client) as connection:
         largest = await client.post(
-            path.decode(), content=PIER.ljust(limit), headers={"Content-Type": "application/json"}
+            path.decode(), content=PIER_JSON.ljust(limit), headers={"Content-Type": "application/json"}
         )
         await send(connection, [get(path, JSON, b"Content-Length: %d" % (limit + 1), method=b"POST")])
-        problem = problem_in(await receive(connection))
+        problem = parse_problem(await receive(connection))
     assert largest.status_code == 201
     assert (problem.status, problem.code) == (413, "body-too-large")
     assert str(limit) in problem.detail
@@ -150,16 +152,16 @@ async def test_a_route_can_raise_the_body_limit(
 async def test_an_unfinished_body_times_out_and_the_connection_is_closed(app: FastAPI) -> None:
     options = replace(HTTP_OPTIONS, body_timeout_seconds=0.05)
     async with serve_http(app, options) as client, connect(client) as connection:
-        await send(connection, [post(PIER)[:-9]])
-        problem = problem_in(await receive(connection))
+        await send(connection, [post(PIER_JSON)[:-9]])
+        problem = parse_problem(await receive(connection))
     assert (problem.status, problem.code) == (408, "request-timeout")
 
 
 async def test_a_client_that_expects_100_continue_gets_it(app: FastAPI) -> None:
     async with serve_http(app) as client, connect(client) as connection:
-        await send(connection, [post(PIER, b"Expect: 100-continue").removesuffix(PIER)])
+        await send(connection, [post(PIER_JSON, b"Expect: 100-continue").removesuffix(PIER_JSON)])
         assert statuses(await receive(connection, 1)) == [100]
-        await send(connection, [PIER])
+        await send(connection, [PIER_JSON])
         assert statuses(await receive(connection, 1)) == [201]
 
 

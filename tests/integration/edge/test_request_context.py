@@ -10,74 +10,74 @@ from fastapi import APIRouter
 from google.protobuf.empty_pb2 import Empty
 
 from dockyard_contracts.inventory.v1 import inventory_pb2
-from libs.edge.grpc_client import call
+from libs.edge.grpc_client import call_unary
 from libs.edge.http import create_admin_app, create_app
 from libs.runtime.batching import Batcher
 from libs.runtime.clock import SystemClock
-from libs.runtime.request_context import Priority, RequestContext, current_request, serving
+from libs.runtime.request_context import Priority, RequestContext, current_request, use_request_context
 from libs.telemetry import metrics, names
-from tests.integration.edge.serving import serve_grpc, serve_http
-from tests.waiting import HANGS_SECONDS
+from tests.integration.edge.servers import serve_grpc, serve_http
+from tests.waiting import WAIT_TIMEOUT_SECONDS
 
 SERVICE = inventory_pb2.DESCRIPTOR.services_by_name["InventoryService"].full_name
 
 
-class Quay:
+class BatchingService:
     """Loads one ship at a time; the first lets the others wait until the crane is free."""
 
     def __init__(self) -> None:
         self.loaded: list[str] = []
         self.requests: dict[str, RequestContext] = {}
-        self.asked = asyncio.Condition()
-        self.free = asyncio.Event()
-        self._loading: Batcher[str, None] = Batcher("load ships", self._load, batch_rows_max=1)
+        self.request_arrived = asyncio.Condition()
+        self.release = asyncio.Event()
+        self._batcher: Batcher[str, None] = Batcher("load ships", self._load, batch_size_max=1)
 
     def router(self) -> APIRouter:
         routes = APIRouter(prefix="/v1")
 
         @routes.api_route("/ships/{name}", methods=["GET", "POST"])
         async def load(name: str) -> None:
-            async with self.asked:
+            async with self.request_arrived:
                 self.requests[name] = current_request()
-                self.asked.notify_all()
-            await self._loading.submit(name)
+                self.request_arrived.notify_all()
+            await self._batcher.submit(name)
 
         return routes
 
     async def _load(self, ships: Sequence[str]) -> Sequence[None]:
         self.loaded += ships
-        await self.free.wait()
+        await self.release.wait()
         return [None] * len(ships)
 
-    async def until_asked(self, name: str) -> None:
-        async with asyncio.timeout(HANGS_SECONDS), self.asked:
-            await self.asked.wait_for(lambda: name in self.requests)
+    async def wait_for_request(self, name: str) -> None:
+        async with asyncio.timeout(WAIT_TIMEOUT_SECONDS), self.request_arrived:
+            await self.request_arrived.wait_for(lambda: name in self.requests)
 
 
-def answered(status: int) -> float:
+def request_count(status: int) -> float:
     labels = {"method": "POST", "route": "/v1/ships/{name}", "status": str(status)}
     return metrics.REGISTRY.get_sample_value(f"{names.METRIC_HTTP_REQUESTS}_total", labels) or 0
 
 
-async def test_work_is_not_begun_whose_caller_left() -> None:
-    quay = Quay()
-    gone = answered(499)
-    async with serve_http(create_app("quay", "Loads ships.", quay.router())) as client, asyncio.TaskGroup() as group:
+async def test_queued_work_is_dropped_after_the_client_disconnects() -> None:
+    service = BatchingService()
+    disconnects_before = request_count(499)
+    async with serve_http(create_app("quay", "Loads ships.", service.router())) as client, asyncio.TaskGroup() as group:
         first = group.create_task(client.post("/v1/ships/Mary"))
-        await quay.until_asked("Mary")
-        async with httpx.AsyncClient(base_url=client.base_url) as hasty:
-            left = group.create_task(hasty.post("/v1/ships/Celeste"))
-            await quay.until_asked("Celeste")
-            left.cancel()
-        patient = group.create_task(client.post("/v1/ships/Rose"))
-        await quay.until_asked("Rose")
-        async with asyncio.timeout(HANGS_SECONDS):
-            while not quay.requests["Celeste"].caller.has_left:  # noqa: ASYNC110  (the server's own event is not ours)
+        await service.wait_for_request("Mary")
+        async with httpx.AsyncClient(base_url=client.base_url) as other_client:
+            abandoned = group.create_task(other_client.post("/v1/ships/Celeste"))
+            await service.wait_for_request("Celeste")
+            abandoned.cancel()
+        last = group.create_task(client.post("/v1/ships/Rose"))
+        await service.wait_for_request("Rose")
+        async with asyncio.timeout(WAIT_TIMEOUT_SECONDS):
+            while not service.requests["Celeste"].client.is_disconnected:  # noqa: ASYNC110  (the server's own event is not ours)
                 await asyncio.sleep(0.001)
-        quay.free.set()
-        assert (await first).status_code == (await patient).status_code == 200
-    assert quay.loaded == ["Mary", "Rose"]
-    assert answered(499) == gone + 1
+        service.release.set()
+        assert (await first).status_code == (await last).status_code == 200
+    assert service.loaded == ["Mary", "Rose"]
+    assert request_count(499) == disconnects_before + 1
 
 
 @pytest.mark.parametrize(
@@ -89,43 +89,43 @@ async def test_work_is_not_begun_whose_caller_left() -> None:
         ("GET", {"Priority": "u=0"}, None, Priority.NORMAL),
     ],
 )
-async def test_a_caller_says_how_long_a_read_is_waited_for_and_that_it_matters_less(
+async def test_headers_set_a_read_deadline_and_can_only_lower_priority(
     method: str, headers: dict[str, str], seconds: float | None, priority: Priority
 ) -> None:
-    quay = Quay()
-    quay.free.set()
-    async with serve_http(create_app("quay", "Loads ships.", quay.router())) as client:
+    service = BatchingService()
+    service.release.set()
+    async with serve_http(create_app("quay", "Loads ships.", service.router())) as client:
         assert (await client.request(method, "/v1/ships/Mary", headers=headers)).is_success
-    request = quay.requests["Mary"]
+    request = service.requests["Mary"]
     assert request.priority is priority
-    left = request.until - SystemClock().monotonic()
-    assert left == float("inf") if seconds is None else seconds - HANGS_SECONDS < left <= seconds
+    remaining = request.deadline - SystemClock().monotonic()
+    assert remaining == float("inf") if seconds is None else seconds - WAIT_TIMEOUT_SECONDS < remaining <= seconds
 
 
-async def test_what_operators_ask_for_is_critical() -> None:
-    quay = Quay()
-    quay.free.set()
-    async with serve_http(create_admin_app("quay", routers=[quay.router()])) as client:
+async def test_admin_requests_have_critical_priority() -> None:
+    service = BatchingService()
+    service.release.set()
+    async with serve_http(create_admin_app("quay", routers=[service.router()])) as client:
         assert (await client.get("/v1/ships/Mary")).is_success
-    assert quay.requests["Mary"].priority is Priority.CRITICAL
+    assert service.requests["Mary"].priority is Priority.CRITICAL
 
 
-async def test_a_call_takes_along_how_much_it_matters_which_try_it_is_and_the_time_that_is_left() -> None:
+async def test_grpc_call_propagates_priority_attempt_and_deadline() -> None:
     seen: list[RequestContext] = []
 
-    async def notice(request: object, context: object) -> Empty:
+    async def record_context(request: object, context: object) -> Empty:
         seen.append(current_request())
         return Empty()
 
     def add(server: grpc.aio.Server) -> None:
-        handler = grpc.unary_unary_rpc_method_handler(notice, Empty.FromString, Empty.SerializeToString)
+        handler = grpc.unary_unary_rpc_method_handler(record_context, Empty.FromString, Empty.SerializeToString)
         server.add_generic_rpc_handlers([grpc.method_handlers_generic_handler(SERVICE, {"Notice": handler})])
 
     async with serve_grpc(SERVICE, add) as (_, peer):
         method = peer.unary_unary(f"/{SERVICE}/Notice", Empty.SerializeToString, Empty.FromString)
-        with serving(RequestContext(priority=Priority.SHEDDABLE, attempt=2)):
-            await call(method, Empty(), HANGS_SECONDS)
+        with use_request_context(RequestContext(priority=Priority.SHEDDABLE, attempt=2)):
+            await call_unary(method, Empty(), WAIT_TIMEOUT_SECONDS)
         now = SystemClock().monotonic()
     (request,) = seen
     assert (request.priority, request.attempt) == (Priority.SHEDDABLE, 2)
-    assert now < request.until <= now + HANGS_SECONDS + 1
+    assert now < request.deadline <= now + WAIT_TIMEOUT_SECONDS + 1

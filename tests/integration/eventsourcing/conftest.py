@@ -4,14 +4,14 @@ import pytest_asyncio
 
 from libs.runtime.database import Database
 from tests.conftest import MakeDatabase
-from tests.integration.eventsourcing.streams import make_schema
+from tests.integration.eventsourcing.streams import create_schema
 
 
 @pytest_asyncio.fixture
 async def url(make_database: MakeDatabase) -> str:
     """A database that holds events and views."""
     url = await make_database("events")
-    await make_schema(url)
+    await create_schema(url)
     return url
 
 

@@ -6,45 +6,55 @@ from datetime import UTC, datetime
 
 import asyncpg
 
-from libs.eventsourcing.feeding import PROJECTIONS_DDL
-from libs.eventsourcing.position import START
-from libs.eventsourcing.store import EVENTS_DDL, Append, Appended, NewEvent, PostgresEventStore, Stretch, WrongVersion
+from libs.eventsourcing.position import START_POSITION
+from libs.eventsourcing.projection_updater import PROJECTIONS_DDL
+from libs.eventsourcing.store import (
+    EVENTS_DDL,
+    AppendRequest,
+    AppendResult,
+    EventPage,
+    NewEvent,
+    PostgresEventStore,
+    VersionConflict,
+)
 from libs.runtime.database import Database
 
 NOON = datetime(2026, 1, 31, 12, tzinfo=UTC)
 
 
-async def make_schema(url: str) -> None:
-    await run(url, *EVENTS_DDL, *PROJECTIONS_DDL)
+async def create_schema(url: str) -> None:
+    await execute_all(url, *EVENTS_DDL, *PROJECTIONS_DDL)
 
 
-async def run(url: str, *statements: str) -> None:
+async def execute_all(url: str, *statements: str) -> None:
     connection = await asyncpg.connect(url)
     for statement in statements:
         await connection.execute(statement)
     await connection.close()
 
 
-async def add(database: Database, stream_id: str, *types: str, after: int = 0) -> Appended | WrongVersion:
+async def append_events(
+    database: Database, stream_id: str, *types: str, after: int = 0
+) -> AppendResult | VersionConflict:
     """Adds events of these types to a stream that has as many as `after`."""
     async with database.transaction() as connection:
         events = [NewEvent(type_, b"{}", NOON) for type_ in types or ("Placed",)]
-        (outcome,) = await PostgresEventStore(connection).append([Append(stream_id, after, events)])
+        (outcome,) = await PostgresEventStore(connection).append([AppendRequest(stream_id, after, events)])
     return outcome
 
 
-async def stretch(database: Database, after: int = START, limit: int = 1000) -> Stretch:
+async def read_page(database: Database, after: int = START_POSITION, limit: int = 1000) -> EventPage:
     async with database.read() as connection:
         return await PostgresEventStore(connection).read_after(after, limit)
 
 
-async def seen(database: Database, after: int = START) -> list[str]:
+async def visible_events(database: Database, after: int = START_POSITION) -> list[str]:
     """What a reader sees behind a position: streams and versions."""
-    return [f"{event.stream_id} {event.version}" for event in (await stretch(database, after)).events]
+    return [f"{event.stream_id} {event.version}" for event in (await read_page(database, after)).events]
 
 
 @asynccontextmanager
-async def session(url: str, *statements: str) -> AsyncIterator[asyncpg.Connection]:
+async def open_transaction(url: str, *statements: str) -> AsyncIterator[asyncpg.Connection]:
     """Somebody else's open transaction, in which these statements have run."""
     connection = await asyncpg.connect(url)
     try:
@@ -56,7 +66,7 @@ async def session(url: str, *statements: str) -> AsyncIterator[asyncpg.Connectio
         await connection.close()
 
 
-def written(stream_id: str, version: int = 1) -> str:
+def insert_event_sql(stream_id: str, version: int = 1) -> str:
     """A statement that writes one event, whoever runs it."""
     return (
         "INSERT INTO events (stream_id, version, type, data, traceparent, recorded_at)"  # noqa: S608  (tests' own names)

@@ -3,10 +3,10 @@ from collections.abc import AsyncIterator
 import pytest_asyncio
 
 from tests.conftest import MakeDatabase
-from tests.integration.inventory.running_inventory import MIGRATIONS, RunningInventory, open_inventory
+from tests.integration.inventory.harness import MIGRATIONS, InventoryHarness, open_inventory
 
 
 @pytest_asyncio.fixture
-async def inventory(make_database: MakeDatabase) -> AsyncIterator[RunningInventory]:
+async def inventory(make_database: MakeDatabase) -> AsyncIterator[InventoryHarness]:
     async with open_inventory(await make_database("inventory", MIGRATIONS)) as inventory:
         yield inventory

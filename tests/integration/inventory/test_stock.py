@@ -4,27 +4,35 @@ import asyncio
 
 import pytest
 
-from libs.kernel.errors import Locked, Mismatch, Refused, Unavailable
+from libs.kernel.errors import IdempotencyKeyReusedError, LockTimeoutError, RejectedError, UnavailableError
 from libs.kernel.money import Money
-from libs.participant.barrier import Key, Operation
+from libs.participant.barrier import BarrierKey, Operation
+from libs.participant.command_options import CommandOptions
 from libs.participant.commands import Command, batch_key
-from libs.participant.terms import Terms
 from libs.resilience.deadline import Deadline
 from libs.runtime.batching import Batcher
 from services.inventory.domain import Line, Product, new_product
-from services.inventory.handlers import Done, Effect, ReceiveStock, command
-from tests.integration.inventory.running_inventory import RunningInventory, confirm, create, deduct, done, hold, restock
-from tests.integration.participant.insides import codes
+from services.inventory.handlers import InventoryAction, InventoryResult, ReceiveStock, build_command
+from tests.integration.inventory.harness import (
+    InventoryHarness,
+    confirm,
+    create_products,
+    deduct,
+    hold,
+    restock,
+    result_with,
+)
+from tests.integration.participant.harness import codes
 
 
-async def test_a_repeated_deduction_takes_once_and_answers_the_same(inventory: RunningInventory) -> None:
+async def test_deduction_is_idempotent(inventory: InventoryHarness) -> None:
     first = await inventory.execute(deduct("t1", lamp=2))
-    again = await inventory.execute(deduct("t1", lamp=2))
-    assert first == again == [Done(lines=(Line("lamp", 2),))]
+    replayed = await inventory.execute(deduct("t1", lamp=2))
+    assert first == replayed == [InventoryResult(lines=(Line("lamp", 2),))]
     assert await inventory.stock("lamp") == (8, 2)
 
 
-async def test_a_refusal_in_a_batch_is_its_own_and_stays(inventory: RunningInventory) -> None:
+async def test_rejection_is_isolated_in_its_batch_and_replayed(inventory: InventoryHarness) -> None:
     outcomes = await inventory.execute(deduct("t1", lamp=2), deduct("t2", lamp=1, rope=2), deduct("t3", rope=1))
     assert codes(outcomes) == ["done", "out-of-stock", "done"]
     assert (await inventory.stock("lamp"), await inventory.stock("rope")) == ((8, 2), (0, 1))
@@ -32,47 +40,47 @@ async def test_a_refusal_in_a_batch_is_its_own_and_stays(inventory: RunningInven
     assert codes(await inventory.execute(deduct("t2", lamp=1, rope=2))) == ["out-of-stock"]
 
 
-async def test_within_a_batch_the_first_to_ask_gets_the_last_one(inventory: RunningInventory) -> None:
+async def test_first_command_in_a_batch_gets_the_last_unit(inventory: InventoryHarness) -> None:
     assert codes(await inventory.execute(deduct("t1", rope=1), deduct("t2", rope=1))) == ["done", "out-of-stock"]
 
 
-async def test_a_restock_gives_back_once_what_was_taken(inventory: RunningInventory) -> None:
+async def test_restock_is_idempotent(inventory: InventoryHarness) -> None:
     await inventory.execute(deduct("t1", lamp=2))
     assert (
         await inventory.execute(restock("t1"))
         == await inventory.execute(restock("t1"))
-        == [Done(lines=(Line("lamp", 2),))]
+        == [InventoryResult(lines=(Line("lamp", 2),))]
     )
     assert await inventory.stock("lamp") == (10, 0)
 
 
-async def test_an_undo_that_comes_first_wins(inventory: RunningInventory) -> None:
-    assert await inventory.execute(restock("t1")) == [Done()]
+async def test_early_undo_blocks_a_later_deduction(inventory: InventoryHarness) -> None:
+    assert await inventory.execute(restock("t1")) == [InventoryResult()]
     assert codes(await inventory.execute(deduct("t1", lamp=2))) == ["already-compensated"]
     assert await inventory.stock("lamp") == (10, 0)
 
 
-async def test_the_undo_of_a_refused_do_gives_nothing_back(inventory: RunningInventory) -> None:
+async def test_undo_of_a_rejected_deduction_is_a_no_op(inventory: InventoryHarness) -> None:
     await inventory.execute(deduct("t1", rope=2))
-    assert await inventory.execute(restock("t1")) == [Done()]
+    assert await inventory.execute(restock("t1")) == [InventoryResult()]
     assert await inventory.stock("rope") == (1, 0)
 
 
-async def test_a_key_with_another_request_is_a_mismatch(inventory: RunningInventory) -> None:
+async def test_key_reuse_for_a_different_deduction_is_rejected(inventory: InventoryHarness) -> None:
     await inventory.execute(deduct("t1", lamp=2))
     (outcome,) = await inventory.execute(deduct("t1", lamp=3))
-    assert isinstance(outcome, Mismatch)
+    assert isinstance(outcome, IdempotencyKeyReusedError)
 
 
-async def test_two_hundred_customers_at_once_never_sell_what_is_not_there(inventory: RunningInventory) -> None:
-    batcher: Batcher[Command[Effect], Done] = Batcher(
-        "test", inventory.handlers.execute, batch_rows_max=7, in_flight_max=4, key=batch_key
+async def test_concurrent_deductions_never_oversell(inventory: InventoryHarness) -> None:
+    batcher: Batcher[Command[InventoryAction], InventoryResult] = Batcher(
+        "test", inventory.handler.execute, batch_size_max=7, in_flight_max=4, key=batch_key
     )
 
     async def buy(number: int) -> bool:
         try:
             await batcher.submit(deduct(f"t{number}", lamp=1))
-        except Refused:
+        except RejectedError:
             return False
         return True
 
@@ -81,62 +89,64 @@ async def test_two_hundred_customers_at_once_never_sell_what_is_not_there(invent
     assert await inventory.stock("lamp") == (0, 10)
 
 
-async def test_who_deducts_while_another_does_sees_what_that_one_left(inventory: RunningInventory) -> None:
-    assert await inventory.overlapping(deduct("t1", rope=1), deduct("t2", rope=1)) == ["done", "out-of-stock"]
-    assert await inventory.overlapping(deduct("t3", lamp=4), deduct("t4", lamp=5)) == ["done", "done"]
+async def test_overlapping_deductions_are_serialised(inventory: InventoryHarness) -> None:
+    assert await inventory.execute_overlapping(deduct("t1", rope=1), deduct("t2", rope=1)) == ["done", "out-of-stock"]
+    assert await inventory.execute_overlapping(deduct("t3", lamp=4), deduct("t4", lamp=5)) == ["done", "done"]
     assert await inventory.stock("lamp") == (1, 9)
 
 
-async def test_who_ends_a_hold_while_another_does_finds_it_ended(inventory: RunningInventory) -> None:
+async def test_overlapping_confirm_and_undo_are_serialised(inventory: InventoryHarness) -> None:
     await inventory.execute(hold("t1", lamp=2), hold("t2", lamp=3))
-    assert await inventory.overlapping(restock("t1"), confirm("t1")) == ["done", "done"]
-    assert await inventory.overlapping(confirm("t2"), restock("t2")) == ["done", "done"]
-    assert await inventory.counted("lamp") == (10, 0, 0)
+    assert await inventory.execute_overlapping(restock("t1"), confirm("t1")) == ["done", "done"]
+    assert await inventory.execute_overlapping(confirm("t2"), restock("t2")) == ["done", "done"]
+    assert await inventory.stock_levels("lamp") == (10, 0, 0)
 
 
-async def test_a_product_that_somebody_keeps_holds_up_only_those_who_want_it(inventory: RunningInventory) -> None:
-    async with asyncio.TaskGroup() as group, inventory.handlers.units.open() as unit:
-        assert codes(await inventory.handlers.execute_in(unit, [deduct("t1", lamp=1)])) == ["done"]
-        wanted = (deduct("t2", lamp=1), deduct("t3", rope=1), deduct("t4", lamp=1, rope=1))
-        lamp, rope, both = (group.create_task(inventory.role.execute(command)) for command in wanted)
-        assert await rope == done(rope=1)
-        await inventory.until_somebody_waits()
-        assert await inventory.role.execute(restock("t3")) == done(rope=1)
+async def test_locked_product_blocks_only_commands_that_need_it(inventory: InventoryHarness) -> None:
+    async with asyncio.TaskGroup() as group, inventory.handler.units.open() as unit:
+        assert codes(await inventory.handler.execute_in_unit(unit, [deduct("t1", lamp=1)])) == ["done"]
+        commands = (deduct("t2", lamp=1), deduct("t3", rope=1), deduct("t4", lamp=1, rope=1))
+        lamp, rope, both = (group.create_task(inventory.dispatcher.execute(command)) for command in commands)
+        assert await rope == result_with(rope=1)
+        await inventory.wait_for_lock_waiter()
+        assert await inventory.dispatcher.execute(restock("t3")) == result_with(rope=1)
         assert not lamp.done() and not both.done()
-    assert (lamp.result(), both.result()) == (done(lamp=1), done(lamp=1, rope=1))
+    assert (lamp.result(), both.result()) == (result_with(lamp=1), result_with(lamp=1, rope=1))
 
 
-async def test_who_does_not_wait_is_told_what_is_locked_and_nothing_happened(inventory: RunningInventory) -> None:
+async def test_no_wait_command_reports_the_locked_row_and_has_no_effect(inventory: InventoryHarness) -> None:
     await inventory.execute(hold("t2", lamp=1))
-    async with inventory.handlers.units.open() as unit:
-        await inventory.handlers.execute_in(unit, [deduct("t1", lamp=1)])
+    async with inventory.handler.units.open() as unit:
+        await inventory.handler.execute_in_unit(unit, [deduct("t1", lamp=1)])
         for command in (deduct("t3", lamp=1), confirm("t2")):
-            with pytest.raises(Locked) as locked:
-                await inventory.role.execute(command, Terms(waits=False))
-            assert locked.value.row == "lamp"
+            with pytest.raises(LockTimeoutError) as exc_info:
+                await inventory.dispatcher.execute(command, CommandOptions(wait_for_locks=False))
+            assert exc_info.value.row == "lamp"
     # Neither was claimed: an undo that comes now is the first, and the late do never runs.
-    assert await inventory.execute(restock("t3")) == [Done()]
-    assert await inventory.told(deduct("t3", lamp=1), confirm("t2")) == ["already-compensated", "done"]
+    assert await inventory.execute(restock("t3")) == [InventoryResult()]
+    assert await inventory.execute_for_codes(deduct("t3", lamp=1), confirm("t2")) == ["already-compensated", "done"]
 
 
-async def test_a_command_whose_time_is_over_when_its_turn_comes_is_not_executed(inventory: RunningInventory) -> None:
-    with pytest.raises(Unavailable) as late:
-        await inventory.application.deduct("t1", [Line("lamp", 1)], Terms(deadline=Deadline(0.0)))
-    assert late.value.code == "deadline-exceeded"
+async def test_command_past_its_deadline_is_not_executed(inventory: InventoryHarness) -> None:
+    with pytest.raises(UnavailableError) as exc_info:
+        await inventory.application.deduct("t1", [Line("lamp", 1)], CommandOptions(deadline=Deadline(0.0)))
+    assert exc_info.value.code == "deadline-exceeded"
     assert (await inventory.status("t1"), await inventory.stock("lamp")) == ("none", (10, 0))
 
 
-async def test_a_product_is_announced_when_it_is_new_and_when_its_price_changes(inventory: RunningInventory) -> None:
-    assert await inventory.announced() == [("lamp", 100, 1), ("rope", 100, 1)]
-    await inventory.execute(create("same", lamp=99))
+async def test_listing_is_published_on_creation_and_price_change(inventory: InventoryHarness) -> None:
+    assert await inventory.published_listings() == [("lamp", 100, 1), ("rope", 100, 1)]
+    await inventory.execute(create_products("same", lamp=99))
     await inventory.execute(deduct("t1", lamp=1))
-    await inventory.execute(create("dearer", 120, lamp=99), create("still-dearer", 130, lamp=99, bolt=1))
-    assert (await inventory.announced())[2:] == [("lamp", 130, 3), ("bolt", 130, 1)]
+    await inventory.execute(
+        create_products("dearer", 120, lamp=99), create_products("still-dearer", 130, lamp=99, bolt=1)
+    )
+    assert (await inventory.published_listings())[2:] == [("lamp", 130, 3), ("bolt", 130, 1)]
     assert await inventory.stock("lamp") == (9, 1)
 
 
-async def test_a_new_product_can_be_taken_in_the_batch_that_creates_it(inventory: RunningInventory) -> None:
-    assert codes(await inventory.execute(create("k", bolt=2), deduct("t1", bolt=1), deduct("t2", bolt=2))) == [
+async def test_new_product_can_be_deducted_in_the_batch_that_creates_it(inventory: InventoryHarness) -> None:
+    assert codes(await inventory.execute(create_products("k", bolt=2), deduct("t1", bolt=1), deduct("t2", bolt=2))) == [
         "done",
         "done",
         "out-of-stock",
@@ -144,24 +154,26 @@ async def test_a_new_product_can_be_taken_in_the_batch_that_creates_it(inventory
     assert await inventory.stock("bolt") == (1, 1)
 
 
-async def test_who_loses_the_race_to_create_a_product_is_asked_to_try_again(inventory: RunningInventory) -> None:
+async def test_losing_a_product_creation_race_is_retriable(inventory: InventoryHarness) -> None:
     lamp = new_product("lamp", "Another lamp", Money(1, "EUR"), 1)
-    with pytest.raises(Unavailable):
-        await add(inventory, lamp)
+    with pytest.raises(UnavailableError):
+        await insert_product(inventory, lamp)
     assert await inventory.stock("lamp") == (10, 0)
 
 
-async def add(inventory: RunningInventory, product: Product) -> None:
-    async with inventory.handlers.units.open() as unit:
+async def insert_product(inventory: InventoryHarness, product: Product) -> None:
+    async with inventory.handler.units.open() as unit:
         await unit.products.add([product])
 
 
-async def test_what_came_to_nothing_leaves_no_claim_behind(inventory: RunningInventory) -> None:
+async def test_failed_command_leaves_no_barrier_claim(inventory: InventoryHarness) -> None:
     """Two processes that are asked again at once would both find it unfinished, and both do it."""
-    receipt = command(Key("key:k", "receive-stock", Operation.DO), ["unicorn", 1], ReceiveStock("unicorn", 1))
+    receipt = build_command(
+        BarrierKey("key:k", "receive-stock", Operation.DO), ["unicorn", 1], ReceiveStock("unicorn", 1)
+    )
     assert codes(await inventory.execute(receipt)) == ["not-found"]
     assert await inventory.rows("SELECT FROM barrier WHERE transaction_id = 'key:k'") == []
-    await inventory.execute(create("unicorns", unicorn=1))
+    await inventory.execute(create_products("unicorns", unicorn=1))
     assert codes(
         await inventory.execute(
             receipt,

@@ -10,8 +10,8 @@ import asyncpg
 import pytest
 import pytest_asyncio
 
-from dockyard.local.databases import Wanted, provide, url_of
-from dockyard.local.problems import EnvironmentProblem
+from dockyard.local.databases import DatabaseSpec, build_database_url, provision_databases
+from dockyard.local.errors import HostEnvironmentError
 from libs.runtime.migrate import migrate
 
 MIGRATION = """
@@ -34,18 +34,18 @@ def migrations(tmp_path: Path) -> Path:
 
 
 @pytest.fixture
-def unique() -> str:
+def prefix() -> str:
     return f"t_{secrets.token_hex(4)}"
 
 
 @pytest_asyncio.fixture
-async def admin(postgres_server: str, unique: str) -> AsyncIterator["asyncpg.Connection[asyncpg.Record]"]:
+async def admin(postgres_server: str, prefix: str) -> AsyncIterator["asyncpg.Connection[asyncpg.Record]"]:
     """The administrator; whatever is named after `unique` is dropped afterwards."""
     connection = await asyncpg.connect(postgres_server)
     yield connection
-    for (name,) in await connection.fetch("SELECT datname FROM pg_database WHERE starts_with(datname, $1)", unique):
+    for (name,) in await connection.fetch("SELECT datname FROM pg_database WHERE starts_with(datname, $1)", prefix):
         await connection.execute(f"DROP DATABASE {name} WITH (FORCE)")
-    roles = await connection.fetch("SELECT rolname FROM pg_roles WHERE starts_with(rolname, $1)", unique)
+    roles = await connection.fetch("SELECT rolname FROM pg_roles WHERE starts_with(rolname, $1)", prefix)
     for (name,) in roles:
         await connection.execute(f"DROP OWNED BY {name}")
     for (name,) in roles:
@@ -54,28 +54,28 @@ async def admin(postgres_server: str, unique: str) -> AsyncIterator["asyncpg.Con
 
 
 @pytest.fixture
-def wanted(unique: str) -> list[Wanted]:
-    return [Wanted(name, f"{unique}_{name}", f"secret-of-{name}") for name in ("lamps", "desks")]
+def specs(prefix: str) -> list[DatabaseSpec]:
+    return [DatabaseSpec(name, f"{prefix}_{name}", f"secret-of-{name}") for name in ("lamps", "desks")]
 
 
-async def ask(url: str, question: str) -> object:
+async def fetch_value(url: str, query: str) -> object:
     connection = await asyncpg.connect(url)
     try:
-        return await connection.fetchval(question)
+        return await connection.fetchval(query)
     finally:
         await connection.close()
 
 
 async def test_each_service_owns_its_database_and_cannot_see_the_others(
-    admin: "asyncpg.Connection[asyncpg.Record]", postgres_server: str, wanted: list[Wanted]
+    admin: "asyncpg.Connection[asyncpg.Record]", postgres_server: str, specs: list[DatabaseSpec]
 ) -> None:
-    provided = await provide(postgres_server, wanted)
+    urls = await provision_databases(postgres_server, specs)
 
-    assert await ask(provided["lamps"], "SELECT NOT rolsuper FROM pg_roles WHERE rolname = current_user")
-    assert await ask(provided["lamps"], "SHOW lc_collate") == "C" if await _has_lc_collate(admin) else True
-    lamps, desks = wanted
+    assert await fetch_value(urls["lamps"], "SELECT NOT rolsuper FROM pg_roles WHERE rolname = current_user")
+    assert await fetch_value(urls["lamps"], "SHOW lc_collate") == "C" if await _has_lc_collate(admin) else True
+    lamps, desks = specs
     with pytest.raises(asyncpg.InsufficientPrivilegeError):
-        await asyncpg.connect(url_of(postgres_server, desks.name, lamps.name, lamps.password))
+        await asyncpg.connect(build_database_url(postgres_server, desks.name, lamps.name, lamps.password))
 
 
 async def _has_lc_collate(admin: "asyncpg.Connection[asyncpg.Record]") -> bool:
@@ -84,83 +84,87 @@ async def _has_lc_collate(admin: "asyncpg.Connection[asyncpg.Record]") -> bool:
 
 
 async def test_existing_databases_are_left_alone(
-    admin: "asyncpg.Connection[asyncpg.Record]", postgres_server: str, wanted: list[Wanted], migrations: Path
+    admin: "asyncpg.Connection[asyncpg.Record]", postgres_server: str, specs: list[DatabaseSpec], migrations: Path
 ) -> None:
-    urls = await provide(postgres_server, wanted)
+    urls = await provision_databases(postgres_server, specs)
     await migrate(urls["lamps"], migrations)
 
-    assert await provide(postgres_server, wanted) == urls
-    assert await ask(urls["lamps"], "SELECT count(*) FROM lamps") == 0
+    assert await provision_databases(postgres_server, specs) == urls
+    assert await fetch_value(urls["lamps"], "SELECT count(*) FROM lamps") == 0
 
 
-async def test_a_role_whose_password_was_lost_is_given_ours(
-    admin: "asyncpg.Connection[asyncpg.Record]", postgres_server: str, wanted: list[Wanted]
+async def test_existing_role_gets_the_new_password(
+    admin: "asyncpg.Connection[asyncpg.Record]", postgres_server: str, specs: list[DatabaseSpec]
 ) -> None:
-    await provide(postgres_server, wanted)
-    another_home = [replace(one, password="new") for one in wanted]
-    provided = await provide(postgres_server, another_home)
-    assert await ask(provided["lamps"], "SELECT 1") == 1
+    await provision_databases(postgres_server, specs)
+    new_specs = [replace(spec, password="new") for spec in specs]
+    urls = await provision_databases(postgres_server, new_specs)
+    assert await fetch_value(urls["lamps"], "SELECT 1") == 1
 
 
-async def helper(admin: "asyncpg.Connection[asyncpg.Record]", postgres_server: str, name: str, rights: str) -> str:
+async def create_admin(
+    admin: "asyncpg.Connection[asyncpg.Record]", postgres_server: str, name: str, privileges: str
+) -> str:
     """The URL of an administrator with fewer rights."""
-    await admin.execute(f"CREATE ROLE {name} LOGIN {rights} PASSWORD 'secret'")
-    return url_of(postgres_server, "postgres", name, "secret")
+    await admin.execute(f"CREATE ROLE {name} LOGIN {privileges} PASSWORD 'secret'")
+    return build_database_url(postgres_server, "postgres", name, "secret")
 
 
-async def test_an_administrator_who_is_no_superuser_will_do(
+async def test_provisioning_does_not_need_a_superuser(
     admin: "asyncpg.Connection[asyncpg.Record]",
     postgres_server: str,
-    unique: str,
-    wanted: list[Wanted],
+    prefix: str,
+    specs: list[DatabaseSpec],
     migrations: Path,
 ) -> None:
-    url = await helper(admin, postgres_server, f"{unique}_z_admin", "CREATEDB CREATEROLE")
-    provided = await provide(url, wanted)
-    await migrate(provided["lamps"], migrations)
-    assert await ask(provided["lamps"], "SELECT current_user::text") == f"{unique}_lamps"
+    url = await create_admin(admin, postgres_server, f"{prefix}_z_admin", "CREATEDB CREATEROLE")
+    urls = await provision_databases(url, specs)
+    await migrate(urls["lamps"], migrations)
+    assert await fetch_value(urls["lamps"], "SELECT current_user::text") == f"{prefix}_lamps"
 
 
-async def test_without_the_right_to_make_roles_the_urls_user_owns_the_databases(
+async def test_admin_without_createrole_owns_the_databases(
     admin: "asyncpg.Connection[asyncpg.Record]",
     postgres_server: str,
-    unique: str,
-    wanted: list[Wanted],
+    prefix: str,
+    specs: list[DatabaseSpec],
     migrations: Path,
 ) -> None:
-    url = await helper(admin, postgres_server, f"{unique}_z_maker", "CREATEDB")
-    first = await provide(url, wanted)
+    url = await create_admin(admin, postgres_server, f"{prefix}_z_maker", "CREATEDB")
+    first = await provision_databases(url, specs)
     await migrate(first["lamps"], migrations)
-    assert await ask(first["lamps"], "SELECT current_user::text") == f"{unique}_z_maker"
-    assert await provide(url, wanted) == first
+    assert await fetch_value(first["lamps"], "SELECT current_user::text") == f"{prefix}_z_maker"
+    assert await provision_databases(url, specs) == first
 
 
-async def test_without_the_right_to_make_databases_it_is_said_what_to_do(
-    admin: "asyncpg.Connection[asyncpg.Record]", postgres_server: str, unique: str, wanted: list[Wanted]
+async def test_missing_createdb_raises_a_clear_error(
+    admin: "asyncpg.Connection[asyncpg.Record]", postgres_server: str, prefix: str, specs: list[DatabaseSpec]
 ) -> None:
-    url = await helper(admin, postgres_server, f"{unique}_z_nobody", "NOCREATEDB")
-    with pytest.raises(EnvironmentProblem, match=r"may not create databases: grant it CREATEDB"):
-        await provide(url, wanted)
+    url = await create_admin(admin, postgres_server, f"{prefix}_z_nobody", "NOCREATEDB")
+    with pytest.raises(HostEnvironmentError, match=r"may not create databases: grant it CREATEDB"):
+        await provision_databases(url, specs)
 
 
-async def test_a_server_that_is_not_there_is_one_clear_sentence_without_the_password(wanted: list[Wanted]) -> None:
-    with pytest.raises(EnvironmentProblem, match="start it, or correct or unset DOCKYARD_POSTGRES_URL") as raised:
-        await provide("postgresql://me:hidden@127.0.0.1:1/postgres", wanted)
+async def test_unreachable_server_error_hides_the_password(specs: list[DatabaseSpec]) -> None:
+    with pytest.raises(HostEnvironmentError, match="start it, or correct or unset DOCKYARD_POSTGRES_URL") as raised:
+        await provision_databases("postgresql://me:hidden@127.0.0.1:1/postgres", specs)
     assert "hidden" not in str(raised.value)
     assert "127.0.0.1:1 (user me)" in str(raised.value)
 
 
-async def test_a_wrong_password_is_one_clear_sentence(
-    admin: "asyncpg.Connection[asyncpg.Record]", postgres_server: str, wanted: list[Wanted]
+async def test_wrong_password_raises_a_clear_error(
+    admin: "asyncpg.Connection[asyncpg.Record]", postgres_server: str, specs: list[DatabaseSpec]
 ) -> None:
-    wrong = url_of(postgres_server, "postgres", "nobody_at_all", "hidden")
-    with pytest.raises(EnvironmentProblem, match="password authentication failed"):
-        await provide(wrong, wanted)
+    wrong_url = build_database_url(postgres_server, "postgres", "nobody_at_all", "hidden")
+    with pytest.raises(HostEnvironmentError, match="password authentication failed"):
+        await provision_databases(wrong_url, specs)
 
 
-async def test_two_at_once_do_not_hinder_each_other(
-    admin: "asyncpg.Connection[asyncpg.Record]", postgres_server: str, wanted: list[Wanted]
+async def test_concurrent_reprovisioning_returns_the_same_urls(
+    admin: "asyncpg.Connection[asyncpg.Record]", postgres_server: str, specs: list[DatabaseSpec]
 ) -> None:
-    await provide(postgres_server, wanted)
-    both = await asyncio.gather(provide(postgres_server, wanted), provide(postgres_server, wanted))
+    await provision_databases(postgres_server, specs)
+    both = await asyncio.gather(
+        provision_databases(postgres_server, specs), provision_databases(postgres_server, specs)
+    )
     assert both[0] == both[1]

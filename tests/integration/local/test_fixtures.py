@@ -22,19 +22,19 @@ async def test_a_fresh_database_belongs_to_an_ordinary_role(make_database: MakeD
 
 
 @pytest.mark.skipif("DOCKYARD_POSTGRES_URL" in os.environ, reason="a given server is as it is")
-async def test_our_server_waits_for_its_commits_and_can_prepare_transactions(postgres_server: str) -> None:
+async def test_server_has_synchronous_commit_and_prepared_transactions(postgres_server: str) -> None:
     connection = await asyncpg.connect(postgres_server)
     settings = ("synchronous_commit", "max_prepared_transactions", "max_connections")
     assert [await connection.fetchval(f"SHOW {name}") for name in settings] == ["on", "256", "200"]
     await connection.close()
 
 
-async def test_two_databases_of_a_test_do_not_meet(make_database: MakeDatabase) -> None:
-    one, other = await make_database("one"), await make_database("other")
-    connection = await asyncpg.connect(one)
+async def test_databases_of_one_test_are_isolated(make_database: MakeDatabase) -> None:
+    first, second = await make_database("one"), await make_database("other")
+    connection = await asyncpg.connect(first)
     await connection.execute("CREATE TABLE things (name text)")
     await connection.close()
-    connection = await asyncpg.connect(other)
+    connection = await asyncpg.connect(second)
     assert await connection.fetchval("SELECT to_regclass('things')") is None
     await connection.close()
 

@@ -17,280 +17,294 @@ import pytest
 
 from dockyard.commands.platform import restart
 from dockyard.local import state
-from dockyard.local.home import Home
-from dockyard.local.options import Options
-from dockyard.local.platform import Platform
+from dockyard.local.errors import HostEnvironmentError
+from dockyard.local.home import HomeDirectory
+from dockyard.local.options import PlatformOptions
+from dockyard.local.platform import LocalPlatform
+from dockyard.local.polling import wait_until
 from dockyard.local.ports import is_free
-from dockyard.local.problems import EnvironmentProblem
-from dockyard.local.processes import gone
-from dockyard.local.status import take
-from dockyard.local.waiting import wait_until
-from libs.kernel.errors import NotFound
+from dockyard.local.processes import wait_for_exit
+from dockyard.local.status import get_local_status
+from libs.kernel.errors import NotFoundError
 from libs.runtime.clock import SystemClock
-from libs.runtime.processes import Identity, identify, is_alive, is_stopped
-from libs.topology import NAMES
-from tests.conftest import StartPlatform, own_offset
-from tests.databases import Administrator
-from tests.waiting import HANGS_SECONDS
+from libs.runtime.processes import ProcessIdentity, identify_process, is_alive, is_stopped
+from libs.topology import SERVICE_NAMES
+from tests.conftest import StartPlatform, private_port_offset
+from tests.databases import DatabaseAdmin
+from tests.waiting import WAIT_TIMEOUT_SECONDS
 
 CLOCK = SystemClock()
-PSP_ONLY = Options(services=("psp",))
+PSP_ONLY = PlatformOptions(services=("psp",))
 
 
 @pytest.fixture(scope="module")
-def whole(start_platform: StartPlatform) -> Iterator[Platform]:
-    with start_platform(Options(), anew=True) as platform:
+def full_platform(start_platform: StartPlatform) -> Iterator[LocalPlatform]:
+    with start_platform(PlatformOptions(), spawn=True) as platform:
         yield platform
 
 
 @pytest.fixture(scope="module")
-def own(server_directory: Path, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Platform]:
+def isolated(server_directory: Path, tmp_path_factory: pytest.TempPathFactory) -> Iterator[LocalPlatform]:
     """An instance with servers of its own. A test that needs it up calls `up`, which costs nothing when it is."""
-    platform = Platform.open(server_directory / tmp_path_factory.mktemp("own").name)
-    platform.up(Options(port_offset=own_offset(3), services=("psp",)))
+    platform = LocalPlatform.open(server_directory / tmp_path_factory.mktemp("own").name)
+    platform.up(PlatformOptions(port_offset=private_port_offset(3), services=("psp",)))
     yield platform
     platform.down()
 
 
 @pytest.fixture
-def alone(
-    server_directory: Path, administrator: Administrator, redis_server: str
-) -> Iterator[tuple[Platform, Options]]:
+def unstarted(
+    server_directory: Path, administrator: DatabaseAdmin, redis_server: str
+) -> Iterator[tuple[LocalPlatform, PlatformOptions]]:
     """An instance on the session's servers that is not started yet, and how to start it."""
-    platform = Platform.open(server_directory / f"alone-{secrets.token_hex(4)}")
-    yield platform, Options(own_offset(), ("psp",), postgres_url=administrator.url, redis_url=redis_server)
+    platform = LocalPlatform.open(server_directory / f"alone-{secrets.token_hex(4)}")
+    yield (
+        platform,
+        PlatformOptions(private_port_offset(), ("psp",), postgres_url=administrator.url, redis_url=redis_server),
+    )
     platform.down()
-    administrator.wait_for(administrator.drop_with_roles(platform.database_urls.values()))
+    administrator.run_sync(administrator.drop_with_roles(platform.database_urls.values()))
 
 
-def processes(platform: Platform) -> list[Identity]:
-    found = platform.state
-    assert found.supervisor is not None
-    return [found.supervisor, *(one.process for one in found.running.values() if one.process)]
+def process_ids(platform: LocalPlatform) -> list[ProcessIdentity]:
+    current = platform.state
+    assert current.supervisor is not None
+    return [current.supervisor, *(item.process for item in current.running.values() if item.process)]
 
 
-def test_every_service_is_ready_and_has_its_own_database(whole: Platform) -> None:
-    for name in NAMES:
-        assert httpx.get(f"{whole.urls[name]}/readyz", timeout=HANGS_SECONDS).status_code == 200
-        assert whole.running(name).phase == "ready"
-    assert len(set(whole.database_urls.values())) == len(NAMES)
+def test_every_service_is_ready_and_has_its_own_database(full_platform: LocalPlatform) -> None:
+    for name in SERVICE_NAMES:
+        assert httpx.get(f"{full_platform.urls[name]}/readyz", timeout=WAIT_TIMEOUT_SECONDS).status_code == 200
+        assert full_platform.process_state(name).phase == "ready"
+    assert len(set(full_platform.database_urls.values())) == len(SERVICE_NAMES)
 
 
-def test_a_killed_service_comes_back_on_its_port_and_it_is_logged(whole: Platform) -> None:
-    killed = whole.kill("payment")
-    assert whole.wait_ready("payment", not_pid=killed) != killed
-    assert httpx.get(f"{whole.urls['payment']}/readyz", timeout=HANGS_SECONDS).status_code == 200
-    assert whole.running("payment").last_exit == "killed by SIGKILL"
-    log = whole.home.log("supervisor").read_text()
+def test_killed_service_restarts_on_its_port_and_is_logged(full_platform: LocalPlatform) -> None:
+    killed = full_platform.kill("payment")
+    assert full_platform.wait_ready("payment", not_pid=killed) != killed
+    assert httpx.get(f"{full_platform.urls['payment']}/readyz", timeout=WAIT_TIMEOUT_SECONDS).status_code == 200
+    assert full_platform.process_state("payment").last_exit == "killed by SIGKILL"
+    log = full_platform.home.log("supervisor").read_text()
     assert '"message":"restarting"' in log and '"child_process":"payment"' in log
 
 
-def test_a_service_can_be_stopped_and_started_by_others(whole: Platform) -> None:
-    before = whole.pid("shipping")
-    whole.stop("shipping")
-    with pytest.raises(NotFound, match="shipping is not running now"):
-        whole.pid("shipping")
+def test_service_can_be_stopped_and_restarted(full_platform: LocalPlatform) -> None:
+    before = full_platform.pid("shipping")
+    full_platform.stop("shipping")
+    with pytest.raises(NotFoundError, match="shipping is not running now"):
+        full_platform.pid("shipping")
     with pytest.raises(httpx.ConnectError):
-        httpx.get(f"{whole.urls['shipping']}/healthz", timeout=HANGS_SECONDS)
-    assert whole.restart("shipping") != before
-    assert whole.running("shipping").last_exit == "exit code 0"
+        httpx.get(f"{full_platform.urls['shipping']}/healthz", timeout=WAIT_TIMEOUT_SECONDS)
+    assert full_platform.restart("shipping") != before
+    assert full_platform.process_state("shipping").last_exit == "exit code 0"
 
 
-def test_new_processes_for_services_that_have_none(whole: Platform, capsys: pytest.CaptureFixture[str]) -> None:
+def test_restart_replaces_killed_services_and_skips_stopped_ones(
+    full_platform: LocalPlatform, capsys: pytest.CaptureFixture[str]
+) -> None:
     """Also one that ended by itself gets one; who was stopped on purpose stays so."""
-    whole.stop("shipping")
-    killed = whole.kill("payment")
-    restart(whole.home.path, ["payment", "shipping"], as_json=True)
-    told = capsys.readouterr()
-    assert json.loads(told.out)["pids"].keys() == {"payment"} and whole.pid("payment") != killed
-    assert "shipping was stopped, and stays so" in told.err
-    assert whole.renew("shipping") == whole.pid("shipping")
+    full_platform.stop("shipping")
+    killed = full_platform.kill("payment")
+    restart(full_platform.home.path, ["payment", "shipping"], as_json=True)
+    output = capsys.readouterr()
+    assert json.loads(output.out)["pids"].keys() == {"payment"} and full_platform.pid("payment") != killed
+    assert "shipping was stopped, and stays so" in output.err
+    assert full_platform.rolling_restart("shipping") == full_platform.pid("shipping")
 
 
-def test_a_variable_for_once_reaches_only_the_next_process(whole: Platform) -> None:
+def test_one_time_variable_reaches_only_the_next_process(full_platform: LocalPlatform) -> None:
     name, variable = "psp", "DOCKYARD_PSP_LOG_LEVEL"
-    whole.restart(name, once={variable: "WARNING"})
-    assert variables(whole.pid(name))[variable] == "WARNING"
-    killed = whole.kill(name)
-    assert variable not in variables(whole.wait_ready(name, not_pid=killed))
+    full_platform.restart(name, environ_once={variable: "WARNING"})
+    assert read_environ(full_platform.pid(name))[variable] == "WARNING"
+    killed = full_platform.kill(name)
+    assert variable not in read_environ(full_platform.wait_ready(name, not_pid=killed))
 
 
-def test_variables_of_a_wish_stay_until_the_next(whole: Platform) -> None:
+def test_restart_variables_persist_until_replaced(full_platform: LocalPlatform) -> None:
     name, variable = "psp", "DOCKYARD_PSP_LOG_LEVEL"
-    whole.restart(name, environ={variable: "WARNING"})
-    killed = whole.kill(name)
-    assert variables(whole.wait_ready(name, not_pid=killed))[variable] == "WARNING"
-    assert variable not in variables(whole.restart(name, environ={}))
+    full_platform.restart(name, environ={variable: "WARNING"})
+    killed = full_platform.kill(name)
+    assert read_environ(full_platform.wait_ready(name, not_pid=killed))[variable] == "WARNING"
+    assert variable not in read_environ(full_platform.restart(name, environ={}))
 
 
-def variables(pid: int) -> dict[str, str]:
+def read_environ(pid: int) -> dict[str, str]:
     entries = Path(f"/proc/{pid}/environ").read_text().split("\0")
     return dict(entry.split("=", 1) for entry in entries if entry)
 
 
-def test_the_environment_it_tells_is_the_one_it_gives(whole: Platform) -> None:
-    told, given = whole.environment("order"), variables(whole.pid("order"))
-    assert told and told.items() <= given.items()
-    assert "DOCKYARD_POSTGRES_URL" not in given
+def test_reported_environment_matches_the_process(full_platform: LocalPlatform) -> None:
+    reported, actual = full_platform.environment("order"), read_environ(full_platform.pid("order"))
+    assert reported and reported.items() <= actual.items()
+    assert "DOCKYARD_POSTGRES_URL" not in actual
 
 
-def test_status_tells_of_every_process(whole: Platform) -> None:
-    taken = take(whole, CLOCK)
-    assert taken.phase == "up"
-    assert taken.servers == {"postgres": "external", "redis": "external"}
-    assert {one.name: one.pid for one in taken.processes} == {name: whole.pid(name) for name in NAMES}
-    order = next(one for one in taken.processes if one.name == "order")
-    assert order.ports == tuple(whole.services["order"].ports)
+def test_status_reports_every_process(full_platform: LocalPlatform) -> None:
+    status = get_local_status(full_platform, CLOCK)
+    assert status.phase == "up"
+    assert status.servers == {"postgres": "external", "redis": "external"}
+    assert {item.name: item.pid for item in status.processes} == {
+        name: full_platform.pid(name) for name in SERVICE_NAMES
+    }
+    order = next(item for item in status.processes if item.name == "order")
+    assert order.ports == tuple(full_platform.services["order"].ports)
     assert order.cpu_seconds and order.rss_bytes and order.uptime_seconds > 0
 
 
-def test_a_service_that_hangs_is_never_called_ready(whole: Platform) -> None:
-    pid = whole.kill("shipping", signal.SIGSTOP)
+def test_frozen_service_is_not_reported_ready(full_platform: LocalPlatform) -> None:
+    pid = full_platform.kill("shipping", signal.SIGSTOP)
     try:
-        taken = take(whole, CLOCK)
+        status = get_local_status(full_platform, CLOCK)
     finally:
-        whole.kill("shipping", signal.SIGCONT)
-    assert [one.phase for one in taken.processes if one.name == "shipping"] == ["unresponsive"]
+        full_platform.kill("shipping", signal.SIGCONT)
+    assert [item.phase for item in status.processes if item.name == "shipping"] == ["unresponsive"]
     assert [
-        problem for problem in taken.problems if "shipping does not answer: see `dockyard logs shipping`" in problem
+        problem for problem in status.problems if "shipping does not answer: see `dockyard logs shipping`" in problem
     ]
-    assert whole.wait_ready("shipping") == pid
+    assert full_platform.wait_ready("shipping") == pid
 
 
-def test_a_server_that_is_stopped_is_never_called_ready(own: Platform) -> None:
-    own.up(PSP_ONLY)
-    redis = own.running("redis").process
+def test_frozen_server_is_not_reported_ready(isolated: LocalPlatform) -> None:
+    isolated.up(PSP_ONLY)
+    redis = isolated.process_state("redis").process
     assert redis is not None
-    own.kill("redis", signal.SIGSTOP)
+    isolated.kill("redis", signal.SIGSTOP)
     try:
         # A signal takes effect only when its process is next scheduled.
-        assert wait_until(lambda: is_stopped(redis), CLOCK, HANGS_SECONDS)
-        phases = {one.name: one.phase for one in take(own, CLOCK).processes}
+        assert wait_until(lambda: is_stopped(redis), CLOCK, WAIT_TIMEOUT_SECONDS)
+        phases = {item.name: item.phase for item in get_local_status(isolated, CLOCK).processes}
     finally:
-        own.kill("redis", signal.SIGCONT)
+        isolated.kill("redis", signal.SIGCONT)
     assert phases == {"postgres": "ready", "psp": "ready", "redis": "unresponsive"}
 
 
-def test_another_start_of_the_same_home_finds_it_up(whole: Platform) -> None:
-    again = Platform.open(whole.home.path)
-    assert again.up(Options()) is False
-    with pytest.raises(EnvironmentProblem, match="is already up with port offset"):
-        again.up(Options(port_offset=1))
+def test_second_start_detects_the_running_instance(full_platform: LocalPlatform) -> None:
+    second = LocalPlatform.open(full_platform.home.path)
+    assert second.up(PlatformOptions()) is False
+    with pytest.raises(HostEnvironmentError, match="is already up with port offset"):
+        second.up(PlatformOptions(port_offset=1))
 
 
 def test_two_instances_that_start_at_once_share_no_port(
-    alone: tuple[Platform, Options], server_directory: Path
+    unstarted: tuple[LocalPlatform, PlatformOptions], server_directory: Path
 ) -> None:
     """The first does not listen yet."""
-    platform, options = alone
-    options = replace(options, provide_only=True)
+    platform, options = unstarted
+    options = replace(options, provision_only=True)
     platform.up(options)
-    other = Platform.open(server_directory / f"other-{secrets.token_hex(4)}")
-    with pytest.raises(EnvironmentProblem, match="in use: stop who uses"):
+    other = LocalPlatform.open(server_directory / f"other-{secrets.token_hex(4)}")
+    with pytest.raises(HostEnvironmentError, match="in use: stop who uses"):
         other.up(options)
 
 
-def test_what_was_not_started_is_not_found(whole: Platform) -> None:
-    with pytest.raises(NotFound, match="postgres is not part of what runs in"):
-        whole.pid("postgres")
+def test_external_server_has_no_pid(full_platform: LocalPlatform) -> None:
+    with pytest.raises(NotFoundError, match="postgres is not part of what runs in"):
+        full_platform.pid("postgres")
 
 
-async def test_an_instance_keeps_its_data_ports_and_passwords_and_leaves_no_process(own: Platform) -> None:
-    own.up(PSP_ONLY)
-    first, running = own.state, processes(own)
+async def test_down_stops_all_processes_and_preserves_data_and_state(isolated: LocalPlatform) -> None:
+    isolated.up(PSP_ONLY)
+    first, running = isolated.state, process_ids(isolated)
     assert len(running) == 4
-    assert own.home.state.stat().st_mode & 0o777 == 0o600
-    connection = await asyncpg.connect(own.database_urls["psp"])
+    assert isolated.home.state.stat().st_mode & 0o777 == 0o600
+    connection = await asyncpg.connect(isolated.database_urls["psp"])
     await connection.execute("CREATE TABLE keepsake ()")
     await connection.close()
 
-    assert own.down()
+    assert isolated.down()
     assert not any(map(is_alive, running))
-    assert not own.down(), "nothing is left to stop"
+    assert not isolated.down(), "nothing is left to stop"
 
-    assert own.up(PSP_ONLY)
-    assert own.state.persistent == first.persistent
-    connection = await asyncpg.connect(own.database_urls["psp"])
+    assert isolated.up(PSP_ONLY)
+    assert isolated.state.persistent == first.persistent
+    connection = await asyncpg.connect(isolated.database_urls["psp"])
     assert await connection.fetchval("SELECT to_regclass('keepsake') IS NOT NULL")
     await connection.close()
 
 
-async def test_a_pre_release_data_directory_is_refused(own: Platform) -> None:
-    own.up(PSP_ONLY)
-    connection = await asyncpg.connect(own.database_urls["psp"])
+async def test_pre_release_data_directory_is_rejected(isolated: LocalPlatform) -> None:
+    isolated.up(PSP_ONLY)
+    connection = await asyncpg.connect(isolated.database_urls["psp"])
     await connection.execute(
         "UPDATE alembic_version SET version_num = '0001'; COMMENT ON TABLE alembic_version IS NULL"
     )
     await connection.close()
-    own.down()
+    isolated.down()
 
     with pytest.raises(
-        EnvironmentProblem, match="pre-release version, which cannot be migrated: delete that directory"
+        HostEnvironmentError, match="pre-release version, which cannot be migrated: delete that directory"
     ):
-        own.up(PSP_ONLY)
+        isolated.up(PSP_ONLY)
 
-    shutil.rmtree(own.home.path)
-    own.up(Options(port_offset=own_offset(3), services=("psp",)))
+    shutil.rmtree(isolated.home.path)
+    isolated.up(PlatformOptions(port_offset=private_port_offset(3), services=("psp",)))
 
 
-def test_two_instances_run_side_by_side(own: Platform, alone: tuple[Platform, Options]) -> None:
-    other, options = alone
-    own.up(PSP_ONLY)
+def test_two_instances_run_side_by_side(
+    isolated: LocalPlatform, unstarted: tuple[LocalPlatform, PlatformOptions]
+) -> None:
+    other, options = unstarted
+    isolated.up(PSP_ONLY)
     assert other.up(options)
-    assert take(own, CLOCK).servers == {"postgres": "managed", "redis": "managed"}
-    assert take(other, CLOCK).servers == {"postgres": "external", "redis": "external"}
+    assert get_local_status(isolated, CLOCK).servers == {"postgres": "managed", "redis": "managed"}
+    assert get_local_status(other, CLOCK).servers == {"postgres": "external", "redis": "external"}
     other.down()
-    assert all(map(is_alive, processes(own)))
-    assert httpx.get(f"{own.urls['psp']}/readyz", timeout=HANGS_SECONDS).status_code == 200
+    assert all(map(is_alive, process_ids(isolated)))
+    assert httpx.get(f"{isolated.urls['psp']}/readyz", timeout=WAIT_TIMEOUT_SECONDS).status_code == 200
 
 
 @pytest.mark.skipif(sys.platform != "linux", reason="the kernel's parent-death signal")
-def test_nothing_outlives_a_supervisor_that_is_killed_and_the_next_start_works(own: Platform) -> None:
-    own.up(PSP_ONLY)
-    running = processes(own)
+def test_killed_supervisor_leaves_no_children_and_can_restart(isolated: LocalPlatform) -> None:
+    isolated.up(PSP_ONLY)
+    running = process_ids(isolated)
     os.kill(running[0].pid, signal.SIGKILL)
-    assert gone(running, CLOCK, HANGS_SECONDS) == []
-    assert take(own, CLOCK).phase == "crashed"
-    assert own.up(PSP_ONLY)
-    assert take(own, CLOCK).phase == "up"
+    assert wait_for_exit(running, CLOCK, WAIT_TIMEOUT_SECONDS) == []
+    assert get_local_status(isolated, CLOCK).phase == "crashed"
+    assert isolated.up(PSP_ONLY)
+    assert get_local_status(isolated, CLOCK).phase == "up"
 
 
-def test_servers_that_die_come_back_with_their_data(own: Platform) -> None:
-    own.up(PSP_ONLY)
+def test_killed_servers_restart_with_their_data(isolated: LocalPlatform) -> None:
+    isolated.up(PSP_ONLY)
     for name in ("redis", "postgres"):
-        killed = own.kill(name)
-        own.wait_ready(name, not_pid=killed)
-    ready = f"{own.urls['psp']}/readyz"
-    assert wait_until(lambda: httpx.get(ready, timeout=HANGS_SECONDS).status_code == 200, CLOCK, HANGS_SECONDS)
+        killed = isolated.kill(name)
+        isolated.wait_ready(name, not_pid=killed)
+    ready = f"{isolated.urls['psp']}/readyz"
+    assert wait_until(
+        lambda: httpx.get(ready, timeout=WAIT_TIMEOUT_SECONDS).status_code == 200, CLOCK, WAIT_TIMEOUT_SECONDS
+    )
 
 
-def test_down_ends_what_a_dead_supervisor_left_and_nobody_else(tmp_path: Path) -> None:
-    home = Home(tmp_path / "home")
+def test_down_kills_orphans_but_not_reused_pids(tmp_path: Path) -> None:
+    home = HomeDirectory(tmp_path / "home")
     home.create()
-    left = subprocess.Popen([sys.executable, "-c", "import signal; signal.pause()"])
-    stranger = subprocess.Popen([sys.executable, "-c", "import signal; signal.pause()"])
+    orphan = subprocess.Popen([sys.executable, "-c", "import signal; signal.pause()"])
+    unrelated = subprocess.Popen([sys.executable, "-c", "import signal; signal.pause()"])
     try:
-        recorded = state.State(phase="up")
-        for name, process, birth in (("order", left, None), ("payment", stranger, "before it was somebody else's")):
-            known = identify(process.pid)
-            assert known is not None
-            identity = Identity(process.pid, birth or known.birth)
-            recorded = recorded.with_running(name, state.Running("ready", identity))
+        recorded = state.PlatformState(phase="up")
+        for name, process, start_time in (
+            ("order", orphan, None),
+            ("payment", unrelated, "before it was somebody else's"),
+        ):
+            actual = identify_process(process.pid)
+            assert actual is not None
+            identity = ProcessIdentity(process.pid, start_time or actual.start_time)
+            recorded = recorded.with_process(name, state.ProcessState("ready", identity))
         state.save(home, recorded)
-        assert Platform.open(home.path).down()
-        assert left.wait(HANGS_SECONDS) == -signal.SIGKILL
-        assert stranger.poll() is None
+        assert LocalPlatform.open(home.path).down()
+        assert orphan.wait(WAIT_TIMEOUT_SECONDS) == -signal.SIGKILL
+        assert unrelated.poll() is None
         assert state.load(home).phase == "down"
     finally:
-        for process in (left, stranger):
+        for process in (orphan, unrelated):
             process.kill()
             process.wait()
 
 
-def test_a_tethered_instance_ends_with_its_starter(alone: tuple[Platform, Options]) -> None:
-    platform, options = alone
+def test_platform_stops_when_its_parent_is_killed(unstarted: tuple[LocalPlatform, PlatformOptions]) -> None:
+    platform, options = unstarted
     fields = {name: getattr(options, name) for name in ("port_offset", "services", "postgres_url", "redis_url")}
-    starter = f"""
+    parent_script = f"""
 import shutil
 import signal
 from pathlib import Path
@@ -301,20 +315,20 @@ platform.up(Options(**{fields!r}), tethered=True)
 print("up", flush=True)
 signal.pause()
 """
-    process = subprocess.Popen([sys.executable, "-c", starter], stdout=subprocess.PIPE)
+    process = subprocess.Popen([sys.executable, "-c", parent_script], stdout=subprocess.PIPE)
     assert process.stdout is not None
     with process.stdout:
         assert process.stdout.readline() == b"up\n"
-    running = processes(platform)
+    running = process_ids(platform)
     process.kill()
     process.wait()
-    assert gone(running, CLOCK, HANGS_SECONDS) == []
-    assert wait_until(lambda: platform.state.phase == "down", CLOCK, HANGS_SECONDS)
+    assert wait_for_exit(running, CLOCK, WAIT_TIMEOUT_SECONDS) == []
+    assert wait_until(lambda: platform.state.phase == "down", CLOCK, WAIT_TIMEOUT_SECONDS)
 
 
-def test_a_service_that_cannot_start_fails_the_start_and_leaves_nothing(alone: tuple[Platform, Options]) -> None:
-    platform, options = alone
-    with pytest.raises(EnvironmentProblem, match="DOCKYARD_PSP_COLOUR is not a setting of this service"):
+def test_service_startup_failure_aborts_and_cleans_up(unstarted: tuple[LocalPlatform, PlatformOptions]) -> None:
+    platform, options = unstarted
+    with pytest.raises(HostEnvironmentError, match="DOCKYARD_PSP_COLOUR is not a setting of this service"):
         platform.up(replace(options, environ={"psp": {"DOCKYARD_PSP_COLOUR": "blue"}}))
     assert platform.state.phase == "down"
     assert platform.state.running == {}

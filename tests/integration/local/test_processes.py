@@ -11,38 +11,38 @@ from pathlib import Path
 
 import pytest
 
-from dockyard.local.children import Program, start
-from dockyard.local.processes import gone, send, usage
-from dockyard.local.waiting import wait_until
+from dockyard.local.child_process import ChildCommand, start_child
+from dockyard.local.polling import wait_until
+from dockyard.local.processes import resource_usage, send_signal, wait_for_exit
 from libs.runtime.clock import SystemClock
-from libs.runtime.processes import Identity, identify, is_alive
-from tests.waiting import HANGS_SECONDS
+from libs.runtime.processes import ProcessIdentity, identify_process, is_alive
+from tests.waiting import WAIT_TIMEOUT_SECONDS
 
 CLOCK = SystemClock()
-FOREVER = [sys.executable, "-c", "import signal; signal.pause()"]
+SLEEP_COMMAND = [sys.executable, "-c", "import signal; signal.pause()"]
 
 
 @pytest.fixture
 def sleeper(tmp_path: Path) -> Iterator["subprocess.Popen[bytes]"]:
-    process = start(Program(FOREVER, tmp_path / "log", signal.SIGKILL, os.environ))
+    process = start_child(ChildCommand(SLEEP_COMMAND, tmp_path / "log", signal.SIGKILL, os.environ))
     yield process
     process.kill()
     process.wait()
 
 
-def identity(process: "subprocess.Popen[bytes]") -> Identity:
-    found = identify(process.pid)
-    assert found is not None
-    return found
+def identity(process: "subprocess.Popen[bytes]") -> ProcessIdentity:
+    process_id = identify_process(process.pid)
+    assert process_id is not None
+    return process_id
 
 
-def test_a_process_is_alive_until_it_ends_even_before_it_is_reaped(sleeper: "subprocess.Popen[bytes]") -> None:
-    known = identity(sleeper)
-    assert is_alive(known)
-    assert send(known, signal.SIGKILL)
-    assert gone([known], CLOCK, HANGS_SECONDS) == []
+def test_zombie_process_is_not_alive(sleeper: "subprocess.Popen[bytes]") -> None:
+    process_id = identity(sleeper)
+    assert is_alive(process_id)
+    assert send_signal(process_id, signal.SIGKILL)
+    assert wait_for_exit([process_id], CLOCK, WAIT_TIMEOUT_SECONDS) == []
     assert sleeper.returncode is None, "nobody has reaped it yet"
-    assert identify(sleeper.pid) is None
+    assert identify_process(sleeper.pid) is None
 
 
 @pytest.mark.parametrize("missing_in", ["python", "kernel"])
@@ -57,51 +57,51 @@ def test_signal_is_sent_without_pidfd(
         monkeypatch.delattr(signal, "pidfd_send_signal", raising=False)
     else:
         monkeypatch.setattr(os, "pidfd_open", not_implemented, raising=False)
-    identity = identify(sleeper.pid)
+    identity = identify_process(sleeper.pid)
     assert identity is not None
-    assert send(identity, signal.SIGKILL)
+    assert send_signal(identity, signal.SIGKILL)
     assert sleeper.wait() == -signal.SIGKILL
 
 
-def test_a_pid_that_was_given_away_is_never_signalled(sleeper: "subprocess.Popen[bytes]") -> None:
-    somebody_before = replace(identity(sleeper), birth="another time")
-    assert not is_alive(somebody_before)
-    assert not send(somebody_before, signal.SIGKILL)
+def test_reused_pid_is_never_signalled(sleeper: "subprocess.Popen[bytes]") -> None:
+    stale_id = replace(identity(sleeper), start_time="another time")
+    assert not is_alive(stale_id)
+    assert not send_signal(stale_id, signal.SIGKILL)
     assert sleeper.poll() is None
 
 
-def test_a_process_that_is_gone_is_not_signalled(sleeper: "subprocess.Popen[bytes]") -> None:
-    known = identity(sleeper)
+def test_exited_process_is_not_signalled(sleeper: "subprocess.Popen[bytes]") -> None:
+    process_id = identity(sleeper)
     sleeper.kill()
     sleeper.wait()
-    assert not send(known, signal.SIGTERM)
-    assert usage(known) is None
+    assert not send_signal(process_id, signal.SIGTERM)
+    assert resource_usage(process_id) is None
 
 
-def test_who_does_not_end_in_time_is_told(sleeper: "subprocess.Popen[bytes]") -> None:
-    assert gone([identity(sleeper)], CLOCK, seconds=0) == [identity(sleeper)]
+def test_wait_for_exit_returns_the_survivors(sleeper: "subprocess.Popen[bytes]") -> None:
+    assert wait_for_exit([identity(sleeper)], CLOCK, timeout_seconds=0) == [identity(sleeper)]
 
 
 @pytest.mark.skipif(sys.platform != "linux", reason="read from /proc")
 def test_usage_counts_descendants(tmp_path: Path) -> None:
     burn = "import os, signal; os.fork(); sum(range(3_000_000)); print('done', flush=True); signal.pause()"
     log = tmp_path / "log"
-    process = start(Program([sys.executable, "-c", burn], log, signal.SIGKILL, os.environ))
+    process = start_child(ChildCommand([sys.executable, "-c", burn], log, signal.SIGKILL, os.environ))
     try:
-        assert wait_until(lambda: log.read_text().count("done") == 2, CLOCK, HANGS_SECONDS)
-        whole = usage(identity(process))
-        child = next(int(pid) for pid in children(process.pid))
-        part = usage(Identity(child, identify(child).birth))  # type: ignore[union-attr]
-        assert whole is not None and part is not None
-        assert whole.cpu_seconds > part.cpu_seconds > 0
-        assert whole.rss_bytes > 1024 * 1024
+        assert wait_until(lambda: log.read_text().count("done") == 2, CLOCK, WAIT_TIMEOUT_SECONDS)
+        total = resource_usage(identity(process))
+        child = next(int(pid) for pid in child_pids(process.pid))
+        child_usage = resource_usage(ProcessIdentity(child, identify_process(child).start_time))  # type: ignore[union-attr]
+        assert total is not None and child_usage is not None
+        assert total.cpu_seconds > child_usage.cpu_seconds > 0
+        assert total.rss_bytes > 1024 * 1024
         os.kill(child, signal.SIGKILL)
     finally:
         process.kill()
         process.wait()
 
 
-def children(pid: int) -> list[str]:
+def child_pids(pid: int) -> list[str]:
     return Path(f"/proc/{pid}/task/{pid}/children").read_text().split()
 
 
@@ -109,8 +109,8 @@ def children(pid: int) -> list[str]:
 @pytest.mark.parametrize(
     "as_nobody", [False, pytest.param(True, marks=pytest.mark.skipif(os.geteuid() != 0, reason="needs root"))]
 )
-def test_a_child_ends_when_its_parent_is_killed(tmp_path: Path, *, as_nobody: bool) -> None:
-    parent_of_one = f"""
+def test_child_exits_when_its_parent_is_killed(tmp_path: Path, *, as_nobody: bool) -> None:
+    parent_script = f"""
 import signal, sys
 from pathlib import Path
 from dockyard.local.account import server_account
@@ -122,16 +122,16 @@ child = start(Program(argv, log, signal.SIGKILL, {{"PATH": "/usr/bin:/bin"}}, ac
 print(child.pid, flush=True)
 signal.pause()
 """
-    parent = subprocess.Popen([sys.executable, "-c", parent_of_one], stdout=subprocess.PIPE, text=True)
+    parent = subprocess.Popen([sys.executable, "-c", parent_script], stdout=subprocess.PIPE, text=True)
     assert parent.stdout is not None
     with parent.stdout:
-        child = identify(int(parent.stdout.readline()))
+        child = identify_process(int(parent.stdout.readline()))
     assert child is not None
-    assert wait_until(lambda: "ready" in (tmp_path / "log").read_text(), CLOCK, HANGS_SECONDS)
+    assert wait_until(lambda: "ready" in (tmp_path / "log").read_text(), CLOCK, WAIT_TIMEOUT_SECONDS)
     assert is_alive(child)
     parent.kill()
     parent.wait()
-    assert gone([child], CLOCK, HANGS_SECONDS) == []
+    assert wait_for_exit([child], CLOCK, WAIT_TIMEOUT_SECONDS) == []
 
 
 def test_a_child_has_a_process_group_of_its_own(sleeper: "subprocess.Popen[bytes]") -> None:

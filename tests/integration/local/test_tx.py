@@ -10,76 +10,87 @@ import pytest_asyncio
 
 from tests import forked_module
 from tests.conftest import MakeDatabase
-from tests.integration.local.test_commands import environ
-from tests.integration.order.operated import AT_THE_PIVOT, AT_THE_REFUND, OperatedOrders, open_operated, serving_rest
-from tests.integration.order.running_orders import MIGRATIONS
+from tests.integration.local.test_commands import clean_environ
+from tests.integration.order.admin_harness import (
+    PARKED_AT_PIVOT,
+    PARKED_AT_REFUND,
+    AdminHarness,
+    open_admin_harness,
+    serve_admin_rest,
+)
+from tests.integration.order.harness import MIGRATIONS
 
-COMMAND_SECONDS = 60
-SAID = ("--operator", "olga", "--reason", "the bank was down")
+COMMAND_TIMEOUT_SECONDS = 60
+AUDIT_ARGS = ("--operator", "olga", "--reason", "the bank was down")
 
 
-class Console:
+class TxCli:
     """A command line beside the service."""
 
-    def __init__(self, operated: OperatedOrders, url: str) -> None:
-        self.operated = operated
-        self._environ = environ(DOCKYARD_ADMIN_URL=url, COLUMNS="200")
+    def __init__(self, admin: AdminHarness, url: str) -> None:
+        self.admin = admin
+        self._environ = clean_environ(DOCKYARD_ADMIN_URL=url, COLUMNS="200")
 
     async def run(self, *arguments: str) -> "subprocess.CompletedProcess[str]":
         return await asyncio.to_thread(
-            forked_module.run, "dockyard", "tx", *arguments, environ=self._environ, seconds=COMMAND_SECONDS
+            forked_module.run,
+            "dockyard",
+            "tx",
+            *arguments,
+            environ=self._environ,
+            timeout_seconds=COMMAND_TIMEOUT_SECONDS,
         )
 
-    async def answer(self, *arguments: str) -> dict[str, Any]:
-        done = await self.run(*arguments, "--json")
-        assert done.returncode == 0, done.stderr
-        value: dict[str, Any] = json.loads(done.stdout)
+    async def run_json(self, *arguments: str) -> dict[str, Any]:
+        result = await self.run(*arguments, "--json")
+        assert result.returncode == 0, result.stderr
+        value: dict[str, Any] = json.loads(result.stdout)
         return value
 
-    async def complaint(self, code: int, *arguments: str) -> str:
+    async def run_failing(self, code: int, *arguments: str) -> str:
         """What is said to people; programs are told the same, with the same exit code."""
-        done = await self.run(*arguments)
-        assert (done.returncode, done.stdout) == (code, ""), done.stderr
-        asked = await self.run(*arguments, "--json")
-        assert (asked.returncode, asked.stdout) == (code, ""), asked.stderr
-        assert json.loads(asked.stderr)["error"]["detail"] in done.stderr
-        return done.stderr.strip()
+        result = await self.run(*arguments)
+        assert (result.returncode, result.stdout) == (code, ""), result.stderr
+        json_result = await self.run(*arguments, "--json")
+        assert (json_result.returncode, json_result.stdout) == (code, ""), json_result.stderr
+        assert json.loads(json_result.stderr)["error"]["detail"] in result.stderr
+        return result.stderr.strip()
 
 
 @pytest_asyncio.fixture
-async def console(make_database: MakeDatabase) -> AsyncIterator[Console]:
-    async with open_operated(await make_database("tx", MIGRATIONS)) as operated, serving_rest(operated) as client:
-        yield Console(operated, str(client.base_url).rstrip("/"))
+async def cli(make_database: MakeDatabase) -> AsyncIterator[TxCli]:
+    async with open_admin_harness(await make_database("tx", MIGRATIONS)) as admin, serve_admin_rest(admin) as client:
+        yield TxCli(admin, str(client.base_url).rstrip("/"))
 
 
-async def test_an_operator_finds_what_is_parked_and_helps_it(console: Console) -> None:
+async def test_operator_lists_and_resolves_parked_transactions(cli: TxCli) -> None:
     for order_id in ("o1", "o2", "o3"):
-        await console.operated.park(order_id, *AT_THE_REFUND)
-    first = await console.answer("list", "--state", "parked", "--limit", "2")
-    assert [one["transaction_id"] for one in first["transactions"]] == ["o1", "o2"]
-    last = await console.answer("list", "--state", "parked", "--after", first["next_page_token"])
-    assert [one["transaction_id"] for one in last["transactions"]] == ["o3"]
-    skipped = await console.answer("skip", "o1", *SAID, "--evidence", "bank statement 7")
+        await cli.admin.park(order_id, *PARKED_AT_REFUND)
+    first = await cli.run_json("list", "--state", "parked", "--limit", "2")
+    assert [item["transaction_id"] for item in first["transactions"]] == ["o1", "o2"]
+    last = await cli.run_json("list", "--state", "parked", "--after", first["next_page_token"])
+    assert [item["transaction_id"] for item in last["transactions"]] == ["o3"]
+    skipped = await cli.run_json("skip", "o1", *AUDIT_ARGS, "--evidence", "bank statement 7")
     assert (skipped["action"]["step"], skipped["transaction"]["status"]) == ("charge", "compensating")
-    retried = await console.answer("retry", "o2", *SAID, "--idempotency-key", "k1")
-    again = await console.answer("retry", "o2", *SAID, "--idempotency-key", "k1")
-    assert again["action"] == retried["action"]
-    shown = await console.answer("show", "o1")
-    assert [one["action_type"] for one in shown["actions"]] == ["skip"]
-    done = await console.answer("actions", "--limit", "1")
-    assert (done["actions"][0]["transaction_id"], bool(done["next_page_token"])) == ("o2", True)
+    retried = await cli.run_json("retry", "o2", *AUDIT_ARGS, "--idempotency-key", "k1")
+    repeated = await cli.run_json("retry", "o2", *AUDIT_ARGS, "--idempotency-key", "k1")
+    assert repeated["action"] == retried["action"]
+    detail = await cli.run_json("show", "o1")
+    assert [item["action_type"] for item in detail["actions"]] == ["skip"]
+    result = await cli.run_json("actions", "--limit", "1")
+    assert (result["actions"][0]["transaction_id"], bool(result["next_page_token"])) == ("o2", True)
 
 
-async def test_what_is_refused_is_said_in_the_services_own_words(console: Console) -> None:
-    await console.operated.park("o1", *AT_THE_REFUND)
-    assert (await console.complaint(1, "close", "o1", *SAID)).startswith(
+async def test_rejected_action_prints_the_service_error(cli: TxCli) -> None:
+    await cli.admin.park("o1", *PARKED_AT_REFUND)
+    assert (await cli.run_failing(1, "close", "o1", *AUDIT_ARGS)).startswith(
         "steps-outstanding: this may still be owed: undo of charge, undo of deduct-stock"
     )
-    assert "already-compensating" in await console.complaint(1, "compensate", "o1", *SAID)
-    assert "not-found" in await console.complaint(1, "show", "o404")
-    assert "--reason" in await console.complaint(2, "retry", "o1", "--operator", "olga")
-    assert "--evidence" in await console.complaint(2, "skip", "o1", *SAID)
-    assert [one.action_type for one in await console.operated.actions()] == [
+    assert "already-compensating" in await cli.run_failing(1, "compensate", "o1", *AUDIT_ARGS)
+    assert "not-found" in await cli.run_failing(1, "show", "o404")
+    assert "--reason" in await cli.run_failing(2, "retry", "o1", "--operator", "olga")
+    assert "--evidence" in await cli.run_failing(2, "skip", "o1", *AUDIT_ARGS)
+    assert [item.action_type for item in await cli.admin.actions()] == [
         "compensate",
         "compensate",
         "close",
@@ -87,43 +98,43 @@ async def test_what_is_refused_is_said_in_the_services_own_words(console: Consol
     ]
 
 
-async def test_many_are_helped_at_once_and_each_has_its_own_outcome(console: Console) -> None:
+async def test_bulk_action_reports_an_outcome_per_transaction(cli: TxCli) -> None:
     for number in range(12):
-        await console.operated.park(f"o{number:02}", *(AT_THE_REFUND if number % 3 else AT_THE_PIVOT))
+        await cli.admin.park(f"o{number:02}", *(PARKED_AT_REFUND if number % 3 else PARKED_AT_PIVOT))
     refunds = ("--where", "step=charge", "--where", "reason=undo of charge", "--where", "coordination=orchestrated")
-    listed = await console.answer("retry", *SAID, *refunds, "--dry-run")
-    assert ({one["outcome"] for one in listed["outcomes"]}, listed["done"]) == ({"would retry"}, 8)
-    assert await console.operated.actions() == []
-    first = await console.answer("retry", *SAID, *refunds, "--limit", "5", "--idempotency-key", "monday")
-    rest = await console.answer("retry", *SAID, *refunds, "--idempotency-key", "monday")
+    listed = await cli.run_json("retry", *AUDIT_ARGS, *refunds, "--dry-run")
+    assert ({item["outcome"] for item in listed["outcomes"]}, listed["done"]) == ({"would retry"}, 8)
+    assert await cli.admin.actions() == []
+    first = await cli.run_json("retry", *AUDIT_ARGS, *refunds, "--limit", "5", "--idempotency-key", "monday")
+    rest = await cli.run_json("retry", *AUDIT_ARGS, *refunds, "--idempotency-key", "monday")
     assert (first["done"], rest["done"], rest["rejected"]) == (5, 3, 0)
-    assert len(await console.operated.actions()) == 8
-    ended = await console.run("close", *SAID, "--where", "status=parked", "--where", "age=1", "--json")
-    refused = json.loads(ended.stdout)
-    assert (ended.returncode, refused["done"], refused["rejected"]) == (1, 0, 4)
-    assert {one["error"].partition(":")[0] for one in refused["outcomes"]} == {"steps-outstanding"}
-    nobody = await console.answer("compensate", *SAID, "--where", "customer=nobody")
-    assert nobody["outcomes"] == []
+    assert len(await cli.admin.actions()) == 8
+    closed = await cli.run("close", *AUDIT_ARGS, "--where", "status=parked", "--where", "age=1", "--json")
+    summary = json.loads(closed.stdout)
+    assert (closed.returncode, summary["done"], summary["rejected"]) == (1, 0, 4)
+    assert {item["error"].partition(":")[0] for item in summary["outcomes"]} == {"steps-outstanding"}
+    unmatched = await cli.run_json("compensate", *AUDIT_ARGS, "--where", "customer=nobody")
+    assert unmatched["outcomes"] == []
 
 
-async def test_which_transactions_is_said_in_one_way(console: Console) -> None:
-    for wrong in (
+async def test_invalid_transaction_selection_is_a_usage_error(cli: TxCli) -> None:
+    for args in (
         ("o1", "--where", "step=charge"),
         (),
         ("o1", "--dry-run"),
         ("--where", "colour=red"),
         ("--where", "age=old"),
     ):
-        await console.complaint(2, "retry", *wrong, *SAID)
+        await cli.run_failing(2, "retry", *args, *AUDIT_ARGS)
 
 
-async def test_people_are_shown_tables(console: Console) -> None:
-    await console.operated.park("o1", *AT_THE_REFUND)
-    listed = (await console.run("list")).stdout
+async def test_default_output_is_a_table(cli: TxCli) -> None:
+    await cli.admin.park("o1", *PARKED_AT_REFUND)
+    listed = (await cli.run("list")).stdout
     assert "undo of charge failed 60 times" in listed
     assert "charge, deduct-stock" in listed
-    retried = (await console.run("retry", "o1", *SAID)).stdout
+    retried = (await cli.run("retry", "o1", *AUDIT_ARGS)).stdout
     assert "the bank was down" in retried
     assert "resumed" in retried
-    assert "waits for" in (await console.run("show", "o1")).stdout
-    assert "olga" in (await console.run("actions")).stdout
+    assert "waits for" in (await cli.run("show", "o1")).stdout
+    assert "olga" in (await cli.run("actions")).stdout

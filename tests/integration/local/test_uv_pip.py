@@ -64,7 +64,7 @@ def install(directory: Path, pip_conf: str = "", **variables: str) -> str:
         "-r",
         "requirements.txt",
     ]
-    done = subprocess.run(
+    result = subprocess.run(
         [sys.executable, "-m", "dockyard.local.uv_pip", "install", *options],
         cwd=directory,
         env={**environ, **NO_INTERNET, **variables},
@@ -72,8 +72,8 @@ def install(directory: Path, pip_conf: str = "", **variables: str) -> str:
         text=True,
         check=False,
     )
-    assert (directory / "target/private_package.py").exists() == (done.returncode == 0)
-    return done.stderr if done.returncode else ""
+    assert (directory / "target/private_package.py").exists() == (result.returncode == 0)
+    return result.stderr if result.returncode else ""
 
 
 def test_index_and_certificate_come_from_pip_variables(tmp_path: Path, index: str) -> None:

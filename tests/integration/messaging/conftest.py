@@ -7,16 +7,16 @@ import pytest_asyncio
 
 from libs.messaging.schema import INBOX_DDL, OUTBOX_DDL
 from tests.conftest import MakeDatabase
-from tests.integration.messaging.post import EFFECTS_DDL, Post
+from tests.integration.messaging.harness import EFFECTS_DDL, MessagingHarness
 
 
 @pytest_asyncio.fixture
-async def post(make_database: MakeDatabase, clean_redis: str) -> AsyncIterator[Post]:
+async def harness(make_database: MakeDatabase, clean_redis: str) -> AsyncIterator[MessagingHarness]:
     url = await make_database("post")
     connection = await asyncpg.connect(url)
     for statement in (*OUTBOX_DDL, *INBOX_DDL, EFFECTS_DDL):
         await connection.execute(statement)
     await connection.close()
-    post = Post(url, clean_redis)
-    yield post
-    await post.close()
+    harness = MessagingHarness(url, clean_redis)
+    yield harness
+    await harness.close()

@@ -8,253 +8,257 @@ from functools import partial
 import pytest
 from asyncpg import UndefinedTableError
 
-from libs.kernel.errors import InDoubt, Locked, Unavailable
-from libs.messaging.consumer import ASIDE_SECONDS, PATIENCE_MS
+from libs.kernel.errors import InDoubtError, LockTimeoutError, UnavailableError
+from libs.messaging.consumer import CONFLICT_BACKOFF_SECONDS, LOCK_TIMEOUT_MS
 from libs.messaging.event import Delivery
 from libs.messaging.inbox import Inbox
 from libs.messaging.redis_streams import RedisStreamsBroker
-from libs.messaging.relay import UNREAD_ROWS_MAX, Relay
-from libs.messaging.streams import streams_written
+from libs.messaging.relay import UNREAD_EVENTS_MAX, Relay
+from libs.messaging.streams import published_streams
 from libs.runtime.connection import Connection
-from tests.integration.messaging.post import (
-    EFFECT,
+from tests.integration.messaging.harness import (
     GROUPS,
-    SHIPPING,
-    STOCK,
-    ImpatientClock,
-    Post,
-    exhausted,
+    INSERT_EFFECT,
+    INVENTORY_GROUP,
+    SHIPPING_GROUP,
+    InstantClock,
+    MessagingHarness,
     ids,
-    nothing,
-    numbered,
-    stream,
+    no_op,
+    numbered_events,
+    run_until_idle,
+    stream_key,
 )
 from tests.redis_keys import NAMESPACE
 
 
-async def test_what_was_written_down_arrives_once_and_in_order_at_every_group(post: Post) -> None:
-    events = numbered(120)
-    await post.send(*events[:70])
-    await post.send(*events[70:])
-    await post.deliver()
+async def test_events_reach_every_group_once_and_in_order(harness: MessagingHarness) -> None:
+    events = numbered_events(120)
+    await harness.send(*events[:70])
+    await harness.send(*events[70:])
+    await harness.deliver()
     for group in GROUPS:
-        assert await post.effects(group) == ids(events)
+        assert await harness.effects(group) == ids(events)
 
 
-async def test_what_everybody_has_read_is_forgotten(post: Post) -> None:
-    await post.send(*numbered(3))
-    await post.deliver()
-    assert await post.rows("SELECT FROM outbox") == []
+async def test_events_read_by_all_groups_are_purged(harness: MessagingHarness) -> None:
+    await harness.send(*numbered_events(3))
+    await harness.deliver()
+    assert await harness.rows("SELECT FROM outbox") == []
 
 
-async def test_what_one_group_has_not_read_is_kept_even_if_it_was_never_seen(post: Post) -> None:
-    await post.send(*numbered(3))
-    await post.deliver(STOCK)
-    assert len(await post.rows("SELECT FROM outbox")) == 3
-    await post.deliver(SHIPPING)
-    assert await post.effects(SHIPPING) == ids(numbered(3))
+async def test_events_are_retained_for_a_group_that_never_connected(harness: MessagingHarness) -> None:
+    await harness.send(*numbered_events(3))
+    await harness.deliver(INVENTORY_GROUP)
+    assert len(await harness.rows("SELECT FROM outbox")) == 3
+    await harness.deliver(SHIPPING_GROUP)
+    assert await harness.effects(SHIPPING_GROUP) == ids(numbered_events(3))
 
 
-async def test_a_second_relay_and_one_that_was_frozen_change_nothing(post: Post) -> None:
-    frozen = post.new_relay()
-    await post.send(*numbered(3))
+async def test_a_stale_second_relay_causes_no_duplicates(harness: MessagingHarness) -> None:
+    frozen = harness.new_relay()
+    await harness.send(*numbered_events(3))
     await frozen.step()
-    await post.deliver()
-    await post.send(*numbered(3, after=3))
-    await post.deliver()
-    await post.send(*numbered(1, after=6))
+    await harness.deliver()
+    await harness.send(*numbered_events(3, after=3))
+    await harness.deliver()
+    await harness.send(*numbered_events(1, after=6))
     # It knows nothing of what the other has published, read and forgotten since.
     await frozen.step()
-    await post.deliver()
-    assert await post.effects() == ids(numbered(7))
+    await harness.deliver()
+    assert await harness.effects() == ids(numbered_events(7))
 
 
-async def test_a_relay_that_was_frozen_while_it_mends_a_loss_puts_no_event_in_the_place_of_another(post: Post) -> None:
+async def test_a_relay_paused_during_a_stream_reset_misnumbers_no_event(harness: MessagingHarness) -> None:
     """It puts the stream back to where all had read it when it looked, and they have read further since."""
 
-    class Frozen(RedisStreamsBroker):
-        async def begin(self, stream: str, writer: str, after: int) -> None:
-            if meanwhile:
-                await meanwhile.pop()
-            await super().begin(stream, writer, after)
+    class PausingBroker(RedisStreamsBroker):
+        async def reset_stream(self, stream: str, writer: str, after: int) -> None:
+            if pending:
+                await pending.pop()
+            await super().reset_stream(stream, writer, after)
 
-    async def others_go_on() -> None:
-        await post.deliver()
-        await post.send(*numbered(5, after=6))
-        await post.deliver(STOCK)
+    async def run_other_replicas() -> None:
+        await harness.deliver()
+        await harness.send(*numbered_events(5, after=6))
+        await harness.deliver(INVENTORY_GROUP)
 
-    meanwhile: list[Awaitable[None]] = []
-    frozen = Relay(post.database, Frozen(post.redis, NAMESPACE), "order", post.clock)
-    await post.send(*numbered(3))
-    await post.deliver()
-    await post.send(*numbered(3, after=3))
-    await post.redis.flushall()
-    meanwhile.append(others_go_on())
+    pending: list[Awaitable[None]] = []
+    frozen = Relay(harness.database, PausingBroker(harness.redis, NAMESPACE), "order", harness.clock)
+    await harness.send(*numbered_events(3))
+    await harness.deliver()
+    await harness.send(*numbered_events(3, after=3))
+    await harness.redis.flushall()
+    pending.append(run_other_replicas())
     await frozen.step()
-    assert not meanwhile, "nothing was mended"
-    await exhausted(frozen.step)
-    await post.deliver()
-    assert await post.effects(SHIPPING) == await post.effects() == ids(numbered(11))
+    assert not pending, "nothing was mended"
+    await run_until_idle(frozen.step)
+    await harness.deliver()
+    assert await harness.effects(SHIPPING_GROUP) == await harness.effects() == ids(numbered_events(11))
 
 
-async def test_what_another_relay_has_published_meanwhile_holds_nothing_up(post: Post) -> None:
+async def test_alternating_relays_publish_without_delay(harness: MessagingHarness) -> None:
     """Whoever waits for the next step of a checkout waits for one message after the other."""
-    other = post.new_relay()
-    for relay, event in ((post.relay, 1), (other, 2), (post.relay, 3), (other, 4)):
-        await post.send(*numbered(1, after=event - 1))
+    other = harness.new_relay()
+    for relay, event in ((harness.relay, 1), (other, 2), (harness.relay, 3), (other, 4)):
+        await harness.send(*numbered_events(1, after=event - 1))
         await relay.step()
-        await exhausted(partial(post.readers[STOCK].step, 0.01))
-        assert await post.effects() == ids(numbered(event))
+        await run_until_idle(partial(harness.consumers[INVENTORY_GROUP].step, 0.01))
+        assert await harness.effects() == ids(numbered_events(event))
 
 
-async def test_a_reader_that_comes_late_finds_the_work_of_its_group_done(post: Post) -> None:
-    twin = post.new_reader(STOCK)
-    await twin.step(0.01)  # it knows where the group was
-    await post.send(*numbered(5))
-    await post.deliver()
-    await post.send(*numbered(2, after=5))
-    await post.publish()
-    await exhausted(partial(twin.step, 0.01))
-    await post.deliver()
-    assert await post.effects() == ids(numbered(7))
+async def test_a_lagging_replica_does_not_reapply_consumed_messages(harness: MessagingHarness) -> None:
+    replica = harness.new_consumer(INVENTORY_GROUP)
+    await replica.step(0.01)  # it knows where the group was
+    await harness.send(*numbered_events(5))
+    await harness.deliver()
+    await harness.send(*numbered_events(2, after=5))
+    await harness.publish()
+    await run_until_idle(partial(replica.step, 0.01))
+    await harness.deliver()
+    assert await harness.effects() == ids(numbered_events(7))
 
 
-class Resting(ImpatientClock):
+class SleepRecordingClock(InstantClock):
     """It remembers for how long it was asked to let time pass."""
 
     def __init__(self) -> None:
         super().__init__()
-        self.rests: list[float] = []
+        self.sleeps: list[float] = []
 
     async def sleep(self, seconds: float) -> None:
-        self.rests.append(seconds)
+        self.sleeps.append(seconds)
         await super().sleep(seconds)
 
 
-async def test_who_was_overtaken_leaves_the_next_messages_to_the_other(post: Post) -> None:
+async def test_a_replica_backs_off_after_losing_a_claim(harness: MessagingHarness) -> None:
     """Else each of them is read, applied and thrown away by every process of the group but one."""
-    clock = Resting()
-    twin = post.new_reader(STOCK, clock)
-    await twin.step(0.01)
-    await post.send(*numbered(5))
-    await post.deliver()
-    await twin._round()
-    assert clock.rests == [ASIDE_SECONDS]
-    await post.send(*numbered(2, after=5))
-    await post.publish()
-    await twin._round()
-    assert clock.rests == [ASIDE_SECONDS], "nobody was faster"
-    assert await post.effects() == ids(numbered(7))
+    clock = SleepRecordingClock()
+    replica = harness.new_consumer(INVENTORY_GROUP, clock)
+    await replica.step(0.01)
+    await harness.send(*numbered_events(5))
+    await harness.deliver()
+    await replica._run_once()
+    assert clock.sleeps == [CONFLICT_BACKOFF_SECONDS]
+    await harness.send(*numbered_events(2, after=5))
+    await harness.publish()
+    await replica._run_once()
+    assert clock.sleeps == [CONFLICT_BACKOFF_SECONDS], "nobody was faster"
+    assert await harness.effects() == ids(numbered_events(7))
 
 
-async def test_of_two_that_overtake_each_other_one_stays_awake(post: Post) -> None:
+async def test_a_replica_that_made_progress_does_not_back_off(harness: MessagingHarness) -> None:
     """The other one may rest meanwhile."""
-    clock = Resting()
-    twin = post.new_reader(STOCK, clock)
-    await post.send(*numbered(2))
-    await post.publish()
-    await twin._round()
-    await post.send(*numbered(2, after=2))
-    await post.deliver()
-    await twin._round()
-    assert clock.rests == []
-    await twin._round()
-    assert clock.rests == [], "it knows by now where the group is"
+    clock = SleepRecordingClock()
+    replica = harness.new_consumer(INVENTORY_GROUP, clock)
+    await harness.send(*numbered_events(2))
+    await harness.publish()
+    await replica._run_once()
+    await harness.send(*numbered_events(2, after=2))
+    await harness.deliver()
+    await replica._run_once()
+    assert clock.sleeps == []
+    await replica._run_once()
+    assert clock.sleeps == [], "it knows by now where the group is"
 
 
-async def test_two_processes_of_a_group_at_once_have_each_effect_once(post: Post) -> None:
+async def test_concurrent_replicas_apply_each_message_once(harness: MessagingHarness) -> None:
     events = [(f"e{number:03}", f"ord_{number % 20}") for number in range(400)]
-    await post.send(*events)
-    await post.publish()
-    twin = post.new_reader(STOCK)
+    await harness.send(*events)
+    await harness.publish()
+    replica = harness.new_consumer(INVENTORY_GROUP)
 
     async with asyncio.TaskGroup() as group:
-        group.create_task(exhausted(partial(twin.step, 0.01)))
-        group.create_task(exhausted(partial(post.readers[STOCK].step, 0.01)))
-    await post.deliver()
-    assert sorted(await post.effects()) == ids(events)
+        group.create_task(run_until_idle(partial(replica.step, 0.01)))
+        group.create_task(run_until_idle(partial(harness.consumers[INVENTORY_GROUP].step, 0.01)))
+    await harness.deliver()
+    assert sorted(await harness.effects()) == ids(events)
 
 
-async def test_what_one_process_sets_aside_while_another_is_at_work_is_not_lost(post: Post) -> None:
+async def test_a_batch_deferred_during_a_claim_conflict_is_not_lost(harness: MessagingHarness) -> None:
     """The other one applies what came in one stream; this one has read two, and cannot apply them."""
 
-    async def overtaken(connection: Connection, delivery: Delivery) -> None:
-        post.before = nothing
-        async with post.database.transaction() as other:
-            await Inbox(other, STOCK).claim([delivery], {delivery.stream: delivery.number - 1}, PATIENCE_MS)
-            await other.execute(EFFECT, {"consumer_group": STOCK, "event_id": delivery.id, "subject": delivery.subject})
-        raise Locked("somebody keeps a row")
+    async def lose_the_race(connection: Connection, delivery: Delivery) -> None:
+        harness.before_apply = no_op
+        async with harness.database.transaction() as other:
+            await Inbox(other, INVENTORY_GROUP).claim(
+                [delivery], {delivery.stream: delivery.number - 1}, LOCK_TIMEOUT_MS
+            )
+            await other.execute(
+                INSERT_EFFECT, {"consumer_group": INVENTORY_GROUP, "event_id": delivery.id, "subject": delivery.subject}
+            )
+        raise LockTimeoutError("somebody keeps a row")
 
     first = "ord_1"
-    second = next(subject for subject in map("ord_{}".format, range(2, 99)) if stream(subject) != stream(first))
-    post.before = overtaken
-    await post.send(("e01", first), ("e02", second))
-    await post.deliver(STOCK)
-    assert sorted(await post.effects()) == ["e01", "e02"]
+    second = next(subject for subject in map("ord_{}".format, range(2, 99)) if stream_key(subject) != stream_key(first))
+    harness.before_apply = lose_the_race
+    await harness.send(("e01", first), ("e02", second))
+    await harness.deliver(INVENTORY_GROUP)
+    assert sorted(await harness.effects()) == ["e01", "e02"]
 
 
-async def test_a_connection_lost_in_the_middle_of_an_effect_changes_neither_order_nor_number(post: Post) -> None:
+async def test_a_lost_database_connection_causes_no_reordering_or_duplicates(harness: MessagingHarness) -> None:
     """What follows on a message that was read and not applied is not applied before it."""
-    cut = "SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE application_name = 'test'"
+    terminate_sql = "SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE application_name = 'test'"
     times = iter(range(2))
 
-    async def twice(connection: Connection, delivery: Delivery) -> None:
+    async def disconnect_twice(connection: Connection, delivery: Delivery) -> None:
         if next(times, None) is not None:
-            await post.rows(cut)
+            await harness.rows(terminate_sql)
 
-    post.before = twice
-    await post.send(*numbered(2))
-    await post.publish()
-    await post.send(*numbered(2, after=2))
+    harness.before_apply = disconnect_twice
+    await harness.send(*numbered_events(2))
+    await harness.publish()
+    await harness.send(*numbered_events(2, after=2))
     for _ in range(10):
-        with suppress(Unavailable, InDoubt):
-            await post.deliver(STOCK)
-    assert await post.effects() == ids(numbered(4))
-    assert await post.waiting(parked=True) == []
+        with suppress(UnavailableError, InDoubtError):
+            await harness.deliver(INVENTORY_GROUP)
+    assert await harness.effects() == ids(numbered_events(4))
+    assert await harness.deferred_ids(dead_lettered=True) == []
 
 
-async def test_what_could_be_neither_applied_nor_set_aside_is_read_again(post: Post) -> None:
-    await post.send(*numbered(2))
-    await post.publish()
-    await post.rows("ALTER TABLE deferred_messages RENAME TO hidden")
+async def test_a_batch_that_cannot_be_applied_or_deferred_is_read_again(harness: MessagingHarness) -> None:
+    await harness.send(*numbered_events(2))
+    await harness.publish()
+    await harness.rows("ALTER TABLE deferred_messages RENAME TO hidden")
     with pytest.raises(UndefinedTableError):
-        await post.readers[STOCK].step(0.01)
-    await post.rows("ALTER TABLE hidden RENAME TO deferred_messages")
-    await post.send(*numbered(2, after=2))
-    await post.deliver(STOCK)
-    assert await post.effects() == ids(numbered(4))
+        await harness.consumers[INVENTORY_GROUP].step(0.01)
+    await harness.rows("ALTER TABLE hidden RENAME TO deferred_messages")
+    await harness.send(*numbered_events(2, after=2))
+    await harness.deliver(INVENTORY_GROUP)
+    assert await harness.effects() == ids(numbered_events(4))
 
 
-async def test_the_next_process_carries_on_what_a_dead_one_had_read(post: Post) -> None:
+async def test_a_new_consumer_resumes_after_a_crash_mid_batch(harness: MessagingHarness) -> None:
     reached = asyncio.Event()
 
-    async def forever(connection: Connection, delivery: Delivery) -> None:
+    async def hang(connection: Connection, delivery: Delivery) -> None:
         reached.set()
         await asyncio.Event().wait()
 
-    await post.send(*numbered(3))
-    await post.publish()
-    post.before = forever
+    await harness.send(*numbered_events(3))
+    await harness.publish()
+    harness.before_apply = hang
     async with asyncio.TaskGroup() as group:
-        dying = group.create_task(post.readers[STOCK].step(10))
+        dying = group.create_task(harness.consumers[INVENTORY_GROUP].step(10))
         await reached.wait()
         dying.cancel()
-    post.before = nothing
-    post.readers[STOCK] = post.new_reader(STOCK)
-    await post.deliver()
-    assert await post.effects() == ids(numbered(3))
+    harness.before_apply = no_op
+    harness.consumers[INVENTORY_GROUP] = harness.new_consumer(INVENTORY_GROUP)
+    await harness.deliver()
+    assert await harness.effects() == ids(numbered_events(3))
 
 
-async def test_the_broker_keeps_only_so_much_for_a_group_that_is_away(
-    post: Post, monkeypatch: pytest.MonkeyPatch
+async def test_unread_events_in_the_broker_are_bounded_per_stream(
+    harness: MessagingHarness, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     share = 10
-    monkeypatch.setattr("libs.messaging.relay.UNREAD_ROWS_MAX", share * len(streams_written("order")))
-    assert share < UNREAD_ROWS_MAX
-    await post.send(*numbered(25), ("other", "ord_2"))
-    await post.publish()
-    assert stream("ord_1") != stream("ord_2")
-    assert (await post.redis.xlen(stream("ord_1")), await post.redis.xlen(stream("ord_2"))) == (share, 1)
+    monkeypatch.setattr("libs.messaging.relay.UNREAD_EVENTS_MAX", share * len(published_streams("order")))
+    assert share < UNREAD_EVENTS_MAX
+    await harness.send(*numbered_events(25), ("other", "ord_2"))
+    await harness.publish()
+    assert stream_key("ord_1") != stream_key("ord_2")
+    assert (await harness.redis.xlen(stream_key("ord_1")), await harness.redis.xlen(stream_key("ord_2"))) == (share, 1)
     for _ in range(3):
-        await post.deliver()
-    assert await post.effects_on("ord_1") == ids(numbered(25))
+        await harness.deliver()
+    assert await harness.effects_on("ord_1") == ids(numbered_events(25))

@@ -3,19 +3,19 @@
 import asyncio
 
 from libs.runtime.clock import SystemClock
-from tests.integration.messaging.post import STOCK, Post, ids, numbered
+from tests.integration.messaging.harness import INVENTORY_GROUP, MessagingHarness, ids, numbered_events
 from tests.waiting import until
 
 
-async def test_loops_outlive_every_connection_that_is_cut(post: Post) -> None:
-    relay, reader = post.new_relay(SystemClock()), post.new_reader(STOCK, SystemClock())
+async def test_relay_and_consumer_survive_killed_connections(harness: MessagingHarness) -> None:
+    relay, consumer = harness.new_relay(SystemClock()), harness.new_consumer(INVENTORY_GROUP, SystemClock())
     async with asyncio.TaskGroup() as group:
-        loops = [group.create_task(relay.run()), group.create_task(reader.run())]
+        loops = [group.create_task(relay.run()), group.create_task(consumer.run())]
         for after in range(10):
-            await post.send(*numbered(1, after=after))
-            await post.redis.client_kill_filter(_type="normal", skipme=True)
-        await until(lambda: post.rows("SELECT FROM effects OFFSET 9"))
+            await harness.send(*numbered_events(1, after=after))
+            await harness.redis.client_kill_filter(_type="normal", skipme=True)
+        await until(lambda: harness.rows("SELECT FROM effects OFFSET 9"))
         assert not any(loop.done() for loop in loops)
         for loop in loops:
             loop.cancel()
-    assert await post.effects() == ids(numbered(10))
+    assert await harness.effects() == ids(numbered_events(10))

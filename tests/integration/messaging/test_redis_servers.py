@@ -13,22 +13,22 @@ import trustme
 from redis import exceptions
 from redis.asyncio import Redis
 
+from dockyard.local.errors import HostEnvironmentError
 from dockyard.local.ports import free_port
-from dockyard.local.problems import EnvironmentProblem
-from dockyard.local.provisioner import check_redis
+from dockyard.local.preflight import check_redis
 from dockyard.local.redis import find_redis
-from libs.kernel.errors import CannotStart, Unavailable
+from libs.kernel.errors import StartupError, UnavailableError
 from libs.messaging.redis_streams import RedisStreamsBroker
 from libs.runtime.redis_client import CONNECTION_AGE_SECONDS_MAX, open_redis, unsupported_configuration
 from libs.topology import HOST
 from tests.fakes.manual_clock import ManualClock
-from tests.integration.messaging.post import said
+from tests.integration.messaging.harness import make_event
 from tests.redis_keys import NAMESPACE
 from tests.waiting import until
 
 STREAM = "orders:order:0"
 PASSWORD = "hunter2"
-# The rule in docs/deploy.md.
+# The rule in docs/deployment.md.
 DOCUMENTED_ACL = "+@read +@write +@scripting +@transaction +@connection +time +info"
 
 StartServer = Callable[..., Awaitable[int]]
@@ -72,7 +72,7 @@ def start_server(closing: AsyncExitStack, tmp_path: Path) -> StartServer:
     return start
 
 
-class Endpoint:
+class RedisProxy:
     """A stable address, like that of a managed Redis. New connections go to `target`; existing ones stay."""
 
     def __init__(self, target: int) -> None:
@@ -81,7 +81,7 @@ class Endpoint:
         self._writers: list[asyncio.StreamWriter] = []
         self._dropped: set[asyncio.StreamWriter] = set()
 
-    async def open(self, closing: AsyncExitStack, tls: ssl.SSLContext | None = None) -> "Endpoint":
+    async def open(self, closing: AsyncExitStack, tls: ssl.SSLContext | None = None) -> "RedisProxy":
         server = await asyncio.start_server(self._connect, HOST, self.port, ssl=tls)
         closing.callback(self._close, server)
         return self
@@ -117,14 +117,14 @@ async def check(redis_url: str) -> None:
         await broker.close()
 
 
-async def port_of(client: Redis) -> int:
+async def server_port(client: Redis) -> int:
     return int((await client.info("server"))["tcp_port"])
 
 
 WRITES: dict[str, Callable[[Redis], Awaitable[object]]] = {
     "script": lambda client: client.register_script("return redis.call('SET', KEYS[1], 1)")(["key"]),
-    "pipeline": lambda client: RedisStreamsBroker(client, NAMESPACE).tell("group", {STREAM: 1}),
-    "transaction": lambda client: RedisStreamsBroker(client, NAMESPACE).begin(STREAM, "writer", 0),
+    "pipeline": lambda client: RedisStreamsBroker(client, NAMESPACE).commit_offsets("group", {STREAM: 1}),
+    "transaction": lambda client: RedisStreamsBroker(client, NAMESPACE).reset_stream(STREAM, "writer", 0),
 }
 
 
@@ -133,35 +133,35 @@ async def test_a_writer_leaves_a_demoted_primary_after_one_error(
     write: str, start_server: StartServer, closing: AsyncExitStack
 ) -> None:
     old, new = await start_server(), await start_server()
-    endpoint = await Endpoint(old).open(closing)
+    endpoint = await RedisProxy(old).open(closing)
     async with open_redis(url(endpoint.port), clock=ManualClock()) as client, open_redis(url(old)) as operator:
         await WRITES[write](client)
         await operator.replicaof(HOST, "1")
         endpoint.target = new
 
-        with pytest.raises((Unavailable, exceptions.ReadOnlyError), match="read only replica"):
+        with pytest.raises((UnavailableError, exceptions.ReadOnlyError), match="read only replica"):
             await WRITES[write](client)
         await WRITES[write](client)
-        assert await port_of(client) == new
+        assert await server_port(client) == new
 
 
 async def test_a_reader_that_gets_no_error_reaches_the_new_primary_at_the_age_limit(
     start_server: StartServer, closing: AsyncExitStack
 ) -> None:
     old, new, clock = await start_server(), await start_server(), ManualClock()
-    endpoint = await Endpoint(old).open(closing)
+    endpoint = await RedisProxy(old).open(closing)
     async with open_redis(url(endpoint.port), clock=clock) as client:
-        assert await port_of(client) == old
+        assert await server_port(client) == old
         endpoint.target = new
-        assert await port_of(client) == old
+        assert await server_port(client) == old
         clock.advance(CONNECTION_AGE_SECONDS_MAX + 1)
-        assert await port_of(client) == new
+        assert await server_port(client) == new
 
 
 async def test_a_silently_dropped_connection_times_out_and_is_replaced(
     start_server: StartServer, closing: AsyncExitStack
 ) -> None:
-    endpoint = await Endpoint(await start_server()).open(closing)
+    endpoint = await RedisProxy(await start_server()).open(closing)
     async with open_redis(url(endpoint.port), timeout_seconds=0.3, clock=ManualClock()) as client:
 
         async def responds() -> bool:
@@ -189,21 +189,21 @@ async def test_a_silently_dropped_connection_times_out_and_is_replaced(
         ("user default on nopass ~other:* +@all", 0, "permissions to access"),
     ],
 )
-async def test_a_misconfigured_server_is_refused_with_the_reason(
+async def test_a_misconfigured_server_is_rejected_with_the_reason(
     directive: str, database: int, message: str, start_server: StartServer
 ) -> None:
     port = await start_server(directive.format(free_port=free_port()))
-    with pytest.raises(CannotStart, match=f"^Redis at {HOST}:{port} .*({message})"):
+    with pytest.raises(StartupError, match=f"^Redis at {HOST}:{port} .*({message})"):
         await check(url(port, database))
 
 
-async def test_a_wrong_password_is_refused_by_services_and_the_cli_without_showing_it(
+async def test_a_wrong_password_is_reported_without_showing_it(
     start_server: StartServer,
 ) -> None:
     wrong = f"redis://:{PASSWORD}@{HOST}:{await start_server('requirepass other')}"
-    with pytest.raises(CannotStart, match="invalid username-password pair") as by_service:
+    with pytest.raises(StartupError, match="invalid username-password pair") as by_service:
         await check(wrong)
-    with pytest.raises(EnvironmentProblem, match=r"DOCKYARD_REDIS_URL.*invalid username-password pair") as by_cli:
+    with pytest.raises(HostEnvironmentError, match=r"DOCKYARD_REDIS_URL.*invalid username-password pair") as by_cli:
         await check_redis(wrong, NAMESPACE)
     assert PASSWORD not in f"{by_service.value} {by_cli.value}"
 
@@ -231,20 +231,20 @@ async def test_a_service_starts_while_the_server_temporarily_rejects_writes(
     assert "starting without the message broker" in caplog.messages
 
 
-@pytest.mark.parametrize(("version", "is_refused"), [("6.0.20", True), ("6.2.0", False), ("10.0.1", False)])
-def test_an_old_version_is_refused(version: str, is_refused: bool) -> None:
-    assert (version in unsupported_configuration({"redis_version": version})) == is_refused
+@pytest.mark.parametrize(("version", "is_rejected"), [("6.0.20", True), ("6.2.0", False), ("10.0.1", False)])
+def test_an_old_version_is_rejected(version: str, is_rejected: bool) -> None:
+    assert (version in unsupported_configuration({"redis_version": version})) == is_rejected
 
 
-async def test_tls_works_with_the_right_authority_and_is_refused_without(
+async def test_tls_works_only_with_the_right_certificate_authority(
     start_server: StartServer, closing: AsyncExitStack, tmp_path: Path
 ) -> None:
     authority, tls = trustme.CA(), ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     authority.issue_cert(HOST).configure_cert(tls)
     authority.cert_pem.write_to_path(tmp_path / "ca.crt")
-    endpoint = await Endpoint(await start_server()).open(closing, tls)
+    endpoint = await RedisProxy(await start_server()).open(closing, tls)
 
-    with pytest.raises(CannotStart, match="certificate verify failed"):
+    with pytest.raises(StartupError, match="certificate verify failed"):
         await check(f"rediss://{HOST}:{endpoint.port}")
     await check_redis(f"rediss://{HOST}:{endpoint.port}?ssl_ca_certs={tmp_path / 'ca.crt'}", NAMESPACE)
 
@@ -272,8 +272,8 @@ async def test_a_unix_socket_and_the_older_protocol_work(start_server: StartServ
         f"rediss://:{PASSWORD}@host?ssl_unknown=1",
     ],
 )
-def test_a_malformed_url_is_refused_without_showing_the_password(malformed: str) -> None:
-    with pytest.raises(CannotStart, match="the Redis URL") as raised:
+def test_a_malformed_url_is_rejected_without_showing_the_password(malformed: str) -> None:
+    with pytest.raises(StartupError, match="the Redis URL") as raised:
         open_redis(malformed)
     assert PASSWORD not in str(raised.value)
 
@@ -281,9 +281,9 @@ def test_a_malformed_url_is_refused_without_showing_the_password(malformed: str)
 async def test_installations_with_different_namespaces_share_no_events(clean_redis: str) -> None:
     async with open_redis(clean_redis) as client:
         staging, production = RedisStreamsBroker(client, "staging"), RedisStreamsBroker(client, "production")
-        await staging.begin(STREAM, "writer", 0)
-        await staging.add({STREAM: (0, [said("e1", "ord_1")])})
+        await staging.reset_stream(STREAM, "writer", 0)
+        await staging.publish({STREAM: (0, [make_event("e1", "ord_1")])})
         assert await production.read({STREAM: 0}, 1, 0) == []
-        await production.begin(STREAM, "other writer", 0)
+        await production.reset_stream(STREAM, "other writer", 0)
         assert [event.id for event in await staging.read({STREAM: 0}, 1, 0)] == ["e1"]
-        assert (await staging.kept([STREAM]))[STREAM].writer == "writer"
+        assert (await staging.describe_streams([STREAM]))[STREAM].writer == "writer"

@@ -3,17 +3,17 @@ from collections.abc import AsyncIterator
 import pytest_asyncio
 
 from tests.conftest import MakeDatabase
-from tests.integration.order.running_orders import MIGRATIONS, RunningOrders, open_orders
+from tests.integration.order.harness import MIGRATIONS, OrderHarness, open_orders
 
 
 @pytest_asyncio.fixture
-async def orders(make_database: MakeDatabase) -> AsyncIterator[RunningOrders]:
+async def orders(make_database: MakeDatabase) -> AsyncIterator[OrderHarness]:
     async with open_orders(await make_database("order", MIGRATIONS)) as orders:
         yield orders
 
 
 @pytest_asyncio.fixture
-async def replica(orders: RunningOrders) -> AsyncIterator[RunningOrders]:
+async def replica(orders: OrderHarness) -> AsyncIterator[OrderHarness]:
     """A second process on the same database."""
     async with open_orders(orders.url) as replica:
         yield replica

@@ -11,148 +11,156 @@ import pytest_asyncio
 
 from dockyard_contracts.inventory.v1 import inventory_pb2, inventory_pb2_grpc
 from dockyard_contracts.kernel.v1 import kernel_pb2
-from libs.edge.grpc_client import channel
-from libs.kernel.errors import Unavailable
-from libs.resilience.peer import Peer
+from libs.edge.grpc_client import create_channel
+from libs.kernel.errors import UnavailableError
+from libs.resilience.service_client import ServiceClient
 from libs.runtime.clock import SystemClock
 from services.inventory.entrypoints.grpc import InventoryServicer
-from services.order.adapters.catalogue import CatalogueLookup, keep
+from services.order.adapters.catalogue import ReadThroughCatalogue, upsert_products
 from services.order.domain import ORCHESTRATED
 from tests.conftest import MakeDatabase
-from tests.integration.edge.serving import closed_port, serve_grpc
-from tests.integration.inventory.running_inventory import MIGRATIONS as INVENTORY
-from tests.integration.inventory.running_inventory import RunningInventory, create, open_inventory
-from tests.integration.order.running_orders import RunningOrders
-from tests.waiting import HANGS_SECONDS
+from tests.integration.edge.servers import closed_port, serve_grpc
+from tests.integration.inventory.harness import MIGRATIONS as INVENTORY
+from tests.integration.inventory.harness import InventoryHarness, create_products, open_inventory
+from tests.integration.order.harness import OrderHarness
+from tests.waiting import WAIT_TIMEOUT_SECONDS
 
 SERVICE = inventory_pb2.DESCRIPTOR.services_by_name["InventoryService"].full_name
 # Orders at once, and the calls for which they are few enough.
-ORDERS = 200
+CONCURRENT_ORDERS = 200
 CALLS_MAX = 5
 # Only bounds a hang.
 
 
-class Inventory(InventoryServicer):
+class CountingInventoryServicer(InventoryServicer):
     """The real one, with a doorkeeper who counts."""
 
-    def __init__(self, inventory: RunningInventory) -> None:
+    def __init__(self, inventory: InventoryHarness) -> None:
         super().__init__(inventory.application, SystemClock())
         self.inventory = inventory
         self.calls = 0
-        self.asked = asyncio.Event()
-        self.may_answer = asyncio.Event()
-        self.may_answer.set()
+        self.called = asyncio.Event()
+        self.gate = asyncio.Event()
+        self.gate.set()
 
     async def ListProducts(self, request: inventory_pb2.ListProductsRequest, context: Any) -> Any:
         self.calls += 1
-        self.asked.set()
-        await self.may_answer.wait()
+        self.called.set()
+        await self.gate.wait()
         return await super().ListProducts(request, context)
 
 
 @pytest_asyncio.fixture
-async def inventory(make_database: MakeDatabase) -> AsyncIterator[Inventory]:
+async def inventory(make_database: MakeDatabase) -> AsyncIterator[CountingInventoryServicer]:
     async with open_inventory(await make_database("inventory", INVENTORY)) as inventory:
-        yield Inventory(inventory)
+        yield CountingInventoryServicer(inventory)
 
 
 @asynccontextmanager
-async def looking(
-    orders: RunningOrders, inventory: Inventory, ask_seconds: float = HANGS_SECONDS
-) -> AsyncIterator[CatalogueLookup]:
-    def add(server: grpc.aio.Server) -> None:
+async def open_catalogue(
+    orders: OrderHarness, inventory: CountingInventoryServicer, timeout_seconds: float = WAIT_TIMEOUT_SECONDS
+) -> AsyncIterator[ReadThroughCatalogue]:
+    def add_servicers(server: grpc.aio.Server) -> None:
         inventory_pb2_grpc.add_InventoryServiceServicer_to_server(inventory, server)
 
-    async with serve_grpc(SERVICE, add) as (_, peer):
-        lookup = CatalogueLookup(orders.database, Peer("inventory", peer), ask_seconds=ask_seconds)
-        yield lookup
-        await lookup.drain()
+    async with serve_grpc(SERVICE, add_servicers) as (_, grpc_channel):
+        catalogue = ReadThroughCatalogue(
+            orders.database, ServiceClient("inventory", grpc_channel), timeout_seconds=timeout_seconds
+        )
+        yield catalogue
+        await catalogue.drain()
 
 
-async def test_a_product_that_the_copy_lacks_is_asked_for_and_can_be_ordered(
-    orders: RunningOrders, inventory: Inventory
+async def test_missing_product_is_fetched_and_can_be_ordered(
+    orders: OrderHarness, inventory: CountingInventoryServicer
 ) -> None:
-    await inventory.inventory.execute(create("new", price=700, kite=5))
-    async with looking(orders, inventory) as lookup:
-        await lookup.complete(["lamp", "kite"])
-        await lookup.complete(["kite"])
+    await inventory.inventory.execute(create_products("new", price=700, kite=5))
+    async with open_catalogue(orders, inventory) as catalogue:
+        await catalogue.ensure_loaded(["lamp", "kite"])
+        await catalogue.ensure_loaded(["kite"])
     order = await orders.place("o1", ORCHESTRATED, "kite")
     assert (order.status, order.total.minor_units, inventory.calls) == ("pending", 1400, 1)
 
 
-async def test_a_product_that_does_not_exist_is_refused_and_may_exist_a_moment_later(
-    orders: RunningOrders, inventory: Inventory
+async def test_unknown_product_is_rejected_and_not_negatively_cached(
+    orders: OrderHarness, inventory: CountingInventoryServicer
 ) -> None:
-    async with looking(orders, inventory) as lookup:
-        await lookup.complete(["kite"])
+    async with open_catalogue(orders, inventory) as catalogue:
+        await catalogue.ensure_loaded(["kite"])
         order = await orders.place("o1", ORCHESTRATED, "kite")
         assert f"{order.status} {order.reason}" == "rejected unknown-product"
-        await inventory.inventory.execute(create("new", kite=5))
-        await lookup.complete(["kite"])
+        await inventory.inventory.execute(create_products("new", kite=5))
+        await catalogue.ensure_loaded(["kite"])
     assert (await orders.place("o2", ORCHESTRATED, "kite")).status == "pending"
 
 
-async def test_nobody_is_refused_while_inventory_cannot_be_asked(orders: RunningOrders) -> None:
+async def test_missing_product_raises_unavailable_while_inventory_is_down(orders: OrderHarness) -> None:
     with closed_port() as port:
-        async with channel(f"127.0.0.1:{port}") as peer:
-            lookup = CatalogueLookup(orders.database, Peer("inventory", peer))
-            with pytest.raises(Unavailable):
-                await lookup.complete(["kite"])
-            await lookup.complete(["lamp", "rum"])
-            await lookup.drain()
+        async with create_channel(f"127.0.0.1:{port}") as grpc_channel:
+            catalogue = ReadThroughCatalogue(orders.database, ServiceClient("inventory", grpc_channel))
+            with pytest.raises(UnavailableError):
+                await catalogue.ensure_loaded(["kite"])
+            await catalogue.ensure_loaded(["lamp", "rum"])
+            await catalogue.drain()
 
 
-async def test_nobody_waits_long_for_an_inventory_that_does_not_answer(
-    orders: RunningOrders, inventory: Inventory
+async def test_fetch_times_out_when_inventory_does_not_respond(
+    orders: OrderHarness, inventory: CountingInventoryServicer
 ) -> None:
-    inventory.may_answer.clear()
-    async with looking(orders, inventory, ask_seconds=0.05) as lookup:
-        with pytest.raises(Unavailable):
-            await lookup.complete(["kite"])
-        inventory.may_answer.set()
+    inventory.gate.clear()
+    async with open_catalogue(orders, inventory, timeout_seconds=0.05) as catalogue:
+        with pytest.raises(UnavailableError):
+            await catalogue.ensure_loaded(["kite"])
+        inventory.gate.set()
 
 
-async def test_orders_for_known_products_do_not_wait_for_those_for_others(
-    orders: RunningOrders, inventory: Inventory
+async def test_cached_products_do_not_wait_for_a_fetch(
+    orders: OrderHarness, inventory: CountingInventoryServicer
 ) -> None:
-    inventory.may_answer.clear()
-    async with looking(orders, inventory) as lookup, asyncio.TaskGroup() as group:
-        unknown = group.create_task(lookup.complete(["kite"]))
-        await inventory.asked.wait()
-        await lookup.complete(["lamp"])
+    inventory.gate.clear()
+    async with open_catalogue(orders, inventory) as catalogue, asyncio.TaskGroup() as group:
+        unknown = group.create_task(catalogue.ensure_loaded(["kite"]))
+        await inventory.called.wait()
+        await catalogue.ensure_loaded(["lamp"])
         assert not unknown.done()
-        inventory.may_answer.set()
+        inventory.gate.set()
 
 
-async def test_many_orders_for_what_does_not_exist_cost_few_calls(orders: RunningOrders, inventory: Inventory) -> None:
-    inventory.may_answer.clear()
-    async with looking(orders, inventory) as lookup, asyncio.TaskGroup() as group:
-        group.create_task(lookup.complete(["first"]))
-        await inventory.asked.wait()
-        waiting = [group.create_task(lookup.complete([f"sku-{number}", "same"])) for number in range(ORDERS)]
+async def test_fetches_of_unknown_products_are_batched(
+    orders: OrderHarness, inventory: CountingInventoryServicer
+) -> None:
+    inventory.gate.clear()
+    async with open_catalogue(orders, inventory) as catalogue, asyncio.TaskGroup() as group:
+        group.create_task(catalogue.ensure_loaded(["first"]))
+        await inventory.called.wait()
+        tasks = [
+            group.create_task(catalogue.ensure_loaded([f"sku-{number}", "same"])) for number in range(CONCURRENT_ORDERS)
+        ]
         # Until all of them wait for inventory, which a known product shows: the copy is looked into in turns.
-        await lookup.complete(["rum"])
-        inventory.may_answer.set()
-        await asyncio.gather(*waiting)
+        await catalogue.ensure_loaded(["rum"])
+        inventory.gate.set()
+        await asyncio.gather(*tasks)
     assert inventory.calls <= CALLS_MAX
 
 
-async def test_an_answer_that_is_no_newer_than_the_copy_changes_nothing(orders: RunningOrders) -> None:
+async def test_upsert_ignores_a_revision_that_is_not_newer(orders: OrderHarness) -> None:
     old = inventory_pb2.Product(sku="lamp", price=kernel_pb2.Money(minor_units=1, currency="EUR"), revision=1)
     async with orders.database.transaction() as connection:
-        await keep(connection, [old])
+        await upsert_products(connection, [old])
     assert (await orders.place("o1", ORCHESTRATED, "lamp")).total.minor_units == 2 * 4900
 
 
-async def test_a_price_that_changed_since_it_was_read_is_what_an_order_pays(orders: RunningOrders) -> None:
+async def test_later_orders_use_an_updated_price(orders: OrderHarness) -> None:
     before = await orders.place("ord_1", ORCHESTRATED)
     await orders.rows("UPDATE catalogue SET price_minor = 5000 WHERE sku = 'lamp'")
     changed = [await orders.place(f"ord_{number}", ORCHESTRATED) for number in (2, 3, 4)]
     assert [order.total.minor_units for order in (before, *changed)] == [9800, 10_000, 10_000, 10_000]
 
 
-async def test_an_order_pays_the_price_at_the_time_it_is_placed(orders: RunningOrders, inventory: Inventory) -> None:
-    async with looking(orders, inventory) as lookup:
-        await lookup.complete(["lamp"])
+async def test_an_order_pays_the_price_at_the_time_it_is_placed(
+    orders: OrderHarness, inventory: CountingInventoryServicer
+) -> None:
+    async with open_catalogue(orders, inventory) as catalogue:
+        await catalogue.ensure_loaded(["lamp"])
     await orders.rows("UPDATE catalogue SET price_minor = 5000 WHERE sku = 'lamp'")
     assert (await orders.place("o1", ORCHESTRATED, "lamp")).total.minor_units == 2 * 5000

@@ -22,60 +22,60 @@ from dockyard_contracts.inventory.v1 import inventory_pb2, inventory_pb2_grpc
 from dockyard_contracts.order.v1 import order_pb2, order_pb2_grpc
 from dockyard_contracts.participant.v1 import participant_pb2
 from dockyard_contracts.payment.v1 import payment_pb2, payment_pb2_grpc
-from libs.edge.grpc_client import channel
-from libs.runtime.clock import Ids, SystemClock
+from libs.edge.grpc_client import create_channel
+from libs.runtime.clock import IdGenerator, SystemClock
 from libs.runtime.database import Database
 from libs.saga.entries import AnyEntry, FaultKind, Parked, PivotDecided, StepDone, StepFailed, StepRejected, UndoDecided
-from libs.saga.log import LogLine, Tail
+from libs.saga.log import LogAppend, LogRecord
 from libs.saga.postgres_log import PostgresSagaLog
-from services.order.adapters.choreographies import PostgresChoreographies
+from services.order.adapters.choreographies import PostgresChoreographyRepository
 from services.order.config import OrderSettings
 from services.order.domain import CHOREOGRAPHED, COORDINATIONS, NAIVE, ORCHESTRATED, TCC, TWO_PHASE
 from services.order.main import build
-from services.order.ports import Heard
-from services.order.saga import INPUTS
-from tests.cards import PUBLIC_KEY
+from services.order.ports import ObservedEvent
+from services.order.saga import INPUT_TYPES
+from tests.card_keys import PUBLIC_KEY
 from tests.conftest import MakeDatabase
-from tests.integration.edge.serving import closed_port, serve_grpc, serve_http
+from tests.integration.edge.servers import closed_port, serve_grpc, serve_http
 
 MIGRATIONS = Path(services.order.__path__[0]) / "migrations"
-ADA = {"name": "Ada", "street": "Quay 1", "city": "Hamburg", "postcode": "20457", "zone": "DE"}
+ADDRESS = {"name": "Ada", "street": "Quay 1", "city": "Hamburg", "postcode": "20457", "zone": "DE"}
 # Longer ago than anything else that happens here.
 HELD_MS = 1_700_000_000_000
 HELD_AT = datetime.fromtimestamp(HELD_MS / 1000, UTC)
 
 
-class Inventory(inventory_pb2_grpc.InventoryServiceServicer):
+class StubInventoryServicer(inventory_pb2_grpc.InventoryServiceServicer):
     """Held stock, and let it go; asked to do anything it is not there."""
 
     async def GetTrail(self, request: inventory_pb2.GetTrailRequest, context: Any) -> inventory_pb2.GetTrailResponse:
-        held = participant_pb2.TrailEvent(
+        event = participant_pb2.TrailEvent(
             at_unix_ms=HELD_MS, description="stock held", step="deduct-stock", detail=request.transaction_id
         )
-        kept = participant_pb2.HoldInterval(
+        hold = participant_pb2.HoldInterval(
             description="stock held", since_unix_ms=HELD_MS, until_unix_ms=HELD_MS + 250
         )
-        return inventory_pb2.GetTrailResponse(trail=participant_pb2.Trail(events=[held], holds=[kept]))
+        return inventory_pb2.GetTrailResponse(trail=participant_pb2.Trail(events=[event], holds=[hold]))
 
 
-class Payment(payment_pb2_grpc.PaymentServiceServicer):
+class StubPaymentServicer(payment_pb2_grpc.PaymentServiceServicer):
     """Still has the money authorised; and keeps whoever asks waiting, once it is told to."""
 
     def __init__(self) -> None:
-        self.answers = asyncio.Event()
-        self.answers.set()
-        self.forgot = False
+        self.gate = asyncio.Event()
+        self.gate.set()
+        self.is_purged = False
 
     async def GetTrail(self, request: payment_pb2.GetTrailRequest, context: Any) -> payment_pb2.GetTrailResponse:
-        await self.answers.wait()
-        if self.forgot:
+        await self.gate.wait()
+        if self.is_purged:
             return payment_pb2.GetTrailResponse(trail=participant_pb2.Trail(purged=True))
-        kept = participant_pb2.HoldInterval(description="money authorised", since_unix_ms=HELD_MS + 1)
-        return payment_pb2.GetTrailResponse(trail=participant_pb2.Trail(holds=[kept]))
+        hold = participant_pb2.HoldInterval(description="money authorised", since_unix_ms=HELD_MS + 1)
+        return payment_pb2.GetTrailResponse(trail=participant_pb2.Trail(holds=[hold]))
 
 
 @dataclass(frozen=True, slots=True)
-class Room:
+class TimelineHarness:
     """The service with its database; inventory and payment tell what they did, shipping is down."""
 
     url: str
@@ -83,17 +83,17 @@ class Room:
     http: httpx.AsyncClient
     # Known to type checkers only.
     stub: "order_pb2_grpc.OrderServiceAsyncStub"
-    payment: Payment
+    payment: StubPaymentServicer
 
     async def place(self, coordination: str) -> str:
         body = {
             "customer_id": "ada",
             "lines": [{"sku": "lamp", "quantity": 2}],
             "card_token": "tok_ok",
-            "ship_to": ADA,
+            "ship_to": ADDRESS,
             "coordination": coordination,
         }
-        key = Ids(SystemClock()).new("key")
+        key = IdGenerator(SystemClock()).new("key")
         response = await self.http.post("/v1/orders", json=body, headers={"Idempotency-Key": key})
         assert response.status_code == 202, response.text
         return str(response.json()["order_id"])
@@ -103,25 +103,27 @@ class Room:
         assert response.status_code == 200, response.text
         return dict(response.json())
 
-    async def note(self, order_id: str, *entries: AnyEntry) -> datetime:
+    async def append_saga_log(self, order_id: str, *entries: AnyEntry) -> datetime:
         """Writes what the order's coordinator would have noted; when it noted the last of it."""
-        log = PostgresSagaLog(self.database, INPUTS)
-        begun = (await log.load([order_id]))[order_id].lines
+        log = PostgresSagaLog(self.database, INPUT_TYPES)
+        existing = (await log.load([order_id]))[order_id].records
         at = SystemClock().now()
-        first = len(begun) + 1
-        lines = [LogLine(seq, at + timedelta(milliseconds=seq), entry) for seq, entry in enumerate(entries, first)]
-        assert not await log.write([Tail(order_id, lines)])
-        return lines[-1].at
+        first_seq = len(existing) + 1
+        records = [
+            LogRecord(seq, at + timedelta(milliseconds=seq), entry) for seq, entry in enumerate(entries, first_seq)
+        ]
+        assert not await log.write([LogAppend(order_id, records)])
+        return records[-1].at
 
-    async def choreographies(self, order_id: str, *events: str) -> None:
+    async def record_choreography_events(self, order_id: str, *events: str) -> None:
         """Writes what the order would have heard; "Parked" leaves it to an operator."""
         for event in events:
             async with self.database.transaction() as connection:
-                table = PostgresChoreographies(connection, 30.0)
+                repository = PostgresChoreographyRepository(connection, 30.0)
                 if event == "Parked":
-                    await table.park([(order_id, "nothing followed")])
+                    await repository.park([(order_id, "nothing followed")])
                 else:
-                    await table.hear([Heard(order_id, event, "as it says")])
+                    await repository.record_events([ObservedEvent(order_id, event, "as it says")])
 
     async def rows(self, query: str, *values: Any) -> list[asyncpg.Record]:
         connection = await asyncpg.connect(self.url)
@@ -132,10 +134,10 @@ class Room:
 
 
 @pytest_asyncio.fixture
-async def room(make_database: MakeDatabase) -> AsyncIterator[Room]:
+async def harness(make_database: MakeDatabase) -> AsyncIterator[TimelineHarness]:
     url = await make_database("timeline", MIGRATIONS)
-    payment = Payment()  # type: ignore[abstract]  # the other methods answer UNIMPLEMENTED
-    async with _peers(payment) as addresses, AsyncExitStack() as closing:
+    payment = StubPaymentServicer()  # type: ignore[abstract]  # the other methods answer UNIMPLEMENTED
+    async with _serve_participants(payment) as addresses, AsyncExitStack() as stack:
         settings = OrderSettings(
             database_url=url,
             http_port=1,
@@ -145,26 +147,26 @@ async def room(make_database: MakeDatabase) -> AsyncIterator[Room]:
             card_public_key=PUBLIC_KEY,
             **addresses,
         )
-        entrances = await closing.enter_async_context(build(settings))
-        assert entrances.grpc is not None
-        server, _ = entrances.grpc
+        components = await stack.enter_async_context(build(settings))
+        assert components.grpc is not None
+        server, _ = components.grpc
         port = server.add_insecure_port("127.0.0.1:0")
         await server.start()
         database = Database.open(url, 2, "test")
-        async with serve_http(entrances.app) as client, channel(f"127.0.0.1:{port}") as peer:
-            made = Room(url, database, client, order_pb2_grpc.OrderServiceStub(peer), payment)
-            await made.rows("INSERT INTO catalogue VALUES ('lamp', 'Lamp', 4900, 'EUR', 1)")
-            yield made
-        payment.answers.set()
+        async with serve_http(components.app) as client, create_channel(f"127.0.0.1:{port}") as grpc_channel:
+            instance = TimelineHarness(url, database, client, order_pb2_grpc.OrderServiceStub(grpc_channel), payment)
+            await instance.rows("INSERT INTO catalogue VALUES ('lamp', 'Lamp', 4900, 'EUR', 1)")
+            yield instance
+        payment.gate.set()
         await server.stop(0)
         await database.close()
-        for drain in entrances.drain:
+        for drain in components.drain:
             await drain()
 
 
 @asynccontextmanager
-async def _peers(payment: Payment) -> AsyncIterator[dict[str, Any]]:
-    inventory = Inventory()  # type: ignore[abstract]  # the other methods answer UNIMPLEMENTED
+async def _serve_participants(payment: StubPaymentServicer) -> AsyncIterator[dict[str, Any]]:
+    inventory = StubInventoryServicer()  # type: ignore[abstract]  # the other methods answer UNIMPLEMENTED
 
     def add_inventory(server: grpc.aio.Server) -> None:
         inventory_pb2_grpc.add_InventoryServiceServicer_to_server(inventory, server)
@@ -184,24 +186,26 @@ async def _peers(payment: Payment) -> AsyncIterator[dict[str, Any]]:
             }
 
 
-def instant(text: str) -> datetime:
+def parse_time(text: str) -> datetime:
     return datetime.fromisoformat(text)
 
 
 @pytest.mark.parametrize("coordination", COORDINATIONS)
-async def test_what_the_services_did_and_kept_is_told_in_every_style(room: Room, coordination: str) -> None:
-    order_id = await room.place(coordination)
-    timeline = await room.timeline(order_id)
+async def test_timeline_has_participant_events_and_holds_in_every_mode(
+    harness: TimelineHarness, coordination: str
+) -> None:
+    order_id = await harness.place(coordination)
+    timeline = await harness.timeline(order_id)
     assert (timeline["order_id"], timeline["coordination"]) == (order_id, coordination)
-    first, placed, *_, last = timeline["entries"]
-    assert (first["service"], first["description"], first["kind"], first["detail"]) == (
+    first_entry, placed, *_, last = timeline["entries"]
+    assert (first_entry["service"], first_entry["description"], first_entry["kind"], first_entry["detail"]) == (
         "inventory", "stock held", "effect", order_id,
     )  # fmt: skip
     assert (placed["service"], placed["description"], placed["kind"]) == ("order", "OrderPlaced", "event")
     assert (last["service"], last["description"], last["kind"]) == ("shipping", "unavailable", "unavailable")
     stock, money = timeline["holds"]
-    assert (stock["service"], instant(stock["since"])) == ("inventory", HELD_AT)
-    assert instant(stock["until"]) - instant(stock["since"]) == timedelta(milliseconds=250)
+    assert (stock["service"], parse_time(stock["since"])) == ("inventory", HELD_AT)
+    assert parse_time(stock["until"]) - parse_time(stock["since"]) == timedelta(milliseconds=250)
     assert (money["service"], money["description"], money["until"]) == ("payment", "money authorised", None)
 
 
@@ -244,21 +248,21 @@ async def test_what_the_services_did_and_kept_is_told_in_every_style(room: Room,
         ),
     ],
 )
-async def test_an_unfinished_coordinated_order_says_what_it_waits_for_since_when(
-    room: Room, coordination: str, entries: tuple[AnyEntry, ...], state: str, waits_for: str
+async def test_unfinished_coordinated_order_reports_its_blocker(
+    harness: TimelineHarness, coordination: str, entries: tuple[AnyEntry, ...], state: str, waits_for: str
 ) -> None:
-    order_id = await room.place(coordination)
-    since = await room.note(order_id, *entries)
-    timeline = await room.timeline(order_id)
+    order_id = await harness.place(coordination)
+    since = await harness.append_saga_log(order_id, *entries)
+    timeline = await harness.timeline(order_id)
     assert (timeline["state"], timeline["waits_for"]) == (state, waits_for)
-    assert instant(timeline["waits_since"]) == since
-    assert [one["attempt"] for one in timeline["entries"] if one["description"] == "deduct-stock unavailable"] == (
+    assert parse_time(timeline["waits_since"]) == since
+    assert [item["attempt"] for item in timeline["entries"] if item["description"] == "deduct-stock unavailable"] == (
         [1] if coordination == ORCHESTRATED else []
     )
 
 
 @pytest.mark.parametrize(
-    ("heard", "state", "waits_for"),
+    ("events", "state", "waits_for"),
     [
         ((), "running", "its first reaction"),
         (("StockDeducted",), "running", "what follows StockDeducted"),
@@ -266,88 +270,88 @@ async def test_an_unfinished_coordinated_order_says_what_it_waits_for_since_when
         (("StockDeducted", "Parked"), "parked", "an operator: nothing followed"),
     ],
 )
-async def test_an_unfinished_choreographed_order_says_what_it_waits_for_since_when(
-    room: Room, heard: tuple[str, ...], state: str, waits_for: str
+async def test_unfinished_choreographed_order_reports_its_blocker(
+    harness: TimelineHarness, events: tuple[str, ...], state: str, waits_for: str
 ) -> None:
-    order_id = await room.place(CHOREOGRAPHED)
-    await room.choreographies(order_id, *heard)
-    timeline = await room.timeline(order_id)
+    order_id = await harness.place(CHOREOGRAPHED)
+    await harness.record_choreography_events(order_id, *events)
+    timeline = await harness.timeline(order_id)
     assert (timeline["state"], timeline["waits_for"]) == (state, waits_for)
-    ((last_progress_at,),) = await room.rows(
+    ((last_progress_at,),) = await harness.rows(
         "SELECT last_progress_at FROM choreographies WHERE order_id = $1", order_id
     )
-    assert instant(timeline["waits_since"]) == last_progress_at
-    messages = [one["description"] for one in timeline["entries"] if one["kind"] == "message"]
+    assert parse_time(timeline["waits_since"]) == last_progress_at
+    messages = [item["description"] for item in timeline["entries"] if item["kind"] == "message"]
     assert messages == [
-        "published OrderPlaced", *("parked" if event == "Parked" else f"received {event}" for event in heard)
+        "published OrderPlaced", *("parked" if event == "Parked" else f"received {event}" for event in events)
     ]  # fmt: skip
 
 
-async def test_a_choreographed_order_whose_customer_cancels_says_so_and_waits_for_what_comes_back(room: Room) -> None:
-    order_id = await room.place(CHOREOGRAPHED)
-    response = await room.http.post(f"/v1/orders/{order_id}/cancel", headers={"Idempotency-Key": "rain"})
+async def test_cancelled_choreographed_order_waits_for_compensation(harness: TimelineHarness) -> None:
+    order_id = await harness.place(CHOREOGRAPHED)
+    response = await harness.http.post(f"/v1/orders/{order_id}/cancel", headers={"Idempotency-Key": "rain"})
     assert response.status_code == 202
-    timeline = await room.timeline(order_id)
+    timeline = await harness.timeline(order_id)
     assert (timeline["state"], timeline["waits_for"]) == ("compensating", "what follows CheckoutAborted")
-    assert "published CheckoutAborted" in [one["description"] for one in timeline["entries"]]
+    assert "published CheckoutAborted" in [item["description"] for item in timeline["entries"]]
 
 
-async def test_an_unfinished_naive_order_waits_since_the_last_thing_that_happened(room: Room) -> None:
-    timeline = await room.timeline(await room.place(NAIVE))
+async def test_unfinished_naive_order_is_blocked_since_its_last_activity(harness: TimelineHarness) -> None:
+    timeline = await harness.timeline(await harness.place(NAIVE))
     assert (timeline["state"], timeline["waits_for"]) == ("running", "the answer to its next call")
-    placed = next(one for one in timeline["entries"] if one["description"] == "OrderPlaced")
+    placed = next(item for item in timeline["entries"] if item["description"] == "OrderPlaced")
     assert timeline["waits_since"] == placed["at"]
 
 
 @pytest.mark.parametrize("coordination", [ORCHESTRATED, CHOREOGRAPHED])
-async def test_what_is_not_kept_any_more_is_said_to_be_missing(room: Room, coordination: str) -> None:
-    order_id = await room.place(coordination)
-    await room.rows(
+async def test_purged_history_appears_as_a_placeholder(harness: TimelineHarness, coordination: str) -> None:
+    order_id = await harness.place(coordination)
+    await harness.rows(
         "INSERT INTO events (stream_id, version, type, data, traceparent, recorded_at)"
         " SELECT stream_id, 2, 'OrderConfirmed', jsonb_build_object('at', data->'at'), '', now()"
         "   FROM events WHERE stream_id = $1",
         order_id,
     )
-    assert await missing(room, order_id) == []
-    room.payment.forgot = True
-    await room.rows("DELETE FROM sagas")
-    await room.rows("DELETE FROM choreographies")
-    assert await missing(room, order_id) == ["order", "payment"]
-    assert (await room.timeline(order_id))["state"] == "completed"
+    assert await purged_services(harness, order_id) == []
+    harness.payment.is_purged = True
+    await harness.rows("DELETE FROM sagas")
+    await harness.rows("DELETE FROM choreographies")
+    assert await purged_services(harness, order_id) == ["order", "payment"]
+    assert (await harness.timeline(order_id))["state"] == "completed"
 
 
-async def missing(room: Room, order_id: str) -> list[str]:
+async def purged_services(harness: TimelineHarness, order_id: str) -> list[str]:
     """Who does not know any more what it did."""
-    entries = (await room.timeline(order_id))["entries"]
-    return sorted(one["service"] for one in entries if one["kind"] == "purged")
+    entries = (await harness.timeline(order_id))["entries"]
+    return sorted(item["service"] for item in entries if item["kind"] == "purged")
 
 
-async def test_a_service_that_does_not_answer_in_time_is_missing_and_nobody_waits_for_it(room: Room) -> None:
-    order_id = await room.place(TCC)
-    room.payment.answers.clear()
-    timeline = await room.timeline(order_id)
-    missing = {one["service"] for one in timeline["entries"] if one["kind"] == "unavailable"}
-    assert missing == {"payment", "shipping"}
-    assert [one["service"] for one in timeline["holds"]] == ["inventory"]
+async def test_slow_participant_times_out_and_is_marked_unavailable(harness: TimelineHarness) -> None:
+    order_id = await harness.place(TCC)
+    harness.payment.gate.clear()
+    timeline = await harness.timeline(order_id)
+    unavailable = {item["service"] for item in timeline["entries"] if item["kind"] == "unavailable"}
+    assert unavailable == {"payment", "shipping"}
+    assert [item["service"] for item in timeline["holds"]] == ["inventory"]
 
 
-async def test_both_entrances_tell_the_same(room: Room) -> None:
-    order_id = await room.place(TCC)
-    rest = await room.timeline(order_id)
-    told = await room.stub.GetOrderTimeline(order_pb2.GetOrderTimelineRequest(order_id=order_id))
-    assert (told.coordination, told.state, told.waits_for) == (TCC, rest["state"], rest["waits_for"])
-    assert told.waits_since.ToDatetime(UTC) == instant(rest["waits_since"])
-    assert told.trace_id == rest["trace_id"] and len(told.trace_id) == 32
-    assert [(one.service, one.description, one.step, one.attempt, one.kind) for one in told.entries] == [
-        (one["service"], one["description"], one["step"], one["attempt"], one["kind"]) for one in rest["entries"]
+async def test_rest_and_grpc_return_the_same_timeline(harness: TimelineHarness) -> None:
+    order_id = await harness.place(TCC)
+    rest = await harness.timeline(order_id)
+    response = await harness.stub.GetOrderTimeline(order_pb2.GetOrderTimelineRequest(order_id=order_id))
+    assert (response.coordination, response.state, response.waits_for) == (TCC, rest["state"], rest["waits_for"])
+    assert response.waits_since.ToDatetime(UTC) == parse_time(rest["waits_since"])
+    assert response.trace_id == rest["trace_id"] and len(response.trace_id) == 32
+    assert [(item.service, item.description, item.step, item.attempt, item.kind) for item in response.entries] == [
+        (item["service"], item["description"], item["step"], item["attempt"], item["kind"]) for item in rest["entries"]
     ]
-    assert [(one.service, one.description, one.HasField("until")) for one in told.holds] == [
+    assert [(item.service, item.description, item.HasField("until")) for item in response.holds] == [
         ("inventory", "stock held", True), ("payment", "money authorised", False),
     ]  # fmt: skip
 
 
-async def test_there_is_no_timeline_of_an_order_that_does_not_exist(room: Room) -> None:
-    assert (await room.http.get("/v1/orders/ord_none/timeline")).status_code == 404
+async def test_timeline_of_an_unknown_order_is_not_found(harness: TimelineHarness) -> None:
+    assert (await harness.http.get("/v1/orders/ord_none/timeline")).status_code == 404
     with pytest.raises(grpc.aio.AioRpcError) as raised:
-        await room.stub.GetOrderTimeline(order_pb2.GetOrderTimelineRequest(order_id="ord_none"))
+        await harness.stub.GetOrderTimeline(order_pb2.GetOrderTimelineRequest(order_id="ord_none"))
     assert raised.value.code() is grpc.StatusCode.NOT_FOUND

@@ -10,182 +10,223 @@ from asyncpg import IntegrityConstraintViolationError
 from libs.participant.barrier import ExecutionMode
 from libs.participant.outcomes import Outcome
 from tests.conftest import MakeDatabase
-from tests.integration.participant.insides import Coordinator
-from tests.integration.participant.subjects import AT_ONCE, HOLD, PREPARE, SUBJECTS, TRACE, State, Subject
+from tests.integration.participant.harness import StubCoordinator
+from tests.integration.participant.participant_adapters import (
+    IMMEDIATE,
+    PARTICIPANT_ADAPTERS,
+    PREPARE,
+    RESERVE,
+    TRACEPARENT,
+    EffectState,
+    ParticipantAdapter,
+)
 
-every_manner = pytest.mark.parametrize("mode", ExecutionMode)
+every_mode = pytest.mark.parametrize("mode", ExecutionMode)
 # Where a second word makes it final.
-in_two_steps = pytest.mark.parametrize("mode", [HOLD, PREPARE])
+two_step_modes = pytest.mark.parametrize("mode", [RESERVE, PREPARE])
 
 
-@pytest_asyncio.fixture(params=SUBJECTS, ids=lambda opened: opened.__name__.removeprefix("open_"))
-async def subject(request: pytest.FixtureRequest, make_database: MakeDatabase) -> AsyncIterator[Subject]:
+@pytest_asyncio.fixture(params=PARTICIPANT_ADAPTERS, ids=lambda opened: opened.__name__.removeprefix("open_"))
+async def participant(request: pytest.FixtureRequest, make_database: MakeDatabase) -> AsyncIterator[ParticipantAdapter]:
     """Its books are balanced when the test is over."""
     async with request.param(make_database) as opened:
         yield opened
 
 
-async def nothing_prepared(subject: Subject) -> bool:
-    return not await subject.insides.prepared.overdue(0.0, 10)
+async def has_nothing_prepared(participant: ParticipantAdapter) -> bool:
+    return not await participant.harness.prepared.list_overdue(0.0, 10)
 
 
-@every_manner
-async def test_an_effect_is_had_once_however_often_it_is_asked_for(subject: Subject, mode: ExecutionMode) -> None:
-    assert [await subject.do(mode) for _ in range(3)] == ["done"] * 3
-    seen = {AT_ONCE: State.STANDS, HOLD: State.HELD, PREPARE: subject.prepared}
-    assert await subject.state() == seen[mode]
+@every_mode
+async def test_repeated_action_takes_effect_once(participant: ParticipantAdapter, mode: ExecutionMode) -> None:
+    assert [await participant.do(mode) for _ in range(3)] == ["done"] * 3
+    expected_states = {IMMEDIATE: EffectState.APPLIED, RESERVE: EffectState.HELD, PREPARE: participant.prepared}
+    assert await participant.state() == expected_states[mode]
 
 
-async def test_who_asks_at_once_is_answered_alike(subject: Subject) -> None:
-    assert await asyncio.gather(*(subject.do() for _ in range(5))) == ["done"] * 5
-    assert (await subject.undo(), await subject.state()) == ("done", State.GONE)
+async def test_concurrent_duplicates_get_the_same_result(participant: ParticipantAdapter) -> None:
+    assert await asyncio.gather(*(participant.do() for _ in range(5))) == ["done"] * 5
+    assert (await participant.undo(), await participant.state()) == ("done", EffectState.UNDONE)
 
 
-@in_two_steps
-async def test_what_is_confirmed_stands_and_can_be_taken_back_with_its_order(
-    subject: Subject, mode: ExecutionMode
+@two_step_modes
+async def test_confirmed_action_is_applied_and_can_be_compensated(
+    participant: ParticipantAdapter, mode: ExecutionMode
 ) -> None:
-    await subject.do(mode)
-    assert [await subject.confirm(mode) for _ in range(2)] == ["done"] * 2
-    assert (await subject.state(), await nothing_prepared(subject)) == (State.STANDS, True)
-    assert await subject.do(mode) == "done"
-    assert (await subject.undo(), await subject.state()) == ("done", State.GONE)
-    assert (await subject.confirm(mode), await subject.state()) == ("done", State.GONE)  # answered as it was
+    await participant.do(mode)
+    assert [await participant.confirm(mode) for _ in range(2)] == ["done"] * 2
+    assert (await participant.state(), await has_nothing_prepared(participant)) == (EffectState.APPLIED, True)
+    assert await participant.do(mode) == "done"
+    assert (await participant.undo(), await participant.state()) == ("done", EffectState.UNDONE)
+    assert (await participant.confirm(mode), await participant.state()) == (
+        "done",
+        EffectState.UNDONE,
+    )  # answered as it was
 
 
-@every_manner
-async def test_what_is_undone_is_gone_and_does_not_come_back(subject: Subject, mode: ExecutionMode) -> None:
-    await subject.do(mode)
-    left = subject.rolled_back if mode is PREPARE else State.GONE
-    assert await subject.undo(mode) == await subject.undo(mode) == ("nothing" if left is State.NONE else "done")
-    assert await subject.do(mode) == ("already-compensated" if mode is PREPARE else "done")  # answered as it was
-    assert (await subject.state(), await nothing_prepared(subject)) == (left, True)
+@every_mode
+async def test_duplicate_action_does_not_restore_a_compensated_effect(
+    participant: ParticipantAdapter, mode: ExecutionMode
+) -> None:
+    await participant.do(mode)
+    expected_state = participant.rolled_back if mode is PREPARE else EffectState.UNDONE
+    assert (
+        await participant.undo(mode)
+        == await participant.undo(mode)
+        == ("nothing" if expected_state is EffectState.NONE else "done")
+    )
+    assert await participant.do(mode) == ("already-compensated" if mode is PREPARE else "done")  # answered as it was
+    assert (await participant.state(), await has_nothing_prepared(participant)) == (expected_state, True)
 
 
-@every_manner
-async def test_an_undo_that_comes_first_wins(subject: Subject, mode: ExecutionMode) -> None:
-    assert await subject.undo(mode) == "nothing"
-    assert [await subject.do(mode) for _ in range(2)] == ["already-compensated"] * 2
-    assert (await subject.state(), await nothing_prepared(subject)) == (State.NONE, True)
+@every_mode
+async def test_compensation_before_its_action_blocks_the_action(
+    participant: ParticipantAdapter, mode: ExecutionMode
+) -> None:
+    assert await participant.undo(mode) == "nothing"
+    assert [await participant.do(mode) for _ in range(2)] == ["already-compensated"] * 2
+    assert (await participant.state(), await has_nothing_prepared(participant)) == (EffectState.NONE, True)
 
 
-async def test_of_an_effect_and_its_undo_at_once_nothing_is_left(subject: Subject) -> None:
+async def test_concurrent_action_and_compensation_leave_no_effect(participant: ParticipantAdapter) -> None:
     names = [f"t{number}" for number in range(4)]
-    undone = [subject.undo(transaction_id=name) for name in reversed(names)]
-    told = await asyncio.gather(*(subject.do(transaction_id=name) for name in names), *undone)
-    assert set(told) <= {"done", "nothing", "already-compensated"}
-    assert {await subject.state(name) for name in names} <= {State.NONE, State.GONE}
+    undone = [participant.undo(transaction_id=name) for name in reversed(names)]
+    results = await asyncio.gather(*(participant.do(transaction_id=name) for name in names), *undone)
+    assert set(results) <= {"done", "nothing", "already-compensated"}
+    assert {await participant.state(name) for name in names} <= {EffectState.NONE, EffectState.UNDONE}
 
 
-@every_manner
-async def test_a_refusal_is_final_and_leaves_nothing(subject: Subject, mode: ExecutionMode) -> None:
-    told = [await subject.told(subject.refused("t1", mode)) for _ in range(2)]
-    assert told[0] == told[1] and told[0] in {"unknown-product", "card-declined", "zone-not-served"}
-    assert (await subject.state(), await nothing_prepared(subject)) == (State.NONE, True)
-    assert [await subject.confirm(), await subject.undo(mode)] == ["hold-not-found", "nothing"]
+@every_mode
+async def test_rejection_is_final_and_leaves_no_effect(participant: ParticipantAdapter, mode: ExecutionMode) -> None:
+    results = [await participant.execute(participant.rejected_command("t1", mode)) for _ in range(2)]
+    assert results[0] == results[1] and results[0] in {"unknown-product", "card-declined", "zone-not-served"}
+    assert (await participant.state(), await has_nothing_prepared(participant)) == (EffectState.NONE, True)
+    assert [await participant.confirm(), await participant.undo(mode)] == ["hold-not-found", "nothing"]
 
 
-@in_two_steps
-async def test_what_was_never_had_cannot_be_confirmed_and_that_stays_so(subject: Subject, mode: ExecutionMode) -> None:
-    assert await subject.confirm(mode) == "hold-not-found"
-    assert [await subject.do(), await subject.confirm(mode)] == ["done", "hold-not-found"]
+@two_step_modes
+async def test_confirm_without_a_hold_is_permanently_rejected(
+    participant: ParticipantAdapter, mode: ExecutionMode
+) -> None:
+    assert await participant.confirm(mode) == "hold-not-found"
+    assert [await participant.do(), await participant.confirm(mode)] == ["done", "hold-not-found"]
 
 
-async def test_what_was_had_at_once_needs_no_confirmation(subject: Subject) -> None:
-    assert [await subject.do(), await subject.confirm()] == ["done", "done"]
-    assert await subject.state() == State.STANDS
+async def test_confirm_of_an_immediate_action_changes_nothing(participant: ParticipantAdapter) -> None:
+    assert [await participant.do(), await participant.confirm()] == ["done", "done"]
+    assert await participant.state() == EffectState.APPLIED
 
 
-async def test_a_confirmation_that_comes_after_the_undo_confirms_nothing(subject: Subject) -> None:
-    assert [await subject.do(HOLD), await subject.undo(HOLD)] == ["done", "done"]
-    assert [await subject.confirm(HOLD) for _ in range(2)] == ["nothing"] * 2
-    assert await subject.state() == State.GONE
+async def test_confirm_after_compensation_changes_nothing(participant: ParticipantAdapter) -> None:
+    assert [await participant.do(RESERVE), await participant.undo(RESERVE)] == ["done", "done"]
+    assert [await participant.confirm(RESERVE) for _ in range(2)] == ["nothing"] * 2
+    assert await participant.state() == EffectState.UNDONE
 
 
-async def test_an_undo_between_commit_and_confirmation_leaves_nothing_to_confirm(subject: Subject) -> None:
-    await subject.do(PREPARE)
-    await subject.insides.prepared.commit("t1")
-    assert [await subject.undo(), await subject.confirm(PREPARE)] == ["done", "nothing"]
-    assert await subject.state() == State.GONE
+async def test_an_undo_between_commit_and_confirmation_leaves_nothing_to_confirm(
+    participant: ParticipantAdapter,
+) -> None:
+    await participant.do(PREPARE)
+    await participant.harness.prepared.commit("t1")
+    assert [await participant.undo(), await participant.confirm(PREPARE)] == ["done", "nothing"]
+    assert await participant.state() == EffectState.UNDONE
 
 
-async def test_a_key_does_not_stand_for_two_requests(subject: Subject) -> None:
-    await subject.do()
-    assert await subject.told(subject.refused("t1", AT_ONCE)) == "idempotency-key-reused"
+async def test_key_reused_with_another_request_is_rejected(participant: ParticipantAdapter) -> None:
+    await participant.do()
+    assert await participant.execute(participant.rejected_command("t1", IMMEDIATE)) == "idempotency-key-reused"
 
 
 # Who kept something for too long asks.
 
 
-@in_two_steps
+@two_step_modes
 @pytest.mark.parametrize("outcome", [Outcome.CONFIRM, Outcome.CANCEL])
-async def test_what_is_kept_for_too_long_asks_and_is_settled_once(
-    subject: Subject, mode: ExecutionMode, outcome: Outcome
+async def test_expired_hold_is_resolved_once_through_the_coordinator(
+    participant: ParticipantAdapter, mode: ExecutionMode, outcome: Outcome
 ) -> None:
-    coordinator = Coordinator(outcome)
-    await subject.do(AT_ONCE, "t0")
-    await subject.do(mode, lease_ms=1)
-    if mode is HOLD:
-        await subject.insides.until_overdue()
-    assert (await subject.insides.inquire(coordinator), coordinator.asked) == (1, ["t1"])
-    settled = State.STANDS if outcome is Outcome.CONFIRM else subject.rolled_back if mode is PREPARE else State.GONE
-    assert await subject.state() == settled
+    coordinator = StubCoordinator(outcome)
+    await participant.do(IMMEDIATE, "t0")
+    await participant.do(mode, lease_ms=1)
+    if mode is RESERVE:
+        await participant.harness.wait_for_expired_hold()
+    assert (await participant.harness.resolve_holds(coordinator), coordinator.requested_ids) == (1, ["t1"])
+    expected_state = (
+        EffectState.APPLIED
+        if outcome is Outcome.CONFIRM
+        else participant.rolled_back
+        if mode is PREPARE
+        else EffectState.UNDONE
+    )
+    assert await participant.state() == expected_state
     # The coordinator's own command comes after all.
-    late = subject.confirm if outcome is Outcome.CONFIRM else subject.undo
-    assert await late(mode) == ("nothing" if settled is State.NONE else "done")
-    assert (await subject.insides.inquire(coordinator), coordinator.asked) == (0, ["t1"])
-    assert await subject.state() == settled
+    late_command = participant.confirm if outcome is Outcome.CONFIRM else participant.undo
+    assert await late_command(mode) == ("nothing" if expected_state is EffectState.NONE else "done")
+    assert (await participant.harness.resolve_holds(coordinator), coordinator.requested_ids) == (0, ["t1"])
+    assert await participant.state() == expected_state
 
 
-async def test_nobody_is_asked_about_what_was_agreed(subject: Subject) -> None:
-    coordinator = Coordinator(Outcome.CANCEL)
-    await subject.do(HOLD)
-    await subject.do(PREPARE, "t2")
-    assert (await subject.insides.inquire(coordinator, patience_seconds=60.0), coordinator.asked) == (0, [])
+async def test_coordinator_is_not_queried_before_a_hold_expires(participant: ParticipantAdapter) -> None:
+    coordinator = StubCoordinator(Outcome.CANCEL)
+    await participant.do(RESERVE)
+    await participant.do(PREPARE, "t2")
+    assert (await participant.harness.resolve_holds(coordinator, min_age_seconds=60.0), coordinator.requested_ids) == (
+        0,
+        [],
+    )
 
 
-async def test_what_is_kept_stays_until_somebody_decides(subject: Subject) -> None:
-    await subject.do(HOLD, lease_ms=1)
-    await subject.insides.until_overdue()
-    assert (await subject.insides.inquire(Coordinator(Outcome.UNDECIDED)), await subject.state()) == (0, State.HELD)
+async def test_expired_hold_remains_while_the_outcome_is_undecided(participant: ParticipantAdapter) -> None:
+    await participant.do(RESERVE, lease_ms=1)
+    await participant.harness.wait_for_expired_hold()
+    assert (await participant.harness.resolve_holds(StubCoordinator(Outcome.UNDECIDED)), await participant.state()) == (
+        0,
+        EffectState.HELD,
+    )
 
 
 # What it hears of checkouts that nobody coordinates.
 
 
-async def test_a_checkout_goes_forward_and_back_and_each_is_said_once_more_to_who_asks_again(subject: Subject) -> None:
-    forward, back = subject.forward("t1"), subject.back("t1")
-    step, undo = (subject.part.on(event.DESCRIPTOR.name) for event in (forward, back))
+async def test_duplicate_events_republish_the_result_without_a_second_effect(participant: ParticipantAdapter) -> None:
+    action_event, compensation_event = participant.action_event("t1"), participant.compensation_event("t1")
+    step, undo = (
+        participant.service_rules.rule_for(event.DESCRIPTOR.name) for event in (action_event, compensation_event)
+    )
     for _ in range(2):
-        await subject.hear(forward)
-        assert await subject.state() == State.STANDS
+        await participant.consume(action_event)
+        assert await participant.state() == EffectState.APPLIED
     for _ in range(2):
-        await subject.hear(back)
-        assert await subject.state() == State.GONE
-    assert await subject.said() == [step.then] * 2 + [f"{undo.then} why"] * 2
-    found = await subject.insides.rows("SELECT DISTINCT topic, traceparent, source FROM outbox WHERE subject = 't1'")
-    assert found == [("checkouts", TRACE, f"/services/{subject.part.service}")]
+        await participant.consume(compensation_event)
+        assert await participant.state() == EffectState.UNDONE
+    assert await participant.published_events() == [step.then] * 2 + [f"{undo.then} why"] * 2
+    rows = await participant.harness.rows("SELECT DISTINCT topic, traceparent, source FROM outbox WHERE subject = 't1'")
+    assert rows == [("checkouts", TRACEPARENT, f"/services/{participant.service_rules.service}")]
 
 
-async def test_a_checkout_goes_back_the_whole_way_also_where_nothing_was_had(subject: Subject) -> None:
-    forward, back = subject.forward("t1"), subject.back("t1")
-    step, undo = (subject.part.on(event.DESCRIPTOR.name) for event in (forward, back))
-    await subject.hear(back, forward)
-    assert await subject.said() == [f"{undo.then} why", f"{step.refused} already-compensated"]
-    assert await subject.state() == State.NONE
+async def test_empty_compensation_still_publishes_its_event(participant: ParticipantAdapter) -> None:
+    action_event, compensation_event = participant.action_event("t1"), participant.compensation_event("t1")
+    step, undo = (
+        participant.service_rules.rule_for(event.DESCRIPTOR.name) for event in (action_event, compensation_event)
+    )
+    await participant.consume(compensation_event, action_event)
+    assert await participant.published_events() == [f"{undo.then} why", f"{step.on_rejection} already-compensated"]
+    assert await participant.state() == EffectState.NONE
 
 
-async def test_a_command_meets_what_an_event_did(subject: Subject) -> None:
-    await subject.hear(subject.forward("t1"))
-    assert [await subject.undo(), await subject.state()] == ["done", State.GONE]
-    await subject.hear(subject.back("t1"))
-    assert (await subject.said())[1:] == [f"{subject.part.on(subject.back('t1').DESCRIPTOR.name).then} why"]
+async def test_command_compensates_an_action_triggered_by_an_event(participant: ParticipantAdapter) -> None:
+    await participant.consume(participant.action_event("t1"))
+    assert [await participant.undo(), await participant.state()] == ["done", EffectState.UNDONE]
+    await participant.consume(participant.compensation_event("t1"))
+    assert (await participant.published_events())[1:] == [
+        f"{participant.service_rules.rule_for(participant.compensation_event('t1').DESCRIPTOR.name).then} why"
+    ]
 
 
-async def test_what_happened_and_what_is_said_of_it_are_one_transaction(subject: Subject) -> None:
-    await subject.hear(subject.forward("t1"))
-    await subject.insides.rows("ALTER TABLE outbox ADD CONSTRAINT mute CHECK (subject <> 't2')")
+async def test_effect_and_outbox_event_commit_atomically(participant: ParticipantAdapter) -> None:
+    await participant.consume(participant.action_event("t1"))
+    await participant.harness.rows("ALTER TABLE outbox ADD CONSTRAINT mute CHECK (subject <> 't2')")
     with pytest.raises(IntegrityConstraintViolationError, match="mute"):
-        await subject.hear(subject.back("t2"))
-    assert (await subject.state("t2"), await subject.state("t1")) == (State.NONE, State.STANDS)
-    assert await subject.insides.rows("SELECT FROM barrier WHERE transaction_id = 't2'") == []
+        await participant.consume(participant.compensation_event("t2"))
+    assert (await participant.state("t2"), await participant.state("t1")) == (EffectState.NONE, EffectState.APPLIED)
+    assert await participant.harness.rows("SELECT FROM barrier WHERE transaction_id = 't2'") == []

@@ -5,39 +5,46 @@ import pytest
 import pytest_asyncio
 
 from tests.conftest import MakeDatabase
-from tests.integration.payment.running_payment import MIGRATIONS, RunningPayment, ScriptedProcessor, open_payment
-from tests.integration.payment.serving import HASTE_SECONDS, SLOW_SECONDS, Served, serve_payment
-from tests.integration.psp.serving import MIGRATIONS as PSP_MIGRATIONS
-from tests.integration.psp.serving import serve_psp
+from tests.integration.payment.api_harness import (
+    SHORT_RESPONSE_TIMEOUT_SECONDS,
+    SLOW_CARD_DELAY_SECONDS,
+    PaymentClients,
+    serve_payment,
+)
+from tests.integration.payment.harness import MIGRATIONS, FakePaymentProvider, PaymentHarness, open_payment
+from tests.integration.psp.api_harness import MIGRATIONS as PSP_MIGRATIONS
+from tests.integration.psp.api_harness import serve_psp
 
 
 @pytest.fixture
-def processor() -> ScriptedProcessor:
-    return ScriptedProcessor()
+def provider() -> FakePaymentProvider:
+    return FakePaymentProvider()
 
 
 @pytest_asyncio.fixture
-async def payments(make_database: MakeDatabase, processor: ScriptedProcessor) -> AsyncIterator[RunningPayment]:
-    async with open_payment(await make_database("payment", MIGRATIONS), processor) as payments:
+async def payments(make_database: MakeDatabase, provider: FakePaymentProvider) -> AsyncIterator[PaymentHarness]:
+    async with open_payment(await make_database("payment", MIGRATIONS), provider) as payments:
         yield payments
 
 
 @pytest_asyncio.fixture
 async def psp(make_database: MakeDatabase) -> AsyncIterator[httpx.AsyncClient]:
     """The real processor."""
-    async with serve_psp(await make_database("psp", PSP_MIGRATIONS), SLOW_SECONDS) as client:
+    async with serve_psp(await make_database("psp", PSP_MIGRATIONS), SLOW_CARD_DELAY_SECONDS) as client:
         yield client
 
 
 @pytest_asyncio.fixture
-async def payment(make_database: MakeDatabase, psp: httpx.AsyncClient) -> AsyncIterator[Served]:
-    async with serve_payment(await make_database("payment", MIGRATIONS), str(psp.base_url)) as served:
-        yield served
+async def payment(make_database: MakeDatabase, psp: httpx.AsyncClient) -> AsyncIterator[PaymentClients]:
+    async with serve_payment(await make_database("payment", MIGRATIONS), str(psp.base_url)) as clients:
+        yield clients
 
 
 @pytest_asyncio.fixture
-async def hasty_payment(make_database: MakeDatabase, psp: httpx.AsyncClient) -> AsyncIterator[Served]:
+async def short_timeout_payment(make_database: MakeDatabase, psp: httpx.AsyncClient) -> AsyncIterator[PaymentClients]:
     """A slow card is answered "still running"."""
     database = await make_database("payment", MIGRATIONS)
-    async with serve_payment(database, str(psp.base_url), batch_response_timeout_seconds=HASTE_SECONDS) as served:
-        yield served
+    async with serve_payment(
+        database, str(psp.base_url), batch_response_timeout_seconds=SHORT_RESPONSE_TIMEOUT_SECONDS
+    ) as clients:
+        yield clients

@@ -15,59 +15,63 @@ from dockyard.local.ports import free_port
 from dockyard_contracts.kernel.v1 import kernel_pb2
 from dockyard_contracts.participant.v1 import participant_pb2
 from dockyard_contracts.payment.v1 import payment_pb2, payment_pb2_grpc
-from libs.edge.grpc_client import call, channel
+from libs.edge.grpc_client import call_unary, create_channel
 from libs.kernel.errors import DockyardError
-from libs.participant.prepared import AFTER_COMMIT, AFTER_PREPARE, BEFORE_COMMIT, BEFORE_PREPARE
+from libs.participant.prepared_transactions import AFTER_COMMIT, AFTER_PREPARE, BEFORE_COMMIT, BEFORE_PREPARE
 from libs.participant.unit_of_work import commit_failpoints
 from libs.runtime import failpoints
-from services.payment.cashier import CALL_AFTER, CALL_BEFORE
 from services.payment.main import MIGRATIONS, PROCESS
-from tests.cards import PRIVATE_KEY
+from services.payment.payment_flow import AFTER_PROVIDER_CALL, BEFORE_PROVIDER_CALL
+from tests.card_keys import PRIVATE_KEY
 from tests.conftest import MakeDatabase
-from tests.forked import Forked
-from tests.integration.participant.insides import rows
-from tests.integration.psp.serving import MIGRATIONS as PSP_MIGRATIONS
-from tests.waiting import HANGS_SECONDS
+from tests.forked_service import ForkedService
+from tests.integration.participant.harness import rows
+from tests.integration.psp.api_harness import MIGRATIONS as PSP_MIGRATIONS
+from tests.waiting import WAIT_TIMEOUT_SECONDS
 
-CARRIED_ON_SECONDS = 60.0
+RECOVERY_TIMEOUT_SECONDS = 60.0
 COMMIT_BEFORE, COMMIT_AFTER = commit_failpoints(PROCESS.name)
 # Begin, ask, settle: two commits with a call between them; and what to call them in an id.
-PLACES = {
-    place: place.replace(",", "-")
-    for place in (
+FAILPOINTS = {
+    failpoint: failpoint.replace(",", "-")
+    for failpoint in (
         COMMIT_BEFORE,
         COMMIT_AFTER,
-        CALL_BEFORE,
-        CALL_AFTER,
+        BEFORE_PROVIDER_CALL,
+        AFTER_PROVIDER_CALL,
         f"{COMMIT_AFTER},{COMMIT_BEFORE}",
         f"{COMMIT_AFTER},{COMMIT_AFTER}",
     )
 }
 # From here on the payment is written down: it goes on even when nobody asks.
-BEGUN = (CALL_BEFORE, CALL_AFTER)
-CHARGE = {"account_id": "ada", "amount": {"minor_units": 4900, "currency": "EUR"}, "card_token": "tok_ok"}
-CHARGES = "SELECT reference, amount_minor - refunded_minor FROM charges WHERE status = 'captured'"
-HELD = "SELECT reference, 1 FROM charges WHERE status = 'authorised'"
-POSTED = "SELECT payment_id, sum(amount_minor)::int FROM postings WHERE account = 'customer:ada' GROUP BY payment_id"
-UNBALANCED = "SELECT entry_id, sum(amount_minor)::int FROM postings GROUP BY entry_id HAVING sum(amount_minor) <> 0"
-UNFINISHED = "SELECT payment_id, 0 FROM payments WHERE status LIKE '%ing'"
+PROVIDER_CALL_FAILPOINTS = (BEFORE_PROVIDER_CALL, AFTER_PROVIDER_CALL)
+CHARGE_BODY = {"account_id": "ada", "amount": {"minor_units": 4900, "currency": "EUR"}, "card_token": "tok_ok"}
+SELECT_CAPTURED = "SELECT reference, amount_minor - refunded_minor FROM charges WHERE status = 'captured'"
+SELECT_AUTHORISED = "SELECT reference, 1 FROM charges WHERE status = 'authorised'"
+SELECT_POSTED = (
+    "SELECT payment_id, sum(amount_minor)::int FROM postings WHERE account = 'customer:ada' GROUP BY payment_id"
+)
+SELECT_UNBALANCED = (
+    "SELECT entry_id, sum(amount_minor)::int FROM postings GROUP BY entry_id HAVING sum(amount_minor) <> 0"
+)
+SELECT_UNFINISHED = "SELECT payment_id, 0 FROM payments WHERE status LIKE '%ing'"
 DO, UNDO, CONFIRM = (
     participant_pb2.OPERATION_DO,
     participant_pb2.OPERATION_UNDO,
     participant_pb2.OPERATION_CONFIRM,
 )
-HOLD, PREPARE = participant_pb2.EXECUTION_MODE_RESERVE, participant_pb2.EXECUTION_MODE_PREPARE
+RESERVE, PREPARE = participant_pb2.EXECUTION_MODE_RESERVE, participant_pb2.EXECUTION_MODE_PREPARE
 
 
 @dataclass(slots=True)
-class Service:
+class ServiceProcess:
     """A service as a process of its own, which may be told where to die."""
 
-    process: Forked
+    process: ForkedService
     url: str
 
     @contextmanager
-    def running(self, **settings: str) -> Iterator[Forked]:
+    def running(self, **settings: str) -> Iterator[ForkedService]:
         """The process, with these settings besides its own; leaving kills it."""
         self.process.start(**settings)
         try:
@@ -77,68 +81,75 @@ class Service:
 
 
 @dataclass(slots=True)
-class Counter:
+class PaymentStack:
     """Where money is taken: payment and the processor, each with its records."""
 
-    payment: Service
+    payment: ServiceProcess
     grpc_address: str
     payment_database: str
     psp_database: str
 
     async def charge(self, *transaction_ids: str) -> list[int]:
         """The statuses of charges made at once; 0 where there was no answer."""
-        return await self._post("/v1/payments", [CHARGE | {"transaction_id": one} for one in transaction_ids])
+        return await self._post("/v1/payments", [CHARGE_BODY | {"transaction_id": item} for item in transaction_ids])
 
     async def refund(self, *transaction_ids: str) -> list[int]:
         return [
-            status for one in transaction_ids for status in await self._post(f"/v1/transactions/{one}/refund", [None])
+            status for item in transaction_ids for status in await self._post(f"/v1/transactions/{item}/refund", [None])
         ]
 
     async def _post(self, path: str, bodies: Sequence[Mapping[str, Any] | None]) -> list[int]:
-        async with httpx.AsyncClient(base_url=self.payment.url, timeout=HANGS_SECONDS, trust_env=False) as client:
-            return await asyncio.gather(*(_status(client, path, body) for body in bodies))
+        async with httpx.AsyncClient(
+            base_url=self.payment.url, timeout=WAIT_TIMEOUT_SECONDS, trust_env=False
+        ) as client:
+            return await asyncio.gather(*(_post_for_status(client, path, body) for body in bodies))
 
-    async def tell(
+    async def execute_batch(
         self,
         operation: participant_pb2.Operation.ValueType,
         *transaction_ids: str,
-        mode: participant_pb2.ExecutionMode.ValueType = HOLD,
+        mode: participant_pb2.ExecutionMode.ValueType = RESERVE,
     ) -> list[str]:
         """What coordinators hear of these commands, in a word each; nothing where there was no answer."""
-        commands = [_command(operation, one, mode) for one in transaction_ids]
-        async with channel(self.grpc_address) as peer:
-            execute = payment_pb2_grpc.PaymentServiceStub(peer).ExecuteBatch
+        commands = [_build_command(operation, item, mode) for item in transaction_ids]
+        async with create_channel(self.grpc_address) as grpc_channel:
+            execute = payment_pb2_grpc.PaymentServiceStub(grpc_channel).ExecuteBatch
             try:
-                answer = await call(execute, payment_pb2.ExecuteBatchRequest(commands=commands), HANGS_SECONDS)
+                response = await call_unary(
+                    execute, payment_pb2.ExecuteBatchRequest(commands=commands), WAIT_TIMEOUT_SECONDS
+                )
             except DockyardError:
                 return []
         return [
-            result.rejected.code or result.fault.code or str(result.WhichOneof("result")) for result in answer.results
+            result.rejected.code or result.fault.code or str(result.WhichOneof("result")) for result in response.results
         ]
 
-    async def held(self) -> list[tuple[str, int]]:
+    async def open_authorisations(self) -> list[tuple[str, int]]:
         """What is still set aside at the processor."""
-        return await rows(self.psp_database, HELD)
+        return await rows(self.psp_database, SELECT_AUTHORISED)
 
     async def statuses(self) -> dict[str, str]:
-        found = await rows(self.payment_database, "SELECT transaction_id || ' ' || status, 0 FROM payments")
-        return {name: status for name, _, status in (str(one).partition(" ") for one, _ in found)}
+        status_rows = await rows(self.payment_database, "SELECT transaction_id || ' ' || status, 0 FROM payments")
+        return {name: status for name, _, status in (str(item).partition(" ") for item, _ in status_rows)}
 
-    async def unfinished(self) -> int:
-        return len(await rows(self.payment_database, UNFINISHED))
+    async def count_unfinished(self) -> int:
+        return len(await rows(self.payment_database, SELECT_UNFINISHED))
 
-    async def books(self) -> dict[str, tuple[int, int]]:
+    async def charged_totals(self) -> dict[str, tuple[int, int]]:
         """What was taken for each transaction in the end: by the processor, and by the ledger."""
-        unbalanced = await rows(self.payment_database, UNBALANCED)
+        unbalanced = await rows(self.payment_database, SELECT_UNBALANCED)
         assert unbalanced == []
         names = dict(await rows(self.payment_database, "SELECT payment_id, transaction_id FROM payments"))
-        kept, posted = await rows(self.psp_database, CHARGES), dict(await rows(self.payment_database, POSTED))
-        assert len(kept) == len(dict(kept)), "charged twice"
-        assert {reference for reference, _ in kept} <= set(names), "charged without a payment"
-        return {str(name): (dict(kept).get(one, 0), posted.get(one, 0)) for one, name in names.items()}
+        captured, posted = (
+            await rows(self.psp_database, SELECT_CAPTURED),
+            dict(await rows(self.payment_database, SELECT_POSTED)),
+        )
+        assert len(captured) == len(dict(captured)), "charged twice"
+        assert {reference for reference, _ in captured} <= set(names), "charged without a payment"
+        return {str(name): (dict(captured).get(item, 0), posted.get(item, 0)) for item, name in names.items()}
 
 
-def _command(
+def _build_command(
     operation: participant_pb2.Operation.ValueType, transaction_id: str, mode: participant_pb2.ExecutionMode.ValueType
 ) -> payment_pb2.Command:
     context = participant_pb2.CommandContext(
@@ -153,7 +164,7 @@ def _command(
     return payment_pb2.Command(context=context, charge=charge)
 
 
-async def _status(client: httpx.AsyncClient, path: str, body: Mapping[str, Any] | None) -> int:
+async def _post_for_status(client: httpx.AsyncClient, path: str, body: Mapping[str, Any] | None) -> int:
     key = f"{path}/{body['transaction_id'] if body else ''}"
     try:
         return (await client.post(path, json=body, headers={"Idempotency-Key": key})).status_code
@@ -162,12 +173,12 @@ async def _status(client: httpx.AsyncClient, path: str, body: Mapping[str, Any] 
 
 
 @pytest_asyncio.fixture
-async def counter(make_database: MakeDatabase, tmp_path: Path) -> AsyncIterator[Counter]:
+async def stack(make_database: MakeDatabase, tmp_path: Path) -> AsyncIterator[PaymentStack]:
     psp_database = await make_database("psp", PSP_MIGRATIONS)
     payment_database = await make_database("payment", MIGRATIONS)
-    psp = _service("psp", tmp_path, database_url=psp_database)
+    psp = _build_process("psp", tmp_path, database_url=psp_database)
     grpc_port = str(free_port())
-    payment = _service(
+    payment = _build_process(
         "payment",
         tmp_path,
         database_url=payment_database,
@@ -180,149 +191,167 @@ async def counter(make_database: MakeDatabase, tmp_path: Path) -> AsyncIterator[
         batch_response_timeout_seconds="10",
     )
     with psp.running():
-        yield Counter(payment, f"127.0.0.1:{grpc_port}", payment_database, psp_database)
+        yield PaymentStack(payment, f"127.0.0.1:{grpc_port}", payment_database, psp_database)
 
 
-def _service(name: str, logs: Path, **settings: str) -> Service:
+def _build_process(name: str, log_dir: Path, **settings: str) -> ServiceProcess:
     port = free_port()
     url = f"http://127.0.0.1:{port}"
     environ = {f"DOCKYARD_{name.upper()}_{field.upper()}": value for field, value in settings.items()}
     environ[f"DOCKYARD_{name.upper()}_HTTP_PORT"] = str(port)
     environ[f"DOCKYARD_{name.upper()}_ADMIN_HTTP_PORT"] = str(free_port())
-    return Service(Forked(name, environ, url, logs / f"{name}.log"), url)
+    return ServiceProcess(ForkedService(name, environ, url, log_dir / f"{name}.log"), url)
 
 
-def test_every_place_a_payment_can_die_at_is_tried() -> None:
-    ours = {name for name in failpoints.declared() if name.startswith("payment.")}
-    assert {place.split(",")[-1] for place in PLACES} == ours
+def test_every_payment_failpoint_is_covered() -> None:
+    declared = {name for name in failpoints.declared_names() if name.startswith("payment.")}
+    assert {failpoint.split(",")[-1] for failpoint in FAILPOINTS} == declared
 
 
-async def test_a_charge_is_made_once_or_taken_back_wherever_the_process_died(counter: Counter) -> None:
-    again, back = [f"again-{one}" for one in PLACES.values()], [f"back-{one}" for one in PLACES.values()]
-    for place, name in PLACES.items():
-        with counter.payment.running(failpoint=place) as process:
-            assert 0 in await counter.charge(f"again-{name}", f"back-{name}"), place
-            assert process.died(), place
-    with counter.payment.running():
-        assert set(await counter.refund(*back)) == {200}
-        assert await counter.charge(*again) == await counter.charge(*again) == [201] * len(again)
+async def test_charge_is_applied_once_or_refunded_after_any_crash(stack: PaymentStack) -> None:
+    retried_ids, refunded_ids = (
+        [f"again-{item}" for item in FAILPOINTS.values()],
+        [f"back-{item}" for item in FAILPOINTS.values()],
+    )
+    for failpoint, name in FAILPOINTS.items():
+        with stack.payment.running(failpoint=failpoint) as process:
+            assert 0 in await stack.charge(f"again-{name}", f"back-{name}"), failpoint
+            assert process.wait_killed(), failpoint
+    with stack.payment.running():
+        assert set(await stack.refund(*refunded_ids)) == {200}
+        assert await stack.charge(*retried_ids) == await stack.charge(*retried_ids) == [201] * len(retried_ids)
         # Each was made and taken back, or can never be made any more.
-        assert set(await counter.charge(*back)) <= {201, 409}
-    books = await counter.books()
-    assert {one: books[one] for one in again} == dict.fromkeys(again, (4900, 4900))
-    assert {books[one] for one in back if one in books} == {(0, 0)}
+        assert set(await stack.charge(*refunded_ids)) <= {201, 409}
+    totals = await stack.charged_totals()
+    assert {item: totals[item] for item in retried_ids} == dict.fromkeys(retried_ids, (4900, 4900))
+    assert {totals[item] for item in refunded_ids if item in totals} == {(0, 0)}
 
 
 @pytest.mark.sweep
-async def test_a_refund_is_made_once_wherever_the_process_died(counter: Counter) -> None:
-    with counter.payment.running():
-        assert await counter.charge(*PLACES.values()) == [201] * len(PLACES)
-    for place, name in PLACES.items():
-        with counter.payment.running(failpoint=place) as process:
-            assert await counter.refund(name) == [0], place
-            assert process.died(), place
-    with counter.payment.running():
+async def test_refund_is_applied_once_after_any_crash(stack: PaymentStack) -> None:
+    with stack.payment.running():
+        assert await stack.charge(*FAILPOINTS.values()) == [201] * len(FAILPOINTS)
+    for failpoint, name in FAILPOINTS.items():
+        with stack.payment.running(failpoint=failpoint) as process:
+            assert await stack.refund(name) == [0], failpoint
+            assert process.wait_killed(), failpoint
+    with stack.payment.running():
         for _ in range(2):
-            assert await counter.refund(*PLACES.values()) == [200] * len(PLACES)
-    assert await counter.books() == dict.fromkeys(PLACES.values(), (0, 0))
+            assert await stack.refund(*FAILPOINTS.values()) == [200] * len(FAILPOINTS)
+    assert await stack.charged_totals() == dict.fromkeys(FAILPOINTS.values(), (0, 0))
 
 
 @pytest.mark.sweep
-async def test_what_was_begun_is_carried_on_though_nobody_asks_again(counter: Counter) -> None:
-    for place in BEGUN:
-        with counter.payment.running(failpoint=place) as process:
-            assert await counter.charge(f"charge-{place}") == [0], place
-            assert process.died(), place
-    with counter.payment.running():
-        assert await counter.charge("refund") == [201]
-    with counter.payment.running(failpoint=CALL_AFTER) as process:
-        assert await counter.refund("refund") == [0]
-        assert process.died()
-    assert await counter.unfinished() == len(BEGUN) + 1
-    with counter.payment.running(recovery_min_age_seconds="1", recovery_interval_seconds="0.1"):
-        async with asyncio.timeout(CARRIED_ON_SECONDS):
-            while await counter.unfinished():  # noqa: ASYNC110  (see below)
+async def test_recovery_finishes_charges_and_refunds_without_a_retry(stack: PaymentStack) -> None:
+    for failpoint in PROVIDER_CALL_FAILPOINTS:
+        with stack.payment.running(failpoint=failpoint) as process:
+            assert await stack.charge(f"charge-{failpoint}") == [0], failpoint
+            assert process.wait_killed(), failpoint
+    with stack.payment.running():
+        assert await stack.charge("refund") == [201]
+    with stack.payment.running(failpoint=AFTER_PROVIDER_CALL) as process:
+        assert await stack.refund("refund") == [0]
+        assert process.wait_killed()
+    assert await stack.count_unfinished() == len(PROVIDER_CALL_FAILPOINTS) + 1
+    with stack.payment.running(recovery_min_age_seconds="1", recovery_interval_seconds="0.1"):
+        async with asyncio.timeout(RECOVERY_TIMEOUT_SECONDS):
+            while await stack.count_unfinished():  # noqa: ASYNC110  (see below)
                 await asyncio.sleep(0.05)  # another process's database sets no event of ours
-    assert await counter.books() == {f"charge-{place}": (4900, 4900) for place in BEGUN} | {"refund": (0, 0)}
+    assert await stack.charged_totals() == {
+        f"charge-{failpoint}": (4900, 4900) for failpoint in PROVIDER_CALL_FAILPOINTS
+    } | {"refund": (0, 0)}
 
 
 # Charges that are held, or prepared.
 
 
 @pytest.mark.sweep
-async def test_what_is_held_is_captured_or_given_up_once_wherever_the_process_died(counter: Counter) -> None:
-    keep, drop = [f"keep-{one}" for one in PLACES.values()], [f"drop-{one}" for one in PLACES.values()]
-    for place, name in PLACES.items():
-        with counter.payment.running(failpoint=place) as process:
-            assert await counter.tell(DO, f"keep-{name}", f"drop-{name}") == [], place
-            assert process.died(), place
-    with counter.payment.running():
-        assert await counter.tell(DO, *keep) == ["charged"] * len(keep)
-    for place, name in PLACES.items():
-        with counter.payment.running(failpoint=place) as process:
-            assert await counter.tell(CONFIRM, f"keep-{name}") == [], place
-            assert process.died(), place
-        with counter.payment.running(failpoint=place) as process:
+async def test_hold_is_captured_or_voided_once_after_any_crash(stack: PaymentStack) -> None:
+    confirmed_ids, undone_ids = (
+        [f"keep-{item}" for item in FAILPOINTS.values()],
+        [f"drop-{item}" for item in FAILPOINTS.values()],
+    )
+    for failpoint, name in FAILPOINTS.items():
+        with stack.payment.running(failpoint=failpoint) as process:
+            assert await stack.execute_batch(DO, f"keep-{name}", f"drop-{name}") == [], failpoint
+            assert process.wait_killed(), failpoint
+    with stack.payment.running():
+        assert await stack.execute_batch(DO, *confirmed_ids) == ["charged"] * len(confirmed_ids)
+    for failpoint, name in FAILPOINTS.items():
+        with stack.payment.running(failpoint=failpoint) as process:
+            assert await stack.execute_batch(CONFIRM, f"keep-{name}") == [], failpoint
+            assert process.wait_killed(), failpoint
+        with stack.payment.running(failpoint=failpoint) as process:
             # What was never begun is given up without anything to ask.
-            told = await counter.tell(UNDO, f"drop-{name}")
-            assert (told == [] and process.died()) or told == ["refunded"], place
-    with counter.payment.running():
+            results = await stack.execute_batch(UNDO, f"drop-{name}")
+            assert (results == [] and process.wait_killed()) or results == ["refunded"], failpoint
+    with stack.payment.running():
         for _ in range(2):
-            assert await counter.tell(CONFIRM, *keep) == ["captured"] * len(keep)
-            assert await counter.tell(UNDO, *drop) == ["refunded"] * len(drop)
-    books = await counter.books()
-    assert {one: books[one] for one in keep} == dict.fromkeys(keep, (4900, 4900))
-    assert {books[one] for one in drop if one in books} == {(0, 0)}
-    assert (await counter.held(), await counter.unfinished()) == ([], 0)
+            assert await stack.execute_batch(CONFIRM, *confirmed_ids) == ["captured"] * len(confirmed_ids)
+            assert await stack.execute_batch(UNDO, *undone_ids) == ["refunded"] * len(undone_ids)
+    totals = await stack.charged_totals()
+    assert {item: totals[item] for item in confirmed_ids} == dict.fromkeys(confirmed_ids, (4900, 4900))
+    assert {totals[item] for item in undone_ids if item in totals} == {(0, 0)}
+    assert (await stack.open_authorisations(), await stack.count_unfinished()) == ([], 0)
 
 
 @pytest.mark.sweep
-async def test_what_is_prepared_is_captured_or_given_up_once_wherever_the_process_died(counter: Counter) -> None:
-    around = (BEFORE_PREPARE, AFTER_PREPARE)
-    for place in around:
-        for what in ("keep", "drop"):
-            with counter.payment.running(failpoint=place) as process:
-                assert await counter.tell(DO, f"{what}-{place}", mode=PREPARE) == [], place
-                assert process.died(), place
-    keep, drop = [f"keep-{place}" for place in around], [f"drop-{place}" for place in around]
-    with counter.payment.running():
-        assert await counter.tell(DO, *keep, mode=PREPARE) == ["charged"] * 2
-        assert await counter.tell(UNDO, *drop, mode=PREPARE) == ["refunded"] * 2
-    for place, name in zip((BEFORE_COMMIT, AFTER_COMMIT), keep, strict=True):
-        with counter.payment.running(failpoint=place) as process:
-            assert await counter.tell(CONFIRM, name, mode=PREPARE) == [], place
-            assert process.died(), place
-    with counter.payment.running():
-        assert await counter.tell(CONFIRM, *keep, mode=PREPARE) == ["captured"] * 2
-    assert await counter.books() == dict.fromkeys(keep, (4900, 4900)) | dict.fromkeys(drop, (0, 0))
-    assert (await counter.held(), await counter.unfinished()) == ([], 0)
+async def test_prepared_charge_is_captured_or_voided_once_after_any_crash(stack: PaymentStack) -> None:
+    prepare_failpoints = (BEFORE_PREPARE, AFTER_PREPARE)
+    for failpoint in prepare_failpoints:
+        for prefix in ("keep", "drop"):
+            with stack.payment.running(failpoint=failpoint) as process:
+                assert await stack.execute_batch(DO, f"{prefix}-{failpoint}", mode=PREPARE) == [], failpoint
+                assert process.wait_killed(), failpoint
+    confirmed_ids, undone_ids = (
+        [f"keep-{failpoint}" for failpoint in prepare_failpoints],
+        [f"drop-{failpoint}" for failpoint in prepare_failpoints],
+    )
+    with stack.payment.running():
+        assert await stack.execute_batch(DO, *confirmed_ids, mode=PREPARE) == ["charged"] * 2
+        assert await stack.execute_batch(UNDO, *undone_ids, mode=PREPARE) == ["refunded"] * 2
+    for failpoint, name in zip((BEFORE_COMMIT, AFTER_COMMIT), confirmed_ids, strict=True):
+        with stack.payment.running(failpoint=failpoint) as process:
+            assert await stack.execute_batch(CONFIRM, name, mode=PREPARE) == [], failpoint
+            assert process.wait_killed(), failpoint
+    with stack.payment.running():
+        assert await stack.execute_batch(CONFIRM, *confirmed_ids, mode=PREPARE) == ["captured"] * 2
+    assert await stack.charged_totals() == dict.fromkeys(confirmed_ids, (4900, 4900)) | dict.fromkeys(
+        undone_ids, (0, 0)
+    )
+    assert (await stack.open_authorisations(), await stack.count_unfinished()) == ([], 0)
 
 
 @pytest.mark.sweep
-async def test_what_was_begun_of_a_held_charge_is_carried_on_though_nobody_asks_again(counter: Counter) -> None:
-    with counter.payment.running():
-        assert await counter.tell(DO, "capturing", "voiding") == ["charged"] * 2
-        assert await counter.tell(DO, "prepared", mode=PREPARE) == ["charged"]
-    for operation, name, place in (
-        (DO, "authorising", CALL_BEFORE),
-        (CONFIRM, "capturing", CALL_AFTER),
-        (UNDO, "voiding", CALL_AFTER),
+async def test_recovery_finishes_hold_operations_without_a_retry(stack: PaymentStack) -> None:
+    with stack.payment.running():
+        assert await stack.execute_batch(DO, "capturing", "voiding") == ["charged"] * 2
+        assert await stack.execute_batch(DO, "prepared", mode=PREPARE) == ["charged"]
+    for operation, name, failpoint in (
+        (DO, "authorising", BEFORE_PROVIDER_CALL),
+        (CONFIRM, "capturing", AFTER_PROVIDER_CALL),
+        (UNDO, "voiding", AFTER_PROVIDER_CALL),
     ):
-        with counter.payment.running(failpoint=place) as process:
-            assert await counter.tell(operation, name) == []
-            assert process.died()
-    with counter.payment.running(failpoint=AFTER_COMMIT) as process:
-        assert await counter.tell(CONFIRM, "prepared", mode=PREPARE) == []
-        assert process.died()
-    begun = {"authorising": "authorising", "capturing": "capturing", "voiding": "voiding", "prepared": "capturing"}
-    assert await counter.statuses() == begun
-    with counter.payment.running(recovery_min_age_seconds="1", recovery_interval_seconds="0.1"):
-        async with asyncio.timeout(CARRIED_ON_SECONDS):
-            while await counter.unfinished():  # noqa: ASYNC110  (as above)
+        with stack.payment.running(failpoint=failpoint) as process:
+            assert await stack.execute_batch(operation, name) == []
+            assert process.wait_killed()
+    with stack.payment.running(failpoint=AFTER_COMMIT) as process:
+        assert await stack.execute_batch(CONFIRM, "prepared", mode=PREPARE) == []
+        assert process.wait_killed()
+    after_crash = {
+        "authorising": "authorising",
+        "capturing": "capturing",
+        "voiding": "voiding",
+        "prepared": "capturing",
+    }
+    assert await stack.statuses() == after_crash
+    with stack.payment.running(recovery_min_age_seconds="1", recovery_interval_seconds="0.1"):
+        async with asyncio.timeout(RECOVERY_TIMEOUT_SECONDS):
+            while await stack.count_unfinished():  # noqa: ASYNC110  (as above)
                 await asyncio.sleep(0.05)
-    ended = {"authorising": "authorised", "capturing": "charged", "voiding": "voided", "prepared": "charged"}
-    assert await counter.statuses() == ended
-    assert {name for name, money in (await counter.books()).items() if money == (4900, 4900)} == {
+    after_recovery = {"authorising": "authorised", "capturing": "charged", "voiding": "voided", "prepared": "charged"}
+    assert await stack.statuses() == after_recovery
+    assert {name for name, money in (await stack.charged_totals()).items() if money == (4900, 4900)} == {
         "capturing",
         "prepared",
     }

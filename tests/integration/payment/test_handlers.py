@@ -5,269 +5,276 @@ from collections.abc import Sequence
 
 import pytest
 
-from libs.kernel.errors import DockyardError, Invalid, NotFound
+from libs.kernel.errors import DockyardError, InvalidRequestError, NotFoundError
 from libs.kernel.money import Money
-from libs.participant.barrier import Entry, Key, Operation
+from libs.participant.barrier import BarrierKey, ClaimRequest, Operation
 from services.payment.commands import (
-    Begin,
     BeginCharge,
+    BeginCommand,
     BeginRefund,
     OpenAccount,
-    Settle,
     SettleCharge,
+    SettleCommand,
     SettleRefund,
-    capturing,
-    taking_back,
+    build_capture_command,
+    build_refund_command,
 )
-from services.payment.domain import Charged, Payment, Status, payment_id_of
-from services.payment.handlers import Ask, Done, begin
+from services.payment.domain import ChargeApproval, Payment, PaymentStatus, derive_payment_id
+from services.payment.handlers import PaymentResult, ProviderCallRequired, begin
 from services.payment.ports import Account
-from tests.integration.payment.running_payment import DECLINED, PRICE, RunningPayment
+from tests.integration.payment.harness import DECLINED, PRICE, PaymentHarness
 
-CHARGED = Charged("ch_1")
-
-
-def do(transaction_id: str, step: str = "charge") -> Key:
-    return Key(transaction_id, step, Operation.DO)
+APPROVAL = ChargeApproval("ch_1")
 
 
-def undo(transaction_id: str, step: str = "charge") -> Key:
-    return Key(transaction_id, step, Operation.UNDO)
+def do_key(transaction_id: str, step: str = "charge") -> BarrierKey:
+    return BarrierKey(transaction_id, step, Operation.DO)
 
 
-def begin_charge(payments: RunningPayment, transaction_id: str, fingerprint: bytes = b"") -> BeginCharge:
-    return BeginCharge(Entry(do(transaction_id), fingerprint), payments.payment(transaction_id))
+def undo_key(transaction_id: str, step: str = "charge") -> BarrierKey:
+    return BarrierKey(transaction_id, step, Operation.UNDO)
+
+
+def begin_charge(payments: PaymentHarness, transaction_id: str, fingerprint: bytes = b"") -> BeginCharge:
+    return BeginCharge(ClaimRequest(do_key(transaction_id), fingerprint), payments.build_payment(transaction_id))
 
 
 def begin_refund(transaction_id: str, step: str = "charge") -> BeginRefund:
-    return BeginRefund(Entry(undo(transaction_id, step), b""))
+    return BeginRefund(ClaimRequest(undo_key(transaction_id, step), b""))
 
 
-def name(key: str, account_id: str, called: str, fingerprint: bytes = b"") -> OpenAccount:
-    return OpenAccount(Entry(do(f"key:{key}", "open-account"), fingerprint), account_id, called)
+def open_account(key: str, account_id: str, account_name: str, fingerprint: bytes = b"") -> OpenAccount:
+    return OpenAccount(ClaimRequest(do_key(f"key:{key}", "open-account"), fingerprint), account_id, account_name)
 
 
-async def begun(payments: RunningPayment, *commands: Begin) -> list[str]:
-    return told(await payments.handlers.begin(commands))
+async def run_begin(payments: PaymentHarness, *commands: BeginCommand) -> list[str]:
+    return summarise_outcomes(await payments.handlers.begin(commands))
 
 
-async def settled(payments: RunningPayment, *commands: Settle) -> list[str]:
-    return told(await payments.handlers.settle(commands))
+async def run_settle(payments: PaymentHarness, *commands: SettleCommand) -> list[str]:
+    return summarise_outcomes(await payments.handlers.settle(commands))
 
 
-def told(outcomes: Sequence[Done | Ask | DockyardError]) -> list[str]:
+def summarise_outcomes(outcomes: Sequence[PaymentResult | ProviderCallRequired | DockyardError]) -> list[str]:
     """Each outcome in a word."""
-    return [_told(outcome) for outcome in outcomes]
+    return [_summarise_outcome(outcome) for outcome in outcomes]
 
 
-def _told(outcome: Done | Ask | DockyardError) -> str:
+def _summarise_outcome(outcome: PaymentResult | ProviderCallRequired | DockyardError) -> str:
     match outcome:
-        case Done(payment_id=""):
+        case PaymentResult(payment_id=""):
             return "nothing"
-        case Done():
+        case PaymentResult():
             return "done"
-        case Ask(payment=Payment(status=Status.CHARGING, refund_requested=True)):
+        case ProviderCallRequired(payment=Payment(status=PaymentStatus.CHARGING, refund_requested=True)):
             return "ask charging wanted back"
-        case Ask(payment=payment):
+        case ProviderCallRequired(payment=payment):
             return f"ask {payment.status}"
         case DockyardError(code=code):
             return code
 
 
-async def test_a_charge_is_begun_asked_and_settled_and_then_replayed(payments: RunningPayment) -> None:
-    assert await begun(payments, begin_charge(payments, "t1")) == ["ask charging"]
-    assert await settled(payments, SettleCharge(do("t1"), payments.payment("t1"), CHARGED)) == ["done"]
-    assert await begun(payments, begin_charge(payments, "t1")) == ["done"]
+async def test_settled_charge_is_replayed(payments: PaymentHarness) -> None:
+    assert await run_begin(payments, begin_charge(payments, "t1")) == ["ask charging"]
+    assert await run_settle(payments, SettleCharge(do_key("t1"), payments.build_payment("t1"), APPROVAL)) == ["done"]
+    assert await run_begin(payments, begin_charge(payments, "t1")) == ["done"]
     assert await payments.ledger() == {"customer:ada": 4900, "merchant": -4900}
 
 
-async def test_what_was_begun_and_not_settled_is_asked_again_under_the_same_key(payments: RunningPayment) -> None:
-    first, again = (
+async def test_unsettled_charge_is_retried_with_the_same_payment_id(payments: PaymentHarness) -> None:
+    first, second = (
         await payments.handlers.begin([begin_charge(payments, "t1")]),
         await payments.handlers.begin([begin_charge(payments, "t1")]),
     )
-    assert isinstance(first[0], Ask) and isinstance(again[0], Ask)
-    assert first[0].payment.payment_id == again[0].payment.payment_id == payment_id_of("t1", "charge")
+    assert isinstance(first[0], ProviderCallRequired) and isinstance(second[0], ProviderCallRequired)
+    assert first[0].payment.payment_id == second[0].payment.payment_id == derive_payment_id("t1", "charge")
 
 
-async def test_a_decline_is_remembered_with_its_reason(payments: RunningPayment) -> None:
-    await begun(payments, begin_charge(payments, "t1"))
-    assert await settled(payments, SettleCharge(do("t1"), payments.payment("t1"), DECLINED)) == ["card-declined"]
+async def test_decline_is_stored_with_its_reason(payments: PaymentHarness) -> None:
+    await run_begin(payments, begin_charge(payments, "t1"))
+    assert await run_settle(payments, SettleCharge(do_key("t1"), payments.build_payment("t1"), DECLINED)) == [
+        "card-declined"
+    ]
     outcome = (await payments.handlers.begin([begin_charge(payments, "t1")]))[0]
     assert isinstance(outcome, DockyardError)
     assert (outcome.code, outcome.message) == ("card-declined", DECLINED.message)
     assert await payments.ledger() == {}
 
 
-async def test_a_verdict_that_arrives_twice_moves_the_money_once(payments: RunningPayment) -> None:
-    await begun(payments, begin_charge(payments, "t1"), begin_charge(payments, "t2"))
+async def test_duplicate_settlement_is_posted_once(payments: PaymentHarness) -> None:
+    await run_begin(payments, begin_charge(payments, "t1"), begin_charge(payments, "t2"))
     verdicts = [
-        SettleCharge(do("t1"), payments.payment("t1"), CHARGED),
-        SettleCharge(do("t2"), payments.payment("t2"), DECLINED),
+        SettleCharge(do_key("t1"), payments.build_payment("t1"), APPROVAL),
+        SettleCharge(do_key("t2"), payments.build_payment("t2"), DECLINED),
     ]
-    assert await settled(payments, *verdicts) == await settled(payments, *verdicts) == ["done", "card-declined"]
+    assert await run_settle(payments, *verdicts) == await run_settle(payments, *verdicts) == ["done", "card-declined"]
     assert await payments.ledger() == {"customer:ada": 4900, "merchant": -4900}
 
 
-async def test_a_refund_gives_the_money_back_once(payments: RunningPayment) -> None:
-    await begun(payments, begin_charge(payments, "t1"))
-    await settled(payments, SettleCharge(do("t1"), payments.payment("t1"), CHARGED))
-    assert await begun(payments, begin_refund("t1")) == ["ask refunding"]
+async def test_refund_is_posted_once(payments: PaymentHarness) -> None:
+    await run_begin(payments, begin_charge(payments, "t1"))
+    await run_settle(payments, SettleCharge(do_key("t1"), payments.build_payment("t1"), APPROVAL))
+    assert await run_begin(payments, begin_refund("t1")) == ["ask refunding"]
     assert (
-        await settled(payments, SettleRefund(undo("t1"), payments.payment("t1")))
-        == await settled(payments, SettleRefund(undo("t1"), payments.payment("t1")))
+        await run_settle(payments, SettleRefund(undo_key("t1"), payments.build_payment("t1")))
+        == await run_settle(payments, SettleRefund(undo_key("t1"), payments.build_payment("t1")))
         == ["done"]
     )
-    assert await begun(payments, begin_refund("t1")) == ["done"]
+    assert await run_begin(payments, begin_refund("t1")) == ["done"]
     assert await payments.ledger() == {"customer:ada": 0, "merchant": 0}
     assert await payments.status("t1") == "refunded"
 
 
-async def test_a_refund_asked_for_too_early_outlives_the_process_that_was_asked(payments: RunningPayment) -> None:
-    await begun(payments, begin_charge(payments, "t1"))
-    assert await begun(payments, begin_refund("t1")) == ["ask charging wanted back"]
-    assert await settled(payments, SettleCharge(do("t1"), payments.payment("t1"), CHARGED)) == ["done"]
+async def test_refund_requested_while_charging_is_persisted(payments: PaymentHarness) -> None:
+    await run_begin(payments, begin_charge(payments, "t1"))
+    assert await run_begin(payments, begin_refund("t1")) == ["ask charging wanted back"]
+    assert await run_settle(payments, SettleCharge(do_key("t1"), payments.build_payment("t1"), APPROVAL)) == ["done"]
     assert await payments.status("t1") == "refunding"
-    assert await begun(payments, begin_refund("t1")) == ["ask refunding"]
-    assert await settled(payments, SettleRefund(undo("t1"), payments.payment("t1"))) == ["done"]
+    assert await run_begin(payments, begin_refund("t1")) == ["ask refunding"]
+    assert await run_settle(payments, SettleRefund(undo_key("t1"), payments.build_payment("t1"))) == ["done"]
     assert await payments.ledger() == {"customer:ada": 0, "merchant": 0}
 
 
-async def test_money_that_is_wanted_back_while_the_processor_is_asked_is_given_back(payments: RunningPayment) -> None:
-    await begun(payments, begin_charge(payments, "t1"))
-    await begun(payments, begin_refund("t1"))
-    late = SettleCharge(do("t1"), payments.payment("t1"), CHARGED)
-    assert told(await payments.handlers.settle_promptly([late])) == ["done"]
+async def test_no_wait_settlement_honours_a_pending_refund(payments: PaymentHarness) -> None:
+    await run_begin(payments, begin_charge(payments, "t1"))
+    await run_begin(payments, begin_refund("t1"))
+    settlement = SettleCharge(do_key("t1"), payments.build_payment("t1"), APPROVAL)
+    assert summarise_outcomes(await payments.handlers.settle_no_wait([settlement])) == ["done"]
     assert await payments.status("t1") == "refunding"
 
 
-async def test_a_late_verdict_does_not_take_back_a_refund(payments: RunningPayment) -> None:
-    await begun(payments, begin_charge(payments, "t1"))
-    await settled(payments, SettleCharge(do("t1"), payments.payment("t1"), CHARGED))
-    await begun(payments, begin_refund("t1"))
-    await settled(payments, SettleRefund(undo("t1"), payments.payment("t1")))
-    assert await settled(payments, SettleCharge(do("t1"), payments.payment("t1"), CHARGED)) == ["done"]
+async def test_late_verdict_does_not_revert_a_refund(payments: PaymentHarness) -> None:
+    await run_begin(payments, begin_charge(payments, "t1"))
+    await run_settle(payments, SettleCharge(do_key("t1"), payments.build_payment("t1"), APPROVAL))
+    await run_begin(payments, begin_refund("t1"))
+    await run_settle(payments, SettleRefund(undo_key("t1"), payments.build_payment("t1")))
+    assert await run_settle(payments, SettleCharge(do_key("t1"), payments.build_payment("t1"), APPROVAL)) == ["done"]
     assert await payments.status("t1") == "refunded"
     assert await payments.ledger() == {"customer:ada": 0, "merchant": 0}
 
 
-async def test_of_a_declined_charge_there_is_nothing_to_refund(payments: RunningPayment) -> None:
-    await begun(payments, begin_charge(payments, "t1"))
-    await settled(payments, SettleCharge(do("t1"), payments.payment("t1"), DECLINED))
-    assert await begun(payments, begin_refund("t1")) == await begun(payments, begin_refund("t1")) == ["nothing"]
+async def test_refund_of_a_declined_charge_is_a_no_op(payments: PaymentHarness) -> None:
+    await run_begin(payments, begin_charge(payments, "t1"))
+    await run_settle(payments, SettleCharge(do_key("t1"), payments.build_payment("t1"), DECLINED))
+    assert await run_begin(payments, begin_refund("t1")) == await run_begin(payments, begin_refund("t1")) == ["nothing"]
 
 
-async def test_a_refund_that_comes_first_keeps_the_charge_from_ever_happening(payments: RunningPayment) -> None:
-    assert await begun(payments, begin_refund("t1")) == ["nothing"]
-    assert await begun(payments, begin_charge(payments, "t1")) == ["already-compensated"]
+async def test_early_refund_blocks_a_later_charge(payments: PaymentHarness) -> None:
+    assert await run_begin(payments, begin_refund("t1")) == ["nothing"]
+    assert await run_begin(payments, begin_charge(payments, "t1")) == ["already-compensated"]
     assert await payments.rows("SELECT payment_id, 0 FROM payments") == []
 
 
-async def test_a_key_does_not_stand_for_two_charges(payments: RunningPayment) -> None:
-    await begun(payments, begin_charge(payments, "t1", b"4900"))
-    assert await begun(payments, begin_charge(payments, "t1", b"5000")) == ["idempotency-key-reused"]
+async def test_key_reuse_for_a_different_charge_is_rejected(payments: PaymentHarness) -> None:
+    await run_begin(payments, begin_charge(payments, "t1", b"4900"))
+    assert await run_begin(payments, begin_charge(payments, "t1", b"5000")) == ["idempotency-key-reused"]
 
 
-async def test_what_was_no_charge_cannot_be_refunded(payments: RunningPayment) -> None:
-    await begun(payments, name("k", "ada", "Ada"))
+async def test_only_charges_can_be_refunded(payments: PaymentHarness) -> None:
+    await run_begin(payments, open_account("k", "ada", "Ada"))
     refund = begin_refund("key:k", "open-account")
-    assert await begun(payments, refund) == await begun(payments, refund) == ["not-a-charge"]
+    assert await run_begin(payments, refund) == await run_begin(payments, refund) == ["not-a-charge"]
 
 
-async def test_in_a_batch_everybody_gets_their_own_answer(payments: RunningPayment) -> None:
-    await begun(payments, *(begin_charge(payments, one) for one in ("charged", "declined", "unsettled")))
-    await settled(
+async def test_each_command_in_a_batch_gets_its_own_result(payments: PaymentHarness) -> None:
+    await run_begin(payments, *(begin_charge(payments, item) for item in ("charged", "declined", "unsettled")))
+    await run_settle(
         payments,
-        SettleCharge(do("charged"), payments.payment("charged"), CHARGED),
-        SettleCharge(do("declined"), payments.payment("declined"), DECLINED),
+        SettleCharge(do_key("charged"), payments.build_payment("charged"), APPROVAL),
+        SettleCharge(do_key("declined"), payments.build_payment("declined"), DECLINED),
     )
-    assert await begun(
+    assert await run_begin(
         payments,
         begin_charge(payments, "charged"),
         begin_refund("declined"),
         begin_charge(payments, "unsettled"),
         begin_charge(payments, "unsettled-too", b""),
         begin_refund("never"),
-        name("k", "grace", "Grace"),
+        open_account("k", "grace", "Grace"),
     ) == ["done", "nothing", "ask charging", "ask charging", "nothing", "nothing"]
 
 
-async def test_a_name_is_given_when_it_is_given_and_not_by_a_repeat(payments: RunningPayment) -> None:
-    await begun(payments, name("first", "ada", "Ada"))
-    await begun(payments, name("second", "ada", "Ada Lovelace"))
-    await begun(payments, name("first", "ada", "Ada"))
-    assert await begun(payments, name("second", "ada", "Mallory", b"other")) == ["idempotency-key-reused"]
-    assert (await payments.queries.account("ada")).name == "Ada Lovelace"
+async def test_replayed_open_account_does_not_rename_the_account(payments: PaymentHarness) -> None:
+    await run_begin(payments, open_account("first", "ada", "Ada"))
+    await run_begin(payments, open_account("second", "ada", "Ada Lovelace"))
+    await run_begin(payments, open_account("first", "ada", "Ada"))
+    assert await run_begin(payments, open_account("second", "ada", "Mallory", b"other")) == ["idempotency-key-reused"]
+    assert (await payments.queries.get_account("ada")).name == "Ada Lovelace"
 
 
-async def test_two_names_in_one_batch_are_given_one_after_the_other(payments: RunningPayment) -> None:
-    await begun(payments, name("first", "ada", "Ada"), name("second", "ada", "Countess"), name("third", "bob", "Bob"))
-    assert (await payments.queries.account("ada")).name == "Countess"
+async def test_last_account_name_in_a_batch_wins(payments: PaymentHarness) -> None:
+    await run_begin(
+        payments,
+        open_account("first", "ada", "Ada"),
+        open_account("second", "ada", "Countess"),
+        open_account("third", "bob", "Bob"),
+    )
+    assert (await payments.queries.get_account("ada")).name == "Countess"
 
 
-async def test_the_first_charge_opens_the_account(payments: RunningPayment) -> None:
-    await begun(payments, begin_charge(payments, "t1"), begin_charge(payments, "t2"))
-    assert await payments.queries.account("ada") == Account("ada", "ada", Money(0, "EUR"))
+async def test_the_first_charge_opens_the_account(payments: PaymentHarness) -> None:
+    await run_begin(payments, begin_charge(payments, "t1"), begin_charge(payments, "t2"))
+    assert await payments.queries.get_account("ada") == Account("ada", "ada", Money(0, "EUR"))
 
 
-async def test_a_balance_adds_up_one_currency(payments: RunningPayment) -> None:
+async def test_balance_sums_only_the_first_currency(payments: PaymentHarness) -> None:
     await payments.charge("t1")
     await payments.charge("t2", amount=Money(700, "USD"))
     await payments.charge("t3")
-    assert (await payments.queries.account("ada")).charged == PRICE * 2
-    found, _ = await payments.queries.postings("ada", "", 10)
-    assert [str(one.amount) for one in found] == ["49.00 EUR", "7.00 USD", "49.00 EUR"]
+    assert (await payments.queries.get_account("ada")).charged == PRICE * 2
+    postings, _ = await payments.queries.list_postings("ada", "", 10)
+    assert [str(item.amount) for item in postings] == ["49.00 EUR", "7.00 USD", "49.00 EUR"]
 
 
-async def test_a_statement_is_paged_without_gaps_newest_first(payments: RunningPayment) -> None:
+async def test_a_statement_is_paged_without_gaps_newest_first(payments: PaymentHarness) -> None:
     for number in range(5):
         await payments.charge(f"t{number}", amount=Money(100 + number, "EUR"))
-    seen, page = [], ""
+    amounts, cursor = [], ""
     while True:
-        found, page = await payments.queries.postings("ada", page, 2)
-        seen += [one.amount.minor_units for one in found]
-        if not page:
+        postings, cursor = await payments.queries.list_postings("ada", cursor, 2)
+        amounts += [item.amount.minor_units for item in postings]
+        if not cursor:
             break
-    assert seen == [104, 103, 102, 101, 100]
+    assert amounts == [104, 103, 102, 101, 100]
 
 
 @pytest.mark.parametrize("token", ["x", "-1", "1" * 30, "\0"])
-async def test_a_page_token_of_somebody_elses_is_refused(payments: RunningPayment, token: str) -> None:
+async def test_invalid_page_token_is_rejected(payments: PaymentHarness, token: str) -> None:
     await payments.charge("t1")
-    with pytest.raises(Invalid, match="page_token"):
-        await payments.queries.postings("ada", token, 2)
+    with pytest.raises(InvalidRequestError, match="page_token"):
+        await payments.queries.list_postings("ada", token, 2)
 
 
-async def test_nobody_has_no_account_no_statement_and_no_payment(payments: RunningPayment) -> None:
-    for reading in (
-        payments.queries.account("nobody"),
-        payments.queries.postings("nobody", "", 2),
-        payments.queries.payment("pay_none"),
+async def test_unknown_account_or_payment_raises_not_found(payments: PaymentHarness) -> None:
+    for query in (
+        payments.queries.get_account("nobody"),
+        payments.queries.list_postings("nobody", "", 2),
+        payments.queries.get_payment("pay_none"),
     ):
-        with pytest.raises(NotFound):
-            await reading
+        with pytest.raises(NotFoundError):
+            await query
 
 
-async def test_what_has_not_ended_is_found_page_by_page_oldest_first(payments: RunningPayment) -> None:
+async def test_unfinished_payments_are_paged_oldest_first(payments: PaymentHarness) -> None:
     for transaction_id in ("t1", "t2", "t3", "t4"):
-        await begun(payments, begin_charge(payments, transaction_id))
+        await run_begin(payments, begin_charge(payments, transaction_id))
         payments.clock.advance(1)
-    await settled(payments, SettleCharge(do("t2"), payments.payment("t2"), CHARGED))
+    await run_settle(payments, SettleCharge(do_key("t2"), payments.build_payment("t2"), APPROVAL))
     now = payments.clock.now()
-    first = await payments.queries.unfinished(now, None, 2)
-    rest = await payments.queries.unfinished(now, first[-1], 2)
-    assert [one.transaction_id for one in (*first, *rest)] == ["t1", "t3", "t4"]
-    assert await payments.queries.unfinished(now, rest[-1], 2) == []
-    assert [one.status for one in first] == [Status.CHARGING] * 2
-    young = await payments.queries.unfinished(first[-1].created_at, None, 2)
-    assert [one.transaction_id for one in young] == ["t1"]
+    first = await payments.queries.list_unfinished(now, None, 2)
+    rest = await payments.queries.list_unfinished(now, first[-1], 2)
+    assert [item.transaction_id for item in (*first, *rest)] == ["t1", "t3", "t4"]
+    assert await payments.queries.list_unfinished(now, rest[-1], 2) == []
+    assert [item.status for item in first] == [PaymentStatus.CHARGING] * 2
+    older = await payments.queries.list_unfinished(first[-1].created_at, None, 2)
+    assert [item.transaction_id for item in older] == ["t1"]
 
 
-async def test_who_captures_while_another_gives_up_finds_nothing_left(payments: RunningPayment) -> None:
+async def test_capture_concurrent_with_void_is_a_no_op(payments: PaymentHarness) -> None:
     await payments.authorise("t1")
     async with asyncio.TaskGroup() as group, payments.units.open() as unit:
-        assert told(await begin(unit, [taking_back("t1", "charge")])) == ["ask voiding"]
-        captured = group.create_task(begun(payments, capturing("t1", "charge")))
-        await payments.until_somebody_waits(captured)
-    assert captured.result() == ["nothing"]
+        assert summarise_outcomes(await begin(unit, [build_refund_command("t1", "charge")])) == ["ask voiding"]
+        capture_task = group.create_task(run_begin(payments, build_capture_command("t1", "charge")))
+        await payments.wait_for_lock_waiter(capture_task)
+    assert capture_task.result() == ["nothing"]
     assert await payments.rows("SELECT status, count(*) FROM payments GROUP BY 1") == [("voiding", 1)]

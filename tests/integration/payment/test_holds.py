@@ -5,38 +5,40 @@ from collections.abc import Awaitable
 
 import pytest
 
-from libs.kernel.errors import InDoubt, Refused
+from libs.kernel.errors import InDoubtError, RejectedError
 from libs.participant.barrier import ExecutionMode
-from services.payment.commands import capturing, taking_back
-from services.payment.domain import payment_id_of
-from services.payment.handlers import Done
-from tests.integration.payment.running_payment import PRICE, RunningPayment, ScriptedProcessor
+from services.payment.commands import build_capture_command, build_refund_command
+from services.payment.domain import derive_payment_id
+from services.payment.handlers import PaymentResult
+from tests.integration.payment.harness import PRICE, FakePaymentProvider, PaymentHarness
 
-HOLD = ExecutionMode.RESERVE
-DONE = Done(payment_id_of("t1", "charge"), PRICE)
-AUTHORISE, CAPTURE, VOID = (f"{what} {DONE.payment_id}" for what in ("authorise", "capture", "void"))
-NEVER = [InDoubt("lost")]
+RESERVE = ExecutionMode.RESERVE
+RESULT = PaymentResult(derive_payment_id("t1", "charge"), PRICE)
+AUTHORISE_CALL, CAPTURE_CALL, VOID_CALL = (
+    f"{operation} {RESULT.payment_id}" for operation in ("authorise", "capture", "void")
+)
+LOST_RESPONSE = [InDoubtError("lost")]
 
 
-async def books(payments: RunningPayment, processor: ScriptedProcessor) -> tuple[int, int]:
+async def charged_totals(payments: PaymentHarness, provider: FakePaymentProvider) -> tuple[int, int]:
     """What ada was charged: by the ledger, which must sum to zero, and by the processor, in charges."""
     ledger = await payments.ledger()
     assert sum(ledger.values()) == 0
-    return ledger.get("customer:ada", 0), sum(processor.moved.values())
+    return ledger.get("customer:ada", 0), sum(provider.net_charges.values())
 
 
-async def statement(payments: RunningPayment) -> list[str]:
-    return [one.memo for one in (await payments.queries.postings("ada", "", 10))[0]]
+async def posting_memos(payments: PaymentHarness) -> list[str]:
+    return [posting.memo for posting in (await payments.queries.list_postings("ada", "", 10))[0]]
 
 
-async def test_what_is_authorised_is_on_no_statement(payments: RunningPayment, processor: ScriptedProcessor) -> None:
-    assert await payments.authorise("t1") == await payments.authorise("t1") == DONE
-    assert (await payments.status("t1"), processor.asked[AUTHORISE]) == ("authorised", 1)
-    assert (await statement(payments), await books(payments, processor)) == ([], (0, 0))
+async def test_authorisation_creates_no_postings(payments: PaymentHarness, provider: FakePaymentProvider) -> None:
+    assert await payments.authorise("t1") == await payments.authorise("t1") == RESULT
+    assert (await payments.status("t1"), provider.calls[AUTHORISE_CALL]) == ("authorised", 1)
+    assert (await posting_memos(payments), await charged_totals(payments, provider)) == ([], (0, 0))
 
 
-async def test_an_authorisation_lasts_as_long_as_was_asked_by_the_clock_of_the_database(
-    payments: RunningPayment,
+async def test_authorisation_lease_uses_the_database_clock(
+    payments: PaymentHarness,
 ) -> None:
     await payments.authorise("t1", lease_ms=90_000)
     await payments.charge("t2")
@@ -48,126 +50,122 @@ async def test_an_authorisation_lasts_as_long_as_was_asked_by_the_clock_of_the_d
 
 
 async def test_a_confirmed_authorisation_is_captured_once(
-    payments: RunningPayment, processor: ScriptedProcessor
+    payments: PaymentHarness, provider: FakePaymentProvider
 ) -> None:
     await payments.authorise("t1")
-    assert await payments.confirm("t1") == await payments.confirm("t1", mode=HOLD) == DONE
-    assert (await payments.status("t1"), processor.asked[CAPTURE]) == ("charged", 1)
-    assert (await statement(payments), await books(payments, processor)) == (["charge"], (4900, 1))
+    assert await payments.confirm("t1") == await payments.confirm("t1", mode=RESERVE) == RESULT
+    assert (await payments.status("t1"), provider.calls[CAPTURE_CALL]) == ("charged", 1)
+    assert (await posting_memos(payments), await charged_totals(payments, provider)) == (["charge"], (4900, 1))
 
 
-async def test_a_declined_card_is_refused_as_it_is_for_a_charge(
-    payments: RunningPayment, processor: ScriptedProcessor
+async def test_declined_authorisation_is_rejected_like_a_charge(
+    payments: PaymentHarness, provider: FakePaymentProvider
 ) -> None:
     for _ in range(2):
-        with pytest.raises(Refused, match="the issuer declined the card") as declined:
+        with pytest.raises(RejectedError, match="the issuer declined the card") as decline_info:
             await payments.authorise("t1", card="tok_declined")
-        assert declined.value.code == "card-declined"
-    with pytest.raises(Refused) as nothing:
+        assert decline_info.value.code == "card-declined"
+    with pytest.raises(RejectedError) as confirm_info:
         await payments.confirm("t1")
-    assert nothing.value.code == "hold-not-found"
-    assert await payments.refund("t1", mode=HOLD) == Done()
+    assert confirm_info.value.code == "hold-not-found"
+    assert await payments.refund("t1", mode=RESERVE) == PaymentResult()
     assert await payments.status("t1") == "declined"
 
 
-async def test_an_authorisation_that_is_given_up_never_was_a_charge(
-    payments: RunningPayment, processor: ScriptedProcessor
-) -> None:
+async def test_voided_authorisation_is_never_charged(payments: PaymentHarness, provider: FakePaymentProvider) -> None:
     await payments.authorise("t1")
-    assert await payments.refund("t1", mode=HOLD) == await payments.refund("t1") == DONE
-    assert (await payments.status("t1"), processor.asked[VOID]) == ("voided", 1)
-    assert (await statement(payments), await books(payments, processor)) == ([], (0, 0))
-    assert await payments.confirm("t1") == Done()
-    assert await payments.authorise("t1") == DONE  # a repeat is answered as it was, and holds nothing
-    assert processor.asked[AUTHORISE] == 1
+    assert await payments.refund("t1", mode=RESERVE) == await payments.refund("t1") == RESULT
+    assert (await payments.status("t1"), provider.calls[VOID_CALL]) == ("voided", 1)
+    assert (await posting_memos(payments), await charged_totals(payments, provider)) == ([], (0, 0))
+    assert await payments.confirm("t1") == PaymentResult()
+    assert await payments.authorise("t1") == RESULT  # a repeat is answered as it was, and holds nothing
+    assert provider.calls[AUTHORISE_CALL] == 1
 
 
 # Answers that are lost.
 
 
-async def test_a_lost_answer_is_asked_for_again_and_nothing_happens_twice(
-    payments: RunningPayment, processor: ScriptedProcessor
+async def test_retry_after_lost_response_authorises_and_captures_once(
+    payments: PaymentHarness, provider: FakePaymentProvider
 ) -> None:
-    for work, status in (
+    for operation, status in (
         (payments.authorise, "authorised"),
         (payments.confirm, "charged"),
     ):
-        processor.lost.append(InDoubt("lost"))
-        with pytest.raises(InDoubt):
-            await work("t1")
-        assert await work("t1") == DONE
+        provider.errors_after.append(InDoubtError("lost"))
+        with pytest.raises(InDoubtError):
+            await operation("t1")
+        assert await operation("t1") == RESULT
         assert await payments.status("t1") == status
-    assert await books(payments, processor) == (4900, 1)
+    assert await charged_totals(payments, provider) == (4900, 1)
 
 
-async def test_what_may_not_have_arrived_is_given_up_without_asking_again(
-    payments: RunningPayment, processor: ScriptedProcessor
+async def test_in_doubt_authorisation_is_voided_without_a_retry(
+    payments: PaymentHarness, provider: FakePaymentProvider
 ) -> None:
-    processor.failing.extend(NEVER)
-    with pytest.raises(InDoubt):
+    provider.errors_before.extend(LOST_RESPONSE)
+    with pytest.raises(InDoubtError):
         await payments.authorise("t1")
-    assert await payments.refund("t1", mode=HOLD) == DONE
-    assert (await payments.status("t1"), processor.asked[AUTHORISE]) == ("voided", 1)
-    with pytest.raises(Refused) as refused:
+    assert await payments.refund("t1", mode=RESERVE) == RESULT
+    assert (await payments.status("t1"), provider.calls[AUTHORISE_CALL]) == ("voided", 1)
+    with pytest.raises(RejectedError) as exc_info:
         await payments.authorise("t1")
-    assert refused.value.code == "already-compensated"
+    assert exc_info.value.code == "already-compensated"
 
 
-async def test_a_confirmation_finds_out_first_whether_anything_was_authorised(
-    payments: RunningPayment, processor: ScriptedProcessor
+async def test_confirm_first_resolves_an_in_doubt_authorisation(
+    payments: PaymentHarness, provider: FakePaymentProvider
 ) -> None:
-    processor.lost.extend(NEVER)
-    with pytest.raises(InDoubt):
+    provider.errors_after.extend(LOST_RESPONSE)
+    with pytest.raises(InDoubtError):
         await payments.authorise("t1")
-    assert await payments.confirm("t1") == DONE
-    assert (await payments.status("t1"), await books(payments, processor)) == ("charged", (4900, 1))
+    assert await payments.confirm("t1") == RESULT
+    assert (await payments.status("t1"), await charged_totals(payments, provider)) == ("charged", (4900, 1))
 
 
-async def test_an_authorisation_that_arrives_after_it_was_given_up_is_none(
-    payments: RunningPayment, processor: ScriptedProcessor
+async def test_authorisation_that_completes_after_its_void_is_rejected(
+    payments: PaymentHarness, provider: FakePaymentProvider
 ) -> None:
-    processor.open.clear()
+    provider.gate.clear()
     async with asyncio.TaskGroup() as group:
-        late = group.create_task(_code(payments.authorise("t1")))
-        await processor.until_asked(AUTHORISE)
-        undone = group.create_task(payments.refund("t1", mode=HOLD))
-        await processor.until_asked(VOID)
-        processor.open.set()
-    assert (late.result(), undone.result()) == ("already-compensated", DONE)
-    assert (await payments.status("t1"), await books(payments, processor)) == ("voided", (0, 0))
+        authorise_task = group.create_task(_outcome_code(payments.authorise("t1")))
+        await provider.wait_for_call(AUTHORISE_CALL)
+        undo_task = group.create_task(payments.refund("t1", mode=RESERVE))
+        await provider.wait_for_call(VOID_CALL)
+        provider.gate.set()
+    assert (authorise_task.result(), undo_task.result()) == ("already-compensated", RESULT)
+    assert (await payments.status("t1"), await charged_totals(payments, provider)) == ("voided", (0, 0))
 
 
-async def test_an_undo_that_meets_the_capture_takes_the_money_back(
-    payments: RunningPayment, processor: ScriptedProcessor
-) -> None:
+async def test_undo_during_capture_refunds(payments: PaymentHarness, provider: FakePaymentProvider) -> None:
     await payments.authorise("t1")
-    processor.open.clear()
+    provider.gate.clear()
     async with asyncio.TaskGroup() as group:
-        confirmed = group.create_task(payments.confirm("t1"))
-        await processor.until_asked(CAPTURE)
-        undone = group.create_task(payments.refund("t1"))
-        processor.open.set()
-    assert (confirmed.result(), undone.result()) == (DONE, DONE)
-    assert processor.asked[CAPTURE] == 1
-    assert (await payments.status("t1"), await books(payments, processor)) == ("refunded", (0, 0))
+        confirm_task = group.create_task(payments.confirm("t1"))
+        await provider.wait_for_call(CAPTURE_CALL)
+        undo_task = group.create_task(payments.refund("t1"))
+        provider.gate.set()
+    assert (confirm_task.result(), undo_task.result()) == (RESULT, RESULT)
+    assert provider.calls[CAPTURE_CALL] == 1
+    assert (await payments.status("t1"), await charged_totals(payments, provider)) == ("refunded", (0, 0))
 
 
-async def test_what_the_processor_gave_up_by_itself_is_refused(
-    payments: RunningPayment, processor: ScriptedProcessor
+async def test_authorisation_voided_by_the_provider_is_rejected(
+    payments: PaymentHarness, provider: FakePaymentProvider
 ) -> None:
-    processor.voids.add(DONE.payment_id)
+    provider.voids.add(RESULT.payment_id)
     for _ in range(2):
-        with pytest.raises(Refused) as refused:
+        with pytest.raises(RejectedError) as exc_info:
             await payments.authorise("t1")
-        assert refused.value.code == "authorisation-voided"
+        assert exc_info.value.code == "authorisation-voided"
     assert await payments.status("t1") == "voided"
-    assert await payments.refund("t1") == Done()
+    assert await payments.refund("t1") == PaymentResult()
 
 
-async def _code(work: Awaitable[Done]) -> str:
+async def _outcome_code(operation: Awaitable[PaymentResult]) -> str:
     try:
-        await work
-    except Refused as error:
+        await operation
+    except RejectedError as error:
         return error.code
     return "done"
 
@@ -175,52 +173,46 @@ async def _code(work: Awaitable[Done]) -> str:
 # What a dead process left behind.
 
 
-async def test_an_authorisation_that_was_begun_is_carried_on_though_nobody_asks(
-    payments: RunningPayment, processor: ScriptedProcessor
-) -> None:
-    processor.failing.extend(NEVER)
-    with pytest.raises(InDoubt):
+async def test_recovery_finishes_an_authorisation(payments: PaymentHarness, provider: FakePaymentProvider) -> None:
+    provider.errors_before.extend(LOST_RESPONSE)
+    with pytest.raises(InDoubtError):
         await payments.authorise("t1")
     assert await payments.status("t1") == "authorising"
-    await payments.resume()
+    await payments.recover()
     assert await payments.status("t1") == "authorised"
-    assert await payments.authorise("t1") == DONE
-    assert await books(payments, processor) == (0, 0)
+    assert await payments.authorise("t1") == RESULT
+    assert await charged_totals(payments, provider) == (0, 0)
 
 
-async def test_a_capture_that_was_begun_is_carried_on_though_nobody_asks(
-    payments: RunningPayment, processor: ScriptedProcessor
-) -> None:
+async def test_recovery_finishes_a_capture(payments: PaymentHarness, provider: FakePaymentProvider) -> None:
     await payments.authorise("t1")
-    await payments.handlers.begin([capturing("t1", "charge", HOLD)])
+    await payments.handlers.begin([build_capture_command("t1", "charge", RESERVE)])
     assert await payments.status("t1") == "capturing"
-    await payments.resume()
+    await payments.recover()
     assert await payments.status("t1") == "charged"
-    assert await payments.confirm("t1") == DONE
-    assert (processor.asked[CAPTURE], await books(payments, processor)) == (1, (4900, 1))
+    assert await payments.confirm("t1") == RESULT
+    assert (provider.calls[CAPTURE_CALL], await charged_totals(payments, provider)) == (1, (4900, 1))
 
 
-async def test_a_void_that_was_begun_is_carried_on_though_nobody_asks(
-    payments: RunningPayment, processor: ScriptedProcessor
-) -> None:
+async def test_recovery_finishes_a_void(payments: PaymentHarness, provider: FakePaymentProvider) -> None:
     await payments.authorise("t1")
-    await payments.handlers.begin([taking_back("t1", "charge", HOLD)])
+    await payments.handlers.begin([build_refund_command("t1", "charge", RESERVE)])
     assert await payments.status("t1") == "voiding"
-    await payments.resume()
+    await payments.recover()
     assert await payments.status("t1") == "voided"
-    assert await payments.refund("t1") == DONE
-    assert processor.asked[VOID] == 1
+    assert await payments.refund("t1") == RESULT
+    assert provider.calls[VOID_CALL] == 1
 
 
-async def test_money_wanted_back_during_the_capture_is_given_back_though_nobody_asks(
-    payments: RunningPayment, processor: ScriptedProcessor
+async def test_recovery_completes_a_refund_requested_during_capture(
+    payments: PaymentHarness, provider: FakePaymentProvider
 ) -> None:
     await payments.authorise("t1")
-    await payments.handlers.begin([capturing("t1", "charge", HOLD)])
-    await payments.handlers.begin([taking_back("t1", "charge")])
-    await payments.resume()
-    assert (await payments.status("t1"), await books(payments, processor)) == ("refunded", (0, 0))
-    assert await payments.refund("t1") == DONE
+    await payments.handlers.begin([build_capture_command("t1", "charge", RESERVE)])
+    await payments.handlers.begin([build_refund_command("t1", "charge")])
+    await payments.recover()
+    assert (await payments.status("t1"), await charged_totals(payments, provider)) == ("refunded", (0, 0))
+    assert await payments.refund("t1") == RESULT
 
 
 # Who held too long asks.

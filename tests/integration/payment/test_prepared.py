@@ -3,129 +3,125 @@
 import pytest
 from msgspec.structs import replace
 
-from libs.kernel.errors import InDoubt, Refused
+from libs.kernel.errors import InDoubtError, RejectedError
 from libs.participant.barrier import ExecutionMode
 from libs.participant.outcomes import Outcome
-from services.payment.commands import charging
-from services.payment.domain import Payment, Status, payment_id_of
-from services.payment.handlers import Done
-from tests.integration.participant.insides import Coordinator
-from tests.integration.payment.running_payment import PRICE, RunningPayment, ScriptedProcessor
-from tests.integration.payment.test_holds import NEVER, books, statement
+from services.payment.commands import build_charge_command
+from services.payment.domain import Payment, PaymentStatus, derive_payment_id
+from services.payment.handlers import PaymentResult
+from tests.integration.participant.harness import StubCoordinator
+from tests.integration.payment.harness import PRICE, FakePaymentProvider, PaymentHarness
+from tests.integration.payment.test_holds import LOST_RESPONSE, charged_totals, posting_memos
 
 PREPARE = ExecutionMode.PREPARE
-DONE = Done(payment_id_of("t1", "charge"), PRICE)
-CAPTURE = f"capture {DONE.payment_id}"
+RESULT = PaymentResult(derive_payment_id("t1", "charge"), PRICE)
+CAPTURE_CALL = f"capture {RESULT.payment_id}"
 
 
 async def prepare(
-    payments: RunningPayment, transaction_id: str = "t1", card: str = "tok_ok", lease_ms: int = 0
-) -> Done:
+    payments: PaymentHarness, transaction_id: str = "t1", card: str = "tok_ok", lease_ms: int = 0
+) -> PaymentResult:
     return await payments.authorise(transaction_id, PREPARE, card, lease_ms)
 
 
-async def prepared(payments: RunningPayment) -> list[str]:
-    return list(await payments.prepared.overdue(0.0, 10))
+async def prepared_ids(payments: PaymentHarness) -> list[str]:
+    return list(await payments.prepared.list_overdue(0.0, 10))
 
 
-async def test_what_is_prepared_is_authorised_and_captured_once_it_is_committed(
-    payments: RunningPayment, processor: ScriptedProcessor
-) -> None:
-    assert await prepare(payments) == await prepare(payments) == DONE
-    assert (await payments.status("t1"), await prepared(payments), await statement(payments)) == (
+async def test_prepare_authorises_and_commit_captures(payments: PaymentHarness, provider: FakePaymentProvider) -> None:
+    assert await prepare(payments) == await prepare(payments) == RESULT
+    assert (await payments.status("t1"), await prepared_ids(payments), await posting_memos(payments)) == (
         "authorised",
         ["t1"],
         [],
     )
-    assert await payments.confirm("t1", mode=PREPARE) == await payments.confirm("t1", mode=PREPARE) == DONE
-    assert (await payments.status("t1"), processor.asked[CAPTURE]) == ("charged", 1)
-    assert (await statement(payments), await books(payments, processor)) == (["charge"], (4900, 1))
-    assert await prepare(payments) == DONE
-    assert await prepared(payments) == []
+    assert await payments.confirm("t1", mode=PREPARE) == await payments.confirm("t1", mode=PREPARE) == RESULT
+    assert (await payments.status("t1"), provider.calls[CAPTURE_CALL]) == ("charged", 1)
+    assert (await posting_memos(payments), await charged_totals(payments, provider)) == (["charge"], (4900, 1))
+    assert await prepare(payments) == RESULT
+    assert await prepared_ids(payments) == []
 
 
-async def test_what_is_rolled_back_leaves_a_voided_authorisation_and_no_charge(
-    payments: RunningPayment, processor: ScriptedProcessor
-) -> None:
+async def test_rollback_voids_the_authorisation(payments: PaymentHarness, provider: FakePaymentProvider) -> None:
     await prepare(payments)
-    assert await payments.refund("t1", mode=PREPARE) == await payments.refund("t1", mode=PREPARE) == DONE
-    assert (await payments.status("t1"), await prepared(payments)) == ("voided", [])
-    assert (await statement(payments), await books(payments, processor)) == ([], (0, 0))
+    assert await payments.refund("t1", mode=PREPARE) == await payments.refund("t1", mode=PREPARE) == RESULT
+    assert (await payments.status("t1"), await prepared_ids(payments)) == ("voided", [])
+    assert (await posting_memos(payments), await charged_totals(payments, provider)) == ([], (0, 0))
 
 
-async def test_a_repeat_that_comes_after_the_undo_prepares_nothing(payments: RunningPayment) -> None:
+async def test_duplicate_prepare_after_undo_is_rejected(payments: PaymentHarness) -> None:
     await prepare(payments)
     await payments.refund("t1", mode=PREPARE)
-    with pytest.raises(Refused) as refused:
+    with pytest.raises(RejectedError) as exc_info:
         await prepare(payments)
-    assert refused.value.code == "already-compensated"
-    assert await prepared(payments) == []
+    assert exc_info.value.code == "already-compensated"
+    assert await prepared_ids(payments) == []
 
 
-async def test_a_declined_card_is_final_at_once_and_prepares_nothing(payments: RunningPayment) -> None:
+async def test_decline_is_final_and_prepares_nothing(payments: PaymentHarness) -> None:
     for _ in range(2):
-        with pytest.raises(Refused) as declined:
+        with pytest.raises(RejectedError) as exc_info:
             await prepare(payments, card="tok_declined")
-        assert declined.value.code == "card-declined"
-    assert await prepared(payments) == []
-    assert await payments.refund("t1", mode=PREPARE) == Done()
+        assert exc_info.value.code == "card-declined"
+    assert await prepared_ids(payments) == []
+    assert await payments.refund("t1", mode=PREPARE) == PaymentResult()
 
 
 # What a dead process left behind, between any two of the steps.
 
 
-async def test_it_died_while_it_authorised(payments: RunningPayment) -> None:
-    await payments.handlers.begin([charging(_begun(payments), PREPARE, 60_000)])
-    await payments.resume()
-    assert (await payments.status("t1"), await prepared(payments)) == ("authorised", [])
-    assert await prepare(payments) == DONE
-    assert await prepared(payments) == ["t1"]
+async def test_crash_during_authorisation_is_recovered(payments: PaymentHarness) -> None:
+    await payments.handlers.begin([build_charge_command(_authorising_payment(payments), PREPARE, 60_000)])
+    await payments.recover()
+    assert (await payments.status("t1"), await prepared_ids(payments)) == ("authorised", [])
+    assert await prepare(payments) == RESULT
+    assert await prepared_ids(payments) == ["t1"]
 
 
-async def test_it_died_between_the_authorisation_and_the_prepare_and_the_order_was_given_up(
-    payments: RunningPayment,
+async def test_crash_before_prepare_of_an_aborted_order_voids(
+    payments: PaymentHarness,
 ) -> None:
-    coordinator = Coordinator(Outcome.CANCEL)
-    await payments.handlers.begin([charging(_begun(payments), PREPARE, 1)])
-    await payments.resume()
-    await payments.until_overdue()
-    assert (await payments.inquire(coordinator), coordinator.asked) == (1, ["t1"])
+    coordinator = StubCoordinator(Outcome.CANCEL)
+    await payments.handlers.begin([build_charge_command(_authorising_payment(payments), PREPARE, 1)])
+    await payments.recover()
+    await payments.wait_for_expired_hold()
+    assert (await payments.resolve_holds(coordinator), coordinator.requested_ids) == (1, ["t1"])
     assert await payments.status("t1") == "voided"
 
 
-async def test_it_died_between_the_commit_and_the_capture(
-    payments: RunningPayment, processor: ScriptedProcessor
+async def test_crash_between_commit_and_capture_is_recovered(
+    payments: PaymentHarness, provider: FakePaymentProvider
 ) -> None:
     await prepare(payments)
     await payments.prepared.commit("t1")
     assert await payments.status("t1") == "capturing"
-    await payments.resume()
+    await payments.recover()
     assert await payments.status("t1") == "charged"
-    assert await payments.confirm("t1", mode=PREPARE) == DONE
-    assert (processor.asked[CAPTURE], await books(payments, processor)) == (1, (4900, 1))
+    assert await payments.confirm("t1", mode=PREPARE) == RESULT
+    assert (provider.calls[CAPTURE_CALL], await charged_totals(payments, provider)) == (1, (4900, 1))
 
 
-async def test_it_died_between_the_rollback_and_the_void(
-    payments: RunningPayment, processor: ScriptedProcessor
+async def test_crash_between_rollback_and_void_is_recovered(
+    payments: PaymentHarness, provider: FakePaymentProvider
 ) -> None:
     await prepare(payments, lease_ms=1)
     await payments.prepared.roll_back("t1")
-    await payments.until_overdue()
-    assert await payments.inquire(Coordinator(Outcome.CANCEL)) == 1
-    assert (await payments.status("t1"), await books(payments, processor)) == ("voided", (0, 0))
+    await payments.wait_for_expired_hold()
+    assert await payments.resolve_holds(StubCoordinator(Outcome.CANCEL)) == 1
+    assert (await payments.status("t1"), await charged_totals(payments, provider)) == ("voided", (0, 0))
 
 
-async def test_a_capture_whose_answers_are_lost_stays_in_doubt_and_takes_the_money_once(
-    payments: RunningPayment, processor: ScriptedProcessor
+async def test_capture_with_lost_response_is_in_doubt_and_charges_once(
+    payments: PaymentHarness, provider: FakePaymentProvider
 ) -> None:
     await prepare(payments)
-    processor.lost.extend(NEVER)
-    with pytest.raises(InDoubt):
+    provider.errors_after.extend(LOST_RESPONSE)
+    with pytest.raises(InDoubtError):
         await payments.confirm("t1", mode=PREPARE)
     assert await payments.status("t1") == "capturing"
-    assert await payments.confirm("t1", mode=PREPARE) == DONE
-    assert await books(payments, processor) == (4900, 1)
+    assert await payments.confirm("t1", mode=PREPARE) == RESULT
+    assert await charged_totals(payments, provider) == (4900, 1)
 
 
-def _begun(payments: RunningPayment) -> Payment:
-    return replace(payments.payment("t1"), status=Status.AUTHORISING)
+def _authorising_payment(payments: PaymentHarness) -> Payment:
+    return replace(payments.build_payment("t1"), status=PaymentStatus.AUTHORISING)

@@ -12,18 +12,18 @@ import httpx
 import pytest
 from grpc_health.v1 import health_pb2, health_pb2_grpc
 
-from dockyard.authority import issue, new_authority
+from dockyard.dev_ca import create_ca, issue_certificate
+from dockyard.local.polling import wait_until
 from dockyard.local.ports import free_port
-from dockyard.local.waiting import wait_until
-from dockyard.secrets import Secrets
-from libs.edge.certificates import Certificates
-from libs.edge.grpc_client import call, channel
-from libs.kernel.errors import CannotStart, Unavailable
+from dockyard.secrets import SecretsDirectory
+from libs.edge.certificates import CertificateStore
+from libs.edge.grpc_client import call_unary, create_channel
+from libs.kernel.errors import StartupError, UnavailableError
 from libs.runtime.clock import SystemClock
 from libs.topology import HOST
-from tests.waiting import HANGS_SECONDS
+from tests.waiting import WAIT_TIMEOUT_SECONDS
 
-SERVICE = """
+SERVICE_SCRIPT = """
 import sys
 from contextlib import asynccontextmanager
 from pathlib import Path
@@ -43,119 +43,125 @@ sys.exit(main(Process("lamp", ServiceSettings, Path(), build), []))
 PORTS = ("http_port", "grpc_port", "admin_http_port", "admin_grpc_port")
 
 
-class Lamp:
+class TlsService:
     """The service with order's certificate; who calls it has that of the tools."""
 
     def __init__(self, directory: Path) -> None:
-        self.secrets, self.client = Secrets(directory), directory / "tools/tls"
+        self.secrets, self.client = SecretsDirectory(directory), directory / "tools/tls"
         self.authority = directory / "tools/authority.pem"
-        self.secrets.certify()
+        self.secrets.issue_certificates()
         self.ports = {name: free_port() for name in PORTS}
-        own = {
+        settings = {
             **self.ports,
             "database_url": "postgresql://nobody@127.0.0.1:1/",
             "tls_directory": directory / "order/tls",
         }
         self._environ = {
             **os.environ,
-            **{f"DOCKYARD_SERVICE_{name.upper()}": str(value) for name, value in own.items()},
+            **{f"DOCKYARD_SERVICE_{name.upper()}": str(value) for name, value in settings.items()},
         }
         self.start()
 
     def start(self) -> None:
-        self._process = subprocess.Popen([sys.executable, "-c", SERVICE], env=self._environ)
+        self._process = subprocess.Popen([sys.executable, "-c", SERVICE_SCRIPT], env=self._environ)
         url = f"http://{HOST}:{self.ports['http_port']}/readyz"
-        assert wait_until(lambda: answers(lambda: httpx.get(url, trust_env=False)), SystemClock(), HANGS_SECONDS)
+        assert wait_until(
+            lambda: succeeds(lambda: httpx.get(url, trust_env=False)), SystemClock(), WAIT_TIMEOUT_SECONDS
+        )
 
     def stop(self) -> None:
         self._process.terminate()
-        self._process.wait(HANGS_SECONDS)
+        self._process.wait(WAIT_TIMEOUT_SECONDS)
 
-    def change_authority(self) -> None:
+    def rotate_ca(self) -> None:
         self.authority.unlink()
-        self.secrets.certify()
+        self.secrets.issue_certificates()
 
-    def metrics(self, certificates: Certificates | None) -> bool:
+    def can_fetch_metrics(self, certificates: CertificateStore | None) -> bool:
         """Whether an operator gets them."""
         verify = certificates.for_http_client() if certificates else False
         url = f"https://{HOST}:{self.ports['admin_http_port']}/metrics"
-        return answers(lambda: httpx.get(url, trust_env=False, verify=verify))
+        return succeeds(lambda: httpx.get(url, trust_env=False, verify=verify))
 
 
-def answers(ask: Callable[[], httpx.Response]) -> bool:
+def succeeds(send_request: Callable[[], httpx.Response]) -> bool:
     try:
-        return ask().is_success
+        return send_request().is_success
     except httpx.TransportError:
         return False
 
 
 @pytest.fixture
-def lamp(tmp_path: Path) -> Iterator[Lamp]:
-    lamp = Lamp(tmp_path)
-    yield lamp
-    lamp.stop()
+def service(tmp_path: Path) -> Iterator[TlsService]:
+    service = TlsService(tmp_path)
+    yield service
+    service.stop()
 
 
-async def check(peer: grpc.aio.Channel) -> None:
+async def check_health(peer: grpc.aio.Channel) -> None:
     stub: Any = health_pb2_grpc.HealthStub(peer)
-    await call(stub.Check, health_pb2.HealthCheckRequest(), HANGS_SECONDS)
+    await call_unary(stub.Check, health_pb2.HealthCheckRequest(), WAIT_TIMEOUT_SECONDS)
 
 
 async def is_served(port: int, credentials: grpc.ChannelCredentials) -> bool:
     async with grpc.aio.secure_channel(f"{HOST}:{port}", credentials) as peer:
         try:
-            await check(peer)
-        except Unavailable:
+            await check_health(peer)
+        except UnavailableError:
             return False
     return True
 
 
-async def test_only_who_has_a_certificate_is_served(lamp: Lamp, tmp_path: Path) -> None:
-    known, stranger = Certificates(lamp.client), tmp_path / "elsewhere"
-    Secrets(stranger).certify()
-    strange = Certificates(stranger / "tools/tls")
-    assert [lamp.metrics(one) for one in (known, None, strange)] == [True, False, False]
-    nobody = grpc.ssl_channel_credentials(known.now().authorities)
-    them = (known.for_grpc_client(), nobody, strange.for_grpc_client())
+async def test_mtls_requires_a_trusted_client_certificate(service: TlsService, tmp_path: Path) -> None:
+    trusted, other_directory = CertificateStore(service.client), tmp_path / "elsewhere"
+    SecretsDirectory(other_directory).issue_certificates()
+    untrusted = CertificateStore(other_directory / "tools/tls")
+    assert [service.can_fetch_metrics(candidate) for candidate in (trusted, None, untrusted)] == [True, False, False]
+    anonymous = grpc.ssl_channel_credentials(trusted.current().ca_bundle)
+    all_credentials = (trusted.for_grpc_client(), anonymous, untrusted.for_grpc_client())
     for port in ("grpc_port", "admin_grpc_port"):
-        assert [await is_served(lamp.ports[port], one) for one in them] == [True, False, False]
+        assert [await is_served(service.ports[port], candidate) for candidate in all_credentials] == [
+            True,
+            False,
+            False,
+        ]
 
 
-async def test_what_is_renewed_is_used_by_both_ends_without_a_new_start(lamp: Lamp) -> None:
-    port, old = lamp.ports["grpc_port"], Certificates(lamp.client).for_http_client()
-    async with channel(f"{HOST}:{port}", Certificates(lamp.client)) as lasting:
-        await check(lasting)
-        lamp.change_authority()
-        assert lamp.metrics(Certificates(lamp.client)) and await is_served(
-            port, Certificates(lamp.client).for_grpc_client()
+async def test_rotated_certificates_are_reloaded_by_server_and_client(service: TlsService) -> None:
+    port, old = service.ports["grpc_port"], CertificateStore(service.client).for_http_client()
+    async with create_channel(f"{HOST}:{port}", CertificateStore(service.client)) as long_lived:
+        await check_health(long_lived)
+        service.rotate_ca()
+        assert service.can_fetch_metrics(CertificateStore(service.client)) and await is_served(
+            port, CertificateStore(service.client).for_grpc_client()
         )
-        url = f"https://{HOST}:{lamp.ports['admin_http_port']}/metrics"
-        assert not answers(lambda: httpx.get(url, trust_env=False, verify=old)), "nobody knows the old one any more"
+        url = f"https://{HOST}:{service.ports['admin_http_port']}/metrics"
+        assert not succeeds(lambda: httpx.get(url, trust_env=False, verify=old)), "nobody knows the old one any more"
         # Its connection ends, and the next one needs the new certificate.
-        lamp.stop()
-        lamp.start()
-        await check(lasting)
+        service.stop()
+        service.start()
+        await check_health(long_lived)
 
 
-def test_what_cannot_be_used_is_left_until_it_can(tmp_path: Path) -> None:
-    Secrets(tmp_path).certify()
-    certificates = Certificates(tmp_path / "order/tls")
-    before = certificates.now()
+def test_invalid_new_certificate_keeps_the_previous_one_in_use(tmp_path: Path) -> None:
+    SecretsDirectory(tmp_path).issue_certificates()
+    certificates = CertificateStore(tmp_path / "order/tls")
+    before = certificates.current()
     key = tmp_path / "order/tls/tls.key"
-    whole = key.read_bytes()
-    write(key, "half of it")
-    assert certificates.now() is before
-    write(key, whole.decode())
-    assert certificates.now().key == before.key
+    original = key.read_bytes()
+    replace_file(key, "half of it")
+    assert certificates.current() is before
+    replace_file(key, original.decode())
+    assert certificates.current().key == before.key
 
 
-def write(path: Path, text: str) -> None:
+def replace_file(path: Path, text: str) -> None:
     path.unlink(missing_ok=True)
     path.write_text(text)
 
 
 @pytest.mark.parametrize(
-    ("name", "text", "sentence"),
+    ("name", "text", "message"),
     [
         (
             "tls.key",
@@ -166,27 +172,29 @@ def write(path: Path, text: str) -> None:
         ("tls.key", "no", "tls.key is no private key in PEM without a password: put one there"),
         (
             "tls.key",
-            issue(new_authority(), ["lamp"])[1],
+            issue_certificate(create_ca(), ["lamp"])[1],
             "tls.key is not the key of .*tls.crt: put two there that were",
         ),
-        ("ca.crt", new_authority(), "tls.crt was issued by nobody in .*ca.crt: put its authority there"),
+        ("ca.crt", create_ca(), "tls.crt was issued by nobody in .*ca.crt: put its authority there"),
     ],
 )
-def test_what_is_wrong_is_said_in_one_sentence(tmp_path: Path, name: str, text: str | None, sentence: str) -> None:
-    Secrets(tmp_path).certify()
+def test_invalid_certificate_files_fail_startup_with_a_clear_message(
+    tmp_path: Path, name: str, text: str | None, message: str
+) -> None:
+    SecretsDirectory(tmp_path).issue_certificates()
     directory = tmp_path / "order/tls"
     (directory / name).unlink()
     if text is not None:
-        write(directory / name, text)
-    with pytest.raises(CannotStart, match=sentence):
-        Certificates(directory)
+        replace_file(directory / name, text)
+    with pytest.raises(StartupError, match=message):
+        CertificateStore(directory)
 
 
-def test_a_certificate_that_has_ended_is_told(tmp_path: Path) -> None:
-    authority = new_authority()
+def test_expired_certificate_fails_startup(tmp_path: Path) -> None:
+    authority = create_ca()
     for name, text in zip(
-        ("tls.crt", "tls.key", "ca.crt"), (*issue(authority, ["lamp"], days=0), authority), strict=True
+        ("tls.crt", "tls.key", "ca.crt"), (*issue_certificate(authority, ["lamp"], days=0), authority), strict=True
     ):
         (tmp_path / name).write_text(text)
-    with pytest.raises(CannotStart, match=r"tls.crt is valid from .* to .* UTC: renew it"):
-        Certificates(tmp_path)
+    with pytest.raises(StartupError, match=r"tls.crt is valid from .* to .* UTC: renew it"):
+        CertificateStore(tmp_path)

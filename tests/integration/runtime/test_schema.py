@@ -5,7 +5,7 @@ from pathlib import Path
 import asyncpg
 import pytest
 
-from libs.kernel.errors import CannotStart
+from libs.kernel.errors import StartupError
 from libs.runtime.database import Database
 from libs.runtime.migrate import PreReleaseSchemaError, SchemaMismatchError, check_schema, migrate
 from services.psp.main import MIGRATIONS
@@ -24,7 +24,7 @@ def upgrade():
 """
 
 
-def code(directory: Path, revisions: int, rule: str = "") -> Path:
+def write_migrations(directory: Path, revisions: int, rule: str = "") -> Path:
     """The migrations of a version of a service; the rule is its newest one's."""
     (directory / "versions").mkdir(parents=True)
     for number in range(1, revisions + 1):
@@ -37,8 +37,10 @@ def code(directory: Path, revisions: int, rule: str = "") -> Path:
     return directory
 
 
-async def test_code_lives_with_a_newer_schema_and_leaves_it_alone(make_database: MakeDatabase, tmp_path: Path) -> None:
-    before, after = code(tmp_path / "before", 1), code(tmp_path / "after", 2)
+async def test_older_code_accepts_a_newer_schema_and_does_not_change_it(
+    make_database: MakeDatabase, tmp_path: Path
+) -> None:
+    before, after = write_migrations(tmp_path / "before", 1), write_migrations(tmp_path / "after", 2)
     url = await make_database("lamps")
     await migrate(url, after)
 
@@ -49,23 +51,23 @@ async def test_code_lives_with_a_newer_schema_and_leaves_it_alone(make_database:
     await _check(url, after)
 
 
-async def test_code_is_told_when_something_it_needs_is_gone(make_database: MakeDatabase, tmp_path: Path) -> None:
-    before = code(tmp_path / "before", 1)
+async def test_incompatible_newer_schema_fails_the_check(make_database: MakeDatabase, tmp_path: Path) -> None:
+    before = write_migrations(tmp_path / "before", 1)
     url = await make_database("lamps")
-    await migrate(url, code(tmp_path / "after", 3, rule='oldest_code = "0002"'))
+    await migrate(url, write_migrations(tmp_path / "after", 3, rule='oldest_code = "0002"'))
 
     with pytest.raises(SchemaMismatchError, match=r"revision 0003, which is incompatible .*: start a newer version"):
         await _check(url, before)
-    await _check(url, code(tmp_path / "between", 2))
+    await _check(url, write_migrations(tmp_path / "between", 2))
 
 
-async def test_an_older_schema_is_migrated_first(make_database: MakeDatabase, tmp_path: Path) -> None:
-    after = code(tmp_path / "after", 2)
+async def test_older_schema_fails_the_check_until_migrated(make_database: MakeDatabase, tmp_path: Path) -> None:
+    after = write_migrations(tmp_path / "after", 2)
     url = await make_database("lamps")
     with pytest.raises(SchemaMismatchError, match="revision none, but this version needs 0002"):
         await _check(url, after)
 
-    await migrate(url, code(tmp_path / "before", 1))
+    await migrate(url, write_migrations(tmp_path / "before", 1))
 
     with pytest.raises(SchemaMismatchError, match="revision 0001, but this version needs 0002: run"):
         await _check(url, after)
@@ -76,7 +78,7 @@ async def test_an_older_schema_is_migrated_first(make_database: MakeDatabase, tm
 
 
 @pytest.mark.parametrize(("revision", "comment"), [("0001", "NULL"), ("0001", "'0001'"), ("0010", "'0007'")])
-async def test_a_pre_release_database_is_refused(revision: str, comment: str, make_database: MakeDatabase) -> None:
+async def test_pre_release_database_is_rejected(revision: str, comment: str, make_database: MakeDatabase) -> None:
     url = await make_database("old")
     connection = await asyncpg.connect(url)
     await connection.execute(
@@ -91,13 +93,13 @@ async def test_a_pre_release_database_is_refused(revision: str, comment: str, ma
 
 
 @pytest.mark.parametrize("is_prepared", [True, False])
-async def test_a_migration_waits_for_nobody_for_long(
+async def test_blocked_migration_times_out_and_names_the_blocker(
     is_prepared: bool, make_database: MakeDatabase, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr("libs.runtime.migrate.LOCK_TIMEOUT_MS", 50)
-    monkeypatch.setattr("libs.runtime.migrate.LOCK_PAUSE_SECONDS", 0.01)
-    url, after = await make_database("lamps"), code(tmp_path / "after", 2)
-    await migrate(url, code(tmp_path / "before", 1))
+    monkeypatch.setattr("libs.runtime.migrate.LOCK_RETRY_DELAY_SECONDS", 0.01)
+    url, after = await make_database("lamps"), write_migrations(tmp_path / "after", 2)
+    await migrate(url, write_migrations(tmp_path / "before", 1))
     script = after / "versions" / "0002_lamps.py"
     script.write_text(script.read_text() + '    op.execute("CREATE INDEX ON lamps_0001 (id)")\n')
     other = await asyncpg.connect(url)
@@ -105,7 +107,7 @@ async def test_a_migration_waits_for_nobody_for_long(
     if is_prepared:
         await other.execute("PREPARE TRANSACTION 'lamp-1'")
 
-    with pytest.raises(CannotStart, match="lamp-1" if is_prepared else "pg_stat_activity"):
+    with pytest.raises(StartupError, match="lamp-1" if is_prepared else "pg_stat_activity"):
         await migrate(url, after)
 
     await other.execute("COMMIT PREPARED 'lamp-1'" if is_prepared else "COMMIT")

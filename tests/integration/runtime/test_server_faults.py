@@ -12,14 +12,14 @@ import asyncpg
 import pytest
 from sqlalchemy import text
 
-from dockyard.drill.network import Network
-from dockyard.local.account import server_account
+from dockyard.drill.fault_proxy import FaultProxyNetwork
+from dockyard.local.os_user import server_user
 from dockyard.local.ports import free_port
-from libs.kernel.errors import CannotStart, Unavailable
+from libs.kernel.errors import StartupError, UnavailableError
 from libs.runtime import database as databases
 from libs.runtime.database import Database
 from tests.conftest import MakeDatabase
-from tests.integration.edge.serving import closed_port
+from tests.integration.edge.servers import closed_port
 from tests.waiting import until
 
 BACKEND = text("SELECT pg_backend_pid()")
@@ -27,7 +27,7 @@ WRITE = text("CREATE TABLE IF NOT EXISTS lamps ()")
 
 
 @asynccontextmanager
-async def opened(url: str, pool_size: int = 1) -> AsyncIterator[Database]:
+async def open_database(url: str, pool_size: int = 1) -> AsyncIterator[Database]:
     database = Database.open(url, pool_size, "test")
     try:
         yield database
@@ -35,7 +35,7 @@ async def opened(url: str, pool_size: int = 1) -> AsyncIterator[Database]:
         await database.close()
 
 
-async def backends(database: Database, count: int = 1) -> set[int]:
+async def backend_pids(database: Database, count: int = 1) -> set[int]:
     """Use this many connections at once, and return their server processes."""
     async with AsyncExitStack() as stack:
         connections = [await stack.enter_async_context(database.read()) for _ in range(count)]
@@ -58,8 +58,8 @@ def with_address(url: str, address: str) -> str:
 async def test_a_read_only_server_is_not_ready_until_it_accepts_writes(make_database: MakeDatabase) -> None:
     url = await make_database("demoted")
     await set_default(url, "default_transaction_read_only = on")
-    async with opened(url) as database:
-        with pytest.raises(Unavailable, match="read-only"):
+    async with open_database(url) as database:
+        with pytest.raises(UnavailableError, match="read-only"):
             await database.ping()
         await set_default(url, "default_transaction_read_only = off")
         await database.ping()
@@ -73,18 +73,18 @@ async def test_a_demotion_replaces_every_pooled_connection(make_database: MakeDa
         async with database.transaction() as connection:
             await (connection.session if noticed_by == "session" else connection).execute(WRITE)
 
-    async with opened(await make_database("demoted"), 3) as database:
-        before = await backends(database, 3)
+    async with open_database(await make_database("demoted"), 3) as database:
+        before = await backend_pids(database, 3)
         async with database.read() as connection:
             await connection.run("SET default_transaction_read_only = on")
-        with pytest.raises(Unavailable, match="read-only"):
+        with pytest.raises(UnavailableError, match="read-only"):
             await use(database)
-        assert not before & await backends(database, 3)
+        assert not before & await backend_pids(database, 3)
         await use(database)
 
 
 async def test_a_connection_that_the_server_closed_while_idle_is_replaced(make_database: MakeDatabase) -> None:
-    async with opened(await make_database("closed")) as database:
+    async with open_database(await make_database("closed")) as database:
         async with database.read() as connection:
             driver = connection._driver
         driver.terminate()
@@ -92,10 +92,10 @@ async def test_a_connection_that_the_server_closed_while_idle_is_replaced(make_d
 
 
 async def test_a_long_idle_connection_is_replaced(make_database: MakeDatabase, monkeypatch: pytest.MonkeyPatch) -> None:
-    async with opened(await make_database("idle")) as database:
-        before = await backends(database)
+    async with open_database(await make_database("idle")) as database:
+        before = await backend_pids(database)
         monkeypatch.setattr(databases, "IDLE_SECONDS_MAX", 0.0)
-        assert await backends(database) != before
+        assert await backend_pids(database) != before
 
 
 async def test_one_timeout_replaces_every_pooled_connection(
@@ -105,12 +105,12 @@ async def test_one_timeout_replaces_every_pooled_connection(
     url = await make_database("dropped")
     server = urlsplit(url)
     assert server.hostname and server.port
-    network = Network({("service", "database"): (server.hostname, server.port)})
-    async with opened(with_address(url, f"127.0.0.1:{network.port('service', 'database')}"), 3) as database:
-        before = await backends(database, 3)
-        with network.frozen("database"), pytest.raises(Unavailable, match="does not respond"):
+    network = FaultProxyNetwork({("service", "database"): (server.hostname, server.port)})
+    async with open_database(with_address(url, f"127.0.0.1:{network.get_port('service', 'database')}"), 3) as database:
+        before = await backend_pids(database, 3)
+        with network.freeze("database"), pytest.raises(UnavailableError, match="does not respond"):
             await database.ping()
-        assert not before & await backends(database, 3)
+        assert not before & await backend_pids(database, 3)
     await asyncio.to_thread(network.close)
 
 
@@ -129,7 +129,7 @@ async def test_settings_that_the_libraries_depend_on_override_the_defaults(
 ) -> None:
     url = await make_database("configured")
     await set_default(url, f"{name} = '{default}'")
-    async with opened(url) as database, database.read() as connection:
+    async with open_database(url) as database, database.read() as connection:
         assert await connection.scalar(text("SELECT current_setting(:name)"), {"name": name}) == expected
 
 
@@ -139,7 +139,7 @@ async def test_settings_that_the_libraries_depend_on_override_the_defaults(
 )
 async def test_libpq_options_are_accepted(make_database: MakeDatabase, query: str) -> None:
     url = (await make_database("urls")).replace("postgresql://", "postgres://")
-    async with opened(f"{url}?{query}") as database:
+    async with open_database(f"{url}?{query}") as database:
         await database.check_server()
         await database.ping()
 
@@ -148,7 +148,7 @@ async def test_the_first_reachable_host_is_used(make_database: MakeDatabase) -> 
     url = await make_database("hosts")
     with closed_port() as port:
         hosts = f"127.0.0.1:{port},{urlsplit(url).netloc.rpartition('@')[2]}"
-        async with opened(with_address(url, hosts) + "?target_session_attrs=read-write") as database:
+        async with open_database(with_address(url, hosts) + "?target_session_attrs=read-write") as database:
             await database.ping()
 
 
@@ -164,8 +164,8 @@ async def test_the_first_reachable_host_is_used(make_database: MakeDatabase) -> 
 async def test_an_unusable_url_stops_start_up_with_the_reason(
     make_database: MakeDatabase, suffix: str, reason: str
 ) -> None:
-    async with opened(await make_database("urls") + suffix) as database:
-        with pytest.raises(CannotStart, match=reason):
+    async with open_database(await make_database("urls") + suffix) as database:
+        with pytest.raises(StartupError, match=reason):
             await database.check_server()
 
 
@@ -175,7 +175,7 @@ def pgbouncer(url: str, mode: str, directory: Path) -> Iterator[str]:
     program = shutil.which("pgbouncer")
     if program is None:
         pytest.skip("PgBouncer is not installed")
-    server, port, account = urlsplit(url), free_port(), server_account()
+    server, port, account = urlsplit(url), free_port(), server_user()
     users, configuration = directory / f"{mode}.users", directory / f"{mode}.ini"
     users.write_text(f'"{server.username}" "{server.password}"\n')
     configuration.write_text(
@@ -201,15 +201,15 @@ async def is_reachable(url: str) -> bool:
 async def test_pgbouncer_in_session_mode_keeps_timeouts(make_database: MakeDatabase, server_directory: Path) -> None:
     with pgbouncer(await make_database("pooled"), "session", server_directory) as url:
         await until(lambda: is_reachable(url))
-        async with opened(url) as database:
+        async with open_database(url) as database:
             await database.check_server()
             async with database.transaction() as connection:
                 assert await connection.scalar(text("SHOW lock_timeout")) == "5s"
 
 
-async def test_pgbouncer_in_transaction_mode_is_refused(make_database: MakeDatabase, server_directory: Path) -> None:
+async def test_pgbouncer_in_transaction_mode_is_rejected(make_database: MakeDatabase, server_directory: Path) -> None:
     with pgbouncer(await make_database("pooled"), "transaction", server_directory) as url:
         await until(lambda: is_reachable(url))
-        async with opened(url) as database:
-            with pytest.raises(CannotStart, match="set pool_mode = session"):
+        async with open_database(url) as database:
+            with pytest.raises(StartupError, match="set pool_mode = session"):
                 await database.check_server()

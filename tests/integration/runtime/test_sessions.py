@@ -12,7 +12,7 @@ from sqlalchemy.exc import IntegrityError
 from sqlalchemy.ext.asyncio import AsyncSession
 from sqlalchemy.orm import DeclarativeBase, Mapped, mapped_column
 
-from libs.kernel.errors import Unavailable
+from libs.kernel.errors import UnavailableError
 from libs.runtime.connection import Connection
 from libs.runtime.database import Database
 from tests.conftest import MakeDatabase
@@ -122,7 +122,7 @@ async def test_planner_settings_apply_only_to_fixed_statements(database: Databas
 
 
 async def test_a_connection_lost_under_the_session_is_unavailable(database: Database) -> None:
-    with pytest.raises(Unavailable):
+    with pytest.raises(UnavailableError):
         async with database.transaction() as connection:
             await connection.session.execute(text("SELECT pg_terminate_backend(pg_backend_pid())"))
     assert await committed_ids(database) == []

@@ -9,12 +9,12 @@ from pathlib import Path
 import pytest
 from opentelemetry.proto.collector.trace.v1.trace_service_pb2 import ExportTraceServiceRequest
 
-from dockyard.traces.receiver import receiving
-from dockyard.traces.spans import read
-from dockyard.traces.store import Requests
-from libs.telemetry.provider import TracingConfigError, create_tracer_provider
+from dockyard.traces.receiver import run_receiver
+from dockyard.traces.spans import decode_spans
+from dockyard.traces.store import SpanStore
+from libs.telemetry.tracer_provider import TracingConfigError, create_tracer_provider
 from libs.topology import HOST
-from tests.waiting import HANGS_SECONDS
+from tests.waiting import WAIT_TIMEOUT_SECONDS
 
 Export = Callable[..., list[ExportTraceServiceRequest]]
 
@@ -23,13 +23,13 @@ Export = Callable[..., list[ExportTraceServiceRequest]]
 def without_otel_variables(monkeypatch: pytest.MonkeyPatch) -> None:
     for name in [name for name in os.environ if name.startswith("OTEL_")]:
         monkeypatch.delenv(name)
-    monkeypatch.setenv("OTEL_EXPORTER_OTLP_TIMEOUT", str(HANGS_SECONDS))
+    monkeypatch.setenv("OTEL_EXPORTER_OTLP_TIMEOUT", str(WAIT_TIMEOUT_SECONDS))
 
 
 @pytest.fixture
 def export(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Export]:
     """End one span with these variables set, shut down, and return what a gRPC collector received."""
-    requests = Requests(tmp_path)
+    requests = SpanStore(tmp_path)
 
     def run(**variables: str) -> list[ExportTraceServiceRequest]:
         for name, value in variables.items():
@@ -37,21 +37,23 @@ def export(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Export]:
         provider = create_tracer_provider("order")
         provider.get_tracer("test").start_span("charge").end()
         provider.shutdown()
-        return list(requests.mentioning(b""))
+        return list(requests.search(b""))
 
-    with receiving(requests) as endpoint:
+    with run_receiver(requests) as endpoint:
         monkeypatch.setenv("OTEL_EXPORTER_OTLP_ENDPOINT", endpoint)
         yield run
 
 
 def test_an_endpoint_is_all_that_export_needs(export: Export) -> None:
     (request,) = export()
-    assert [(span.service, span.name) for span in read(request)] == [("order", "charge")]
+    assert [(span.service, span.name) for span in decode_spans(request)] == [("order", "charge")]
 
 
 def test_the_environment_overrides_the_resource(export: Export) -> None:
     (request,) = export(OTEL_SERVICE_NAME="shop-order", OTEL_RESOURCE_ATTRIBUTES="deployment.environment.name=staging")
-    resource = {one.key: one.value.string_value for one in request.resource_spans[0].resource.attributes}
+    resource = {
+        attribute.key: attribute.value.string_value for attribute in request.resource_spans[0].resource.attributes
+    }
     assert (resource["service.name"], resource["deployment.environment.name"]) == ("shop-order", "staging")
 
 
@@ -69,7 +71,7 @@ def test_spans_are_exported_over_http_with_the_configured_headers(export: Export
     class Collector(BaseHTTPRequestHandler):
         def do_POST(self) -> None:
             request = ExportTraceServiceRequest.FromString(self.rfile.read(int(self.headers["content-length"])))
-            received.append((self.path, self.headers["x-team"], [span.name for span in read(request)]))
+            received.append((self.path, self.headers["x-team"], [span.name for span in decode_spans(request)]))
             self.send_response(200)
             self.end_headers()
 

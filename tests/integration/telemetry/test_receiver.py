@@ -7,9 +7,9 @@ import grpc
 import pytest
 from opentelemetry.proto.collector.trace.v1.trace_service_pb2 import ExportTraceServiceRequest
 
-from dockyard.traces.receiver import SERVICE, receiving
-from dockyard.traces.store import Requests
-from tests.waiting import HANGS_SECONDS
+from dockyard.traces.receiver import SERVICE, run_receiver
+from dockyard.traces.store import SpanStore
+from tests.waiting import WAIT_TIMEOUT_SECONDS
 
 MB = 1_000_000
 Send = Callable[[bytes, grpc.Compression], bytes]
@@ -20,14 +20,14 @@ def send(tmp_path: Path) -> Iterator[Send]:
     # As a receiver leaves it that is killed while it writes.
     (tmp_path / "spans").write_bytes(b"\0\0\0\x40half")
     with (
-        receiving(Requests(tmp_path)) as endpoint,
+        run_receiver(SpanStore(tmp_path)) as endpoint,
         grpc.insecure_channel(endpoint.removeprefix("http://"), [("grpc.max_send_message_length", -1)]) as channel,
     ):
         export: grpc.UnaryUnaryMultiCallable[bytes, bytes] = channel.unary_unary(f"/{SERVICE}/Export")
-        yield lambda request, compression: bytes(export(request, timeout=HANGS_SECONDS, compression=compression))
+        yield lambda request, compression: bytes(export(request, timeout=WAIT_TIMEOUT_SECONDS, compression=compression))
 
 
-def spans(name: str) -> bytes:
+def export_request(name: str) -> bytes:
     request = ExportTraceServiceRequest()
     request.resource_spans.add().scope_spans.add().spans.add(name=name)
     return request.SerializeToString()
@@ -37,17 +37,17 @@ def spans(name: str) -> bytes:
     ("make", "compression", "code"),
     [
         (lambda: b"\xff" * 100, grpc.Compression.NoCompression, grpc.StatusCode.INVALID_ARGUMENT),
-        (lambda: spans("x" * 5 * MB), grpc.Compression.NoCompression, grpc.StatusCode.RESOURCE_EXHAUSTED),
-        (lambda: spans("x" * 200 * MB), grpc.Compression.Gzip, grpc.StatusCode.RESOURCE_EXHAUSTED),
+        (lambda: export_request("x" * 5 * MB), grpc.Compression.NoCompression, grpc.StatusCode.RESOURCE_EXHAUSTED),
+        (lambda: export_request("x" * 200 * MB), grpc.Compression.Gzip, grpc.StatusCode.RESOURCE_EXHAUSTED),
     ],
     ids=["no spans at all", "too many", "too many when unpacked"],
 )
-def test_what_cannot_be_kept_is_refused_and_the_next_is_taken(
+def test_invalid_export_is_rejected_and_the_next_one_is_stored(
     send: Send, tmp_path: Path, make: Callable[[], bytes], compression: grpc.Compression, code: grpc.StatusCode
 ) -> None:
-    with pytest.raises(grpc.RpcError) as refused:
+    with pytest.raises(grpc.RpcError) as raised:
         send(make(), compression)
-    assert refused.value.code() is code
-    assert send(spans("packed"), grpc.Compression.Gzip) == b""
-    (kept,) = Requests(tmp_path).mentioning(b"")
-    assert kept.resource_spans[0].scope_spans[0].spans[0].name == "packed"
+    assert raised.value.code() is code
+    assert send(export_request("packed"), grpc.Compression.Gzip) == b""
+    (stored,) = SpanStore(tmp_path).search(b"")
+    assert stored.resource_spans[0].scope_spans[0].spans[0].name == "packed"

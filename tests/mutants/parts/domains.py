@@ -1,78 +1,72 @@
 """Mutants of the services' domain rules."""
 
-from tests.mutants.bug import Bug
+from tests.mutants.mutant import Mutant
 
-BUGS = (
-    Bug(
+MUTANTS = (
+    Mutant(
         "stock is oversold",
         "services/inventory/domain.py",
         "if product.on_hand < line.quantity:",
         "if product.received < line.quantity:",
-        ("tests/unit/inventory/test_domain.py::test_what_is_held_cannot_be_taken",),
+        ("tests/unit/inventory/test_domain.py::test_held_stock_cannot_be_deducted_or_held_again",),
     ),
-    Bug(
+    Mutant(
         "a confirmation deducts restocked items",
         "services/inventory/domain.py",
         "Status.RESTOCKED: Status.RESTOCKED,\n}",
         "Status.RESTOCKED: Status.DEDUCTED,\n}",
-        ("tests/unit/inventory/test_domain.py::test_a_confirmation_makes_final_what_is_held_and_changes_nothing_else",),
+        ("tests/unit/inventory/test_domain.py::test_confirm_changes_only_held_deductions",),
     ),
-    Bug(
+    Mutant(
         "a dispatched shipment is cancelled",
         "services/shipping/domain.py",
         "    Status.RELEASED: Status.CANCELLED,\n    Status.CANCELLED",
         "    Status.RELEASED: Status.CANCELLED,\n    Status.DISPATCHED: Status.CANCELLED,\n    Status.CANCELLED",
-        ("tests/unit/shipping/test_domain.py::test_what_has_left_cannot_be_cancelled",),
+        ("tests/unit/shipping/test_domain.py::test_dispatched_shipment_cannot_be_cancelled",),
     ),
-    Bug(
+    Mutant(
         "a refund requested during a charge is lost",
         "services/payment/domain.py",
         "return Decision(replace(payment, refund_requested=True))",
         "return Decision(payment)",
-        ("tests/unit/payment/test_refund_wanted.py::test_money_wanted_back_too_early_goes_straight_on_to_its_refund",),
+        ("tests/unit/payment/test_early_refund.py::test_refund_requested_while_charging_leads_to_refunding",),
     ),
-    Bug(
+    Mutant(
         "a declined payment is confirmed",
         "services/payment/domain.py",
         "if payment is None or payment.status is Status.DECLINED:",
         "if payment is None:",
-        ("tests/unit/payment/test_domain.py::test_what_holds_no_money_cannot_be_confirmed",),
+        ("tests/unit/payment/test_domain.py::test_missing_or_declined_payment_cannot_be_confirmed",),
     ),
-    Bug(
+    Mutant(
         "recovery ignores a requested refund",
         "services/payment/domain.py",
         "if payment.refund_requested or payment.status in {Status.REFUNDING, Status.VOIDING}:",
         "if payment.status in {Status.REFUNDING, Status.VOIDING}:",
-        (
-            "tests/integration/payment/test_cashier.py::test_money_wanted_back_while_it_was_being_taken_is_given_back_though_nobody_asks_again",
-        ),
+        ("tests/integration/payment/test_payment_flow.py::test_recovery_completes_a_refund_requested_while_charging",),
     ),
-    Bug(
+    Mutant(
         "a withdrawn order is confirmed",
         "services/order/domain.py",
         "    if order.withdrawn:\n        raise Refused",
         "    if order.withdrawn and order.decided:\n        raise Refused",
-        (
-            "tests/integration/order/test_resolve.py::test_an_undecided_order_is_withdrawn_before_the_answer_and_never_confirmed",
-        ),
+        ("tests/integration/order/test_decision_log.py::test_undecided_order_is_durably_aborted_before_the_response",),
     ),
-    Bug(
+    Mutant(
         "an order is confirmed after a cancel request",
         "services/order/domain.py",
         "    if order.cancel_requested:\n        raise Refused",
         "    if order.cancel_requested and order.decided:\n        raise Refused",
-        ("tests/unit/order/test_domain.py::test_an_order_its_customer_wants_cancelled_is_not_confirmed",),
+        ("tests/unit/order/test_domain.py::test_order_with_a_cancel_request_cannot_be_confirmed",),
     ),
-    Bug(
+    Mutant(
         "a cancelled order is recorded as rejected",
         "services/order/domain.py",
         "    if order.cancel_requested:\n        return OrderCancelled(order.cancel_requested, at)\n",
         "",
-        (
-            "tests/unit/order/test_domain.py::test_an_undone_checkout_rejects_the_order_or_cancels_it_when_that_was_asked",
-        ),
+        ("tests/unit/order/test_domain.py::test_compensated_checkout_rejects_the_order_or_cancels_it_on_request",),
     ),
-    Bug(
+    Mutant(
         "the checkout charges the wrong amount",
         "services/order/saga.py",
         "        amount=order.total,\n",

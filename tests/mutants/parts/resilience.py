@@ -1,100 +1,100 @@
 """Mutants of the circuit breaker, retries and admission control."""
 
-from tests.mutants.bug import Bug
+from tests.mutants.mutant import Mutant
 
-BUGS = (
-    Bug(
+MUTANTS = (
+    Mutant(
         "the breaker rejects critical calls",
         "libs/resilience/call_policy.py",
         "if current_request().priority is Priority.CRITICAL:",
         "if False:",
-        ("tests/unit/resilience/test_call_policy.py::test_what_is_critical_is_tried_though_the_breaker_is_open",),
+        ("tests/unit/resilience/test_call_policy.py::test_critical_calls_bypass_an_open_breaker",),
     ),
-    Bug(
+    Mutant(
         "hedging ignores the retry budget",
         "libs/resilience/hedge.py",
         "and self._budget.try_withdraw()",
         "",
-        ("tests/unit/resilience/test_call_policy.py::test_when_all_reads_are_late_few_are_asked_twice",),
+        ("tests/unit/resilience/test_call_policy.py::test_the_retry_budget_limits_hedging",),
     ),
-    Bug(
+    Mutant(
         "the breaker counts rejections as failures",
-        "libs/resilience/breaker.py",
+        "libs/resilience/circuit_breaker.py",
         "    if _is_rejection(error):\n        return True\n",
         "    if _is_rejection(error):\n        return False\n",
-        ("tests/unit/resilience/test_breaker.py::test_a_refusal_never_opens_it",),
+        ("tests/unit/resilience/test_circuit_breaker.py::test_rejections_never_open_the_breaker",),
     ),
-    Bug(
+    Mutant(
         "the breaker counts short deadlines as failures",
-        "libs/resilience/breaker.py",
+        "libs/resilience/circuit_breaker.py",
         "return None if seconds < CONCLUSIVE_TIMEOUT_SECONDS else False",
         "return False",
-        ("tests/unit/resilience/test_breaker.py::test_callers_without_time_neither_open_it_nor_keep_it_closed",),
+        ("tests/unit/resilience/test_circuit_breaker.py::test_short_deadlines_and_cancellations_are_not_counted",),
     ),
-    Bug(
+    Mutant(
         "a call in doubt is retried without an idempotency key",
         "libs/resilience/retry.py",
         "return idempotent or isinstance(error, Unavailable)",
         "return True",
-        ("tests/unit/resilience/test_retry.py::test_doubt_is_cleared_up_by_asking_again_only_under_the_same_key",),
+        ("tests/unit/resilience/test_retry.py::test_a_call_in_doubt_is_retried_only_if_idempotent",),
     ),
-    Bug(
+    Mutant(
         "an unavailable retry hides an attempt in doubt",
         "libs/resilience/retry.py",
         "if not in_doubt:",
         "if True:",
         ("tests/unit/resilience/test_retry.py::test_a_call_stays_in_doubt_when_its_retry_is_unavailable",),
     ),
-    Bug(
+    Mutant(
         "stale HTTP connections stay in the pool",
-        "libs/edge/http_connections.py",
+        "libs/edge/http_connection_pool.py",
         "if transport is self._current:",
         "if False:",
         ("tests/integration/test_http_client.py::test_one_stale_connection_replaces_all_idle_ones",),
     ),
-    Bug(
+    Mutant(
         "a disconnect after the request counts as not sent",
-        "libs/edge/http_connections.py",
+        "libs/edge/http_connection_pool.py",
         "isinstance(error.__cause__, NOT_SENT)",
         "isinstance(error, httpx.ConnectError)",
         ("tests/integration/test_http_client.py::test_a_lost_response_is_in_doubt_and_not_retried_without_a_key",),
     ),
-    Bug(
+    Mutant(
         "the queue is served newest first",
         "libs/resilience/admission.py",
         "next(iter(self._queue))",
         "next(reversed(self._queue))",
         ("tests/unit/resilience/test_admission.py::test_queued_requests_are_admitted_in_arrival_order",),
     ),
-    Bug(
+    Mutant(
         "the queue exceeds its bound",
         "libs/resilience/admission.py",
         "len(self._queue) >= self._queue_length_max()",
         "False",
         ("tests/unit/resilience/test_admission.py::test_a_full_queue_rejects_at_once",),
     ),
-    Bug(
+    Mutant(
         "the queue stays long during overload",
         "libs/resilience/admission.py",
         "if self.is_overloaded else unused",
         "if False else unused",
         ("tests/unit/resilience/test_admission.py::test_the_queue_is_short_until_the_overload_is_over",),
     ),
-    Bug(
+    Mutant(
         "a cancelled request keeps its slot",
         "libs/resilience/admission.py",
         "self.release(key)  #",
         "pass  #",
         ("tests/unit/resilience/test_admission.py::test_a_cancelled_request_leaves_its_slot_to_the_next",),
     ),
-    Bug(
+    Mutant(
         "concurrent work sets the no-load latency",
-        "libs/resilience/limit.py",
+        "libs/resilience/concurrency_limit.py",
         "if started_at > self._last_loaded_at:",
         "if started_at > 0:",
-        ("tests/unit/resilience/test_limit.py::test_the_first_work_of_a_batch_is_not_a_no_load_sample",),
+        ("tests/unit/resilience/test_concurrency_limit.py::test_the_first_work_of_a_batch_is_not_a_no_load_sample",),
     ),
-    Bug(
+    Mutant(
         "a client cannot lower its priority",
         "libs/resilience/admission_http.py",
         "if current_request().priority is not Priority.SHEDDABLE:",

@@ -6,24 +6,24 @@ from dataclasses import replace
 
 import pytest
 
-from dockyard.audit.evidence import gather
 from dockyard.audit.records import (
-    BalanceRecord,
-    CapacityRecord,
+    AuditRecords,
+    CarrierCapacityRecord,
     ChargeRecord,
     ChoreographyRecord,
-    DeductionRecord,
-    EntryRecord,
-    ListingRecord,
+    LedgerEntryRecord,
     OrderRecord,
+    PaymentBalanceRecord,
     PaymentRecord,
-    PreparedRecord,
-    ProductRecord,
-    Records,
+    PreparedTransactionRecord,
+    ProductListingRecord,
+    ProductStockRecord,
     SagaRecord,
     ShipmentRecord,
+    StockDeductionRecord,
 )
-from dockyard.audit.rules import RULES, audit
+from dockyard.audit.rules import RULES, audit_records
+from dockyard.audit.transaction_index import build_index
 
 # In that order: confirmed, rejected and pending under the saga; pending under TCC with everything held, rejected under
 # two-phase commit, pending and choreographed.
@@ -35,11 +35,11 @@ ORDERS = (
     OrderRecord("ord_5", "rejected", 2, 250, "EUR", {"rope": 1}, "twophase", "eve"),
     OrderRecord("ord_6", "pending", 1, 250, "EUR", {"rope": 1}, "choreographed", "eve"),
 )
-LISTINGS = (ListingRecord("lamp", "Lamp", 4900, "EUR", 1), ListingRecord("rope", "Rope", 250, "EUR", 3))
+LISTINGS = (ProductListingRecord("lamp", "Lamp", 4900, "EUR", 1), ProductListingRecord("rope", "Rope", 250, "EUR", 3))
 
-CLEAN = Records(
+CLEAN_RECORDS = AuditRecords(
     orders=ORDERS,
-    views=ORDERS,
+    read_model=ORDERS,
     sagas=(
         SagaRecord("ord_1", "ended", ""),
         SagaRecord("ord_2", "ended", ""),
@@ -49,12 +49,12 @@ CLEAN = Records(
     ),
     choreographies=(ChoreographyRecord("ord_6", "running", "", -20.0),),
     listings=LISTINGS,
-    copies=LISTINGS,
-    products=(ProductRecord("lamp", 8, 0, 2, 10), ProductRecord("rope", 7, 3, 0, 10)),
+    catalogue=LISTINGS,
+    products=(ProductStockRecord("lamp", 8, 0, 2, 10), ProductStockRecord("rope", 7, 3, 0, 10)),
     deductions=(
-        DeductionRecord("ord_1", "deducted", {"lamp": 2}),
-        DeductionRecord("ord_2", "restocked", {"rope": 1}),
-        DeductionRecord("ord_4", "held", {"rope": 3}),
+        StockDeductionRecord("ord_1", "deducted", {"lamp": 2}),
+        StockDeductionRecord("ord_2", "restocked", {"rope": 1}),
+        StockDeductionRecord("ord_4", "held", {"rope": 3}),
     ),
     payments=(
         PaymentRecord("pay_1", "ord_1", "ada", 9800, "EUR", "charged"),
@@ -62,9 +62,9 @@ CLEAN = Records(
         PaymentRecord("pay_4", "ord_4", "bob", 750, "EUR", "authorised"),
         PaymentRecord("pay_5", "ord_5", "eve", 250, "EUR", "voided"),
     ),
-    entries=(EntryRecord("ent_1", "EUR", 0),),
-    balances=(BalanceRecord("pay_1", 9800), BalanceRecord("pay_2", 0)),
-    capacities=(CapacityRecord("gull", "DE", "2026-02-01", 2, 5),),
+    entries=(LedgerEntryRecord("ent_1", "EUR", 0),),
+    balances=(PaymentBalanceRecord("pay_1", 9800), PaymentBalanceRecord("pay_2", 0)),
+    capacities=(CarrierCapacityRecord("gull", "DE", "2026-02-01", 2, 5),),
     shipments=(
         ShipmentRecord("shp_1", "ord_1", "gull", "DE", "2026-02-01", "released", 1),
         ShipmentRecord("shp_2", "ord_2", "gull", "DE", "2026-02-01", "cancelled", 1),
@@ -76,247 +76,280 @@ CLEAN = Records(
         ChargeRecord("ch_4", "pay_4", 750, "EUR", 0, "authorised"),
         ChargeRecord("ch_5", "pay_5", 250, "EUR", 0, "voided"),
     ),
-    prepared=(PreparedRecord("inventory", "dockyard/inventory/ord_4", "ord_4", 2.0),),
+    prepared=(PreparedTransactionRecord("inventory", "dockyard/inventory/ord_4", "ord_4", 2.0),),
 )
 
-Plant = Callable[[Records], Records]
+Mutation = Callable[[AuditRecords], AuditRecords]
 
 
 def test_clean_records_have_no_violation() -> None:
-    assert audit(CLEAN) == []
+    assert audit_records(CLEAN_RECORDS) == []
 
 
-def first(field: str, **changes: object) -> Plant:
+def change_first(field: str, **changes: object) -> Mutation:
     """Changes the first row of one kind of record."""
 
-    def plant(records: Records) -> Records:
+    def mutate(records: AuditRecords) -> AuditRecords:
         head, *rest = getattr(records, field)
         return replace(records, **{field: (replace(head, **changes), *rest)})
 
-    return plant
+    return mutate
 
 
-def extra(field: str, row: object) -> Plant:
+def add_row(field: str, row: object) -> Mutation:
     return lambda records: replace(records, **{field: (*getattr(records, field), row)})
 
 
-def without_first(field: str) -> Plant:
+def remove_first(field: str) -> Mutation:
     return lambda records: replace(records, **{field: getattr(records, field)[1:]})
 
 
-def instead(field: str, place: int, **changes: object) -> Plant:
+def change_row(field: str, index: int, **changes: object) -> Mutation:
     """Changes the row at this place, counted from 0."""
 
-    def plant(records: Records) -> Records:
+    def mutate(records: AuditRecords) -> AuditRecords:
         rows = list(getattr(records, field))
-        rows[place] = replace(rows[place], **changes)
+        rows[index] = replace(rows[index], **changes)
         return replace(records, **{field: tuple(rows)})
 
-    return plant
+    return mutate
 
 
-def without(field: str, place: int) -> Plant:
-    def plant(records: Records) -> Records:
+def remove_row(field: str, index: int) -> Mutation:
+    def mutate(records: AuditRecords) -> AuditRecords:
         rows = list(getattr(records, field))
-        del rows[place]
+        del rows[index]
         return replace(records, **{field: tuple(rows)})
 
-    return plant
+    return mutate
 
 
-def planted(*plants: Plant) -> Plant:
-    def plant(records: Records) -> Records:
-        for one in plants:
-            records = one(records)
+def compose(*mutations: Mutation) -> Mutation:
+    def mutate(records: AuditRecords) -> AuditRecords:
+        for mutation in mutations:
+            records = mutation(records)
         return records
 
-    return plant
+    return mutate
 
 
-def naive(*further: Plant) -> Plant:
+def make_naive(*mutations: Mutation) -> Mutation:
     """The third order becomes one whose calls were made in a row, by somebody who is gone."""
-    return planted(instead("orders", 2, coordination="naive"), without("sagas", 2), *further)
+    return compose(change_row("orders", 2, coordination="naive"), remove_row("sagas", 2), *mutations)
 
 
-CHARGED = planted(
-    extra("payments", PaymentRecord("pay_3", "ord_3", "bob", 250, "EUR", "charged")),
-    extra("charges", ChargeRecord("ch_3", "pay_3", 250, "EUR", 0, "captured")),
+ADD_CHARGE = compose(
+    add_row("payments", PaymentRecord("pay_3", "ord_3", "bob", 250, "EUR", "charged")),
+    add_row("charges", ChargeRecord("ch_3", "pay_3", 250, "EUR", 0, "captured")),
 )
 
 
-PLANTS: dict[str, tuple[Plant, str]] = {
-    "a pending order that no saga knows": (without("sagas", 2), "G1 abandoned ord_3"),
-    "a pending order whose saga ended": (instead("sagas", 2, status="ended"), "G1 abandoned ord_3"),
+VIOLATION_CASES: dict[str, tuple[Mutation, str]] = {
+    "a pending order that no saga knows": (remove_row("sagas", 2), "G1 abandoned ord_3"),
+    "a pending order whose saga ended": (change_row("sagas", 2, status="ended"), "G1 abandoned ord_3"),
     "a saga parked without a reason": (
-        instead("sagas", 2, status="parked"),
+        change_row("sagas", 2, status="parked"),
         "G1 parked-without-reason ord_3",
     ),
     "a second charge": (
-        extra("charges", ChargeRecord("ch_9", "pay_1", 9800, "EUR", 0, "captured")),
+        add_row("charges", ChargeRecord("ch_9", "pay_1", 9800, "EUR", 0, "captured")),
         "G2 charged-twice ord_1",
     ),
     "a second deduction": (
-        extra("deductions", DeductionRecord("ord_1", "deducted", {"lamp": 2})),
+        add_row("deductions", StockDeductionRecord("ord_1", "deducted", {"lamp": 2})),
         "G2 deducted-twice ord_1",
     ),
     "a second shipment": (
-        extra("shipments", ShipmentRecord("shp_9", "ord_1", "gull", "DE", "2026-02-01", "booked", 1)),
+        add_row("shipments", ShipmentRecord("shp_9", "ord_1", "gull", "DE", "2026-02-01", "booked", 1)),
         "G2 shipped-twice ord_1",
     ),
-    "more refunded than charged": (instead("charges", 1, refunded_minor=500), "G2 refunded-too-much ch_2"),
-    "confirmed, never charged": (without_first("charges"), "G3 not-paid-once ord_1"),
-    "confirmed, charge refunded": (first("charges", refunded_minor=9800), "G3 not-paid-once ord_1"),
-    "confirmed, wrong amount": (first("charges", amount_minor=1), "G3 wrong-amount ord_1"),
-    "confirmed, stock put back": (first("deductions", status="restocked"), "G3 stock-not-deducted ord_1"),
-    "confirmed, other stock taken": (first("deductions", lines={"lamp": 1}), "G3 wrong-stock ord_1"),
-    "confirmed, shipment cancelled": (first("shipments", status="cancelled"), "G3 no-live-shipment ord_1"),
-    "rejected, money kept": (instead("charges", 1, refunded_minor=0), "G4 charge-not-refunded ord_2"),
-    "rejected, stock kept": (instead("deductions", 1, status="deducted"), "G4 stock-not-released ord_2"),
-    "rejected, shipment kept": (instead("shipments", 1, status="booked"), "G4 shipment-not-cancelled ord_2"),
+    "more refunded than charged": (change_row("charges", 1, refunded_minor=500), "G2 refunded-too-much ch_2"),
+    "confirmed, never charged": (remove_first("charges"), "G3 not-paid-once ord_1"),
+    "confirmed, charge refunded": (change_first("charges", refunded_minor=9800), "G3 not-paid-once ord_1"),
+    "confirmed, wrong amount": (change_first("charges", amount_minor=1), "G3 wrong-amount ord_1"),
+    "confirmed, stock put back": (change_first("deductions", status="restocked"), "G3 stock-not-deducted ord_1"),
+    "confirmed, other stock taken": (change_first("deductions", lines={"lamp": 1}), "G3 wrong-stock ord_1"),
+    "confirmed, shipment cancelled": (change_first("shipments", status="cancelled"), "G3 no-live-shipment ord_1"),
+    "rejected, money kept": (change_row("charges", 1, refunded_minor=0), "G4 charge-not-refunded ord_2"),
+    "rejected, stock kept": (change_row("deductions", 1, status="deducted"), "G4 stock-not-released ord_2"),
+    "rejected, shipment kept": (change_row("shipments", 1, status="booked"), "G4 shipment-not-cancelled ord_2"),
     "an effect of an order that does not exist": (
-        extra("deductions", DeductionRecord("ord_9", "restocked", {})),
+        add_row("deductions", StockDeductionRecord("ord_9", "restocked", {})),
         "G4 orphan-deduction ord_9",
     ),
     "a charge that no payment knows": (
-        extra("charges", ChargeRecord("ch_9", "pay_9", 100, "EUR", 0, "captured")),
+        add_row("charges", ChargeRecord("ch_9", "pay_9", 100, "EUR", 0, "captured")),
         "G4 orphan-charge ch_9",
     ),
-    "a choreographed order that nobody noted": (without_first("choreographies"), "G1 abandoned ord_6"),
-    "a choreographed order whose checkout ended": (first("choreographies", status="ended"), "G1 abandoned ord_6"),
+    "a choreographed order that nobody noted": (remove_first("choreographies"), "G1 abandoned ord_6"),
+    "a choreographed order whose checkout ended": (
+        change_first("choreographies", status="ended"),
+        "G1 abandoned ord_6",
+    ),
     "a choreography parked without a reason": (
-        first("choreographies", status="parked"),
+        change_first("choreographies", status="parked"),
         "G1 parked-without-reason ord_6",
     ),
     "a choreography past its deadline": (
-        first("choreographies", overdue_seconds=60.0),
+        change_first("choreographies", overdue_seconds=60.0),
         "G1 choreography-overdue ord_6",
     ),
     "a choreography that never comes back": (
-        first("choreographies", status="aborted", overdue_seconds=60.0),
+        change_first("choreographies", status="aborted", overdue_seconds=60.0),
         "G1 choreography-overdue ord_6",
     ),
-    "calls in a row whose caller is gone": (naive(), "G1 abandoned ord_3"),
-    "calls in a row that took the money and no more": (naive(CHARGED), "G4 charge-not-refunded ord_3"),
+    "calls in a row whose caller is gone": (make_naive(), "G1 abandoned ord_3"),
+    "calls in a row that took the money and no more": (make_naive(ADD_CHARGE), "G4 charge-not-refunded ord_3"),
     "calls in a row that took the stock and no more": (
-        naive(extra("deductions", DeductionRecord("ord_3", "deducted", {"rope": 1}))),
+        make_naive(add_row("deductions", StockDeductionRecord("ord_3", "deducted", {"rope": 1}))),
         "G4 stock-not-released ord_3",
     ),
     "calls in a row that sent the goods and no more": (
-        naive(extra("shipments", ShipmentRecord("shp_3", "ord_3", "gull", "DE", "2026-02-01", "booked", 1))),
+        make_naive(add_row("shipments", ShipmentRecord("shp_3", "ord_3", "gull", "DE", "2026-02-01", "booked", 1))),
         "G4 shipment-not-cancelled ord_3",
     ),
     "a second authorisation": (
-        extra("charges", ChargeRecord("ch_9", "pay_4", 750, "EUR", 0, "authorised")),
+        add_row("charges", ChargeRecord("ch_9", "pay_4", 750, "EUR", 0, "authorised")),
         "G2 charged-twice ord_4",
     ),
-    "a refund of what was only authorised": (instead("charges", 2, refunded_minor=750), "G2 refunded-too-much ch_4"),
-    "confirmed, never captured": (first("charges", status="authorised"), "G3 not-paid-once ord_1"),
-    "confirmed, stock still held": (first("deductions", status="held"), "G3 hold-not-released ord_1"),
-    "confirmed, money still authorised": (first("charges", status="authorised"), "G3 hold-not-released ord_1"),
-    "confirmed, place still held": (first("shipments", status="held"), "G3 hold-not-released ord_1"),
-    "rejected, stock still held": (instead("deductions", 1, status="held"), "G4 hold-not-released ord_2"),
-    "rejected, payment still authorised": (instead("payments", 3, status="authorised"), "G4 hold-not-released ord_5"),
-    "rejected, the processor still keeps it": (
-        instead("charges", 3, status="authorised"),
+    "a refund of what was only authorised": (change_row("charges", 2, refunded_minor=750), "G2 refunded-too-much ch_4"),
+    "confirmed, never captured": (change_first("charges", status="authorised"), "G3 not-paid-once ord_1"),
+    "confirmed, stock still held": (change_first("deductions", status="held"), "G3 hold-not-released ord_1"),
+    "confirmed, money still authorised": (change_first("charges", status="authorised"), "G3 hold-not-released ord_1"),
+    "confirmed, place still held": (change_first("shipments", status="held"), "G3 hold-not-released ord_1"),
+    "rejected, stock still held": (change_row("deductions", 1, status="held"), "G4 hold-not-released ord_2"),
+    "rejected, payment still authorised": (
+        change_row("payments", 3, status="authorised"),
         "G4 hold-not-released ord_5",
     ),
-    "rejected, captured all the same": (instead("charges", 3, status="captured"), "G4 charge-not-refunded ord_5"),
+    "rejected, the processor still keeps it": (
+        change_row("charges", 3, status="authorised"),
+        "G4 hold-not-released ord_5",
+    ),
+    "rejected, captured all the same": (change_row("charges", 3, status="captured"), "G4 charge-not-refunded ord_5"),
     "cancelled, place still held": (
-        planted(instead("orders", 1, status="cancelled"), instead("shipments", 1, status="held")),
+        compose(change_row("orders", 1, status="cancelled"), change_row("shipments", 1, status="held")),
         "G4 hold-not-released ord_2",
     ),
-    "a hold that nobody will ever end": (without("sagas", 3), "G4 hold-not-released ord_4"),
+    "a hold that nobody will ever end": (remove_row("sagas", 3), "G4 hold-not-released ord_4"),
     "an authorisation that no payment knows": (
-        extra("charges", ChargeRecord("ch_9", "pay_9", 100, "EUR", 0, "authorised")),
+        add_row("charges", ChargeRecord("ch_9", "pay_9", 100, "EUR", 0, "authorised")),
         "G4 orphan-charge ch_9",
     ),
-    "prepared past its bound": (first("prepared", age_seconds=90.0), "G4 prepared-not-resolved ord_4"),
+    "prepared past its bound": (change_first("prepared", age_seconds=90.0), "G4 prepared-not-resolved ord_4"),
     "prepared, and rejected": (
-        first("prepared", gid="dockyard/payment/ord_5", transaction_id="ord_5"),
+        change_first("prepared", gid="dockyard/payment/ord_5", transaction_id="ord_5"),
         "G4 prepared-not-resolved ord_5",
     ),
     "prepared, and confirmed": (
-        first("prepared", gid="dockyard/payment/ord_1", transaction_id="ord_1"),
+        change_first("prepared", gid="dockyard/payment/ord_1", transaction_id="ord_1"),
         "G3 prepared-not-resolved ord_1",
     ),
     "prepared by nobody we know": (
-        extra("prepared", PreparedRecord("order", "somebody", "", 90.0)),
+        add_row("prepared", PreparedTransactionRecord("order", "somebody", "", 90.0)),
         "G4 prepared-not-resolved somebody",
     ),
-    "more reserved than is held": (instead("products", 1, on_hand=6, reserved=4), "G5 reserved-mismatch rope"),
+    "more reserved than is held": (change_row("products", 1, on_hand=6, reserved=4), "G5 reserved-mismatch rope"),
     "a hold that nothing is reserved for": (
-        instead("products", 1, on_hand=10, reserved=0),
+        change_row("products", 1, on_hand=10, reserved=0),
         "G5 reserved-mismatch rope",
     ),
-    "an authorisation in the ledger": (extra("balances", BalanceRecord("pay_4", 750)), "G5 ledger-mismatch pay_4"),
-    "authorised here, captured there": (instead("charges", 2, status="captured"), "G5 provider-mismatch pay_4"),
-    "charged here, voided there": (first("charges", status="voided"), "G5 provider-mismatch pay_1"),
-    "a held place that nobody counts": (first("capacities", booked=1), "G5 capacity-mismatch gull"),
-    "an entry that does not balance": (first("entries", sum_minor=1), "G5 entry-unbalanced ent_1"),
-    "a payment the ledger missed": (first("balances", charged_minor=0), "G5 ledger-mismatch pay_1"),
-    "a payment the processor never made": (without_first("charges"), "G5 provider-mismatch pay_1"),
-    "stock that vanished": (first("products", on_hand=7), "G5 stock-lost lamp"),
-    "stock below zero": (first("products", on_hand=-1, sold=11), "G5 stock-lost lamp"),
-    "sold without a deduction": (first("products", sold=3, on_hand=7), "G5 sold-mismatch lamp"),
-    "a day oversold": (first("capacities", parcels_per_day=0), "G5 capacity-oversold gull"),
-    "a day miscounted": (first("capacities", booked=3), "G5 capacity-mismatch gull"),
-    "a booking on a day nobody counts": (without_first("capacities"), "G5 capacity-mismatch gull"),
-    "a view that misses an order": (without_first("views"), "G10 read-model-missing-order ord_1"),
+    "an authorisation in the ledger": (
+        add_row("balances", PaymentBalanceRecord("pay_4", 750)),
+        "G5 ledger-mismatch pay_4",
+    ),
+    "authorised here, captured there": (change_row("charges", 2, status="captured"), "G5 provider-mismatch pay_4"),
+    "charged here, voided there": (change_first("charges", status="voided"), "G5 provider-mismatch pay_1"),
+    "a held place that nobody counts": (change_first("capacities", booked=1), "G5 capacity-mismatch gull"),
+    "an entry that does not balance": (change_first("entries", sum_minor=1), "G5 entry-unbalanced ent_1"),
+    "a payment the ledger missed": (change_first("balances", charged_minor=0), "G5 ledger-mismatch pay_1"),
+    "a payment the processor never made": (remove_first("charges"), "G5 provider-mismatch pay_1"),
+    "stock that vanished": (change_first("products", on_hand=7), "G5 stock-lost lamp"),
+    "stock below zero": (change_first("products", on_hand=-1, sold=11), "G5 stock-lost lamp"),
+    "sold without a deduction": (change_first("products", sold=3, on_hand=7), "G5 sold-mismatch lamp"),
+    "a day oversold": (change_first("capacities", parcels_per_day=0), "G5 capacity-oversold gull"),
+    "a day miscounted": (change_first("capacities", booked=3), "G5 capacity-mismatch gull"),
+    "a booking on a day nobody counts": (remove_first("capacities"), "G5 capacity-mismatch gull"),
+    "a view that misses an order": (remove_first("views"), "G10 read-model-missing-order ord_1"),
     "a checkout that goes on after its order": (
-        extra("choreographies", ChoreographyRecord("ord_1", "running", "", -9.0)),
+        add_row("choreographies", ChoreographyRecord("ord_1", "running", "", -9.0)),
         "G1 choreography-unfinished ord_1",
     ),
-    "a view that lags": (first("views", status="pending", version=1), "G10 read-model-mismatch ord_1"),
-    "a view that gives it to somebody else": (first("views", customer_id="eve"), "G10 read-model-mismatch ord_1"),
-    "a view of other lines": (first("views", lines={"lamp": 1}), "G10 read-model-mismatch ord_1"),
-    "a confirmation that shipping never heard": (first("shipments", status="booked"), "G8 shipment-not-released ord_1"),
-    "a parcel that left unheard": (first("shipments", status="dispatched"), "G8 dispatch-not-applied ord_1"),
-    "an order shipped without a parcel": (first("orders", status="shipped"), "G8 shipped-without-dispatch ord_1"),
-    "a product that was never heard of": (without_first("copies"), "G8 product-not-replicated lamp"),
-    "a price change that was never heard of": (first("copies", price_minor=4500, revision=0), "G8 price-mismatch lamp"),
-    "another price at the same revision": (first("copies", price_minor=1), "G8 price-mismatch lamp"),
-    "a product that nobody sells": (without_first("listings"), "G8 product-not-in-inventory lamp"),
+    "a view that lags": (change_first("views", status="pending", version=1), "G10 read-model-mismatch ord_1"),
+    "a view that gives it to somebody else": (
+        change_first("views", customer_id="eve"),
+        "G10 read-model-mismatch ord_1",
+    ),
+    "a view of other lines": (change_first("views", lines={"lamp": 1}), "G10 read-model-mismatch ord_1"),
+    "a confirmation that shipping never heard": (
+        change_first("shipments", status="booked"),
+        "G8 shipment-not-released ord_1",
+    ),
+    "a parcel that left unheard": (change_first("shipments", status="dispatched"), "G8 dispatch-not-applied ord_1"),
+    "an order shipped without a parcel": (
+        change_first("orders", status="shipped"),
+        "G8 shipped-without-dispatch ord_1",
+    ),
+    "a product that was never heard of": (remove_first("copies"), "G8 product-not-replicated lamp"),
+    "a price change that was never heard of": (
+        change_first("copies", price_minor=4500, revision=0),
+        "G8 price-mismatch lamp",
+    ),
+    "another price at the same revision": (change_first("copies", price_minor=1), "G8 price-mismatch lamp"),
+    "a product that nobody sells": (remove_first("listings"), "G8 product-not-in-inventory lamp"),
     "a view that invents an order": (
-        extra("views", replace(ORDERS[0], order_id="ord_9")),
+        add_row("views", replace(ORDERS[0], order_id="ord_9")),
         "G10 read-model-unknown-order ord_9",
     ),
 }
 
 
-@pytest.mark.parametrize(("plant", "expected"), PLANTS.values(), ids=PLANTS.keys())
-def test_a_planted_violation_is_reported(plant: Plant, expected: str) -> None:
-    found = [f"{violation.guarantee} {violation.rule} {violation.ids[0]}" for violation in audit(plant(CLEAN))]
-    assert expected in found
+@pytest.mark.parametrize(("mutate", "expected"), VIOLATION_CASES.values(), ids=VIOLATION_CASES.keys())
+def test_injected_violation_is_reported(mutate: Mutation, expected: str) -> None:
+    violations = [
+        f"{violation.guarantee} {violation.rule} {violation.ids[0]}"
+        for violation in audit_records(mutate(CLEAN_RECORDS))
+    ]
+    assert expected in violations
 
 
-@pytest.mark.parametrize("plant", [lambda records: records, *(plant for plant, _ in PLANTS.values())])
-def test_what_is_forgotten_of_orders_that_ended_makes_no_difference(plant: Plant) -> None:
+@pytest.mark.parametrize("mutate", [lambda records: records, *(mutate for mutate, _ in VIOLATION_CASES.values())])
+def test_purging_finished_checkouts_does_not_change_the_result(mutate: Mutation) -> None:
     """Neither is anything found that is none, nor is anything missed that is wrong with what is left."""
-    records = plant(CLEAN)
-    sagas = [one for one in records.sagas if one.status != "ended"]
-    choreographies = [one for one in records.choreographies if one.status != "ended"]
-    forgotten = audit(replace(records, sagas=sagas, choreographies=choreographies))
-    assert [(one.rule, one.ids) for one in forgotten] == [(one.rule, one.ids) for one in audit(records)]
+    records = mutate(CLEAN_RECORDS)
+    sagas = [item for item in records.sagas if item.status != "ended"]
+    choreographies = [item for item in records.choreographies if item.status != "ended"]
+    after_purge = audit_records(replace(records, sagas=sagas, choreographies=choreographies))
+    assert [(item.rule, item.ids) for item in after_purge] == [(item.rule, item.ids) for item in audit_records(records)]
 
 
-def test_amounts_are_told_as_money() -> None:
+def test_amounts_are_formatted_as_money() -> None:
     """Every violation about money has its cents behind a point."""
-    told = {one.rule: one.message for plant, _ in PLANTS.values() for one in audit(plant(CLEAN))}
+    messages = {
+        violation.rule: violation.message
+        for mutate, _ in VIOLATION_CASES.values()
+        for violation in audit_records(mutate(CLEAN_RECORDS))
+    }
     amounts = re.compile(r"-?\d+\.\d\d EUR")
-    about_money = (
+    money_rules = (
         "wrong-amount", "charge-not-refunded", "refunded-too-much", "entry-unbalanced", "ledger-mismatch", "provider-mismatch",
         "price-mismatch",
     )  # fmt: skip
-    assert [rule for rule in about_money if not amounts.search(told[rule])] == []
-    assert [message for message in told.values() if "EUR" in amounts.sub("", message)] == []
+    assert [rule for rule in money_rules if not amounts.search(messages[rule])] == []
+    assert [message for message in messages.values() if "EUR" in amounts.sub("", message)] == []
 
 
-def test_every_rule_has_been_seen_failing() -> None:
-    seen = {rule for rule in RULES for plant, _ in PLANTS.values() if any(rule(plant(CLEAN), gather(plant(CLEAN))))}
-    assert seen == set(RULES)
+def test_every_rule_is_triggered_by_some_case() -> None:
+    triggered = {
+        rule
+        for rule in RULES
+        for mutate, _ in VIOLATION_CASES.values()
+        if any(rule(mutate(CLEAN_RECORDS), build_index(mutate(CLEAN_RECORDS))))
+    }
+    assert triggered == set(RULES)
 
 
-STYLES = {
+COORDINATION_BY_CASE = {
     "calls in a row whose caller is gone": "naive",
     "a hold that nobody will ever end": "tcc",
     "prepared, and rejected": "twophase",
@@ -329,22 +362,29 @@ STYLES = {
 }
 
 
-@pytest.mark.parametrize("plant", STYLES)
-def test_a_violation_says_how_its_order_was_coordinated(plant: str) -> None:
-    change, expected = PLANTS[plant]
-    found = [one for one in audit(change(CLEAN)) if f"{one.guarantee} {one.rule} {one.ids[0]}" == expected]
-    assert {one.coordination for one in found} == {STYLES[plant]}
+@pytest.mark.parametrize("case", COORDINATION_BY_CASE)
+def test_violation_carries_the_coordination_mode_of_its_order(case: str) -> None:
+    mutate, expected = VIOLATION_CASES[case]
+    violations = [
+        violation
+        for violation in audit_records(mutate(CLEAN_RECORDS))
+        if f"{violation.guarantee} {violation.rule} {violation.ids[0]}" == expected
+    ]
+    assert {violation.coordination for violation in violations} == {COORDINATION_BY_CASE[case]}
 
 
 @pytest.mark.parametrize(
-    ("status", "late"), [("running", -1.0), ("running", 5.0), ("parked", 900.0), ("ended", 900.0), ("aborted", 5.0)]
+    ("status", "overdue_seconds"),
+    [("running", -1.0), ("running", 5.0), ("parked", 900.0), ("ended", 900.0), ("aborted", 5.0)],
 )
-def test_a_choreography_may_be_parked_and_a_little_late(status: str, late: float) -> None:
-    change = first("choreographies", status=status, parked_reason="shipping is away", overdue_seconds=late)
-    assert "choreography-overdue" not in {one.rule for one in audit(change(CLEAN))}
+def test_parked_or_slightly_late_choreography_is_not_overdue(status: str, overdue_seconds: float) -> None:
+    mutate = change_first(
+        "choreographies", status=status, parked_reason="shipping is away", overdue_seconds=overdue_seconds
+    )
+    assert "choreography-overdue" not in {violation.rule for violation in audit_records(mutate(CLEAN_RECORDS))}
 
 
 @pytest.mark.parametrize("status", ["authorising", "charging", "capturing", "voiding", "refunding"])
-def test_a_payment_that_moves_may_differ_from_the_ledger_and_the_processor(status: str) -> None:
-    change = planted(instead("payments", 2, status=status), instead("charges", 2, status="captured"))
-    assert audit(change(CLEAN)) == []
+def test_in_flight_payment_may_differ_from_ledger_and_provider(status: str) -> None:
+    mutate = compose(change_row("payments", 2, status=status), change_row("charges", 2, status="captured"))
+    assert audit_records(mutate(CLEAN_RECORDS)) == []

@@ -7,15 +7,15 @@ from google.protobuf.message import DecodeError, Message
 from msgspec.structs import replace
 
 from dockyard_contracts.events.v1 import events_pb2
-from libs.choreography.events import concerns, reactions, said
-from libs.kernel.errors import InDoubt, Locked, Refused, Unavailable
+from libs.choreography.events import match_rules, result_event, should_handle
+from libs.kernel.errors import InDoubtError, LockTimeoutError, RejectedError, UnavailableError
 from libs.messaging.event import Delivery
-from services.inventory.choreography import PART
+from services.inventory.choreography import RULES
 
 NOON = datetime(2026, 1, 31, 12, tzinfo=UTC)
 
 
-def delivered(event: Message, data: bytes | None = None) -> Delivery:
+def make_delivery(event: Message, data: bytes | None = None) -> Delivery:
     return Delivery(
         id="evt_1",
         topic="orders",
@@ -31,7 +31,7 @@ def delivered(event: Message, data: bytes | None = None) -> Delivery:
 
 
 @pytest.mark.parametrize(
-    ("event", "concerned"),
+    ("event", "is_handled"),
     [
         (events_pb2.OrderPlaced(order_id="ord_1", coordination="choreographed"), True),
         (events_pb2.OrderPlaced(order_id="ord_1", coordination="orchestrated"), False),
@@ -40,42 +40,42 @@ def delivered(event: Message, data: bytes | None = None) -> Delivery:
         (events_pb2.OrderConfirmed(order_id="ord_1"), False),
     ],
 )
-def test_a_service_is_concerned_with_what_its_table_names_and_with_orders_that_nobody_coordinates(
-    event: Message, concerned: bool
-) -> None:
-    assert concerns(PART, delivered(event)) is concerned
-    assert len(reactions(PART, [delivered(event)])) == concerned
+def test_service_handles_only_its_rules_and_choreographed_orders(event: Message, is_handled: bool) -> None:
+    assert should_handle(RULES, make_delivery(event)) is is_handled
+    assert len(match_rules(RULES, [make_delivery(event)])) == is_handled
 
 
-def test_what_cannot_be_read_is_not_passed_over() -> None:
-    broken = delivered(events_pb2.OrderPlaced(), data=b"\xff")
-    assert concerns(PART, broken)
+def test_undecodable_event_raises_instead_of_being_skipped() -> None:
+    broken = make_delivery(events_pb2.OrderPlaced(), data=b"\xff")
+    assert should_handle(RULES, broken)
     with pytest.raises(DecodeError):
-        reactions(PART, [broken])
+        match_rules(RULES, [broken])
 
 
-def test_what_comes_after_its_order_gave_up_takes_nothing_and_whatever_gives_back_is_never_too_late() -> None:
+def test_expired_action_events_are_dropped_but_compensations_are_not() -> None:
     placed = events_pb2.OrderPlaced(order_id="ord_1", coordination="choreographed", time_left_ms=30_000)
-    for age_seconds, begun in ((29.0, 1), (30.0, 0)):
-        late = replace(delivered(placed), age_seconds=age_seconds)
-        assert len(reactions(PART, [late])) == begun
-    forever = replace(delivered(events_pb2.OrderPlaced(coordination="choreographed")), age_seconds=1e6)
-    back = replace(delivered(events_pb2.PaymentRefunded(order_id="ord_1")), age_seconds=1e6)
-    assert len(reactions(PART, [forever, back])) == 2
+    for age_seconds, match_count in ((29.0, 1), (30.0, 0)):
+        late = replace(make_delivery(placed), age_seconds=age_seconds)
+        assert len(match_rules(RULES, [late])) == match_count
+    without_deadline = replace(make_delivery(events_pb2.OrderPlaced(coordination="choreographed")), age_seconds=1e6)
+    compensation = replace(make_delivery(events_pb2.PaymentRefunded(order_id="ord_1")), age_seconds=1e6)
+    assert len(match_rules(RULES, [without_deadline, compensation])) == 2
 
 
-def test_the_time_that_an_order_waits_travels_with_every_step() -> None:
+def test_checkout_deadline_is_propagated_to_the_next_event() -> None:
     placed = events_pb2.OrderPlaced(order_id="ord_1", coordination="choreographed", time_left_ms=30_000)
-    (reaction,) = reactions(PART, [delivered(placed)])
-    deducted = said(reaction, None, NOON)
+    (rule_match,) = match_rules(RULES, [make_delivery(placed)])
+    deducted = result_event(rule_match, None, NOON)
     assert isinstance(deducted, events_pb2.StockDeducted) and deducted.checkout.time_left_ms == 30_000
 
 
-def test_only_an_answer_is_said() -> None:
+def test_rejection_is_published_but_retriable_errors_are_raised() -> None:
     """What may be tried again is no refusal: said, it would send the checkout back."""
-    (reaction,) = reactions(PART, [delivered(events_pb2.OrderPlaced(order_id="ord_1", coordination="choreographed"))])
-    refused = said(reaction, Refused("no lamps", code="out-of-stock"), NOON)
-    assert isinstance(refused, events_pb2.StockRejected) and refused.code == "out-of-stock"
-    for error in (Unavailable("away"), Locked.by("lamp"), InDoubt("lost")):
+    (rule_match,) = match_rules(
+        RULES, [make_delivery(events_pb2.OrderPlaced(order_id="ord_1", coordination="choreographed"))]
+    )
+    rejected = result_event(rule_match, RejectedError("no lamps", code="out-of-stock"), NOON)
+    assert isinstance(rejected, events_pb2.StockRejected) and rejected.code == "out-of-stock"
+    for error in (UnavailableError("away"), LockTimeoutError.for_row("lamp"), InDoubtError("lost")):
         with pytest.raises(type(error)):
-            said(reaction, error, NOON)
+            result_event(rule_match, error, NOON)

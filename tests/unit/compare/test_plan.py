@@ -6,49 +6,61 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from dockyard.compare.plan import HONEST, NAIVE, STYLES, Plan, parse_styles, patience_seconds, rotated, shares, slices
-from libs.kernel.errors import Invalid
+from dockyard.compare.plan import (
+    COORDINATION_MODES,
+    GUARANTEED_MODES,
+    NAIVE,
+    ComparisonPlan,
+    get_order_timeout_seconds,
+    parse_modes,
+    plan_slices,
+    rotate_modes,
+    split_evenly,
+)
+from libs.kernel.errors import InvalidRequestError
 
 
-def test_each_style_stands_in_each_place_of_a_round_equally_often() -> None:
-    plan = Plan(STYLES, orders=2000, seed=1)
+def test_each_mode_runs_in_each_position_equally_often() -> None:
+    plan = ComparisonPlan(COORDINATION_MODES, orders=2000, seed=1)
 
-    places = Counter((one.style, number % len(STYLES)) for number, one in enumerate(slices(plan)))
+    positions = Counter(
+        (planned.coordination, index % len(COORDINATION_MODES)) for index, planned in enumerate(plan_slices(plan))
+    )
 
     assert plan.rounds == 5
-    assert set(places.values()) == {1}
-    assert len(places) == len(STYLES) ** 2
+    assert set(positions.values()) == {1}
+    assert len(positions) == len(COORDINATION_MODES) ** 2
 
 
 def test_a_second_cycle_of_rounds_runs_backwards() -> None:
-    assert rotated(("a", "b", "c"), 1) == ["b", "c", "a"]
-    assert rotated(("a", "b", "c"), 4) == ["a", "c", "b"]
+    assert rotate_modes(("a", "b", "c"), 1) == ["b", "c", "a"]
+    assert rotate_modes(("a", "b", "c"), 4) == ["a", "c", "b"]
 
 
-@given(st.integers(1, 20_000), st.lists(st.sampled_from(STYLES), min_size=1, unique=True))
-def test_the_slices_of_a_style_add_up_to_its_orders(orders: int, styles: list[str]) -> None:
-    placed: Counter[str] = Counter()
-    for one in slices(Plan(tuple(styles), orders, seed=1)):
-        placed[one.style] += one.orders
+@given(st.integers(1, 20_000), st.lists(st.sampled_from(COORDINATION_MODES), min_size=1, unique=True))
+def test_slices_of_a_mode_add_up_to_the_planned_orders(orders: int, modes: list[str]) -> None:
+    totals: Counter[str] = Counter()
+    for planned in plan_slices(ComparisonPlan(tuple(modes), orders, seed=1)):
+        totals[planned.coordination] += planned.orders
 
-    assert placed == dict.fromkeys(styles, orders)
+    assert totals == dict.fromkeys(modes, orders)
 
 
 @given(st.integers(0, 10_000), st.integers(1, 100))
-def test_shares_differ_by_one_at_most(total: int, parts: int) -> None:
-    found = shares(total, parts)
+def test_split_sizes_differ_by_at_most_one(total: int, parts: int) -> None:
+    sizes = split_evenly(total, parts)
 
-    assert sum(found) == total and len(found) == parts and max(found) - min(found) <= 1
-
-
-def test_styles_are_named_once_each_and_must_exist() -> None:
-    assert parse_styles(" tcc,naive, tcc") == ("tcc", "naive")
-    with pytest.raises(Invalid, match="no style 'sagas'; the styles are orchestrated"):
-        parse_styles("tcc,sagas")
-    with pytest.raises(Invalid, match="no style is named"):
-        parse_styles(" , ")
+    assert sum(sizes) == total and len(sizes) == parts and max(sizes) - min(sizes) <= 1
 
 
-def test_only_the_naive_style_promises_nothing_and_is_not_waited_for() -> None:
-    assert set(STYLES) - HONEST == {NAIVE}
-    assert all(patience_seconds(style) > patience_seconds(NAIVE) for style in HONEST)
+def test_parse_modes_deduplicates_and_rejects_unknown_modes() -> None:
+    assert parse_modes(" tcc,naive, tcc") == ("tcc", "naive")
+    with pytest.raises(InvalidRequestError, match="no style 'sagas'; the styles are orchestrated"):
+        parse_modes("tcc,sagas")
+    with pytest.raises(InvalidRequestError, match="no style is named"):
+        parse_modes(" , ")
+
+
+def test_only_naive_mode_has_no_guarantees_and_a_short_timeout() -> None:
+    assert set(COORDINATION_MODES) - GUARANTEED_MODES == {NAIVE}
+    assert all(get_order_timeout_seconds(mode) > get_order_timeout_seconds(NAIVE) for mode in GUARANTEED_MODES)

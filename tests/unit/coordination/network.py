@@ -12,13 +12,13 @@ from libs.participant.barrier import ExecutionMode, Operation
 
 # The order itself, and the others by their place.
 ORDER = -1
-SITES = ("payment", "shipping")
+PARTICIPANTS = ("payment", "shipping")
 
 
 class Message(NamedTuple):
     """A command for one of the sites, or for the order itself (then `name` says which)."""
 
-    site: int
+    participant: int
     operation: Operation
     mode: ExecutionMode
     name: str

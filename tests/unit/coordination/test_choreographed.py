@@ -2,32 +2,38 @@
 
 import pytest
 
-from tests.unit.coordination.choreographed import Budget, Choreography
+from tests.unit.coordination.choreography_model import ChoreographyModel, FaultBudget
 from tests.unit.coordination.conftest import Report
-from tests.unit.coordination.explore import explore
-from tests.unit.coordination.participants import Sort
+from tests.unit.coordination.model_checker import explore
+from tests.unit.coordination.participant_model import ParticipantBehaviour
 
 
-def test_an_undisturbed_checkout_ends_as_its_services_answer(report: Report) -> None:
-    explored = explore(Choreography(Budget()))
-    report("choreographed", explored)
-    assert set(explored.ends) == {"confirmed", "rejected"}
+def test_fault_free_checkout_is_confirmed_or_rejected(report: Report) -> None:
+    result = explore(ChoreographyModel(FaultBudget()))
+    report("choreographed", result)
+    assert set(result.ends) == {"confirmed", "rejected"}
 
 
-@pytest.mark.parametrize("sort", [Sort(), Sort(asks_outside=True)], ids=["immediate", "asking-a-processor"])
+@pytest.mark.parametrize(
+    "behaviour",
+    [ParticipantBehaviour(), ParticipantBehaviour(calls_provider=True)],
+    ids=["immediate", "asking-a-processor"],
+)
 @pytest.mark.parametrize(
     "budget",
     [
-        Budget(cancels=1, deadlines=1),
-        Budget(deadlines=1, said_again=1),
+        FaultBudget(cancels=1, deadlines=1),
+        FaultBudget(deadlines=1, republishes=1),
         # An inbox that forgot what it was told: the barrier alone keeps every promise.
-        Budget(cancels=1, repeats=1),
+        FaultBudget(cancels=1, redeliveries=1),
     ],
     ids=lambda budget: ",".join(f"{name}={count}" for name, count in budget._asdict().items() if count),
 )
-def test_no_way_breaks_a_promise_and_every_checkout_ends(budget: Budget, sort: Sort, report: Report) -> None:
-    explored = explore(Choreography(budget, sort))
-    told = ",".join(f"{name}={count}" for name, count in budget._asdict().items() if count)
-    report(f"choreographed{' asking a processor' * sort.asks_outside} {told}", explored)
-    assert {"confirmed", "rejected"} <= set(explored.ends)
-    assert ("cancelled" in explored.ends) == bool(budget.cancels)
+def test_invariants_hold_and_every_checkout_terminates(
+    budget: FaultBudget, behaviour: ParticipantBehaviour, report: Report
+) -> None:
+    result = explore(ChoreographyModel(budget, behaviour))
+    budget_label = ",".join(f"{name}={count}" for name, count in budget._asdict().items() if count)
+    report(f"choreographed{' asking a processor' * behaviour.calls_provider} {budget_label}", result)
+    assert {"confirmed", "rejected"} <= set(result.ends)
+    assert ("cancelled" in result.ends) == bool(budget.cancels)

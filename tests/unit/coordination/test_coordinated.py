@@ -7,67 +7,89 @@ participants' decisions. What must hold in each state is in `invariants.py`; fro
 import pytest
 
 from tests.unit.coordination.conftest import Report
-from tests.unit.coordination.explore import explore
-from tests.unit.coordination.model import Coordination, Rules
-from tests.unit.coordination.nodes import Budget
-from tests.unit.coordination.participants import Sort
-from tests.unit.coordination.transactions import CANCELLING, ORCHESTRATED, TCC, TWO_PHASE, hasty, patient
+from tests.unit.coordination.coordinator_model import CoordinatorModel, ProtocolRules
+from tests.unit.coordination.model_checker import explore
+from tests.unit.coordination.model_state import FaultBudget
+from tests.unit.coordination.participant_model import ParticipantBehaviour
+from tests.unit.coordination.reduced_sagas import (
+    CANCELLING,
+    ORCHESTRATED,
+    TCC,
+    TWO_PHASE,
+    with_one_attempt,
+    with_two_attempts,
+)
 
-PROMPT, ASKING = Sort(), Sort(asks_outside=True)
-STYLES = {"orchestrated": ORCHESTRATED, "tcc": TCC, "two-phase": TWO_PHASE}
+LOCAL_ONLY, CALLS_PROVIDER = ParticipantBehaviour(), ParticipantBehaviour(calls_provider=True)
+COORDINATION_MODES = {"orchestrated": ORCHESTRATED, "tcc": TCC, "two-phase": TWO_PHASE}
 
 
-def _named(budget: Budget) -> str:
+def _budget_label(budget: FaultBudget) -> str:
     return ",".join(f"{name}={count}" for name, count in budget._asdict().items() if count)
 
 
 @pytest.mark.sweep
 @pytest.mark.parametrize(
-    ("style", "budget"),
+    ("coordination", "budget"),
     [
-        ("orchestrated", Budget(crashes=1, rivals=1, resumes=1)),
-        ("orchestrated", Budget(crashes=1, cancels=1, resumes=1)),
-        ("tcc", Budget(crashes=1, cancels=1)),
-        ("two-phase", Budget(crashes=1, cancels=1)),
+        ("orchestrated", FaultBudget(crashes=1, rivals=1, resumes=1)),
+        ("orchestrated", FaultBudget(crashes=1, cancels=1, resumes=1)),
+        ("tcc", FaultBudget(crashes=1, cancels=1)),
+        ("two-phase", FaultBudget(crashes=1, cancels=1)),
     ],
-    ids=lambda value: _named(value) if isinstance(value, Budget) else value,
+    ids=lambda value: _budget_label(value) if isinstance(value, FaultBudget) else value,
 )
-def test_no_way_breaks_a_promise(style: str, budget: Budget, report: Report) -> None:
-    explored = explore(Coordination(STYLES[style], None, budget, Rules()))
-    report(f"{style} {_named(budget)}", explored)
-    assert explored.states > 20_000
-    assert {"confirmed", "rejected"} <= set(explored.ends)
+def test_invariants_hold_in_every_reachable_state(coordination: str, budget: FaultBudget, report: Report) -> None:
+    result = explore(CoordinatorModel(COORDINATION_MODES[coordination], None, budget, ProtocolRules()))
+    report(f"{coordination} {_budget_label(budget)}", result)
+    assert result.states > 20_000
+    assert {"confirmed", "rejected"} <= set(result.ends)
 
 
-@pytest.mark.parametrize("style", STYLES)
-def test_who_asks_outside_between_claiming_and_settling_keeps_every_promise(style: str, report: Report) -> None:
-    explored = explore(Coordination(STYLES[style], None, Budget(crashes=1), Rules(), (ASKING, PROMPT)))
-    report(f"{style} asking a processor, crashes=1", explored)
-    assert {"confirmed", "rejected"} <= set(explored.ends)
+@pytest.mark.parametrize("coordination", COORDINATION_MODES)
+def test_invariants_hold_when_a_participant_calls_a_provider(coordination: str, report: Report) -> None:
+    result = explore(
+        CoordinatorModel(
+            COORDINATION_MODES[coordination],
+            None,
+            FaultBudget(crashes=1),
+            ProtocolRules(),
+            (CALLS_PROVIDER, LOCAL_ONLY),
+        )
+    )
+    report(f"{coordination} asking a processor, crashes=1", result)
+    assert {"confirmed", "rejected"} <= set(result.ends)
 
 
 @pytest.mark.sweep
-@pytest.mark.parametrize("style", STYLES)
-def test_a_cancellation_may_overtake_what_confirms_its_order(style: str, report: Report) -> None:
-    explored = explore(Coordination(hasty(STYLES[style]), hasty(CANCELLING), Budget(cancels=1), Rules()))
-    report(f"{style} and its cancellation, asking each once", explored)
-    assert {"confirmed", "rejected", "cancelled"} <= set(explored.ends)
+@pytest.mark.parametrize("coordination", COORDINATION_MODES)
+def test_invariants_hold_when_a_cancellation_races_the_confirms(coordination: str, report: Report) -> None:
+    result = explore(
+        CoordinatorModel(
+            with_one_attempt(COORDINATION_MODES[coordination]),
+            with_one_attempt(CANCELLING),
+            FaultBudget(cancels=1),
+            ProtocolRules(),
+        )
+    )
+    report(f"{coordination} and its cancellation, asking each once", result)
+    assert {"confirmed", "rejected", "cancelled"} <= set(result.ends)
 
 
 @pytest.mark.sweep
-def test_a_coordinator_that_comes_back_late_breaks_no_promise(report: Report) -> None:
+def test_invariants_hold_with_a_stale_coordinator(report: Report) -> None:
     """Two run one transaction; the one that was overtaken goes on calling until it writes."""
-    explored = explore(Coordination(hasty(TCC), None, Budget(rivals=1), Rules()))
-    report("tcc rivals=1, asking each once", explored)
-    assert {"confirmed", "rejected"} <= set(explored.ends)
+    result = explore(CoordinatorModel(with_one_attempt(TCC), None, FaultBudget(rivals=1), ProtocolRules()))
+    report("tcc rivals=1, asking each once", result)
+    assert {"confirmed", "rejected"} <= set(result.ends)
 
 
-def test_trying_again_breaks_no_promise(report: Report) -> None:
-    explored = explore(Coordination(patient(ORCHESTRATED), None, Budget(resumes=1), Rules()))
-    report("orchestrated resumes=1, trying twice", explored)
-    assert {"confirmed", "rejected"} <= set(explored.ends)
+def test_invariants_hold_with_retries(report: Report) -> None:
+    result = explore(CoordinatorModel(with_two_attempts(ORCHESTRATED), None, FaultBudget(resumes=1), ProtocolRules()))
+    report("orchestrated resumes=1, trying twice", result)
+    assert {"confirmed", "rejected"} <= set(result.ends)
 
 
-def test_a_checkout_that_is_cancelled_before_its_first_call_closes_its_order() -> None:
-    explored = explore(Coordination(ORCHESTRATED, None, Budget(cancels=1), Rules()))
-    assert set(explored.ends) == {"confirmed", "rejected", "cancelled", "parked"}
+def test_checkout_cancelled_at_the_start_finalises_its_order() -> None:
+    result = explore(CoordinatorModel(ORCHESTRATED, None, FaultBudget(cancels=1), ProtocolRules()))
+    assert set(result.ends) == {"confirmed", "rejected", "cancelled", "parked"}

@@ -7,41 +7,43 @@ import pytest
 
 from dockyard.commands.drill import SUMMARIES
 from dockyard.control_group import safeguards_without
-from dockyard.drill.drill import VIOLATIONS
-from dockyard.drill.drills import DRILLS
-from dockyard.drill.plot import draw
-from dockyard.drill.report import AtLeast, AtMost, LowerThanControl, Report, Run
+from dockyard.drill.definition import VIOLATIONS_METRIC
+from dockyard.drill.plot import plot_report
+from dockyard.drill.registry import DRILLS
+from dockyard.drill.report import ControlGroupComparison, DrillReport, DrillRunResult, LowerLimit, UpperLimit
 
 DRILL = replace(
     DRILLS["overload"],
-    objectives=[AtMost("failed", 0)],
-    budgets=[AtLeast("goodput", 60), AtMost("recovery", 10)],
-    comparison=LowerThanControl("p99"),
+    objectives=[UpperLimit("failed", 0)],
+    budgets=[LowerLimit("goodput", 60), UpperLimit("recovery", 10)],
+    comparison=ControlGroupComparison("p99"),
 )
-GOOD = {VIOLATIONS: 0, "failed": 0, "goodput": 60, "recovery": 10, "p99": 100}
+PASSING_METRICS = {VIOLATIONS_METRIC: 0, "failed": 0, "goodput": 60, "recovery": 10, "p99": 100}
 
 
-def report(changes: dict[str, float | None], control_p99: float | None = 101) -> Report:
-    return DRILL.report(Run(True, {**GOOD, **changes}, served=(1, 2)), Run(False, {"p99": control_p99}))
+def build_report(changes: dict[str, float | None], control_p99: float | None = 101) -> DrillReport:
+    return DRILL.build_report(
+        DrillRunResult(True, {**PASSING_METRICS, **changes}, served=(1, 2)), DrillRunResult(False, {"p99": control_p99})
+    )
 
 
 def test_a_drill_passes_with_a_clean_audit_its_objectives_and_a_worse_control_group() -> None:
-    assert report({}).passed
-    assert report({}, control_p99=None).passed
-    assert DRILL.report(Run(True, GOOD), None).passed
+    assert build_report({}).passed
+    assert build_report({}, control_p99=None).passed
+    assert DRILL.build_report(DrillRunResult(True, PASSING_METRICS), None).passed
 
 
 @pytest.mark.parametrize(
-    ("figure", "value"), [(VIOLATIONS, 1), (VIOLATIONS, None), ("failed", 1), ("p99", 101), ("p99", None)]
+    ("metric", "value"), [(VIOLATIONS_METRIC, 1), (VIOLATIONS_METRIC, None), ("failed", 1), ("p99", 101), ("p99", None)]
 )
-def test_a_missed_objective_fails_the_drill(figure: str, value: float | None) -> None:
-    result = report({figure: value})
+def test_a_missed_objective_fails_the_drill(metric: str, value: float | None) -> None:
+    result = build_report({metric: value})
     assert not result.passed
-    assert [check.metric for check in result.objectives if not check.met] == [figure]
+    assert [check.metric for check in result.objectives if not check.met] == [metric]
 
 
 def test_a_missed_budget_is_reported_and_does_not_fail_the_drill() -> None:
-    result = report({"goodput": 59, "recovery": None})
+    result = build_report({"goodput": 59, "recovery": None})
     assert result.passed
     assert [(check.measured, check.target, check.met) for check in result.budgets] == [
         ("59", "≥ 60", False),
@@ -55,10 +57,10 @@ def test_the_command_line_has_every_drill() -> None:
 
 @pytest.mark.parametrize("name", DRILLS)
 def test_a_drill_disables_only_safeguards_that_exist(name: str) -> None:
-    for names in (*DRILLS[name].without.values(), *DRILLS[name].always_without.values()):
+    for names in (*DRILLS[name].disabled_in_control.values(), *DRILLS[name].disabled_in_protected.values()):
         safeguards_without(names)
 
 
 def test_the_plot_is_a_png(tmp_path: Path) -> None:
-    draw(report({}), tmp_path / "drill.png")
+    plot_report(build_report({}), tmp_path / "drill.png")
     assert (tmp_path / "drill.png").read_bytes().startswith(b"\x89PNG")

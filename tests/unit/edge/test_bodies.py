@@ -4,10 +4,10 @@ import json
 
 import pytest
 
-from libs.edge.bodies import KEYS_MAX, read_json
-from libs.kernel.errors import Invalid
+from libs.edge.bodies import JSON_KEYS_MAX, parse_json
+from libs.kernel.errors import InvalidRequestError
 
-REFUSED = {
+INVALID_BODIES = {
     "a name twice": b'{"quantity": 1, "quantity": 2}',
     "a name twice, written otherwise": b'{"sku": 1, "s\\u006bu": 2}',
     "a name twice, further inside": b'[{"a": {"b": 1, "b": 1}}]',
@@ -23,31 +23,31 @@ REFUSED = {
 }
 
 
-@pytest.mark.parametrize("body", REFUSED.values(), ids=REFUSED)
-def test_it_is_refused(body: bytes) -> None:
-    with pytest.raises(Invalid) as refused:
-        read_json(body)
-    assert refused.value.code == "malformed-body"
+@pytest.mark.parametrize("body", INVALID_BODIES.values(), ids=INVALID_BODIES)
+def test_malformed_or_ambiguous_json_is_rejected(body: bytes) -> None:
+    with pytest.raises(InvalidRequestError) as raised:
+        parse_json(body)
+    assert raised.value.code == "malformed-body"
 
 
-def test_what_is_plain_json_is_read() -> None:
-    told = {
+def test_valid_json_is_parsed() -> None:
+    document = {
         "lines": [{"sku": "lamp", "quantity": 2}],
         "name": "東京",
-        "more": dict.fromkeys(map(str, range(KEYS_MAX)), None),
+        "more": dict.fromkeys(map(str, range(JSON_KEYS_MAX)), None),
     }
-    assert read_json(json.dumps(told).encode()) == told
+    assert parse_json(json.dumps(document).encode()) == document
 
 
 @pytest.mark.parametrize(
     ("body", "value"),
     [("2.0", 2), ("2e3", 2000), ("-0.0", 0), ("2.5", 2.5), ("9007199254740991.0", 2**53 - 1)],
 )
-def test_an_integer_may_be_written_as_a_number_without_a_fraction(body: str, value: float) -> None:
-    read = read_json(body.encode())
-    assert read == value and type(read) is type(value)
+def test_whole_float_is_parsed_as_an_integer(body: str, value: float) -> None:
+    parsed = parse_json(body.encode())
+    assert parsed == value and type(parsed) is type(value)
 
 
 @pytest.mark.parametrize("body", ["9007199254740993.0", "1e400"])
-def test_a_number_that_is_not_exact_becomes_no_integer(body: str) -> None:
-    assert isinstance(read_json(body.encode()), float)
+def test_inexact_number_stays_a_float(body: str) -> None:
+    assert isinstance(parse_json(body.encode()), float)

@@ -8,117 +8,121 @@ from google.rpc import code_pb2, error_details_pb2, status_pb2
 from grpc.aio import AioRpcError, Metadata
 from grpc_status import rpc_status
 
-from libs.edge.grpc_errors import CODES, STATUS_DETAILS_KEY, call_error, code_of, rich_status
+from libs.edge.grpc_errors import STATUS_CODES, STATUS_DETAILS_KEY, from_rpc_error, to_rich_status, to_status_code
 from libs.kernel.errors import (
-    Conflict,
+    ConflictError,
     DockyardError,
-    InDoubt,
-    Invalid,
-    Locked,
-    Mismatch,
-    NotFound,
-    Overloaded,
-    Refused,
-    StillRunning,
-    Unavailable,
-    retry_after,
+    IdempotencyKeyReusedError,
+    InDoubtError,
+    InvalidRequestError,
+    LockTimeoutError,
+    NotFoundError,
+    OverloadedError,
+    RejectedError,
+    RequestInProgressError,
+    UnavailableError,
+    get_retry_after,
 )
-from tests.unit.edge.tree import unmapped
+from tests.unit.edge.error_hierarchy import unmapped_errors
 
-PROMISED = {
-    Invalid: code_pb2.INVALID_ARGUMENT,
-    NotFound: code_pb2.NOT_FOUND,
-    Conflict: code_pb2.FAILED_PRECONDITION,
-    StillRunning: code_pb2.ABORTED,
-    Mismatch: code_pb2.INVALID_ARGUMENT,
-    Refused: code_pb2.FAILED_PRECONDITION,
-    Unavailable: code_pb2.UNAVAILABLE,
-    Overloaded: code_pb2.RESOURCE_EXHAUSTED,
-    Locked: code_pb2.UNAVAILABLE,
-    InDoubt: code_pb2.DEADLINE_EXCEEDED,
+EXPECTED_CODES = {
+    InvalidRequestError: code_pb2.INVALID_ARGUMENT,
+    NotFoundError: code_pb2.NOT_FOUND,
+    ConflictError: code_pb2.FAILED_PRECONDITION,
+    RequestInProgressError: code_pb2.ABORTED,
+    IdempotencyKeyReusedError: code_pb2.INVALID_ARGUMENT,
+    RejectedError: code_pb2.FAILED_PRECONDITION,
+    UnavailableError: code_pb2.UNAVAILABLE,
+    OverloadedError: code_pb2.RESOURCE_EXHAUSTED,
+    LockTimeoutError: code_pb2.UNAVAILABLE,
+    InDoubtError: code_pb2.DEADLINE_EXCEEDED,
     DockyardError: code_pb2.INTERNAL,
 }
-REFUSED_TO_CONNECT = (
+CONNECTION_REFUSED_MESSAGE = (
     "failed to connect to all addresses; last error: UNKNOWN: ipv4:127.0.0.1:9103: Failed to connect to remote host: "
     "Connection refused"
 )
 
 
-def received(status: status_pb2.Status) -> AioRpcError:
+def rpc_error_from(status: status_pb2.Status) -> AioRpcError:
     """What a caller's grpc raises for a status that a peer sent."""
     sent = rpc_status.to_status(status)
     return AioRpcError(sent.code, Metadata(), Metadata(*sent.trailing_metadata), sent.details)
 
 
-def bare(code: grpc.StatusCode, message: str = "", trailers: Sequence[tuple[str, bytes]] = ()) -> AioRpcError:
+def bare_rpc_error(code: grpc.StatusCode, message: str = "", trailers: Sequence[tuple[str, bytes]] = ()) -> AioRpcError:
     return AioRpcError(code, Metadata(), Metadata(*trailers), message)
 
 
-def test_every_error_has_its_grpc_code() -> None:
-    assert unmapped(DockyardError, CODES) == set()
-    assert PROMISED == CODES
+def test_every_error_has_a_grpc_status_code() -> None:
+    assert unmapped_errors(DockyardError, STATUS_CODES) == set()
+    assert EXPECTED_CODES == STATUS_CODES
 
 
-@pytest.mark.parametrize("kind", [kind for kind in CODES if kind.__base__ is DockyardError])
-def test_a_code_that_the_table_forgot_is_found(kind: type[DockyardError]) -> None:
-    table = {other: code for other, code in CODES.items() if other is not kind}
+@pytest.mark.parametrize(
+    "error_class", [error_class for error_class in STATUS_CODES if error_class.__base__ is DockyardError]
+)
+def test_missing_status_code_mapping_is_detected(error_class: type[DockyardError]) -> None:
+    table = {other: code for other, code in STATUS_CODES.items() if other is not error_class}
     # With all that derive from it, wherever they are defined.
-    assert kind in unmapped(DockyardError, table)
-    assert all(issubclass(one, kind) for one in unmapped(DockyardError, table))
+    assert error_class in unmapped_errors(DockyardError, table)
+    assert all(issubclass(subclass, error_class) for subclass in unmapped_errors(DockyardError, table))
 
 
-@pytest.mark.parametrize("kind", [kind for kind in CODES if kind is not DockyardError])
-def test_what_a_peer_raised_is_what_its_caller_raises(kind: type[DockyardError]) -> None:
-    error = kind("the bank says no", code="card-declined", details={"bank": "faulty", "kind": "of blue"})
-    restored = call_error(received(rich_status(error)))
-    assert type(restored) is kind
+@pytest.mark.parametrize(
+    "error_class", [error_class for error_class in STATUS_CODES if error_class is not DockyardError]
+)
+def test_error_round_trips_through_grpc_status(error_class: type[DockyardError]) -> None:
+    error = error_class("the bank says no", code="card-declined", details={"bank": "faulty", "kind": "of blue"})
+    restored = from_rpc_error(rpc_error_from(to_rich_status(error)))
+    assert type(restored) is error_class
     assert (restored.message, restored.code) == ("the bank says no", "card-declined")
     assert restored.details == {"bank": "faulty"}
-    assert restored.retry_after_seconds == retry_after(error)
+    assert restored.retry_after_seconds == get_retry_after(error)
 
 
-def test_an_error_of_a_service_arrives_as_what_it_derives_from() -> None:
-    class CardDeclined(Refused):
+def test_error_subclass_arrives_as_its_base_class() -> None:
+    class CardDeclinedError(RejectedError):
         default_code = "card-declined"
 
-    restored = call_error(received(rich_status(CardDeclined("no"))))
-    assert type(restored) is Refused and restored.code == "card-declined"
+    restored = from_rpc_error(rpc_error_from(to_rich_status(CardDeclinedError("no"))))
+    assert type(restored) is RejectedError and restored.code == "card-declined"
 
 
-@pytest.mark.parametrize(("seconds", "arrives"), [(1.25, 1.25), (0.0004, 0.001)])
-def test_when_to_come_back_travels_along(seconds: float, arrives: float) -> None:
-    restored = call_error(received(rich_status(Overloaded("busy", retry_after_seconds=seconds))))
-    assert restored.retry_after_seconds == arrives
+@pytest.mark.parametrize(("seconds", "expected"), [(1.25, 1.25), (0.0004, 0.001)])
+def test_retry_after_is_propagated(seconds: float, expected: float) -> None:
+    restored = from_rpc_error(rpc_error_from(to_rich_status(OverloadedError("busy", retry_after_seconds=seconds))))
+    assert restored.retry_after_seconds == expected
 
 
-def test_a_bug_of_the_peers_may_have_happened() -> None:
-    restored = call_error(received(rich_status(DockyardError("see the log"))))
-    assert type(restored) is InDoubt and restored.code == "internal"
+def test_internal_error_of_a_peer_is_in_doubt() -> None:
+    restored = from_rpc_error(rpc_error_from(to_rich_status(DockyardError("see the log"))))
+    assert type(restored) is InDoubtError and restored.code == "internal"
 
 
-def test_a_malformed_request_says_so_in_the_standard_way() -> None:
-    details = rich_status(Invalid("quantity is 1 to 100")).details
-    found = error_details_pb2.BadRequest()
-    assert any(detail.Unpack(found) for detail in details)
-    assert found.field_violations[0].description == "quantity is 1 to 100"
-    assert not any(detail.Is(found.DESCRIPTOR) for detail in rich_status(Refused("no")).details)
+def test_invalid_request_has_bad_request_details() -> None:
+    details = to_rich_status(InvalidRequestError("quantity is 1 to 100")).details
+    bad_request = error_details_pb2.BadRequest()
+    assert any(detail.Unpack(bad_request) for detail in details)
+    assert bad_request.field_violations[0].description == "quantity is 1 to 100"
+    assert not any(detail.Is(bad_request.DESCRIPTOR) for detail in to_rich_status(RejectedError("no")).details)
 
 
-@pytest.mark.parametrize("letter", ["x", "€", "😀", "\ud800"])
-def test_no_message_is_too_long_for_the_headers_it_travels_in(letter: str) -> None:
-    error = Invalid(letter * 100_000, details={"why": letter * 100_000})
-    status = rich_status(error)
-    as_headers = len(quote(status.message)) + len(base64.b64encode(status.SerializeToString()))
-    assert as_headers < 8 * 1024
-    assert type(call_error(received(rich_status(error)))) is Invalid
+@pytest.mark.parametrize("character", ["x", "€", "😀", "\ud800"])
+def test_long_message_is_truncated_to_fit_the_header_limit(character: str) -> None:
+    error = InvalidRequestError(character * 100_000, details={"why": character * 100_000})
+    status = to_rich_status(error)
+    header_bytes = len(quote(status.message)) + len(base64.b64encode(status.SerializeToString()))
+    assert header_bytes < 8 * 1024
+    assert type(from_rpc_error(rpc_error_from(to_rich_status(error)))) is InvalidRequestError
 
 
 # What has no details of ours: a proxy, a mesh, grpc itself.
 
 
-def test_a_call_that_never_left_did_not_happen() -> None:
-    error = call_error(bare(grpc.StatusCode.UNAVAILABLE, REFUSED_TO_CONNECT))
-    assert type(error) is Unavailable and error.code == "peer-unreachable"
+def test_connect_failure_is_unavailable() -> None:
+    error = from_rpc_error(bare_rpc_error(grpc.StatusCode.UNAVAILABLE, CONNECTION_REFUSED_MESSAGE))
+    assert type(error) is UnavailableError and error.code == "peer-unreachable"
 
 
 @pytest.mark.parametrize(
@@ -138,39 +142,39 @@ def test_a_call_that_never_left_did_not_happen() -> None:
     ],
 )
 def test_a_call_that_may_have_arrived_is_in_doubt(code: grpc.StatusCode, message: str) -> None:
-    assert type(call_error(bare(code, message))) is InDoubt
+    assert type(from_rpc_error(bare_rpc_error(code, message))) is InDoubtError
 
 
 @pytest.mark.parametrize("code", list(grpc.StatusCode))
-def test_every_bare_status_means_something(code: grpc.StatusCode) -> None:
-    error = call_error(bare(code, "words"))
-    assert type(error) in {Invalid, NotFound, Refused, InDoubt}
+def test_every_status_without_details_maps_to_an_error(code: grpc.StatusCode) -> None:
+    error = from_rpc_error(bare_rpc_error(code, "words"))
+    assert type(error) in {InvalidRequestError, NotFoundError, RejectedError, InDoubtError}
     assert error.code == f"grpc-{code.name.lower().replace('_', '-')}" and error.message == "words"
 
 
 @pytest.mark.parametrize("trailer", [b"\xff\xff\xff", b""])
-def test_details_that_cannot_be_read_are_none(trailer: bytes) -> None:
-    error = call_error(bare(grpc.StatusCode.UNAVAILABLE, "words", [(STATUS_DETAILS_KEY, trailer)]))
-    assert type(error) is InDoubt
+def test_malformed_details_are_ignored(trailer: bytes) -> None:
+    error = from_rpc_error(bare_rpc_error(grpc.StatusCode.UNAVAILABLE, "words", [(STATUS_DETAILS_KEY, trailer)]))
+    assert type(error) is InDoubtError
 
 
-def test_the_details_of_somebody_else_are_not_ours() -> None:
-    status = rich_status(Refused("no"))
+def test_details_from_another_domain_are_ignored() -> None:
+    status = to_rich_status(RejectedError("no"))
     info = error_details_pb2.ErrorInfo(reason="QUOTA", domain="googleapis.com", metadata={"kind": "rejected"})
     status.details[0].Pack(info)
-    assert type(call_error(received(status))) is InDoubt
+    assert type(from_rpc_error(rpc_error_from(status))) is InDoubtError
 
 
-def test_a_class_that_a_newer_peer_has_is_in_doubt() -> None:
-    status = rich_status(Refused("no", code="odd"))
+def test_unknown_error_kind_is_in_doubt() -> None:
+    status = to_rich_status(RejectedError("no", code="odd"))
     info = error_details_pb2.ErrorInfo(reason="odd", domain="dockyard", metadata={"kind": "Postponed"})
     status.details[0].Pack(info)
-    restored = call_error(received(status))
-    assert type(restored) is InDoubt and restored.code == "odd"
+    restored = from_rpc_error(rpc_error_from(status))
+    assert type(restored) is InDoubtError and restored.code == "odd"
 
 
-def test_the_code_of_an_error_is_that_of_its_nearest_class() -> None:
-    class CardDeclined(Refused):
+def test_status_code_comes_from_the_nearest_base_class() -> None:
+    class CardDeclinedError(RejectedError):
         pass
 
-    assert code_of(CardDeclined("no")) == code_pb2.FAILED_PRECONDITION
+    assert to_status_code(CardDeclinedError("no")) == code_pb2.FAILED_PRECONDITION

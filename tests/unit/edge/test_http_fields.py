@@ -5,11 +5,11 @@ from hypothesis import given
 from hypothesis import strategies as st
 from pydantic import BaseModel
 
-from libs.edge.http import fingerprint, prefer_wait
+from libs.edge.http import fingerprint, parse_prefer_wait
 from libs.edge.page_tokens import decode_page_token, encode_page_token
-from libs.kernel.errors import Invalid
+from libs.kernel.errors import InvalidRequestError
 
-VISIBLE = st.characters(min_codepoint=ord("!"), max_codepoint=ord("~"))
+VISIBLE_ASCII = st.characters(min_codepoint=ord("!"), max_codepoint=ord("~"))
 
 
 @pytest.mark.parametrize(
@@ -29,50 +29,50 @@ VISIBLE = st.characters(min_codepoint=ord("!"), max_codepoint=ord("~"))
         ("wait=-5", 0.0),
     ],
 )
-def test_a_caller_says_how_long_it_waits(prefer: str, seconds: float) -> None:
-    assert prefer_wait(prefer) == seconds
+def test_prefer_wait_is_parsed(prefer: str, seconds: float) -> None:
+    assert parse_prefer_wait(prefer) == seconds
 
 
 @given(st.text())
-def test_no_preference_breaks_a_request(prefer: str) -> None:
-    assert 0 <= prefer_wait(prefer) <= 60
+def test_any_prefer_header_gives_a_bounded_wait(prefer: str) -> None:
+    assert 0 <= parse_prefer_wait(prefer) <= 60
 
 
-@given(st.text(VISIBLE, max_size=40))
-def test_a_page_token_leads_to_the_key_it_was_made_from(key: str) -> None:
+@given(st.text(VISIBLE_ASCII, max_size=40))
+def test_page_token_round_trips(key: str) -> None:
     token = encode_page_token(key, "orders", "ada")
     assert decode_page_token(token, "orders", "ada") == key
     assert token.isascii() and not set(token) & set("+/=&?# ")
 
 
-def test_a_page_token_is_good_for_the_list_it_was_given_out_for() -> None:
+def test_page_token_of_another_list_is_rejected() -> None:
     token = encode_page_token("ord_1", "orders", "ada")
-    for listed in (("orders", ""), ("orders", "bob"), ("postings", "ada"), ()):
-        with pytest.raises(Invalid, match="page_token"):
-            decode_page_token(token, *listed)
+    for scope in (("orders", ""), ("orders", "bob"), ("postings", "ada"), ()):
+        with pytest.raises(InvalidRequestError, match="page_token"):
+            decode_page_token(token, *scope)
 
 
-def test_the_last_page_has_no_token_and_no_token_is_the_first_page() -> None:
+def test_empty_key_and_empty_token_map_to_each_other() -> None:
     assert encode_page_token("") == ""
     assert decode_page_token("") == ""
 
 
 @pytest.mark.parametrize("token", ["!", "a", "////", "=", "_w", "A" * 300, "é", "AA", encode_page_token("two words")])
-def test_a_token_that_we_never_gave_out_is_refused(token: str) -> None:
-    with pytest.raises(Invalid) as raised:
+def test_malformed_page_token_is_rejected(token: str) -> None:
+    with pytest.raises(InvalidRequestError) as raised:
         decode_page_token(token)
     assert raised.value.code == "page-token-invalid"
 
 
-def test_a_list_may_know_its_keys_better() -> None:
+def test_page_token_uses_a_custom_key_validator() -> None:
     assert decode_page_token(encode_page_token("7"), is_key=str.isdecimal) == "7"
-    with pytest.raises(Invalid):
+    with pytest.raises(InvalidRequestError):
         decode_page_token(encode_page_token("lamp"), is_key=str.isdecimal)
 
 
 @given(st.text(max_size=300))
-def test_no_token_breaks_a_request(token: str) -> None:
-    with suppress(Invalid):
+def test_arbitrary_page_token_raises_only_invalid_request(token: str) -> None:
+    with suppress(InvalidRequestError):
         decode_page_token(token)
 
 
@@ -81,7 +81,7 @@ class Line(BaseModel):
     quantity: int = 1
 
 
-def test_a_repeat_has_the_fingerprint_of_the_first_and_nothing_else_has() -> None:
+def test_fingerprint_matches_only_equivalent_requests() -> None:
     lamp = Line(sku="lamp")
     first = fingerprint("POST", "/v1/orders", lamp)
     assert first == fingerprint("POST", "/v1/orders", Line(quantity=1, sku="lamp"))

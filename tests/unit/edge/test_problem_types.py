@@ -10,19 +10,18 @@ import grpc
 import pytest
 from grpc.aio import AioRpcError, Metadata
 
-from libs.edge.grpc_errors import call_error
-from libs.edge.problem_types import ADVICE, PROBLEM_TYPES, Advice
-from libs.edge.problems import STATUS, TITLES
+from libs.edge.grpc_errors import from_rpc_error
+from libs.edge.problem_details import HTTP_STATUSES, TITLES
+from libs.edge.problem_types import ADVICE_BY_ERROR, PROBLEM_TYPES, ClientAdvice
 from libs.kernel.errors import DockyardError
-from services.order.domain import Status as OrderStatus
-from services.psp.domain import DECLINES
-from services.psp.domain import Status as ChargeStatus
-from tests.architecture.sources import called, modules
-from tests.unit.edge.tree import tree
+from services.order.domain import OrderStatus
+from services.psp.domain import DECLINES, ChargeStatus
+from tests.architecture.sources import callee_name, modules
+from tests.unit.edge.error_hierarchy import walk_subclasses
 
-TABLE = "libs/edge/problem_types.py"
+TABLE_PATH = "libs/edge/problem_types.py"
 # Here errors are told that no exception of ours stands behind.
-EDGE = ("libs/edge/problems.py", "libs/edge/http.py", "libs/edge/http_limits.py")
+EDGE_MODULE_PATHS = ("libs/edge/problem_details.py", "libs/edge/http.py", "libs/edge/http_limits.py")
 KEBAB = re.compile(r"[a-z]+(-[a-z]+)+")
 # Codes that are put together, and what can come of it.
 TEMPLATES: Mapping[str, Sequence[str]] = {
@@ -32,16 +31,16 @@ TEMPLATES: Mapping[str, Sequence[str]] = {
 }
 
 
-def raised(module: ModuleType, source: ast.Module) -> Iterator[tuple[str, str]]:
+def raised_codes(module: ModuleType, source: ast.Module) -> Iterator[tuple[str, str]]:
     """(code, name of what is called with it) of every `code=…` that does not merely pass one on."""
     for call in ast.walk(source):
         if isinstance(call, ast.Call):
             for keyword in call.keywords:
                 if keyword.arg == "code":
-                    yield from ((code, called(call)) for code in codes(module, keyword.value))
+                    yield from ((code, callee_name(call)) for code in resolve_codes(module, keyword.value))
 
 
-def codes(module: ModuleType, value: ast.expr) -> Sequence[str]:
+def resolve_codes(module: ModuleType, value: ast.expr) -> Sequence[str]:
     match value:
         case ast.Constant(value=str(code)):
             return [code]
@@ -54,73 +53,83 @@ def codes(module: ModuleType, value: ast.expr) -> Sequence[str]:
             return []
 
 
-def strings(source: ast.Module) -> Iterator[str]:
+def string_literals(source: ast.Module) -> Iterator[str]:
     for node in ast.walk(source):
         if isinstance(node, ast.Constant) and isinstance(node.value, str):
             yield node.value
 
 
-def everywhere() -> Iterator[tuple[str, str]]:
+def all_raised_codes() -> Iterator[tuple[str, str]]:
     for path, source in modules("libs", "services"):
         if "/migrations/" not in path and "/alembic_env/" not in path:
             module = import_module(path.removesuffix(".py").replace("/", "."))
-            yield from raised(module, source)
+            yield from raised_codes(module, source)
 
 
-def test_every_code_in_the_source_has_its_entry() -> None:
-    found = {code for code, _ in everywhere()}
+def test_every_raised_code_has_a_problem_type() -> None:
+    found = {code for code, _ in all_raised_codes()}
     assert {"out-of-stock", "unknown-card", "order-shipped", "provider-unreachable"} <= found
     assert found - set(PROBLEM_TYPES) == set()
 
 
-def test_every_code_of_the_edge_itself_has_its_entry() -> None:
+def test_every_http_layer_code_has_a_problem_type() -> None:
     found = {
-        text for path, source in modules("libs") if path in EDGE for text in strings(source) if KEBAB.fullmatch(text)
+        text
+        for path, source in modules("libs")
+        if path in EDGE_MODULE_PATHS
+        for text in string_literals(source)
+        if KEBAB.fullmatch(text)
     }
     assert {"no-such-path", "body-too-large", "idempotency-key-missing"} <= found
     assert found - set(PROBLEM_TYPES) == set()
 
 
-def test_every_kind_of_error_and_every_decline_has_its_entry() -> None:
-    kinds = {kind.default_code for kind in tree(DockyardError) if issubclass(kind, DockyardError)}
+def test_every_default_and_decline_code_has_a_problem_type() -> None:
+    kinds = {
+        error_class.default_code
+        for error_class in walk_subclasses(DockyardError)
+        if issubclass(error_class, DockyardError)
+    }
     declines = {code for code, _ in DECLINES.values()}
     assert (kinds | declines) - set(PROBLEM_TYPES) == set()
 
 
-def test_a_code_without_an_entry_is_found() -> None:
+def test_code_without_a_problem_type_is_detected() -> None:
     source = 'raise Refused("no", code="crane-taken")\nInvalid("no", code=f"crane-{n}")\nInvalid("no", code=SLACK)'
     module = ModuleType("faulty")
     module.SLACK = "slack-tide"  # type: ignore[attr-defined]
-    found = list(raised(module, ast.parse(source)))
+    found = list(raised_codes(module, ast.parse(source)))
     assert found == [("crane-taken", "Refused"), ("crane-{}", "Invalid"), ("slack-tide", "Invalid")]
     assert not {code for code, _ in found} & set(PROBLEM_TYPES)
 
 
-def test_nothing_is_explained_that_nobody_answers() -> None:
-    written = {text for path, source in modules("libs", "services") if path != TABLE for text in strings(source)}
-    assert set(PROBLEM_TYPES) - written - {code for made in TEMPLATES.values() for code in made} == set()
-
-
-def test_the_advice_on_a_code_is_that_on_the_errors_which_have_it() -> None:
-    kinds = {kind.__name__: kind for kind in tree(DockyardError)}
-    wrong = {
-        (code, name)
-        for code, name in everywhere()
-        if name in kinds and advice_on(kinds[name]) not in PROBLEM_TYPES[code].all_advice
+def test_no_problem_type_is_unused() -> None:
+    literals = {
+        text for path, source in modules("libs", "services") if path != TABLE_PATH for text in string_literals(source)
     }
-    assert wrong == set()
+    assert set(PROBLEM_TYPES) - literals - {code for expansions in TEMPLATES.values() for code in expansions} == set()
 
 
-def advice_on(kind: type[Exception]) -> Advice:
-    return next(ADVICE[base] for base in kind.__mro__ if base in ADVICE)
+def test_advice_for_a_code_matches_its_error_classes() -> None:
+    kinds = {error_class.__name__: error_class for error_class in walk_subclasses(DockyardError)}
+    mismatches = {
+        (code, name)
+        for code, name in all_raised_codes()
+        if name in kinds and advice_for(kinds[name]) not in PROBLEM_TYPES[code].all_advice
+    }
+    assert mismatches == set()
 
 
-def test_advice_comes_with_the_status_that_the_error_has() -> None:
-    assert {kind: advice.status for kind, advice in ADVICE.items()} == STATUS
+def advice_for(error_class: type[Exception]) -> ClientAdvice:
+    return next(ADVICE_BY_ERROR[base] for base in error_class.__mro__ if base in ADVICE_BY_ERROR)
+
+
+def test_advice_status_matches_the_http_status_of_the_error() -> None:
+    assert {error_class: advice.status for error_class, advice in ADVICE_BY_ERROR.items()} == HTTP_STATUSES
     assert {advice.status for problem in PROBLEM_TYPES.values() for advice in problem.all_advice} <= set(TITLES)
 
 
 @pytest.mark.parametrize("code", [code for code in grpc.StatusCode if code is not grpc.StatusCode.OK])
-def test_the_advice_on_a_bare_grpc_status_is_that_on_what_it_is_taken_for(code: grpc.StatusCode) -> None:
-    error = call_error(AioRpcError(code, Metadata(), Metadata(), "no reason"))
-    assert PROBLEM_TYPES[error.code].advice == advice_on(type(error))
+def test_advice_for_a_bare_grpc_status_matches_the_mapped_error(code: grpc.StatusCode) -> None:
+    error = from_rpc_error(AioRpcError(code, Metadata(), Metadata(), "no reason"))
+    assert PROBLEM_TYPES[error.code].advice == advice_for(type(error))

@@ -2,7 +2,7 @@
 
 import pytest
 
-from libs.kernel.errors import Invalid
+from libs.kernel.errors import InvalidRequestError
 from libs.kernel.money import Money
 
 
@@ -42,5 +42,5 @@ def test_an_amount_is_parsed_for_its_currency(amount: str, currency: str, minor_
     ],
 )
 def test_a_bad_amount_is_rejected(amount: str, currency: str, message: str) -> None:
-    with pytest.raises(Invalid, match=message):
+    with pytest.raises(InvalidRequestError, match=message):
         Money.parse(amount, currency)

@@ -7,100 +7,104 @@ from rich.console import Console
 from typer.testing import CliRunner
 
 from dockyard.audit.rules import Violation
-from dockyard.audit.run import Report
-from dockyard.cli import application
+from dockyard.audit.runner import AuditReport
+from dockyard.cli import create_app
 from dockyard.commands import audit, demo
-from dockyard.load.demo import Story
-from dockyard.load.drive import Ended, Tally
-from dockyard.load.orders import Coordination, Draw, Lines
-from dockyard.local.options import Options, allowing_naive
+from dockyard.load.closed_loop import FinishedOrder, LoadResults
+from dockyard.load.demo import DemoResult
+from dockyard.load.order_generator import CoordinationMode, OrderGenerator, OrderSize
+from dockyard.local.options import PlatformOptions, with_naive_allowed
 
-CHECKED = {"orders": 2, "parked": 0}
-LOST = Violation("G4", "charge-not-refunded", ("ord_1", "ch_1"), "pending, and kept 250 EUR", "naive")
-VANISHED = Violation("G5", "stock-lost", ("lamp",), "7 on hand")
+RECORD_COUNTS = {"orders": 2, "parked": 0}
+UNREFUNDED = Violation("G4", "charge-not-refunded", ("ord_1", "ch_1"), "pending, and kept 250 EUR", "naive")
+STOCK_LOST = Violation("G5", "stock-lost", ("lamp",), "7 on hand")
 
 
-def story(coordination: str, *violations: Violation) -> Story:
-    orders = Draw(1, {}, Lines.ONE, "run", coordination)
-    tally = Tally(
-        ended=[Ended(orders.next(), "ord_0", "confirmed", "", 0.1, 1)],
+def make_demo_result(coordination: str, *violations: Violation) -> DemoResult:
+    orders = OrderGenerator(1, {}, OrderSize.ONE, "run", coordination)
+    results = LoadResults(
+        finished=[FinishedOrder(orders.next(), "ord_0", "confirmed", "", 0.1, 1)],
         failed=[(orders.next(), "ord_1 is still pending after 15 s")] if violations else [],
     )
-    return Story(coordination, tally, (("payment", 7),), 0, None, Report(True, CHECKED, violations), 1.0)
+    return DemoResult(
+        coordination, results, (("payment", 7),), 0, None, AuditReport(True, RECORD_COUNTS, violations), 1.0
+    )
 
 
-def shown(told: Story) -> str:
+def render_demo(result: DemoResult) -> str:
     console = Console(width=200)
     with console.capture() as capture:
-        console.print(demo._shown(told, demo._summary(told, 2)))
+        console.print(demo._render(result, demo._summarise(result, 2)))
     return capture.get()
 
 
-def test_the_demo_says_how_the_orders_were_coordinated_and_by_style_what_is_wrong() -> None:
-    summary = demo._summary(story("naive", LOST, LOST, VANISHED), 2)
+def test_demo_summary_counts_violations_by_coordination_mode() -> None:
+    summary = demo._summarise(make_demo_result("naive", UNREFUNDED, UNREFUNDED, STOCK_LOST), 2)
     assert summary["coordination"] == "naive"
     assert summary["violations"] == 3
     assert summary["violations_by_coordination"] == {"naive": 2, "": 1}
 
 
-def test_naive_is_said_to_fail_as_expected_and_names_what_was_lost() -> None:
-    said = shown(story("naive", LOST, VANISHED))
-    assert "2 violations (1 naive, 1 of no order): as expected of calls in a row" in said
-    assert "lost: ord_1 is still pending after 15 s" in said
-    assert "ord_1 ch_1: pending, and kept 250 EUR" in said
+def test_naive_demo_reports_expected_failure_and_lost_orders() -> None:
+    output = render_demo(make_demo_result("naive", UNREFUNDED, STOCK_LOST))
+    assert "2 violations (1 naive, 1 of no order): as expected of calls in a row" in output
+    assert "lost: ord_1 is still pending after 15 s" in output
+    assert "ord_1 ch_1: pending, and kept 250 EUR" in output
 
 
-@pytest.mark.parametrize("style", ["orchestrated", "choreographed", "tcc", "twophase"])
-def test_no_other_style_is_excused(style: str) -> None:
-    assert "as expected" not in shown(story(style, LOST))
-    assert "no violation: the guarantees hold" in shown(story(style))
+@pytest.mark.parametrize("coordination", ["orchestrated", "choreographed", "tcc", "twophase"])
+def test_violations_of_other_modes_are_not_reported_as_expected(coordination: str) -> None:
+    assert "as expected" not in render_demo(make_demo_result(coordination, UNREFUNDED))
+    assert "no violation: the guarantees hold" in render_demo(make_demo_result(coordination))
 
 
 def test_each_kind_of_violation_is_counted_and_shown_once() -> None:
-    said = shown(story("naive", *([LOST] * 30), VANISHED))
-    assert said.count("charge-not-refunded") == said.count("stock-lost") == 1
-    assert re.search(r"charge-not-refunded +naive +30 ", said)
+    output = render_demo(make_demo_result("naive", *([UNREFUNDED] * 30), STOCK_LOST))
+    assert output.count("charge-not-refunded") == output.count("stock-lost") == 1
+    assert re.search(r"charge-not-refunded +naive +30 ", output)
 
 
-def test_a_terminal_is_not_flooded() -> None:
-    assert demo._some([f"line {number}" for number in range(30)])[-1] == "… and 20 more, --json has all"
-    assert len(demo._some(["line"] * 30)) == demo.SHOWN_MAX + 1
+def test_long_output_is_truncated() -> None:
+    assert demo._truncate([f"line {number}" for number in range(30)])[-1] == "… and 20 more, --json has all"
+    assert len(demo._truncate(["line"] * 30)) == demo.DISPLAY_LINES_MAX + 1
 
 
-def audited(*violations: Violation) -> str:
+def render_audit(*violations: Violation) -> str:
     console = Console(width=200)
     with console.capture() as capture:
-        console.print(audit._shown(Report(True, CHECKED, violations)))
+        console.print(audit._render(AuditReport(True, RECORD_COUNTS, violations)))
     return capture.get()
 
 
-def test_the_audit_shows_the_style_of_each_violation() -> None:
-    assert "naive" in audited(LOST, VANISHED)
+def test_audit_shows_the_coordination_mode_of_each_violation() -> None:
+    assert "naive" in render_audit(UNREFUNDED, STOCK_LOST)
 
 
-def test_the_audit_tells_how_to_begin_anew_when_only_naive_orders_lost_anything() -> None:
-    assert "another --home" in audited(LOST)
-    assert "another --home" not in audited(LOST, VANISHED)
-
-
-@pytest.mark.parametrize("command", ["demo", "bench"])
-def test_an_unknown_style_is_wrong_usage(command: str) -> None:
-    done = CliRunner().invoke(application(), [command, "--coordination", "sideways"])
-    assert done.exit_code == 2
-    assert "twophase" in done.output
+def test_audit_suggests_a_new_home_if_only_naive_orders_have_violations() -> None:
+    assert "another --home" in render_audit(UNREFUNDED)
+    assert "another --home" not in render_audit(UNREFUNDED, STOCK_LOST)
 
 
 @pytest.mark.parametrize("command", ["demo", "bench"])
-def test_the_help_says_that_naive_is_expected_to_fail(command: str) -> None:
-    said = CliRunner().invoke(application(), [command, "--help"], env={"COLUMNS": "200"}).output
-    assert "naive is expected to fail" in said
-    assert "Exit code 2 when naive orders are asked of a platform" in said
-    assert all(style in said for style in Coordination)
+def test_unknown_coordination_mode_is_a_usage_error(command: str) -> None:
+    result = CliRunner().invoke(create_app(), [command, "--coordination", "sideways"])
+    assert result.exit_code == 2
+    assert "twophase" in result.output
 
 
-def test_naive_orders_are_allowed_beside_what_else_is_set() -> None:
-    options = Options(environ={"order": {"DOCKYARD_ORDER_LOG_LEVEL": "DEBUG"}, "psp": {"DOCKYARD_PSP_SEED": "1"}})
-    assert allowing_naive(options).environ == {
+@pytest.mark.parametrize("command", ["demo", "bench"])
+def test_help_warns_that_naive_mode_is_expected_to_fail(command: str) -> None:
+    output = CliRunner().invoke(create_app(), [command, "--help"], env={"COLUMNS": "200"}).output
+    assert "naive is expected to fail" in output
+    assert "Exit code 2 when naive orders are asked of a platform" in output
+    assert all(coordination in output for coordination in CoordinationMode)
+
+
+def test_allowing_naive_orders_preserves_other_settings() -> None:
+    options = PlatformOptions(
+        environ={"order": {"DOCKYARD_ORDER_LOG_LEVEL": "DEBUG"}, "psp": {"DOCKYARD_PSP_SEED": "1"}}
+    )
+    assert with_naive_allowed(options).environ == {
         "order": {"DOCKYARD_ORDER_LOG_LEVEL": "DEBUG", "DOCKYARD_ORDER_ALLOW_NAIVE": "true"},
         "psp": {"DOCKYARD_PSP_SEED": "1"},
     }

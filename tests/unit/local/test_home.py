@@ -6,143 +6,152 @@ from pathlib import Path
 
 import pytest
 
-from dockyard.local import requests, state
-from dockyard.local.account import Account, barrier_to, check_reachable
-from dockyard.local.home import ROOT_HOME, Home, default_home
-from dockyard.local.problems import EnvironmentProblem
+from dockyard.local import control, state
+from dockyard.local.errors import HostEnvironmentError
+from dockyard.local.home import ROOT_HOME, HomeDirectory, default_home
+from dockyard.local.os_user import OsUser, check_reachable, find_blocking_directory
 from dockyard.local.process_specs import check_secrets
-from dockyard.local.state import Kept, Running, State
-from libs.runtime.processes import Identity
-from tests.unit.local.room import no_room
+from dockyard.local.state import PersistentState, PlatformState, ProcessState
+from libs.runtime.processes import ProcessIdentity
+from tests.unit.local.full_disk import simulate_full_disk
 
-KEPT = Kept(port_offset=100, postgres_port=8210, postgres_password="hidden", role_passwords={"order": "hidden too"})
-SOMEBODY = Account(uid=os.getuid() + 12345, gid=os.getgid() + 12345)
+PERSISTENT = PersistentState(
+    port_offset=100, postgres_port=8210, postgres_password="hidden", role_passwords={"order": "hidden too"}
+)
+OTHER_USER = OsUser(uid=os.getuid() + 12345, gid=os.getgid() + 12345)
 
 
 @pytest.fixture
-def home(tmp_path: Path) -> Home:
-    made = Home(tmp_path / "home")
-    made.create()
-    return made
+def home(tmp_path: Path) -> HomeDirectory:
+    directory = HomeDirectory(tmp_path / "home")
+    directory.create()
+    return directory
 
 
-def test_root_keeps_its_instance_where_services_keep_theirs() -> None:
+def test_default_home_for_root_is_under_var_lib() -> None:
     assert default_home({"XDG_STATE_HOME": "/somewhere"}, uid=0) == ROOT_HOME
 
 
-def test_a_user_keeps_it_in_the_state_directory() -> None:
+def test_default_home_for_a_user_follows_xdg_state_home() -> None:
     assert default_home({"XDG_STATE_HOME": "/somewhere"}, uid=1000) == Path("/somewhere/dockyard")
     assert default_home({}, uid=1000) == Path.home() / ".local/state/dockyard"
     assert default_home({"XDG_STATE_HOME": "relative"}, uid=1000) == Path.home() / ".local/state/dockyard"
 
 
-def test_a_home_in_a_missing_directory_is_one_clear_sentence(tmp_path: Path) -> None:
-    with pytest.raises(EnvironmentProblem, match="nowhere does not exist: create it, or choose another with --home"):
-        Home(tmp_path / "nowhere" / "home").create()
+def test_home_with_missing_parent_raises_a_clear_error(tmp_path: Path) -> None:
+    with pytest.raises(HostEnvironmentError, match="nowhere does not exist: create it, or choose another with --home"):
+        HomeDirectory(tmp_path / "nowhere" / "home").create()
 
 
-def test_a_home_that_is_a_file_is_one_clear_sentence(tmp_path: Path) -> None:
+def test_home_that_is_a_file_raises_a_clear_error(tmp_path: Path) -> None:
     (tmp_path / "file").touch()
     for path in (tmp_path / "file", tmp_path / "file" / "home"):
-        with pytest.raises(EnvironmentProblem, match="is not a directory: choose another with --home"):
-            Home(path).create()
-        with pytest.raises(EnvironmentProblem, match="is not a directory: choose another with --home"):
-            state.load(Home(path))
+        with pytest.raises(HostEnvironmentError, match="is not a directory: choose another with --home"):
+            HomeDirectory(path).create()
+        with pytest.raises(HostEnvironmentError, match="is not a directory: choose another with --home"):
+            state.load(HomeDirectory(path))
 
 
-def test_only_one_holds_a_home_until_it_lets_go(home: Home) -> None:
-    with home.held() as first:
+def test_home_lock_is_exclusive_until_released(home: HomeDirectory) -> None:
+    with home.try_lock() as first:
         assert first
-        with home.held() as second:
+        with home.try_lock() as second:
             assert not second
-    with home.held() as third:
+    with home.try_lock() as third:
         assert third
 
 
-def test_what_is_remembered_is_remembered_and_nobody_else_may_read_it(home: Home) -> None:
-    saved = State(persistent=KEPT, phase="up").with_running("order", Running("ready", Identity(17, "born"), restarts=2))
+def test_state_round_trips_and_is_readable_only_by_its_owner(home: HomeDirectory) -> None:
+    saved = PlatformState(persistent=PERSISTENT, phase="up").with_process(
+        "order", ProcessState("ready", ProcessIdentity(17, "born"), restarts=2)
+    )
     state.save(home, saved)
     assert state.load(home) == saved
     assert home.state.stat().st_mode & 0o777 == 0o600
     assert [path.name for path in home.path.iterdir() if "state" in path.name] == ["state.json"]
 
 
-def test_a_stopped_instance_keeps_its_passwords_and_forgets_its_processes() -> None:
-    stopped = State(persistent=KEPT, phase="up").with_running("order", Running("ready")).stopped()
-    assert stopped.persistent == KEPT
+def test_stopped_state_retains_passwords_and_clears_processes() -> None:
+    stopped = PlatformState(persistent=PERSISTENT, phase="up").with_process("order", ProcessState("ready")).stopped()
+    assert stopped.persistent == PERSISTENT
     assert (stopped.phase, stopped.running, stopped.supervisor) == ("down", {}, None)
 
 
-def test_secrets_do_not_show_when_printed() -> None:
-    shown = repr(
-        State(persistent=KEPT, redis_url="redis://:hidden@h", database_urls={"order": "postgresql://u:hidden@h"})
+def test_repr_hides_secrets() -> None:
+    text = repr(
+        PlatformState(
+            persistent=PERSISTENT, redis_url="redis://:hidden@h", database_urls={"order": "postgresql://u:hidden@h"}
+        )
     )
-    assert "hidden" not in shown
+    assert "hidden" not in text
 
 
-def test_a_new_offset_moves_the_servers_too() -> None:
-    assert KEPT.at_offset(100) is KEPT
-    moved = KEPT.at_offset(200)
+def test_new_port_offset_resets_server_ports() -> None:
+    assert PERSISTENT.at_offset(100) is PERSISTENT
+    moved = PERSISTENT.at_offset(200)
     assert (moved.port_offset, moved.postgres_port, moved.postgres_password) == (200, 0, "hidden")
 
 
-def test_a_fresh_home_remembers_nothing(tmp_path: Path) -> None:
-    assert state.load(Home(tmp_path / "not yet")) == State()
+def test_new_home_has_empty_state(tmp_path: Path) -> None:
+    assert state.load(HomeDirectory(tmp_path / "not yet")) == PlatformState()
 
 
-def test_a_state_that_cannot_be_saved_leaves_the_one_before_and_nothing_half(home: Home) -> None:
-    state.save(home, State(persistent=KEPT))
-    with no_room(), pytest.raises(EnvironmentProblem, match=r"state.json cannot be written \(File too large\)"):
-        state.save(home, State())
-    assert state.load(home) == State(persistent=KEPT)
+def test_failed_save_preserves_previous_state_and_leaves_no_temp_file(home: HomeDirectory) -> None:
+    state.save(home, PlatformState(persistent=PERSISTENT))
+    with (
+        simulate_full_disk(),
+        pytest.raises(HostEnvironmentError, match=r"state.json cannot be written \(File too large\)"),
+    ):
+        state.save(home, PlatformState())
+    assert state.load(home) == PlatformState(persistent=PERSISTENT)
     assert list(home.path.glob("*.new")) == []
 
 
-def test_a_damaged_state_is_one_clear_sentence(home: Home) -> None:
+def test_corrupt_state_raises_a_clear_error(home: HomeDirectory) -> None:
     home.state.write_text(json.dumps({"format": "x"}))
-    with pytest.raises(EnvironmentProblem, match=r"state.json is damaged .* restore it or choose another --home"):
+    with pytest.raises(HostEnvironmentError, match=r"state.json is damaged .* restore it or choose another --home"):
         state.load(home)
 
 
-def test_data_without_its_passwords_is_one_clear_sentence(home: Home) -> None:
+def test_data_without_passwords_raises_a_clear_error(home: HomeDirectory) -> None:
     home.postgres.mkdir()
     (home.postgres / "PG_VERSION").write_text("15\n")
-    with pytest.raises(EnvironmentProblem, match="has its passwords, is gone: restore it or choose another --home"):
-        check_secrets(home, Kept())
-    check_secrets(home, KEPT)
+    with pytest.raises(HostEnvironmentError, match="has its passwords, is gone: restore it or choose another --home"):
+        check_secrets(home, PersistentState())
+    check_secrets(home, PERSISTENT)
 
 
-def test_wishes_are_read_back_and_end_with_the_run(home: Home) -> None:
-    request = requests.Request(serial=1, wanted=True, once={"DOCKYARD_ORDER_FAILPOINT": "saga.started"})
-    requests.save(home, {"order": request})
-    assert requests.load(home) == {"order": request}
-    requests.forget(home)
-    assert requests.load(home) == {}
+def test_control_requests_round_trip_and_can_be_cleared(home: HomeDirectory) -> None:
+    request = control.ControlRequest(serial=1, wanted=True, once={"DOCKYARD_ORDER_FAILPOINT": "saga.started"})
+    control.save(home, {"order": request})
+    assert control.load(home) == {"order": request}
+    control.clear(home)
+    assert control.load(home) == {}
 
 
-def test_the_servers_account_is_told_which_directory_is_closed_to_it(tmp_path: Path) -> None:
-    way = tmp_path / "open" / "closed" / "data"
-    way.mkdir(parents=True)
+def test_error_names_the_directory_that_blocks_the_server_user(tmp_path: Path) -> None:
+    path = tmp_path / "open" / "closed" / "data"
+    path.mkdir(parents=True)
     closed = tmp_path / "open" / "closed"
     closed.chmod(0o700)
-    outermost = barrier_to(way, SOMEBODY)
+    outermost = find_blocking_directory(path, OTHER_USER)
     assert outermost is not None and closed.is_relative_to(outermost)
-    with pytest.raises(EnvironmentProblem, match=rf"may not enter {outermost}: .* --home, or allow it with `chmod"):
-        check_reachable(way, SOMEBODY)
+    with pytest.raises(HostEnvironmentError, match=rf"may not enter {outermost}: .* --home, or allow it with `chmod"):
+        check_reachable(path, OTHER_USER)
 
 
-def test_an_account_enters_by_the_bit_that_is_about_it(tmp_path: Path) -> None:
-    found = tmp_path.stat()
+def test_directory_access_follows_owner_group_and_other_bits(tmp_path: Path) -> None:
+    info = tmp_path.stat()
     tmp_path.chmod(0o701)
-    assert SOMEBODY.may_enter(tmp_path)
-    assert Account(found.st_uid, SOMEBODY.gid).may_enter(tmp_path)
-    assert not Account(SOMEBODY.uid, found.st_gid).may_enter(tmp_path)
+    assert OTHER_USER.can_enter(tmp_path)
+    assert OsUser(info.st_uid, OTHER_USER.gid).can_enter(tmp_path)
+    assert not OsUser(OTHER_USER.uid, info.st_gid).can_enter(tmp_path)
     tmp_path.chmod(0o710)
-    assert Account(SOMEBODY.uid, found.st_gid).may_enter(tmp_path)
-    assert not SOMEBODY.may_enter(tmp_path)
+    assert OsUser(OTHER_USER.uid, info.st_gid).can_enter(tmp_path)
+    assert not OTHER_USER.can_enter(tmp_path)
     tmp_path.chmod(0o700)
 
 
-def test_servers_of_our_own_account_get_everywhere_we_get(tmp_path: Path) -> None:
+def test_current_user_is_never_blocked(tmp_path: Path) -> None:
     tmp_path.chmod(0o700)
-    assert barrier_to(tmp_path / "data", None) is None
+    assert find_blocking_directory(tmp_path / "data", None) is None

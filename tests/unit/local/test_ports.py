@@ -7,38 +7,40 @@ from contextlib import contextmanager
 import pytest
 
 from dockyard.local import ports
-from dockyard.local.ports import Claims, free_port, is_free
-from dockyard.local.services import replica_ports
+from dockyard.local.ports import PortReservations, free_port, is_free
+from dockyard.local.service_config import assign_replica_ports
 
 
 @contextmanager
-def claims() -> Iterator[Claims]:
-    claimed = Claims()
+def port_reservations() -> Iterator[PortReservations]:
+    reservations = PortReservations()
     try:
-        yield claimed
+        yield reservations
     finally:
-        claimed.release()
+        reservations.release()
 
 
-def test_a_new_process_gets_no_port_that_another_one_of_its_instance_is_about_to_use(
+def test_new_replica_gets_no_port_reserved_for_another_process(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     """Nobody listens before everybody has his ports."""
     taken, before, free = free_port(), [free_port() for _ in range(4)], [free_port() for _ in range(4)]
-    drawn = iter([taken, *before, *free])
+    candidates = iter([taken, *before, *free])
     # These are known already, and would be passed over for that.
-    monkeypatch.setattr(ports, "_lately", deque())
-    monkeypatch.setattr(ports, "_drawn", lambda: next(drawn))
-    with claims() as ours:
-        assert ours.take(taken)
-        found = replica_ports(["order", "payment-2", "payment-3"], {"payment-2": before}, ours.take_one)
-    assert found == {"payment-2": before, "payment-3": free}
+    monkeypatch.setattr(ports, "_recent_ports", deque())
+    monkeypatch.setattr(ports, "_random_port", lambda: next(candidates))
+    with port_reservations() as ours:
+        assert ours.try_reserve(taken)
+        assigned = assign_replica_ports(
+            ["order", "payment-2", "payment-3"], {"payment-2": before}, ours.reserve_or_pick
+        )
+    assert assigned == {"payment-2": before, "payment-3": free}
 
 
-def test_a_port_is_claimed_once_though_nobody_listens_on_it() -> None:
+def test_port_reservation_is_exclusive_without_a_listener() -> None:
     port = free_port()
-    with claims() as ours, claims() as theirs:
-        assert is_free(port) and ours.take(port)
-        assert not is_free(port) and not theirs.take(port)
-        assert theirs.take_one(port) != port
+    with port_reservations() as ours, port_reservations() as theirs:
+        assert is_free(port) and ours.try_reserve(port)
+        assert not is_free(port) and not theirs.try_reserve(port)
+        assert theirs.reserve_or_pick(port) != port
     assert is_free(port)

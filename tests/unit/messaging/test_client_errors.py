@@ -9,9 +9,9 @@ import pytest
 from redis.asyncio import ConnectionPool, Redis
 from redis.exceptions import RedisError
 
-from libs.kernel.errors import Unavailable
+from libs.kernel.errors import UnavailableError
 from libs.messaging.redis_streams import RedisStreamsBroker
-from tests.integration.messaging.post import said
+from tests.integration.messaging.harness import make_event
 from tests.redis_keys import NAMESPACE
 
 STREAM = "orders:order:0"
@@ -29,25 +29,25 @@ class BrokenPool(ConnectionPool):
 
 
 CALLS: dict[str, Callable[[RedisStreamsBroker], Awaitable[object]]] = {
-    "kept": lambda broker: broker.kept([STREAM]),
-    "begin": lambda broker: broker.begin(STREAM, "w", 0),
-    "add": lambda broker: broker.add({STREAM: (0, [said("e1", "ord_1")])}),
-    "forget": lambda broker: broker.forget({STREAM: 1}),
+    "kept": lambda broker: broker.describe_streams([STREAM]),
+    "begin": lambda broker: broker.reset_stream(STREAM, "w", 0),
+    "add": lambda broker: broker.publish({STREAM: (0, [make_event("e1", "ord_1")])}),
+    "forget": lambda broker: broker.trim({STREAM: 1}),
     "read": lambda broker: broker.read({STREAM: 0}, 1, 0.01),
-    "tell": lambda broker: broker.tell("g", {STREAM: 1}),
+    "tell": lambda broker: broker.commit_offsets("g", {STREAM: 1}),
 }
 
 
-def _descendants(kind: type[Exception]) -> Iterator[type[Exception]]:
-    yield kind
-    for one in kind.__subclasses__():
-        yield from _descendants(one)
+def _subclasses(error_type: type[Exception]) -> Iterator[type[Exception]]:
+    yield error_type
+    for subclass in error_type.__subclasses__():
+        yield from _subclasses(subclass)
 
 
 def _errors() -> Iterator[Exception]:
     """Every class of the client's own, and what was seen to come through it."""
-    for kind in dict.fromkeys(_descendants(RedisError)):
-        yield kind("1 127.0.0.1:1")  # as those about a cluster want it
+    for error_type in dict.fromkeys(_subclasses(RedisError)):
+        yield error_type("1 127.0.0.1:1")  # as those about a cluster want it
     yield from (hiredis.ProtocolError("?"), hiredis.ReplyError("?"))
     yield from (ConnectionResetError(), BrokenPipeError(), TimeoutError(), OSError(), EOFError())
     yield RuntimeError("unable to perform operation on <TCPTransport closed=True>; the handler is closed")
@@ -56,19 +56,19 @@ def _errors() -> Iterator[Exception]:
 
 
 @pytest.mark.parametrize("call", CALLS)
-async def test_every_error_of_the_client_says_unavailable(call: str) -> None:
+async def test_every_redis_client_error_becomes_unavailable(call: str) -> None:
     errors = list(_errors())
     assert len(errors) > 30
     for error in errors:
-        with pytest.raises(Unavailable):
+        with pytest.raises(UnavailableError):
             await CALLS[call](RedisStreamsBroker(Redis(connection_pool=BrokenPool(error)), NAMESPACE))
 
 
 @pytest.mark.parametrize("call", CALLS)
-async def test_who_is_cancelled_is_cancelled(call: str) -> None:
+async def test_cancellation_is_not_translated(call: str) -> None:
     with pytest.raises(asyncio.CancelledError):
         await CALLS[call](RedisStreamsBroker(Redis(connection_pool=BrokenPool(asyncio.CancelledError())), NAMESPACE))
 
 
-async def test_a_service_starts_while_the_broker_is_away() -> None:
+async def test_a_service_starts_while_the_broker_is_unavailable() -> None:
     await RedisStreamsBroker(Redis(connection_pool=BrokenPool(ConnectionRefusedError())), NAMESPACE).check()

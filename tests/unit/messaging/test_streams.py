@@ -2,44 +2,51 @@
 
 import pytest
 
-from libs.messaging.consumer import consecutive
+from libs.messaging.consumer import split_at_gaps
 from libs.messaging.event import Delivery
-from libs.messaging.streams import stream_of, streams_read, streams_written
+from libs.messaging.streams import published_streams, stream_for, subscribed_streams
 
 
-def test_what_is_written_is_read_by_the_groups_of_its_topic() -> None:
+def test_every_published_stream_is_read_by_its_consumer_groups() -> None:
     for source in ("order", "inventory", "payment", "shipping"):
-        for stream, groups in streams_written(source).items():
-            assert groups and all(stream in streams_read(group) for group in groups)
+        for stream, groups in published_streams(source).items():
+            assert groups and all(stream in subscribed_streams(group) for group in groups)
 
 
-def test_a_stream_has_one_writer_and_a_subject_one_stream_of_it() -> None:
-    assert stream_of("checkouts", "/services/payment", "ord_1") == stream_of("checkouts", "payment", "ord_1")
-    assert stream_of("checkouts", "payment", "ord_1") != stream_of("checkouts", "shipping", "ord_1")
-    assert stream_of("checkouts", "payment", "ord_1") in streams_written("payment")
+def test_a_subject_maps_to_one_stream_per_publisher() -> None:
+    assert stream_for("checkouts", "/services/payment", "ord_1") == stream_for("checkouts", "payment", "ord_1")
+    assert stream_for("checkouts", "payment", "ord_1") != stream_for("checkouts", "shipping", "ord_1")
+    assert stream_for("checkouts", "payment", "ord_1") in published_streams("payment")
 
 
-def test_who_is_not_on_the_list_neither_writes_nor_reads() -> None:
+def test_undeclared_publishers_and_groups_are_rejected() -> None:
     with pytest.raises(AssertionError, match="does not publish"):
-        stream_of("catalogue", "payment", "lamp")
+        stream_for("catalogue", "payment", "lamp")
     with pytest.raises(AssertionError, match="publishes nothing"):
-        streams_written("cart")
+        published_streams("cart")
     with pytest.raises(AssertionError, match="reads nothing"):
-        streams_read("cart-orders")
+        subscribed_streams("cart-orders")
 
 
 def delivery(stream: str, number: int, id_: str = "evt_1") -> Delivery:
     return Delivery(id_, "orders", "", "", "", "", "", b"", stream, number)
 
 
-def test_nothing_behind_a_hole_comes_next() -> None:
-    found = [delivery("a", 3), delivery("a", 4), delivery("a", 6), delivery("a", 7), delivery("b", 2), delivery("c", 1)]
-    ready, holes = consecutive({"a": 2, "b": 0, "c": 1}, found)
-    assert [(one.stream, one.number) for one in ready] == [("a", 3), ("a", 4)]
-    assert holes == {"a": 6, "b": 2}
+def test_deliveries_after_a_gap_are_held_back() -> None:
+    deliveries = [
+        delivery("a", 3),
+        delivery("a", 4),
+        delivery("a", 6),
+        delivery("a", 7),
+        delivery("b", 2),
+        delivery("c", 1),
+    ]
+    ready, gaps = split_at_gaps({"a": 2, "b": 0, "c": 1}, deliveries)
+    assert [(item.stream, item.number) for item in ready] == [("a", 3), ("a", 4)]
+    assert gaps == {"a": 6, "b": 2}
 
 
-def test_what_is_no_event_is_a_hole() -> None:
-    ready, holes = consecutive({"a": 2}, [delivery("a", 3), delivery("a", 4, ""), delivery("a", 5)])
-    assert [one.number for one in ready] == [3]
-    assert holes == {"a": 5}
+def test_an_entry_without_an_id_counts_as_a_gap() -> None:
+    ready, gaps = split_at_gaps({"a": 2}, [delivery("a", 3), delivery("a", 4, ""), delivery("a", 5)])
+    assert [item.number for item in ready] == [3]
+    assert gaps == {"a": 5}

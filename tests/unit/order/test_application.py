@@ -6,97 +6,113 @@ from typing import Any
 
 import pytest
 
-from libs.kernel.errors import DockyardError, Unavailable
+from libs.kernel.errors import DockyardError, UnavailableError
 from libs.kernel.money import Money
 from libs.resilience.admission import AdmissionController
 from libs.runtime.batching import Batcher
-from libs.runtime.clock import Ids
-from services.order.adapters.watch import OrderWatch
-from services.order.application import Application, Request, Wanted
-from services.order.domain import Address, Line, Status, fold, place
-from services.order.handlers import OrderCommand, Placing, Written
-from tests.cards import SEALER
+from libs.runtime.clock import IdGenerator
+from services.order.adapters.order_subscriptions import OrderSubscriptionRegistry
+from services.order.application import OrderApplicationService, PlaceOrderInput, RequestOptions
+from services.order.domain import Address, OrderLine, OrderStatus, fold, place
+from services.order.handlers import OrderCommand, OrderWriteResult, PlaceOrderRequest
+from tests.card_keys import ENCRYPTOR
 from tests.fakes.manual_clock import ManualClock
-from tests.waiting import HANGS_SECONDS
+from tests.waiting import WAIT_TIMEOUT_SECONDS
 
-WANTED = Wanted("ada", (Line("lamp", 1),), "tok_ok", Address("Ada", "Quay 1", "Hamburg", "20457", "DE"), "tcc")
+ORDER_INPUT = PlaceOrderInput(
+    "ada", (OrderLine("lamp", 1),), "tok_ok", Address("Ada", "Quay 1", "Hamburg", "20457", "DE"), "tcc"
+)
 
 
-class AllKnown:
+class StubCatalogueLoader:
     """Every product is in the catalogue."""
 
-    async def complete(self, skus: Collection[str]) -> None:
+    async def ensure_loaded(self, skus: Collection[str]) -> None:
         return
 
 
-async def test_a_request_whose_twin_is_being_worked_on_is_answered_and_leaves_nothing_behind() -> None:
-    begun, go_on = asyncio.Event(), asyncio.Event()
-    asked: list[str] = []
+async def test_duplicate_of_an_in_progress_request_is_rejected_immediately() -> None:
+    started, release = asyncio.Event(), asyncio.Event()
+    handled: list[str] = []
 
-    async def held(items: Sequence[Placing | OrderCommand]) -> Sequence[Written | DockyardError]:
-        asked.extend(type(item).__name__ for item in items)
-        begun.set()
-        await go_on.wait()
-        return [Unavailable("over")] * len(items)
+    async def blocking_handler(
+        items: Sequence[PlaceOrderRequest | OrderCommand],
+    ) -> Sequence[OrderWriteResult | DockyardError]:
+        handled.extend(type(item).__name__ for item in items)
+        started.set()
+        await release.wait()
+        return [UnavailableError("over")] * len(items)
 
-    application = application_with(held)
-    request = Request("k", b"asked")
+    application = make_application(blocking_handler)
+    options = RequestOptions("k", b"asked")
     async with asyncio.TaskGroup() as group:
-        first = group.create_task(outcome(application, request))
-        await begun.wait()
-        twin = group.create_task(outcome(application, request))
+        first = group.create_task(place_error_code(application, options))
+        await started.wait()
+        duplicate = group.create_task(place_error_code(application, options))
         await asyncio.sleep(0)
         await asyncio.sleep(0)
-        assert twin.done(), "it waits for nobody"
-        assert await outcome(application, Request("k", b"something else")) == "idempotency-key-reused"
-        go_on.set()
-    assert (first.result(), twin.result(), asked) == ("unavailable", "request-in-progress", ["Placing"])
+        assert duplicate.done(), "it waits for nobody"
+        assert await place_error_code(application, RequestOptions("k", b"something else")) == "idempotency-key-reused"
+        release.set()
+    assert (first.result(), duplicate.result(), handled) == ("unavailable", "request-in-progress", ["Placing"])
 
 
-async def test_who_leaves_before_his_order_is_begun_keeps_no_place() -> None:
-    begun, go_on = asyncio.Event(), asyncio.Event()
+async def test_request_cancelled_while_queued_releases_its_slot() -> None:
+    started, release = asyncio.Event(), asyncio.Event()
 
-    async def held(items: Sequence[Placing]) -> Sequence[Written | DockyardError]:
-        begun.set()
-        await go_on.wait()
-        return [Unavailable("over")] * len(items)
+    async def blocking_handler(items: Sequence[PlaceOrderRequest]) -> Sequence[OrderWriteResult | DockyardError]:
+        started.set()
+        await release.wait()
+        return [UnavailableError("over")] * len(items)
 
-    application = application_with(held)
-    places = application._admission.in_flight
+    application = make_application(blocking_handler)
+    slots = application._admission.in_flight
     async with asyncio.TaskGroup() as group:
-        group.create_task(outcome(application, Request("first", b"")))
-        await begun.wait()
-        leaving = group.create_task(outcome(application, Request("second", b"")))
+        group.create_task(place_error_code(application, RequestOptions("first", b"")))
+        await started.wait()
+        cancelled_request = group.create_task(place_error_code(application, RequestOptions("second", b"")))
         for _ in range(10):
             await asyncio.sleep(0)
-        assert len(places) == 2
-        leaving.cancel()
-        go_on.set()
-    await application._placing.drain()
-    assert not places
+        assert len(slots) == 2
+        cancelled_request.cancel()
+        release.set()
+    await application._place_batcher.drain()
+    assert not slots
 
 
-async def test_whose_wait_is_over_hears_what_is_known_though_the_database_stands_still() -> None:
-    class Still:
+async def test_wait_timeout_returns_last_known_order_if_the_database_hangs() -> None:
+    class HangingQueries:
         async def fold(self, order_id: str) -> None:
             await asyncio.Event().wait()
 
-    async def accepted(items: Sequence[Placing]) -> Sequence[Written | DockyardError]:
-        return [Written(fold(place(item.command, {"lamp": Money(1, "EUR")}))) for item in items]
+    async def accepting_handler(items: Sequence[PlaceOrderRequest]) -> Sequence[OrderWriteResult | DockyardError]:
+        return [OrderWriteResult(fold(place(item.command, {"lamp": Money(1, "EUR")}))) for item in items]
 
-    async with asyncio.timeout(HANGS_SECONDS):
-        placed = await application_with(accepted, Still()).place(WANTED, Request("k", b"asked", wait_seconds=0.01))
-    assert placed.order.status is Status.PENDING
+    async with asyncio.timeout(WAIT_TIMEOUT_SECONDS):
+        placed = await make_application(accepting_handler, HangingQueries()).place(
+            ORDER_INPUT, RequestOptions("k", b"asked", wait_seconds=0.01)
+        )
+    assert placed.order.status is OrderStatus.PENDING
 
 
-def application_with(handle: Callable[[Sequence[Any]], Awaitable[Any]], queries: Any = None) -> Application:
-    batcher: Batcher[Any, Written] = Batcher("test", handle)
+def make_application(handle: Callable[[Sequence[Any]], Awaitable[Any]], queries: Any = None) -> OrderApplicationService:
+    batcher: Batcher[Any, OrderWriteResult] = Batcher("test", handle)
     clock = ManualClock()
     admission = AdmissionController("orders", capacity=10, latency_seconds_max=60, clock=clock)
-    return Application(batcher, batcher, queries, AllKnown(), OrderWatch(), clock, Ids(clock), SEALER, admission)
+    return OrderApplicationService(
+        batcher,
+        batcher,
+        queries,
+        StubCatalogueLoader(),
+        OrderSubscriptionRegistry(),
+        clock,
+        IdGenerator(clock),
+        ENCRYPTOR,
+        admission,
+    )
 
 
-async def outcome(application: Application, request: Request) -> str:
+async def place_error_code(application: OrderApplicationService, options: RequestOptions) -> str:
     with pytest.raises(DockyardError) as error:
-        await application.place(WANTED, request)
+        await application.place(ORDER_INPUT, options)
     return error.value.code

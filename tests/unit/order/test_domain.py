@@ -3,99 +3,99 @@ from datetime import UTC, datetime, timedelta
 import pytest
 from msgspec.structs import replace
 
-from libs.kernel.errors import Conflict, Invalid, Refused
+from libs.kernel.errors import ConflictError, InvalidRequestError, RejectedError
 from libs.kernel.money import MINOR_UNITS_MAX, Money
 from services.order.domain import (
+    ABANDONED_AFTER_SECONDS,
     TRANSITIONS,
-    UNMOVED_SECONDS,
     Address,
     CancelRejected,
     CancelRequested,
-    Change,
-    Line,
     Order,
     OrderCancelled,
+    OrderChangeEvent,
     OrderConfirmed,
+    OrderLine,
     OrderRejected,
     OrderShipped,
+    OrderStatus,
     PlaceOrder,
-    Status,
     cancel,
-    checked,
+    close_unconfirmed,
     confirm,
-    end_unconfirmed,
     evolve,
     fold,
     place,
-    refuse_cancel,
+    reject_cancel,
     request_cancel,
     ship,
+    validate_place_order,
 )
 
 NOON = datetime(2026, 1, 31, 12, tzinfo=UTC)
-HARBOUR = Address("Ada", "Quay 1", "Hamburg", "20457", "DE")
+ADDRESS = Address("Ada", "Quay 1", "Hamburg", "20457", "DE")
 PRICES = {"lamp": Money(4900, "EUR"), "rope": Money(250, "EUR")}
 
 
-def wanted(*lines: Line, coordination: str = "orchestrated") -> PlaceOrder:
-    return PlaceOrder("ord_1", "ada", lines or (Line("lamp", 2),), "tok_ok", HARBOUR, coordination, NOON)
+def place_command(*lines: OrderLine, coordination: str = "orchestrated") -> PlaceOrder:
+    return PlaceOrder("ord_1", "ada", lines or (OrderLine("lamp", 2),), "tok_ok", ADDRESS, coordination, NOON)
 
 
-def pending() -> Order:
-    return fold(place(wanted(), PRICES))
+def pending_order() -> Order:
+    return fold(place(place_command(), PRICES))
 
 
-def confirmed() -> Order:
-    return evolve(pending(), OrderConfirmed(NOON))
+def confirmed_order() -> Order:
+    return evolve(pending_order(), OrderConfirmed(NOON))
 
 
-def test_an_order_is_priced_from_the_catalogue_at_the_moment_it_is_placed() -> None:
-    placed, *rejected = place(wanted(Line("lamp", 2), Line("rope", 10)), PRICES)
+def test_order_is_priced_from_the_catalogue_when_placed() -> None:
+    placed, *rejected = place(place_command(OrderLine("lamp", 2), OrderLine("rope", 10)), PRICES)
     assert not rejected
     assert placed.total == Money(2 * 4900 + 10 * 250, "EUR")
     assert [line.unit_price for line in placed.lines] == [Money(4900, "EUR"), Money(250, "EUR")]
 
 
-def test_an_order_that_costs_more_than_can_be_charged_is_rejected() -> None:
+def test_order_above_the_maximum_total_is_rejected() -> None:
     prices = {"island": Money(MINOR_UNITS_MAX // 2, "EUR")}
-    assert len(place(wanted(Line("island", 2)), prices)) == 1
-    order = fold(place(wanted(Line("island", 3)), prices))
-    assert (order.status, order.reason) == (Status.REJECTED, "total-too-large")
+    assert len(place(place_command(OrderLine("island", 2)), prices)) == 1
+    order = fold(place(place_command(OrderLine("island", 3)), prices))
+    assert (order.status, order.reason) == (OrderStatus.REJECTED, "total-too-large")
 
 
-def test_an_order_with_an_unknown_product_is_accepted_and_rejected_in_one_breath() -> None:
-    order = fold(place(wanted(Line("lamp", 1), Line("unicorn", 1)), PRICES))
-    assert (order.status, order.reason, order.version) == (Status.REJECTED, "unknown-product", 2)
+def test_order_with_an_unknown_product_is_rejected_immediately() -> None:
+    order = fold(place(place_command(OrderLine("lamp", 1), OrderLine("unicorn", 1)), PRICES))
+    assert (order.status, order.reason, order.version) == (OrderStatus.REJECTED, "unknown-product", 2)
 
 
 def test_an_order_in_two_currencies_is_rejected() -> None:
-    order = fold(place(wanted(Line("lamp", 1), Line("tea", 1)), PRICES | {"tea": Money(100, "GBP")}))
-    assert (order.status, order.reason) == (Status.REJECTED, "mixed-currencies")
+    order = fold(place(place_command(OrderLine("lamp", 1), OrderLine("tea", 1)), PRICES | {"tea": Money(100, "GBP")}))
+    assert (order.status, order.reason) == (OrderStatus.REJECTED, "mixed-currencies")
 
 
 @pytest.mark.parametrize(
-    ("command", "complaint"),
+    ("command", "message"),
     [
-        (PlaceOrder("ord_1", "ada", (), "tok_ok", HARBOUR, "orchestrated", NOON), "at least one line"),
-        (wanted(*(Line(f"sku-{n}", 1) for n in range(101))), "at most 100 lines"),
-        (wanted(Line("lamp", 0)), "quantity of lamp"),
-        (wanted(Line("lamp", 10_001)), "quantity of lamp"),
-        (wanted(Line("lamp", 1), Line("lamp", 2)), "one line only"),
-        (wanted(coordination="hopeful"), "coordination must be one of"),
+        (PlaceOrder("ord_1", "ada", (), "tok_ok", ADDRESS, "orchestrated", NOON), "at least one line"),
+        (place_command(*(OrderLine(f"sku-{n}", 1) for n in range(101))), "at most 100 lines"),
+        (place_command(OrderLine("lamp", 0)), "quantity of lamp"),
+        (place_command(OrderLine("lamp", 10_001)), "quantity of lamp"),
+        (place_command(OrderLine("lamp", 1), OrderLine("lamp", 2)), "one line only"),
+        (place_command(coordination="hopeful"), "coordination must be one of"),
     ],
 )
-def test_an_order_no_shop_could_fulfil_is_invalid(command: PlaceOrder, complaint: str) -> None:
-    with pytest.raises(Invalid, match=complaint):
-        checked(command)
+def test_invalid_order_fails_validation(command: PlaceOrder, message: str) -> None:
+    with pytest.raises(InvalidRequestError, match=message):
+        validate_place_order(command)
 
 
 def test_a_confirmed_order_cannot_be_rejected() -> None:
     with pytest.raises(AssertionError, match="OrderRejected cannot follow confirmed"):
-        evolve(confirmed(), OrderRejected("card-declined", "", NOON))
+        evolve(confirmed_order(), OrderRejected("card-declined", "", NOON))
 
 
-def test_every_pair_of_status_and_event_is_either_in_the_table_or_loud() -> None:
-    changes: list[Change] = [
+def test_transitions_missing_from_the_table_raise() -> None:
+    changes: list[OrderChangeEvent] = [
         OrderConfirmed(NOON),
         OrderRejected("x", "", NOON),
         CancelRequested("x", NOON),
@@ -103,9 +103,9 @@ def test_every_pair_of_status_and_event_is_either_in_the_table_or_loud() -> None
         OrderCancelled("x", NOON),
         OrderShipped("shp_1", NOON),
     ]
-    assert set(TRANSITIONS) == set(Status)
-    for status in Status:
-        order = replace(pending(), status=status)
+    assert set(TRANSITIONS) == set(OrderStatus)
+    for status in OrderStatus:
+        order = replace(pending_order(), status=status)
         for change in changes:
             if type(change) in TRANSITIONS[status]:
                 assert evolve(order, change).status is TRANSITIONS[status][type(change)]
@@ -114,76 +114,79 @@ def test_every_pair_of_status_and_event_is_either_in_the_table_or_loud() -> None
                     evolve(order, change)
 
 
-def test_confirming_twice_confirms_once() -> None:
-    assert confirm(pending(), NOON) == OrderConfirmed(NOON)
-    assert confirm(confirmed(), NOON) is None
+def test_confirm_is_idempotent() -> None:
+    assert confirm(pending_order(), NOON) == OrderConfirmed(NOON)
+    assert confirm(confirmed_order(), NOON) is None
 
 
-def test_an_order_its_customer_wants_cancelled_is_not_confirmed() -> None:
-    order = evolve(pending(), CancelRequested("too late", NOON))
-    with pytest.raises(Refused) as refusal:
+def test_order_with_a_cancel_request_cannot_be_confirmed() -> None:
+    order = evolve(pending_order(), CancelRequested("too late", NOON))
+    with pytest.raises(RejectedError) as raised:
         confirm(order, NOON)
-    assert refusal.value.code == "cancel-requested"
+    assert raised.value.code == "cancel-requested"
 
 
-def test_an_undone_checkout_rejects_the_order_or_cancels_it_when_that_was_asked() -> None:
-    assert end_unconfirmed(pending(), "card-declined", "no", NOON) == OrderRejected("card-declined", "no", NOON)
-    asked = evolve(pending(), CancelRequested("too late", NOON))
-    assert end_unconfirmed(asked, "cancel-requested", "", NOON) == OrderCancelled("too late", NOON)
+def test_compensated_checkout_rejects_the_order_or_cancels_it_on_request() -> None:
+    assert close_unconfirmed(pending_order(), "card-declined", "no", NOON) == OrderRejected("card-declined", "no", NOON)
+    cancelling = evolve(pending_order(), CancelRequested("too late", NOON))
+    assert close_unconfirmed(cancelling, "cancel-requested", "", NOON) == OrderCancelled("too late", NOON)
 
 
-def test_an_ended_order_is_not_ended_again() -> None:
-    rejected = evolve(pending(), OrderRejected("card-declined", "", NOON))
-    assert end_unconfirmed(rejected, "card-declined", "", NOON) is None
+def test_closing_a_rejected_order_is_a_no_op() -> None:
+    rejected = evolve(pending_order(), OrderRejected("card-declined", "", NOON))
+    assert close_unconfirmed(rejected, "card-declined", "", NOON) is None
 
 
 def test_a_shipped_order_cannot_be_cancelled() -> None:
-    shipped = evolve(confirmed(), OrderShipped("shp_1", NOON))
-    with pytest.raises(Conflict, match="parcel has left"):
+    shipped = evolve(confirmed_order(), OrderShipped("shp_1", NOON))
+    with pytest.raises(ConflictError, match="parcel has left"):
         request_cancel(shipped, "changed my mind", NOON)
 
 
-def test_an_abandoned_naive_order_is_not_said_to_be_cancelled_some_day() -> None:
-    left_alone = fold(place(wanted(coordination="naive"), PRICES))
-    soon, late = NOON + timedelta(seconds=UNMOVED_SECONDS), NOON + timedelta(seconds=UNMOVED_SECONDS + 1)
-    assert request_cancel(left_alone, "changed my mind", soon) is not None
-    with pytest.raises(Conflict, match="an operator ends it"):
-        request_cancel(left_alone, "changed my mind", late)
-    with pytest.raises(Conflict, match="an operator ends it"):
-        request_cancel(evolve(left_alone, CancelRequested("changed my mind", NOON)), "really", late)
-    assert request_cancel(pending(), "changed my mind", late) is not None
-    assert request_cancel(evolve(left_alone, OrderConfirmed(NOON)), "changed my mind", late) is not None
+def test_abandoned_naive_order_rejects_cancel_requests() -> None:
+    abandoned = fold(place(place_command(coordination="naive"), PRICES))
+    soon, late = (
+        NOON + timedelta(seconds=ABANDONED_AFTER_SECONDS),
+        NOON + timedelta(seconds=ABANDONED_AFTER_SECONDS + 1),
+    )
+    assert request_cancel(abandoned, "changed my mind", soon) is not None
+    with pytest.raises(ConflictError, match="an operator ends it"):
+        request_cancel(abandoned, "changed my mind", late)
+    with pytest.raises(ConflictError, match="an operator ends it"):
+        request_cancel(evolve(abandoned, CancelRequested("changed my mind", NOON)), "really", late)
+    assert request_cancel(pending_order(), "changed my mind", late) is not None
+    assert request_cancel(evolve(abandoned, OrderConfirmed(NOON)), "changed my mind", late) is not None
 
 
-def test_a_confirmed_order_is_cancelled_after_its_effects_were_taken_back() -> None:
-    asked = evolve(confirmed(), CancelRequested("changed my mind", NOON))
-    ended = cancel(asked, NOON)
-    assert ended == OrderCancelled("changed my mind", NOON)
-    assert evolve(asked, ended).reason == "changed my mind"
+def test_confirmed_order_is_cancelled_after_compensation() -> None:
+    cancelling = evolve(confirmed_order(), CancelRequested("changed my mind", NOON))
+    event = cancel(cancelling, NOON)
+    assert event == OrderCancelled("changed my mind", NOON)
+    assert evolve(cancelling, event).reason == "changed my mind"
 
 
-def test_a_refused_cancellation_leaves_the_order_as_it_was_and_can_be_asked_again() -> None:
-    asked = evolve(confirmed(), CancelRequested("changed my mind", NOON))
-    refused = refuse_cancel(asked, "already-dispatched", NOON)
-    assert refused is not None
-    order = evolve(asked, refused)
-    assert (order.status, order.cancel_requested) == (Status.CONFIRMED, "")
+def test_rejected_cancellation_keeps_the_order_and_can_be_repeated() -> None:
+    cancelling = evolve(confirmed_order(), CancelRequested("changed my mind", NOON))
+    rejection = reject_cancel(cancelling, "already-dispatched", NOON)
+    assert rejection is not None
+    order = evolve(cancelling, rejection)
+    assert (order.status, order.cancel_requested) == (OrderStatus.CONFIRMED, "")
     assert request_cancel(order, "really", NOON) is not None
 
 
-def test_a_parcel_that_left_is_noted_once() -> None:
-    event = ship(confirmed(), "shp_1", NOON)
+def test_ship_is_idempotent_and_requires_a_confirmed_order() -> None:
+    event = ship(confirmed_order(), "shp_1", NOON)
     assert event == OrderShipped("shp_1", NOON)
-    assert ship(evolve(confirmed(), event), "shp_1", NOON) is None
-    with pytest.raises(Refused):
-        ship(pending(), "shp_1", NOON)
+    assert ship(evolve(confirmed_order(), event), "shp_1", NOON) is None
+    with pytest.raises(RejectedError):
+        ship(pending_order(), "shp_1", NOON)
 
 
-@pytest.mark.parametrize("odd", ["", "tok ok", "tok_ok\n", "tok_\U0001f600", "../tok", "x" * 65])
-def test_names_that_others_could_not_take_are_refused_at_the_door(odd: str) -> None:
+@pytest.mark.parametrize("identifier", ["", "tok ok", "tok_ok\n", "tok_\U0001f600", "../tok", "x" * 65])
+def test_malformed_identifiers_fail_validation(identifier: str) -> None:
     for order in (
-        replace(wanted(), customer_id=odd),
-        wanted(Line(odd, 1)),
+        replace(place_command(), customer_id=identifier),
+        place_command(OrderLine(identifier, 1)),
     ):
-        with pytest.raises(Invalid, match="letters, digits"):
-            checked(order)
+        with pytest.raises(InvalidRequestError, match="letters, digits"):
+            validate_place_order(order)

@@ -11,13 +11,13 @@ import msgspec
 import pytest
 
 from libs.saga.entries import AnyEntry
-from libs.saga.machine import Do, Undo, fold, next_actions
-from services.order.saga import INPUTS, SAGAS
+from libs.saga.state_machine import DoAction, UndoAction, fold, next_actions
+from services.order.saga import INPUT_TYPES, SAGAS
 
-RECORDED = Path(__file__).with_name("recorded_logs.jsonl").read_text().splitlines()
+RECORDED_LOGS = Path(__file__).with_name("recorded_logs.jsonl").read_text().splitlines()
 
 
-class Recorded(msgspec.Struct):
+class RecordedSaga(msgspec.Struct):
     saga: str
     version: int
     outcome: str
@@ -25,25 +25,28 @@ class Recorded(msgspec.Struct):
     entries: list[AnyEntry]
 
 
-@pytest.mark.parametrize("line", RECORDED, ids=range(len(RECORDED)))
-def test_a_recorded_saga_can_be_carried_on_from_every_line(line: str) -> None:
-    recorded = msgspec.json.decode(line, type=Recorded)
+@pytest.mark.parametrize("line", RECORDED_LOGS, ids=range(len(RECORDED_LOGS)))
+def test_recorded_saga_can_resume_from_every_entry(line: str) -> None:
+    recorded = msgspec.json.decode(line, type=RecordedSaga)
     definitions = {(saga.name, saga.version): saga for saga in SAGAS.values()}
     saga = definitions[recorded.saga, recorded.version]
-    given: Any = msgspec.json.decode(recorded.input, type=INPUTS[recorded.saga])
+    saga_input: Any = msgspec.json.decode(recorded.input, type=INPUT_TYPES[recorded.saga])
     for length in range(len(recorded.entries)):
         state = fold(recorded.entries[:length])
         actions = next_actions(saga, state)
         assert actions, f"nothing follows {recorded.entries[:length]}"
         for action in actions:
-            if isinstance(action, Do | Undo):
+            if isinstance(action, DoAction | UndoAction):
                 step = saga.step(action.step)
-                make = step.do if isinstance(action, Do) else step.undone_by
-                assert make is not None and make(given, state.results).name
-    ended = fold(recorded.entries)
-    assert (ended.outcome, list(next_actions(saga, ended))) == (recorded.outcome, [])
+                make_command = step.do if isinstance(action, DoAction) else step.compensation
+                assert make_command is not None and make_command(saga_input, state.results).name
+    final_state = fold(recorded.entries)
+    assert (final_state.outcome, list(next_actions(saga, final_state))) == (recorded.outcome, [])
 
 
 def test_every_definition_has_recorded_logs() -> None:
-    found = {(one.saga, one.version) for one in (msgspec.json.decode(line, type=Recorded) for line in RECORDED)}
-    assert found >= {(saga.name, saga.version) for saga in SAGAS.values()}
+    covered = {
+        (recorded.saga, recorded.version)
+        for recorded in (msgspec.json.decode(line, type=RecordedSaga) for line in RECORDED_LOGS)
+    }
+    assert covered >= {(saga.name, saga.version) for saga in SAGAS.values()}

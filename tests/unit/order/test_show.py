@@ -7,7 +7,7 @@ from typing import Any
 
 from rich.console import Console
 
-from dockyard.commands.order import _story
+from dockyard.commands.order import _render_order
 
 TRACE_ID = "4bf92f3577b34da6a3ce929d0e0e4736"
 NOW = datetime(2026, 1, 31, 12, 0, 5, tzinfo=UTC)
@@ -18,28 +18,28 @@ ORDER = {
 }  # fmt: skip
 
 
-def entry(second: str, service: str, what: str, kind: str, **more: Any) -> dict[str, Any]:
+def make_entry(second: str, service: str, description: str, kind: str, **overrides: Any) -> dict[str, Any]:
     at = f"2026-01-31T12:00:{second}Z"
     return {
         "at": at,
         "service": service,
-        "description": what,
+        "description": description,
         "step": "",
         "attempt": 0,
         "detail": "",
         "kind": kind,
-        **more,
+        **overrides,
     }
 
 
-def timeline(**more: Any) -> dict[str, Any]:
+def make_timeline(**overrides: Any) -> dict[str, Any]:
     entries = [
-        entry("00", "order", "OrderPlaced", "event"),
-        entry("00.012345", "payment", "card authorised", "effect"),
-        entry("01.500", "inventory", "hold-stock unavailable", "log", attempt=2),
-        entry("05", "inventory", "unavailable", "unavailable", detail="refused"),
+        make_entry("00", "order", "OrderPlaced", "event"),
+        make_entry("00.012345", "payment", "card authorised", "effect"),
+        make_entry("01.500", "inventory", "hold-stock unavailable", "log", attempt=2),
+        make_entry("05", "inventory", "unavailable", "unavailable", detail="refused"),
     ]
-    found: dict[str, Any] = {
+    defaults: dict[str, Any] = {
         "trace_id": TRACE_ID,
         "coordination": "tcc",
         "state": "running",
@@ -47,43 +47,43 @@ def timeline(**more: Any) -> dict[str, Any]:
         "waits_since": None,
         "holds": [],
     }
-    return {"order_id": "ord_1", "entries": entries, **found, **more}
+    return {"order_id": "ord_1", "entries": entries, **defaults, **overrides}
 
 
-def told(story: dict[str, Any]) -> list[list[str]]:
+def render(timeline: dict[str, Any]) -> list[list[str]]:
     """Each line's cells, without those that are empty."""
-    shown = StringIO()
-    Console(file=shown, width=120).print(_story(ORDER, story, NOW))
-    return [re.split(r" {2,}", line.strip()) for line in shown.getvalue().splitlines()]
+    output = StringIO()
+    Console(file=output, width=120).print(_render_order(ORDER, timeline, NOW))
+    return [re.split(r" {2,}", line.strip()) for line in output.getvalue().splitlines()]
 
 
-def test_everything_is_shown_with_its_offset_and_a_missing_service_with_none() -> None:
-    lines = told(timeline())
+def test_entries_show_their_offset_except_for_unavailable_services() -> None:
+    lines = render(make_timeline())
     assert ["tcc order, running; 0 ms is 2026-01-31 12:00:00 UTC"] in lines
     assert ["12", "payment", "card authorised"] in [line[:3] for line in lines]
     assert ["1,500", "inventory", "hold-stock unavailable", "2"] in [line[:4] for line in lines]
     assert ["inventory", "unavailable", "refused"] in lines
 
 
-def test_it_names_the_trace_and_how_to_see_it() -> None:
-    assert [f"trace {TRACE_ID}: `dockyard trace ord_1`"] in told(timeline())
+def test_output_includes_the_trace_id_and_command() -> None:
+    assert [f"trace {TRACE_ID}: `dockyard trace ord_1`"] in render(make_timeline())
 
 
-def test_what_is_kept_is_shown_with_how_long_and_whether_it_still_is() -> None:
+def test_holds_show_their_duration_and_whether_they_are_active() -> None:
     since = "2026-01-31T12:00:00.012Z"
-    kept = [
+    holds = [
         {"description": "money authorised", "service": "payment", "since": since, "until": None},
         {"description": "stock held", "service": "inventory", "since": since, "until": "2026-01-31T12:00:01.262Z"},
     ]
-    lines = told(timeline(holds=kept))
+    lines = render(make_timeline(holds=holds))
     assert ["12", "payment", "money authorised", "5.0 s, still"] in lines
     assert ["12", "inventory", "stock held", "1,250 ms"] in lines
 
 
-def test_an_unfinished_order_says_what_it_waits_for_since_how_long() -> None:
-    lines = told(timeline(waits_for="hold-stock (try 3)", waits_since="2026-01-31T12:00:01.500Z"))
+def test_unfinished_order_shows_its_blocker_and_wait_time() -> None:
+    lines = render(make_timeline(waits_for="hold-stock (try 3)", waits_since="2026-01-31T12:00:01.500Z"))
     assert lines[-1] == ["waits for hold-stock (try 3) since 3.5 s"]
 
 
-def test_one_that_has_ended_waits_for_nothing() -> None:
-    assert not any("waits" in cell for line in told(timeline(state="completed")) for cell in line)
+def test_finished_order_shows_no_blocker() -> None:
+    assert not any("waits" in cell for line in render(make_timeline(state="completed")) for cell in line)

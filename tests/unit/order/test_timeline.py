@@ -18,8 +18,8 @@ from libs.saga.entries import (
     StepRejected,
     UndoDecided,
 )
-from libs.saga.log import Instance, LogLine, Remembered
-from services.order.choreography import Stage
+from libs.saga.log import LogRecord, SagaInstance, StoredSaga
+from services.order.choreography import ChoreographyStage
 from services.order.domain import (
     CHOREOGRAPHED,
     NAIVE,
@@ -29,20 +29,20 @@ from services.order.domain import (
     Address,
     CancelRequested,
     CheckoutAborted,
-    Event,
     OrderConfirmed,
+    OrderEvent,
     OrderPlaced,
     OrderRejected,
     PricedLine,
     fold,
 )
-from services.order.read_model import EntryKind, Kept, ServiceTrail, Timeline, TimelineEntry
-from services.order.saga import CANCELLATION, CHECKOUTS, Cancellation, checkout_of
-from services.order.timeline import Choreography, Known, Message, Occurrence, build_timeline
+from services.order.read_model import HoldInterval, OrderTimeline, ParticipantHistory, TimelineEntry, TimelineEntryKind
+from services.order.saga import CANCELLATION, CHECKOUT_SAGAS, CancellationInput, to_checkout_input
+from services.order.timeline import ChoreographyLogEntry, ChoreographyState, OrderFacts, TimedEvent, build_timeline
 
 NOON = datetime(2026, 1, 31, 12, tzinfo=UTC)
 LATER = NOON + timedelta(seconds=20)
-ADA = Address("Ada", "Quay 1", "Hamburg", "20457", "DE")
+ADDRESS = Address("Ada", "Quay 1", "Hamburg", "20457", "DE")
 LAMPS = (PricedLine("lamp", 2, Money(4900, "EUR")),)
 
 
@@ -50,28 +50,28 @@ def at(ms: int) -> datetime:
     return NOON + timedelta(milliseconds=ms)
 
 
-def known(coordination: str, *more: Event, **others: Any) -> Known:
-    placed = OrderPlaced("ord_1", "ada", LAMPS, Money(9800, "EUR"), ADA, coordination, NOON)
-    events: tuple[Event, ...] = (placed, *more)
-    return Known(fold(events), "", [Occurrence(event.at, event) for event in events], **others)
+def make_facts(coordination: str, *later_events: OrderEvent, **fields: Any) -> OrderFacts:
+    placed = OrderPlaced("ord_1", "ada", LAMPS, Money(9800, "EUR"), ADDRESS, coordination, NOON)
+    events: tuple[OrderEvent, ...] = (placed, *later_events)
+    return OrderFacts(fold(events), "", [TimedEvent(event.at, event) for event in events], **fields)
 
 
-def saga(coordination: str, *entries: AnyEntry) -> Remembered:
-    order = known(coordination).order
-    instance = Instance("ord_1", CHECKOUTS[coordination].name, 1, checkout_of(order), "", NOON)
-    return Remembered(instance, "", [LogLine(seq, at(10 * seq), entry) for seq, entry in enumerate(entries, 1)])
+def make_saga(coordination: str, *entries: AnyEntry) -> StoredSaga:
+    order = make_facts(coordination).order
+    instance = SagaInstance("ord_1", CHECKOUT_SAGAS[coordination].name, 1, to_checkout_input(order), "", NOON)
+    return StoredSaga(instance, "", [LogRecord(seq, at(10 * seq), entry) for seq, entry in enumerate(entries, 1)])
 
 
-def shown(timeline: Timeline) -> list[tuple[int, str, str, EntryKind]]:
+def summarise(timeline: OrderTimeline) -> list[tuple[int, str, str, TimelineEntryKind]]:
     start = timeline.entries[0].at
     return [
-        (round((one.at - start) / timedelta(milliseconds=1)), one.service, one.description, one.kind)
-        for one in timeline.entries
+        (round((entry.at - start) / timedelta(milliseconds=1)), entry.service, entry.description, entry.kind)
+        for entry in timeline.entries
     ]
 
 
-def test_events_log_and_what_the_services_did_are_one_line_of_time() -> None:
-    checkout = saga(
+def test_events_saga_log_and_trails_are_merged_by_time() -> None:
+    checkout = make_saga(
         ORCHESTRATED,
         Started(),
         StepDone("place-order"),
@@ -80,65 +80,74 @@ def test_events_log_and_what_the_services_did_are_one_line_of_time() -> None:
         UndoDecided("charge", "card-declined", "no"),
         Ended("undone"),
     )
-    stock = TimelineEntry(at(25), "inventory", "stock deducted", "deduct-stock", kind=EntryKind.EFFECT)
-    card = TimelineEntry(at(35), "payment", "card charged: refused card-declined", "charge", kind=EntryKind.EFFECT)
+    stock = TimelineEntry(at(25), "inventory", "stock deducted", "deduct-stock", kind=TimelineEntryKind.EFFECT)
+    card = TimelineEntry(
+        at(35), "payment", "card charged: refused card-declined", "charge", kind=TimelineEntryKind.EFFECT
+    )
     rejected = OrderRejected("card-declined", "no", at(55))
     timeline = build_timeline(
-        known(ORCHESTRATED, rejected, sagas=[checkout]), [ServiceTrail([card]), ServiceTrail([stock])], LATER
+        make_facts(ORCHESTRATED, rejected, sagas=[checkout]),
+        [ParticipantHistory([card]), ParticipantHistory([stock])],
+        LATER,
     )
-    assert shown(timeline) == [
-        (0, "order", "OrderPlaced", EntryKind.EVENT),
-        (10, "order", "saga started", EntryKind.LOG),
-        (20, "order", "place-order done", EntryKind.LOG),
-        (25, "inventory", "stock deducted", EntryKind.EFFECT),
-        (30, "inventory", "deduct-stock done", EntryKind.LOG),
-        (35, "payment", "card charged: refused card-declined", EntryKind.EFFECT),
-        (40, "payment", "charge refused: card-declined", EntryKind.LOG),
-        (50, "payment", "undo decided: card-declined", EntryKind.LOG),
-        (55, "order", "OrderRejected", EntryKind.EVENT),
-        (60, "order", "saga ended: undone", EntryKind.LOG),
+    assert summarise(timeline) == [
+        (0, "order", "OrderPlaced", TimelineEntryKind.EVENT),
+        (10, "order", "saga started", TimelineEntryKind.LOG),
+        (20, "order", "place-order done", TimelineEntryKind.LOG),
+        (25, "inventory", "stock deducted", TimelineEntryKind.EFFECT),
+        (30, "inventory", "deduct-stock done", TimelineEntryKind.LOG),
+        (35, "payment", "card charged: refused card-declined", TimelineEntryKind.EFFECT),
+        (40, "payment", "charge refused: card-declined", TimelineEntryKind.LOG),
+        (50, "payment", "undo decided: card-declined", TimelineEntryKind.LOG),
+        (55, "order", "OrderRejected", TimelineEntryKind.EVENT),
+        (60, "order", "saga ended: undone", TimelineEntryKind.LOG),
     ]
     assert (timeline.coordination, timeline.state, timeline.waits_for, timeline.waits_since) == (
         ORCHESTRATED, "undone", "", None,
     )  # fmt: skip
-    assert [one.detail for one in timeline.entries if one.description == "OrderRejected"] == ["card-declined: no"]
+    assert [entry.detail for entry in timeline.entries if entry.description == "OrderRejected"] == ["card-declined: no"]
 
 
-def test_what_is_kept_from_others_is_told_with_its_service_and_its_end() -> None:
-    held = Kept("stock held", "inventory", at(12), at(40))
-    authorised = Kept("money authorised", "payment", at(11), None)
+def test_holds_are_listed_by_start_time() -> None:
+    held = HoldInterval("stock held", "inventory", at(12), at(40))
+    authorised = HoldInterval("money authorised", "payment", at(11), None)
     timeline = build_timeline(
-        known(TCC, sagas=[saga(TCC, Started())]), [ServiceTrail([], [held]), ServiceTrail([], [authorised])], LATER
+        make_facts(TCC, sagas=[make_saga(TCC, Started())]),
+        [ParticipantHistory([], [held]), ParticipantHistory([], [authorised])],
+        LATER,
     )
     assert timeline.holds == (authorised, held)
 
 
-def test_a_service_that_is_down_is_missing_and_the_rest_is_told() -> None:
-    missing = TimelineEntry(LATER, "payment", "unavailable", detail="connection refused", kind=EntryKind.UNAVAILABLE)
-    timeline = build_timeline(
-        known(ORCHESTRATED, sagas=[saga(ORCHESTRATED, Started())]), [ServiceTrail([missing])], LATER
+def test_unavailable_service_appears_as_a_placeholder() -> None:
+    missing = TimelineEntry(
+        LATER, "payment", "unavailable", detail="connection refused", kind=TimelineEntryKind.UNAVAILABLE
     )
-    assert [one.description for one in timeline.entries] == ["OrderPlaced", "saga started", "unavailable"]
+    timeline = build_timeline(
+        make_facts(ORCHESTRATED, sagas=[make_saga(ORCHESTRATED, Started())]), [ParticipantHistory([missing])], LATER
+    )
+    assert [entry.description for entry in timeline.entries] == ["OrderPlaced", "saga started", "unavailable"]
 
 
 @pytest.mark.parametrize(
-    ("end", "state"),
+    ("final_event", "state"),
     [(OrderConfirmed(at(50)), "completed"), (OrderRejected("card-declined", "no", at(50)), "ended")],
 )
 @pytest.mark.parametrize("coordination", [ORCHESTRATED, CHOREOGRAPHED])
-def test_of_a_checkout_that_ended_long_ago_it_is_said_that_it_is_not_kept(
-    coordination: str, end: Event, state: str
-) -> None:
-    timeline = build_timeline(known(coordination, end), [], LATER)
-    assert (timeline.state, shown(timeline)[-1]) == (state, (20_000, "order", "not kept any more", EntryKind.PURGED))
+def test_purged_checkout_appears_as_a_placeholder(coordination: str, final_event: OrderEvent, state: str) -> None:
+    timeline = build_timeline(make_facts(coordination, final_event), [], LATER)
+    assert (timeline.state, summarise(timeline)[-1]) == (
+        state,
+        (20_000, "order", "not kept any more", TimelineEntryKind.PURGED),
+    )
 
 
-def test_of_an_order_that_was_rejected_as_it_was_placed_there_was_never_more() -> None:
-    timeline = build_timeline(known(ORCHESTRATED, OrderRejected("unknown-product", "no", NOON)), [], LATER)
+def test_immediately_rejected_order_has_no_purged_placeholder() -> None:
+    timeline = build_timeline(make_facts(ORCHESTRATED, OrderRejected("unknown-product", "no", NOON)), [], LATER)
     assert (timeline.state, len(timeline.entries)) == ("completed", 2)
 
 
-TRIED_TWICE = (
+TWO_FAILURES = (
     StepFailed("hold-stock", 1, FaultKind.UNAVAILABLE, "down"),
     StepFailed("hold-stock", 2, FaultKind.UNAVAILABLE, "down"),
 )
@@ -156,7 +165,7 @@ TRIED_TWICE = (
         ),
         (
             TCC,
-            (StepDone("place-order"), StepDone("hold-payment"), StepDone("hold-shipment"), *TRIED_TWICE),
+            (StepDone("place-order"), StepDone("hold-payment"), StepDone("hold-shipment"), *TWO_FAILURES),
             "running",
             "hold-stock (try 3)",
         ),
@@ -173,49 +182,60 @@ TRIED_TWICE = (
         ),
     ],
 )
-def test_an_unfinished_saga_of_each_style_says_what_it_waits_for_since_when(
+def test_unfinished_saga_reports_its_blocker(
     coordination: str, entries: tuple[AnyEntry, ...], state: str, waits_for: str
 ) -> None:
-    checkout = saga(coordination, Started(), *entries)
-    timeline = build_timeline(known(coordination, sagas=[checkout]), [], LATER)
+    checkout = make_saga(coordination, Started(), *entries)
+    timeline = build_timeline(make_facts(coordination, sagas=[checkout]), [], LATER)
     assert (timeline.state, timeline.waits_for) == (state, waits_for)
-    assert timeline.waits_since == checkout.lines[-1].at
+    assert timeline.waits_since == checkout.records[-1].at
 
 
-def test_a_cancellation_that_is_parked_tells_the_order_although_its_checkout_was_choreographed() -> None:
-    instance = Instance("ord_1/cancel/3", CANCELLATION.name, 1, Cancellation("ord_1"), "", LATER)
+def test_parked_cancellation_overrides_the_choreography_state() -> None:
+    instance = SagaInstance("ord_1/cancel/3", CANCELLATION.name, 1, CancellationInput("ord_1"), "", LATER)
     log: tuple[AnyEntry, ...] = (Started(), PivotDecided("cancel-booking"), Parked("refund failed"))
-    parked = Remembered(instance, "parked", [LogLine(seq, LATER, entry) for seq, entry in enumerate(log, 1)])
-    checkout = Choreography(Stage.ENDED, "ShipmentBooked", at(40), "")
+    parked = StoredSaga(instance, "parked", [LogRecord(seq, LATER, entry) for seq, entry in enumerate(log, 1)])
+    checkout = ChoreographyState(ChoreographyStage.ENDED, "ShipmentBooked", at(40), "")
     timeline = build_timeline(
-        known(CHOREOGRAPHED, OrderConfirmed(at(40)), sagas=[parked], choreography=checkout), [], LATER
+        make_facts(CHOREOGRAPHED, OrderConfirmed(at(40)), sagas=[parked], choreography=checkout), [], LATER
     )
     assert (timeline.state, timeline.waits_for, timeline.waits_since) == (
         "parked", "an operator: refund failed", LATER,
     )  # fmt: skip
 
 
-def test_a_pending_choreographed_order_whose_customer_cancels_says_so_and_a_confirmed_one_has_nobody_to_tell() -> None:
-    asked = CancelRequested("rain", at(9))
-    pending = choreographed(Choreography(Stage.ABORTED, "CheckoutAborted", at(9), ""), asked)
-    confirmed = choreographed(Choreography(Stage.ENDED, "ShipmentBooked", at(8), ""), OrderConfirmed(at(8)), asked)
-    said = [[one.description for one in each.entries if one.kind is EntryKind.MESSAGE] for each in (pending, confirmed)]
-    assert said == [["published OrderPlaced", "published CheckoutAborted"], ["published OrderPlaced"]]
-
-
-def choreographed(choreography: Choreography, *events: Event) -> Timeline:
-    return build_timeline(known(CHOREOGRAPHED, *events, choreography=choreography), [], LATER)
-
-
-def test_what_a_choreographed_order_said_and_heard_is_told() -> None:
-    messages = [
-        Message(at(30), "StockDeducted", ""),
-        Message(at(70), "PaymentRejected", "card-declined"),
-        Message(at(90), "Parked", "nothing followed"),
+def test_cancel_request_shows_an_abort_message_only_while_pending() -> None:
+    cancel_request = CancelRequested("rain", at(9))
+    pending = choreography_timeline(
+        ChoreographyState(ChoreographyStage.ABORTED, "CheckoutAborted", at(9), ""), cancel_request
+    )
+    confirmed = choreography_timeline(
+        ChoreographyState(ChoreographyStage.ENDED, "ShipmentBooked", at(8), ""), OrderConfirmed(at(8)), cancel_request
+    )
+    published = [
+        [entry.description for entry in timeline.entries if entry.kind is TimelineEntryKind.MESSAGE]
+        for timeline in (pending, confirmed)
     ]
-    withdrawn = CheckoutAborted("checkout-timed-out", "too long", at(60))
-    timeline = choreographed(Choreography(Stage.PARKED, "PaymentRejected", at(90), "", messages), withdrawn)
-    assert [(one.description, one.detail) for one in timeline.entries if one.kind is EntryKind.MESSAGE] == [
+    assert published == [["published OrderPlaced", "published CheckoutAborted"], ["published OrderPlaced"]]
+
+
+def choreography_timeline(choreography: ChoreographyState, *events: OrderEvent) -> OrderTimeline:
+    return build_timeline(make_facts(CHOREOGRAPHED, *events, choreography=choreography), [], LATER)
+
+
+def test_choreography_lists_published_and_consumed_events() -> None:
+    messages = [
+        ChoreographyLogEntry(at(30), "StockDeducted", ""),
+        ChoreographyLogEntry(at(70), "PaymentRejected", "card-declined"),
+        ChoreographyLogEntry(at(90), "Parked", "nothing followed"),
+    ]
+    aborted = CheckoutAborted("checkout-timed-out", "too long", at(60))
+    timeline = choreography_timeline(
+        ChoreographyState(ChoreographyStage.PARKED, "PaymentRejected", at(90), "", messages), aborted
+    )
+    assert [
+        (entry.description, entry.detail) for entry in timeline.entries if entry.kind is TimelineEntryKind.MESSAGE
+    ] == [
         ("published OrderPlaced", ""),
         ("received StockDeducted", ""),
         ("published CheckoutAborted", ""),
@@ -227,17 +247,33 @@ def test_what_a_choreographed_order_said_and_heard_is_told() -> None:
 @pytest.mark.parametrize(
     ("choreography", "state", "waits_for"),
     [
-        (Choreography(Stage.RUNNING, "", at(5), ""), "running", "its first reaction"),
-        (Choreography(Stage.RUNNING, "StockDeducted", at(5), ""), "running", "what follows StockDeducted"),
-        (Choreography(Stage.RUNNING, "PaymentRejected", at(5), ""), "compensating", "what follows PaymentRejected"),
-        (Choreography(Stage.ABORTED, "StockDeducted", at(5), ""), "compensating", "what follows StockDeducted"),
-        (Choreography(Stage.PARKED, "StockDeducted", at(5), "nobody answers"), "parked", "an operator: nobody answers"),
+        (ChoreographyState(ChoreographyStage.RUNNING, "", at(5), ""), "running", "its first reaction"),
+        (
+            ChoreographyState(ChoreographyStage.RUNNING, "StockDeducted", at(5), ""),
+            "running",
+            "what follows StockDeducted",
+        ),
+        (
+            ChoreographyState(ChoreographyStage.RUNNING, "PaymentRejected", at(5), ""),
+            "compensating",
+            "what follows PaymentRejected",
+        ),
+        (
+            ChoreographyState(ChoreographyStage.ABORTED, "StockDeducted", at(5), ""),
+            "compensating",
+            "what follows StockDeducted",
+        ),
+        (
+            ChoreographyState(ChoreographyStage.PARKED, "StockDeducted", at(5), "nobody answers"),
+            "parked",
+            "an operator: nobody answers",
+        ),
     ],
 )
-def test_an_unfinished_choreography_says_what_it_waits_for_since_when(
-    choreography: Choreography, state: str, waits_for: str
+def test_unfinished_choreography_reports_its_blocker(
+    choreography: ChoreographyState, state: str, waits_for: str
 ) -> None:
-    timeline = choreographed(choreography)
+    timeline = choreography_timeline(choreography)
     assert (timeline.state, timeline.waits_for, timeline.waits_since) == (state, waits_for, at(5))
 
 
@@ -248,13 +284,13 @@ def test_an_unfinished_choreography_says_what_it_waits_for_since_when(
         ((CheckoutAborted("deadline", "too long", at(8)), OrderRejected("deadline", "too long", at(9))), "undone"),
     ],
 )
-def test_a_choreography_that_ended_waits_for_nothing(events: tuple[Event, ...], state: str) -> None:
-    timeline = choreographed(Choreography(Stage.ENDED, "StockReturned", at(9), ""), *events)
+def test_finished_choreography_has_no_blocker(events: tuple[OrderEvent, ...], state: str) -> None:
+    timeline = choreography_timeline(ChoreographyState(ChoreographyStage.ENDED, "StockReturned", at(9), ""), *events)
     assert (timeline.state, timeline.waits_for, timeline.waits_since) == (state, "", None)
 
 
-CHARGED = TimelineEntry(at(500), "payment", "card charged", "charge", kind=EntryKind.EFFECT)
-SILENT = TimelineEntry(LATER, "shipping", "unavailable", kind=EntryKind.UNAVAILABLE)
+CHARGED = TimelineEntry(at(500), "payment", "card charged", "charge", kind=TimelineEntryKind.EFFECT)
+UNAVAILABLE_ENTRY = TimelineEntry(LATER, "shipping", "unavailable", kind=TimelineEntryKind.UNAVAILABLE)
 
 
 @pytest.mark.parametrize(
@@ -268,21 +304,23 @@ SILENT = TimelineEntry(LATER, "shipping", "unavailable", kind=EntryKind.UNAVAILA
         ),
     ],
 )
-def test_a_naive_order_waits_since_the_last_thing_that_anybody_did(now: datetime, state: str, waits_for: str) -> None:
-    timeline = build_timeline(known(NAIVE), [ServiceTrail([CHARGED]), ServiceTrail([SILENT])], now)
+def test_naive_order_is_blocked_since_its_last_activity(now: datetime, state: str, waits_for: str) -> None:
+    timeline = build_timeline(
+        make_facts(NAIVE), [ParticipantHistory([CHARGED]), ParticipantHistory([UNAVAILABLE_ENTRY])], now
+    )
     assert (timeline.state, timeline.waits_for, timeline.waits_since) == (state, waits_for, at(500))
 
 
 @pytest.mark.parametrize(
     ("event", "state"), [(OrderConfirmed(at(9)), "completed"), (OrderRejected("zone", "no", at(9)), "ended")]
 )
-def test_a_naive_order_that_was_decided_waits_for_nothing_whatever_was_left_behind(event: Event, state: str) -> None:
-    timeline = build_timeline(known(NAIVE, event), [ServiceTrail([CHARGED])], LATER)
+def test_decided_naive_order_has_no_blocker(event: OrderEvent, state: str) -> None:
+    timeline = build_timeline(make_facts(NAIVE, event), [ParticipantHistory([CHARGED])], LATER)
     assert (timeline.state, timeline.waits_for, timeline.waits_since) == (state, "", None)
 
 
-def test_an_order_rejected_as_it_was_placed_waits_for_nothing() -> None:
+def test_immediately_rejected_order_has_no_blocker() -> None:
     timeline = build_timeline(
-        known(CHOREOGRAPHED, OrderRejected("unknown-product", "no", NOON)), [ServiceTrail([])], LATER
+        make_facts(CHOREOGRAPHED, OrderRejected("unknown-product", "no", NOON)), [ParticipantHistory([])], LATER
     )
     assert (timeline.state, timeline.waits_for, timeline.holds) == ("completed", "", ())

@@ -5,87 +5,98 @@ from collections.abc import Sequence
 
 import pytest
 
-from libs.kernel.errors import Overloaded
+from libs.kernel.errors import OverloadedError
 from libs.runtime.batching import Batcher
-from services.psp.domain import FAILING_TRIES, Charge, ChargeRequest, Ending, Refund, RefundRequest, Reversal
+from services.psp.domain import (
+    FAILING_ATTEMPTS,
+    CaptureOrVoid,
+    Charge,
+    ChargeRequest,
+    Refund,
+    RefundRequest,
+    ReversalRequest,
+)
 from services.psp.entrypoints import http
-from services.psp.entrypoints.http import CardProcessor, Work
+from services.psp.entrypoints.http import ChargeBatchers, SimulatedProvider
 from tests.fakes.manual_clock import ManualClock
 
 
-class NoStore:
+class FakeChargeRepository:
     def __init__(self) -> None:
-        self.charged: list[str] = []
+        self.charged_keys: list[str] = []
 
     async def charge(self, requests: Sequence[ChargeRequest]) -> Sequence[Charge]:
-        self.charged += [request.key for request in requests]
-        return [Charge("ch_1", one.key, one.reference, one.amount_minor, one.currency, 0) for one in requests]
+        self.charged_keys += [request.key for request in requests]
+        return [
+            Charge("ch_1", request.key, request.reference, request.amount_minor, request.currency, 0)
+            for request in requests
+        ]
 
     async def refund(self, requests: Sequence[RefundRequest]) -> Sequence[Refund]:
-        return [Refund(one.key, one.charge_id, one.amount_minor) for one in requests]
+        return [Refund(request.key, request.charge_id, request.amount_minor) for request in requests]
 
-    async def end(self, requests: Sequence[Ending]) -> Sequence[Charge]:
+    async def capture_or_void(self, requests: Sequence[CaptureOrVoid]) -> Sequence[Charge]:
         raise NotImplementedError
 
-    async def reverse(self, requests: Sequence[Reversal]) -> Sequence[Charge]:
+    async def reverse(self, requests: Sequence[ReversalRequest]) -> Sequence[Charge]:
         raise NotImplementedError
 
-    async def page(self, reference: str, after: str, limit: int) -> tuple[list[Charge], str]:
+    async def list_charges(self, reference: str, after: str, limit: int) -> tuple[list[Charge], str]:
         return [], ""
 
-    async def by_key(self, key: str) -> list[Charge]:
+    async def find_by_key(self, key: str) -> list[Charge]:
         return []
 
 
-def processor_at(clock: ManualClock, store: NoStore) -> CardProcessor:
-    work = Work(
+def build_provider(clock: ManualClock, store: FakeChargeRepository) -> SimulatedProvider:
+    batchers = ChargeBatchers(
         Batcher("charges", store.charge),
         Batcher("refunds", store.refund),
-        Batcher("captures and voids", store.end),
+        Batcher("captures and voids", store.capture_or_void),
         Batcher("reversals", store.reverse),
     )
-    return CardProcessor(work, store, clock, 1.5)
+    return SimulatedProvider(batchers, store, clock, 1.5)
 
 
-def wanted(card: str, key: str = "k") -> ChargeRequest:
+def charge_request(card: str, key: str = "k") -> ChargeRequest:
     return ChargeRequest(key, key, 4900, "EUR", card)
 
 
-async def test_a_slow_card_answers_when_its_time_has_come() -> None:
-    clock, store = ManualClock(), NoStore()
-    processor = processor_at(clock, store)
+async def test_slow_card_responds_after_the_delay() -> None:
+    clock, store = ManualClock(), FakeChargeRepository()
+    provider = build_provider(clock, store)
     async with asyncio.TaskGroup() as group:
-        slow = group.create_task(processor.charge(wanted("tok_slow")))
-        assert await processor.charge(wanted("tok_ok", "fast")) is not None
+        slow_charge = group.create_task(provider.charge(charge_request("tok_slow")))
+        assert await provider.charge(charge_request("tok_ok", "fast")) is not None
         clock.advance(1.4)
-        assert await processor.charge(wanted("tok_ok", "fast too")) is not None
-        assert store.charged == ["fast", "fast too"]
+        assert await provider.charge(charge_request("tok_ok", "fast too")) is not None
+        assert store.charged_keys == ["fast", "fast too"]
         clock.advance(0.2)
-    assert slow.result() is not None
-    assert store.charged[-1] == "k"
+    assert slow_charge.result() is not None
+    assert store.charged_keys[-1] == "k"
 
 
-async def test_whoever_repeats_a_slow_charge_need_not_wait_again() -> None:
+async def test_retry_of_a_slow_charge_is_not_delayed() -> None:
     clock = ManualClock()
-    processor = processor_at(clock, NoStore())
+    provider = build_provider(clock, FakeChargeRepository())
     async with asyncio.TaskGroup() as group:
-        group.create_task(processor.charge(wanted("tok_slow")))
+        group.create_task(provider.charge(charge_request("tok_slow")))
         await asyncio.sleep(0)
-        assert await processor.charge(wanted("tok_slow")) is not None
+        assert await provider.charge(charge_request("tok_slow")) is not None
         clock.advance(1.5)
 
 
-async def test_the_memory_of_tries_has_an_end(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(http, "TRIES_MAX", 2)
-    processor = processor_at(ManualClock(), NoStore())
+async def test_attempt_counter_evicts_the_oldest_key(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(http, "TRACKED_KEYS_MAX", 2)
+    provider = build_provider(ManualClock(), FakeChargeRepository())
     for key in ("k1", "k2", "k3"):
-        with pytest.raises(Overloaded):
-            await processor.charge(wanted("tok_rate_limited", key))
+        with pytest.raises(OverloadedError):
+            await provider.charge(charge_request("tok_rate_limited", key))
     # k3 is at its second try, k1 at its first again: after one more each, one is let through.
-    for _ in range(FAILING_TRIES - 1):
+    for _ in range(FAILING_ATTEMPTS - 1):
         for key in ("k3", "k1"):
-            with pytest.raises(Overloaded):
-                await processor.charge(wanted("tok_rate_limited", key))
-    assert await processor.charge(wanted("tok_rate_limited", "k3")) is not None
-    with pytest.raises(Overloaded):
-        await processor.charge(wanted("tok_rate_limited", "k1"))
+            with pytest.raises(OverloadedError):
+                await provider.charge(charge_request("tok_rate_limited", key))
+    assert await provider.charge(charge_request("tok_rate_limited", "k3")) is not None
+    with pytest.raises(OverloadedError):
+        await provider.charge(charge_request("tok_rate_limited", "k1"))

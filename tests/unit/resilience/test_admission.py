@@ -4,19 +4,19 @@ import asyncio
 
 import pytest
 
-from libs.kernel.errors import Overloaded
-from libs.resilience.admission import OVERLOAD_QUEUE_SHARE, OVERLOAD_SECONDS, AdmissionController
+from libs.kernel.errors import OverloadedError
+from libs.resilience.admission import OVERLOAD_QUEUE_SHARE, OVERLOAD_WINDOW_SECONDS, AdmissionController
 from libs.resilience.backpressure import Backpressure
-from libs.resilience.limit import EXPIRY_FACTOR, LIMIT_MIN, SAMPLES_MIN, TOLERANCE
-from tests.fakes.crowd import Crowd
+from libs.resilience.concurrency_limit import EXPIRY_FACTOR, LATENCY_TOLERANCE, LIMIT_MIN, SAMPLES_MIN
+from tests.fakes.concurrent_clients import ConcurrentClients
 from tests.fakes.manual_clock import ManualClock
-from tests.waiting import HANGS_SECONDS
+from tests.waiting import WAIT_TIMEOUT_SECONDS
 
 QUEUE_MAX = 40
 NO_LOAD_SECONDS = 0.001
 
 
-class Service(Crowd):
+class SaturatedService(ConcurrentClients):
     """A controller whose slots are all taken, by the keys 0, 1, 2, …"""
 
     def __init__(self, queue_timeout_seconds: float = 3600) -> None:
@@ -42,20 +42,20 @@ class Service(Crowd):
             await self.controller.acquire(key)
 
     async def arrive(self, *keys: str) -> list["asyncio.Task[None]"]:
-        requests = [self.send(self._request(key)) for key in keys]
-        await self.settled()
+        requests = [self.spawn(self._request(key)) for key in keys]
+        await self.run_until_idle()
         return requests
 
     async def release(self, count: int) -> None:
         for key in list(self.controller.in_flight)[:count]:
             self.controller.release(key)
-        await self.settled()
+        await self.run_until_idle()
 
     async def _request(self, key: str) -> None:
         try:
             await self.controller.acquire(key)
             self.admitted.append(key)
-        except Overloaded:
+        except OverloadedError:
             self.rejected.append(key)
 
 
@@ -64,7 +64,7 @@ def keys(prefix: str, count: int) -> list[str]:
 
 
 async def test_queued_requests_are_admitted_in_arrival_order() -> None:
-    async with Service() as service:
+    async with SaturatedService() as service:
         await service.fill()
         await service.arrive("a", "b", "c")
         assert service.admitted == []
@@ -73,43 +73,43 @@ async def test_queued_requests_are_admitted_in_arrival_order() -> None:
 
 
 async def test_a_full_queue_rejects_at_once() -> None:
-    async with Service() as service:
+    async with SaturatedService() as service:
         await service.fill()
         await service.arrive(*keys("queued", QUEUE_MAX), "extra")
         assert service.rejected == ["extra"]
         assert service.controller.is_overloaded
-        with pytest.raises(Overloaded):
+        with pytest.raises(OverloadedError):
             service.controller.check()
 
 
 async def test_the_queue_is_short_until_the_overload_is_over() -> None:
     short = int(OVERLOAD_QUEUE_SHARE * LIMIT_MIN)
-    async with Service() as service:
+    async with SaturatedService() as service:
         await service.fill()
         await service.arrive(*keys("first", QUEUE_MAX), "extra")
         await service.release(QUEUE_MAX)
         await service.arrive(*keys("second", short), "late")
         assert service.rejected == ["extra", "late"]
 
-        service.clock.advance(OVERLOAD_SECONDS)
+        service.clock.advance(OVERLOAD_WINDOW_SECONDS)
         await service.arrive(*keys("third", QUEUE_MAX + LIMIT_MIN - short))
         assert service.rejected == ["extra", "late"]
 
 
 async def test_an_expired_slot_goes_to_a_queued_request() -> None:
-    async with Service() as service:
+    async with SaturatedService() as service:
         await service.fill()
         (request,) = await service.arrive("a")
-        service.clock.advance(2 * EXPIRY_FACTOR * TOLERANCE * NO_LOAD_SECONDS)
-        await asyncio.wait_for(request, HANGS_SECONDS)
+        service.clock.advance(2 * EXPIRY_FACTOR * LATENCY_TOLERANCE * NO_LOAD_SECONDS)
+        await asyncio.wait_for(request, WAIT_TIMEOUT_SECONDS)
         assert service.admitted == ["a"]
 
 
 async def test_a_request_that_waits_too_long_is_rejected() -> None:
-    async with Service(queue_timeout_seconds=0.01) as service:
+    async with SaturatedService(queue_timeout_seconds=0.01) as service:
         await service.fill()
         (request,) = await service.arrive("a")
-        await asyncio.wait_for(request, HANGS_SECONDS)
+        await asyncio.wait_for(request, WAIT_TIMEOUT_SECONDS)
         await service.release(1)
         assert service.rejected == ["a"]
         assert "a" not in service.controller.in_flight
@@ -117,19 +117,19 @@ async def test_a_request_that_waits_too_long_is_rejected() -> None:
 
 @pytest.mark.parametrize("granted_first", [False, True])
 async def test_a_cancelled_request_leaves_its_slot_to_the_next(granted_first: bool) -> None:
-    async with Service() as service:
+    async with SaturatedService() as service:
         await service.fill()
         cancelled, _ = await service.arrive("a", "b")
         if granted_first:
             service.controller.release(0)
         cancelled.cancel()
         service.controller.release(0)
-        await service.settled()
+        await service.run_until_idle()
         assert service.admitted == ["b"]
 
 
 async def test_backpressure_rejection_skips_the_queue_and_ends_with_the_lag() -> None:
-    async with Service() as service:
+    async with SaturatedService() as service:
         service.lags["outbox"] = 2.0
         await service.arrive("a")
         service.lags["outbox"] = 0.0

@@ -9,7 +9,7 @@ import pytest_asyncio
 from fastapi import APIRouter, Depends, Header
 
 from libs.edge.http import create_app
-from libs.resilience.admission import OVERLOAD_SECONDS, AdmissionController
+from libs.resilience.admission import OVERLOAD_WINDOW_SECONDS, AdmissionController
 from libs.resilience.admission_http import add_admission_control, priority, rate_limit
 from libs.resilience.rate_limiter import LocalRateLimiter
 from libs.runtime.request_context import Priority, current_request
@@ -79,11 +79,11 @@ async def test_only_sheddable_requests_are_shed_and_only_during_overload(
     for path in ("/accounts/7/balance", "/accounts/7", "/refunds"):
         assert (await client.get(path)).status_code == 200, path
 
-    clock.advance(OVERLOAD_SECONDS)
+    clock.advance(OVERLOAD_WINDOW_SECONDS)
     assert (await client.get("/exports/7")).status_code == 200
 
 
-async def test_a_client_over_its_rate_is_told_when_to_retry(client: httpx.AsyncClient, clock: ManualClock) -> None:
+async def test_a_rate_limited_client_gets_retry_after(client: httpx.AsyncClient, clock: ManualClock) -> None:
     first, _, third = [await client.get("/by-address") for _ in range(3)]
     assert (first.headers["RateLimit"], first.headers["RateLimit-Policy"]) == ('"2/10s";r=1;t=5', '"2/10s";q=2;w=10')
     assert (third.status_code, third.headers["Retry-After"]) == (429, "5")

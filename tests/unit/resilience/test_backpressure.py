@@ -2,7 +2,7 @@
 
 import pytest
 
-from libs.kernel.errors import Overloaded
+from libs.kernel.errors import OverloadedError
 from libs.resilience.backpressure import Backpressure
 
 LIMITS = {"checkouts": 0.1, "outbox": 30.0}
@@ -22,6 +22,6 @@ def test_lag_within_the_limits_is_accepted(lags: dict[str, float]) -> None:
     ],
 )
 def test_the_retry_delay_follows_the_worst_lag(lags: dict[str, float], backlog: str, retry_after: float) -> None:
-    with pytest.raises(Overloaded, match=backlog) as rejected:
+    with pytest.raises(OverloadedError, match=backlog) as rejected:
         Backpressure("orders", LIMITS, lags).check()
     assert (rejected.value.code, rejected.value.retry_after_seconds) == ("backpressure", retry_after)

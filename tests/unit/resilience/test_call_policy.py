@@ -4,44 +4,44 @@ import asyncio
 
 import pytest
 
-from libs.kernel.errors import DockyardError, InDoubt, Overloaded, Refused, Unavailable
-from libs.resilience.breaker import BreakerConfig, CircuitBreaker
+from libs.kernel.errors import DockyardError, InDoubtError, OverloadedError, RejectedError, UnavailableError
 from libs.resilience.bulkhead import Bulkhead
 from libs.resilience.call_policy import READ_ATTEMPTS_MAX, CallPolicy
+from libs.resilience.circuit_breaker import BreakerConfig, CircuitBreaker
 from libs.resilience.hedge import SAMPLES_MIN
-from libs.runtime.request_context import Caller, Priority, RequestContext, serving
+from libs.runtime.request_context import ClientConnectionState, Priority, RequestContext, use_request_context
 from tests.fakes.manual_clock import ManualClock
-from tests.waiting import HANGS_SECONDS
+from tests.waiting import WAIT_TIMEOUT_SECONDS
 
-SECONDS = 5.0
+TIMEOUT_SECONDS = 5.0
 
 
-class Bank:
+class FakeBank:
     """Answers when it is told to, or fails in the way that comes next."""
 
     def __init__(self, *failures: DockyardError) -> None:
         self.failures = list(failures)
-        self.asked = 0
-        self.open = asyncio.Event()
-        self.open.set()
-        self.heard = asyncio.Condition()
+        self.calls = 0
+        self.gate = asyncio.Event()
+        self.gate.set()
+        self.called = asyncio.Condition()
 
     async def balance(self) -> int:
-        self.asked += 1
-        number = self.asked
-        async with self.heard:
-            self.heard.notify_all()
+        self.calls += 1
+        number = self.calls
+        async with self.called:
+            self.called.notify_all()
         if self.failures:
             raise self.failures.pop(0)
-        await self.open.wait()
+        await self.gate.wait()
         return number
 
-    async def until_asked(self, times: int) -> None:
-        async with asyncio.timeout(HANGS_SECONDS), self.heard:
-            await self.heard.wait_for(lambda: self.asked >= times)
+    async def wait_for_calls(self, times: int) -> None:
+        async with asyncio.timeout(WAIT_TIMEOUT_SECONDS), self.called:
+            await self.called.wait_for(lambda: self.calls >= times)
 
 
-class QuickClock(ManualClock):
+class InstantClock(ManualClock):
     """Time passes when somebody sleeps."""
 
     async def sleep(self, seconds: float) -> None:
@@ -49,141 +49,141 @@ class QuickClock(ManualClock):
         await asyncio.sleep(0)
 
 
-def policy_of(clock: ManualClock, calls_max: int = 8) -> CallPolicy:
+def make_policy(clock: ManualClock, calls_max: int = 8) -> CallPolicy:
     breaker = CircuitBreaker("bank", BreakerConfig(calls_min=3, open_seconds=60), clock)
     return CallPolicy("bank", clock, breaker=breaker, calls_max=calls_max)
 
 
-async def outcome(policy: CallPolicy, bank: Bank, request: RequestContext) -> int | str:
-    with serving(request):
+async def outcome(policy: CallPolicy, bank: FakeBank, request: RequestContext) -> int | str:
+    with use_request_context(request):
         try:
             return await policy.attempt(bank.balance)
         except DockyardError as error:
             return f"{type(error).__name__} {error.code}"
 
 
-async def test_what_is_critical_is_tried_though_the_breaker_is_open() -> None:
-    bank, policy = Bank(*[Unavailable("down")] * 3), policy_of(ManualClock())
+async def test_critical_calls_bypass_an_open_breaker() -> None:
+    bank, policy = FakeBank(*[UnavailableError("down")] * 3), make_policy(ManualClock())
     for _ in range(3):
         assert await outcome(policy, bank, RequestContext()) == "Unavailable unavailable"
     assert await outcome(policy, bank, RequestContext()) == "Unavailable breaker-open"
     assert await outcome(policy, bank, RequestContext(priority=Priority.CRITICAL)) == 4
 
 
-async def test_so_many_calls_are_under_way_and_who_waits_for_a_place_is_worth_it() -> None:
-    bank, policy, caller = Bank(), policy_of(ManualClock(), calls_max=2), Caller()
-    bank.open.clear()
+async def test_full_bulkhead_queues_by_priority_and_drops_abandoned_calls() -> None:
+    bank, policy, caller = FakeBank(), make_policy(ManualClock(), calls_max=2), ClientConnectionState()
+    bank.gate.clear()
     async with asyncio.TaskGroup() as group:
-        asked = [group.create_task(outcome(policy, bank, RequestContext())) for _ in range(3)]
-        asked.append(group.create_task(outcome(policy, bank, RequestContext(caller=caller))))
-        asked.append(group.create_task(outcome(policy, bank, RequestContext(priority=Priority.SHEDDABLE))))
-        asked.append(group.create_task(outcome(policy, bank, RequestContext(priority=Priority.CRITICAL))))
-        await bank.until_asked(3)
-        caller.has_left = True
-        bank.open.set()
-    assert [one.result() for one in asked] == [1, 2, 4, "Unavailable deadline-exceeded", "Overloaded overloaded", 3]
+        tasks = [group.create_task(outcome(policy, bank, RequestContext())) for _ in range(3)]
+        tasks.append(group.create_task(outcome(policy, bank, RequestContext(client=caller))))
+        tasks.append(group.create_task(outcome(policy, bank, RequestContext(priority=Priority.SHEDDABLE))))
+        tasks.append(group.create_task(outcome(policy, bank, RequestContext(priority=Priority.CRITICAL))))
+        await bank.wait_for_calls(3)
+        caller.is_disconnected = True
+        bank.gate.set()
+    assert [task.result() for task in tasks] == [1, 2, 4, "Unavailable deadline-exceeded", "Overloaded overloaded", 3]
     assert await outcome(policy, bank, RequestContext(priority=Priority.SHEDDABLE)) == 5, "all places are free again"
 
 
-async def test_no_more_wait_than_there_is_room_for() -> None:
+async def test_bulkhead_rejects_when_its_queue_is_full() -> None:
     bulkhead = Bulkhead("bank", calls_max=1, waiting_max=1)
     async with bulkhead, asyncio.TaskGroup() as group:
         waiting = group.create_task(bulkhead.__aenter__())
         await asyncio.sleep(0)
-        with pytest.raises(Overloaded):
+        with pytest.raises(OverloadedError):
             await bulkhead.__aenter__()
         waiting.cancel()
     async with bulkhead:
         pass
 
 
-async def test_a_read_is_tried_again_when_its_answer_is_lost_and_not_when_it_is_no() -> None:
-    bank, policy = Bank(InDoubt("lost"), Unavailable("down")), policy_of(QuickClock())
-    assert await policy.read(bank.balance, SECONDS) == 3
-    bank.failures = [Refused("no")]
-    with pytest.raises(Refused):
-        await policy.read(bank.balance, SECONDS)
-    assert bank.asked == 4
+async def test_a_read_is_retried_after_a_failure_but_not_after_a_rejection() -> None:
+    bank, policy = FakeBank(InDoubtError("lost"), UnavailableError("down")), make_policy(InstantClock())
+    assert await policy.read(bank.balance, TIMEOUT_SECONDS) == 3
+    bank.failures = [RejectedError("no")]
+    with pytest.raises(RejectedError):
+        await policy.read(bank.balance, TIMEOUT_SECONDS)
+    assert bank.calls == 4
 
 
-async def test_who_asks_again_is_not_asked_again_for() -> None:
-    bank, policy = Bank(*[Unavailable("down")] * READ_ATTEMPTS_MAX), policy_of(QuickClock())
-    with serving(RequestContext(attempt=2)), pytest.raises(Unavailable):
-        await policy.read(bank.balance, SECONDS)
-    assert bank.asked == 1
+async def test_a_read_within_a_retried_request_is_not_retried() -> None:
+    bank, policy = FakeBank(*[UnavailableError("down")] * READ_ATTEMPTS_MAX), make_policy(InstantClock())
+    with use_request_context(RequestContext(attempt=2)), pytest.raises(UnavailableError):
+        await policy.read(bank.balance, TIMEOUT_SECONDS)
+    assert bank.calls == 1
 
 
-async def test_a_read_has_no_more_time_than_its_request() -> None:
-    bank, clock = Bank(), ManualClock()
+async def test_a_read_respects_the_request_deadline() -> None:
+    bank, clock = FakeBank(), ManualClock()
     clock.advance(10)
-    with serving(RequestContext(until=10.0)), pytest.raises(Unavailable) as refused:
-        await policy_of(clock).read(bank.balance, SECONDS)
-    assert (refused.value.code, bank.asked) == ("deadline-exceeded", 0)
+    with use_request_context(RequestContext(deadline=10.0)), pytest.raises(UnavailableError) as raised:
+        await make_policy(clock).read(bank.balance, TIMEOUT_SECONDS)
+    assert (raised.value.code, bank.calls) == ("deadline-exceeded", 0)
 
 
-async def learned(clock: ManualClock, bank: Bank, calls_max: int = 8) -> CallPolicy:
+async def warmed_up_policy(clock: ManualClock, bank: FakeBank, calls_max: int = 8) -> CallPolicy:
     """A policy that knows that nearly all reads take ten milliseconds."""
 
     async def read() -> int:
         clock.advance(0.01)
         return await bank.balance()
 
-    policy = policy_of(clock, calls_max)
+    policy = make_policy(clock, calls_max)
     for _ in range(SAMPLES_MIN):
-        await policy.read(read, SECONDS)
+        await policy.read(read, TIMEOUT_SECONDS)
     return policy
 
 
-async def test_a_read_that_is_late_is_asked_a_second_time_and_the_first_answer_counts() -> None:
-    bank, clock = Bank(), ManualClock()
-    policy = await learned(clock, bank)
-    bank.open.clear()
+async def test_a_slow_read_is_hedged_and_the_first_response_wins() -> None:
+    bank, clock = FakeBank(), ManualClock()
+    policy = await warmed_up_policy(clock, bank)
+    bank.gate.clear()
     async with asyncio.TaskGroup() as group:
-        late = group.create_task(policy.read(bank.balance, SECONDS))
-        await bank.until_asked(SAMPLES_MIN + 1)
+        slow_read = group.create_task(policy.read(bank.balance, TIMEOUT_SECONDS))
+        await bank.wait_for_calls(SAMPLES_MIN + 1)
         clock.advance(0.009)
         for _ in range(5):
             await asyncio.sleep(0)
-        assert bank.asked == SAMPLES_MIN + 1
+        assert bank.calls == SAMPLES_MIN + 1
         clock.advance(0.002)
-        await bank.until_asked(SAMPLES_MIN + 2)
-        bank.open.set()
-    assert late.result() in {SAMPLES_MIN + 1, SAMPLES_MIN + 2}
+        await bank.wait_for_calls(SAMPLES_MIN + 2)
+        bank.gate.set()
+    assert slow_read.result() in {SAMPLES_MIN + 1, SAMPLES_MIN + 2}
 
 
-async def test_the_second_try_answers_though_the_first_one_fails() -> None:
-    bank, clock = Bank(), ManualClock()
-    policy = await learned(clock, bank)
+async def test_the_hedged_call_succeeds_when_the_first_call_fails() -> None:
+    bank, clock = FakeBank(), ManualClock()
+    policy = await warmed_up_policy(clock, bank)
     first = asyncio.Event()
 
     async def read() -> int:
         number = await bank.balance()
         if number == SAMPLES_MIN + 1:
             await first.wait()
-            raise InDoubt("lost")
+            raise InDoubtError("lost")
         first.set()
         await asyncio.sleep(0)
         return number
 
     async with asyncio.TaskGroup() as group:
-        late = group.create_task(policy.read(read, SECONDS))
-        await bank.until_asked(SAMPLES_MIN + 1)
+        slow_read = group.create_task(policy.read(read, TIMEOUT_SECONDS))
+        await bank.wait_for_calls(SAMPLES_MIN + 1)
         clock.advance(0.011)
-    assert late.result() == SAMPLES_MIN + 2
+    assert slow_read.result() == SAMPLES_MIN + 2
 
 
-async def test_when_all_reads_are_late_few_are_asked_twice() -> None:
-    bank, clock = Bank(), ManualClock()
-    policy = await learned(clock, bank, calls_max=1000)
-    bank.open.clear()
-    before, reads = bank.asked, 500
+async def test_the_retry_budget_limits_hedging() -> None:
+    bank, clock = FakeBank(), ManualClock()
+    policy = await warmed_up_policy(clock, bank, calls_max=1000)
+    bank.gate.clear()
+    before, reads = bank.calls, 500
     async with asyncio.TaskGroup() as group:
         for _ in range(reads):
-            group.create_task(policy.read(bank.balance, SECONDS))
-        await bank.until_asked(before + reads)
+            group.create_task(policy.read(bank.balance, TIMEOUT_SECONDS))
+        await bank.wait_for_calls(before + reads)
         clock.advance(0.011)
         for _ in range(10):
             await asyncio.sleep(0)
-        twice = bank.asked - before - reads
-        bank.open.set()
-    assert 0 < twice <= 10
+        hedged = bank.calls - before - reads
+        bank.gate.set()
+    assert 0 < hedged <= 10

@@ -3,25 +3,32 @@ from collections.abc import Awaitable, Callable
 
 import pytest
 
-from libs.kernel.errors import DockyardError, InDoubt, Invalid, Overloaded, Refused, Unavailable
-from libs.resilience.budget import RetryBudget
-from libs.resilience.retry import retrying
+from libs.kernel.errors import (
+    DockyardError,
+    InDoubtError,
+    InvalidRequestError,
+    OverloadedError,
+    RejectedError,
+    UnavailableError,
+)
+from libs.resilience.retry import call_with_retries
+from libs.resilience.retry_budget import RetryBudget
 from tests.fakes.manual_clock import ManualClock
 
 
-class Impatient(ManualClock):
+class InstantClock(ManualClock):
     """Sleeping takes no time of ours, all of its own."""
 
     def __init__(self) -> None:
         super().__init__()
-        self.slept: list[float] = []
+        self.sleeps: list[float] = []
 
     async def sleep(self, seconds: float) -> None:
-        self.slept.append(seconds)
+        self.sleeps.append(seconds)
         self.advance(seconds)
 
 
-class Peer:
+class FlakyPeer:
     """Fails with each of these in turn, then answers "charged"."""
 
     def __init__(self, *failures: Exception) -> None:
@@ -35,158 +42,162 @@ class Peer:
         return "charged"
 
 
-async def tried(
+async def run_with_retries(
     work: Callable[[], Awaitable[str]],
-    clock: Impatient,
+    clock: InstantClock,
     *,
     idempotent: bool = False,
     attempts_max: int = 5,
-    seconds_max: float = 60.0,
+    timeout_seconds: float = 60.0,
 ) -> str:
-    return await retrying(work, idempotent=idempotent, attempts_max=attempts_max, seconds_max=seconds_max, clock=clock)
+    return await call_with_retries(
+        work, idempotent=idempotent, attempts_max=attempts_max, timeout_seconds=timeout_seconds, clock=clock
+    )
 
 
-async def test_what_works_is_done_once() -> None:
-    clock, peer = Impatient(), Peer()
-    assert await tried(peer.charge, clock) == "charged"
-    assert peer.calls == 1 and clock.slept == []
+async def test_a_successful_call_is_not_retried() -> None:
+    clock, peer = InstantClock(), FlakyPeer()
+    assert await run_with_retries(peer.charge, clock) == "charged"
+    assert peer.calls == 1 and clock.sleeps == []
 
 
-async def test_what_did_not_happen_is_tried_again() -> None:
-    clock, peer = Impatient(), Peer(Unavailable("down"), Overloaded("busy"))
-    assert await tried(peer.charge, clock) == "charged"
+async def test_unavailable_errors_are_retried() -> None:
+    clock, peer = InstantClock(), FlakyPeer(UnavailableError("down"), OverloadedError("busy"))
+    assert await run_with_retries(peer.charge, clock) == "charged"
     assert peer.calls == 3
 
 
-async def test_a_plain_function_that_returns_an_awaitable_is_work_too() -> None:
-    clock, peer = Impatient(), Peer(Unavailable("down"))
-    assert await tried(lambda: peer.charge(), clock) == "charged"  # noqa: PLW0108  (a lambda is the case)
+async def test_a_plain_function_that_returns_an_awaitable_is_retried() -> None:
+    clock, peer = InstantClock(), FlakyPeer(UnavailableError("down"))
+    assert await run_with_retries(lambda: peer.charge(), clock) == "charged"  # noqa: PLW0108  (a lambda is the case)
 
 
-@pytest.mark.parametrize("answer", [Refused("declined"), Invalid("no such card"), DockyardError("bug"), ValueError()])
-async def test_an_answer_is_not_asked_for_again(answer: Exception) -> None:
-    clock, peer = Impatient(), Peer(answer)
-    with pytest.raises(type(answer)) as raised:
-        await tried(peer.charge, clock, idempotent=True)
-    assert raised.value is answer
+@pytest.mark.parametrize(
+    "error", [RejectedError("declined"), InvalidRequestError("no such card"), DockyardError("bug"), ValueError()]
+)
+async def test_permanent_errors_are_not_retried(error: Exception) -> None:
+    clock, peer = InstantClock(), FlakyPeer(error)
+    with pytest.raises(type(error)) as raised:
+        await run_with_retries(peer.charge, clock, idempotent=True)
+    assert raised.value is error
     assert peer.calls == 1
 
 
-async def test_doubt_is_cleared_up_by_asking_again_only_under_the_same_key() -> None:
-    clock, peer = Impatient(), Peer(InDoubt("no answer"))
-    with pytest.raises(InDoubt):
-        await tried(peer.charge, clock, idempotent=False)
+async def test_a_call_in_doubt_is_retried_only_if_idempotent() -> None:
+    clock, peer = InstantClock(), FlakyPeer(InDoubtError("no answer"))
+    with pytest.raises(InDoubtError):
+        await run_with_retries(peer.charge, clock, idempotent=False)
     assert peer.calls == 1
-    assert await tried(Peer(InDoubt("no answer")).charge, clock, idempotent=True) == "charged"
+    assert await run_with_retries(FlakyPeer(InDoubtError("no answer")).charge, clock, idempotent=True) == "charged"
 
 
 async def test_a_call_stays_in_doubt_when_its_retry_is_unavailable() -> None:
-    peer = Peer(InDoubt("lost"), Unavailable("down", code="peer-unreachable"))
-    with pytest.raises(InDoubt) as raised:
-        await tried(peer.charge, Impatient(), idempotent=True, attempts_max=2)
+    peer = FlakyPeer(InDoubtError("lost"), UnavailableError("down", code="peer-unreachable"))
+    with pytest.raises(InDoubtError) as raised:
+        await run_with_retries(peer.charge, InstantClock(), idempotent=True, attempts_max=2)
     assert raised.value.code == "peer-unreachable"
 
 
-async def test_attempts_end_with_the_last_error() -> None:
-    clock, last = Impatient(), Unavailable("still down")
-    peer = Peer(Unavailable("down"), Unavailable("down"), last, Unavailable("never asked"))
-    with pytest.raises(Unavailable) as raised:
-        await tried(peer.charge, clock, attempts_max=3)
+async def test_exhausted_retries_raise_the_last_error() -> None:
+    clock, last = InstantClock(), UnavailableError("still down")
+    peer = FlakyPeer(UnavailableError("down"), UnavailableError("down"), last, UnavailableError("never asked"))
+    with pytest.raises(UnavailableError) as raised:
+        await run_with_retries(peer.charge, clock, attempts_max=3)
     assert raised.value is last
     assert peer.calls == 3
 
 
-async def test_no_attempt_begins_after_the_time_is_up() -> None:
-    clock = Impatient()
-    began: list[float] = []
+async def test_no_attempt_starts_after_the_deadline() -> None:
+    clock = InstantClock()
+    start_times: list[float] = []
 
     async def slow() -> str:
-        began.append(clock.monotonic())
+        start_times.append(clock.monotonic())
         clock.advance(3)
-        raise Unavailable("down")
+        raise UnavailableError("down")
 
-    with pytest.raises(Unavailable):
-        await tried(slow, clock, attempts_max=100, seconds_max=10)
-    assert len(began) in {3, 4} and all(at < 10 for at in began)
-
-
-async def test_nobody_sleeps_past_the_deadline() -> None:
-    clock, peer = Impatient(), Peer(Overloaded("busy", retry_after_seconds=30))
-    with pytest.raises(Overloaded):
-        await tried(peer.charge, clock, seconds_max=10)
-    assert clock.slept == [] and peer.calls == 1
+    with pytest.raises(UnavailableError):
+        await run_with_retries(slow, clock, attempts_max=100, timeout_seconds=10)
+    assert len(start_times) in {3, 4} and all(started_at < 10 for started_at in start_times)
 
 
-async def test_without_time_nothing_is_tried() -> None:
-    peer = Peer()
-    with pytest.raises(Unavailable, match="deadline passed"):
-        await tried(peer.charge, Impatient(), seconds_max=0.0)
+async def test_backoff_never_sleeps_past_the_deadline() -> None:
+    clock, peer = InstantClock(), FlakyPeer(OverloadedError("busy", retry_after_seconds=30))
+    with pytest.raises(OverloadedError):
+        await run_with_retries(peer.charge, clock, timeout_seconds=10)
+    assert clock.sleeps == [] and peer.calls == 1
+
+
+async def test_no_attempt_is_made_with_an_expired_deadline() -> None:
+    peer = FlakyPeer()
+    with pytest.raises(UnavailableError, match="deadline passed"):
+        await run_with_retries(peer.charge, InstantClock(), timeout_seconds=0.0)
     assert peer.calls == 0
 
 
 async def test_an_attempt_that_outlives_the_deadline_is_in_doubt() -> None:
-    async def lost() -> str:
+    async def hang() -> str:
         await asyncio.Event().wait()
         return "never"
 
-    with pytest.raises(InDoubt) as raised:
-        await tried(lost, Impatient(), seconds_max=0.01)
+    with pytest.raises(InDoubtError) as raised:
+        await run_with_retries(hang, InstantClock(), timeout_seconds=0.01)
     assert raised.value.code == "deadline-exceeded"
 
 
-async def test_a_timeout_of_the_works_own_stays_what_it_is() -> None:
+async def test_a_timeout_error_from_the_call_itself_propagates() -> None:
     with pytest.raises(TimeoutError):
-        await tried(Peer(TimeoutError()).charge, Impatient())
+        await run_with_retries(FlakyPeer(TimeoutError()).charge, InstantClock())
 
 
-async def test_who_says_when_to_come_back_is_not_asked_earlier() -> None:
-    clock, peer = Impatient(), Peer(Unavailable("down", retry_after_seconds=7), Unavailable("down"))
-    assert await tried(peer.charge, clock) == "charged"
-    assert clock.slept[0] >= 7 > clock.slept[1]
+async def test_backoff_honours_retry_after() -> None:
+    clock, peer = InstantClock(), FlakyPeer(UnavailableError("down", retry_after_seconds=7), UnavailableError("down"))
+    assert await run_with_retries(peer.charge, clock) == "charged"
+    assert clock.sleeps[0] >= 7 > clock.sleeps[1]
 
 
-async def test_delays_are_drawn_from_the_whole_of_a_range_that_doubles() -> None:
+async def test_backoff_is_exponential_with_full_jitter() -> None:
     """Full jitter: anything from nothing to 50, 100, 200 … ms, at most a second."""
-    drawn: list[list[float]] = []
+    samples: list[list[float]] = []
     for _ in range(60):
-        clock = Impatient()
-        await tried(Peer(*[Unavailable("down")] * 7).charge, clock, attempts_max=8)
-        drawn.append(clock.slept)
-    for number, delays in enumerate(zip(*drawn, strict=True)):
+        clock = InstantClock()
+        await run_with_retries(FlakyPeer(*[UnavailableError("down")] * 7).charge, clock, attempts_max=8)
+        samples.append(clock.sleeps)
+    for number, delays in enumerate(zip(*samples, strict=True)):
         highest = min(0.05 * 2**number, 1.0)
         assert max(delays) <= highest
         # 60 draws that all miss a quarter of the range: once in 30 million runs.
         assert min(delays) < highest / 4 and max(delays) > highest * 3 / 4
 
 
-async def test_cancelling_ends_the_attempts() -> None:
-    asked = asyncio.Event()
+async def test_cancellation_stops_the_retries() -> None:
+    started = asyncio.Event()
     calls = 0
 
-    async def lost() -> str:
+    async def hang() -> str:
         nonlocal calls
         calls += 1
-        asked.set()
+        started.set()
         await asyncio.Event().wait()
         return "never"
 
     async with asyncio.TaskGroup() as group:
-        task = group.create_task(tried(lost, Impatient(), idempotent=True))
-        await asked.wait()
+        task = group.create_task(run_with_retries(hang, InstantClock(), idempotent=True))
+        await started.wait()
         task.cancel()
     assert task.cancelled() and calls == 1
 
 
-async def test_when_everything_fails_all_callers_together_ask_again_a_tenth_more_often() -> None:
-    clock = Impatient()
-    budget, peer = RetryBudget(clock), Peer(*[Unavailable("down")] * 10_000)
+async def test_retry_budget_limits_retries_to_a_tenth_of_calls() -> None:
+    clock = InstantClock()
+    budget, peer = RetryBudget(clock), FlakyPeer(*[UnavailableError("down")] * 10_000)
     for _ in range(1_000):
-        with pytest.raises(Unavailable):
-            await retrying(
+        with pytest.raises(UnavailableError):
+            await call_with_retries(
                 peer.charge,
                 idempotent=True,
                 attempts_max=4,
-                seconds_max=60,
+                timeout_seconds=60,
                 first_delay_seconds=0,
                 budget=budget,
                 clock=clock,
@@ -194,13 +205,13 @@ async def test_when_everything_fails_all_callers_together_ask_again_a_tenth_more
     assert 1_100 <= peer.calls <= 1_150
 
 
-async def test_who_asks_seldom_may_ask_again_all_the_same() -> None:
-    clock = Impatient()
+async def test_retry_budget_refills_over_time_at_low_traffic() -> None:
+    clock = InstantClock()
     budget = RetryBudget(clock)
     for _ in range(3):
-        peer = Peer(Unavailable("down"), Unavailable("down"), Unavailable("down"))
-        answer = await retrying(
-            peer.charge, idempotent=True, attempts_max=4, seconds_max=60, budget=budget, clock=clock
+        peer = FlakyPeer(UnavailableError("down"), UnavailableError("down"), UnavailableError("down"))
+        result = await call_with_retries(
+            peer.charge, idempotent=True, attempts_max=4, timeout_seconds=60, budget=budget, clock=clock
         )
-        assert (answer, peer.calls) == ("charged", 4)
+        assert (result, peer.calls) == ("charged", 4)
         clock.advance(60)

@@ -10,54 +10,62 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from libs.kernel.errors import DockyardError, InDoubt, Invalid, Locked, Overloaded, Refused, Unavailable
-from libs.runtime.batching import Batcher, Coming
-from libs.runtime.request_context import Caller, RequestContext, serving
+from libs.kernel.errors import (
+    DockyardError,
+    InDoubtError,
+    InvalidRequestError,
+    LockTimeoutError,
+    OverloadedError,
+    RejectedError,
+    UnavailableError,
+)
+from libs.runtime.batching import Batcher, ResultPendingError
+from libs.runtime.request_context import ClientConnectionState, RequestContext, use_request_context
 from tests.fakes.manual_clock import ManualClock
-from tests.unit.edge.tree import kinds
-from tests.waiting import HANGS_SECONDS
+from tests.unit.edge.error_hierarchy import kernel_error_classes
+from tests.waiting import WAIT_TIMEOUT_SECONDS
 
-AN_HOUR = 3600.0
+HOUR_SECONDS = 3600.0
 
 
-class Handler:
+class DoublingHandler:
     """Doubles numbers, a batch at a time, and lets the test decide when a batch may end."""
 
-    def __init__(self, *, held: bool = False) -> None:
+    def __init__(self, *, paused: bool = False) -> None:
         self.batches: list[list[int]] = []
-        self.overlapping = 0
-        self.most_overlapping = 0
+        self.in_flight = 0
+        self.in_flight_peak = 0
         self.gate = asyncio.Event()
-        self.begun = asyncio.Event()
-        if not held:
+        self.started = asyncio.Event()
+        if not paused:
             self.gate.set()
 
     async def __call__(self, items: Sequence[int]) -> Sequence[int | DockyardError]:
         self.batches.append(list(items))
-        self.overlapping += 1
-        self.most_overlapping = max(self.most_overlapping, self.overlapping)
-        self.begun.set()
+        self.in_flight += 1
+        self.in_flight_peak = max(self.in_flight_peak, self.in_flight)
+        self.started.set()
         await self.gate.wait()
-        self.overlapping -= 1
+        self.in_flight -= 1
         return [2 * item for item in items]
 
 
-async def all_of(batcher: Batcher[int, int], *items: int) -> list[int | BaseException]:
+async def submit_all(batcher: Batcher[int, int], *items: int) -> list[int | BaseException]:
     return list(await asyncio.gather(*(batcher.submit(item) for item in items), return_exceptions=True))
 
 
-async def test_an_idle_batcher_answers_at_once_and_what_comes_together_goes_together() -> None:
-    handler = Handler()
-    assert await all_of(Batcher("test", handler), 1, 2, 3) == [2, 4, 6]
+async def test_concurrent_items_form_one_batch_without_waiting() -> None:
+    handler = DoublingHandler()
+    assert await submit_all(Batcher("test", handler), 1, 2, 3) == [2, 4, 6]
     assert handler.batches == [[1, 2, 3]]
 
 
-async def test_what_arrives_while_a_batch_is_in_flight_becomes_the_next_one_in_order() -> None:
-    handler = Handler(held=True)
+async def test_items_queued_during_a_batch_form_the_next_batch_in_order() -> None:
+    handler = DoublingHandler(paused=True)
     batcher = Batcher("test", handler)
     async with asyncio.TaskGroup() as group:
         group.create_task(batcher.submit(0))
-        await handler.begun.wait()
+        await handler.started.wait()
         for item in range(1, 6):
             group.create_task(batcher.submit(item))
         await asyncio.sleep(0)
@@ -65,9 +73,9 @@ async def test_what_arrives_while_a_batch_is_in_flight_becomes_the_next_one_in_o
     assert handler.batches == [[0], [1, 2, 3, 4, 5]]
 
 
-async def one_by_one(batcher: Batcher[int, int], *items: int, then: Callable[[], object] = lambda: None) -> None:
+async def submit_one_by_one(batcher: Batcher[int, int], *items: int, then: Callable[[], object] = lambda: None) -> None:
     """Submits each when the batcher has had time to begin with the one before; returns when all are answered."""
-    async with asyncio.timeout(HANGS_SECONDS), asyncio.TaskGroup() as group:
+    async with asyncio.timeout(WAIT_TIMEOUT_SECONDS), asyncio.TaskGroup() as group:
         for item in items:
             group.create_task(batcher.submit(item))
             for _ in range(10):
@@ -76,466 +84,472 @@ async def one_by_one(batcher: Batcher[int, int], *items: int, then: Callable[[],
             await last
 
 
-async def test_a_batch_waits_for_what_is_about_to_come_and_no_longer() -> None:
-    handler = Handler()
-    await one_by_one(Batcher("test", handler, gather=lambda waiting, _: AN_HOUR * (waiting < 3)), 1, 2, 3)
+async def test_batch_lingers_until_enough_items_arrive() -> None:
+    handler = DoublingHandler()
+    await submit_one_by_one(Batcher("test", handler, linger=lambda queued, _: HOUR_SECONDS * (queued < 3)), 1, 2, 3)
     assert handler.batches == [[1, 2, 3]]
 
 
-async def test_a_batch_begins_without_what_does_not_come() -> None:
-    handler = Handler()
-    await one_by_one(Batcher("test", handler, gather=lambda _, waited: 0.002 - waited), 1)
+async def test_batch_starts_when_the_linger_time_expires() -> None:
+    handler = DoublingHandler()
+    await submit_one_by_one(Batcher("test", handler, linger=lambda _, waited: 0.002 - waited), 1)
     assert handler.batches == [[1]]
 
 
-async def test_a_batch_begins_when_it_hears_that_nothing_more_will_come() -> None:
-    handler, waits = Handler(), [AN_HOUR]
-    batcher = Batcher("test", handler, gather=lambda *_: sum(waits))
+async def test_recheck_linger_starts_a_waiting_batch() -> None:
+    handler, linger_seconds = DoublingHandler(), [HOUR_SECONDS]
+    batcher = Batcher("test", handler, linger=lambda *_: sum(linger_seconds))
 
-    def nothing_comes() -> None:
-        waits.clear()
-        batcher.gather_anew()
+    def stop_lingering() -> None:
+        linger_seconds.clear()
+        batcher.recheck_linger()
 
-    await one_by_one(batcher, 1, 2, then=nothing_comes)
+    await submit_one_by_one(batcher, 1, 2, then=stop_lingering)
     assert handler.batches == [[1, 2]]
 
 
-async def test_neither_a_full_batch_waits_nor_one_that_is_drained() -> None:
-    handler = Handler()
-    batcher = Batcher("test", handler, batch_rows_max=2, gather=lambda *_: AN_HOUR)
-    await one_by_one(batcher, 1, 2)
-    await one_by_one(batcher, 3, then=batcher.drain)
+async def test_full_or_draining_batch_does_not_linger() -> None:
+    handler = DoublingHandler()
+    batcher = Batcher("test", handler, batch_size_max=2, linger=lambda *_: HOUR_SECONDS)
+    await submit_one_by_one(batcher, 1, 2)
+    await submit_one_by_one(batcher, 3, then=batcher.drain)
     assert handler.batches == [[1, 2], [3]]
 
 
-async def test_a_batch_is_no_longer_than_it_may_be() -> None:
-    handler = Handler()
-    await all_of(Batcher("test", handler, batch_rows_max=2), 1, 2, 3, 4, 5)
+async def test_batch_size_is_limited() -> None:
+    handler = DoublingHandler()
+    await submit_all(Batcher("test", handler, batch_size_max=2), 1, 2, 3, 4, 5)
     assert handler.batches == [[1, 2], [3, 4], [5]]
 
 
-async def test_no_more_batches_are_in_flight_than_may_be() -> None:
-    handler = Handler()
-    await all_of(Batcher("test", handler, batch_rows_max=1, in_flight_max=3), *range(20))
-    assert handler.most_overlapping <= 3
+async def test_batches_in_flight_are_limited() -> None:
+    handler = DoublingHandler()
+    await submit_all(Batcher("test", handler, batch_size_max=1, in_flight_max=3), *range(20))
+    assert handler.in_flight_peak <= 3
 
 
-async def test_one_refusal_is_nobody_elses() -> None:
-    async def refuse_odd(items: Sequence[int]) -> Sequence[int | DockyardError]:
-        return [Refused("odd") if item % 2 else item for item in items]
+async def test_rejection_affects_only_its_own_item() -> None:
+    async def reject_odd(items: Sequence[int]) -> Sequence[int | DockyardError]:
+        return [RejectedError("odd") if item % 2 else item for item in items]
 
-    outcomes = await all_of(Batcher("test", refuse_odd), 1, 2, 3, 4)
+    outcomes = await submit_all(Batcher("test", reject_odd), 1, 2, 3, 4)
     assert [outcome if isinstance(outcome, int) else "refused" for outcome in outcomes] == ["refused", 2, "refused", 4]
 
 
-@pytest.mark.parametrize("error", [Unavailable("down"), InDoubt("lost")])
-async def test_what_the_world_does_to_a_batch_it_does_to_each_of_it(error: DockyardError) -> None:
-    tried: list[list[int]] = []
+@pytest.mark.parametrize("error", [UnavailableError("down"), InDoubtError("lost")])
+async def test_transient_error_fails_the_whole_batch_without_bisection(error: DockyardError) -> None:
+    attempts: list[list[int]] = []
 
     async def fail(items: Sequence[int]) -> Sequence[int | DockyardError]:
-        tried.append(list(items))
+        attempts.append(list(items))
         raise error
 
-    outcomes = await all_of(Batcher("test", fail), 1, 2, 3)
+    outcomes = await submit_all(Batcher("test", fail), 1, 2, 3)
     assert [type(outcome) for outcome in outcomes] == [type(error)] * 3
-    assert tried == [[1, 2, 3]], "who is away is not asked once more for each"
+    assert attempts == [[1, 2, 3]], "who is away is not asked once more for each"
 
 
 POISONS = [
-    *(kind("poison") for kind in kinds() if not issubclass(kind, Unavailable | InDoubt)),
+    *(kind("poison") for kind in kernel_error_classes() if not issubclass(kind, UnavailableError | InDoubtError)),
     *(ZeroDivisionError(), AssertionError(), TimeoutError(), OSError()),
 ]
 
 
 @pytest.mark.parametrize("error", POISONS, ids=lambda error: type(error).__name__)
-async def test_a_poisoned_item_is_found_and_its_neighbours_are_served_once(error: Exception) -> None:
-    tried: list[list[int]] = []
-    had: list[int] = []
+async def test_poison_item_is_isolated_and_other_items_run_once(error: Exception) -> None:
+    attempts: list[list[int]] = []
+    processed: list[int] = []
 
-    async def choke_on_five(items: Sequence[int]) -> Sequence[int | DockyardError]:
-        tried.append(list(items))
+    async def fail_on_five(items: Sequence[int]) -> Sequence[int | DockyardError]:
+        attempts.append(list(items))
         if 5 in items:
             raise error
-        had.extend(items)
+        processed.extend(items)
         return list(items)
 
-    outcomes = await all_of(Batcher("test", choke_on_five), *range(8))
+    outcomes = await submit_all(Batcher("test", fail_on_five), *range(8))
     assert outcomes == [0, 1, 2, 3, 4, error, 6, 7]
-    assert sorted(had) == [0, 1, 2, 3, 4, 6, 7]
-    assert len(tried) <= 7  # halving finds one of eight in three steps, two tries each
+    assert sorted(processed) == [0, 1, 2, 3, 4, 6, 7]
+    assert len(attempts) <= 7  # halving finds one of eight in three steps, two tries each
 
 
 @given(st.sets(st.integers(0, 40)), st.integers(1, 41))
-def test_whoever_else_is_poisoned_every_good_item_is_served_once(poisoned: set[int], count: int) -> None:
-    had: list[int] = []
+def test_good_items_run_once_for_any_set_of_poison_items(poisoned: set[int], count: int) -> None:
+    processed: list[int] = []
 
-    async def choke(items: Sequence[int]) -> Sequence[int | DockyardError]:
+    async def fail_on_poison(items: Sequence[int]) -> Sequence[int | DockyardError]:
         if poisoned.intersection(items):
-            raise Invalid("poison")
-        had.extend(items)
+            raise InvalidRequestError("poison")
+        processed.extend(items)
         return list(items)
 
-    outcomes = asyncio.run(all_of(Batcher("test", choke, batch_rows_max=16), *range(count)))
+    outcomes = asyncio.run(submit_all(Batcher("test", fail_on_poison, batch_size_max=16), *range(count)))
     good = [item for item in range(count) if item not in poisoned]
-    assert sorted(had) == good
-    assert [item for item, outcome in enumerate(outcomes) if not isinstance(outcome, Invalid)] == good
+    assert sorted(processed) == good
+    assert [item for item, outcome in enumerate(outcomes) if not isinstance(outcome, InvalidRequestError)] == good
 
 
-async def test_a_batch_that_is_stopped_while_it_is_halved_leaves_nobody_without_an_answer() -> None:
-    begun = asyncio.Event()
+async def test_cancellation_during_bisection_resolves_every_item() -> None:
+    started = asyncio.Event()
 
-    async def choke_then_hang(items: Sequence[int]) -> Sequence[int | DockyardError]:
+    async def fail_then_hang(items: Sequence[int]) -> Sequence[int | DockyardError]:
         if len(items) > 1:
-            raise Invalid("poison")
+            raise InvalidRequestError("poison")
         if items[0] == 1:
-            begun.set()
+            started.set()
             await asyncio.Event().wait()
         return list(items)
 
-    batcher = Batcher("test", choke_then_hang)
-    async with asyncio.timeout(HANGS_SECONDS), asyncio.TaskGroup() as group:
-        waiting = group.create_task(all_of(batcher, 0, 1, 2, 3))
-        await begun.wait()
+    batcher = Batcher("test", fail_then_hang)
+    async with asyncio.timeout(WAIT_TIMEOUT_SECONDS), asyncio.TaskGroup() as group:
+        submitted = group.create_task(submit_all(batcher, 0, 1, 2, 3))
+        await started.wait()
         for worker in batcher._workers:
             worker.cancel()
-    assert [outcome if isinstance(outcome, int) else type(outcome) for outcome in waiting.result()] == [
+    assert [outcome if isinstance(outcome, int) else type(outcome) for outcome in submitted.result()] == [
         0,
-        *[InDoubt] * 3,
+        *[InDoubtError] * 3,
     ]
 
 
-async def test_a_handler_that_answers_too_little_is_loud() -> None:
-    async def forgetful(items: Sequence[int]) -> Sequence[int | DockyardError]:
+async def test_handler_returning_too_few_results_fails_an_assertion() -> None:
+    async def return_no_results(items: Sequence[int]) -> Sequence[int | DockyardError]:
         return []
 
-    (outcome,) = await all_of(Batcher("test", forgetful), 1)
+    (outcome,) = await submit_all(Batcher("test", return_no_results), 1)
     assert isinstance(outcome, AssertionError)
 
 
-async def test_a_full_queue_refuses_before_any_work() -> None:
-    handler = Handler(held=True)
-    batcher = Batcher("test", handler, queue_rows_max=2)
+async def test_full_queue_rejects_new_items() -> None:
+    handler = DoublingHandler(paused=True)
+    batcher = Batcher("test", handler, queue_size_max=2)
     async with asyncio.TaskGroup() as group:
         group.create_task(batcher.submit(0))
-        await handler.begun.wait()
+        await handler.started.wait()
         group.create_task(batcher.submit(1))
         group.create_task(batcher.submit(2))
         await asyncio.sleep(0)
-        with pytest.raises(Overloaded):
+        with pytest.raises(OverloadedError):
             batcher.offer(3)
-        with pytest.raises(Overloaded):
+        with pytest.raises(OverloadedError):
             await batcher.submit(3)
         handler.gate.set()
     assert handler.batches == [[0], [1, 2]]
 
 
-async def test_items_of_one_key_never_share_a_batch_nor_overlap_and_keep_their_order() -> None:
-    handler = Handler()
+async def test_items_with_the_same_key_run_serially_in_order() -> None:
+    handler = DoublingHandler()
     batcher = Batcher("test", handler, in_flight_max=4, key=lambda item: item % 10)
-    await all_of(batcher, 1, 11, 2, 21, 31)
+    await submit_all(batcher, 1, 11, 2, 21, 31)
     assert all(len({item % 10 for item in batch}) == len(batch) for batch in handler.batches)
     ones = [item for batch in handler.batches for item in batch if item % 10 == 1]
     assert ones == [1, 11, 21, 31]
 
 
-async def test_a_submitter_that_gave_up_before_its_batch_began_is_left_out() -> None:
-    handler = Handler(held=True)
+async def test_item_cancelled_while_queued_is_dropped() -> None:
+    handler = DoublingHandler(paused=True)
     batcher = Batcher("test", handler)
     async with asyncio.TaskGroup() as group:
         group.create_task(batcher.submit(0))
-        await handler.begun.wait()
-        given_up = group.create_task(batcher.submit(1))
+        await handler.started.wait()
+        cancelled = group.create_task(batcher.submit(1))
         group.create_task(batcher.submit(2))
         await asyncio.sleep(0)
-        given_up.cancel()
+        cancelled.cancel()
         await asyncio.sleep(0)
         handler.gate.set()
     assert handler.batches == [[0], [2]]
 
 
-async def test_a_submitter_that_gives_up_does_not_stop_its_batch() -> None:
-    handler = Handler(held=True)
+async def test_cancelling_one_submitter_does_not_cancel_its_batch() -> None:
+    handler = DoublingHandler(paused=True)
     batcher = Batcher("test", handler)
     async with asyncio.TaskGroup() as group:
-        given_up, patient = group.create_task(batcher.submit(1)), group.create_task(batcher.submit(2))
-        await handler.begun.wait()
-        given_up.cancel()
+        cancelled, remaining = group.create_task(batcher.submit(1)), group.create_task(batcher.submit(2))
+        await handler.started.wait()
+        cancelled.cancel()
         handler.gate.set()
-    assert given_up.cancelled()
-    assert patient.result() == 4
+    assert cancelled.cancelled()
+    assert remaining.result() == 4
 
 
-async def test_a_draining_batcher_finishes_what_it_took_and_takes_nothing_new() -> None:
-    handler = Handler(held=True)
+async def test_drain_finishes_accepted_items_and_rejects_new_ones() -> None:
+    handler = DoublingHandler(paused=True)
     batcher = Batcher("test", handler)
     async with asyncio.TaskGroup() as group:
-        taken = [group.create_task(batcher.submit(item)) for item in (1, 2)]
-        await handler.begun.wait()
+        accepted = [group.create_task(batcher.submit(item)) for item in (1, 2)]
+        await handler.started.wait()
         drained = group.create_task(batcher.drain())
         await asyncio.sleep(0)
-        with pytest.raises(Unavailable):
+        with pytest.raises(UnavailableError):
             await batcher.submit(3)
         handler.gate.set()
     assert drained.done()
-    assert [task.result() for task in taken] == [2, 4]
+    assert [task.result() for task in accepted] == [2, 4]
 
 
-async def test_a_patient_item_goes_along_with_the_next_batch_or_with_the_drain() -> None:
-    handler = Handler()
+async def test_lazy_item_runs_with_the_next_batch_or_on_drain() -> None:
+    handler = DoublingHandler()
     batcher = Batcher("test", handler)
     async with asyncio.TaskGroup() as group:
-        group.create_task(batcher.submit(1, patient=True))
+        group.create_task(batcher.submit(1, lazy=True))
         await asyncio.sleep(0)
         assert handler.batches == []
         group.create_task(batcher.submit(2))
     assert handler.batches == [[1, 2]]
     async with asyncio.TaskGroup() as group:
-        group.create_task(batcher.submit(3, patient=True))
+        group.create_task(batcher.submit(3, lazy=True))
         await asyncio.sleep(0)
         await batcher.drain()
         assert handler.batches == [[1, 2], [3]]
 
 
-async def test_an_offer_that_failed_is_heard_of() -> None:
+async def test_failed_offer_calls_the_error_callback() -> None:
     lost: list[tuple[int, str]] = []
 
     async def fail(items: Sequence[int]) -> Sequence[int | DockyardError]:
-        raise Unavailable("down")
+        raise UnavailableError("down")
 
-    batcher = Batcher("test", fail, on_lost=lambda item, error: lost.append((item, str(error))))
+    batcher = Batcher("test", fail, on_error=lambda item, error: lost.append((item, str(error))))
     batcher.offer(1)
     await batcher.drain()
     assert lost == [(1, "down")]
 
 
-class Rows:
+class LockedRows:
     """Rows that somebody keeps: who finds one locked waits for it here."""
 
-    def __init__(self, *kept: str) -> None:
-        self.kept = {row: asyncio.Event() for row in kept}
-        self.prompt: list[list[str]] = []
-        self.patient: list[list[str]] = []
+    def __init__(self, *locks: str) -> None:
+        self.locks = {row: asyncio.Event() for row in locks}
+        self.no_wait_batches: list[list[str]] = []
+        self.blocked_batches: list[list[str]] = []
 
-    async def take(self, items: Sequence[str]) -> Sequence[str | DockyardError]:
-        self.prompt.append(list(items))
-        return [Locked.by(item[0]) if item[0] in self.kept else item for item in items]
+    async def handle_no_wait(self, items: Sequence[str]) -> Sequence[str | DockyardError]:
+        self.no_wait_batches.append(list(items))
+        return [LockTimeoutError.for_row(item[0]) if item[0] in self.locks else item for item in items]
 
-    async def wait(self, items: Sequence[str]) -> Sequence[str | DockyardError]:
-        self.patient.append(list(items))
-        await self.kept[items[0][0]].wait()
+    async def handle_blocking(self, items: Sequence[str]) -> Sequence[str | DockyardError]:
+        self.blocked_batches.append(list(items))
+        await self.locks[items[0][0]].wait()
         return items
 
-    def batcher(self, rows_max: int = 2) -> Batcher[str, str]:
-        return Batcher("test", self.take, key=lambda item: item[1:], aside=self.wait, aside_in_flight_max=rows_max)
+    def build_batcher(self, rows_max: int = 2) -> Batcher[str, str]:
+        return Batcher(
+            "test",
+            self.handle_no_wait,
+            key=lambda item: item[1:],
+            blocked_handler=self.handle_blocking,
+            blocked_in_flight_max=rows_max,
+        )
 
 
-async def turns() -> None:
+async def yield_to_loop() -> None:
     for _ in range(10):
         await asyncio.sleep(0)
 
 
-async def test_a_locked_row_holds_up_those_who_want_it_and_they_wait_together() -> None:
-    rows = Rows("a", "b")
-    batcher = rows.batcher()
-    async with asyncio.timeout(HANGS_SECONDS), asyncio.TaskGroup() as group:
+async def test_locked_row_blocks_only_its_items_and_batches_them() -> None:
+    rows = LockedRows("a", "b")
+    batcher = rows.build_batcher()
+    async with asyncio.timeout(WAIT_TIMEOUT_SECONDS), asyncio.TaskGroup() as group:
         tasks = {item: group.create_task(batcher.submit(item)) for item in ("a1", "c2", "b3", "a4")}
-        await turns()
-        assert rows.patient == [["a1", "a4"], ["b3"]]
+        await yield_to_loop()
+        assert rows.blocked_batches == [["a1", "a4"], ["b3"]]
         assert await batcher.submit("c5") == "c5"
         tasks["a6"] = group.create_task(batcher.submit("a6"))
-        await turns()
+        await yield_to_loop()
         assert [item for item, task in tasks.items() if task.done()] == ["c2"]
-        rows.kept["b"].set()
+        rows.locks["b"].set()
         assert await tasks["b3"] == "b3"
-        rows.kept["a"].set()
-    assert rows.patient[2:] == [["a6"]]
+        rows.locks["a"].set()
+    assert rows.blocked_batches[2:] == [["a6"]]
     assert [task.result() for task in tasks.values()] == list(tasks)
 
 
-async def test_what_shares_a_key_with_one_set_aside_waits_for_it_and_is_not_forgotten() -> None:
-    rows = Rows("a")
-    batcher = rows.batcher()
-    async with asyncio.timeout(HANGS_SECONDS), asyncio.TaskGroup() as group:
+async def test_item_runs_after_a_blocked_item_with_the_same_key() -> None:
+    rows = LockedRows("a")
+    batcher = rows.build_batcher()
+    async with asyncio.timeout(WAIT_TIMEOUT_SECONDS), asyncio.TaskGroup() as group:
         group.create_task(batcher.submit("a1"))
-        await turns()
-        twin = group.create_task(batcher.submit("c1"))
-        await turns()
-        assert rows.prompt == [["a1"]]
+        await yield_to_loop()
+        same_key = group.create_task(batcher.submit("c1"))
+        await yield_to_loop()
+        assert rows.no_wait_batches == [["a1"]]
         drained = group.create_task(batcher.drain())
-        await turns()
+        await yield_to_loop()
         assert not drained.done()
-        rows.kept["a"].set()
-    assert (twin.result(), rows.prompt) == ("c1", [["a1"], ["c1"]])
+        rows.locks["a"].set()
+    assert (same_key.result(), rows.no_wait_batches) == ("c1", [["a1"], ["c1"]])
 
 
-async def test_who_left_while_its_row_is_waited_for_and_comes_back_does_not_wait_for_itself() -> None:
-    rows = Rows("a")
-    batcher = rows.batcher()
-    async with asyncio.timeout(HANGS_SECONDS), asyncio.TaskGroup() as group:
-        left = group.create_task(batcher.submit("a1"))
-        await turns()
-        left.cancel()
-        again = group.create_task(batcher.submit("a1"))
-        await turns()
-        assert rows.prompt == [["a1"]]
-        rows.kept.pop("a").set()
-    assert (again.result(), rows.prompt) == ("a1", [["a1"], ["a1"]])
+async def test_retry_of_a_cancelled_blocked_item_does_not_deadlock() -> None:
+    rows = LockedRows("a")
+    batcher = rows.build_batcher()
+    async with asyncio.timeout(WAIT_TIMEOUT_SECONDS), asyncio.TaskGroup() as group:
+        cancelled = group.create_task(batcher.submit("a1"))
+        await yield_to_loop()
+        cancelled.cancel()
+        retry = group.create_task(batcher.submit("a1"))
+        await yield_to_loop()
+        assert rows.no_wait_batches == [["a1"]]
+        rows.locks.pop("a").set()
+    assert (retry.result(), rows.no_wait_batches) == ("a1", [["a1"], ["a1"]])
 
 
-async def test_who_does_not_wait_is_told_what_is_locked() -> None:
-    with pytest.raises(Locked) as locked:
-        await Rows("a").batcher().submit("a1", waits=False)
+async def test_no_wait_item_raises_with_the_locked_row() -> None:
+    with pytest.raises(LockTimeoutError) as locked:
+        await LockedRows("a").build_batcher().submit("a1", wait_for_locks=False)
     assert locked.value.row == "a"
 
 
-async def test_who_is_locked_out_by_nobody_knows_what_waits_alone() -> None:
+async def test_items_blocked_on_an_unknown_row_wait_separately() -> None:
     waited: list[list[int]] = []
 
     async def locked(items: Sequence[int]) -> Sequence[int | DockyardError]:
-        raise Locked("a lock timeout")
+        raise LockTimeoutError("a lock timeout")
 
     async def wait(items: Sequence[int]) -> Sequence[int | DockyardError]:
         waited.append(list(items))
         return items
 
-    assert await all_of(Batcher("test", locked, aside=wait), 1, 2, 3) == [1, 2, 3]
+    assert await submit_all(Batcher("test", locked, blocked_handler=wait), 1, 2, 3) == [1, 2, 3]
     assert waited == [[1], [2], [3]]
 
 
-async def test_an_item_whose_time_is_over_when_its_turn_comes_is_not_begun() -> None:
+async def test_item_past_its_deadline_is_not_started() -> None:
     clock = ManualClock()
-    handler = Handler(held=True)
+    handler = DoublingHandler(paused=True)
     batcher = Batcher("test", handler, monotonic=clock.monotonic)
     async with asyncio.TaskGroup() as group:
-        group.create_task(batcher.submit(0, until=1.0))
-        await handler.begun.wait()
-        late = group.create_task(all_of(batcher, 1))
-        group.create_task(batcher.submit(2, until=3.0))
-        over = group.create_task(_until(batcher, 3, 1.5))
-        await turns()
+        group.create_task(batcher.submit(0, deadline=1.0))
+        await handler.started.wait()
+        no_deadline = group.create_task(submit_all(batcher, 1))
+        group.create_task(batcher.submit(2, deadline=3.0))
+        expired = group.create_task(_submit_expecting_error(batcher, 3, 1.5))
+        await yield_to_loop()
         clock.advance(2.0)
         handler.gate.set()
     assert [sorted(batch) for batch in handler.batches] == [[0], [1, 2]]
-    assert (late.result(), over.result()) == ([2], "deadline-exceeded")
+    assert (no_deadline.result(), expired.result()) == ([2], "deadline-exceeded")
 
 
-async def _until(batcher: Batcher[int, int], item: int, until: float) -> str:
-    with pytest.raises(Unavailable) as error:
-        await batcher.submit(item, until=until)
+async def _submit_expecting_error(batcher: Batcher[int, int], item: int, deadline: float) -> str:
+    with pytest.raises(UnavailableError) as error:
+        await batcher.submit(item, deadline=deadline)
     return error.value.code
 
 
-async def test_what_nobody_waits_for_when_its_turn_comes_is_not_begun() -> None:
-    handler, clock, caller = Handler(held=True), ManualClock(), Caller()
+async def test_item_of_an_expired_or_disconnected_request_is_not_started() -> None:
+    handler, clock, client = DoublingHandler(paused=True), ManualClock(), ClientConnectionState()
     batcher = Batcher("test", handler, monotonic=clock.monotonic)
 
     async def submit(item: int, request: RequestContext) -> int | str:
-        with serving(request):
+        with use_request_context(request):
             try:
                 return await batcher.submit(item)
-            except Unavailable as error:
+            except UnavailableError as error:
                 return error.code
 
     async with asyncio.TaskGroup() as group:
-        asked = [group.create_task(submit(1, RequestContext()))]
-        await handler.begun.wait()
-        requests = (RequestContext(caller=caller), RequestContext(until=1.0), RequestContext(until=3.0))
-        asked += [group.create_task(submit(item, request)) for item, request in enumerate(requests, 2)]
+        submitted = [group.create_task(submit(1, RequestContext()))]
+        await handler.started.wait()
+        requests = (RequestContext(client=client), RequestContext(deadline=1.0), RequestContext(deadline=3.0))
+        submitted += [group.create_task(submit(item, request)) for item, request in enumerate(requests, 2)]
         await asyncio.sleep(0)
-        caller.has_left = True
+        client.is_disconnected = True
         clock.advance(2.0)
         handler.gate.set()
-    assert [one.result() for one in asked] == [2, "deadline-exceeded", "deadline-exceeded", 8]
+    assert [task.result() for task in submitted] == [2, "deadline-exceeded", "deadline-exceeded", 8]
     assert handler.batches == [[1], [4]]
 
 
-class Slowly:
+class PendingResultHandler:
     """Doubles numbers, but the odd ones only when the test says so."""
 
     def __init__(self) -> None:
         self.batches: list[list[int]] = []
-        self.coming: list[tuple[int, asyncio.Future[int | DockyardError]]] = []
-        self.has_slow = asyncio.Event()
+        self.pending: list[tuple[int, asyncio.Future[int | DockyardError]]] = []
+        self.has_pending = asyncio.Event()
 
     async def __call__(self, items: Sequence[int]) -> Sequence[int | DockyardError]:
         self.batches.append(list(items))
-        return [self._later(item) if item % 2 else 2 * item for item in items]
+        return [self._defer(item) if item % 2 else 2 * item for item in items]
 
-    def _later(self, item: int) -> Coming:
+    def _defer(self, item: int) -> ResultPendingError:
         outcome: asyncio.Future[int | DockyardError] = asyncio.get_running_loop().create_future()
-        self.coming.append((item, outcome))
-        self.has_slow.set()
-        return Coming(outcome)
+        self.pending.append((item, outcome))
+        self.has_pending.set()
+        return ResultPendingError(outcome)
 
-    def tell(self, error: DockyardError | None = None) -> None:
+    def resolve_pending(self, error: DockyardError | None = None) -> None:
         """Those that are coming are there."""
-        coming, self.coming = self.coming, []
-        self.has_slow.clear()
-        for item, outcome in coming:
+        pending, self.pending = self.pending, []
+        self.has_pending.clear()
+        for item, outcome in pending:
             outcome.set_result(error or 2 * item)
 
 
-async def test_what_is_still_coming_keeps_nothing_but_its_own_key() -> None:
-    handler = Slowly()
+async def test_pending_result_blocks_only_its_own_key() -> None:
+    handler = PendingResultHandler()
     batcher = Batcher("test", handler, key=lambda item: item % 10)
     async with asyncio.TaskGroup() as group:
         slow = group.create_task(batcher.submit(1))
-        assert await all_of(batcher, 2, 4) == [4, 8]
-        again = group.create_task(all_of(batcher, 11))
-        assert await all_of(batcher, 6) == [12]
+        assert await submit_all(batcher, 2, 4) == [4, 8]
+        retry = group.create_task(submit_all(batcher, 11))
+        assert await submit_all(batcher, 6) == [12]
         assert handler.batches[-1] == [6], "the key of what is coming is kept"
-        handler.tell()
+        handler.resolve_pending()
         assert await slow == 2
-        await handler.has_slow.wait()
-        handler.tell(Refused("no"))
-        (refused,) = await again
-        assert isinstance(refused, Refused)
+        await handler.has_pending.wait()
+        handler.resolve_pending(RejectedError("no"))
+        (rejected,) = await retry
+        assert isinstance(rejected, RejectedError)
 
 
-async def test_draining_waits_for_what_is_still_coming() -> None:
-    handler = Slowly()
+async def test_drain_waits_for_pending_results() -> None:
+    handler = PendingResultHandler()
     batcher = Batcher("test", handler)
     async with asyncio.TaskGroup() as group:
         slow = group.create_task(batcher.submit(1))
-        await handler.has_slow.wait()
+        await handler.has_pending.wait()
         drained = group.create_task(batcher.drain())
-        await turns()
+        await yield_to_loop()
         assert not drained.done()
-        handler.tell()
+        handler.resolve_pending()
     assert slow.result() == 2
 
 
-async def test_draining_waits_for_what_was_set_aside_and_is_still_coming() -> None:
+async def test_drain_waits_for_pending_results_of_blocked_items() -> None:
     async def locked(items: Sequence[int]) -> Sequence[DockyardError]:
-        return [Locked.by("row") for _ in items]
+        return [LockTimeoutError.for_row("row") for _ in items]
 
-    handler = Slowly()
-    batcher: Batcher[int, int] = Batcher("test", locked, key=lambda item: item % 10, aside=handler)
+    handler = PendingResultHandler()
+    batcher: Batcher[int, int] = Batcher("test", locked, key=lambda item: item % 10, blocked_handler=handler)
     async with asyncio.TaskGroup() as group:
         first = group.create_task(batcher.submit(1))
-        await handler.has_slow.wait()
+        await handler.has_pending.wait()
         second = group.create_task(batcher.submit(11))
-        await turns()
+        await yield_to_loop()
         group.create_task(batcher.drain())
-        await turns()
-        handler.tell()
-        await handler.has_slow.wait()
-        handler.tell()
+        await yield_to_loop()
+        handler.resolve_pending()
+        await handler.has_pending.wait()
+        handler.resolve_pending()
     assert (first.result(), second.result()) == (2, 22)
 
 
-async def test_what_was_coming_and_is_then_set_aside_keeps_its_key_no_longer() -> None:
+async def test_pending_item_that_becomes_blocked_releases_its_key() -> None:
     async def wait(items: Sequence[int]) -> Sequence[int]:
         return [2 * item for item in items]
 
-    handler = Slowly()
-    batcher: Batcher[int, int] = Batcher("test", handler, key=lambda item: item, aside=wait)
-    async with asyncio.timeout(HANGS_SECONDS / 4), asyncio.TaskGroup() as group:
+    handler = PendingResultHandler()
+    batcher: Batcher[int, int] = Batcher("test", handler, key=lambda item: item, blocked_handler=wait)
+    async with asyncio.timeout(WAIT_TIMEOUT_SECONDS / 4), asyncio.TaskGroup() as group:
         for _ in range(2):
-            asked = group.create_task(batcher.submit(1))
-            await handler.has_slow.wait()
-            handler.tell(Locked.by("row"))
-            assert await asked == 2
+            submitted = group.create_task(batcher.submit(1))
+            await handler.has_pending.wait()
+            handler.resolve_pending(LockTimeoutError.for_row("row"))
+            assert await submitted == 2
         await batcher.drain()
 
 
@@ -546,14 +560,14 @@ async def test_rejected_item_is_freed_without_the_garbage_collector() -> None:
         pass
 
     async def reject(parcels: Sequence[Parcel]) -> Sequence[DockyardError]:
-        return [Refused("too heavy") for _ in parcels]
+        return [RejectedError("too heavy") for _ in parcels]
 
     batcher: Batcher[Parcel, None] = Batcher("parcels", reject)
     parcels = [Parcel()]
     reference = weakref.ref(parcels[0])
     gc.disable()
     try:
-        with suppress(Refused):
+        with suppress(RejectedError):
             await batcher.submit(parcels.pop())
         await batcher.drain()
         await asyncio.sleep(0)

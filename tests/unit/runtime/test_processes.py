@@ -5,36 +5,36 @@ import sys
 
 import pytest
 
-from libs.runtime.processes import has_ended, this_process
+from libs.runtime.processes import current_process_name, has_exited
 
-NAME = "from libs.runtime.processes import this_process; print(this_process(), flush=True); input()"
+PRINT_NAME_SCRIPT = "from libs.runtime.processes import this_process; print(this_process(), flush=True); input()"
 if sys.platform != "linux":
     pytest.skip("read from /proc", allow_module_level=True)
 
 
-def test_who_lives_has_not_ended() -> None:
-    assert not has_ended(this_process())
+def test_running_process_has_not_exited() -> None:
+    assert not has_exited(current_process_name())
 
 
-def test_who_was_killed_has_ended_also_before_anybody_noticed() -> None:
-    command = [sys.executable, "-c", NAME]
+def test_killed_process_counts_as_exited_before_it_is_reaped() -> None:
+    command = [sys.executable, "-c", PRINT_NAME_SCRIPT]
     with subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True) as child:
         assert child.stdout is not None
         name = child.stdout.readline().strip()
-        assert not has_ended(name)
+        assert not has_exited(name)
         child.kill()
         # Nobody has reaped it yet.
-        while not has_ended(name):
+        while not has_exited(name):
             pass
         child.wait()
-        assert has_ended(name)
+        assert has_exited(name)
 
 
 @pytest.mark.parametrize("name", ["", "elsewhere-1 1 x-1", "4026531836 1", "somebody"])
-def test_nothing_is_known_of_processes_elsewhere(name: str) -> None:
-    assert not has_ended(name)
+def test_process_in_another_namespace_is_not_assumed_exited(name: str) -> None:
+    assert not has_exited(name)
 
 
-def test_a_pid_that_was_given_to_somebody_else_is_another_process() -> None:
-    namespace, pid, birth = this_process().split(" ")
-    assert has_ended(f"{namespace} {pid} {birth}0")
+def test_reused_pid_counts_as_a_different_process() -> None:
+    namespace, pid, start_time = current_process_name().split(" ")
+    assert has_exited(f"{namespace} {pid} {start_time}0")

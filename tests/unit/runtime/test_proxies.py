@@ -2,7 +2,7 @@
 
 import pytest
 
-from dockyard.local.process_specs import inherited
+from dockyard.local.process_specs import inherited_environ
 from libs.runtime.proxies import proxy_for
 
 
@@ -36,4 +36,4 @@ def test_proxy_applies_except_to_no_proxy_and_loopback(
     ],
 )
 def test_local_services_export_traces_to_this_machine_without_the_proxy(environ: dict[str, str], no_proxy: str) -> None:
-    assert inherited(environ)["no_proxy"] == no_proxy
+    assert inherited_environ(environ)["no_proxy"] == no_proxy

@@ -4,17 +4,17 @@ import math
 
 import pytest
 
-from libs.kernel.errors import Unavailable
+from libs.kernel.errors import UnavailableError
 from libs.runtime.clock import SystemClock
 from libs.runtime.request_context import (
-    NOBODY,
-    Caller,
+    BACKGROUND_CONTEXT,
+    ClientConnectionState,
     Priority,
     RequestContext,
     current_request,
-    priority_of,
-    received,
-    serving,
+    parse_priority,
+    parse_request_context,
+    use_request_context,
 )
 
 
@@ -29,37 +29,37 @@ from libs.runtime.request_context import (
         ("", Priority.NORMAL),
     ],
 )
-def test_an_urgency_is_the_nearest_priority(urgency: str, priority: Priority) -> None:
-    assert priority_of(urgency) is priority
+def test_urgency_maps_to_the_nearest_priority(urgency: str, priority: Priority) -> None:
+    assert parse_priority(urgency) is priority
 
 
 @pytest.mark.parametrize("priority", Priority)
 @pytest.mark.parametrize("attempt", [1, 3])
-def test_what_is_sent_along_arrives(priority: Priority, attempt: int) -> None:
+def test_context_round_trips_through_headers(priority: Priority, attempt: int) -> None:
     sent = RequestContext(priority=priority, attempt=attempt)
-    assert received(sent.headers, math.inf, Priority.NORMAL) == sent
+    assert parse_request_context(sent.headers, math.inf, Priority.NORMAL) == sent
 
 
-def test_an_ordinary_request_sends_nothing_along() -> None:
-    assert NOBODY.headers == ()
+def test_default_context_has_no_headers() -> None:
+    assert BACKGROUND_CONTEXT.headers == ()
 
 
-def test_what_does_not_say_how_much_it_matters_matters_as_much_as_all_that_comes_there() -> None:
-    assert received([("user-agent", "grpcurl")], math.inf, Priority.CRITICAL).priority is Priority.CRITICAL
+def test_request_without_a_priority_gets_the_server_default() -> None:
+    assert parse_request_context([("user-agent", "grpcurl")], math.inf, Priority.CRITICAL).priority is Priority.CRITICAL
 
 
-def test_nothing_is_begun_for_whoever_left_or_has_no_time() -> None:
-    now, caller = SystemClock().monotonic(), Caller()
-    RequestContext(now + 60, caller=caller).check()
-    with pytest.raises(Unavailable, match="nobody waits"):
-        RequestContext(now - 1).check()
-    caller.has_left = True
-    with pytest.raises(Unavailable, match="nobody waits"):
-        RequestContext(caller=caller).check()
+def test_expired_or_disconnected_request_raises() -> None:
+    now, client = SystemClock().monotonic(), ClientConnectionState()
+    RequestContext(now + 60, client=client).raise_if_expired()
+    with pytest.raises(UnavailableError, match="nobody waits"):
+        RequestContext(now - 1).raise_if_expired()
+    client.is_disconnected = True
+    with pytest.raises(UnavailableError, match="nobody waits"):
+        RequestContext(client=client).raise_if_expired()
 
 
-def test_a_block_ends_with_its_request() -> None:
+def test_context_is_restored_after_the_block() -> None:
     request = RequestContext(priority=Priority.SHEDDABLE)
-    with serving(request):
+    with use_request_context(request):
         assert current_request() is request
-    assert current_request() is NOBODY
+    assert current_request() is BACKGROUND_CONTEXT

@@ -5,7 +5,7 @@ from pathlib import Path
 import pytest
 from pydantic_settings import SettingsConfigDict
 
-from libs.runtime.settings import InvalidSettingsError, ServiceSettings, load, load_database_url
+from libs.runtime.settings import InvalidSettingsError, ServiceSettings, load_database_url, load_settings
 
 URL = "postgresql://lamp:hunter2@127.0.0.1/lamp"
 
@@ -23,7 +23,7 @@ def test_a_setting_may_come_from_a_file(tmp_path: Path, monkeypatch: pytest.Monk
     (tmp_path / "url").write_text(f"{URL}\n")
     set_variables(monkeypatch, DATABASE_URL_FILE=tmp_path / "url", HTTP_PORT=8000, ADMIN_HTTP_PORT=8001)
 
-    settings = load(LampSettings)
+    settings = load_settings(LampSettings)
 
     assert (settings.database_url, settings.http_port) == (URL, 8000)
 
@@ -40,7 +40,7 @@ def test_one_message_lists_all_problems_and_no_values(tmp_path: Path, monkeypatc
     )
 
     with pytest.raises(InvalidSettingsError) as raised:
-        load(LampSettings)
+        load_settings(LampSettings)
 
     assert sorted(line.split()[0].rstrip(":") for line in str(raised.value).splitlines()[1:]) == [
         "LAMP_ADMIN_HTTP_PORT",
@@ -63,4 +63,4 @@ def test_a_redis_url_requires_a_namespace(monkeypatch: pytest.MonkeyPatch) -> No
     set_variables(monkeypatch, DATABASE_URL=URL, HTTP_PORT=8000, ADMIN_HTTP_PORT=8001, REDIS_URL="redis://host")
 
     with pytest.raises(InvalidSettingsError, match="LAMP_REDIS_NAMESPACE: required with a Redis URL"):
-        load(LampSettings)
+        load_settings(LampSettings)

@@ -4,38 +4,38 @@ import subprocess
 import sys
 from pathlib import Path
 
-from libs.runtime.failpoints import declared
+from libs.runtime.failpoints import declared_names
 from libs.saga.definition import NOTHING_TO_UNDO, Saga, Step
-from libs.saga.executor import Executor, failpoints_of
-from tests.fakes.leases import alone
+from libs.saga.executor import SagaExecutor, saga_failpoints
+from tests.fakes.lease_store import single_member_cluster
 from tests.fakes.manual_clock import ManualClock
 from tests.fakes.saga_log import MemorySagaLog
-from tests.unit.saga.killed import CHECKOUT
-from tests.unit.saga.sagas import command
+from tests.unit.saga.failpoint_runner import CHECKOUT
+from tests.unit.saga.step_builders import command
 
 ROOT = Path(__file__).parents[3]
 
 
-def test_the_places_are_around_each_call_and_each_durable_write() -> None:
-    places = failpoints_of(CHECKOUT)
-    assert len(set(places)) == len(places) == 2 * (6 + 6)
-    assert "saga.before-call:charge.undo" in places
-    assert "saga.after-write:PivotDecided" in places
-    assert not any(place.endswith("confirm.undo") for place in places)
+def test_failpoints_surround_each_call_and_durable_write() -> None:
+    names = saga_failpoints(CHECKOUT)
+    assert len(set(names)) == len(names) == 2 * (6 + 6)
+    assert "saga.before-call:charge.undo" in names
+    assert "saga.after-write:PivotDecided" in names
+    assert not any(name.endswith("confirm.undo") for name in names)
 
 
-def test_a_step_with_nothing_to_undo_has_no_undo_to_die_in() -> None:
+def test_step_without_compensation_has_no_undo_failpoint() -> None:
     check = Saga("check", (Step("look", command("look"), NOTHING_TO_UNDO),))
-    assert not any("undo:" in place or place.endswith(".undo") for place in failpoints_of(check))
+    assert not any("undo:" in name or name.endswith(".undo") for name in saga_failpoints(check))
 
 
-def test_an_executor_declares_the_places_of_its_sagas() -> None:
-    Executor({"checkout": CHECKOUT}, {}, MemorySagaLog(), alone(ManualClock()), ManualClock())
-    assert set(failpoints_of(CHECKOUT)) <= set(declared())
+def test_executor_declares_the_failpoints_of_its_sagas() -> None:
+    SagaExecutor({"checkout": CHECKOUT}, {}, MemorySagaLog(), single_member_cluster(ManualClock()), ManualClock())
+    assert set(saga_failpoints(CHECKOUT)) <= set(declared_names())
 
 
-def test_some_run_dies_at_every_place() -> None:
-    command_line = [sys.executable, "-m", "tests.unit.saga.killed"]
-    ran = subprocess.run(command_line, cwd=ROOT, capture_output=True, text=True, timeout=120, check=False)
-    assert ran.returncode == 0, ran.stderr
-    assert ran.stdout.split() == list(failpoints_of(CHECKOUT))
+def test_every_failpoint_is_reached_by_some_scenario() -> None:
+    command_line = [sys.executable, "-m", "tests.unit.saga.failpoint_runner"]
+    process = subprocess.run(command_line, cwd=ROOT, capture_output=True, text=True, timeout=120, check=False)
+    assert process.returncode == 0, process.stderr
+    assert process.stdout.split() == list(saga_failpoints(CHECKOUT))

@@ -10,45 +10,45 @@ from typing import Any
 
 import pytest
 
-from libs.coordination.membership import Membership
-from libs.runtime.processes import this_process
-from libs.saga.calls import CommandContext
+from libs.cluster.membership import ClusterMembership
+from libs.runtime.processes import current_process_name
 from libs.saga.definition import Command, Saga
 from libs.saga.entries import Ended, TakenOver
-from libs.saga.executor import LEFT_SECONDS_MAX, SWEEP_SECONDS, Executor
-from libs.saga.log import Instance
+from libs.saga.executor import ORPHAN_GRACE_SECONDS, SWEEP_INTERVAL_SECONDS, SagaExecutor
+from libs.saga.log import SagaInstance
+from libs.saga.step_invoker import CommandContext
 from libs.telemetry import metrics
-from tests.fakes.leases import LEASE_SECONDS, MemoryLeases
+from tests.fakes.lease_store import LEASE_TTL_SECONDS, MemoryLeaseStore
 from tests.fakes.manual_clock import ManualClock
 from tests.fakes.saga_log import MemorySagaLog
-from tests.simulation.machine import Machine, Remote
-from tests.simulation.shop import Deliver, Shop, pass_time, settle
-from tests.unit.saga.sagas import pivot, retriable, step
+from tests.simulation.fake_participant import Deliver, FakeParticipant, advance_time, run_until_idle
+from tests.simulation.freezable_process import FreezableParticipantClient, FreezableProcess
+from tests.unit.saga.step_builders import pivot, retriable, step
 
 CHECKOUT = Saga("checkout", (step("take"), step("charge"), pivot("confirm"), retriable("tell")))
 SAGAS = {"checkout": CHECKOUT}
-NAMES = [f"o{number}" for number in range(60)]
+SAGA_IDS = [f"o{number}" for number in range(60)]
 
 
 @dataclass
-class Process:
-    executor: Executor
-    membership: Membership
-    machine: Machine
+class Replica:
+    executor: SagaExecutor
+    membership: ClusterMembership
+    process: FreezableProcess
     task: "asyncio.Task[None]"
     ended: list[str] = field(default_factory=list)
 
 
-class Platform:
+class ReplicaCluster:
     """Processes beside each other. The shop answers charges once `may_charge` is set."""
 
     def __init__(self, group: asyncio.TaskGroup) -> None:
         self.clock = ManualClock()
         self.log = MemorySagaLog()
-        self.leases = MemoryLeases(self.clock)
+        self.leases = MemoryLeaseStore(self.clock)
         self.may_charge = asyncio.Event()
-        self.shop = Shop(self._deliver)
-        self.processes: list[Process] = []
+        self.shop = FakeParticipant(self._deliver)
+        self.replicas: list[Replica] = []
         self._group = group
 
     async def _deliver(self, _: Command, context: CommandContext, deliver: Deliver) -> Any:
@@ -56,195 +56,207 @@ class Platform:
             await self.may_charge.wait()
         return await deliver()
 
-    async def begin(self, sagas: Mapping[str, Saga] = SAGAS) -> Process:
-        machine = Machine(self.clock)
-        membership = Membership(self.leases, machine)
+    async def start_replica(self, sagas: Mapping[str, Saga] = SAGAS) -> Replica:
+        process = FreezableProcess(self.clock)
+        membership = ClusterMembership(self.leases, process)
         ended: list[str] = []
-        executor = Executor(
+        executor = SagaExecutor(
             sagas,
-            {"shop": Remote(self.shop, machine)},
+            {"shop": FreezableParticipantClient(self.shop, process)},
             self.log,
             membership,
-            machine,
-            on_rest=lambda instance, _: ended.append(instance.saga_id),
+            process,
+            on_stop=lambda instance, _: ended.append(instance.saga_id),
         )
-        made = Process(executor, membership, machine, self._group.create_task(executor.run()), ended)
-        self.processes.append(made)
-        await settle()
-        return made
+        replica = Replica(executor, membership, process, self._group.create_task(executor.run()), ended)
+        self.replicas.append(replica)
+        await run_until_idle()
+        return replica
 
-    async def place(self, at: Process, *names: str) -> None:
+    async def start_sagas(self, replica: Replica, *names: str) -> None:
         now = self.clock.now()
-        instances = [Instance(name, "checkout", 1, {}, "", now, runner=at.membership.token) for name in names]
+        instances = [
+            SagaInstance(name, "checkout", 1, {}, "", now, owner_token=replica.membership.token) for name in names
+        ]
         self.log.start(instances)
-        at.executor.start(instances)
-        await settle()
+        replica.executor.start(instances)
+        await run_until_idle()
 
-    async def runners(self) -> Mapping[str, int]:
-        return {name: one.instance.runner for name, one in (await self.log.load(NAMES)).items()}
+    async def owner_tokens(self) -> Mapping[str, int]:
+        return {name: stored.instance.owner_token for name, stored in (await self.log.load(SAGA_IDS)).items()}
 
 
 @asynccontextmanager
-async def platform() -> AsyncIterator[Platform]:
+async def running_cluster() -> AsyncIterator[ReplicaCluster]:
     async with asyncio.TaskGroup() as group:
-        made = Platform(group)
-        yield made
-        for one in made.processes:
-            one.machine.thaw()
-            one.task.cancel()
+        cluster = ReplicaCluster(group)
+        yield cluster
+        for replica in cluster.replicas:
+            replica.process.thaw()
+            replica.task.cancel()
 
 
 async def test_each_process_runs_the_sagas_that_it_started() -> None:
-    async with platform() as p:
-        one, two = await p.begin(), await p.begin()
-        p.may_charge.set()
-        await p.place(one, "o1")
-        await p.place(two, "o2")
-        assert (one.ended, two.ended) == (["o1"], ["o2"])
-        lines = [line.entry for remembered in (await p.log.load(["o1", "o2"])).values() for line in remembered.lines]
-        assert not any(isinstance(entry, TakenOver) for entry in lines)
+    async with running_cluster() as cluster:
+        first, second = await cluster.start_replica(), await cluster.start_replica()
+        cluster.may_charge.set()
+        await cluster.start_sagas(first, "o1")
+        await cluster.start_sagas(second, "o2")
+        assert (first.ended, second.ended) == (["o1"], ["o2"])
+        entries = [
+            record.entry for stored in (await cluster.log.load(["o1", "o2"])).values() for record in stored.records
+        ]
+        assert not any(isinstance(entry, TakenOver) for entry in entries)
 
 
-async def test_what_a_lost_process_left_is_shared_among_the_living() -> None:
-    async with platform() as p:
-        lost, one, two = [await p.begin() for _ in range(3)]
-        await p.place(lost, *NAMES)
-        await pass_time(p.clock, 1)
-        lost.task.cancel()
-        await pass_time(p.clock, LEASE_SECONDS / 2)
-        assert Counter((await p.runners()).values()) == {lost.membership.token: len(NAMES)}, "its lease still lasts"
-        await pass_time(p.clock, LEASE_SECONDS)
-        shares = Counter((await p.runners()).values())
-        assert shares.keys() == {one.membership.token, two.membership.token}
-        assert min(shares.values()) > len(NAMES) / 4
-        p.may_charge.set()
-        await settle(200)
-        assert sorted(one.ended + two.ended) == sorted(NAMES)
-        assert set(p.shop.dos.values()) == {1}
-        taken = [line.entry for remembered in (await p.log.load(NAMES)).values() for line in remembered.lines]
-        assert sum(isinstance(entry, TakenOver) for entry in taken) == len(NAMES), "nobody took up what another had"
+async def test_sagas_of_a_crashed_replica_are_shared_among_the_others() -> None:
+    async with running_cluster() as cluster:
+        crashed, first, second = [await cluster.start_replica() for _ in range(3)]
+        await cluster.start_sagas(crashed, *SAGA_IDS)
+        await advance_time(cluster.clock, 1)
+        crashed.task.cancel()
+        await advance_time(cluster.clock, LEASE_TTL_SECONDS / 2)
+        assert Counter((await cluster.owner_tokens()).values()) == {crashed.membership.token: len(SAGA_IDS)}, (
+            "its lease still lasts"
+        )
+        await advance_time(cluster.clock, LEASE_TTL_SECONDS)
+        shares = Counter((await cluster.owner_tokens()).values())
+        assert shares.keys() == {first.membership.token, second.membership.token}
+        assert min(shares.values()) > len(SAGA_IDS) / 4
+        cluster.may_charge.set()
+        await run_until_idle(200)
+        assert sorted(first.ended + second.ended) == sorted(SAGA_IDS)
+        assert set(cluster.shop.dos.values()) == {1}
+        entries = [record.entry for stored in (await cluster.log.load(SAGA_IDS)).values() for record in stored.records]
+        assert sum(isinstance(entry, TakenOver) for entry in entries) == len(SAGA_IDS), (
+            "nobody took up what another had"
+        )
 
 
-async def test_what_a_process_left_when_it_stopped_is_taken_up_without_waiting_for_its_lease() -> None:
-    async with platform() as p:
-        leaving, one = await p.begin(), await p.begin()
-        await p.place(leaving, "o1")
-        leaving.task.cancel()
-        await settle()
-        await leaving.executor.drain()
-        await pass_time(p.clock, LEASE_SECONDS / 2)
-        assert (await p.runners())["o1"] == one.membership.token
+async def test_graceful_shutdown_hands_sagas_over_before_the_lease_expires() -> None:
+    async with running_cluster() as cluster:
+        stopping, first = await cluster.start_replica(), await cluster.start_replica()
+        await cluster.start_sagas(stopping, "o1")
+        stopping.task.cancel()
+        await run_until_idle()
+        await stopping.executor.drain()
+        await advance_time(cluster.clock, LEASE_TTL_SECONDS / 2)
+        assert (await cluster.owner_tokens())["o1"] == first.membership.token
 
 
-async def test_who_was_frozen_for_longer_than_its_lease_writes_nothing() -> None:
-    refused = metrics.SAGA_WRITES_REFUSED.labels("lease-expired")
-    before = refused._value.get()
-    async with platform() as p:
-        frozen, other = await p.begin(), await p.begin()
-        await p.place(frozen, "o1", "o2")
-        frozen.machine.freeze()
-        p.may_charge.set()
-        await pass_time(p.clock, 2 * LEASE_SECONDS + SWEEP_SECONDS)
+async def test_replica_frozen_beyond_its_lease_is_fenced_off() -> None:
+    fenced_writes = metrics.SAGA_WRITES_FENCED.labels("lease-expired")
+    before = fenced_writes._value.get()
+    async with running_cluster() as cluster:
+        frozen, other = await cluster.start_replica(), await cluster.start_replica()
+        await cluster.start_sagas(frozen, "o1", "o2")
+        frozen.process.freeze()
+        cluster.may_charge.set()
+        await advance_time(cluster.clock, 2 * LEASE_TTL_SECONDS + SWEEP_INTERVAL_SECONDS)
         assert sorted(other.ended) == ["o1", "o2"]
-        written = {name: list(one.lines) for name, one in (await p.log.load(["o1", "o2"])).items()}
-        frozen.machine.thaw()
-        await settle()
+        written = {name: list(stored.records) for name, stored in (await cluster.log.load(["o1", "o2"])).items()}
+        frozen.process.thaw()
+        await run_until_idle()
         # It has heard the answers to its charges, and would confirm.
-        assert refused._value.get() > before
-        await pass_time(p.clock, LEASE_SECONDS)
-        assert {name: list(one.lines) for name, one in (await p.log.load(["o1", "o2"])).items()} == written
+        assert fenced_writes._value.get() > before
+        await advance_time(cluster.clock, LEASE_TTL_SECONDS)
+        assert {
+            name: list(stored.records) for name, stored in (await cluster.log.load(["o1", "o2"])).items()
+        } == written
         assert frozen.ended == []
-        await p.place(frozen, "o3")
+        await cluster.start_sagas(frozen, "o3")
         assert frozen.ended == ["o3"], "it has joined again"
-        assert set(p.shop.dos.values()) == {1}
+        assert set(cluster.shop.dos.values()) == {1}
 
 
-async def test_what_the_newest_process_left_is_taken_up_as_soon_as_what_another_did() -> None:
-    async with platform() as p:
-        one, newest = await p.begin(), await p.begin()
-        await pass_time(p.clock, LEASE_SECONDS / 2)
-        assert one.membership.others, "they know each other"
-        await p.place(newest, *NAMES)
+async def test_sagas_of_the_newest_replica_are_taken_over_without_delay() -> None:
+    async with running_cluster() as cluster:
+        first, newest = await cluster.start_replica(), await cluster.start_replica()
+        await advance_time(cluster.clock, LEASE_TTL_SECONDS / 2)
+        assert first.membership.peer_tokens, "they know each other"
+        await cluster.start_sagas(newest, *SAGA_IDS)
         newest.task.cancel()
-        await settle()
+        await run_until_idle()
         await newest.executor.drain()
-        await pass_time(p.clock, SWEEP_SECONDS)
-        assert Counter((await p.runners()).values()) == {one.membership.token: len(NAMES)}
+        await advance_time(cluster.clock, SWEEP_INTERVAL_SECONDS)
+        assert Counter((await cluster.owner_tokens()).values()) == {first.membership.token: len(SAGA_IDS)}
 
 
-async def test_nobody_takes_anything_from_who_joined_a_moment_ago() -> None:
+async def test_sweep_does_not_take_sagas_from_a_replica_that_just_joined() -> None:
     """Others know him when they renew their leases, and may look for what is left before."""
-    async with platform() as p:
-        old = await p.begin()
-        new = await p.begin()
-        assert not old.membership.others
-        await p.place(new, *NAMES)
+    async with running_cluster() as cluster:
+        old = await cluster.start_replica()
+        new = await cluster.start_replica()
+        assert not old.membership.peer_tokens
+        await cluster.start_sagas(new, *SAGA_IDS)
         await old.executor._sweep()
-        await settle()
-        assert Counter((await p.runners()).values()) == {new.membership.token: len(NAMES)}
+        await run_until_idle()
+        assert Counter((await cluster.owner_tokens()).values()) == {new.membership.token: len(SAGA_IDS)}
         new.task.cancel()
-        await pass_time(p.clock, LEASE_SECONDS + LEFT_SECONDS_MAX + 2 * SWEEP_SECONDS)
-        assert Counter((await p.runners()).values()) == {old.membership.token: len(NAMES)}, "he never came to be known"
+        await advance_time(cluster.clock, LEASE_TTL_SECONDS + ORPHAN_GRACE_SECONDS + 2 * SWEEP_INTERVAL_SECONDS)
+        assert Counter((await cluster.owner_tokens()).values()) == {old.membership.token: len(SAGA_IDS)}, (
+            "he never came to be known"
+        )
 
 
 @pytest.mark.skipif(sys.platform != "linux", reason="elsewhere nobody sees that a process has ended")
-async def test_nor_while_another_one_is_found_to_have_ended() -> None:
-    async with platform() as p:
-        old = await p.begin()
-        looked = 0
+async def test_new_replica_keeps_its_sagas_while_a_dead_member_is_removed() -> None:
+    async with running_cluster() as cluster:
+        old = await cluster.start_replica()
+        sweeps = 0
 
-        async def leave(_: int) -> None:
-            nonlocal looked
+        async def release(_: int) -> None:
+            nonlocal sweeps
             await old.executor._sweep()
-            looked += 1
+            sweeps += 1
 
-        p.leases.leave = leave  # type: ignore[assignment]
-        await p.leases.join(f"{this_process()}0")
-        new = await p.begin()
-        await p.place(new, *NAMES)
-        looked = 0
-        await pass_time(p.clock, LEASE_SECONDS / 2)
-        assert looked
-        assert Counter((await p.runners()).values()) == {new.membership.token: len(NAMES)}
+        cluster.leases.release = release  # type: ignore[assignment]
+        await cluster.leases.acquire(f"{current_process_name()}0")
+        new = await cluster.start_replica()
+        await cluster.start_sagas(new, *SAGA_IDS)
+        sweeps = 0
+        await advance_time(cluster.clock, LEASE_TTL_SECONDS / 2)
+        assert sweeps
+        assert Counter((await cluster.owner_tokens()).values()) == {new.membership.token: len(SAGA_IDS)}
 
 
-async def test_what_one_process_cannot_take_up_another_does() -> None:
+async def test_sagas_unknown_to_one_replica_are_taken_over_by_another() -> None:
     """It is of a version that knows nothing of these sagas, and is not told apart by the ring."""
-    async with platform() as p:
-        lost, able = await p.begin(), await p.begin()
-        await p.begin(sagas={})
-        await p.place(lost, *NAMES)
-        lost.task.cancel()
-        p.may_charge.set()
-        await pass_time(p.clock, LEASE_SECONDS + SWEEP_SECONDS)
-        assert 0 < len(able.ended) < len(NAMES)
-        await pass_time(p.clock, LEFT_SECONDS_MAX + 2 * SWEEP_SECONDS)
-        assert sorted(able.ended) == sorted(NAMES)
+    async with running_cluster() as cluster:
+        crashed, capable = await cluster.start_replica(), await cluster.start_replica()
+        await cluster.start_replica(sagas={})
+        await cluster.start_sagas(crashed, *SAGA_IDS)
+        crashed.task.cancel()
+        cluster.may_charge.set()
+        await advance_time(cluster.clock, LEASE_TTL_SECONDS + SWEEP_INTERVAL_SECONDS)
+        assert 0 < len(capable.ended) < len(SAGA_IDS)
+        await advance_time(cluster.clock, ORPHAN_GRACE_SECONDS + 2 * SWEEP_INTERVAL_SECONDS)
+        assert sorted(capable.ended) == sorted(SAGA_IDS)
 
 
-async def test_a_saga_that_was_started_under_a_lease_that_is_over_is_found() -> None:
-    async with platform() as p:
-        gone, one = await p.begin(), await p.begin()
-        gone.task.cancel()
-        await settle()
-        await gone.executor.drain()
-        p.may_charge.set()
-        late = Instance("o1", "checkout", 1, {}, "", p.clock.now(), runner=gone.membership.token)
-        p.log.start([late])
-        one.executor.start([late])
-        await settle()
-        assert one.ended == []
-        await pass_time(p.clock, 2 * SWEEP_SECONDS)
-        assert one.ended == ["o1"]
-        assert (await p.log.load(["o1"]))["o1"].lines[-1].entry == Ended("completed")
+async def test_saga_started_under_an_expired_lease_is_recovered() -> None:
+    async with running_cluster() as cluster:
+        stopped, first = await cluster.start_replica(), await cluster.start_replica()
+        stopped.task.cancel()
+        await run_until_idle()
+        await stopped.executor.drain()
+        cluster.may_charge.set()
+        late = SagaInstance("o1", "checkout", 1, {}, "", cluster.clock.now(), owner_token=stopped.membership.token)
+        cluster.log.start([late])
+        first.executor.start([late])
+        await run_until_idle()
+        assert first.ended == []
+        await advance_time(cluster.clock, 2 * SWEEP_INTERVAL_SECONDS)
+        assert first.ended == ["o1"]
+        assert (await cluster.log.load(["o1"]))["o1"].records[-1].entry == Ended("completed")
 
 
-async def test_who_has_no_lease_runs_nothing_also_what_is_nobodys() -> None:
+async def test_replica_without_a_lease_does_not_run_unowned_sagas() -> None:
     """It has not noticed yet that others may go on with everything."""
-    async with platform() as p:
-        one = await p.begin()
-        p.may_charge.set()
-        p.clock._elapsed += LEASE_SECONDS
-        await p.place(one, "o1")
-        assert one.membership.token == 0
-        assert p.shop.calls == []
+    async with running_cluster() as cluster:
+        first = await cluster.start_replica()
+        cluster.may_charge.set()
+        cluster.clock._elapsed += LEASE_TTL_SECONDS
+        await cluster.start_sagas(first, "o1")
+        assert first.membership.token == 0
+        assert cluster.shop.calls == []

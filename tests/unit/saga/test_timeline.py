@@ -26,20 +26,20 @@ from libs.saga.entries import (
     UndoDone,
     UndoFailed,
 )
-from libs.saga.log import LogLine
-from tests.unit.saga.sagas import pivot, retriable, step
+from libs.saga.log import LogRecord
+from tests.unit.saga.step_builders import pivot, retriable, step
 
 CHECKOUT = Saga("checkout", (step("take", group="g"), step("hold", group="g"), pivot("confirm"), retriable("tell")))
 NOON = datetime(2026, 3, 1, 12, tzinfo=UTC)
 HELD: tuple[AnyEntry, ...] = (Started(), StepDone("take"), StepDone("hold"))
 
 
-def lines(*entries: AnyEntry) -> list[LogLine]:
-    return [LogLine(seq, NOON + timedelta(seconds=seq), entry) for seq, entry in enumerate(entries, 1)]
+def records(*entries: AnyEntry) -> list[LogRecord]:
+    return [LogRecord(seq, NOON + timedelta(seconds=seq), entry) for seq, entry in enumerate(entries, 1)]
 
 
-def test_every_line_has_words_a_step_a_try_and_a_detail() -> None:
-    told: dict[AnyEntry, tuple[str, str, int, str]] = {
+def test_every_entry_type_maps_to_a_timeline_event() -> None:
+    expected: dict[AnyEntry, tuple[str, str, int, str]] = {
         Started(): ("saga started", "", 0, ""),
         TakenOver("run_2"): ("carried on by another process", "", 0, "run_2"),
         StepDone("take", "lot-7"): ("take done", "take", 0, "lot-7"),
@@ -58,25 +58,25 @@ def test_every_line_has_words_a_step_a_try_and_a_detail() -> None:
         ForceClosed("ops", "enough"): ("ended by ops", "", 0, "enough"),
         Ended("completed"): ("saga ended: completed", "", 0, ""),
     }
-    assert {type(entry) for entry in told} == set(get_args(AnyEntry))
-    for entry, (what, at_step, attempt, detail) in told.items():
-        (moment,) = timeline.moments(lines(entry))
-        assert (moment.at, moment.what, moment.step, moment.attempt) == (
+    assert {type(entry) for entry in expected} == set(get_args(AnyEntry))
+    for entry, (description, at_step, attempt, detail) in expected.items():
+        (event,) = timeline.to_events(records(entry))
+        assert (event.at, event.description, event.step, event.attempt) == (
             NOON + timedelta(seconds=1),
-            what,
+            description,
             at_step,
             attempt,
         )
-        assert moment.detail.startswith(detail)
+        assert event.detail.startswith(detail)
 
 
-def test_what_a_step_answered_is_its_detail() -> None:
-    (moment,) = timeline.moments(lines(StepDone("take", {"lot": 7, "shelf": "b"})))
-    assert moment.detail == "lot=7 shelf=b"
+def test_step_result_is_shown_as_the_event_detail() -> None:
+    (event,) = timeline.to_events(records(StepDone("take", {"lot": 7, "shelf": "b"})))
+    assert event.detail == "lot=7 shelf=b"
 
 
 @pytest.mark.parametrize(
-    ("entries", "state", "waits_for"),
+    ("entries", "state", "expected_wait"),
     [
         ((), "running", "take (try 1) and hold (try 1)"),
         ((Started(),), "running", "take (try 1) and hold (try 1) since 2026-03-01T12:00:01.000+00:00"),
@@ -115,6 +115,8 @@ def test_what_a_step_answered_is_its_detail() -> None:
         ((*HELD, PivotDecided("confirm"), Parked("stuck"), ForceClosed("ops", "enough")), "forced", ""),
     ],
 )
-def test_an_unfinished_saga_waits_for_something(entries: tuple[AnyEntry, ...], state: str, waits_for: str) -> None:
-    assert timeline.state_of(lines(*entries)) == state
-    assert timeline.waits_for(CHECKOUT, lines(*entries)) == waits_for
+def test_timeline_describes_the_state_and_the_current_wait(
+    entries: tuple[AnyEntry, ...], state: str, expected_wait: str
+) -> None:
+    assert timeline.describe_state(records(*entries)) == state
+    assert timeline.describe_wait_since(CHECKOUT, records(*entries)) == expected_wait

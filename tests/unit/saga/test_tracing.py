@@ -8,35 +8,35 @@ from msgspec.structs import replace
 from opentelemetry.sdk.trace.export.in_memory_span_exporter import InMemorySpanExporter
 from opentelemetry.trace import StatusCode
 
-from libs.kernel.errors import DockyardError, InDoubt, Unavailable
-from libs.saga.calls import CommandContext
+from libs.kernel.errors import DockyardError, InDoubtError, UnavailableError
 from libs.saga.definition import Command
+from libs.saga.step_invoker import CommandContext
 from libs.telemetry import names
-from tests.fakes.leases import LEASE_SECONDS
-from tests.simulation.shop import Deliver, Network, pass_time
-from tests.unit.saga.test_executor import Bench, bench
+from tests.fakes.lease_store import LEASE_TTL_SECONDS
+from tests.simulation.fake_participant import Deliver, Network, advance_time
+from tests.unit.saga.test_executor import ExecutorHarness, running_executor
 
 TRACEPARENT = f"00-{'a' * 32}-{'b' * 16}-01"
 
 
-async def run(b: Bench) -> None:
-    instance = replace(b.instance("o1"), traceparent=TRACEPARENT)
-    b.memory.start([instance])
-    b.executor.start([instance])
-    await pass_time(b.clock, 2)
+async def run_saga(harness: ExecutorHarness) -> None:
+    instance = replace(harness.instance("o1"), traceparent=TRACEPARENT)
+    harness.memory_log.start([instance])
+    harness.executor.start([instance])
+    await advance_time(harness.clock, 2)
 
 
-def story(spans: InMemorySpanExporter) -> list[str]:
+def span_names(spans: InMemorySpanExporter) -> list[str]:
     """Return the span names in order of start. A failed span has a `!`."""
     started = sorted(spans.get_finished_spans(), key=lambda span: span.start_time or 0)
     return [span.name + "!" * (span.status.status_code is StatusCode.ERROR) for span in started]
 
 
-def events(spans: InMemorySpanExporter, name: str) -> list[str]:
+def span_events(spans: InMemorySpanExporter, name: str) -> list[str]:
     return [event.name for span in spans.get_finished_spans() if span.name == name for event in span.events]
 
 
-def failing(step: str, error: DockyardError, times: int) -> Network:
+def failing_network(step: str, error: DockyardError, times: int) -> Network:
     async def network(_: Command, context: CommandContext, deliver: Deliver) -> Any:
         if (context.step, context.operation) == (step, "do") and context.attempt <= times:
             raise error
@@ -45,36 +45,38 @@ def failing(step: str, error: DockyardError, times: int) -> Network:
     return network
 
 
-@pytest.mark.parametrize("closes", [False, True])
+@pytest.mark.parametrize("local_commit", [False, True])
 async def test_a_step_that_succeeds_on_retry_is_one_span_without_error(
-    closes: bool, spans: InMemorySpanExporter
+    local_commit: bool, spans: InMemorySpanExporter
 ) -> None:
-    async with bench(network=failing("charge", Unavailable("open", code="breaker-open"), 1), closes=closes) as b:
-        await run(b)
-    assert story(spans) == ["saga checkout", "take", "charge", "confirm", "tell"]
-    assert events(spans, "charge") == [names.BREAKER_OPEN, names.RETRY]
+    async with running_executor(
+        network=failing_network("charge", UnavailableError("open", code="breaker-open"), 1), local_commit=local_commit
+    ) as harness:
+        await run_saga(harness)
+    assert span_names(spans) == ["saga checkout", "take", "charge", "confirm", "tell"]
+    assert span_events(spans, "charge") == [names.BREAKER_OPEN, names.RETRY]
 
 
 async def test_a_rejected_step_is_marked_and_its_compensations_are_not(spans: InMemorySpanExporter) -> None:
-    async with bench(sold_out=[("o1", "charge")]) as b:
-        await run(b)
-    assert story(spans) == ["saga checkout!", "take", "charge!", "compensate take"]
-    assert events(spans, "charge") == [names.REJECTED]
+    async with running_executor(sold_out=[("o1", "charge")]) as harness:
+        await run_saga(harness)
+    assert span_names(spans) == ["saga checkout!", "take", "charge!", "compensate take"]
+    assert span_events(spans, "charge") == [names.REJECTED]
 
 
 async def test_a_step_that_runs_out_of_attempts_is_marked(spans: InMemorySpanExporter) -> None:
-    async with bench(network=failing("charge", InDoubt("response lost"), 100)) as b:
-        await run(b)
-    assert story(spans) == ["saga checkout!", "take", "charge!", "compensate charge", "compensate take"]
+    async with running_executor(network=failing_network("charge", InDoubtError("response lost"), 100)) as harness:
+        await run_saga(harness)
+    assert span_names(spans) == ["saga checkout!", "take", "charge!", "compensate charge", "compensate take"]
 
 
 async def test_a_parked_saga_is_marked_with_the_step_that_needs_an_operator(spans: InMemorySpanExporter) -> None:
-    async with bench(network=failing("tell", InDoubt("nonsense"), 100)) as b:
-        await run(b)
-    assert story(spans) == ["saga checkout!", "take", "charge", "confirm", "tell!"]
+    async with running_executor(network=failing_network("tell", InDoubtError("nonsense"), 100)) as harness:
+        await run_saga(harness)
+    assert span_names(spans) == ["saga checkout!", "take", "charge", "confirm", "tell!"]
 
 
-async def test_a_takeover_exports_the_interrupted_run_so_that_its_steps_have_a_parent(
+async def test_takeover_exports_the_span_of_the_interrupted_run(
     spans: InMemorySpanExporter,
 ) -> None:
     async def hanging(_: Command, context: CommandContext, deliver: Deliver) -> Any:
@@ -82,11 +84,11 @@ async def test_a_takeover_exports_the_interrupted_run_so_that_its_steps_have_a_p
             await asyncio.Event().wait()
         return await deliver()
 
-    async with bench(network=hanging) as first:
-        await run(first)
-    await pass_time(first.clock, 2 * LEASE_SECONDS)
-    async with bench(memory=first.memory, leases=first.leases) as second:
-        await pass_time(second.clock, 2)
+    async with running_executor(network=hanging) as first:
+        await run_saga(first)
+    await advance_time(first.clock, 2 * LEASE_TTL_SECONDS)
+    async with running_executor(memory_log=first.memory_log, leases=first.leases) as second:
+        await advance_time(second.clock, 2)
     by_id = {span.context.span_id: span for span in spans.get_finished_spans()}
     children: dict[str, list[str]] = {}
     for span in by_id.values():
@@ -98,4 +100,4 @@ async def test_a_takeover_exports_the_interrupted_run_so_that_its_steps_have_a_p
         "saga checkout (interrupted)": ["take", "charge"],
         "saga checkout (resumed)": ["charge", "confirm", "tell"],
     }
-    assert events(spans, "saga checkout (resumed)") == [names.TAKEOVER]
+    assert span_events(spans, "saga checkout (resumed)") == [names.TAKEOVER]

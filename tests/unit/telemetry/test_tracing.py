@@ -8,8 +8,8 @@ from opentelemetry import baggage, trace
 from opentelemetry.sdk.trace.export.in_memory_span_exporter import InMemorySpanExporter
 from opentelemetry.trace import StatusCode
 
-from libs.kernel.errors import DockyardError, InDoubt, Refused, Unavailable
-from libs.resilience.retry import retrying
+from libs.kernel.errors import DockyardError, InDoubtError, RejectedError, UnavailableError
+from libs.resilience.retry import call_with_retries
 from libs.runtime.batching import Batcher
 from libs.telemetry import names
 from libs.telemetry.tracing import (
@@ -17,8 +17,8 @@ from libs.telemetry.tracing import (
     child_span,
     current_ids,
     current_traceparent,
+    parse_trace_id,
     save_context,
-    trace_id_of,
     use_context,
 )
 from tests.tracing import in_trace
@@ -45,7 +45,7 @@ def test_an_oversized_tracestate_is_not_sent_with_commands() -> None:
 def test_a_row_without_a_valid_traceparent_starts_no_trace(stored: str, spans: InMemorySpanExporter) -> None:
     with in_trace(stored), tracer.start_as_current_span("query"):
         assert current_ids() == ("", "")
-    assert trace_id_of(stored) == ""
+    assert parse_trace_id(stored) == ""
     assert spans.get_finished_spans() == ()
 
 
@@ -66,10 +66,10 @@ def test_an_unsampled_trace_keeps_its_id_for_logs(spans: InMemorySpanExporter) -
 @pytest.mark.parametrize(
     ("error", "events", "status"),
     [
-        (Refused("declined", code="card-declined"), [names.REJECTED], StatusCode.ERROR),
-        (Unavailable("down"), [names.ATTEMPT_FAILED], StatusCode.UNSET),
-        (InDoubt("response lost"), [names.ATTEMPT_FAILED], StatusCode.UNSET),
-        (Unavailable("open", code="breaker-open"), [names.BREAKER_OPEN], StatusCode.UNSET),
+        (RejectedError("declined", code="card-declined"), [names.REJECTED], StatusCode.ERROR),
+        (UnavailableError("down"), [names.ATTEMPT_FAILED], StatusCode.UNSET),
+        (InDoubtError("response lost"), [names.ATTEMPT_FAILED], StatusCode.UNSET),
+        (UnavailableError("open", code="breaker-open"), [names.BREAKER_OPEN], StatusCode.UNSET),
         (KeyError("bug"), [], StatusCode.ERROR),
     ],
 )
@@ -90,14 +90,14 @@ def test_an_error_message_is_made_exportable(message: str, exported: str, spans:
 
 
 async def test_retries_are_events_on_the_current_span(spans: InMemorySpanExporter) -> None:
-    errors = [Unavailable("down"), Unavailable("still down")]
+    errors = [UnavailableError("down"), UnavailableError("still down")]
 
     async def call() -> None:
         if errors:
             raise errors.pop(0)
 
     with in_trace(SAMPLED), child_span("charge"):
-        await retrying(call, idempotent=True, attempts_max=3, seconds_max=60, first_delay_seconds=0)
+        await call_with_retries(call, idempotent=True, attempts_max=3, timeout_seconds=60, first_delay_seconds=0)
     (span,) = spans.get_finished_spans()
     assert [event.name for event in span.events] == [names.ATTEMPT_FAILED, names.RETRY] * 2
     assert span.status.status_code is StatusCode.UNSET
@@ -117,8 +117,8 @@ async def test_a_batch_runs_in_its_first_sampled_trace_and_the_others_link_to_it
 
     other = f"00-{'d' * 32}-{'b' * 16}-01"
     await asyncio.gather(submit("unsampled", NOT_SAMPLED), submit("first", SAMPLED), submit("second", other))
-    found = {span.name: span for span in spans.get_finished_spans()}
-    assert found.keys() == {"handler", "first", "second"}
-    assert found["handler"].parent == found["first"].context
-    assert [link.context for link in found["second"].links] == [found["first"].context]
-    assert found["first"].attributes == found["second"].attributes == {names.BATCH_SIZE: 3}
+    by_name = {span.name: span for span in spans.get_finished_spans()}
+    assert by_name.keys() == {"handler", "first", "second"}
+    assert by_name["handler"].parent == by_name["first"].context
+    assert [link.context for link in by_name["second"].links] == [by_name["first"].context]
+    assert by_name["first"].attributes == by_name["second"].attributes == {names.BATCH_SIZE: 3}

@@ -4,50 +4,50 @@ from pathlib import Path
 
 from opentelemetry.proto.collector.trace.v1.trace_service_pb2 import ExportTraceServiceRequest
 
-from dockyard.traces.store import Requests
+from dockyard.traces.store import SpanStore
 
 
-def request(name: str) -> bytes:
-    told = ExportTraceServiceRequest()
-    told.resource_spans.add().scope_spans.add().spans.add(name=name)
-    return told.SerializeToString()
+def encode_request(name: str) -> bytes:
+    message = ExportTraceServiceRequest()
+    message.resource_spans.add().scope_spans.add().spans.add(name=name)
+    return message.SerializeToString()
 
 
-def found(requests: Requests, text: str) -> list[str]:
-    return [one.resource_spans[0].scope_spans[0].spans[0].name for one in requests.mentioning(text.encode())]
+def search_names(store: SpanStore, text: str) -> list[str]:
+    return [message.resource_spans[0].scope_spans[0].spans[0].name for message in store.search(text.encode())]
 
 
-def test_what_was_kept_is_found_by_what_is_in_it(tmp_path: Path) -> None:
-    requests = Requests(tmp_path / "traces")
-    assert found(requests, "") == []
+def test_stored_spans_are_found_by_content(tmp_path: Path) -> None:
+    store = SpanStore(tmp_path / "traces")
+    assert search_names(store, "") == []
     for name in ("ord_1 placed", "ord_2 placed", "ord_1 confirmed"):
-        requests.keep(request(name))
-    assert found(Requests(tmp_path / "traces"), "ord_1") == ["ord_1 placed", "ord_1 confirmed"]
+        store.append(encode_request(name))
+    assert search_names(SpanStore(tmp_path / "traces"), "ord_1") == ["ord_1 placed", "ord_1 confirmed"]
 
 
-def test_the_oldest_are_forgotten_and_the_disk_is_not_filled(tmp_path: Path) -> None:
-    requests = Requests(tmp_path, file_bytes_max=2_000)
+def test_oldest_spans_are_dropped_to_bound_disk_usage(tmp_path: Path) -> None:
+    store = SpanStore(tmp_path, file_bytes_max=2_000)
     for number in range(1_000):
-        requests.keep(request(f"number {number}"))
+        store.append(encode_request(f"number {number}"))
         assert sum(path.stat().st_size for path in tmp_path.iterdir()) < 2 * 2_100
-    assert found(requests, "number 999") == ["number 999"] and found(requests, "number 0") == []
-    assert 100 < len(found(requests, "")) < 300
+    assert search_names(store, "number 999") == ["number 999"] and search_names(store, "number 0") == []
+    assert 100 < len(search_names(store, "")) < 300
 
 
-def test_what_is_only_half_written_is_not_there_yet(tmp_path: Path) -> None:
-    requests = Requests(tmp_path)
-    requests.keep(request("whole"))
+def test_partial_record_is_ignored(tmp_path: Path) -> None:
+    store = SpanStore(tmp_path)
+    store.append(encode_request("whole"))
     with (tmp_path / "spans").open("ab") as file:
         file.write(b"\0\0\0\x40half")
-    assert found(requests, "") == ["whole"]
+    assert search_names(store, "") == ["whole"]
 
 
-def test_what_a_killed_writer_left_half_written_hides_nothing_that_follows(tmp_path: Path) -> None:
-    requests = Requests(tmp_path)
-    requests.mend()
-    requests.keep(request("before"))
+def test_repair_truncates_a_partial_record(tmp_path: Path) -> None:
+    store = SpanStore(tmp_path)
+    store.repair()
+    store.append(encode_request("before"))
     with (tmp_path / "spans").open("ab") as file:
         file.write(b"\0\0\0\x40half")
-    requests.mend()
-    requests.keep(request("after"))
-    assert found(requests, "") == ["before", "after"]
+    store.repair()
+    store.append(encode_request("after"))
+    assert search_names(store, "") == ["before", "after"]

@@ -2,8 +2,8 @@
 
 from alembic import op
 
-from libs.coordination.postgres_leases import MEMBERS_DDL
-from libs.eventsourcing.feeding import PROJECTIONS_DDL
+from libs.cluster.postgres_lease_store import LEASES_DDL
+from libs.eventsourcing.projection_updater import PROJECTIONS_DDL
 from libs.eventsourcing.store import EVENTS_DDL
 from libs.messaging.schema import INBOX_DDL, OUTBOX_DDL
 from libs.participant.postgres_barrier import BARRIER_DDL
@@ -72,7 +72,7 @@ CHOREOGRAPHIES_DDL = (
     """,
 )
 
-OPERATIONS_DDL = (
+ADMIN_DDL = (
     """
     CREATE TABLE operator_actions (
         action_id text COLLATE "C" PRIMARY KEY,
@@ -111,13 +111,13 @@ def upgrade() -> None:
         EVENTS_DDL,
         PROJECTIONS_DDL,
         SAGA_DDL,
-        MEMBERS_DDL,
+        LEASES_DDL,
         OUTBOX_DDL,
         INBOX_DDL,
         BARRIER_DDL,
         READ_MODELS_DDL,
         CHOREOGRAPHIES_DDL,
-        OPERATIONS_DDL,
+        ADMIN_DDL,
     ):
         for statement in statements:
             op.execute(statement)

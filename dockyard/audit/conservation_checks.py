@@ -1,0 +1,64 @@
+"""G5 recomputed: money, stock and capacity add up."""
+
+from collections.abc import Iterator
+
+from dockyard.audit.records import AuditRecords
+from dockyard.audit.transaction_index import IN_FLIGHT_PAYMENT_STATUSES, TransactionIndex, Violation
+from libs.kernel.money import Money
+
+
+def check_g5_ledger_balance(records: AuditRecords, index: TransactionIndex) -> Iterator[Violation]:
+    """Each entry sums to zero, and the ledger, the payments and the processor tell the same story."""
+    for entry in records.entries:
+        if entry.sum_minor != 0:
+            yield Violation(
+                "G5", "entry-unbalanced", (entry.entry_id,), f"sums to {Money(entry.sum_minor, entry.currency)}"
+            )
+    ledger = {balance.payment_id: balance.charged_minor for balance in records.balances}
+    net_charged = {charge.reference: charge.net_minor for charge in records.charges}
+    for payment in records.payments:
+        if payment.status in IN_FLIGHT_PAYMENT_STATUSES:
+            continue
+        expected = payment.amount_minor if payment.status == "charged" else 0
+        if ledger.get(payment.payment_id, 0) != expected:
+            actual = Money(ledger.get(payment.payment_id, 0), payment.currency)
+            message = f"payment is {payment.status}, the ledger says {actual}"
+            yield Violation("G5", "ledger-mismatch", (payment.payment_id,), message)
+        if net_charged.get(payment.payment_id, 0) != expected:
+            actual = Money(net_charged.get(payment.payment_id, 0), payment.currency)
+            message = f"payment is {payment.status}, the processor kept {actual}"
+            yield Violation("G5", "provider-mismatch", (payment.payment_id,), message)
+
+
+def check_g5_stock_conservation(records: AuditRecords, index: TransactionIndex) -> Iterator[Violation]:
+    """On hand, reserved and sold make up what was received; sold was taken by orders, reserved is held for them."""
+    deducted, held = index.totals.deducted, index.totals.held
+    for product in records.products:
+        quantities = (product.on_hand, product.reserved, product.sold)
+        if sum(quantities) != product.received or min(quantities) < 0:
+            message = f"{quantities[0]} on hand + {quantities[1]} reserved + {quantities[2]} sold, {product.received} received"
+            yield Violation("G5", "stock-lost", (product.sku,), message)
+        if product.sold != deducted[product.sku]:
+            message = f"{product.sold} sold, deductions took {deducted[product.sku]}"
+            yield Violation("G5", "sold-mismatch", (product.sku,), message)
+        if product.reserved != held[product.sku]:
+            message = f"{product.reserved} reserved, {held[product.sku]} held"
+            yield Violation("G5", "reserved-mismatch", (product.sku,), message)
+
+
+def check_g5_shipping_capacity(records: AuditRecords, index: TransactionIndex) -> Iterator[Violation]:
+    """No day carries more parcels than its carrier can, and the counters match the held and the live shipments."""
+    parcels_by_day = dict(index.totals.parcels)
+    for day in records.capacities:
+        ids = (day.carrier_id, day.zone, day.ship_date)
+        booked = parcels_by_day.pop(ids, 0)
+        if day.booked > day.parcels_per_day:
+            yield Violation("G5", "capacity-oversold", ids, f"{day.booked} of {day.parcels_per_day} booked")
+        if day.booked != booked:
+            yield Violation("G5", "capacity-mismatch", ids, f"{day.booked} counted, {booked} held or live")
+    for ids, booked in parcels_by_day.items():
+        yield Violation("G5", "capacity-mismatch", ids, f"none counted, {booked} held or live")
+
+
+# What all transactions together add up to: to be judged when every one has been read.
+AGGREGATE_RULES = (check_g5_stock_conservation, check_g5_shipping_capacity)

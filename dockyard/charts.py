@@ -1,0 +1,82 @@
+"""What pictures of measurements have in common: their colours, their axes, and bars that many of them show."""
+
+from collections.abc import Mapping, Sequence
+from pathlib import Path
+
+from matplotlib.axes import Axes
+from matplotlib.backends.backend_agg import FigureCanvasAgg
+from matplotlib.figure import Figure
+
+DOTS_PER_INCH = 130
+# Okabe and Ito's colours: told apart by everybody, and in grey.
+BLUE, ORANGE, GREEN, RED, PURPLE, SKY, YELLOW, GREY = (
+    "#0072B2", "#E69F00", "#009E73", "#D55E00", "#CC79A7", "#56B4E9", "#F0E442", "#999999"
+)  # fmt: skip
+PROCESS_COLOURS = {
+    "order": BLUE,
+    "inventory": GREEN,
+    "payment": ORANGE,
+    "shipping": PURPLE,
+    "psp": YELLOW,
+    "postgres": SKY,
+    "redis": RED,
+    "load": GREY,
+}
+
+
+def create_figure(width: float, height: float) -> Figure:
+    """An empty one, in inches; white, so that it can be read wherever it is shown."""
+    figure = Figure(figsize=(width, height), layout="constrained", facecolor="white")
+    FigureCanvasAgg(figure)
+    return figure
+
+
+def save_figure(figure: Figure, path: Path) -> None:
+    figure.savefig(path, dpi=DOTS_PER_INCH, facecolor="white")
+
+
+def set_categories(axes: Axes, names: Sequence[str]) -> None:
+    """Names what stands side by side, and leaves away what says nothing."""
+    axes.set_xticks(range(len(names)), names, fontsize=9)
+    axes.spines[["top", "right"]].set_visible(False)
+    axes.grid(axis="y", alpha=0.25)
+    axes.set_axisbelow(True)
+
+
+def plot_rates(axes: Axes, totals: Sequence[float], samples: Sequence[Sequence[float]]) -> None:
+    """A bar for each whole, a dot for each of its parts."""
+    axes.bar(range(len(totals)), totals, color=SKY)
+    for index, (rate, points) in enumerate(zip(totals, samples, strict=True)):
+        axes.scatter([index + 0.25] * len(points), points, color=BLUE, s=10, zorder=3)
+        axes.text(index, rate, f"{rate:.0f}", ha="center", va="bottom", fontsize=9)
+
+
+def plot_latencies(axes: Axes, p50: Sequence[float], p99: Sequence[float], ms_min: float) -> None:
+    plot_paired_bars(axes, p50, p99)
+    axes.set_title("latency to the order's end, ms", fontsize=10)
+    axes.set_yscale("log")
+    axes.set_ylim(bottom=ms_min)
+    axes.legend(["p50", "p99"], fontsize=8, frameon=False)
+
+
+def plot_cpu(axes: Axes, ms_by_process: Sequence[Mapping[str, float]]) -> None:
+    """What an order costs each process, one upon the other."""
+    bottom = [0.0] * len(ms_by_process)
+    for name, colour in PROCESS_COLOURS.items():
+        # Of a service all processes, which are numbered.
+        heights = [
+            sum(ms for process, ms in cpu_ms.items() if process.partition("-")[0] == name) for cpu_ms in ms_by_process
+        ]
+        axes.bar(range(len(bottom)), heights, bottom=bottom, color=colour, label=name)
+        bottom = [below + height for below, height in zip(bottom, heights, strict=True)]
+    for index, total in enumerate(bottom):
+        axes.text(index, total, f"{total:.1f}", ha="center", va="bottom", fontsize=8)
+    axes.set_title("CPU per order by process, ms", fontsize=10)
+    axes.set_ylim(0, max(bottom, default=0.0) * 1.3 or 1.0)
+    axes.legend(fontsize=7, ncols=4, frameon=False, loc="upper center")
+
+
+def plot_paired_bars(axes: Axes, left: Sequence[float], right: Sequence[float], label_format: str = "%.0f") -> None:
+    for shift, values, colour in ((-0.2, left, SKY), (0.2, right, ORANGE)):
+        bars = axes.bar([index + shift for index in range(len(values))], values, width=0.38, color=colour)
+        axes.bar_label(bars, fmt=label_format, fontsize=8)

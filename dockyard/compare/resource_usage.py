@@ -1,0 +1,132 @@
+"""What the platform has used so far: read before and after a slice, the difference is what its orders cost.
+
+Every counter is exact at the moment it is read. (PostgreSQL's own count of commits is not: a backend hands it in up to
+ten seconds later. So transactions are counted by the ids that the server gave them.)
+"""
+
+import time
+from collections.abc import Mapping
+from dataclasses import dataclass, field
+from pathlib import Path
+from types import TracebackType
+from typing import Any, Self
+
+from dockyard.load.benchmark import BenchmarkTarget
+from dockyard.load.metrics_scraper import scrape_metrics, sum_counter
+from dockyard.load.process_stats import read_tree_cpu_seconds
+from libs.runtime.postgres import connect
+from libs.runtime.redis_client import open_redis
+from libs.telemetry import names
+
+STATEMENT_TIMEOUT_SECONDS = 10.0
+NET_DEV_PATH = Path("/proc/net/dev")
+LOAD_GENERATOR = "load"
+# Nobody else's calls: the health checks of the platform itself are not an order's.
+IGNORED_GRPC_SERVICES = ("Health", "Reflection")
+
+# The next transaction id: the server gives one to every transaction that writes, in whatever database, also to a
+# prepared one. And how far the write-ahead log has got.
+SERVER_COUNTERS_SQL = """
+    SELECT pg_snapshot_xmax(pg_current_snapshot())::text::bigint,
+           pg_wal_lsn_diff(pg_current_wal_insert_lsn(), '0/0')::bigint
+"""
+
+
+@dataclass(frozen=True, slots=True)
+class ResourceUsage:
+    """Everything counted since the platform started, or the difference of two such readings."""
+
+    cpu_seconds: Mapping[str, float] = field(default_factory=dict)
+    transactions: int = 0
+    wal_bytes: int = 0
+    messages: int = 0
+    redis_bytes: int = 0
+    grpc_calls: int = 0
+    loopback_bytes: int = 0
+
+    def __add__(self, other: "ResourceUsage") -> "ResourceUsage":
+        return self._combine(other, 1)
+
+    def __sub__(self, earlier: "ResourceUsage") -> "ResourceUsage":
+        return self._combine(earlier, -1)
+
+    def _combine(self, other: "ResourceUsage", sign: int) -> "ResourceUsage":
+        processes = dict.fromkeys([*self.cpu_seconds, *other.cpu_seconds])
+        return ResourceUsage(
+            {name: self.cpu_seconds.get(name, 0.0) + sign * other.cpu_seconds.get(name, 0.0) for name in processes},
+            self.transactions + sign * other.transactions,
+            self.wal_bytes + sign * other.wal_bytes,
+            self.messages + sign * other.messages,
+            self.redis_bytes + sign * other.redis_bytes,
+            self.grpc_calls + sign * other.grpc_calls,
+            self.loopback_bytes + sign * other.loopback_bytes,
+        )
+
+
+class ResourceMeter:
+    """Reads the counters of a platform; keeps a connection to each server open meanwhile."""
+
+    def __init__(self, target: BenchmarkTarget, redis_url: str) -> None:
+        self._target = target
+        self._redis = open_redis(redis_url)
+        self._database: Any = None
+
+    async def __aenter__(self) -> Self:
+        url = self._target.database_urls["order"]
+        self._database = await connect(url, command_timeout=STATEMENT_TIMEOUT_SECONDS)
+        return self
+
+    async def __aexit__(
+        self, exc_type: type[BaseException] | None, error: BaseException | None, traceback: TracebackType | None
+    ) -> None:
+        await self._redis.aclose()
+        await self._database.close()
+
+    async def fetch_postgres_version(self) -> str:
+        return str(await self._database.fetchval("SHOW server_version"))
+
+    async def fetch_redis_version(self) -> str:
+        return str((await self._redis.info("server"))["redis_version"])
+
+    async def read(self) -> ResourceUsage:
+        """All of them now."""
+        transactions, wal_bytes = await self._database.fetchrow(SERVER_COUNTERS_SQL)
+        commands = await self._redis.info("commandstats")
+        stats = await self._redis.info("stats")
+        calls = [count_grpc_calls(metrics) for metrics in (await scrape_metrics(self._target.admin_urls)).values()]
+        cpu = read_tree_cpu_seconds(self._target.pids.values())
+        return ResourceUsage(
+            cpu_seconds={name: cpu[pid] for name, pid in self._target.pids.items()}
+            | {LOAD_GENERATOR: time.process_time()},
+            transactions=transactions,
+            wal_bytes=wal_bytes,
+            messages=int(commands.get("cmdstat_xadd", {}).get("calls", 0)),
+            redis_bytes=int(stats["total_net_input_bytes"]) + int(stats["total_net_output_bytes"]),
+            grpc_calls=sum(calls),
+            loopback_bytes=read_loopback_bytes(),
+        )
+
+
+def count_grpc_calls(metrics: str) -> int:
+    """The gRPC calls that a service has answered, from its metrics; a batch of commands is one call."""
+    return int(
+        sum_counter(
+            metrics,
+            names.METRIC_GRPC_CALLS,
+            lambda labels: not any(name in labels.get("method", "") for name in IGNORED_GRPC_SERVICES),
+        )
+    )
+
+
+def read_loopback_bytes() -> int:
+    """What the loopback interface has carried so far; 0 where the kernel does not say. Reads no disk."""
+    return parse_loopback_bytes(NET_DEV_PATH.read_text()) if NET_DEV_PATH.exists() else 0
+
+
+def parse_loopback_bytes(net_dev: str) -> int:
+    """What the loopback interface has carried, headers included (proc_net(5)); each byte is counted once."""
+    for line in net_dev.splitlines():
+        name, _, numbers = line.partition(":")
+        if name.strip() == "lo":
+            return int(numbers.split()[0])
+    return 0

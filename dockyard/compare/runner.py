@@ -1,0 +1,418 @@
+"""A whole comparison on a platform that is up: warm up, measure in turns, kill services, audit, read the records."""
+
+import asyncio
+import os
+import signal
+from collections import Counter, defaultdict
+from collections.abc import Callable, Mapping, Sequence
+from dataclasses import dataclass, field
+from datetime import datetime
+from functools import partial
+from itertools import islice
+from pathlib import Path
+
+from dockyard.audit.runner import audit_databases
+from dockyard.audit.transaction_index import Violation
+from dockyard.compare.consistency_windows import (
+    OrderLifecycle,
+    measure_inconsistency_ms,
+    measure_stock_held_ms,
+    quantile,
+)
+from dockyard.compare.line_counts import count_mode_lines
+from dockyard.compare.order_placement import PlacementResults, place_orders, wait_until
+from dockyard.compare.order_queries import fetch_lifecycles, fetch_owning_order_ids, fetch_statement_summary
+from dockyard.compare.plan import ComparisonPlan, MeasurementSlice, get_order_timeout_seconds, plan_slices
+from dockyard.compare.resource_usage import ResourceMeter, ResourceUsage
+from dockyard.compare.result import (
+    SCHEMA,
+    ComparisonResult,
+    FaultResult,
+    LineCounts,
+    ModeResult,
+    OrderCost,
+    Percentiles,
+    RejectedOrders,
+)
+from dockyard.load.benchmark import INITIAL_STOCK, PARCELS_PER_DAY, REJECTED_SHARE, BenchmarkTarget
+from dockyard.load.demo import KILL_SCHEDULE, SCENARIO_SHARES
+from dockyard.load.machine_info import describe_machine
+from dockyard.load.order_generator import FailureScenario, GeneratedOrder, OrderGenerator, OrderSize
+from dockyard.load.seed import seed_platform
+from dockyard.local.platform import LocalPlatform
+from libs.kernel.errors import NotFoundError
+from libs.runtime.clock import Clock, IdGenerator
+from libs.runtime.postgres import connect
+
+IDLE_MEASUREMENT_SECONDS = 3.0
+SETTLE_TIMEOUT_SECONDS = 60.0
+# After a slice, nothing has moved for as long as this; one whose orders never come to rest is not waited for longer.
+QUIET_PERIOD_SECONDS, QUIET_TIMEOUT_SECONDS = 0.3, 10.0
+POLL_INTERVAL_SECONDS = 0.1
+# A slice of which no order ended took no less.
+SLICE_SECONDS_MIN = 0.001
+SERVERS = ("postgres", "redis")
+UNATTRIBUTED = ""
+
+IN_FLIGHT_SAGAS_SQL = "SELECT count(*) FROM sagas WHERE status IN ('running', 'compensating')"
+IN_FLIGHT_CHOREOGRAPHIES_SQL = "SELECT count(*) FROM choreographies WHERE status IN ('running', 'aborted')"
+LAST_EVENT_SQL = "SELECT pg_sequence_last_value(pg_get_serial_sequence('events', 'sequence')::regclass)"
+
+ProgressCallback = Callable[[str], None]
+
+
+@dataclass(slots=True)
+class ModeMeasurements:
+    """One style so far."""
+
+    results: PlacementResults = field(default_factory=PlacementResults)
+    seconds: float = 0.0
+    orders_per_s: list[float] = field(default_factory=list)
+    usage: ResourceUsage = field(default_factory=ResourceUsage)
+    fault_results: PlacementResults = field(default_factory=PlacementResults)
+    fault_seconds: float = 0.0
+    killed: list[str] = field(default_factory=list)
+
+
+class ComparisonRunner:
+    """One run of a plan against a platform that nobody else uses."""
+
+    def __init__(
+        self, plan: ComparisonPlan, platform: LocalPlatform, clock: Clock, on_progress: ProgressCallback
+    ) -> None:
+        self._plan = plan
+        self._platform = platform
+        self._clock = clock
+        self._on_progress = on_progress
+        self._target = build_target(platform)
+        self._run_id = IdGenerator(clock).new("compare")
+        self._measurements = {coordination: ModeMeasurements() for coordination in plan.modes}
+        self._meter = ResourceMeter(self._target, platform.redis_url)
+
+    async def run(self) -> ComparisonResult:
+        """Raises Unavailable when the platform cannot be measured."""
+        started_at = self._clock.monotonic()
+        load_average = os.getloadavg()[0]
+        self._on_progress("preparing 1,000 products and two carriers")
+        await seed_platform(
+            self._target.addresses,
+            self._clock,
+            run_id=self._run_id,
+            stock=INITIAL_STOCK,
+            parcels_per_day=PARCELS_PER_DAY,
+        )
+        async with self._meter as meter:
+            machine = describe_machine() | {
+                "postgres": await meter.fetch_postgres_version(),
+                "redis": await meter.fetch_redis_version(),
+                "data_filesystem": get_filesystem_type(self._platform.home.path),
+                "load_average_at_start": round(load_average, 2),
+            }
+            await self._wait_until_quiet()
+            idle = await self._measure_idle()
+            measured_from = await self._measure_slices()
+        faults_from = await self._run_fault_phase()
+        modes, unattributed = await self._build_results(measured_from, faults_from)
+        return ComparisonResult(
+            schema=SCHEMA,
+            seed=self._plan.seed,
+            orders_per_mode=self._plan.orders,
+            customers=self._plan.customers,
+            rounds=self._plan.rounds,
+            rejected_share=REJECTED_SHARE,
+            seconds=round(self._clock.monotonic() - started_at, 1),
+            machine=machine,
+            idle_per_s=idle,
+            modes=modes,
+            unattributed_violations=unattributed,
+        )
+
+    # What is measured.
+
+    async def _measure_idle(self) -> Mapping[str, float]:
+        """What the platform uses each second when nobody orders anything: part of every cost below."""
+        self._on_progress(f"measuring the idle platform for {IDLE_MEASUREMENT_SECONDS:.0f} s")
+        before, started_at = await self._meter.read(), self._clock.monotonic()
+        await self._clock.sleep(IDLE_MEASUREMENT_SECONDS)
+        cost = compute_cost(await self._meter.read() - before, self._clock.monotonic() - started_at)
+        return {
+            "cpu_ms": cost.cpu_ms,
+            "writing_transactions": cost.writing_transactions,
+            "wal_bytes": cost.wal_bytes,
+            "grpc_calls": cost.grpc_calls,
+            "loopback_bytes": cost.loopback_bytes,
+        }
+
+    async def _measure_slices(self) -> datetime:
+        """Warms every style up, then runs the slices; the time at which these began."""
+        generators = {
+            coordination: iter(self._create_generator(coordination, {FailureScenario.UNSERVED_ZONE: REJECTED_SHARE}, 0))
+            for coordination in self._measurements
+        }
+        for coordination, generator in generators.items():
+            self._on_progress(f"warming {coordination} up with {self._plan.warm_up_orders} orders")
+            await self._place_orders(
+                coordination, list(islice(generator, self._plan.warm_up_orders)), PlacementResults()
+            )
+            await self._wait_until_quiet()
+        measured_from = self._clock.now()
+        slices = plan_slices(self._plan)
+        for number, next_slice in enumerate(slices, 1):
+            orders_per_s = await self._run_slice(
+                next_slice, list(islice(generators[next_slice.coordination], next_slice.orders))
+            )
+            self._on_progress(
+                f"[{number}/{len(slices)}] {next_slice.coordination}: {next_slice.orders} orders, {orders_per_s:.0f} a second"
+            )
+        return measured_from
+
+    async def _run_slice(self, planned: MeasurementSlice, orders: Sequence[GeneratedOrder]) -> float:
+        measurements, results = self._measurements[planned.coordination], PlacementResults()
+        before, started_at = await self._meter.read(), self._clock.monotonic()
+        await self._place_orders(planned.coordination, orders, results)
+        seconds = max(results.last_finished_at - started_at, SLICE_SECONDS_MIN)
+        await self._wait_until_quiet()
+        measurements.usage += await self._meter.read() - before
+        measurements.seconds += seconds
+        measurements.orders_per_s.append(len(results.finished) / seconds)
+        measurements.results.add(results)
+        return len(results.finished) / seconds
+
+    async def _run_fault_phase(self) -> datetime:
+        """Places further orders of each style while services are killed; the time at which this began."""
+        started_at = self._clock.now()
+        for coordination, measurements in self._measurements.items():
+            self._on_progress(f"{coordination}: {self._plan.fault_orders} orders while services are killed")
+            orders = list(islice(self._create_generator(coordination, SCENARIO_SHARES, 1), self._plan.fault_orders))
+            mode_started_at = self._clock.monotonic()
+            async with asyncio.TaskGroup() as group:
+                placement = group.create_task(self._place_orders(coordination, orders, measurements.fault_results))
+                group.create_task(self._kill_services(measurements, placement.done))
+            measurements.fault_seconds = self._clock.monotonic() - mode_started_at
+            await asyncio.to_thread(self._wait_all_ready)
+            await self._wait_until_quiet()
+            timed_out = len(measurements.fault_results.timed_out)
+            self._on_progress(f"{coordination}: {len(measurements.fault_results.finished)} ended, {timed_out} did not")
+        return started_at
+
+    async def _kill_services(self, measurements: ModeMeasurements, is_finished: Callable[[], bool]) -> None:
+        for share, service in KILL_SCHEDULE:
+            threshold = share * self._plan.fault_orders
+            if not await wait_until(
+                partial(measurements.fault_results.has_reached, threshold), self._clock, is_finished
+            ):
+                return
+            try:
+                self._platform.kill(service, signal.SIGKILL)
+            except NotFoundError:
+                continue  # it is starting again: nothing there to kill
+            measurements.killed.append(service)
+            self._on_progress(f"  SIGKILL to {service}")
+
+    def _wait_all_ready(self) -> None:
+        for name in self._platform.services:
+            self._platform.wait_ready(name)
+
+    def _create_generator(
+        self, coordination: str, shares: Mapping[FailureScenario, float], phase: int
+    ) -> OrderGenerator:
+        """The same orders for every style; only their keys and their style differ."""
+        return OrderGenerator(
+            self._plan.seed + phase, shares, OrderSize.ONE, f"{self._run_id}-{coordination}-{phase}", coordination
+        )
+
+    async def _place_orders(
+        self, coordination: str, orders: Sequence[GeneratedOrder], results: PlacementResults
+    ) -> None:
+        address = self._target.addresses["order"]
+        await place_orders(
+            address, orders, self._plan.customers, get_order_timeout_seconds(coordination), self._clock, results
+        )
+
+    async def _wait_until_quiet(self) -> None:
+        """Returns when no order moves any more: what a slice left for later is part of its cost."""
+        connection = await connect(self._target.database_urls["order"])
+        try:
+            has_choreographies = await connection.fetchval("SELECT to_regclass('choreographies') IS NOT NULL")
+            deadline, quiet_since, previous = (
+                self._clock.monotonic() + QUIET_TIMEOUT_SECONDS,
+                self._clock.monotonic(),
+                None,
+            )
+            while self._clock.monotonic() < deadline:
+                in_flight = await connection.fetchval(IN_FLIGHT_SAGAS_SQL)
+                if has_choreographies:
+                    in_flight += await connection.fetchval(IN_FLIGHT_CHOREOGRAPHIES_SQL)
+                current = (await connection.fetchval(LAST_EVENT_SQL), in_flight)
+                if in_flight or current != previous:
+                    quiet_since, previous = self._clock.monotonic(), current
+                elif self._clock.monotonic() - quiet_since >= QUIET_PERIOD_SECONDS:
+                    return
+                await self._clock.sleep(POLL_INTERVAL_SECONDS)
+        finally:
+            await connection.close()
+
+    # What came of it.
+
+    async def _build_results(
+        self, measured_from: datetime, faults_from: datetime
+    ) -> tuple[tuple[ModeResult, ...], int]:
+        self._on_progress("auditing")
+        urls = self._target.database_urls
+        report = await audit_databases(urls, self._clock, SETTLE_TIMEOUT_SECONDS, self._on_progress)
+        lifecycles = await fetch_lifecycles(urls)
+        attributed = attribute_violations(report.violations, lifecycles, await fetch_owning_order_ids(urls))
+        modes = []
+        for coordination, measurements in self._measurements.items():
+            mode_orders = [lifecycle for lifecycle in lifecycles.values() if lifecycle.coordination == coordination]
+            audit = ModeAuditSummary(
+                lifecycles=[
+                    lifecycle for lifecycle in mode_orders if measured_from <= lifecycle.placed_at < faults_from
+                ],
+                violations=[
+                    item
+                    for item, lifecycle in attributed[coordination]
+                    if lifecycle is None or measured_from <= lifecycle.placed_at < faults_from
+                ],
+                fault_violations=[
+                    item
+                    for item, lifecycle in attributed[coordination]
+                    if lifecycle is not None and lifecycle.placed_at >= faults_from
+                ],
+                warm_up_violations=sum(
+                    lifecycle is not None and lifecycle.placed_at < measured_from
+                    for _, lifecycle in attributed[coordination]
+                ),
+            )
+            rejected_ids = [
+                item.order_id
+                for item in measurements.results.finished
+                if item.order.scenario is FailureScenario.UNSERVED_ZONE and item.status == "rejected"
+            ]
+            summary = await fetch_statement_summary(urls, rejected_ids)
+            rejected = RejectedOrders(
+                summary.orders, summary.statements, summary.lines_per_order, summary.unrefunded_minor_units
+            )
+            modes.append(build_mode_result(coordination, measurements, audit, rejected))
+        return tuple(modes), len(attributed[UNATTRIBUTED])
+
+
+@dataclass(frozen=True, slots=True)
+class ModeAuditSummary:
+    """What the records and the audit say of one style: its measured orders, and violations of these and of others."""
+
+    lifecycles: Sequence[OrderLifecycle]
+    violations: Sequence[Violation]
+    fault_violations: Sequence[Violation]
+    warm_up_violations: int
+
+
+def attribute_violations(
+    violations: Sequence[Violation], lifecycles: Mapping[str, OrderLifecycle], owning_order_ids: Mapping[str, str]
+) -> Mapping[str, list[tuple[Violation, OrderLifecycle | None]]]:
+    """The violations by the style of the order that they are about, with that order; "" for those about no order.
+
+    `names` says of which order a payment or a shipment is.
+    """
+    attributed: dict[str, list[tuple[Violation, OrderLifecycle | None]]] = defaultdict(list)
+    for violation in violations:
+        order_ids = (owning_order_ids.get(id_, id_) for id_ in violation.ids)
+        lifecycle = next((lifecycles[order_id] for order_id in order_ids if order_id in lifecycles), None)
+        attributed[
+            violation.coordination or (lifecycle.coordination if lifecycle is not None else UNATTRIBUTED)
+        ].append((violation, lifecycle))
+    return attributed
+
+
+def build_mode_result(
+    coordination: str, measurements: ModeMeasurements, audit: ModeAuditSummary, rejected: RejectedOrders
+) -> ModeResult:
+    """The figures of one style."""
+    results, windows_ms = measurements.results, [measure_inconsistency_ms(lifecycle) for lifecycle in audit.lifecycles]
+    return ModeResult(
+        coordination=coordination,
+        orders=results.count,
+        finished=len(results.finished),
+        unfinished=len(results.timed_out),
+        failed=len(results.failed),
+        outcomes=dict(results.count_outcomes().most_common()),
+        orders_per_s=round(len(results.finished) / max(measurements.seconds, SLICE_SECONDS_MIN), 1),
+        orders_per_s_by_slice=tuple(round(rate, 1) for rate in measurements.orders_per_s),
+        latency_ms=compute_percentiles([result.latency_seconds * 1000 for result in results.finished]),
+        cost_per_order=compute_cost(measurements.usage, max(len(results.finished), 1)),
+        stock_held_ms=compute_percentiles(
+            [ms for lifecycle in audit.lifecycles if (ms := measure_stock_held_ms(lifecycle)) is not None]
+        ),
+        inconsistent_ms=compute_percentiles([ms for ms in windows_ms if ms is not None]),
+        never_consistent=sum(ms is None for ms in windows_ms),
+        rejected_by_shipping=rejected,
+        violations=len(audit.violations),
+        orders_violated=_count_orders(audit.violations),
+        rules=_count_by_rule(audit.violations),
+        warm_up_violations=audit.warm_up_violations,
+        faults=build_fault_result(measurements, audit.fault_violations),
+        lines_of_code=LineCounts(*count_mode_lines(coordination)),
+    )
+
+
+def build_fault_result(measurements: ModeMeasurements, violations: Sequence[Violation]) -> FaultResult:
+    results = measurements.fault_results
+    return FaultResult(
+        orders=results.count,
+        finished=len(results.finished),
+        unfinished=len(results.timed_out),
+        failed=len(results.failed),
+        killed=tuple(measurements.killed),
+        seconds=round(measurements.fault_seconds, 1),
+        outcomes=dict(results.count_outcomes().most_common()),
+        violations=len(violations),
+        orders_violated=_count_orders(violations),
+        rules=_count_by_rule(violations),
+    )
+
+
+def _count_orders(violations: Sequence[Violation]) -> int:
+    return len({violation.ids[0] for violation in violations})
+
+
+def _count_by_rule(violations: Sequence[Violation]) -> dict[str, int]:
+    return dict(Counter(f"{violation.guarantee} {violation.rule}" for violation in violations).most_common())
+
+
+def compute_percentiles(values: Sequence[float]) -> Percentiles:
+    """Median, 99th percentile and largest of these values."""
+    return Percentiles(
+        len(values), round(quantile(values, 0.5), 1), round(quantile(values, 0.99), 1), round(max(values, default=0), 1)
+    )
+
+
+def compute_cost(usage: ResourceUsage, divisor: float) -> OrderCost:
+    """What was used, divided."""
+    cpu = {name: round(seconds * 1000 / divisor, 2) for name, seconds in usage.cpu_seconds.items()}
+    return OrderCost(
+        cpu_ms=round(sum(usage.cpu_seconds.values()) * 1000 / divisor, 2),
+        cpu_ms_by_process=dict(sorted(cpu.items(), key=lambda item: -item[1])),
+        writing_transactions=round(usage.transactions / divisor, 2),
+        wal_bytes=round(usage.wal_bytes / divisor),
+        messages=round(usage.messages / divisor, 2),
+        redis_bytes=round(usage.redis_bytes / divisor),
+        grpc_calls=round(usage.grpc_calls / divisor, 2),
+        loopback_bytes=round(usage.loopback_bytes / divisor),
+    )
+
+
+def build_target(platform: LocalPlatform) -> BenchmarkTarget:
+    """A platform all of whose servers are its own."""
+    addresses = {name: (address.host, address.http_port) for name, address in platform.addresses.items()}
+    pids = {name: platform.pid(name) for name in (*platform.services, *SERVERS)}
+    return BenchmarkTarget(addresses, platform.database_urls, pids, platform.admin_urls)
+
+
+def get_filesystem_type(path: Path) -> str:
+    """The kind of file system that a commit waits for ("ext4", "overlay", "tmpfs"), or "unknown"."""
+    mounts = Path("/proc/mounts")
+    if not mounts.exists():
+        return "unknown"
+    entries = [line.split() for line in mounts.read_text().splitlines()]
+    matches = [entry for entry in entries if path.resolve().is_relative_to(entry[1])]
+    return max(matches, key=lambda entry: len(entry[1]))[2] if matches else "unknown"

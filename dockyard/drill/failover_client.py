@@ -1,0 +1,98 @@
+"""Customers of a service that has several processes: who gets no answer from one asks the next, under the same key."""
+
+import asyncio
+from collections.abc import Iterator, Mapping
+from dataclasses import dataclass, field
+
+import msgspec
+
+from dockyard.load.closed_loop import RETRYABLE_STATUSES, SUCCESS_STATUSES, OrderResponseBody
+from dockyard.load.http_client import HttpConnection, encode_post
+from dockyard.load.order_generator import GeneratedOrder
+from libs.kernel.errors import InDoubtError, UnavailableError
+from libs.runtime.clock import Clock
+
+# An order takes less than a second; who hears nothing for so long asks somebody else.
+PREFER_WAIT_SECONDS = 2
+ATTEMPTS_MAX = 60
+RETRY_DELAY_SECONDS = 0.1
+
+
+@dataclass(frozen=True, slots=True)
+class OrderTiming:
+    """One order: which process was asked first, when, for how long it took, and how often it was asked for."""
+
+    first_replica: str
+    started_at: float
+    latency_seconds: float
+    attempts: int
+
+    @property
+    def finished_at(self) -> float:
+        return self.started_at + self.latency_seconds
+
+
+@dataclass(slots=True)
+class FailoverLoadResults:
+    """What came of the orders so far; `failed` says why."""
+
+    finished: list[OrderTiming] = field(default_factory=list)
+    failed: list[str] = field(default_factory=list)
+
+
+class FailoverLoadClient:
+    """`addresses` are the processes, by their names."""
+
+    def __init__(
+        self, addresses: Mapping[str, tuple[str, int]], orders: Iterator[GeneratedOrder], clock: Clock
+    ) -> None:
+        self._addresses = addresses
+        self._orders = orders
+        self._clock = clock
+        self.results = FailoverLoadResults()
+        # When something was done to the platform.
+        self.fault_times: list[float] = []
+
+    async def run(self, clients_per_replica: int, stop: asyncio.Event) -> None:
+        """So many customers at each process, each placing the next order when the last one has ended, until `over`."""
+        async with asyncio.TaskGroup() as group:
+            for first_replica in self._addresses:
+                for _ in range(clients_per_replica):
+                    group.create_task(self._run_client(first_replica, stop))
+
+    async def _run_client(self, first_replica: str, stop: asyncio.Event) -> None:
+        names = [*self._addresses]
+        index = names.index(first_replica)
+        connections = {name: HttpConnection(*self._addresses[name]) for name in names[index:] + names[:index]}
+        while not stop.is_set():
+            await self._place_order(next(self._orders), connections)
+        for connection in connections.values():
+            connection.close()
+
+    async def _place_order(self, order: GeneratedOrder, connections: Mapping[str, HttpConnection]) -> None:
+        names = [*connections]
+        body, started_at, last_error = msgspec.json.encode(order.body), self._clock.monotonic(), ""
+        for attempt in range(ATTEMPTS_MAX):
+            name = names[attempt % len(names)]
+            request = encode_post(
+                self._addresses[name][0], "/v1/orders", body, key=order.key, wait_seconds=PREFER_WAIT_SECONDS
+            )
+            try:
+                response = await connections[name].send(request, PREFER_WAIT_SECONDS + 1)
+            except (UnavailableError, InDoubtError) as error:
+                last_error = error.message
+                await self._clock.sleep(RETRY_DELAY_SECONDS)
+                continue
+            if (
+                response.status in SUCCESS_STATUSES
+                and msgspec.json.decode(response.body, type=OrderResponseBody).status != "pending"
+            ):
+                latency_seconds = self._clock.monotonic() - started_at
+                self.results.finished.append(OrderTiming(names[0], started_at, latency_seconds, attempt + 1))
+                return
+            last_error = f"HTTP {response.status}"
+            if response.status not in SUCCESS_STATUSES | RETRYABLE_STATUSES:
+                break
+            if response.status in RETRYABLE_STATUSES:
+                await self._clock.sleep(RETRY_DELAY_SECONDS)
+        self.results.failed.append(f"{order.key}: {last_error}")

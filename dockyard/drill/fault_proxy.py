@@ -1,0 +1,155 @@
+"""A network that fails on demand: a TCP proxy for each edge between two processes, in a thread of its own."""
+
+import asyncio
+import socket
+import struct
+import threading
+from collections.abc import Collection, Coroutine, Iterator, Mapping
+from concurrent.futures import Future
+from contextlib import contextmanager
+from typing import Any, TypeVar
+
+R = TypeVar("R")
+
+HOST = "127.0.0.1"
+CHUNK_BYTES = 64 * 1024
+OPERATION_TIMEOUT_SECONDS = 30.0
+# Closed with this, a connection ends with a reset instead of a farewell.
+LINGER_RESET = struct.pack("ii", 1, 0)
+
+
+class FaultProxy:
+    """One way from a service to a peer: open, cut (refused, as if nobody were there) or frozen (silence)."""
+
+    def __init__(self, target: tuple[str, int]) -> None:
+        self._target = target
+        self._forwarding = asyncio.Event()
+        self._forwarding.set()
+        self._writers: set[asyncio.StreamWriter] = set()
+        self._server: asyncio.Server | None = None
+        self.port = 0
+
+    async def open(self) -> None:
+        if self._server is None:
+            self._server = await asyncio.start_server(self._handle_connection, HOST, self.port, limit=CHUNK_BYTES)
+            self.port = self._server.sockets[0].getsockname()[1]
+        self._forwarding.set()
+
+    async def cut(self) -> None:
+        server, self._server = self._server, None
+        if server is not None:
+            server.close()
+        await self.reset()
+
+    async def freeze(self) -> None:
+        self._forwarding.clear()
+
+    async def reset(self) -> None:
+        """Ends every connection; new ones are as welcome as before."""
+        for writer in tuple(self._writers):
+            sock: socket.socket = writer.get_extra_info("socket")
+            # One side of a connection may have ended while the other has not noticed yet.
+            if not writer.is_closing():
+                sock.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, LINGER_RESET)
+            writer.transport.abort()
+
+    async def _handle_connection(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        try:
+            peer_reader, peer_writer = await asyncio.open_connection(*self._target, limit=CHUNK_BYTES)
+        except OSError:
+            writer.transport.abort()
+            return
+        writers = {writer, peer_writer}
+        self._writers |= writers
+        try:
+            async with asyncio.TaskGroup() as group:
+                group.create_task(self._forward(reader, peer_writer))
+                group.create_task(self._forward(peer_reader, writer))
+        finally:
+            self._writers -= writers
+            for stream in writers:
+                stream.transport.abort()
+
+    async def _forward(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        """Until either side ends."""
+        try:
+            while data := await reader.read(CHUNK_BYTES):
+                await self._forwarding.wait()
+                writer.write(data)
+                await writer.drain()
+            if writer.can_write_eof():
+                writer.write_eof()
+        except OSError:
+            writer.transport.abort()
+
+
+class FaultProxyNetwork:
+    """Every edge by (service, peer). What is done to a peer happens on all the ways to it, or on those from some."""
+
+    def __init__(self, targets: Mapping[tuple[str, str], tuple[str, int]]) -> None:
+        self._loop = asyncio.new_event_loop()
+        self._thread = threading.Thread(target=self._loop.run_forever, name="network", daemon=True)
+        self._thread.start()
+        self._proxies = {names: FaultProxy(target) for names, target in targets.items()}
+        for proxy in self._proxies.values():
+            self._run(proxy.open())
+
+    def get_port(self, service: str, peer: str) -> int:
+        """Where the service finds its peer."""
+        return self._proxies[service, peer].port
+
+    @contextmanager
+    def cut(self, peer: str, *, sources: Collection[str] = ()) -> Iterator[None]:
+        """Nobody of these services, by default none at all, reaches the peer in this block."""
+        with self._inject_fault(peer, sources, FaultProxy.cut):
+            yield
+
+    @contextmanager
+    def freeze(self, peer: str, *, sources: Collection[str] = ()) -> Iterator[None]:
+        """What is said to the peer, and what it says, is held back in this block and delivered after it."""
+        with self._inject_fault(peer, sources, FaultProxy.freeze):
+            yield
+
+    def reset(self, peer: str) -> None:
+        """Every connection to the peer ends at once."""
+        for proxy in self._find_proxies(peer, ()):
+            self._run(proxy.reset())
+
+    def close(self) -> None:
+        for proxy in self._proxies.values():
+            self._run(proxy.cut())
+        self._run(_wait_for_tasks())
+        self._loop.call_soon_threadsafe(self._loop.stop)
+        self._thread.join(OPERATION_TIMEOUT_SECONDS)
+        self._loop.close()
+
+    @contextmanager
+    def _inject_fault(self, peer: str, sources: Collection[str], fault: Any) -> Iterator[None]:
+        proxies = self._find_proxies(peer, sources)
+        for proxy in proxies:
+            self._run(fault(proxy))
+        try:
+            yield
+        finally:
+            for proxy in proxies:
+                self._run(proxy.open())
+
+    def _find_proxies(self, peer: str, sources: Collection[str]) -> list[FaultProxy]:
+        proxies = [
+            proxy
+            for (source, destination), proxy in self._proxies.items()
+            if destination == peer and (not sources or source in sources)
+        ]
+        assert proxies, f"nobody talks to {peer}"
+        return proxies
+
+    def _run(self, coroutine: Coroutine[Any, Any, R]) -> R:
+        future: Future[R] = asyncio.run_coroutine_threadsafe(coroutine, self._loop)
+        return future.result(OPERATION_TIMEOUT_SECONDS)
+
+
+async def _wait_for_tasks() -> None:
+    """Returns when every connection's task has ended."""
+    pending = asyncio.all_tasks() - {asyncio.current_task()}
+    if pending:
+        await asyncio.wait(pending, timeout=OPERATION_TIMEOUT_SECONDS)

@@ -1,0 +1,263 @@
+"""Processes are killed, or stand still, while customers order at all processes of the order service."""
+
+import asyncio
+import signal
+from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
+from contextlib import AbstractAsyncContextManager, asynccontextmanager
+from dataclasses import dataclass, replace
+from itertools import cycle, pairwise
+from statistics import median
+from urllib.parse import urlsplit
+
+from dockyard.client_tls import with_admin_scheme
+from dockyard.drill.definition import Drill
+from dockyard.drill.environment import DrillEnvironment
+from dockyard.drill.failover_client import FailoverLoadClient, OrderTiming
+from dockyard.drill.fault_proxy import FaultProxy
+from dockyard.drill.report import ControlGroupComparison, DrillRunResult, UpperLimit
+from dockyard.local.health import LeaseStatus, fetch_health
+from libs.topology import HOST, MESSAGING_SERVICES
+
+# Who was killed is known to be gone at once on one machine, and elsewhere when its lease is over.
+LEASE_SECONDS = 4.0
+OUTAGE_SECONDS = 3 * LEASE_SECONDS
+# At each process of the order service: far from what they can do, so that who waits waits for the fault.
+CLIENTS_PER_REPLICA = 4
+STEADY_STATE_SECONDS = 3.0
+DATABASE_PROCESS = "postgres"
+TAKEOVER_METRIC = "the lost replica's last order ended after, s"
+GAP_METRIC = "longest time without a completed order, s"
+FAILED_METRIC = "failed orders"
+SLOWDOWN_METRIC = "median latency during a restart / normal median"
+
+
+@asynccontextmanager
+async def background_load(env: DrillEnvironment) -> AsyncIterator[FailoverLoadClient]:
+    """Customers order while the block lasts, after a calm beginning and before a calm end."""
+    await env.prepare()
+    addresses = {name: (HOST, replica.http_port) for name, replica in env.platform.replicas("order").items()}
+    client, stop = FailoverLoadClient(addresses, env.generate_orders(), env.clock), asyncio.Event()
+    async with asyncio.TaskGroup() as group:
+        group.create_task(client.run(CLIENTS_PER_REPLICA, stop))
+        await env.clock.sleep(STEADY_STATE_SECONDS)
+        try:
+            yield client
+            await env.clock.sleep(STEADY_STATE_SECONDS)
+        finally:
+            stop.set()
+
+
+@dataclass(frozen=True, slots=True)
+class _ProcessRestart:
+    """A process was killed, another one took its place, and then nothing happened for a moment."""
+
+    name: str
+    killed_at: float
+    ready_at: float
+    steady_until: float
+
+
+async def run_kill(env: DrillEnvironment, seconds: float, *, protected: bool) -> DrillRunResult:
+    """One after the other, of each service in turn; the next when the last one has been back for a moment."""
+    restarts: list[_ProcessRestart] = []
+    async with background_load(env) as client:
+        deadline = env.clock.monotonic() + seconds
+        names = [name for service in MESSAGING_SERVICES for name in env.platform.replicas(service)]
+        for name in cycle(names):
+            if len(restarts) >= len(names) and env.clock.monotonic() >= deadline:
+                break
+            env.on_progress(f"{name} is killed")
+            pid, killed_at = env.platform.kill(name), env.clock.monotonic()
+            client.fault_times.append(killed_at)
+            await asyncio.to_thread(env.platform.wait_ready, name, not_pid=pid)
+            ready_at = env.clock.monotonic()
+            await env.clock.sleep(STEADY_STATE_SECONDS)
+            restarts.append(_ProcessRestart(name, killed_at, ready_at, env.clock.monotonic()))
+    return _build_result(
+        client,
+        protected,
+        {"processes killed": len(restarts), SLOWDOWN_METRIC: _compute_slowdown(client.results.finished, restarts)},
+    )
+
+
+def _compute_slowdown(finished: Sequence[OrderTiming], restarts: Sequence[_ProcessRestart]) -> float | None:
+    """How much longer orders took at the others while a process started than when nothing happened."""
+    normal_latencies = [
+        order.latency_seconds
+        for restart in restarts
+        for order in finished
+        if restart.ready_at < order.started_at < restart.steady_until
+    ]
+    restart_latencies = [
+        order.latency_seconds
+        for restart in restarts
+        for order in finished
+        if restart.killed_at < order.started_at < restart.ready_at and order.first_replica != restart.name
+    ]
+    return (
+        round(median(restart_latencies) / median(normal_latencies), 2)
+        if restart_latencies and normal_latencies
+        else None
+    )
+
+
+async def run_freeze(env: DrillEnvironment, seconds: float, *, protected: bool) -> DrillRunResult:
+    """The busiest process of the order service stands still for three leases, then another one."""
+
+    @asynccontextmanager
+    async def freeze(name: str) -> AsyncIterator[None]:
+        env.platform.kill(name, signal.SIGSTOP)
+        try:
+            yield
+        finally:
+            env.platform.kill(name, signal.SIGCONT)
+
+    async def pick_busiest() -> str:
+        return max(await _fetch_leases(env), key=lambda item: item[1].sagas)[0]
+
+    async with background_load(env) as client:
+        metrics = await _run_outages(env, client, seconds, pick_busiest, freeze)
+    return _build_result(client, protected, metrics)
+
+
+async def run_partition(env: DrillEnvironment, seconds: float, *, protected: bool) -> DrillRunResult:
+    """One process of the order service cannot reach its database; callers and the other services can reach it."""
+    name = [*env.platform.replicas("order")][-1]
+    url = urlsplit(env.platform.database_urls["order"])
+    assert url.hostname and url.port, "the platform says where its database is"
+    proxy = FaultProxy((url.hostname, url.port))
+    await proxy.open()
+    proxied_url = url._replace(netloc=f"{url.netloc.rpartition('@')[0]}@{HOST}:{proxy.port}")
+    await asyncio.to_thread(env.platform.restart, name, {"DOCKYARD_ORDER_DATABASE_URL": proxied_url.geturl()})
+
+    @asynccontextmanager
+    async def cut_off(_: str) -> AsyncIterator[None]:
+        await proxy.freeze()
+        try:
+            yield
+        finally:
+            await proxy.open()
+
+    async def pick_replica() -> str:
+        return name
+
+    async with background_load(env) as client:
+        metrics = await _run_outages(env, client, seconds, pick_replica, cut_off)
+    # It has to end like the others.
+    await asyncio.to_thread(env.platform.restart, name, {})
+    await proxy.cut()
+    return _build_result(client, protected, metrics)
+
+
+async def _run_outages(
+    env: DrillEnvironment,
+    client: FailoverLoadClient,
+    seconds: float,
+    pick_replica: Callable[[], Awaitable[str]],
+    inject_fault: Callable[[str], AbstractAsyncContextManager[None]],
+) -> dict[str, float | None]:
+    """Loses one process after the other for three leases each: what became of the orders that they held."""
+    takeover_seconds: list[float] = []
+    outages = 0
+    deadline = env.clock.monotonic() + seconds
+    while outages == 0 or env.clock.monotonic() < deadline:
+        name = await pick_replica()
+        env.on_progress(f"{name} is lost for {OUTAGE_SECONDS:.0f} s")
+        started_at = env.clock.monotonic()
+        client.fault_times.append(started_at)
+        async with inject_fault(name):
+            await env.clock.sleep(OUTAGE_SECONDS)
+        outages += 1
+        await env.clock.sleep(STEADY_STATE_SECONDS)
+        takeover_seconds += [
+            order.finished_at - started_at
+            for order in client.results.finished
+            if _was_in_flight(order, name, started_at)
+        ]
+    return {
+        "replicas lost": outages,
+        "orders on the lost replica": len(takeover_seconds),
+        TAKEOVER_METRIC: round(max(takeover_seconds, default=0.0), 1),
+        "writes rejected by fencing": sum(lease.writes_fenced for _, lease in await _fetch_leases(env)),
+    }
+
+
+async def run_failover(env: DrillEnvironment, seconds: float, *, protected: bool) -> DrillRunResult:
+    """The database server is killed, and again when it is back."""
+    kills = 0
+    async with background_load(env) as client:
+        deadline = env.clock.monotonic() + seconds
+        while kills == 0 or env.clock.monotonic() < deadline:
+            env.on_progress("PostgreSQL is killed")
+            pid = env.platform.kill(DATABASE_PROCESS)
+            client.fault_times.append(env.clock.monotonic())
+            kills += 1
+            await asyncio.to_thread(env.platform.wait_ready, DATABASE_PROCESS, not_pid=pid)
+            await env.clock.sleep(STEADY_STATE_SECONDS)
+    return _build_result(client, protected, {"database restarts": kills})
+
+
+def _was_in_flight(order: OrderTiming, process: str, failed_at: float) -> bool:
+    return order.first_replica == process and order.started_at < failed_at < order.finished_at
+
+
+async def _fetch_leases(env: DrillEnvironment) -> Sequence[tuple[str, LeaseStatus]]:
+    """Of the processes that hold one."""
+    urls = {name: with_admin_scheme(replica.admin_url) for name, replica in env.platform.replicas("order").items()}
+    results = await asyncio.gather(*(asyncio.to_thread(fetch_health, url) for url in urls.values()))
+    return [(name, health.lease) for name, health in zip(urls, results, strict=True) if health and health.lease]
+
+
+def _build_result(client: FailoverLoadClient, protected: bool, metrics: dict[str, float | None]) -> DrillRunResult:
+    finished = sorted(client.results.finished, key=lambda order: order.finished_at)
+    started_at = finished[0].finished_at if finished else 0.0
+    by_second = [0] * (int(finished[-1].finished_at - started_at) + 1 if finished else 0)
+    for order in finished:
+        by_second[int(order.finished_at - started_at)] += 1
+    gap = max((after.finished_at - before.finished_at for before, after in pairwise(finished)), default=None)
+    return DrillRunResult(
+        protected,
+        {
+            **metrics,
+            FAILED_METRIC: len(client.results.failed),
+            GAP_METRIC: None if gap is None else round(gap, 1),
+            "retried orders": sum(order.attempts > 1 for order in finished),
+        },
+        {"finished": len(finished), "failed": len(client.results.failed)},
+        by_second,
+        [round(max(fault_at - started_at, 0.0), 1) for fault_at in client.fault_times],
+    )
+
+
+KILL_DRILL = Drill(
+    "kill",
+    "When any process is killed, another replica serves its clients and finishes its work.",
+    run_kill,
+    objectives=[UpperLimit(FAILED_METRIC, 0)],
+    budgets=[UpperLimit(GAP_METRIC, LEASE_SECONDS + 1), UpperLimit(SLOWDOWN_METRIC, 2)],
+    comparison=ControlGroupComparison(GAP_METRIC),
+    replicas=dict.fromkeys(MESSAGING_SERVICES, 2),
+)
+FREEZE_DRILL = Drill(
+    "freeze",
+    "Other replicas take over the orders of a frozen process, which can write nothing when it resumes.",
+    run_freeze,
+    objectives=[UpperLimit(FAILED_METRIC, 0)],
+    budgets=[UpperLimit(GAP_METRIC, LEASE_SECONDS + 1), UpperLimit(TAKEOVER_METRIC, 9)],
+    comparison=ControlGroupComparison(GAP_METRIC),
+    replicas={"order": 3},
+)
+PARTITION_DRILL = replace(
+    FREEZE_DRILL,
+    name="partition",
+    hypothesis="Other replicas take over the orders of a process that is cut off from its database.",
+    scenario=run_partition,
+)
+FAILOVER_DRILL = Drill(
+    "failover",
+    "When the database server is killed and restarts, orders continue where they stopped.",
+    run_failover,
+    objectives=[UpperLimit(FAILED_METRIC, 0)],
+    budgets=[UpperLimit(GAP_METRIC, 10)],
+    replicas={"order": 2},
+)

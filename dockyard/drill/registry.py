@@ -1,0 +1,30 @@
+"""All drills, by their names."""
+
+from collections.abc import Mapping
+
+from dockyard.drill.circuit_breaker import BREAKER_DRILL
+from dockyard.drill.crash_recovery import RECOVERY_DRILL
+from dockyard.drill.definition import Drill
+from dockyard.drill.metastable_failure import METASTABLE_DRILL
+from dockyard.drill.noisy_neighbour import NOISY_NEIGHBOUR_DRILL
+from dockyard.drill.overload import OVERLOAD_DRILL
+from dockyard.drill.process_failures import FAILOVER_DRILL, FREEZE_DRILL, KILL_DRILL, PARTITION_DRILL
+from dockyard.drill.retry_storm import RETRY_STORM_DRILL
+from dockyard.drill.rolling_restart import ROLLING_RESTART_DRILL
+
+DRILLS: Mapping[str, Drill] = {
+    drill.name: drill
+    for drill in (
+        OVERLOAD_DRILL,
+        BREAKER_DRILL,
+        RETRY_STORM_DRILL,
+        METASTABLE_DRILL,
+        NOISY_NEIGHBOUR_DRILL,
+        ROLLING_RESTART_DRILL,
+        KILL_DRILL,
+        FREEZE_DRILL,
+        PARTITION_DRILL,
+        FAILOVER_DRILL,
+        RECOVERY_DRILL,
+    )
+}

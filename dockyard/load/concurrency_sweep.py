@@ -1,0 +1,134 @@
+"""From one customer to many: they take turns, so that whatever else the machine does falls on all of them."""
+
+from collections.abc import Callable, Mapping, Sequence
+from dataclasses import dataclass, fields, replace
+from statistics import median
+from typing import Any, TypeVar, cast
+
+from dockyard.load.baseline import BaselineResult
+from dockyard.load.benchmark import POSTGRES, BenchmarkMetrics, BenchmarkRunner, BenchmarkTarget
+from dockyard.load.database_usage import DatabaseUsage
+from dockyard.load.machine_info import describe_machine
+from dockyard.load.order_generator import OrderSize
+from libs.runtime.clock import Clock
+
+T = TypeVar("T")
+
+# How many customers there are, and what they order.
+LOAD_LEVELS = ((1, OrderSize.ONE), (16, OrderSize.ONE), (64, OrderSize.ONE), (64, OrderSize.TPCC))
+# Of each rung before the first round.
+WARM_UP_SECONDS = 1.5
+BASELINE_SECONDS = 1.0
+
+
+@dataclass(frozen=True, slots=True)
+class SweepPlan:
+    """How the orders are coordinated, how often each rung has its turn, and for how long."""
+
+    coordination: str
+    rounds: int
+    seconds: float
+    seed: int
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class SweepLevelResult(BenchmarkMetrics):
+    """Each figure is the median of all rounds; `failed` is how many orders had no end in any of them.
+
+    `baseline` is what four bare commits cost in between, where that can be measured.
+    """
+
+    concurrency: int
+    lines: str
+    orders_per_s_by_round: tuple[float, ...]
+    baseline: BaselineResult | None
+
+
+@dataclass(frozen=True, slots=True)
+class SweepResult:
+    """`databases_idle_per_s` is what all databases do for nobody: part of what they did for the orders."""
+
+    coordination: str
+    rounds: int
+    levels: Sequence[SweepLevelResult]
+    databases_idle_per_s: DatabaseUsage
+    commits_before_response: float | None
+    violations: int
+    violations_by_coordination: Mapping[str, int]
+    machine: Mapping[str, str | int | float]
+
+    @property
+    def failed(self) -> int:
+        return sum(level.failed for level in self.levels)
+
+
+async def run_sweep(
+    plan: SweepPlan, target: BenchmarkTarget, clock: Clock, on_progress: Callable[[str], None]
+) -> SweepResult:
+    """Measures a platform that is up, and audits it afterwards.
+
+    Raises Invalid when it does not take orders of this style.
+    """
+    benchmark = BenchmarkRunner(target, plan.coordination, plan.seed, clock, on_progress)
+    idle = await benchmark.prepare()
+    on_progress("warming up")
+    for concurrency, lines in LOAD_LEVELS:
+        await benchmark.run_load(concurrency, lines, WARM_UP_SECONDS)
+    commits = await benchmark.measure_commits_before_response()
+    metrics_by_level: list[list[BenchmarkMetrics]] = [[] for _ in LOAD_LEVELS]
+    baselines: list[list[BaselineResult]] = [[] for _ in LOAD_LEVELS]
+    for step in range(plan.rounds * len(LOAD_LEVELS)):
+        index = step % len(LOAD_LEVELS)
+        concurrency, lines = LOAD_LEVELS[index]
+        metrics = await benchmark.measure(concurrency, lines, plan.seconds)
+        metrics_by_level[index].append(metrics)
+        if POSTGRES in target.pids:
+            baselines[index].append(await benchmark.run_baseline(concurrency, BASELINE_SECONDS))
+        counter = f"[{step + 1}/{plan.rounds * len(LOAD_LEVELS)}]"
+        on_progress(f"{counter} {format_level(concurrency, lines)}: {metrics.orders_per_s:.0f} orders a second")
+    report = await benchmark.audit()
+    return SweepResult(
+        plan.coordination,
+        plan.rounds,
+        [summarise_level(*level, metrics_by_level[index], baselines[index]) for index, level in enumerate(LOAD_LEVELS)],
+        idle,
+        commits,
+        len(report.violations),
+        report.count_by_coordination(),
+        describe_machine(),
+    )
+
+
+def format_level(concurrency: int, lines: str) -> str:
+    """A rung in words."""
+    return (
+        f"{concurrency} customer{'s' if concurrency > 1 else ''}{'' if lines == OrderSize.ONE else f', {lines} lines'}"
+    )
+
+
+def summarise_level(
+    concurrency: int, lines: str, rounds: Sequence[BenchmarkMetrics], baselines: Sequence[BaselineResult]
+) -> SweepLevelResult:
+    """From what each round showed."""
+    medians = recursive_median(rounds).to_dict() | {"failed": sum(item.failed for item in rounds)}
+    return SweepLevelResult(
+        **medians,
+        concurrency=concurrency,
+        lines=lines,
+        orders_per_s_by_round=tuple(item.orders_per_s for item in rounds),
+        baseline=recursive_median(baselines) if baselines else None,
+    )
+
+
+def recursive_median(values: Sequence[T]) -> T:
+    """The median of numbers; of mappings and records the median of each of their values, absent ones being 0."""
+    first: Any = values[0]
+    if isinstance(first, int | float):
+        return cast(T, round(median(cast(Sequence[float], values)), 3))
+    if isinstance(first, Mapping):
+        keys = dict.fromkeys(key for item in cast(Sequence[Mapping[str, Any]], values) for key in item)
+        return cast(T, {key: recursive_median([item.get(key, 0) for item in cast(Any, values)]) for key in keys})
+    names = [item.name for item in fields(first)]
+    return cast(
+        T, replace(first, **{name: recursive_median([getattr(item, name) for item in values]) for name in names})
+    )

@@ -1,0 +1,72 @@
+"""Places orders over gRPC, as `drive` does over HTTP."""
+
+from typing import TYPE_CHECKING
+
+import grpc
+
+from dockyard.load.closed_loop import (
+    ATTEMPTS_MAX,
+    PREFER_WAIT_SECONDS,
+    RETRY_DELAY_SECONDS,
+    FinishedOrder,
+    OrderTimeoutError,
+    get_wait_seconds,
+    has_timed_out,
+)
+from dockyard.load.order_generator import GeneratedOrder
+from dockyard_contracts.kernel.v1 import kernel_pb2
+from dockyard_contracts.order.v1 import order_pb2
+from libs.edge.grpc_errors import from_rpc_error
+from libs.kernel.errors import DockyardError, InDoubtError, OverloadedError, RequestInProgressError, UnavailableError
+from libs.runtime.clock import Clock
+
+if TYPE_CHECKING:
+    from dockyard_contracts.order.v1 import order_pb2_grpc
+
+STATUS_NAMES = {
+    order_pb2.ORDER_STATUS_PENDING: "pending",
+    order_pb2.ORDER_STATUS_CONFIRMED: "confirmed",
+    order_pb2.ORDER_STATUS_SHIPPED: "shipped",
+    order_pb2.ORDER_STATUS_REJECTED: "rejected",
+    order_pb2.ORDER_STATUS_CANCELLED: "cancelled",
+}
+
+# What says "later": ask again under the same key.
+RETRYABLE_ERRORS = (UnavailableError, OverloadedError, InDoubtError, RequestInProgressError)
+
+
+async def place_over_grpc(
+    stub: "order_pb2_grpc.OrderServiceAsyncStub", order: GeneratedOrder, clock: Clock
+) -> FinishedOrder:
+    """Places an order and waits for its end, asking again under the same key for as long as that makes sense."""
+    request = _build_request(order)
+    started_at = clock.monotonic()
+    for attempt in range(1, ATTEMPTS_MAX + 1):
+        try:
+            response = await stub.PlaceOrder(request, timeout=PREFER_WAIT_SECONDS + 5)
+        except grpc.aio.AioRpcError as rpc_error:
+            error = from_rpc_error(rpc_error)
+            if not isinstance(error, RETRYABLE_ERRORS):
+                raise error from rpc_error
+            await clock.sleep(RETRY_DELAY_SECONDS)
+            continue
+        status = STATUS_NAMES.get(response.order.status, "unknown")
+        elapsed = clock.monotonic() - started_at
+        if status != "pending":
+            return FinishedOrder(order, response.order.order_id, status, response.order.reason, elapsed, attempt)
+        if has_timed_out(order, elapsed):
+            raise OrderTimeoutError(response.order.order_id, elapsed)
+    raise DockyardError(f"no end after {ATTEMPTS_MAX} tries", code="no-end")
+
+
+def _build_request(order: GeneratedOrder) -> order_pb2.PlaceOrderRequest:
+    body = order.body
+    return order_pb2.PlaceOrderRequest(
+        idempotency_key=order.key,
+        customer_id=body["customer_id"],
+        lines=[kernel_pb2.Line(**line) for line in body["lines"]],
+        card_token=body["card_token"],
+        ship_to=kernel_pb2.Address(**body["ship_to"]),
+        coordination=body["coordination"],
+        wait_seconds=get_wait_seconds(order),
+    )

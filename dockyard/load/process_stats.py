@@ -1,0 +1,63 @@
+"""CPU seconds of whole process trees, and memory, read from /proc: what an order costs, all of it."""
+
+import os
+from collections.abc import Collection, Mapping
+from dataclasses import dataclass
+from pathlib import Path
+
+_TICKS_PER_SECOND = os.sysconf("SC_CLK_TCK")
+_PAGE_BYTES = os.sysconf("SC_PAGE_SIZE")
+# Fields of /proc/PID/stat after the command name (proc(5)).
+_PARENT, _USER, _SYSTEM, _CHILDREN_USER, _CHILDREN_SYSTEM = 1, 11, 12, 13, 14
+
+
+def read_resident_bytes(pid: int) -> int:
+    """The memory that a process has now. Linux only."""
+    return int(Path(f"/proc/{pid}/statm").read_text().split()[1]) * _PAGE_BYTES
+
+
+@dataclass(frozen=True, slots=True)
+class _ProcessStat:
+    parent_pid: int
+    own_seconds: float
+    reaped_seconds: float
+
+
+def read_tree_cpu_seconds(roots: Collection[int]) -> Mapping[int, float]:
+    """User and system seconds of each root with all its descendants, those that ended included. Linux only."""
+    processes = _read_processes()
+    children: dict[int, list[int]] = {}
+    for pid, process in processes.items():
+        children.setdefault(process.parent_pid, []).append(pid)
+    return {root: _sum_subtree(root, processes, children) for root in roots}
+
+
+def _sum_subtree(root: int, processes: Mapping[int, _ProcessStat], children: Mapping[int, list[int]]) -> float:
+    seconds, stack = 0.0, [root]
+    while stack:
+        pid = stack.pop()
+        process = processes.get(pid)
+        if process is not None:
+            seconds += process.own_seconds + process.reaped_seconds
+            stack.extend(children.get(pid, ()))
+    return seconds
+
+
+def _read_processes() -> dict[int, _ProcessStat]:
+    processes = {}
+    for entry in Path("/proc").iterdir():
+        if entry.name.isdigit():
+            try:
+                stat = (entry / "stat").read_text()
+            except (FileNotFoundError, ProcessLookupError):
+                continue
+            processes[int(entry.name)] = _parse_stat(stat)
+    return processes
+
+
+def _parse_stat(stat: str) -> _ProcessStat:
+    # The command name is in parentheses and may contain anything, spaces included.
+    fields = stat[stat.rindex(")") + 2 :].split()
+    own_ticks = int(fields[_USER]) + int(fields[_SYSTEM])
+    reaped_ticks = int(fields[_CHILDREN_USER]) + int(fields[_CHILDREN_SYSTEM])
+    return _ProcessStat(int(fields[_PARENT]), own_ticks / _TICKS_PER_SECOND, reaped_ticks / _TICKS_PER_SECOND)

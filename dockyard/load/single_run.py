@@ -1,0 +1,80 @@
+"""Finished orders per second, their latency, and what one of them costs, load generator included."""
+
+from collections.abc import Callable, Mapping
+from dataclasses import dataclass
+
+from dockyard.load.baseline import BaselineResult
+from dockyard.load.benchmark import (
+    BASELINE_SECONDS,
+    WARM_UP_SECONDS,
+    BenchmarkMetrics,
+    BenchmarkRunner,
+    BenchmarkTarget,
+)
+from dockyard.load.database_usage import DatabaseUsage
+from dockyard.load.machine_info import describe_machine
+from dockyard.load.order_generator import OrderSize
+from libs.runtime.clock import Clock
+
+
+@dataclass(frozen=True, slots=True)
+class BenchmarkPlan:
+    """A run: how the orders are coordinated, how many customers at once, for how long, with how many lines each."""
+
+    coordination: str
+    concurrency: int
+    seconds: float
+    lines: OrderSize
+    seed: int
+    baseline: bool = False
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class BenchmarkResult(BenchmarkMetrics):
+    """The figures of a run, and what the audit found after it; `baseline` is what four commits cost.
+
+    `databases_idle_per_s` is what all databases do for nobody: part of what they did for the orders.
+    """
+
+    coordination: str
+    concurrency: int
+    lines: str
+    databases_idle_per_s: DatabaseUsage
+    commits_before_response: float | None
+    violations: int
+    violations_by_coordination: Mapping[str, int]
+    machine: Mapping[str, str | int | float]
+    baseline: BaselineResult | None
+
+
+async def run_benchmark(
+    plan: BenchmarkPlan, target: BenchmarkTarget, clock: Clock, on_progress: Callable[[str], None]
+) -> BenchmarkResult:
+    """One run of the plan against a platform that is up, and the audit after it.
+
+    Raises Invalid when the platform does not take orders of this style.
+    """
+    benchmark = BenchmarkRunner(target, plan.coordination, plan.seed, clock, on_progress)
+    idle = await benchmark.prepare()
+    on_progress(f"warming up for {WARM_UP_SECONDS:.0f} s")
+    await benchmark.run_load(plan.concurrency, plan.lines, WARM_UP_SECONDS)
+    on_progress(f"measuring for {plan.seconds:.0f} s with {plan.concurrency} customers")
+    metrics = await benchmark.measure(plan.concurrency, plan.lines, plan.seconds)
+    commits = await benchmark.measure_commits_before_response()
+    baseline = None
+    if plan.baseline:
+        on_progress(f"measuring four bare commits an order for {BASELINE_SECONDS:.0f} s")
+        baseline = await benchmark.run_baseline(plan.concurrency)
+    report = await benchmark.audit()
+    return BenchmarkResult(
+        **metrics.to_dict(),
+        coordination=plan.coordination,
+        concurrency=plan.concurrency,
+        lines=plan.lines.value,
+        databases_idle_per_s=idle,
+        commits_before_response=commits,
+        violations=len(report.violations),
+        violations_by_coordination=report.count_by_coordination(),
+        machine=describe_machine(),
+        baseline=baseline,
+    )

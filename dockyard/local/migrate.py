@@ -1,0 +1,40 @@
+"""Migration of a local instance's databases."""
+
+from collections.abc import Callable, Mapping
+from pathlib import Path
+
+from asyncpg import PostgresError
+from sqlalchemy.exc import SQLAlchemyError
+
+from dockyard.local.errors import HostEnvironmentError
+from libs.kernel.errors import StartupError
+from libs.runtime.migrate import PreReleaseSchemaError, migrate
+from libs.topology import SERVICES
+
+
+async def migrate_all(urls: Mapping[str, str], report: Callable[[str], None], home: Path | None = None) -> None:
+    """Upgrade the services' databases to the newest schema.
+
+    Args:
+        urls: Database URLs by service.
+        report: Receives a progress message if a schema was changed.
+        home: The instance's directory, if it contains the databases.
+
+    Raises:
+        EnvironmentProblem: A database cannot be migrated.
+    """
+    # The coordinator goes first: only it can end the prepared transactions that lock the participants' tables.
+    services = [service for service in reversed(SERVICES) if service.name in urls]
+    try:
+        migrated = [service.name for service in services if await migrate(urls[service.name], service.migrations)]
+    except (PostgresError, SQLAlchemyError, StartupError, OSError) as error:
+        if home and isinstance(error, PreReleaseSchemaError):
+            raise HostEnvironmentError(
+                f"{home} contains data of a pre-release version, which cannot be migrated:"
+                " delete that directory, or choose another one with --home"
+            ) from error
+        raise HostEnvironmentError(
+            f"the schemas could not be migrated: {str(error) or type(error).__name__}"
+        ) from error
+    if migrated:
+        report("migrated " + ", ".join(sorted(migrated)))

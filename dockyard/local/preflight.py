@@ -1,0 +1,35 @@
+"""Preparations before the services start: their secrets, and a check of the broker."""
+
+import secrets
+from collections.abc import Sequence
+from dataclasses import replace
+
+from dockyard.local.errors import HostEnvironmentError
+from dockyard.local.service_config import new_card_keys
+from dockyard.local.state import PersistentState
+from libs.kernel.errors import StartupError, UnavailableError
+
+
+def with_secrets(persistent: PersistentState, names: Sequence[str]) -> PersistentState:
+    """Return `kept` with a database password for each of these services, and with keys for card tokens."""
+    fresh = {name: secrets.token_urlsafe(24) for name in names if name not in persistent.role_passwords}
+    return replace(
+        persistent, role_passwords=persistent.role_passwords | fresh, card_keys=persistent.card_keys or new_card_keys()
+    )
+
+
+async def check_redis(url: str, namespace: str) -> None:
+    """Check a Redis that the user provided. Raises EnvironmentProblem if the services could not use it."""
+    from libs.messaging.redis_streams import RedisStreamsBroker
+
+    try:
+        broker = RedisStreamsBroker.open(url, namespace)
+        try:
+            await broker.probe()
+        finally:
+            await broker.close()
+    except StartupError as error:
+        raise HostEnvironmentError(f"DOCKYARD_REDIS_URL: {error}") from None
+    except UnavailableError as error:
+        advice = "start it, or correct or unset DOCKYARD_REDIS_URL (rediss:// is for servers with TLS)"
+        raise HostEnvironmentError(f"{error.message}; {advice}") from None

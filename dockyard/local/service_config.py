@@ -1,0 +1,112 @@
+"""The services on this machine: on which ports, and with which settings each is started."""
+
+from collections.abc import Callable, Mapping, Sequence
+from dataclasses import replace
+
+from dockyard.local.errors import HostEnvironmentError
+from dockyard.local.ports import is_free
+from dockyard.local.state import PersistentState
+from libs.topology import SERVICES, ServiceSpec
+
+PORT_OFFSET_MAX = 50_000
+# Above, ports belong to outgoing connections on Linux (from 32768).
+FREE_OFFSET_MAX = 23_000
+# Instances whose offsets differ by so many have no port in common.
+PORT_OFFSET_STEP = 40
+
+
+# Further settings of the order service that it needs to take orders whose calls are made in a row.
+NAIVE_SETTINGS = {"DOCKYARD_ORDER_ALLOW_NAIVE": "true"}
+
+
+def services_at_offset(offset: int) -> Mapping[str, ServiceSpec]:
+    """The services with every port moved by `offset`, so that instances run side by side."""
+    return {item.name: item.with_port_offset(offset) for item in SERVICES}
+
+
+def process_names(services: Sequence[str], replicas: Mapping[str, int]) -> list[str]:
+    """All that run these services: the first is called like its service, the others are numbered, as in `order-2`."""
+    return [
+        f"{name}-{number}" if number > 1 else name
+        for name in services
+        for number in range(1, replicas.get(name, 1) + 1)
+    ]
+
+
+def service_name(process: str) -> str:
+    return process.partition("-")[0]
+
+
+def assign_replica_ports(
+    names: Sequence[str], previous: Mapping[str, Sequence[int]], choose: Callable[[int], int]
+) -> dict[str, list[int]]:
+    """Four for each process that is not the first of its service: those of last time where `choose` keeps them."""
+    replicas = [name for name in names if name != service_name(name)]
+    return {name: [choose(port) for port in previous.get(name, [0, 0, 0, 0])] for name in replicas}
+
+
+def with_replicas(services: Mapping[str, ServiceSpec], ports: Mapping[str, Sequence[int]]) -> Mapping[str, ServiceSpec]:
+    """Each process as the service that it is, on ports of its own: the first ones, then these replicas."""
+    return {
+        **services,
+        **{name: _with_ports(services[service_name(name)], *assigned) for name, assigned in ports.items()},
+    }
+
+
+def _with_ports(service: ServiceSpec, http: int, admin_http: int, grpc: int, admin_grpc: int) -> ServiceSpec:
+    return replace(service, http_port=http, admin_http_port=admin_http, grpc_port=grpc, admin_grpc_port=admin_grpc)
+
+
+def find_free_offset(start: int) -> int:
+    """An offset at which every port is free, the first from `start` on. Raises EnvironmentProblem."""
+    for offset in range(start, FREE_OFFSET_MAX, PORT_OFFSET_STEP):
+        if all(is_free(port) for service in services_at_offset(offset).values() for port in service.ports):
+            return offset
+    raise HostEnvironmentError(
+        f"no port offset from {start} to {FREE_OFFSET_MAX} has all its ports free: stop something"
+    )
+
+
+def service_environ(
+    name: str,
+    services: Mapping[str, ServiceSpec],
+    database_url: str,
+    redis_url: str,
+    otlp_endpoint: str,
+    persistent: PersistentState,
+) -> dict[str, str]:
+    """The variables that the platform starts one of these processes with. It calls all of each peer's."""
+    service = services[name]
+    ports = ("http_port", "grpc_port", "admin_http_port", "admin_grpc_port")
+    fields = {port: str(number) for port in ports if (number := getattr(service, port))}
+    fields["database_url"] = database_url
+    if service.uses_redis:
+        fields |= {"redis_url": redis_url, "redis_namespace": persistent.redis_namespace}
+    if service.card_key_setting:
+        fields[service.card_key_setting] = persistent.card_keys.get(service.card_key_setting, "")
+    for field, (peer, by_grpc) in (service.peers or {}).items():
+        peers = [item for item in services.values() if item.name == peer]
+        scheme = "ipv4:" if len(peers) > 1 else ""
+        fields[field] = scheme + ",".join(item.grpc_address for item in peers) if by_grpc else peers[0].url
+    variables = {f"{service.env_prefix}{field.upper()}": value for field, value in fields.items()}
+    return variables | ({"OTEL_EXPORTER_OTLP_ENDPOINT": otlp_endpoint} if otlp_endpoint else {})
+
+
+def new_card_keys() -> dict[str, str]:
+    """By the settings that they are for: a new private key for payment, and the public one for whoever seals cards."""
+    from libs.runtime.envelope_encryption import generate_key_pair
+
+    private, public = generate_key_pair()
+    return {"card_private_keys": private, "card_public_key": public}
+
+
+def check_no_overrides(names: Mapping[str, str], environ: Mapping[str, str]) -> None:
+    """Raises EnvironmentProblem when the caller's environment sets what the platform decides.
+
+    To override it silently would be worse. Everything else of DOCKYARD_<SERVICE>_* reaches the service.
+    """
+    clashes = sorted(name for name in names if name in environ)
+    if clashes:
+        raise HostEnvironmentError(
+            f"{', '.join(clashes)} is decided by `dockyard up` itself: unset it (`--port-offset N` moves ports)"
+        )

@@ -1,0 +1,72 @@
+"""Operators' view of waiting messages, and their verbs, over gRPC: the same as over REST."""
+
+from collections.abc import Sequence
+from typing import Any
+
+import grpc
+
+from dockyard_contracts.messages.v1 import messages_pb2, messages_pb2_grpc
+from libs.edge.dead_letters import AuditInfo, DeadLetterAdmin, is_numeric_id, validate_state
+from libs.edge.page_tokens import decode_page_token, encode_page_token, resolve_page_size
+from libs.runtime.protobuf_mapping import to_message
+
+MESSAGE_SERVICE = messages_pb2.DESCRIPTOR.services_by_name["MessageService"].full_name
+
+Context = grpc.aio.ServicerContext[Any, Any]
+
+
+class DeadLetterServicer(messages_pb2_grpc.MessageServiceServicer):
+    """Translates messages to and from what operators see and do."""
+
+    def __init__(self, admin: DeadLetterAdmin) -> None:
+        self._admin = admin
+
+    async def ListMessages(  # noqa: N802  (the contract's name)
+        self, request: messages_pb2.ListMessagesRequest, context: Context
+    ) -> messages_pb2.ListMessagesResponse:
+        limit = resolve_page_size(request.page_size)
+        items = await self._admin.list_messages(
+            validate_state(request.state),
+            limit,
+            decode_page_token(request.page_token, "messages", request.state, is_key=is_numeric_id),
+        )
+        return to_message(
+            messages_pb2.ListMessagesResponse,
+            messages=items,
+            next_page_token=_next_page_token([item.message_id for item in items], limit, "messages", request.state),
+        )
+
+    async def RetryMessage(  # noqa: N802  (the contract's name)
+        self, request: messages_pb2.RetryMessageRequest, context: Context
+    ) -> messages_pb2.RetryMessageResponse:
+        action = await self._admin.retry(request.message_id, AuditInfo(request.operator, request.justification))
+        return to_message(messages_pb2.RetryMessageResponse, action=action)
+
+    async def SkipMessage(  # noqa: N802  (the contract's name)
+        self, request: messages_pb2.SkipMessageRequest, context: Context
+    ) -> messages_pb2.SkipMessageResponse:
+        action = await self._admin.skip(
+            request.message_id, AuditInfo(request.operator, request.justification, request.evidence)
+        )
+        return to_message(messages_pb2.SkipMessageResponse, action=action)
+
+    async def ListMessageActions(  # noqa: N802  (the contract's name)
+        self, request: messages_pb2.ListMessageActionsRequest, context: Context
+    ) -> messages_pb2.ListMessageActionsResponse:
+        limit = resolve_page_size(request.page_size)
+        items = await self._admin.list_actions(
+            limit, decode_page_token(request.page_token, "message-actions", is_key=is_numeric_id)
+        )
+        return to_message(
+            messages_pb2.ListMessageActionsResponse,
+            actions=items,
+            next_page_token=_next_page_token([item.action_id for item in items], limit, "message-actions"),
+        )
+
+
+def add_dead_letter_servicer(server: grpc.aio.Server, admin: DeadLetterAdmin) -> None:
+    messages_pb2_grpc.add_MessageServiceServicer_to_server(DeadLetterServicer(admin), server)
+
+
+def _next_page_token(ids: Sequence[str], limit: int, *scope: str) -> str:
+    return encode_page_token(ids[-1] if len(ids) == limit else "", *scope)

@@ -1,0 +1,135 @@
+"""Operators' view of waiting messages, and their verbs, over REST: the same routes on every service."""
+
+from datetime import datetime
+from typing import Annotated, Literal
+
+from fastapi import APIRouter, Query
+from pydantic import Field
+
+from libs.edge.bodies import (
+    PageToken,
+    RequestBody,
+    ResponseBody,
+    StrictJsonRoute,
+    field_constraints,
+    optional_field_constraints,
+)
+from libs.edge.dead_letters import PARKED, WAITING, AuditInfo, DeadLetterAdmin, is_numeric_id, validate_state
+from libs.edge.page_tokens import PAGE_SIZE, PAGE_SIZE_MAX, decode_page_token, encode_page_token
+
+MessageId = Annotated[
+    str, field_constraints("message_id"), Field(description="The `message_id` of a parked message.", examples=["1"])
+]
+StateFilter = Annotated[
+    str,
+    optional_field_constraints("state"),
+    Query(description="empty: both", json_schema_extra={"enum": ["", PARKED, WAITING]}),
+]
+PageSize = Annotated[int, Query(ge=1, le=PAGE_SIZE_MAX)]
+
+
+class RetryMessageIn(RequestBody):
+    """Who does it, and why."""
+
+    operator: Annotated[
+        str,
+        field_constraints("operator"),
+        Field(description="The operator's name, for the audit log.", examples=["ada"]),
+    ]
+    justification: Annotated[
+        str,
+        field_constraints("justification"),
+        Field(description="The reason, for the audit log.", examples=["The outage is over."]),
+    ]
+
+
+class SkipMessageIn(RetryMessageIn):
+    evidence: Annotated[
+        str,
+        field_constraints("evidence"),
+        Field(
+            description="Evidence that skipping the message loses nothing.", examples=["Applied by hand, ticket 4711."]
+        ),
+    ]
+
+
+class MessageOut(ResponseBody):
+    message_id: str
+    consumer_group: str
+    subject: str
+    type: str
+    event_id: str
+    state: Literal["dead-lettered", "deferred"]
+    error: str
+    failures: int
+    since: datetime
+    age_seconds: float
+
+
+class MessageActionOut(ResponseBody):
+    action_id: str
+    action_type: Literal["retry", "skip"]
+    message_id: str
+    consumer_group: str
+    subject: str
+    type: str
+    operator: str
+    justification: str
+    evidence: str
+    at: datetime
+
+
+class MessagePageOut(ResponseBody):
+    messages: list[MessageOut]
+    next_page_token: str
+
+
+class MessageActionPageOut(ResponseBody):
+    actions: list[MessageActionOut]
+    next_page_token: str
+
+
+def dead_letter_router(admin: DeadLetterAdmin) -> APIRouter:
+    routes = APIRouter(prefix="/v1/messages", tags=["messages"], route_class=StrictJsonRoute)
+
+    @routes.get("")
+    async def list_messages(
+        state: StateFilter = "",
+        page_size: PageSize = PAGE_SIZE,
+        page_token: PageToken = "",
+    ) -> MessagePageOut:
+        """Messages that were read and are not applied yet, in the order in which they were set aside."""
+        items = await admin.list_messages(
+            validate_state(state), page_size, decode_page_token(page_token, "messages", state, is_key=is_numeric_id)
+        )
+        after = items[-1].message_id if len(items) == page_size else ""
+        return MessagePageOut(
+            messages=MessageOut.from_objects(items), next_page_token=encode_page_token(after, "messages", state)
+        )
+
+    @routes.get("/actions")
+    async def list_message_actions(page_size: PageSize = PAGE_SIZE, page_token: PageToken = "") -> MessageActionPageOut:
+        """What operators did to messages, newest first."""
+        items = await admin.list_actions(
+            page_size, decode_page_token(page_token, "message-actions", is_key=is_numeric_id)
+        )
+        before = items[-1].action_id if len(items) == page_size else ""
+        return MessageActionPageOut(
+            actions=MessageActionOut.from_objects(items), next_page_token=encode_page_token(before, "message-actions")
+        )
+
+    @routes.post("/{message_id}/retry")
+    async def retry_message(message_id: MessageId, body: RetryMessageIn) -> MessageActionOut:
+        """Lets a parked message try again; what waits behind it follows once it is applied."""
+        return MessageActionOut.model_validate(
+            await admin.retry(message_id, AuditInfo(body.operator, body.justification))
+        )
+
+    @routes.post("/{message_id}/skip")
+    async def skip_message(message_id: MessageId, body: SkipMessageIn) -> MessageActionOut:
+        """Gives a parked message up for good, on a proof; it is kept with the action."""
+        return MessageActionOut.model_validate(
+            await admin.skip(message_id, AuditInfo(body.operator, body.justification, body.evidence))
+        )
+
+    return routes

@@ -1,0 +1,79 @@
+"""Every text field of a request, checked by the table that REST uses as well, before anybody looks at it."""
+
+from collections.abc import Sequence
+from dataclasses import dataclass
+from functools import cache
+from typing import Any
+
+from google.protobuf.descriptor import Descriptor, FieldDescriptor
+from google.protobuf.message import Message
+
+from libs.kernel.field_constraints import FIELD_CONSTRAINTS, StringConstraint, invalid_fields_error
+
+# Of a message that is wrong everywhere, enough to begin with.
+VIOLATIONS_MAX = 20
+# More than any request has. An empty one takes two bytes, so a message has room for half a million; to look at them all
+# would keep everybody else waiting.
+REPEATED_STRINGS_MAX = 5_000
+REPEATED_MESSAGES_MAX = 1_000
+
+
+@dataclass(frozen=True, slots=True)
+class _ValidationPlan:
+    """What to look at in a message of one type: to ask its descriptor each time would take four times as long."""
+
+    strings: tuple[tuple[str, StringConstraint], ...]
+    repeated_strings: tuple[tuple[str, StringConstraint], ...]
+    messages: tuple[str, ...]
+    repeated_messages: tuple[str, ...]
+
+
+def validate_message(message: Message) -> None:
+    """Raises Invalid with the fields that are not as they have to be. One that is empty was not given."""
+    violations: dict[str, str] = {}
+    _collect_violations(message, "", violations)
+    if violations:
+        raise invalid_fields_error(violations)
+
+
+def _collect_violations(message: Any, prefix: str, violations: dict[str, str]) -> None:
+    plan = _build_plan(message.DESCRIPTOR)
+    for name, constraint in plan.strings:
+        value = getattr(message, name)
+        if value and not constraint.is_valid(value):
+            violations[prefix + name] = constraint.requirement
+    for name, constraint in plan.repeated_strings:
+        strings = _get_repeated(message, name, prefix, REPEATED_STRINGS_MAX)
+        violations |= {
+            f"{prefix}{name}.{index}": constraint.requirement
+            for index, item in enumerate(strings)
+            if not constraint.is_valid(item)
+        }
+    for name in plan.messages:
+        if message.HasField(name):
+            _collect_violations(getattr(message, name), f"{prefix}{name}.", violations)
+    for name in plan.repeated_messages:
+        for index, item in enumerate(_get_repeated(message, name, prefix, REPEATED_MESSAGES_MAX)):
+            if len(violations) >= VIOLATIONS_MAX:
+                return
+            _collect_violations(item, f"{prefix}{name}.{index}.", violations)
+
+
+def _get_repeated(message: Any, name: str, prefix: str, count_max: int) -> Sequence[Any]:
+    """The values of a repeated field. Raises Invalid when there are too many to look at."""
+    values: Sequence[Any] = getattr(message, name)
+    if len(values) > count_max:
+        raise invalid_fields_error({prefix + name: f"has at most {count_max:,} values"})
+    return values
+
+
+@cache
+def _build_plan(descriptor: Descriptor) -> _ValidationPlan:
+    strings = [field for field in descriptor.fields if field.type == FieldDescriptor.TYPE_STRING]
+    messages = [field for field in descriptor.fields if field.type == FieldDescriptor.TYPE_MESSAGE]
+    return _ValidationPlan(
+        strings=tuple((field.name, FIELD_CONSTRAINTS[field.name]) for field in strings if not field.is_repeated),
+        repeated_strings=tuple((field.name, FIELD_CONSTRAINTS[field.name]) for field in strings if field.is_repeated),
+        messages=tuple(field.name for field in messages if not field.is_repeated),
+        repeated_messages=tuple(field.name for field in messages if field.is_repeated),
+    )

@@ -1,0 +1,133 @@
+"""Messages that could not be applied with the others: set aside with all that follows on their subjects, tried again by
+themselves, and parked if it is their own fault.
+
+So a message that waits for somebody's lock, or that no code can digest, blocks its own subject and nothing else.
+"""
+
+from collections.abc import Collection, Sequence
+
+from sqlalchemy import BigInteger, Boolean, Integer, Text, bindparam, text
+
+from libs.messaging.event import Delivery
+from libs.runtime.connection import Connection
+from libs.runtime.sql import bigint_arrays, bytea_arrays, text_arrays
+
+_GROUP = bindparam("consumer_group", type_=Text)
+_ROW_ID = bindparam("message_id", type_=BigInteger)
+_COLUMNS = "event_id, type, source, subject, time, traceparent, data, stream, number"
+
+# In the order given: that is the order in which the messages of a subject will be applied.
+INSERT_MESSAGES = text(
+    f"""
+    INSERT INTO deferred_messages (consumer_group, error, parked, {_COLUMNS})
+    SELECT :consumer_group, :error, :parked, {_COLUMNS}
+      FROM unnest(:event_ids, :types, :sources, :subjects, :times, :traceparents, :data, :streams, :numbers)
+           WITH ORDINALITY AS new ({_COLUMNS}, message_id)
+     ORDER BY new.message_id
+    """  # noqa: S608  (the columns are a constant)
+).bindparams(
+    _GROUP,
+    bindparam("error", type_=Text),
+    bindparam("parked", type_=Boolean),
+    *text_arrays("event_ids", "types", "sources", "subjects", "times", "traceparents", "streams"),
+    *bytea_arrays("data"),
+    *bigint_arrays("numbers"),
+)
+SELECT_BLOCKED_SUBJECTS = text(
+    "SELECT DISTINCT subject FROM deferred_messages WHERE consumer_group = :consumer_group AND subject = ANY(:subjects)"
+).bindparams(_GROUP, *text_arrays("subjects"))
+
+# The first message of each subject, the longest waiting first; what is parked waits for an operator.
+SELECT_DUE = text(
+    """
+    SELECT message_id FROM deferred_messages AS one
+     WHERE consumer_group = :consumer_group AND NOT parked AND message_id <> ALL(:later)
+       AND NOT EXISTS (SELECT FROM deferred_messages AS before
+                        WHERE (before.consumer_group, before.subject) = (one.consumer_group, one.subject)
+                          AND before.message_id < one.message_id)
+     ORDER BY message_id LIMIT :limit
+    """
+).bindparams(_GROUP, bindparam("limit", type_=Integer), *bigint_arrays("later"))
+
+# Takes messages out, but those that somebody else is at. If what the transaction does with them fails, they stay where
+# they were.
+DEQUEUE = text(
+    """
+    DELETE FROM deferred_messages
+     WHERE message_id IN (SELECT message_id FROM deferred_messages
+                      WHERE message_id = ANY(:places) AND NOT parked ORDER BY message_id FOR UPDATE SKIP LOCKED)
+    RETURNING message_id, set_config('lock_timeout', :patience_ms, true),
+              event_id, split_part(stream, ':', 1), type, source, subject, time, traceparent, data, stream, number
+    """
+).bindparams(*bigint_arrays("places"), bindparam("patience_ms", type_=Text))
+RECORD_FAILURE = text(
+    """
+    UPDATE deferred_messages SET failures = failures + 1, error = :error, parked = failures + 1 >= :failures_max
+     WHERE message_id = :message_id
+    RETURNING parked
+    """
+).bindparams(_ROW_ID, bindparam("error", type_=Text), bindparam("failures_max", type_=Integer))
+COUNT = text(
+    """
+    SELECT count(*) FILTER (WHERE parked), count(*) FILTER (WHERE NOT parked),
+           coalesce(extract(epoch FROM now() - min(deferred_at) FILTER (WHERE NOT parked)), 0)::float8
+      FROM deferred_messages WHERE consumer_group = :consumer_group
+    """
+).bindparams(_GROUP)
+ERROR_LENGTH_MAX = 1000
+
+
+class RetryQueue:
+    """One group's, on the caller's connection."""
+
+    def __init__(self, connection: Connection, group: str) -> None:
+        self._connection = connection
+        self._group = group
+
+    async def find_blocked_subjects(self, subjects: Collection[str]) -> set[str]:
+        """Return the subjects that have a waiting message."""
+        params = {"consumer_group": self._group, "subjects": sorted(subjects)}
+        return set((await self._connection.execute(SELECT_BLOCKED_SUBJECTS, params)).column())
+
+    async def add(self, deliveries: Sequence[Delivery], error: str, *, dead_lettered: bool = False) -> None:
+        if deliveries:
+            await self._connection.execute(
+                INSERT_MESSAGES,
+                {
+                    "consumer_group": self._group,
+                    "error": error[:ERROR_LENGTH_MAX],
+                    "parked": dead_lettered,
+                    "event_ids": [delivery.id for delivery in deliveries],
+                    "types": [delivery.type for delivery in deliveries],
+                    "sources": [delivery.source for delivery in deliveries],
+                    "subjects": [delivery.subject for delivery in deliveries],
+                    "times": [delivery.time for delivery in deliveries],
+                    "traceparents": [delivery.traceparent for delivery in deliveries],
+                    "data": [delivery.data for delivery in deliveries],
+                    "streams": [delivery.stream for delivery in deliveries],
+                    "numbers": [delivery.number for delivery in deliveries],
+                },
+            )
+
+    async def find_due(self, exclude: Collection[int], limit: int) -> Sequence[int]:
+        """Places of messages that nothing comes before, but those in `later`."""
+        params = {"consumer_group": self._group, "later": sorted(exclude), "limit": limit}
+        return (await self._connection.execute(SELECT_DUE, params)).column()
+
+    async def count(self) -> tuple[int, int, float]:
+        """How many are parked, how many others there are, and for how many seconds the oldest of these has waited."""
+        dead_lettered, deferred, oldest_age_seconds = (
+            await self._connection.execute(COUNT, {"consumer_group": self._group})
+        ).one()
+        return dead_lettered, deferred, oldest_age_seconds
+
+    async def dequeue(self, row_ids: Sequence[int], lock_timeout_ms: int) -> list[Delivery]:
+        """Takes messages out, in order; those that somebody else has are missing."""
+        params = {"places": list(row_ids), "patience_ms": str(lock_timeout_ms)}
+        rows = await self._connection.execute(DEQUEUE, params)
+        return [Delivery(*row[2:]) for row in sorted(rows, key=lambda row: row.message_id)]
+
+    async def record_failure(self, row_id: int, error: str, failures_max: int) -> bool:
+        """Counts a failure that was the message's own fault; whether it is parked now."""
+        params = {"message_id": row_id, "error": error[:ERROR_LENGTH_MAX], "failures_max": failures_max}
+        return bool(await self._connection.scalar(RECORD_FAILURE, params))

@@ -1,0 +1,73 @@
+"""Maps errors of asyncpg and SQLAlchemy to errors that tell the caller what it may do next."""
+
+from collections.abc import Iterator
+from contextlib import contextmanager
+
+from asyncpg import InternalClientError, InvalidCachedStatementError, PostgresError
+from sqlalchemy import exc
+
+from libs.kernel.errors import DockyardError, LockTimeoutError, OverloadedError, UnavailableError
+
+DATABASE_ERRORS = (PostgresError, InternalClientError, exc.DBAPIError, OSError)
+
+# SQLSTATE codes and classes, from appendix A of the PostgreSQL manual.
+LOCK_TIMEOUT, DEADLOCK, READ_ONLY = "55P03", "40P01", "25006"
+# Serialization failure, deadlock, statement timeout.
+RETRY_STATES = ("40001", DEADLOCK, "57014")
+# Connection failure, server shutdown, transaction timeouts.
+CONNECTION_LOST_STATES = ("08", "57P", "25P03", "25P04")
+# Out of memory, disk space or connections.
+EXHAUSTED_STATES = ("53",)
+
+
+@contextmanager
+def translate_errors(name: str) -> Iterator[None]:
+    """Raise Unavailable, or a subclass, for a transient failure of database `name`. Other errors pass unchanged."""
+    try:
+        yield
+    except exc.TimeoutError as error:
+        raise OverloadedError(f"all connections to database {name} are busy", retry_after_seconds=1.0) from error
+    except DATABASE_ERRORS as error:
+        if translated := _translate(name, error):
+            raise translated from error
+        raise
+
+
+def _translate(name: str, error: BaseException) -> DockyardError | None:
+    state, cause = sqlstate(error), _driver_error(error)
+    if isinstance(cause, TimeoutError):
+        return UnavailableError(f"database {name} does not respond")
+    if is_connection_lost(error):
+        return UnavailableError(f"the connection to database {name} was lost")
+    if isinstance(cause, InvalidCachedStatementError):
+        return UnavailableError(f"database {name} was migrated during the transaction", code="database-busy")
+    if state == LOCK_TIMEOUT:
+        return LockTimeoutError(f"a lock in database {name} was not granted in time")
+    if state.startswith(RETRY_STATES):
+        return UnavailableError(f"database {name} aborted the transaction ({state})", code="database-busy")
+    if state.startswith((READ_ONLY, *EXHAUSTED_STATES)):
+        return UnavailableError(f"database {name} cannot complete the transaction: {cause.args[0]}")
+    return None
+
+
+def is_connection_lost(error: BaseException) -> bool:
+    """Return whether the connection broke or timed out. A commit that fails this way is in doubt."""
+    if isinstance(error, exc.DBAPIError) and error.connection_invalidated:
+        return True
+    return isinstance(_driver_error(error), OSError | InternalClientError) or sqlstate(error).startswith(
+        CONNECTION_LOST_STATES
+    )
+
+
+def is_stale(error: BaseException) -> bool:
+    """Return whether the error suggests a failover or a network fault, which affects every pooled connection."""
+    return is_connection_lost(error) or sqlstate(error) == READ_ONLY
+
+
+def sqlstate(error: BaseException | None) -> str:
+    """Return the server's error code, or "" if the error did not come from the server."""
+    return getattr(error and _driver_error(error), "sqlstate", None) or ""
+
+
+def _driver_error(error: BaseException) -> BaseException:
+    return error.driver_exception if isinstance(error, exc.DBAPIError) else error

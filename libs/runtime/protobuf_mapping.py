@@ -1,0 +1,61 @@
+"""Messages of a contract, filled from objects whose attributes have the names of the fields."""
+
+from collections.abc import Callable, Mapping
+from datetime import datetime
+from functools import cache
+from typing import Any, TypeVar
+
+from google.protobuf.descriptor import Descriptor, EnumDescriptor
+from google.protobuf.message import Message
+from google.protobuf.message_factory import GetMessageClass
+from google.protobuf.timestamp_pb2 import Timestamp
+
+M = TypeVar("M", bound=Message)
+
+Converter = Callable[[Any], Any]
+
+
+def to_message(message_type: type[M], source: object = None, **overrides: Any) -> M:
+    """The message with what is `given`, and each other field from the attribute of the `source` that has its name.
+
+    None is left out. What is no message yet becomes one in the same way. An enum's values are named as buf wants it:
+    "pending" is `ORDER_STATUS_PENDING` where an `OrderStatus` is wanted.
+    """
+    converters = _field_converters(message_type.DESCRIPTOR)
+    if source is not None:
+        overrides = {name: getattr(source, name) for name in converters if name not in overrides} | overrides
+    return message_type(**{name: converters[name](value) for name, value in overrides.items() if value is not None})
+
+
+def to_timestamp(at: datetime) -> Timestamp:
+    result = Timestamp()
+    result.FromDatetime(at)
+    return result
+
+
+@cache
+def _field_converters(message: Descriptor) -> Mapping[str, Converter]:
+    return {field.name: _field_converter(field) for field in message.fields}
+
+
+def _field_converter(field: Any) -> Converter:
+    convert = _value_converter(field)
+    return (lambda values: [convert(value) for value in values]) if field.is_repeated else convert
+
+
+def _value_converter(field: Any) -> Converter:
+    if field.enum_type is not None:
+        numbers = _enum_numbers(field.enum_type)
+        return lambda value: numbers[value]
+    if field.message_type is None:
+        return lambda value: value
+    if field.message_type.full_name == Timestamp.DESCRIPTOR.full_name:
+        return to_timestamp
+    nested = GetMessageClass(field.message_type)
+    return lambda value: value if isinstance(value, Message) else to_message(nested, value)
+
+
+def _enum_numbers(enum: EnumDescriptor) -> Mapping[str, int]:
+    """What each value is to those who leave the enum's name out."""
+    prefix = "".join(f"_{letter}" if letter.isupper() else letter for letter in enum.name).lstrip("_").upper()
+    return {value.name.removeprefix(f"{prefix}_").lower(): value.number for value in enum.values}

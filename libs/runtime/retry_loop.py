@@ -1,0 +1,32 @@
+"""Loops that outlive what they depend on: the database and the broker go away, and come back."""
+
+from collections.abc import Awaitable, Callable, Mapping
+
+from libs.kernel.errors import InDoubtError, UnavailableError
+from libs.runtime.clock import Clock, raise_if_cancelled
+from libs.telemetry.logs import get_logger
+
+INITIAL_BACKOFF_SECONDS = 0.2
+BACKOFF_SECONDS_MAX = 5.0
+
+log = get_logger(__name__)
+
+
+async def retry_forever(
+    step: Callable[[], Awaitable[None]], clock: Clock, operation: str, log_fields: Mapping[str, str]
+) -> None:
+    """Takes step after step until cancelled. One that fails because a peer is away is taken again, later and later."""
+    failures = 0
+    while True:
+        raise_if_cancelled()
+        try:
+            await step()
+        except (UnavailableError, InDoubtError) as error:
+            failures += 1
+            if failures == 1:
+                log.warning("held up", extra={"operation": operation, **log_fields, "error": error.message})
+            await clock.sleep(min(INITIAL_BACKOFF_SECONDS * 2 ** min(failures - 1, 10), BACKOFF_SECONDS_MAX))
+            continue
+        if failures:
+            log.info("goes on", extra={"operation": operation, **log_fields, "failures": failures})
+        failures = 0

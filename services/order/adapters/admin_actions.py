@@ -1,0 +1,293 @@
+"""What operators do: a line of the saga's log or an event of the order, and who and why, in one transaction."""
+
+from dataclasses import dataclass, replace
+from datetime import datetime
+from typing import Protocol
+
+from sqlalchemy import text
+
+from libs.kernel.errors import ConflictError, DockyardError, IdempotencyKeyReusedError, NotFoundError, UnavailableError
+from libs.runtime.clock import Clock, IdGenerator
+from libs.runtime.connection import Connection
+from libs.runtime.database import Database
+from libs.runtime.failpoints import failpoint
+from libs.saga.entries import Skipped
+from libs.saga.log import COMPENSATING, LogAppend, LogConflictError, LogRecord
+from libs.saga.postgres_log import append_records
+from libs.telemetry.logs import get_logger
+from libs.telemetry.tracing import current_traceparent
+from services.order import domain
+from services.order.adapters.admin_queries import PostgresAdminQueries
+from services.order.adapters.unit_of_work import PostgresUnitOfWork, PostgresUnitOfWorkFactory
+from services.order.admin import (
+    OUTCOME_BY_ACTION,
+    REJECTED,
+    ActionType,
+    AdminActionRecord,
+    AdminActionRequest,
+    AdminActionResult,
+    AdminActionTarget,
+    ParticipantStateReader,
+    SagaTransaction,
+    UncoordinatedTransaction,
+)
+from services.order.admin_actions import (
+    build_evidence_claim,
+    decide_log_entry,
+    decide_saga_event,
+    decide_uncoordinated_event,
+    validate_request,
+    verify_evidence,
+)
+from services.order.choreography import ChoreographyStage, get_stage
+from services.order.domain import CHOREOGRAPHED, Order
+from services.order.ports import ChoreographyTransition, OrderAppend
+
+# One intervention for each key; another under the same key waits here for the first.
+INSERT_ACTION = text(
+    """
+    INSERT INTO operator_actions
+           (action_id, idempotency_key, fingerprint, transaction_id, action_type, step, operator, justification, evidence,
+            outcome, rejected, at, forced, records)
+    VALUES (:action_id, :key, :fingerprint, :transaction_id, :action_type, :step, :operator, :justification, :evidence, '', false, :at,
+            :forced, :records)
+    ON CONFLICT (idempotency_key) WHERE NOT rejected DO NOTHING
+    """
+)
+# What was refused, and to whom; the same request refused again for the same reason adds nothing.
+INSERT_REJECTED_ACTION = text(
+    """
+    INSERT INTO operator_actions
+           (action_id, idempotency_key, fingerprint, transaction_id, action_type, step, operator, justification, evidence,
+            outcome, rejected, at, forced, records)
+    VALUES (:action_id, :key, :fingerprint, :transaction_id, :action_type, :step, :operator, :justification, :evidence, :outcome, true, :at,
+            :forced, :records)
+    ON CONFLICT (idempotency_key, fingerprint, outcome) WHERE rejected DO NOTHING
+    """
+)
+SELECT_ACTION_BY_KEY = text(
+    """
+    SELECT fingerprint, action_id, transaction_id, action_type, step, operator, justification, evidence, outcome, at,
+           forced, records
+      FROM operator_actions WHERE idempotency_key = :key AND NOT rejected
+    """
+)
+UPDATE_OUTCOME = text("UPDATE operator_actions SET step = :step, outcome = :outcome WHERE action_id = :action_id")
+# Where a choreography is, which is locked.
+SELECT_CHOREOGRAPHY_STATUS = text("SELECT status FROM choreographies WHERE order_id = :order_id")
+
+log = get_logger(__name__)
+
+
+class SagaResumer(Protocol):
+    """Who runs sagas in this process; while it may not, another process finds what is to be done."""
+
+    async def resume(self, saga_id: str) -> None: ...
+
+
+@dataclass(frozen=True, slots=True)
+class _AppliedAction:
+    """What came of it: the outcome for the record, the step it was about, and the order as it is now."""
+
+    outcome: str
+    step: str
+    order: Order
+
+
+class PostgresAdminActionService:
+    """Carries interventions out, and checks proofs against the services' `records`.
+
+    `units` hears of what they committed, `runner` of sagas that may go on.
+    """
+
+    def __init__(
+        self,
+        database: Database,
+        queries: PostgresAdminQueries,
+        uow_factory: PostgresUnitOfWorkFactory,
+        resumer: SagaResumer,
+        participant_states: ParticipantStateReader,
+        clock: Clock,
+    ) -> None:
+        self._database = database
+        self._queries = queries
+        self._uow_factory = uow_factory
+        self._resumer = resumer
+        self._participant_states = participant_states
+        self._clock = clock
+        self._ids = IdGenerator(clock)
+
+    async def execute(self, request: AdminActionRequest) -> AdminActionResult:
+        """Raises Invalid, NotFound, Mismatch, Conflict; a repeat under the same key changes nothing."""
+        draft = self._build_record(validate_request(request))
+        try:
+            action = await self._execute(request, draft)
+        except (ConflictError, IdempotencyKeyReusedError, NotFoundError) as error:
+            await self._record_rejection(request, draft, error)
+            raise
+        return AdminActionResult(action, await self._queries.get(request.transaction_id))
+
+    async def _execute(self, request: AdminActionRequest, draft: AdminActionRecord) -> AdminActionRecord:
+        target = await self._queries.load_target(request.transaction_id)
+        # Before the transaction: nobody is asked while it is open.
+        needs_evidence = request.action_type in {ActionType.SKIP, ActionType.CLOSE}
+        states = await self._participant_states.fetch(target.order_id) if needs_evidence else ()
+        draft = replace(draft, records="; ".join(map(str, states)))
+        async with self._database.transaction() as connection:
+            previous = await _claim_or_load_previous(connection, request, draft)
+            if previous is not None:
+                return previous
+            uow = self._uow_factory.join(connection)
+            applied = await _apply_action(connection, uow, request, target, draft.at)
+            claim = build_evidence_claim(request, target, applied.step, applied.order)
+            if claim is not None and not request.force:
+                verify_evidence(claim, states)
+            action = replace(draft, step=applied.step or draft.step, outcome=applied.outcome)
+            await connection.execute(
+                UPDATE_OUTCOME, {"step": action.step, "outcome": action.outcome, "action_id": action.action_id}
+            )
+            failpoint("order.commit.before")
+        failpoint("order.commit.after")
+        _log_action("operator intervened", action)
+        await self._notify_committed(request, target, uow)
+        return action
+
+    async def _record_rejection(
+        self, request: AdminActionRequest, draft: AdminActionRecord, error: DockyardError
+    ) -> None:
+        action = replace(draft, outcome=f"{REJECTED}: {error.code}")
+        _log_action("operator refused", action)
+        async with self._database.transaction() as connection:
+            await connection.execute(INSERT_REJECTED_ACTION, {**_to_row(request, action), "outcome": action.outcome})
+
+    def _build_record(self, request: AdminActionRequest) -> AdminActionRecord:
+        return AdminActionRecord(
+            action_id=self._ids.new("act"),
+            transaction_id=request.transaction_id,
+            action_type=request.action_type.value,
+            step=request.step,
+            operator=request.operator,
+            justification=request.justification,
+            evidence=request.evidence,
+            outcome="",
+            at=self._clock.now(),
+            forced=request.force,
+        )
+
+    async def _notify_committed(
+        self, request: AdminActionRequest, target: AdminActionTarget, uow: PostgresUnitOfWork
+    ) -> None:
+        """Everybody who acts on what was committed; who does not hear of it finds it by itself."""
+        if uow.committed.orders:
+            self._uow_factory.notify_committed(uow)
+        if (
+            isinstance(target, SagaTransaction)
+            and target.state.parked is not None
+            and request.action_type is not ActionType.CLOSE
+        ):
+            await self._resumer.resume(request.transaction_id)
+
+
+async def _apply_action(
+    connection: Connection,
+    uow: PostgresUnitOfWork,
+    request: AdminActionRequest,
+    target: AdminActionTarget,
+    at: datetime,
+) -> _AppliedAction:
+    is_choreographed = isinstance(target, UncoordinatedTransaction) and target.coordination == CHOREOGRAPHED
+    if is_choreographed:
+        await uow.choreographies.lock([target.order_id])
+    order = (await uow.orders.load({target.order_id})).get(target.order_id)
+    if order is None:
+        raise NotFoundError(f"there is no order {target.order_id}")
+    if isinstance(target, SagaTransaction):
+        step = await _append_saga_log_entry(connection, request, target, order, at)
+        event = decide_saga_event(request, target, order, at)
+    else:
+        step, event = "", decide_uncoordinated_event(request, order, target, at)
+    updated = await _append_event(uow, order, event) if event is not None else order
+    if is_choreographed:
+        await _update_choreography_stage(connection, uow, target, updated)
+    return _AppliedAction(OUTCOME_BY_ACTION.get(request.action_type) or f"order-{updated.status}", step, updated)
+
+
+async def _append_event(uow: PostgresUnitOfWork, order: Order, event: domain.OrderChangeEvent) -> Order:
+    """The order after the event, written."""
+    append = OrderAppend(domain.evolve(order, event), order.version, (event,), current_traceparent())
+    (stored,) = await uow.orders.append([append])
+    if stored is None:
+        raise UnavailableError("the order changed meanwhile", code="version-conflict")
+    return stored
+
+
+def _to_row(request: AdminActionRequest, action: AdminActionRecord) -> dict[str, object]:
+    return {
+        "action_id": action.action_id,
+        "key": request.key,
+        "fingerprint": request.fingerprint,
+        "transaction_id": action.transaction_id,
+        "action_type": action.action_type,
+        "step": action.step,
+        "operator": action.operator,
+        "justification": action.justification,
+        "evidence": action.evidence,
+        "at": action.at,
+        "forced": action.forced,
+        "records": action.records,
+    }
+
+
+def _log_action(message: str, action: AdminActionRecord) -> None:
+    extra = {
+        "transaction_id": action.transaction_id,
+        "action_type": action.action_type,
+        "step": action.step,
+        "operator": action.operator,
+    }
+    log.warning(message, extra={**extra, "justification": action.justification, "outcome": action.outcome})
+
+
+async def _claim_or_load_previous(
+    connection: Connection, request: AdminActionRequest, draft: AdminActionRecord
+) -> AdminActionRecord | None:
+    """What an earlier request under this key did; None when this is the first. Raises Mismatch."""
+    if await connection.count(INSERT_ACTION, _to_row(request, draft)):
+        return None
+    fingerprint, *columns = (await connection.execute(SELECT_ACTION_BY_KEY, {"key": request.key})).one()
+    if fingerprint != request.fingerprint:
+        raise IdempotencyKeyReusedError("this Idempotency-Key was used with a different request; use a new key")
+    return AdminActionRecord(*columns)
+
+
+async def _append_saga_log_entry(
+    connection: Connection, request: AdminActionRequest, target: SagaTransaction, order: Order, at: datetime
+) -> str:
+    """Writes what the intervention is to the saga's log, if anything; the step it skips."""
+    entry = decide_log_entry(request, target, order)
+    if entry is None:
+        return ""
+    stored = target.stored
+    log_append = LogAppend(stored.instance.saga_id, [LogRecord(stored.records[-1].seq + 1, at, entry)])
+    try:
+        await append_records(connection, [log_append])
+    except LogConflictError:
+        raise _concurrent_update_error() from None
+    return entry.step if isinstance(entry, Skipped) else ""
+
+
+async def _update_choreography_stage(
+    connection: Connection, uow: PostgresUnitOfWork, target: AdminActionTarget, order: Order
+) -> None:
+    """Notes where the choreography is now, with a new deadline, if it is still where the operator saw it."""
+    assert isinstance(target, UncoordinatedTransaction), "a saga has a coordinator"
+    expected_status = ChoreographyStage.ABORTED if target.status == COMPENSATING else target.status
+    if await connection.scalar(SELECT_CHOREOGRAPHY_STATUS, {"order_id": target.order_id}) != expected_status:
+        raise _concurrent_update_error()
+    stage = get_stage(order)
+    event = "CheckoutAborted" if stage is ChoreographyStage.ABORTED else ""
+    await uow.choreographies.update_stages([ChoreographyTransition(order.order_id, stage, event)])
+
+
+def _concurrent_update_error() -> ConflictError:
+    return ConflictError("somebody else went on with it meanwhile: look again", code="concurrent-update")

@@ -1,0 +1,123 @@
+"""The CQRS read model of orders: the projection that applies order events to the `order_view` table."""
+
+from collections.abc import Mapping, Sequence
+from datetime import datetime
+from typing import Any
+
+import msgspec
+from sqlalchemy import text
+
+from libs.eventsourcing.store import RecordedEvent
+from libs.kernel.money import Money
+from libs.runtime.connection import Connection
+from libs.runtime.sql import bigint_arrays, integer_arrays, text_arrays, timestamp_arrays
+from services.order.adapters.codec import CODEC
+from services.order.domain import Address, Order, OrderPlaced, OrderStatus, create_order, evolve
+
+PROJECTION_NAME = "order_view"
+
+# Every order placed in this batch, as it stands after the batch; one that is newer already stays as it is.
+UPSERT_ORDERS = text(
+    """
+    INSERT INTO order_view (order_id, customer_id, status, reason, coordination, lines, total_minor, currency,
+                            ship_to, placed_at, updated_at, version)
+    SELECT order_id, customer_id, status, reason, coordination, lines::jsonb, total_minor, currency,
+           ship_to::jsonb, placed_at, updated_at, version
+      FROM unnest(:order_id, :customer_id, :status, :reason, :coordination, :lines, :total_minor, :currency,
+                  :ship_to, :placed_at, :updated_at, :version)
+           AS new (order_id, customer_id, status, reason, coordination, lines, total_minor, currency,
+                   ship_to, placed_at, updated_at, version)
+    ON CONFLICT (order_id) DO UPDATE
+       SET status = excluded.status, reason = excluded.reason, updated_at = excluded.updated_at,
+           version = excluded.version
+     WHERE order_view.version < excluded.version
+    """
+).bindparams(
+    *text_arrays("order_id", "customer_id", "status", "reason", "coordination", "lines", "currency", "ship_to"),
+    *bigint_arrays("total_minor"),
+    *timestamp_arrays("placed_at", "updated_at"),
+    *integer_arrays("version"),
+)
+
+# Every older order this batch changed, as it stands after the batch.
+UPDATE_ORDERS = text(
+    """
+    UPDATE order_view AS view
+       SET status = new.status, reason = new.reason, updated_at = new.updated_at, version = new.version
+      FROM unnest(:order_id, :status, :reason, :updated_at, :version)
+           AS new (order_id, status, reason, updated_at, version)
+     WHERE view.order_id = new.order_id AND view.version < new.version
+    """
+).bindparams(*text_arrays("order_id", "status", "reason"), *timestamp_arrays("updated_at"), *integer_arrays("version"))
+
+# What the older orders looked like before this batch, as much of it as a change needs.
+SELECT_STATUSES = text(
+    "SELECT order_id, status, reason, version FROM order_view WHERE order_id = ANY(:order_ids)"
+).bindparams(*text_arrays("order_ids"))
+
+
+async def apply_events(connection: Connection, events: Sequence[RecordedEvent]) -> None:
+    """Brings the view up to these events: one insert, one update, however many there are."""
+    placed: dict[str, Order] = {}
+    changed: dict[str, list[RecordedEvent]] = {}
+    for recorded in events:
+        if recorded.version == 1:
+            event = CODEC.decode(recorded.type, recorded.data)
+            assert isinstance(event, OrderPlaced), recorded.type
+            placed[recorded.stream_id] = create_order(event)
+        elif recorded.stream_id in placed:
+            event = CODEC.decode(recorded.type, recorded.data)
+            assert not isinstance(event, OrderPlaced), recorded.stream_id
+            placed[recorded.stream_id] = evolve(placed[recorded.stream_id], event)
+        else:
+            changed.setdefault(recorded.stream_id, []).append(recorded)
+    if changed:
+        await _update_existing(connection, changed)
+    if placed:
+        await connection.execute(UPSERT_ORDERS, _insert_columns(list(placed.values())))
+
+
+async def _update_existing(connection: Connection, changed: Mapping[str, Sequence[RecordedEvent]]) -> None:
+    rows = await connection.execute(SELECT_STATUSES, {"order_ids": list(changed)})
+    before = {order_id: (status, reason, version) for order_id, status, reason, version in rows}
+    after = [_apply_new_events(order_id, *before[order_id], events) for order_id, events in changed.items()]
+    columns = zip(*after, strict=True)
+    names = ("order_id", "status", "reason", "updated_at", "version")
+    await connection.execute(UPDATE_ORDERS, {name: list(values) for name, values in zip(names, columns, strict=True)})
+
+
+def _apply_new_events(
+    order_id: str, status: str, reason: str, version: int, events: Sequence[RecordedEvent]
+) -> tuple[str, str, str, datetime, int]:
+    """Folds the events that are new to the view onto the part of an order that they change."""
+    order = _build_partial_order(order_id, OrderStatus(status), reason, version, events[-1].recorded_at)
+    for recorded in events:
+        if recorded.version <= version:
+            continue
+        assert recorded.version == order.version + 1, f"{order_id} lacks what came before version {recorded.version}"
+        event = CODEC.decode(recorded.type, recorded.data)
+        assert not isinstance(event, OrderPlaced), order_id
+        order = evolve(order, event)
+    return order_id, order.status.value, order.reason, order.updated_at, order.version
+
+
+def _build_partial_order(order_id: str, status: OrderStatus, reason: str, version: int, at: datetime) -> Order:
+    empty_address = Address("", "", "", "", "")
+    return Order(order_id, "", status, reason, "", (), Money(0, "EUR"), empty_address, at, at, version)
+
+
+def _insert_columns(orders: Sequence[Order]) -> dict[str, list[Any]]:
+    return {
+        "order_id": [order.order_id for order in orders],
+        "customer_id": [order.customer_id for order in orders],
+        "status": [order.status.value for order in orders],
+        "reason": [order.reason for order in orders],
+        "coordination": [order.coordination for order in orders],
+        "lines": [msgspec.json.encode(order.lines).decode() for order in orders],
+        "total_minor": [order.total.minor_units for order in orders],
+        "currency": [order.total.currency for order in orders],
+        "ship_to": [msgspec.json.encode(order.ship_to).decode() for order in orders],
+        "placed_at": [order.placed_at for order in orders],
+        "updated_at": [order.updated_at for order in orders],
+        "version": [order.version for order in orders],
+    }

@@ -1,0 +1,114 @@
+"""What the participants did for an order, as they say themselves; asked all at once, and not for long."""
+
+import asyncio
+from collections.abc import Mapping, Sequence
+from datetime import UTC, datetime
+
+from dockyard_contracts.participant.v1 import participant_pb2
+from libs.kernel.errors import DockyardError
+from libs.resilience.service_client import ServiceClient
+from libs.runtime.clock import Clock
+from services.order.adapters.participant_contracts import CONTRACTS
+from services.order.admin import ParticipantState
+from services.order.read_model import HoldInterval, ParticipantHistory, TimelineEntry, TimelineEntryKind
+from services.order.timeline import purged_placeholder
+
+# Timeout for checking an operator's evidence. A participant that does not respond counts as contradicting it.
+EVIDENCE_CHECK_TIMEOUT_SECONDS = 5.0
+
+
+class GrpcAuditTrailReader:
+    """Asks each service; one that is down or too slow is "unavailable"."""
+
+    def __init__(self, clients: Mapping[str, ServiceClient], clock: Clock, timeout_seconds: float) -> None:
+        self._clients = clients
+        self._timeout_seconds = timeout_seconds
+        self._stubs = {name: client.stub(CONTRACTS[name].stub) for name, client in clients.items()}
+        self._clock = clock
+
+    async def fetch(self, order_id: str) -> Sequence[ParticipantHistory]:
+        async with asyncio.TaskGroup() as group:
+            tasks = [group.create_task(self._fetch_history(name, order_id)) for name in self._stubs]
+        return [task.result() for task in tasks]
+
+    async def _fetch_history(self, service: str, order_id: str) -> ParticipantHistory:
+        try:
+            trail = await self.fetch_trail(service, order_id, self._timeout_seconds)
+        except DockyardError as error:
+            placeholder = TimelineEntry(
+                self._clock.now(), service, "unavailable", detail=error.message, kind=TimelineEntryKind.UNAVAILABLE
+            )
+            return ParticipantHistory([placeholder])
+        history = _to_history(service, trail)
+        return (
+            ParticipantHistory([*history.entries, purged_placeholder(self._clock.now(), service)])
+            if trail.purged
+            else history
+        )
+
+    async def fetch_trail(self, service: str, order_id: str, timeout_seconds: float) -> participant_pb2.Trail:
+        """The service's own record. Raises what it raises, Unavailable or InDoubt."""
+        request = CONTRACTS[service].trail(transaction_id=order_id)
+        trail: participant_pb2.Trail = (
+            await self._clients[service].read(self._stubs[service].GetTrail, request, timeout_seconds)
+        ).trail
+        return trail
+
+    @property
+    def services(self) -> Sequence[str]:
+        return tuple(self._stubs)
+
+
+class GrpcParticipantStateReader:
+    """What stands of an order in each service, for those who check an operator's proof."""
+
+    def __init__(self, trails: GrpcAuditTrailReader) -> None:
+        self._trails = trails
+
+    async def fetch(self, order_id: str) -> Sequence[ParticipantState]:
+        async with asyncio.TaskGroup() as group:
+            tasks = [group.create_task(self._fetch_state(service, order_id)) for service in self._trails.services]
+        return [task.result() for task in tasks]
+
+    async def _fetch_state(self, service: str, order_id: str) -> ParticipantState:
+        try:
+            trail = await self._trails.fetch_trail(service, order_id, EVIDENCE_CHECK_TIMEOUT_SECONDS)
+        except DockyardError as error:
+            return ParticipantState(service, unavailable_reason=error.message)
+        if trail.purged:
+            return ParticipantState(service, unavailable_reason="what it did is not kept any more")
+        active_effects = tuple(effect.description for effect in trail.active_effects)
+        return ParticipantState(
+            service,
+            active_effects,
+            is_final=bool(active_effects) and all(effect.final for effect in trail.active_effects),
+        )
+
+
+def _to_history(service: str, trail: participant_pb2.Trail) -> ParticipantHistory:
+    return ParticipantHistory(
+        [
+            TimelineEntry(
+                _from_unix_ms(item.at_unix_ms),
+                service,
+                item.description,
+                item.step,
+                detail=item.detail,
+                kind=TimelineEntryKind.EFFECT,
+            )
+            for item in trail.events
+        ],
+        [
+            HoldInterval(
+                item.description,
+                service,
+                _from_unix_ms(item.since_unix_ms),
+                _from_unix_ms(item.until_unix_ms) if item.until_unix_ms else None,
+            )
+            for item in trail.holds
+        ],
+    )
+
+
+def _from_unix_ms(unix_ms: int) -> datetime:
+    return datetime.fromtimestamp(unix_ms / 1000, UTC)

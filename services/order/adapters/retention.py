@@ -1,0 +1,75 @@
+"""Which orders are over, and what is deleted of those of long ago: all but their own events and view."""
+
+from collections.abc import Collection, Sequence
+
+from sqlalchemy import text
+
+from libs.participant.retention import ORDER_ID_PREFIX, idempotency_key_purge
+from libs.runtime.clock import Clock
+from libs.runtime.database import Database
+from libs.runtime.purge import PurgeTask, purge_by_id_range
+from libs.runtime.settings import RetentionSettings
+from libs.runtime.sql import text_arrays
+from libs.saga.retention import PURGE_ENDED_SAGAS
+
+# Decided orders with which nobody goes on. One that is cancelled afterwards is another transaction: its participants
+# take back what their own records have.
+SELECT_FINISHED_ORDERS = text(
+    """
+    SELECT order_id FROM order_view
+     WHERE order_id = ANY(:order_ids) AND status <> 'pending'
+       AND NOT EXISTS (SELECT FROM sagas
+                        WHERE saga_id >= order_view.order_id AND saga_id < order_view.order_id || '0'
+                          AND sagas.status <> 'ended')
+       AND NOT EXISTS (SELECT FROM choreographies
+                        WHERE choreographies.order_id = order_view.order_id AND choreographies.status <> 'ended')
+    """
+).bindparams(*text_arrays("order_ids"))
+
+# Ended checkouts that nobody coordinated, with what was heard of them, oldest first.
+PURGE_CHOREOGRAPHIES = text(
+    """
+    WITH old AS (
+        SELECT order_id FROM choreographies
+         WHERE order_id > :after AND order_id < :before AND status = 'ended'
+           AND last_progress_at < now() - make_interval(secs => :seconds)
+         ORDER BY order_id LIMIT :limit
+           FOR UPDATE SKIP LOCKED
+    ), heard AS (
+        DELETE FROM choreography_log USING old WHERE choreography_log.order_id = old.order_id
+    ), forgotten AS (
+        DELETE FROM choreographies USING old WHERE choreographies.order_id = old.order_id
+    )
+    SELECT count(*), max(order_id) FROM old
+    """
+)
+
+# A key's answer is the order it stands for; a request that was refused has none.
+ORDER_DECIDED_CONDITION = """
+    (answer IS NULL OR EXISTS (SELECT FROM order_view
+                                WHERE order_id = convert_from(result, 'UTF8') AND status <> 'pending'))
+"""
+
+
+class FinishedOrderLookup:
+    """Tells participants what they may forget."""
+
+    def __init__(self, database: Database) -> None:
+        self._database = database
+
+    async def list_ended(self, transaction_ids: Sequence[str]) -> Collection[str]:
+        async with self._database.read() as connection:
+            return (await connection.execute(SELECT_FINISHED_ORDERS, {"order_ids": list(transaction_ids)})).column()
+
+
+def build_purge_jobs(database: Database, settings: RetentionSettings, clock: Clock) -> Sequence[PurgeTask]:
+    """All that this service deletes by itself."""
+    retention_days = settings.transaction_history_retention_days
+    steps_by_kind = {
+        "idempotency keys": idempotency_key_purge(
+            database, settings.idempotency_key_retention_days, ORDER_DECIDED_CONDITION
+        ),
+        "sagas": purge_by_id_range(database, PURGE_ENDED_SAGAS, ORDER_ID_PREFIX, retention_days, clock),
+        "choreographies": purge_by_id_range(database, PURGE_CHOREOGRAPHIES, ORDER_ID_PREFIX, retention_days, clock),
+    }
+    return [PurgeTask(kind, steps, clock, settings.purge_interval_seconds) for kind, steps in steps_by_kind.items()]

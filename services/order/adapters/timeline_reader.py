@@ -1,0 +1,79 @@
+"""Reads what an order's timeline is built from, out of this service's records and the others'."""
+
+from sqlalchemy import text
+
+from libs.runtime.clock import Clock
+from libs.runtime.database import Database
+from libs.saga.log import SagaLog, StoredSaga
+from libs.telemetry.tracing import parse_trace_id
+from services.order.adapters.codec import CODEC, decode_order
+from services.order.adapters.queries import PostgresOrderQueries
+from services.order.choreography import ChoreographyStage
+from services.order.domain import CHOREOGRAPHED
+from services.order.read_model import AuditTrailReader, OrderTimeline
+from services.order.timeline import ChoreographyLogEntry, ChoreographyState, OrderFacts, TimedEvent, build_timeline
+
+# The saga that fulfils an order and those that were asked to take it back, oldest first.
+SELECT_SAGA_IDS = text(
+    """
+    SELECT saga_id FROM sagas
+     WHERE saga_id = :order_id OR (saga_id > :order_id || '/cancel/' AND saga_id < :order_id || '/cancel0')
+     ORDER BY started_at
+    """
+)
+SELECT_CHOREOGRAPHY = text(
+    "SELECT status, last_event, last_progress_at, parked_reason FROM choreographies WHERE order_id = :order_id"
+)
+# What was heard, in that order; a checkout has some ten messages.
+SELECT_CHOREOGRAPHY_LOG = text(
+    "SELECT at, event, detail FROM choreography_log WHERE order_id = :order_id ORDER BY number LIMIT :limit"
+)
+LOG_ENTRIES_MAX = 200
+
+
+class PostgresTimelineReader:
+    """Reads one order's story, whatever coordinates it. Raises NotFound."""
+
+    def __init__(
+        self,
+        database: Database,
+        saga_log: SagaLog,
+        queries: PostgresOrderQueries,
+        trails: AuditTrailReader,
+        clock: Clock,
+    ) -> None:
+        self._database = database
+        self._log = saga_log
+        self._queries = queries
+        self._trails = trails
+        self._clock = clock
+
+    async def get(self, order_id: str) -> tuple[OrderTimeline, int]:
+        facts = await self._load_facts(order_id)
+        return build_timeline(facts, await self._trails.fetch(order_id), self._clock.now()), facts.order.position
+
+    async def _load_facts(self, order_id: str) -> OrderFacts:
+        events = await self._queries.get_events(order_id)
+        order = decode_order(events)
+        choreography = await self._load_choreography(order_id) if order.coordination == CHOREOGRAPHED else None
+        timed_events = [TimedEvent(event.recorded_at, CODEC.decode(event.type, event.data)) for event in events]
+        trace_id = parse_trace_id(events[0].traceparent)
+        return OrderFacts(order, trace_id, timed_events, await self._load_sagas(order_id), choreography)
+
+    async def _load_sagas(self, order_id: str) -> list[StoredSaga]:
+        async with self._database.read() as connection:
+            saga_ids = list((await connection.execute(SELECT_SAGA_IDS, {"order_id": order_id})).column())
+        stored = await self._log.load(saga_ids)
+        return [stored[saga_id] for saga_id in saga_ids if saga_id in stored]
+
+    async def _load_choreography(self, order_id: str) -> ChoreographyState | None:
+        async with self._database.read() as connection:
+            row = (await connection.execute(SELECT_CHOREOGRAPHY, {"order_id": order_id})).one_or_none()
+            if row is None:
+                return None
+            log_rows = await connection.execute(
+                SELECT_CHOREOGRAPHY_LOG, {"order_id": order_id, "limit": LOG_ENTRIES_MAX}
+            )
+            stage, last_event, last_progress_at, parked_reason = row
+            entries = [ChoreographyLogEntry(at, event, detail) for at, event, detail in log_rows]
+            return ChoreographyState(ChoreographyStage(stage), last_event, last_progress_at, parked_reason, entries)

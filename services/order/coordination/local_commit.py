@@ -1,0 +1,39 @@
+"""The last step of a checkout: confirms or rejects the order in the transaction that ends its saga's log."""
+
+from collections.abc import Collection, Sequence
+
+from libs.saga.local_commit import LocalCommit
+from libs.saga.log import LogAppend, LogConflictError
+from services.order.coordination.local_participant import LocalOrderParticipant
+from services.order.handlers import OrderWriteResult, execute_commands
+from services.order.ports import UnitOfWorkFactory
+
+
+class OrderLocalCommitter:
+    """Ends many checkouts in one transaction. The executor ends those that are left out step by step."""
+
+    participant = "order"
+
+    def __init__(self, uow_factory: UnitOfWorkFactory, local_participant: LocalOrderParticipant) -> None:
+        self._uow_factory = uow_factory
+        self._local_participant = local_participant
+
+    async def commit(self, commits: Sequence[LocalCommit], appends: Sequence[LogAppend]) -> Collection[str] | None:
+        pending = [
+            (commit.log_append, change)
+            for commit in commits
+            if (change := self._local_participant.to_order_command(commit.command, commit.context, commit.traceparent))
+            is not None
+        ]
+        try:
+            async with self._uow_factory.open() as uow:
+                outcomes = await execute_commands(uow, [change for _, change in pending])
+                committed = [
+                    log_append
+                    for (log_append, _), outcome in zip(pending, outcomes, strict=True)
+                    if isinstance(outcome, OrderWriteResult) and outcome.changed
+                ]
+                await uow.sagas.append_log([*committed, *appends])
+        except LogConflictError:
+            return None
+        return [log_append.saga_id for log_append in committed]

@@ -1,0 +1,50 @@
+"""The order service as a participant of its own sagas: confirm, reject, cancel."""
+
+from libs.kernel.errors import NotFoundError
+from libs.runtime.batching import Batcher
+from libs.runtime.clock import Clock
+from libs.saga.definition import Command
+from libs.saga.step_invoker import CommandContext
+from libs.telemetry.tracing import current_traceparent
+from services.order.handlers import (
+    CloseUnconfirmedOrder,
+    ConfirmOrder,
+    MarkCancelled,
+    OrderCommand,
+    OrderWriteResult,
+    RejectCancel,
+)
+
+StepResult = dict[str, str]
+
+
+class LocalOrderParticipant:
+    """Takes an order one step on through the same batches as everybody else's requests."""
+
+    def __init__(self, command_batcher: Batcher[OrderCommand, OrderWriteResult], clock: Clock) -> None:
+        self._command_batcher = command_batcher
+        self._clock = clock
+
+    async def execute(self, command: Command, context: CommandContext) -> StepResult:
+        order_command = self.to_order_command(command, context, current_traceparent())
+        if order_command is not None:
+            await self._command_batcher.submit(order_command)
+        return {}
+
+    def to_order_command(self, command: Command, context: CommandContext, traceparent: str) -> OrderCommand | None:
+        """What the command asks of the order, in this trace; None for what is done already."""
+        order_id, now = command.transaction_id, self._clock.now()
+        match command.name:
+            case "accept-order":
+                # Done in the commit that started the saga.
+                return None
+            case "confirm-order":
+                return ConfirmOrder(order_id, now, traceparent)
+            case "reject-order":
+                return CloseUnconfirmedOrder(order_id, context.undo_code, context.undo_message, now, traceparent)
+            case "mark-cancelled":
+                return MarkCancelled(order_id, now, traceparent)
+            case "reject-cancel":
+                return RejectCancel(order_id, context.undo_code, now, traceparent)
+            case unknown:
+                raise NotFoundError(f"the order service has no command {unknown}")

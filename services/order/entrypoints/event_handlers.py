@@ -1,0 +1,115 @@
+"""What the order service hears: the catalogue, which parcels left, and how checkouts that nobody coordinates move."""
+
+from collections.abc import Callable, Mapping, Sequence
+from datetime import UTC
+from functools import partial
+from typing import Any
+
+from dockyard_contracts.events.v1 import events_pb2
+from libs.choreography.events import EVENT_TYPE_PREFIX, MESSAGE_TYPES, RuleMatch, match_rules
+from libs.choreography.key_ordering import split_by_key
+from libs.kernel.errors import DockyardError, RejectedError
+from libs.messaging.event import Delivery
+from libs.messaging.redelivery import AfterCommit
+from libs.runtime.clock import Clock
+from libs.telemetry.logs import get_logger
+from services.order.choreography import CONSUMED_EVENTS, RULES
+from services.order.handlers import CloseUnconfirmedOrder, ConfirmOrder, MarkShipped, OrderWriteResult, execute_commands
+from services.order.ports import ObservedEvent, UnitOfWorkFactory
+
+# Everything the others say; what the order says itself it knows.
+CHECKOUT_EVENT_TYPES = tuple(EVENT_TYPE_PREFIX + event for event in CONSUMED_EVENTS)
+# What each event says in a word, in the first of these fields that it has.
+DETAIL_FIELDS = ("code", "payment_id", "shipment_id")
+
+log = get_logger(__name__)
+
+
+class ProductEventHandler:
+    """Applies inventory's product events to the local catalogue."""
+
+    def __init__(self, uow_factory: UnitOfWorkFactory) -> None:
+        self._uow_factory = uow_factory
+
+    async def apply(self, connection: Any, deliveries: Sequence[Delivery]) -> None:
+        newest: dict[str, events_pb2.ProductListed] = {}
+        for delivery in deliveries:
+            if delivery.type != events_pb2.ProductListed.DESCRIPTOR.full_name:
+                continue
+            product = events_pb2.ProductListed.FromString(delivery.data)
+            if product.sku not in newest or newest[product.sku].revision < product.revision:
+                newest[product.sku] = product
+        await self._uow_factory.join(connection).catalogue.upsert(newest.values())
+
+
+class ShipmentEventHandler:
+    """Notes in each order's history that its parcel left."""
+
+    def __init__(self, uow_factory: UnitOfWorkFactory) -> None:
+        self._uow_factory = uow_factory
+
+    async def apply(self, connection: Any, deliveries: Sequence[Delivery]) -> AfterCommit | None:
+        dispatched = [
+            (events_pb2.ShipmentDispatched.FromString(delivery.data), delivery.traceparent)
+            for delivery in deliveries
+            if delivery.type == events_pb2.ShipmentDispatched.DESCRIPTOR.full_name
+        ]
+        # One change for each order: an order has one live shipment, and a repeat changes nothing.
+        commands = {
+            event.order_id: MarkShipped(event.order_id, event.shipment_id, event.at.ToDatetime(tzinfo=UTC), traceparent)
+            for event, traceparent in dispatched
+        }
+        if not commands:
+            return None
+        uow = self._uow_factory.join(connection)
+        outcomes = await execute_commands(uow, list(commands.values()))
+        for command, outcome in zip(commands.values(), outcomes, strict=True):
+            _log_or_raise(outcome, command.order_id, log.warning, "a parcel left for an order that is not confirmed")
+        return partial(self._uow_factory.notify_committed, uow)
+
+
+class CheckoutEventHandler:
+    """Notes that choreographed checkouts move, and ends each order the way its checkout ended."""
+
+    def __init__(self, uow_factory: UnitOfWorkFactory, clock: Clock) -> None:
+        self._uow_factory = uow_factory
+        self._clock = clock
+
+    async def apply(self, connection: Any, deliveries: Sequence[Delivery]) -> AfterCommit:
+        """Raises NotFound, DecodeError, and what the database says when the same may be tried again."""
+        uow = self._uow_factory.join(connection)
+        for batch in split_by_key(deliveries):
+            await uow.choreographies.record_events(
+                [_to_observed_event(item) for item in batch if item.type in CHECKOUT_EVENT_TYPES]
+            )
+            triggered = match_rules(RULES, batch)
+            outcomes = await execute_commands(uow, [self._to_command(item) for item in triggered])
+            for reaction, outcome in zip(triggered, outcomes, strict=True):
+                # The withdrawal that overtook a confirmation takes everything back: it needs no answer.
+                _log_or_raise(outcome, reaction.order_id, log.info, "a checkout was withdrawn before it was confirmed")
+        return partial(self._uow_factory.notify_committed, uow)
+
+    def _to_command(self, reaction: RuleMatch) -> ConfirmOrder | CloseUnconfirmedOrder:
+        event, now = reaction.event, self._clock.now()
+        if isinstance(event, events_pb2.ShipmentBooked):
+            return ConfirmOrder(reaction.order_id, now, reaction.traceparent)
+        return CloseUnconfirmedOrder(reaction.order_id, event.code, event.message, now, reaction.traceparent)
+
+
+def _to_observed_event(delivery: Delivery) -> ObservedEvent:
+    name = delivery.type.removeprefix(EVENT_TYPE_PREFIX)
+    event: Any = MESSAGE_TYPES[name].FromString(delivery.data)
+    fields: Mapping[str, Any] = event.DESCRIPTOR.fields_by_name
+    return ObservedEvent(
+        delivery.subject, name, next((str(getattr(event, field)) for field in DETAIL_FIELDS if field in fields), "")
+    )
+
+
+def _log_or_raise(
+    outcome: OrderWriteResult | DockyardError, order_id: str, log_method: Callable[..., None], message: str
+) -> None:
+    """A refusal is worth a line in the log; a lost race is worth another try, and so is raised."""
+    if isinstance(outcome, RejectedError):
+        log_method(message, extra={"order_id": order_id, "code": outcome.code})
+    elif isinstance(outcome, DockyardError):
+        raise outcome

@@ -1,0 +1,23 @@
+"""Rebuilding what readers see of orders, over gRPC: the same as over REST."""
+
+from typing import Any
+
+import grpc
+
+from dockyard_contracts.order.v1 import projections_pb2, projections_pb2_grpc
+from libs.eventsourcing.rebuild import ProjectionRebuilder
+from libs.kernel.field_constraints import validate_field
+from libs.runtime.protobuf_mapping import to_message
+
+Context = grpc.aio.ServicerContext[Any, Any]
+
+
+class ProjectionServicer(projections_pb2_grpc.ProjectionServiceServicer):
+    def __init__(self, rebuild: ProjectionRebuilder) -> None:
+        self._rebuild = rebuild
+
+    async def RebuildOrderProjection(
+        self, request: projections_pb2.RebuildOrderProjectionRequest, context: Context
+    ) -> projections_pb2.RebuildOrderProjectionResponse:
+        progress = await self._rebuild.resume(validate_field("idempotency_key", request.idempotency_key))
+        return to_message(projections_pb2.RebuildOrderProjectionResponse, progress)

@@ -1,0 +1,241 @@
+"""Operators' view of transactions, and their verbs, over REST."""
+
+from datetime import datetime
+from typing import Annotated, Literal
+
+from fastapi import APIRouter, Depends, Query
+from pydantic import Field
+from starlette.convertors import Convertor, register_url_convertor
+
+from libs.edge.bodies import (
+    PageToken,
+    RequestBody,
+    ResponseBody,
+    StrictJsonRoute,
+    field_constraints,
+    optional_field_constraints,
+)
+from libs.edge.http import idempotency_key
+from libs.edge.page_tokens import PAGE_SIZE_MAX, decode_page_token, encode_page_token
+from services.order.admin import STATE_FILTERS, ActionType, AdminActionRequest, AdminActionService, AdminQueries
+
+RECENT_ACTIONS_MAX = 50
+
+TransactionId = Annotated[
+    str,
+    field_constraints("transaction_id"),
+    Field(
+        description="Replace the example with an id from `GET /v1/transactions`.",
+        examples=["ord_01a2b07e47337e338063262182e07f9c"],
+    ),
+]
+StateFilter = Annotated[
+    str,
+    optional_field_constraints("state"),
+    Query(description="empty: all", json_schema_extra={"enum": list(STATE_FILTERS)}),
+]
+PageSize = Annotated[int, Query(ge=1, le=PAGE_SIZE_MAX)]
+IdempotencyKey = Annotated[str, Depends(idempotency_key)]
+
+
+class _TransactionIdConvertor(Convertor[str]):
+    """Matches a transaction id, which may contain slashes, but not the path of an operator action."""
+
+    regex = rf"(?!.*/(?:{'|'.join(ActionType)})$).*"
+
+    def convert(self, value: str) -> str:
+        return value
+
+    def to_string(self, value: str) -> str:
+        return value
+
+
+register_url_convertor("transaction", _TransactionIdConvertor())
+
+
+class AdminActionIn(RequestBody):
+    """Who does it, and why."""
+
+    operator: Annotated[
+        str,
+        field_constraints("operator"),
+        Field(description="The operator's name, for the audit log.", examples=["ada"]),
+    ]
+    justification: Annotated[
+        str,
+        field_constraints("justification"),
+        Field(description="The reason, for the audit log.", examples=["The outage is over."]),
+    ]
+
+
+class SkipStepIn(AdminActionIn):
+    step: Annotated[
+        str,
+        optional_field_constraints("step"),
+        Field(description="The step to skip. Defaults to the step that is stuck.", examples=["charge"]),
+    ] = ""
+    evidence: Annotated[
+        str,
+        field_constraints("evidence"),
+        Field(
+            description="Evidence that the step was done or compensated.", examples=["Refunded by hand, ticket 4711."]
+        ),
+    ]
+    force: bool = Field(default=False, description="Skip even if the participant's records disagree.")
+
+
+class CloseIn(AdminActionIn):
+    evidence: Annotated[
+        str,
+        optional_field_constraints("evidence"),
+        Field(
+            description="Evidence that nothing is left to compensate. Required if no coordinator can tell.",
+            examples=["Refunded by hand, ticket 4711."],
+        ),
+    ] = ""
+    force: bool = Field(default=False, description="End it even if something is left to compensate.")
+
+
+class TransactionOut(ResponseBody):
+    transaction_id: str
+    order_id: str
+    coordination: str
+    status: Literal["running", "compensating", "parked", "ended"]
+    phase: str
+    reason: str
+    waits_for: str
+    started_at: datetime
+    since: datetime
+    age_seconds: float
+    skippable: list[str]
+    customer_id: str
+    step: str
+
+
+class AdminActionOut(ResponseBody):
+    action_id: str
+    transaction_id: str
+    action_type: ActionType
+    step: str
+    operator: str
+    justification: str
+    evidence: str
+    outcome: str
+    at: datetime
+    forced: bool
+    records: str
+
+
+class TransactionPageOut(ResponseBody):
+    transactions: list[TransactionOut]
+    next_page_token: str
+
+
+class AdminActionPageOut(ResponseBody):
+    actions: list[AdminActionOut]
+    next_page_token: str
+
+
+class TransactionDetailOut(ResponseBody):
+    transaction: TransactionOut
+    actions: list[AdminActionOut]
+
+
+class AdminActionResultOut(ResponseBody):
+    action: AdminActionOut
+    transaction: TransactionOut
+
+
+def create_router(queries: AdminQueries, action_service: AdminActionService) -> APIRouter:
+    """Reading routes and one route a verb. A cancellation's id has slashes, so ids are paths."""
+    routes = APIRouter(prefix="/v1/transactions", tags=["transactions"], route_class=StrictJsonRoute)
+    _add_query_routes(routes, queries)
+    _add_action_routes(routes, action_service)
+    return routes
+
+
+def _add_query_routes(routes: APIRouter, queries: AdminQueries) -> None:
+    @routes.get("")
+    async def list_transactions(
+        state: StateFilter = "",
+        page_size: PageSize = 50,
+        page_token: PageToken = "",
+    ) -> TransactionPageOut:
+        """Transactions of every style that have not ended, oldest first."""
+        page = await queries.list_unfinished(state, page_size, decode_page_token(page_token, "transactions", state))
+        return TransactionPageOut(
+            transactions=TransactionOut.from_objects(page.transactions),
+            next_page_token=encode_page_token(page.next_after, "transactions", state),
+        )
+
+    # Before the route that takes anything for an id.
+    @routes.get("/actions")
+    async def list_actions(
+        transaction: Annotated[
+            str, optional_field_constraints("transaction_id"), Query(description="empty: every transaction's")
+        ] = "",
+        page_size: PageSize = 50,
+        page_token: PageToken = "",
+    ) -> AdminActionPageOut:
+        """What operators did, and what they were refused, newest first."""
+        page = await queries.list_actions(transaction, page_size, decode_page_token(page_token, "actions", transaction))
+        return AdminActionPageOut(
+            actions=AdminActionOut.from_objects(page.actions),
+            next_page_token=encode_page_token(page.next_before, "actions", transaction),
+        )
+
+    @routes.get("/{transaction_id:transaction}")
+    async def get_transaction(transaction_id: TransactionId) -> TransactionDetailOut:
+        """One transaction, ended or not, and the newest of what operators did to it."""
+        transaction = await queries.get(transaction_id)
+        page = await queries.list_actions(transaction_id, RECENT_ACTIONS_MAX, "")
+        return TransactionDetailOut(
+            transaction=TransactionOut.model_validate(transaction), actions=AdminActionOut.from_objects(page.actions)
+        )
+
+
+def _add_action_routes(routes: APIRouter, action_service: AdminActionService) -> None:
+    @routes.post("/{transaction_id:path}/retry")
+    async def retry_transaction(
+        transaction_id: TransactionId, body: AdminActionIn, key: IdempotencyKey
+    ) -> AdminActionResultOut:
+        """Lets a parked transaction try again."""
+        request = AdminActionRequest(key, ActionType.RETRY, transaction_id, body.operator, body.justification)
+        return AdminActionResultOut.model_validate(await action_service.execute(request))
+
+    @routes.post("/{transaction_id:path}/skip")
+    async def skip_step(transaction_id: TransactionId, body: SkipStepIn, key: IdempotencyKey) -> AdminActionResultOut:
+        """Takes a step of a parked transaction as done, or as undone when it goes back, on a proof that is checked."""
+        request = AdminActionRequest(
+            key,
+            ActionType.SKIP,
+            transaction_id,
+            body.operator,
+            body.justification,
+            body.step,
+            body.evidence,
+            body.force,
+        )
+        return AdminActionResultOut.model_validate(await action_service.execute(request))
+
+    @routes.post("/{transaction_id:path}/compensate")
+    async def compensate_transaction(
+        transaction_id: TransactionId, body: AdminActionIn, key: IdempotencyKey
+    ) -> AdminActionResultOut:
+        """Takes a pending order back, whatever its checkout has done so far."""
+        request = AdminActionRequest(key, ActionType.COMPENSATE, transaction_id, body.operator, body.justification)
+        return AdminActionResultOut.model_validate(await action_service.execute(request))
+
+    @routes.post("/{transaction_id:path}/close")
+    async def close(transaction_id: TransactionId, body: CloseIn, key: IdempotencyKey) -> AdminActionResultOut:
+        """Ends a parked transaction of which nothing is owed any more; refused with what may be owed."""
+        request = AdminActionRequest(
+            key,
+            ActionType.CLOSE,
+            transaction_id,
+            body.operator,
+            body.justification,
+            evidence=body.evidence,
+            force=body.force,
+        )
+        return AdminActionResultOut.model_validate(await action_service.execute(request))

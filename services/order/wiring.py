@@ -1,0 +1,304 @@
+"""The order service's parts without entrances: what keeps orders, who takes them to their end, and who follows them."""
+
+from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
+from dataclasses import dataclass
+
+from libs.cluster.lease_store import LeaseStore
+from libs.cluster.membership import ClusterMembership
+from libs.edge.serve import BackgroundTask
+from libs.eventsourcing.projection import Projector
+from libs.kernel.errors import DockyardError
+from libs.messaging.consumer import Consumer
+from libs.messaging.redis_streams import RedisStreamsBroker
+from libs.messaging.relay import Relay
+from libs.participant.safeguards import ALL_SAFEGUARDS, Safeguards
+from libs.resilience.admission import AdmissionController
+from libs.resilience.backpressure import Backpressure
+from libs.resilience.service_client import ServiceClient
+from libs.runtime import lag_registry
+from libs.runtime.batching import Batcher
+from libs.runtime.clock import IdGenerator, SystemClock
+from libs.runtime.cohort_scheduler import CohortScheduler
+from libs.runtime.database import Database
+from libs.saga.executor import SagaExecutor
+from libs.saga.postgres_log import PostgresSagaLog
+from libs.saga.remote_participant import RemoteParticipant, create_remote_participant
+from libs.saga.step_invoker import SagaParticipant
+from libs.telemetry.tracing import restore_context, use_context
+from services.order.adapters import order_projection
+from services.order.adapters.backlog_queries import LAG_SECONDS_MAX
+from services.order.adapters.order_metrics import record_order_metrics
+from services.order.adapters.order_subscriptions import OrderSubscriptionRegistry, ReplicaNotifier
+from services.order.adapters.participant_contracts import CONTRACTS
+from services.order.adapters.queries import PostgresOrderQueries
+from services.order.adapters.unit_of_work import CommittedChanges, PostgresUnitOfWorkFactory
+from services.order.config import OrderSettings
+from services.order.coordination.local_commit import OrderLocalCommitter
+from services.order.coordination.local_participant import LocalOrderParticipant
+from services.order.coordination.naive import NaiveCheckoutRunner
+from services.order.domain import CHOREOGRAPHED, NAIVE, Order, OrderStatus
+from services.order.entrypoints.event_handlers import (
+    CHECKOUT_EVENT_TYPES,
+    CheckoutEventHandler,
+    ProductEventHandler,
+    ShipmentEventHandler,
+)
+from services.order.handlers import OrderCommand, OrderHandlers, OrderWriteResult, PlaceOrderRequest
+from services.order.saga import CHECKOUT_SAGAS, INPUT_TYPES, SAGAS
+
+CommitListener = Callable[[CommittedChanges], None]
+
+
+@dataclass(frozen=True, slots=True)
+class OrderCore:
+    """The write side and the read side, without peers, entrances and loops."""
+
+    database: Database
+    clock: SystemClock
+    ids: IdGenerator
+    uow_factory: PostgresUnitOfWorkFactory
+    place_batcher: Batcher[PlaceOrderRequest, OrderWriteResult]
+    command_batcher: Batcher[OrderCommand, OrderWriteResult]
+    projector: Projector
+    queries: PostgresOrderQueries
+    saga_log: PostgresSagaLog
+    membership: ClusterMembership
+    cohorts: CohortScheduler
+    safeguards: Safeguards
+
+    @classmethod
+    def create(
+        cls, database: Database, leases: LeaseStore, settings: OrderSettings, safeguards: Safeguards = ALL_SAFEGUARDS
+    ) -> "OrderCore":
+        clock = SystemClock()
+        membership = ClusterMembership(leases, clock)
+        ids = IdGenerator(clock)
+        uow_factory = PostgresUnitOfWorkFactory(
+            database,
+            clock,
+            ids,
+            choreography_deadline_seconds=settings.choreography_deadline_seconds,
+            get_fencing_token=lambda: membership.token,
+            barrier_factory=safeguards.barrier,
+        )
+        handlers = OrderHandlers(uow_factory)
+        projector = Projector(
+            database,
+            order_projection.PROJECTION_NAME,
+            order_projection.apply_events,
+            clock,
+            lambda: membership.is_leader(order_projection.PROJECTION_NAME),
+        )
+        cohorts = CohortScheduler(clock.monotonic, lambda: membership.size)
+
+        async def place_batch(batch: Sequence[PlaceOrderRequest]) -> Sequence[OrderWriteResult | DockyardError]:
+            started_at = clock.monotonic()
+            results = await handlers.place(batch)
+            cohorts.record_batch_duration(clock.monotonic() - started_at)
+            return results
+
+        return cls(
+            database,
+            clock,
+            ids,
+            uow_factory,
+            Batcher("place orders", place_batch, key=lambda item: item.key, linger=cohorts.linger_seconds),
+            Batcher("change orders", handlers.execute, key=lambda item: item.order_id),
+            projector,
+            PostgresOrderQueries(
+                database, projector, catch_up_timeout_seconds=settings.read_your_writes_timeout_seconds
+            ),
+            PostgresSagaLog(database, INPUT_TYPES),
+            membership,
+            cohorts,
+            safeguards,
+        )
+
+    def on_commit(self, committed: CommittedChanges) -> None:
+        """Has the view fed, and lets the next wave of orders set out when it is time (ADR 30)."""
+        self.projector.wake()
+        self.cohorts.record_started(order.order_id for order in committed.orders if _is_new(order, CHECKOUT_SAGAS))
+        self.cohorts.record_finished(order.order_id for order in committed.orders if order.is_decided)
+        self.place_batcher.recheck_linger()
+
+
+@dataclass(frozen=True, slots=True)
+class CheckoutCoordinators:
+    """Who takes orders to their end: the coordinator of most styles, and the one that must fail."""
+
+    remote_participants: Sequence[RemoteParticipant]
+    executor: SagaExecutor
+    naive: NaiveCheckoutRunner
+
+    @classmethod
+    def create(
+        cls, core: OrderCore, clients: Mapping[str, ServiceClient], settings: OrderSettings
+    ) -> "CheckoutCoordinators":
+        clock = core.clock
+        remote_participants = [
+            create_remote_participant(client, CONTRACTS[name], clock, settings.participant_batches_in_flight_max)
+            for name, client in clients.items()
+        ]
+        local_participant = LocalOrderParticipant(core.command_batcher, clock)
+        participants: dict[str, SagaParticipant] = {
+            "order": local_participant,
+            **{participant.name: participant for participant in remote_participants},
+        }
+        in_flight_max = settings.sagas_in_flight_max
+        executor = SagaExecutor(
+            SAGAS,
+            participants,
+            core.saga_log,
+            core.membership,
+            clock,
+            in_flight_max=in_flight_max,
+            committer=OrderLocalCommitter(core.uow_factory, local_participant),
+        )
+        return cls(
+            remote_participants,
+            executor,
+            NaiveCheckoutRunner(participants, core.command_batcher, clock, in_flight_max),
+        )
+
+    def on_commit(self, committed: CommittedChanges) -> None:
+        """Begins what was placed, and stops what is not wanted any more."""
+        self.executor.start(committed.sagas)
+        for change in committed.changes:
+            if _is_new(change.after, [NAIVE]):
+                with use_context(restore_context(change.traceparent)):
+                    self.naive.start([change.after])
+        self.cancel_aborted(committed.orders)
+
+    def cancel_aborted(self, orders: Iterable[Order]) -> None:
+        """Stops what is not wanted any more, whichever process was told so."""
+        for order in orders:
+            if not order.is_decided and order.cancel_requested:
+                self.executor.request_cancel(order.order_id, order.cancel_requested)
+            elif not order.is_decided and order.withdrawn:
+                self.executor.request_cancel(order.order_id, "the checkout was given up", order.withdrawn)
+
+
+def _is_new(order: Order, coordinations: Collection[str]) -> bool:
+    return order.coordination in coordinations and order.version == 1
+
+
+@dataclass(frozen=True, slots=True)
+class OrderListeners:
+    """The listeners to each order's progress: requests that wait for the order, and admission control."""
+
+    subscriptions: OrderSubscriptionRegistry
+    admission: AdmissionController
+
+    @classmethod
+    def create(
+        cls, settings: OrderSettings, clock: SystemClock, safeguards: Safeguards = ALL_SAFEGUARDS
+    ) -> "OrderListeners":
+        admission = safeguards.admission(
+            "orders",
+            capacity=settings.orders_in_flight_max,
+            latency_seconds_max=settings.order_latency_target_seconds,
+            clock=clock,
+            backpressure=Backpressure("orders", LAG_SECONDS_MAX, lag_registry.reported_lags()),
+        )
+        return cls(OrderSubscriptionRegistry(), admission)
+
+    def on_commit(self, orders: Iterable[Order]) -> None:
+        for order in orders:
+            self.subscriptions.publish(order)
+            if order.is_decided:
+                # A rejected order may have skipped most of the checkout, so its latency is not typical.
+                self.admission.release(order.order_id, sample=order.status is OrderStatus.CONFIRMED)
+
+    def create_replica_notifier(
+        self, core: OrderCore, coordinators: CheckoutCoordinators, database: Database
+    ) -> ReplicaNotifier:
+        """Those that decide on orders that were taken here, or run those that are cancelled here, and the other way."""
+
+        def is_tracked(order_id: str) -> bool:
+            return any(
+                order_id in tracked_ids
+                for tracked_ids in (
+                    self.subscriptions.order_ids,
+                    self.admission.in_flight,
+                    coordinators.executor.saga_ids,
+                )
+            )
+
+        def has_other_replicas() -> bool:
+            return bool(core.membership.peer_tokens)
+
+        def get_tracked_ids() -> Collection[str]:
+            return {
+                *self.subscriptions.order_ids,
+                *map(str, self.admission.in_flight),
+                *coordinators.executor.cancellable_saga_ids,
+            }
+
+        def on_remote_update(order: Order) -> None:
+            self.subscriptions.publish(order)
+            coordinators.cancel_aborted([order])
+            if order.is_decided:
+                # Another replica decided it, so its latency is not known here.
+                self.admission.release(order.order_id)
+
+        notifier = ReplicaNotifier(
+            core.queries, database, has_other_replicas, is_tracked, get_tracked_ids, on_remote_update, core.clock
+        )
+        self.subscriptions.on_subscribe = notifier.request_updates
+        return notifier
+
+
+def build_relay_listener(relay: Relay) -> CommitListener:
+    """Who has a step of a choreographed checkout to do hears of it at once; of all else, when the process that leads
+    publishes next.
+    """
+
+    def on_commit(committed: CommittedChanges) -> None:
+        if any(order.coordination == CHOREOGRAPHED for order in committed.orders):
+            relay.wake()
+        elif committed.orders:
+            relay.wake_lazily()
+
+    return on_commit
+
+
+def build_commit_listener(
+    listeners: OrderListeners,
+    coordinators: CheckoutCoordinators,
+    notifier: ReplicaNotifier,
+    extra_listeners: Sequence[CommitListener],
+) -> CommitListener:
+    """Tells everybody in this process who acts on what was committed."""
+
+    def on_commit(committed: CommittedChanges) -> None:
+        # First: what is decided does not matter here any more.
+        notifier.notify(committed.orders)
+        listeners.on_commit(committed.orders)
+        record_order_metrics(committed.changes)
+        coordinators.on_commit(committed)
+        for listener in extra_listeners:
+            listener(committed)
+
+    return on_commit
+
+
+def build_consumers(core: OrderCore, broker: RedisStreamsBroker) -> list[BackgroundTask]:
+    """Hear what happened elsewhere."""
+    database, clock, uow_factory, inbox = core.database, core.clock, core.uow_factory, core.safeguards.inbox
+    catalogue = Consumer(
+        database, broker, "order-catalogue", ProductEventHandler(uow_factory).apply, clock, inbox_factory=inbox
+    )
+    shipments = Consumer(
+        database, broker, "order-shipments", ShipmentEventHandler(uow_factory).apply, clock, inbox_factory=inbox
+    )
+    handler = CheckoutEventHandler(uow_factory, clock)
+    checkouts = Consumer(
+        database,
+        broker,
+        "order-checkouts",
+        handler.apply,
+        clock,
+        accepts=lambda delivery: delivery.type in CHECKOUT_EVENT_TYPES,
+        inbox_factory=inbox,
+    )
+    return [catalogue.run, shipments.run, checkouts.run]

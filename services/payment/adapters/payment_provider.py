@@ -1,0 +1,245 @@
+"""The HTTP adapter for the payment provider."""
+
+from collections.abc import Mapping
+from enum import Enum, auto
+from http.cookiejar import CookieJar, DefaultCookiePolicy
+from urllib.parse import quote
+
+import httpx
+import msgspec
+
+from libs.kernel.errors import DockyardError, InDoubtError, RejectedError, UnavailableError
+from libs.resilience.call_policy import CallPolicy
+from libs.resilience.circuit_breaker import BreakerConfig
+from libs.resilience.failures import retry_after_seconds
+from libs.resilience.http_client import BREAKER_KEY, EARLIER_ATTEMPT_IN_DOUBT, ResilientClient
+from libs.runtime.envelope_encryption import DecryptionError, Decryptor, is_encrypted
+from services.payment.domain import ChargeApproval, ChargeDecline, Payment, ProviderVerdict, VoidedBeforeAuthorisation
+from services.payment.ports import ManualActionRequiredError
+
+SUCCESS_STATUSES = frozenset({200, 201})
+# The code of the response to an authorisation whose void arrived first.
+CHARGE_VOIDED = "charge-voided"
+CARD_DECLINED, UNKNOWN_CARD, REQUEST_REJECTED = "card-declined", "unknown-card", "provider-rejected"
+CARD_UNREADABLE = "card-decryption-failed"
+PROVIDER_UNREACHABLE, RESPONSE_LOST = "provider-unreachable", "provider-response-lost"
+
+
+class ResponseClass(Enum):
+    """The outcome of a request, according to a response other than a charge."""
+
+    # The request can never succeed, so no earlier attempt did.
+    DECLINED = auto()
+    # This attempt was rejected, but an earlier one may have succeeded.
+    REJECTED = auto()
+    # This attempt was not processed, and a later one may succeed.
+    UNAVAILABLE = auto()
+    IN_DOUBT = auto()
+
+
+# The first table that matches decides.
+CLASS_BY_CODE: Mapping[tuple[int, str], ResponseClass] = {
+    # From the Idempotency-Key draft: the first request is still in progress, or the key was used for another request.
+    (409, ""): ResponseClass.IN_DOUBT,
+    (409, "request-in-progress"): ResponseClass.IN_DOUBT,
+    (422, "idempotency-key-reused"): ResponseClass.IN_DOUBT,
+}
+CLASS_BY_STATUS: Mapping[int, ResponseClass] = {
+    **dict.fromkeys((400, 402, 411, 413, 414, 415, 422, 431), ResponseClass.DECLINED),
+    # These concern our credentials, our request rate or the provider's state, not the card.
+    **dict.fromkeys((401, 407, 408, 425, 429, 503), ResponseClass.UNAVAILABLE),
+}
+CLASS_BY_STATUS_RANGE: Mapping[int, ResponseClass] = {4: ResponseClass.REJECTED}
+
+# The breaker counts customers, not calls: a faulty card fails one customer, an outage fails all.
+BREAKER_CONFIG = BreakerConfig(calls_min=10)
+ATTEMPTS_MAX = 4
+CONNECT_TIMEOUT_SECONDS = 1.0
+# A charge has about 200 bytes, a problem 300.
+RESPONSE_BYTES_MAX = 64 * 1024
+# The delay that payment's callers are told: the provider's `Retry-After` up to a limit, or a default.
+RETRY_AFTER_SECONDS_MAX = 60.0
+DEFAULT_RETRY_AFTER_SECONDS = 0.2
+
+
+class _ChargeRequest(msgspec.Struct, omit_defaults=True):
+    amount_minor: int
+    currency: str
+    card_token: str
+    reference: str
+    capture: bool = True
+
+
+class _ReversalRequest(msgspec.Struct):
+    key: str
+    amount_minor: int
+    currency: str
+    reference: str
+
+
+class _RefundRequest(msgspec.Struct):
+    amount_minor: int
+
+
+class _ResponseBody(msgspec.Struct):
+    """The fields that payment reads from a charge or a problem (RFC 9457)."""
+
+    charge_id: str = ""
+    code: str = ""
+    detail: str = ""
+
+
+class _ProviderReply(msgspec.Struct):
+    """The provider's last response to a request, with its decoded body."""
+
+    response: httpx.Response
+    body: _ResponseBody
+
+
+class HttpPaymentProvider:
+    """The `Processor` port over HTTP. Idempotency keys derive from the payment's id, so a retry never charges twice.
+
+    Args:
+        url: The provider's base URL.
+        card_keys: The private keys that decrypt card tokens, separated by commas.
+        timeout_seconds: The timeout of one attempt.
+        policy: The circuit breaker, bulkhead and retry budget for the provider.
+    """
+
+    def __init__(self, url: str, card_keys: str, timeout_seconds: float, policy: CallPolicy) -> None:
+        self._decryptor = Decryptor(card_keys.split(","))
+        # Parsed once: joining a path to the base URL is about a tenth of the cost of a call.
+        self._charges_url = httpx.URL(f"{url.rstrip('/')}/v1/charges")
+        self._client = ResilientClient(
+            url,
+            policy,
+            attempts_max=ATTEMPTS_MAX,
+            deadline_seconds=ATTEMPTS_MAX * timeout_seconds,
+            response_bytes_max=RESPONSE_BYTES_MAX,
+            timeout=httpx.Timeout(timeout_seconds, connect=min(CONNECT_TIMEOUT_SECONDS, timeout_seconds / 2)),
+            headers={"Content-Type": "application/json", "Accept-Encoding": "identity"},
+            # All customers share this client, so it accepts no cookies.
+            cookies=CookieJar(DefaultCookiePolicy(allowed_domains=())),
+        )
+
+    async def close(self) -> None:
+        await self._client.aclose()
+
+    async def charge(self, payment: Payment) -> ProviderVerdict:
+        reply = await self._request_charge(payment, capture=True)
+        return _parse_approval(reply) or _parse_decline(reply)
+
+    async def authorise(self, payment: Payment) -> ProviderVerdict:
+        reply = await self._request_charge(payment, capture=False)
+        if reply.response.status_code == 409 and reply.body.code == CHARGE_VOIDED:
+            return VoidedBeforeAuthorisation()
+        return _parse_approval(reply) or _parse_decline(reply)
+
+    async def capture(self, payment: Payment) -> None:
+        await self._update_charge(payment, "capture", f"{_charge_path(payment)}/captures", None)
+
+    async def void(self, payment: Payment) -> None:
+        """Void by the authorisation's idempotency key, which works even if the authorisation has not arrived yet."""
+        amount = payment.amount
+        body = _ReversalRequest(payment.payment_id, amount.minor_units, amount.currency, payment.payment_id)
+        await self._update_charge(payment, "void", "/v1/voids", body)
+
+    async def refund(self, payment: Payment) -> None:
+        await self._update_charge(
+            payment, "refund", f"{_charge_path(payment)}/refunds", _RefundRequest(payment.amount.minor_units)
+        )
+
+    async def _request_charge(self, payment: Payment, *, capture: bool) -> _ProviderReply:
+        """Request a charge. This is the only place where the card token is in plain text."""
+        amount, token = payment.amount, self._decrypt_token(payment)
+        body = _ChargeRequest(amount.minor_units, amount.currency, token, payment.payment_id, capture)
+        reply = await self._post(payment, self._charges_url, payment.payment_id, body)
+        # The detail is passed on to callers, and the provider may have echoed the token.
+        reply.body.detail = reply.body.detail.replace(token, "…")
+        return reply
+
+    def _decrypt_token(self, payment: Payment) -> str:
+        if not is_encrypted(payment.card):
+            return payment.card
+        try:
+            return self._decryptor.decrypt(payment.card, payment.transaction_id)
+        except DecryptionError as error:
+            raise RejectedError(f"the card cannot be read: {error}", code=CARD_UNREADABLE) from error
+
+    async def _update_charge(self, payment: Payment, operation: str, path: str, body: msgspec.Struct | None) -> None:
+        reply = await self._post(payment, path, f"{payment.payment_id}/{operation}", body)
+        if _parse_approval(reply) is None:
+            raise _build_error(reply)
+
+    async def _post(
+        self, payment: Payment, url: httpx.URL | str, key: str, body: msgspec.Struct | None
+    ) -> _ProviderReply:
+        """Return the last response, whatever its status. Raise `UnavailableError` or `InDoubtError` if there is none."""
+        try:
+            response = await self._client.post(
+                url,
+                content=b"" if body is None else msgspec.json.encode(body),
+                headers={"Idempotency-Key": key},
+                extensions={BREAKER_KEY: payment.account_id},
+            )
+        except httpx.RequestError as error:
+            raise _translate_client_error(error) from error
+        try:
+            return _ProviderReply(response, msgspec.json.decode(response.content, type=_ResponseBody))
+        except msgspec.DecodeError:
+            return _ProviderReply(response, _ResponseBody(detail="with an unexpected body"))
+
+
+def _translate_client_error(error: Exception) -> DockyardError:
+    """Return the client's error under payment's own code, so that callers see that the provider is the cause."""
+    if not isinstance(error, DockyardError) or error.code == InDoubtError.default_code:
+        return InDoubtError(str(error), code=RESPONSE_LOST)
+    error_class = InDoubtError if isinstance(error, InDoubtError) else UnavailableError
+    if error.code == "peer-unreachable":
+        return error_class(error.message, code=PROVIDER_UNREACHABLE, retry_after_seconds=error.retry_after_seconds)
+    return error_class(error.message, code=error.code, retry_after_seconds=error.retry_after_seconds)
+
+
+def _charge_path(payment: Payment) -> str:
+    return f"/v1/charges/{quote(payment.provider_reference, safe='')}"
+
+
+def _parse_approval(reply: _ProviderReply) -> ChargeApproval | None:
+    return (
+        ChargeApproval(reply.body.charge_id)
+        if reply.response.status_code in SUCCESS_STATUSES and reply.body.charge_id
+        else None
+    )
+
+
+def _parse_decline(reply: _ProviderReply) -> ChargeDecline:
+    """Return the decline in a reply. Raise the error of `_failure` if the reply is not a decline."""
+    if _classify(reply) is not ResponseClass.DECLINED:
+        raise _build_error(reply)
+    if reply.response.status_code == 402 or reply.body.code == UNKNOWN_CARD:
+        return ChargeDecline(reply.body.code or CARD_DECLINED, reply.body.detail)
+    return ChargeDecline(REQUEST_REJECTED, _describe(reply))
+
+
+def _classify(reply: _ProviderReply) -> ResponseClass:
+    status = reply.response.status_code
+    response_class = CLASS_BY_CODE.get((status, reply.body.code)) or CLASS_BY_STATUS.get(status)
+    return response_class or CLASS_BY_STATUS_RANGE.get(status // 100, ResponseClass.IN_DOUBT)
+
+
+def _build_error(reply: _ProviderReply) -> DockyardError:
+    """Return the error for a reply. It is in doubt if this attempt or an earlier one may have moved money."""
+    in_doubt = reply.response.extensions[EARLIER_ATTEMPT_IN_DOUBT]
+    match _classify(reply):
+        case ResponseClass.DECLINED | ResponseClass.REJECTED:
+            return (ManualActionRequiredError if in_doubt else RejectedError)(_describe(reply), code=REQUEST_REJECTED)
+        case ResponseClass.UNAVAILABLE:
+            seconds = min(retry_after_seconds(reply.response) or DEFAULT_RETRY_AFTER_SECONDS, RETRY_AFTER_SECONDS_MAX)
+            error_class = InDoubtError if in_doubt else UnavailableError
+            return error_class(_describe(reply), code="provider-busy", retry_after_seconds=seconds)
+        case ResponseClass.IN_DOUBT:
+            return InDoubtError(_describe(reply), code="provider-failed")
+
+
+def _describe(reply: _ProviderReply) -> str:
+    return f"the card processor answered {reply.response.status_code} {reply.body.detail}".strip()

@@ -1,0 +1,303 @@
+"""Charging and refunding from beginning to end: begin in one transaction, ask the processor, settle in another."""
+
+import asyncio
+import math
+from collections.abc import Awaitable, Callable, Iterator
+from contextlib import AbstractContextManager, contextmanager, suppress
+from datetime import timedelta
+from typing import TypeVar
+
+from msgspec.structs import replace
+from opentelemetry.trace import Span, SpanKind
+
+from libs.kernel.errors import DockyardError, InDoubtError, RejectedError, UnavailableError
+from libs.participant.barrier import Operation
+from libs.participant.command_options import DEFAULT_OPTIONS, CommandOptions
+from libs.participant.commands import batch_key
+from libs.runtime.batching import Batcher
+from libs.runtime.clock import Clock
+from libs.runtime.failpoints import declare, failpoint
+from libs.runtime.request_context import current_request, use_request_context
+from libs.runtime.single_flight import SingleFlight
+from libs.telemetry import names
+from libs.telemetry.logs import get_logger
+from libs.telemetry.tracing import child_span
+from services.payment.commands import (
+    BeginCapture,
+    BeginCharge,
+    BeginCommand,
+    BeginRefund,
+    OpenAccount,
+    SettleCapture,
+    SettleCharge,
+    SettleCommand,
+    SettleRefund,
+    SettleVoid,
+    build_capture_command,
+    build_charge_command,
+    build_refund_command,
+    settle_key,
+)
+from services.payment.domain import ChargeDecline, Payment, PaymentStatus, ProviderVerdict, pending_operation
+from services.payment.handlers import PaymentHandlers, PaymentResult, ProviderCallRequired
+from services.payment.ports import ManualActionRequiredError, PaymentProvider, UnfinishedPaymentQueries
+
+# The deadline for one call to the provider, with its retries. A repeated command joins the call in flight.
+PROVIDER_CALL_TIMEOUT_SECONDS = 8.0
+# Payments that a dead process left behind are carried on so many at a time.
+RECOVERY_PAGE_SIZE = 32
+
+BEFORE_PROVIDER_CALL, AFTER_PROVIDER_CALL = "payment.call.before", "payment.call.after"
+declare(BEFORE_PROVIDER_CALL, AFTER_PROVIDER_CALL)
+
+# When to ask again about a payment whose processor, or our own database, is away.
+DEFAULT_RETRY_AFTER_SECONDS = 1.0
+# What the processor refused although it is owed is asked again after so long, and after twice as long each time.
+REJECTION_BACKOFF_SECONDS, REJECTION_BACKOFF_SECONDS_MAX = 30.0, 3600.0
+
+# Payments that were begun together are answered one after the other. While there are any, an answer waits for the next
+# ones, so long at most, and all are written down at once.
+SETTLE_LINGER_SECONDS = 0.008
+
+log = get_logger(__name__)
+
+R = TypeVar("R")
+
+
+class PaymentFlow:
+    """Every charge, capture and refund happens at most once, however often and from wherever it is asked for."""
+
+    def __init__(self, handlers: PaymentHandlers, provider: PaymentProvider, clock: Clock) -> None:
+        self._begin_batcher: Batcher[BeginCommand, PaymentResult | ProviderCallRequired] = Batcher(
+            "begin payments",
+            handlers.begin_no_wait,
+            key=batch_key,
+            blocked_handler=handlers.begin,
+            monotonic=clock.monotonic,
+        )
+        self._settle_batcher: Batcher[SettleCommand, PaymentResult] = Batcher(
+            "settle payments",
+            handlers.settle_no_wait,
+            key=settle_key,
+            blocked_handler=handlers.settle,
+            linger=lambda _, waited_seconds: SETTLE_LINGER_SECONDS - waited_seconds if self._calls_in_flight else 0.0,
+        )
+        # Questions that the processor has not answered.
+        self._calls_in_flight = 0
+        self._provider = provider
+        self._clock = clock
+        self._single_flight: SingleFlight[PaymentResult] = SingleFlight("card processor")
+        # How long each refused payment waits before it is carried on, and until when.
+        self._backoffs: dict[str, tuple[float, float]] = {}
+
+    async def execute(self, command: BeginCommand, options: CommandOptions = DEFAULT_OPTIONS) -> PaymentResult:
+        """Has the effect, a charge only in its time; what is to be captured or taken back is so however late it is.
+
+        Raises Refused with the processor's code when it declines, or where there is nothing to capture; InDoubt while
+        it does not answer. Unavailable promises that the card will not be charged unless somebody asks again.
+        """
+        match command:
+            case BeginCharge():
+                timeout_seconds = self._remaining_seconds(options.deadline_at)
+                return await self._run_single_flight(
+                    command, lambda: self._charge(command, timeout_seconds, deadline_at=options.deadline_at)
+                )
+            case BeginCapture():
+                return await self._run_single_flight(command, lambda: self._capture(command))
+            case BeginRefund():
+                return await self._run_single_flight(command, lambda: self._refund_or_void(command))
+            case OpenAccount():
+                result = await self._begin_batcher.submit(command)
+                assert isinstance(result, PaymentResult), "nobody has to be asked about an account"
+                return result
+
+    async def drain(self) -> None:
+        """Finishes what was begun."""
+        for component in (self._single_flight, self._begin_batcher, self._settle_batcher):
+            await component.drain()
+
+    async def run_recovery(
+        self, queries: UnfinishedPaymentQueries, min_age_seconds: float, interval_seconds: float
+    ) -> None:
+        """Carries on, again and again, what a dead process left behind; until cancelled."""
+        while True:
+            try:
+                await self.recover_once(queries, min_age_seconds)
+            except (UnavailableError, InDoubtError) as error:
+                log.warning("unfinished payments wait", extra={"error": error.message})
+            await self._clock.sleep(interval_seconds)
+
+    async def recover_once(self, queries: UnfinishedPaymentQueries, min_age_seconds: float) -> None:
+        """Carries on every payment unfinished for so long, whether or not anybody asks for it again."""
+        before = self._clock.now() - timedelta(seconds=min_age_seconds)
+        page = await queries.list_unfinished(before, None, RECOVERY_PAGE_SIZE)
+        while page:
+            async with asyncio.TaskGroup() as group:
+                for payment in page:
+                    if self._backoffs.get(payment.payment_id, (0.0, 0.0))[1] <= self._clock.monotonic():
+                        group.create_task(self.resume(payment, is_retry=True))
+            page = await queries.list_unfinished(before, page[-1], RECOVERY_PAGE_SIZE)
+
+    async def resume(self, payment: Payment, *, is_retry: bool = False) -> None:
+        """Goes on with a payment from where it is; what came of it is written down, and nobody waits for it here.
+
+        `is_retry`: somebody may have asked the processor about it already.
+        """
+        try:
+            await self._resume_operation(payment, pending_operation(payment), is_retry=is_retry)
+            self._backoffs.pop(payment.payment_id, None)
+        except ManualActionRequiredError as error:
+            delay_seconds = min(
+                2 * self._backoffs.get(payment.payment_id, (REJECTION_BACKOFF_SECONDS / 2, 0))[0],
+                REJECTION_BACKOFF_SECONDS_MAX,
+            )
+            self._backoffs[payment.payment_id] = delay_seconds, self._clock.monotonic() + delay_seconds
+            log.warning("payment refused and owed", extra={"payment_id": payment.payment_id, "error": error.message})
+        except RejectedError:
+            log.info("payment declined", extra={"payment_id": payment.payment_id})
+        except DockyardError as error:
+            log.warning("payment still in doubt", extra={"payment_id": payment.payment_id, "error": error.message})
+        except Exception:  # the outermost loop of work nobody waits for: one broken payment does not keep the others
+            log.exception("payment cannot be carried on", extra={"payment_id": payment.payment_id})
+
+    async def _resume_operation(self, payment: Payment, operation: Operation, *, is_retry: bool) -> PaymentResult:
+        match operation:
+            case Operation.DO:
+                command = build_charge_command(payment)
+                return await self._run_single_flight(command, lambda: self._charge(command, is_retry=is_retry))
+            case Operation.CONFIRM:
+                return await self.execute(build_capture_command(payment.transaction_id, payment.step))
+            case Operation.UNDO:
+                return await self.execute(build_refund_command(payment.transaction_id, payment.step))
+
+    async def _run_single_flight(
+        self, command: BeginCommand, work: Callable[[], Awaitable[PaymentResult]]
+    ) -> PaymentResult:
+        """The outcome of the work under way for the same request, or of this.
+
+        All of it is one piece, from the first look at the payment to its last word: whoever looked before and asked the
+        processor later would ask about what is settled.
+        """
+        return await self._single_flight.run((command.claim_request.key, command.claim_request.fingerprint), work)
+
+    async def _charge(
+        self,
+        command: BeginCharge,
+        timeout_seconds: float = PROVIDER_CALL_TIMEOUT_SECONDS,
+        *,
+        deadline_at: float = math.inf,
+        is_retry: bool | None = None,
+    ) -> PaymentResult:
+        result = await self._begin_batcher.submit(command, deadline=deadline_at)
+        if isinstance(result, PaymentResult):
+            return result
+        payment = result.payment
+        # A payment that was there is another object than the one that was to be written down.
+        in_doubt = is_retry if is_retry is not None else payment is not command.payment
+        operation = "authorise" if payment.status is PaymentStatus.AUTHORISING else "charge"
+        with _unavailable_as_in_doubt(), _provider_span(operation, payment):
+            verdict = await self._request_verdict(payment, timeout_seconds, in_doubt=in_doubt)
+            return await self._settle_batcher.submit(SettleCharge(command.claim_request.key, payment, verdict))
+
+    async def _request_verdict(self, payment: Payment, timeout_seconds: float, *, in_doubt: bool) -> ProviderVerdict:
+        """Return the provider's verdict. A rejection is a decline only if no earlier call may have charged."""
+        call = self._provider.authorise if payment.status is PaymentStatus.AUTHORISING else self._provider.charge
+        try:
+            return await self._call_provider(payment, call, timeout_seconds)
+        except RejectedError as rejection:
+            if in_doubt:
+                raise _manual_action_error(rejection) from rejection
+            return ChargeDecline(rejection.code, rejection.message)
+
+    async def _capture(self, command: BeginCapture) -> PaymentResult:
+        result = await self._begin_batcher.submit(command)
+        if isinstance(result, PaymentResult):
+            return result
+        if result.payment.status in {PaymentStatus.CHARGING, PaymentStatus.AUTHORISING}:
+            with _unavailable_as_in_doubt():
+                await self._resolve_in_doubt(result.payment)
+                return await self._capture(command)
+        return await self._capture_and_settle(command, result.payment)
+
+    async def _capture_and_settle(self, command: BeginCapture, payment: Payment) -> PaymentResult:
+        with _unavailable_as_in_doubt(), _provider_span("capture", payment):
+            await self._call_required(payment, self._provider.capture)
+            return await self._settle_batcher.submit(SettleCapture(command.claim_request.key, payment))
+
+    async def _refund_or_void(self, command: BeginRefund) -> PaymentResult:
+        result = await self._begin_batcher.submit(command)
+        if isinstance(result, PaymentResult):
+            return result
+        payment, key = result.payment, command.claim_request.key
+        if payment.status in {PaymentStatus.CHARGING, PaymentStatus.CAPTURING}:
+            with _unavailable_as_in_doubt():
+                await self._resolve_in_doubt(payment)
+                return await self._refund_or_void(command)
+        is_void = payment.status is PaymentStatus.VOIDING
+        with _unavailable_as_in_doubt(), _provider_span("void" if is_void else "refund", payment):
+            await self._call_required(payment, self._provider.void if is_void else self._provider.refund)
+            return await self._settle_batcher.submit(
+                SettleVoid(key, payment) if is_void else SettleRefund(key, payment)
+            )
+
+    async def _resolve_in_doubt(self, payment: Payment) -> None:
+        """An answer may still be on its way: only asking again under its own key tells what happened.
+
+        A capture is not claimed for it: whoever confirms after this finds nothing left to confirm.
+        """
+        if payment.status is PaymentStatus.CAPTURING:
+            command = build_capture_command(payment.transaction_id, payment.step)
+            await self._run_single_flight(command, lambda: self._capture_and_settle(command, payment))
+            return
+        # Declined is fine: then the second look finds nothing to take or to give back.
+        with suppress(RejectedError):
+            await self._resume_operation(payment, Operation.DO, is_retry=True)
+
+    async def _call_required(self, payment: Payment, call: Callable[[Payment], Awaitable[None]]) -> None:
+        """Has done what the processor may not refuse: a no leaves it owed."""
+        try:
+            await self._call_provider(payment, call, PROVIDER_CALL_TIMEOUT_SECONDS)
+        except RejectedError as rejection:
+            raise _manual_action_error(rejection) from rejection
+
+    async def _call_provider(
+        self, payment: Payment, call: Callable[[Payment], Awaitable[R]], timeout_seconds: float
+    ) -> R:
+        failpoint(BEFORE_PROVIDER_CALL)
+        self._calls_in_flight += 1
+        try:
+            with use_request_context(replace(current_request(), deadline=self._clock.monotonic() + timeout_seconds)):
+                result = await call(payment)
+        finally:
+            self._calls_in_flight -= 1
+        failpoint(AFTER_PROVIDER_CALL)
+        return result
+
+    def _remaining_seconds(self, deadline_at: float) -> float:
+        """How long a round may take. Raises Unavailable when nobody waits for it any more."""
+        seconds = deadline_at - self._clock.monotonic()
+        if seconds <= 0:
+            raise UnavailableError("the deadline passed before anything was done", code="deadline-exceeded")
+        return min(seconds, PROVIDER_CALL_TIMEOUT_SECONDS)
+
+
+def _provider_span(operation: str, payment: Payment) -> AbstractContextManager[Span]:
+    """Open one client span for a call to the payment provider, including its retries."""
+    return child_span(
+        f"psp {operation}", kind=SpanKind.CLIENT, attributes={names.TRANSACTION_ID: payment.transaction_id}
+    )
+
+
+@contextmanager
+def _unavailable_as_in_doubt() -> Iterator[None]:
+    """What was begun will be carried on: "nothing happened" would not stay true. Raises InDoubt instead."""
+    try:
+        yield
+    except UnavailableError as error:
+        # Says when to come back in any case: whoever is away, it is not this payment that fails.
+        seconds = error.retry_after_seconds or DEFAULT_RETRY_AFTER_SECONDS
+        raise InDoubtError(error.message, code=error.code, retry_after_seconds=seconds) from error
+
+
+def _manual_action_error(rejection: RejectedError) -> ManualActionRequiredError:
+    return ManualActionRequiredError(rejection.message, code=rejection.code)

@@ -1,0 +1,28 @@
+"""What shipping does when it hears that an order is confirmed, in whichever way it was coordinated."""
+
+from collections.abc import Sequence
+
+from dockyard_contracts.events.v1 import events_pb2
+from libs.messaging.event import Delivery
+from libs.participant.unit_of_work import UnitOfWorkFactory
+from libs.runtime.connection import Connection
+from services.shipping.adapters.unit_of_work import ShippingUnitOfWork
+
+ORDER_CONFIRMED = events_pb2.OrderConfirmed.DESCRIPTOR.full_name
+
+
+class OrderConfirmedHandler:
+    """A parcel may leave once its order is confirmed."""
+
+    group = "shipping-orders"
+
+    def __init__(self, units: UnitOfWorkFactory[ShippingUnitOfWork]) -> None:
+        self._units = units
+
+    def should_handle(self, delivery: Delivery) -> bool:
+        return delivery.type == ORDER_CONFIRMED
+
+    async def apply(self, connection: Connection, deliveries: Sequence[Delivery]) -> None:
+        order_ids = [delivery.subject for delivery in deliveries if self.should_handle(delivery)]
+        if order_ids:
+            await self._units.from_connection(connection).shipping.release(order_ids)

@@ -1,0 +1,38 @@
+"""What is read from loyalty's database outside of its transactions."""
+
+from collections.abc import Mapping
+
+from sqlalchemy import text
+
+from libs.participant.audit_trail import TrailLabels
+from libs.participant.barrier import ExecutionMode, Operation
+from libs.participant.prepared_transactions import PreparedTransactions
+from libs.participant.queries import HoldQueries, ParticipantQueries
+from libs.runtime.database import Database
+from services.loyalty.handlers import AWARD_POINTS
+
+TRAIL_LABELS: Mapping[str, TrailLabels] = {
+    AWARD_POINTS: TrailLabels(
+        effects={
+            (Operation.DO, ExecutionMode.IMMEDIATE): "points awarded",
+            (Operation.DO, ExecutionMode.RESERVE): "points held",
+            (Operation.DO, ExecutionMode.PREPARE): "points prepared",
+            (Operation.CONFIRM, ExecutionMode.IMMEDIATE): "award confirmed",
+            (Operation.UNDO, ExecutionMode.IMMEDIATE): "points taken back",
+        },
+        holds={ExecutionMode.RESERVE: "points held", ExecutionMode.PREPARE: "rows locked by a prepared transaction"},
+    )
+}
+SELECT_BALANCE = text(
+    "SELECT coalesce(sum(points), 0)::bigint FROM awards WHERE customer_id = :customer_id AND status = 'awarded'"
+)
+HOLDS = HoldQueries("awards")
+
+
+class LoyaltyQueries(ParticipantQueries):
+    def __init__(self, database: Database, prepared: PreparedTransactions) -> None:
+        super().__init__(database, TRAIL_LABELS, HOLDS, prepared)
+
+    async def get_balance(self, customer_id: str) -> int:
+        async with self._database.read() as connection:
+            return int(await connection.scalar(SELECT_BALANCE, {"customer_id": customer_id}) or 0)

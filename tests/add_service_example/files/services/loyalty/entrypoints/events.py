@@ -1,0 +1,24 @@
+"""What loyalty does when it hears of a checkout: the effects that its part's rules name."""
+
+from libs.choreography.event_handler import CommandBuilders
+from libs.choreography.events import RuleMatch
+from libs.kernel.money import Money
+from libs.participant.barrier import Operation
+from libs.participant.commands import Command
+from services.loyalty.handlers import AwardPoints, LoyaltyAction, build_award_command, build_completion_command
+
+
+def _award_points(rule_match: RuleMatch) -> Command[LoyaltyAction]:
+    checkout = rule_match.event.checkout
+    amount = Money(checkout.total.minor_units, checkout.total.currency)
+    return build_award_command(rule_match.order_id, AwardPoints(checkout.customer_id, amount))
+
+
+def _revoke_points(rule_match: RuleMatch) -> Command[LoyaltyAction]:
+    return build_completion_command(rule_match.order_id, Operation.UNDO)
+
+
+COMMAND_BUILDERS: CommandBuilders[Command[LoyaltyAction]] = {
+    "award-points": _award_points,
+    "take-back-points": _revoke_points,
+}

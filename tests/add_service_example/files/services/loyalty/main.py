@@ -1,0 +1,49 @@
+"""The loyalty service's process: the only file that knows all of it."""
+
+from functools import partial
+from pathlib import Path
+
+from dockyard_contracts.loyalty.v1 import loyalty_pb2, loyalty_pb2_grpc
+from libs.participant.batch_handler import IdempotentBatchHandler
+from libs.participant.results import StoredResult
+from libs.participant.service import ParticipantDefinition, ParticipantResources
+from services.loyalty.adapters.queries import HOLDS, LoyaltyQueries
+from services.loyalty.adapters.unit_of_work import LoyaltyUnitOfWork
+from services.loyalty.application import LoyaltyApplicationService
+from services.loyalty.choreography import RULES
+from services.loyalty.config import LoyaltySettings
+from services.loyalty.entrypoints.events import COMMAND_BUILDERS
+from services.loyalty.entrypoints.grpc import LoyaltyServicer
+from services.loyalty.entrypoints.http import create_router
+from services.loyalty.handlers import LoyaltyResult, build_completion_command, build_prepared_result, handle_batch
+
+MIGRATIONS = Path(__file__).parent / "migrations"
+
+
+class LoyaltyService:
+    """The service without its entrances and loops."""
+
+    def __init__(self, resources: ParticipantResources[LoyaltySettings]) -> None:
+        units = resources.units(LoyaltyUnitOfWork)
+        points_max = resources.settings.points_max
+        self.handlers = IdempotentBatchHandler(
+            units, partial(handle_batch, points_max=points_max), StoredResult[LoyaltyResult], LoyaltyResult()
+        )
+        self.dispatcher = resources.role(self.handlers, build_completion_command, build_prepared_result)
+        self.queries = LoyaltyQueries(resources.database, resources.prepared)
+        self.application = LoyaltyApplicationService(self.dispatcher, self.queries, resources.lease_ms)
+        self.event_handlers = [resources.create_choreography_handler(RULES, COMMAND_BUILDERS, self.handlers.join)]
+
+
+PROCESS = ParticipantDefinition(
+    name="loyalty",
+    description="Points that customers earn with their orders.",
+    settings=LoyaltySettings,
+    migrations=MIGRATIONS,
+    assemble=LoyaltyService,
+    router=create_router,
+    servicer=lambda loyalty, clock: LoyaltyServicer(loyalty.application, clock),
+    add_servicer=loyalty_pb2_grpc.add_LoyaltyServiceServicer_to_server,
+    grpc_service=loyalty_pb2.DESCRIPTOR.services_by_name["LoyaltyService"].full_name,
+    backlog=[HOLDS.backlog],
+).process

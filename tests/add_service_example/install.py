@@ -1,0 +1,30 @@
+"""A copy of the tree in which a fifth service takes part in every order."""
+
+import os
+import shutil
+import subprocess
+import sys
+from pathlib import Path
+
+from tests.add_service_example.edits import EDITS
+from tests.architecture.sources import ROOT, files
+
+EXAMPLE_FILES = Path(__file__).parent / "files"
+
+
+def install_example(root: Path) -> None:
+    """Writes the tree with the new files and the edits, and generates its stubs."""
+    for file in files():
+        target = root / file.relative_to(ROOT)
+        target.parent.mkdir(parents=True, exist_ok=True)
+        shutil.copy2(file, target)
+    shutil.copytree(EXAMPLE_FILES, root, dirs_exist_ok=True)
+    for edit in EDITS:
+        edit.apply(root)
+    # protoc finds its plugins beside the interpreter.
+    path = f"{Path(sys.executable).parent}{os.pathsep}{os.environ['PATH']}"
+    subprocess.run([sys.executable, "proto/compile.py"], cwd=root, env={**os.environ, "PATH": path}, check=True)
+
+
+if __name__ == "__main__":
+    install_example(Path(sys.argv[1]))

@@ -1,0 +1,158 @@
+"""The house's papers: pins, targets, decisions, links. What they say must be so."""
+
+import re
+import subprocess
+import tomllib
+from collections.abc import Iterator
+from pathlib import Path
+
+import pytest
+from packaging.requirements import Requirement
+from packaging.utils import canonicalize_name
+
+from tests.architecture.sources import ROOT, defined_names, files, text_files
+
+THIS_FILE = "tests/architecture/test_repo_hygiene.py"
+ADR_HEADINGS = ["Context", "Options", "Decision", "Costs", "Revisit when"]
+# Where packages come from is the machine's business (its pip configuration), never the repository's.
+REGISTRIES = re.compile(
+    r"pypi\.org|pythonhosted\.org|/simple/|registry\.npmjs|proxy\.golang\.org|crates\.io"
+    r"|--(extra-)?index-url\s*[=h]|--find-links\s*[=/h]|--trusted-host",
+)
+SECRETS = re.compile(
+    r"AKIA[0-9A-Z]{16}|-----BEGIN [A-Z ]*PRIVATE KEY|gh[pousr]_[A-Za-z0-9]{36}|xox[abprs]-[A-Za-z0-9-]{10,}"
+    r"|[sr]k_live_[A-Za-z0-9]{16,}|eyJ[A-Za-z0-9_-]{20,}\.eyJ[A-Za-z0-9_-]{20,}\.|AIza[0-9A-Za-z_-]{35}",
+)
+LINK = re.compile(r"\[[^\]]+\]\((?!https?://|#|mailto:)(?P<path>[^)#\s]+)(#[^)]*)?\)")
+# `libs/kernel/errors.py`, `libs/kernel/`, `libs/kernel/errors.py::RejectedError`
+MENTION = re.compile(
+    r"`(?P<path>(?:libs|services|dockyard|dockyard_contracts|proto|tests|docs|requirements|deploy|k8s)/[\w./-]*?)(?:::(?P<name>[\w.]+))?`"
+)
+
+
+def markdown() -> Iterator[tuple[Path, str]]:
+    for path in files():
+        if path.suffix == ".md":
+            yield path, path.read_text(encoding="utf-8")
+
+
+def pins(name: str) -> dict[str, str]:
+    """Package to version, of a requirements file; every entry must be pinned and hashed."""
+    text = (ROOT / "requirements" / name).read_text().replace("\\\n", " ")
+    found: dict[str, str] = {}
+    for line in text.splitlines():
+        if line.strip() and not line.lstrip().startswith("#"):
+            match = re.match(r"(?P<name>[\w.-]+)==(?P<version>[\w.+!-]+)(?P<rest>.*)", line)
+            assert match, f"requirements/{name} does not pin {line}"
+            assert "--hash=sha256:" in match["rest"], f"requirements/{name} does not hash {match['name']}"
+            found[canonicalize_name(match["name"])] = match["version"]
+    return found
+
+
+def project_requirements(*extras: str) -> list[Requirement]:
+    """What pyproject.toml asks for."""
+    project = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]
+    lists = [project["dependencies"], *(project["optional-dependencies"][extra] for extra in extras)]
+    return [Requirement(text) for group in lists for text in group]
+
+
+def make_targets() -> set[str]:
+    return set(re.findall(r"^([a-z][a-z0-9-]*):", (ROOT / "Makefile").read_text(), re.MULTILINE))
+
+
+@pytest.mark.parametrize(
+    ("name", "extras"), [("runtime.txt", ()), ("tools.txt", ("cli",)), ("dev.txt", ("plots", "dev"))]
+)
+def test_project_requirements_are_pinned_and_hashed(name: str, extras: tuple[str, ...]) -> None:
+    pinned = pins(name)
+    for requirement in project_requirements(*extras):
+        version = pinned.get(canonicalize_name(requirement.name))
+        assert version, f"requirements/{name} lacks {requirement.name}: run make lock"
+        assert requirement.specifier.contains(version, prereleases=True), f"{requirement} but {version}: run make lock"
+
+
+@pytest.mark.parametrize("name", ["generator", "deploy", "servers", "peers", "build", "uv"])
+def test_auxiliary_requirements_are_pinned_and_hashed(name: str) -> None:
+    lines = (ROOT / "requirements" / f"{name}.in").read_text().splitlines()
+    for requirement in (Requirement(line) for line in lines if not line.startswith("#")):
+        assert requirement.specifier.contains(pins(f"{name}.txt")[canonicalize_name(requirement.name)]), requirement
+
+
+@pytest.mark.parametrize("file", ["runtime.txt", "tools.txt", "build.txt"])
+def test_production_runs_the_versions_that_were_tested(file: str) -> None:
+    installed, dev = pins(file), pins("dev.txt")
+    assert {name: dev.get(name) for name in installed} == installed
+
+
+def test_make_without_arguments_lists_every_target() -> None:
+    listed = subprocess.run(["make", "--no-print-directory"], cwd=ROOT, capture_output=True, text=True, check=True)
+    assert set(re.findall(r"^  make ([a-z0-9-]+) ", listed.stdout, re.MULTILINE)) == make_targets()
+
+
+def test_every_documented_make_target_exists() -> None:
+    mentioned = {
+        (path.name, target)
+        for path, text in markdown()
+        for code in re.findall(r"```sh\n.*?```|`[^`\n]+`", text, re.DOTALL)
+        for target in re.findall(r"(?:^`|\n)make ([a-z][a-z0-9-]*)", code)
+    }
+    assert ("README.md", "demo") in mentioned
+    assert [(name, target) for name, target in sorted(mentioned) if target not in make_targets()] == []
+
+
+def test_adrs_are_numbered_without_gaps() -> None:
+    names = sorted(path.name for path in (ROOT / "docs/adr").glob("*.md"))
+    assert names
+    assert [name[:5] for name in names] == [f"{number:04}-" for number in range(1, len(names) + 1)]
+
+
+def test_every_adr_has_the_five_headings() -> None:
+    for path in sorted((ROOT / "docs/adr").glob("*.md")):
+        text = path.read_text()
+        assert re.match(rf"# {int(path.name[:4])}\. \S", text), f"{path.name} does not open with its number and title"
+        assert re.findall(r"^## (.+)$", text, re.MULTILINE) == ADR_HEADINGS, path.name
+        sections = re.split(r"^## .+$", text, flags=re.MULTILINE)[1:]
+        assert all(section.strip() for section in sections), f"{path.name} has an empty section"
+
+
+def test_documents_have_no_broken_links() -> None:
+    dead = [
+        f"{path.relative_to(ROOT)}: {match['path']}"
+        for path, text in markdown()
+        for match in LINK.finditer(text)
+        if not (path.parent / match["path"]).exists()
+    ]
+    assert dead == []
+
+
+def test_documents_name_files_and_functions_that_exist() -> None:
+    wrong = []
+    for path, text in markdown():
+        for match in MENTION.finditer(text):
+            target = ROOT / match["path"]
+            known = target.exists() and (not match["name"] or match["name"] in defined_names(target))
+            if not known:
+                wrong.append(f"{path.relative_to(ROOT)}: {match[0]}")
+    assert wrong == []
+
+
+def test_no_file_names_a_package_registry() -> None:
+    found = [(path, REGISTRIES.findall(text)) for path, text in text_files() if path != THIS_FILE]
+    assert [path for path, hits in found if hits] == []
+
+
+def test_no_file_contains_a_secret() -> None:
+    assert [path for path, text in text_files() if path != THIS_FILE and SECRETS.search(text)] == []
+
+
+@pytest.mark.parametrize(
+    "secret",
+    ["AKIA" + "Z" * 16, "-----BEGIN RSA PRIVATE KEY-----", "ghp_" + "a" * 36, "sk_live_" + "b" * 24],
+)
+def test_the_secret_pattern_matches_known_formats(secret: str) -> None:
+    assert SECRETS.search(f"token = {secret!r}")
+
+
+@pytest.mark.parametrize("line", ["--index-url https://x", "https://pypi.org/p/x", "--find-links /wheels"])
+def test_the_registry_pattern_matches_known_formats(line: str) -> None:
+    assert REGISTRIES.search(line)

@@ -1,0 +1,139 @@
+"""Every store of leases keeps the promise of `libs.cluster.lease_store.LeaseStore`."""
+
+import asyncio
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
+
+import pytest
+import pytest_asyncio
+from sqlalchemy import text
+
+from dockyard.local.ports import free_port
+from libs.cluster.etcd_lease_store import EtcdLeaseStore
+from libs.cluster.lease_store import LEASE_LOST, LeaseStore, Member
+from libs.cluster.postgres_lease_store import LEASES_DDL, PostgresLeaseStore
+from libs.kernel.errors import InDoubtError, UnavailableError
+from libs.runtime.clock import SystemClock
+from libs.runtime.database import Database
+from tests.etcd import EtcdCluster, find_etcd, running_etcd
+from tests.fakes.lease_store import MemoryLeaseStore
+from tests.waiting import until
+
+MakeDatabase = Callable[..., Awaitable[str]]
+# As long as etcd lets none be shorter.
+TTL_SECONDS = 2.0
+
+
+@pytest.fixture(scope="module")
+def etcd(tmp_path_factory: pytest.TempPathFactory) -> Iterator[EtcdCluster]:
+    if find_etcd() is None:
+        pytest.skip("etcd is not installed")
+    with running_etcd(tmp_path_factory.mktemp("etcd")) as running:
+        yield running
+
+
+@pytest_asyncio.fixture(params=["memory", "postgres", "etcd"])
+async def store(request: pytest.FixtureRequest, make_database: MakeDatabase) -> AsyncIterator[LeaseStore]:
+    if request.param == "memory":
+        yield MemoryLeaseStore(SystemClock(), TTL_SECONDS)
+        return
+    if request.param == "etcd":
+        # Each test has members of its own.
+        opened = EtcdLeaseStore(f"{request.getfixturevalue('etcd').url}/{request.node.name}", TTL_SECONDS)
+        yield opened
+        await opened.close()
+        return
+    database = Database.open(await make_database("leases"), 2, "test")
+    async with database.transaction() as connection:
+        for statement in LEASES_DDL:
+            await connection.execute(text(statement))
+    yield PostgresLeaseStore(database, TTL_SECONDS)
+    await database.close()
+
+
+async def test_each_token_is_higher_than_all_before(store: LeaseStore) -> None:
+    first = await store.acquire("a")
+    await store.release(first)
+    second, third = await store.acquire("a"), await store.acquire("b")
+    assert 0 < first < second < third
+
+
+async def test_renew_returns_all_live_members(store: LeaseStore) -> None:
+    a, b = await store.acquire("a"), await store.acquire("b")
+    assert list(await store.renew(a)) == list(await store.renew(b)) == [Member(a, "a"), Member(b, "b")]
+    await store.release(b)
+    assert list(await store.renew(a)) == [Member(a, "a")]
+
+
+async def test_released_lease_cannot_be_renewed(store: LeaseStore) -> None:
+    a, b = await store.acquire("a"), await store.acquire("b")
+    await store.renew(a)
+    await store.release(b)
+    await store.release(b)
+    with pytest.raises(UnavailableError) as error:
+        await store.renew(b)
+    assert error.value.code == LEASE_LOST
+
+
+async def test_expired_lease_cannot_be_renewed(store: LeaseStore) -> None:
+    expiring, alive = await store.acquire("silent"), await store.acquire("alive")
+
+    async def is_alone() -> bool:
+        return list(await store.renew(alive)) == [Member(alive, "alive")]
+
+    await until(is_alone)
+    with pytest.raises(UnavailableError) as error:
+        await store.renew(expiring)
+    assert error.value.code == LEASE_LOST
+
+
+async def test_renewed_lease_outlasts_its_ttl(store: LeaseStore) -> None:
+    token, clock = await store.acquire("a"), SystemClock()
+    started_at = clock.monotonic()
+    while clock.monotonic() < started_at + 1.5 * store.ttl_seconds:
+        assert [member.token for member in await store.renew(token)] == [token]
+        await asyncio.sleep(store.ttl_seconds / 8)
+
+
+async def test_leases_survive_an_etcd_leader_failure(etcd: EtcdCluster) -> None:
+    store = EtcdLeaseStore(f"{etcd.url}/leaderless", 6 * TTL_SECONDS)
+    token = await store.acquire("a")
+    for _ in range(3):
+        leader = etcd.find_leader()
+        assert leader is not None
+        etcd.kill(leader)
+
+        async def can_renew() -> bool:
+            try:
+                return [member.token for member in await store.renew(token)] == [token]
+            except (UnavailableError, InDoubtError) as error:
+                if error.code == LEASE_LOST:
+                    raise
+                return False
+
+        await until(can_renew)
+        etcd.start(leader)
+        etcd.wait_ready()
+    assert await store.acquire("b") > token
+    await store.close()
+
+
+async def test_unreachable_etcd_raises_unavailable() -> None:
+    store = EtcdLeaseStore(f"etcd://127.0.0.1:{free_port()},127.0.0.1:{free_port()}/order", TTL_SECONDS)
+    with pytest.raises(UnavailableError, match="no etcd of 2 answers"):
+        await store.acquire("a")
+    await store.close()
+
+
+async def test_dead_member_is_dropped_after_the_database_clock_is_set_back(make_database: MakeDatabase) -> None:
+    database = Database.open(await make_database("leases"), 2, "test")
+    async with database.transaction() as connection:
+        for statement in LEASES_DDL:
+            await connection.execute(text(statement))
+    store = PostgresLeaseStore(database, TTL_SECONDS)
+    _, alive = await store.acquire("lost"), await store.acquire("alive")
+    # All that it wrote before lies in its future now.
+    async with database.transaction() as connection:
+        await connection.execute(text("UPDATE replica_leases SET expires_at = expires_at + interval '1 hour'"))
+    for _ in range(2):
+        assert list(await store.renew(alive)) == [Member(alive, "alive")]
+    await database.close()

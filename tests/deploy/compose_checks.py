@@ -1,0 +1,231 @@
+"""What people do to a deployment while customers order: start a second one, upgrade every service, roll it back.
+
+`make compose-test` runs this, and `make test` does not: it builds images and needs a Docker engine.
+"""
+
+import json
+import re
+import shutil
+import subprocess
+import sys
+import threading
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from contextlib import contextmanager
+from functools import partial
+from pathlib import Path
+from typing import Any
+
+import pytest
+from alembic.script import ScriptDirectory
+from packaging.utils import canonicalize_name
+
+from dockyard.local.polling import wait_until
+from libs.runtime.clock import SystemClock
+from libs.topology import MESSAGING_SERVICES, SERVICES
+from tests.architecture.test_repo_hygiene import pins
+from tests.deploy.compose import (
+    ROOT,
+    UP_TIMEOUT_SECONDS,
+    ComposeProject,
+    DockerClient,
+    DockerUnavailableError,
+    compose_project,
+)
+from tests.e2e.test_readme import quick_start_commands
+
+ORDERS = 200
+NEXT_VERSION = "next"
+# A migration as the next version of each service may bring one: it adds, and takes nothing away.
+MIGRATION = """
+from alembic import op
+
+revision = "{revision}"
+down_revision = "{before}"
+
+
+def upgrade():
+    op.execute("CREATE TABLE of_the_next_version (id int)")
+"""
+
+
+@pytest.fixture(scope="module")
+def docker() -> DockerClient:
+    try:
+        client = DockerClient.find()
+    except DockerUnavailableError as error:
+        pytest.skip(f"no Docker engine: {error}")
+    client.build()
+    return client
+
+
+def test_image_contains_exactly_the_pinned_packages(docker: DockerClient) -> None:
+    sbom = subprocess.run(["make", "--silent", "sbom"], cwd=ROOT, stdout=subprocess.PIPE, check=True).stdout
+    # The base has some of its own.
+    packages = [item for item in json.loads(sbom)["packages"] if "/opt/dockyard/" in item.get("sourceInfo", "")]
+    installed: dict[str, str] = {canonicalize_name(item["name"]): item["versionInfo"] for item in packages}
+    del installed["dockyard"]
+    pinned = (ROOT / "requirements/runtime.txt").read_text()
+    for_some_pythons = {canonicalize_name(name) for name in re.findall(r"^([\w.-]+)==\S+ ;", pinned, re.MULTILINE)}
+    expected = pins("runtime.txt")
+    assert installed.items() <= expected.items()
+    assert expected.keys() - installed.keys() <= for_some_pythons
+
+
+def test_readme_docker_commands_work(docker: DockerClient) -> None:
+    """With images that are there: how these are built where no registry of images answers, compose cannot be told."""
+    project = ComposeProject(docker, "dockyard-readme", (88, 98))
+    try:
+        for command in quick_start_commands("docker"):
+            client, compose, *arguments = command.replace(" --build", " --no-build").split()
+            assert (client, compose) == ("docker", "compose")
+            project.compose(*arguments)
+    finally:
+        project.down()
+
+
+@pytest.mark.parametrize("files", ["docker-compose.yml", "docker-compose.yml:docker-compose.tls.yml"])
+def test_the_first_order_needs_no_set_up_and_is_found_in_jaeger(docker: DockerClient, files: str) -> None:
+    with compose_project(docker, "dockyard-first", (82, 92), COMPOSE_FILE=files) as project:
+        log = project.compose("logs", "seed")
+        assert "http://127.0.0.1:8201/docs" in log and "http://127.0.0.1:8286" in log
+        project.trace_an_order()
+
+
+def test_seeding_can_be_skipped(docker: DockerClient) -> None:
+    with compose_project(docker, "dockyard-empty", (82, 92), DOCKYARD_SEED_REPLICAS="0") as project:
+        assert project.container("seed") == ""
+        assert project.run_cli("product", "list")["products"] == []
+
+
+@pytest.fixture(scope="module")
+def next_version(docker: DockerClient, tmp_path_factory: pytest.TempPathFactory) -> str:
+    """The version of images whose schemas are newer than this checkout's."""
+    tree = tmp_path_factory.mktemp("next") / "tree"
+    listed = subprocess.run(["git", "ls-files", "-z"], cwd=ROOT, capture_output=True, check=True).stdout
+    for name in listed.decode().split("\0")[:-1]:
+        (tree / name).parent.mkdir(parents=True, exist_ok=True)
+        shutil.copy2(ROOT / name, tree / name)
+    if (ROOT / ".env").exists():
+        shutil.copy2(ROOT / ".env", tree / ".env")
+    for service in SERVICES:
+        versions = tree / "services" / service.name / "migrations" / "versions"
+        before = ScriptDirectory(versions.parent).get_current_head()
+        (versions / "next.py").write_text(MIGRATION.format(revision=NEXT_VERSION, before=before))
+    docker.build(NEXT_VERSION, tree)
+    return NEXT_VERSION
+
+
+@contextmanager
+def background_orders(project: ComposeProject, directory: Path) -> Iterator[list[dict[str, Any]]]:
+    """They order from this machine as long as the block lasts; see `ordering`."""
+    target = project.write_target(directory)
+
+    def order() -> dict[str, Any]:
+        command = [sys.executable, "-m", "dockyard", "demo", "--orders", str(ORDERS), "--target", str(target)]
+        result = subprocess.run([*command, "--json"], capture_output=True, text=True, check=False)
+        return (
+            dict(json.loads(result.stdout)) if result.stdout else {"failed": [result.stderr], "unexpected_outcomes": []}
+        )
+
+    with repeat_in_background(order) as summaries:
+        yield summaries
+
+
+def _has_at_least(items: Sequence[object], count: int) -> bool:
+    return len(items) >= count
+
+
+@contextmanager
+def repeat_in_background(order: Callable[[], dict[str, Any]]) -> Iterator[list[dict[str, Any]]]:
+    """Orders again and again; what became of all orders is in the list when the block has ended."""
+    summaries: list[dict[str, Any]] = []
+    stop = threading.Event()
+
+    def orders() -> None:
+        while not stop.is_set():
+            summaries.append(order())
+
+    thread = threading.Thread(target=orders)
+    thread.start()
+    try:
+        yield summaries
+    finally:
+        stop.set()
+        thread.join()
+
+
+def roll_out(project: ComposeProject, version: str) -> None:
+    """Every service in turn to this version, its schema first."""
+    project.environ["DOCKYARD_VERSION"] = version
+    for service in SERVICES:
+        project.replace(f"{service.name}-schema", service.name)
+
+
+def find_failures(summary: Mapping[str, Any]) -> list[str]:
+    """Requests without an answer, and orders that ended otherwise than they had to."""
+    return [*summary["failed"], *summary["unexpected_outcomes"]]
+
+
+def test_upgrade_and_rollback_under_load(docker: DockerClient, next_version: str, tmp_path: Path) -> None:
+    with compose_project(docker, "dockyard-rolling", (84, 94)) as project:
+        with background_orders(project, tmp_path) as summaries:
+            roll_out(project, next_version)
+            roll_out(project, "local")
+        assert [item for summary in summaries for item in find_failures(summary)] == []
+        audit = project.run_cli("audit", "--settle-seconds", "90")
+        assert (audit["violations"], audit["checked"]["parked"]) == (0, 0), audit["violation_details"]
+        assert audit["checked"]["orders"] >= ORDERS * len(summaries)
+
+
+def test_backup_taken_under_load_can_be_restored(docker: DockerClient, tmp_path: Path) -> None:
+    with compose_project(docker, "dockyard-restored", (87, 97)) as project:
+        with background_orders(project, tmp_path):
+            project.backup(tmp_path / "backup.tar")
+        ordered = project.run_cli("audit")["checked"]["orders"]
+
+        archive = (tmp_path / "backup.tar").read_bytes()
+        # PostgreSQL's own state comes last of its files, and after that what makes them agree.
+        without_log = archive[: archive.index(b"global/pg_control") + 8 * 1024 + 512]
+        for truncated in (b"", b"no backup", archive[: len(archive) // 2], without_log):
+            (tmp_path / "half.tar").write_bytes(truncated)
+            with pytest.raises(subprocess.CalledProcessError):
+                project.restore(tmp_path / "half.tar")
+        assert project.run_cli("audit")["checked"]["orders"] == ordered, "half a backup has changed something"
+
+        project.restore(tmp_path / "backup.tar")
+
+        audit = project.run_cli("audit", "--settle-seconds", "90")
+        assert (audit["violations"], audit["checked"]["parked"]) == (0, 0), audit["violation_details"]
+        assert audit["checked"]["orders"] <= ordered
+        with background_orders(project, tmp_path) as summaries:
+            pass
+        assert [(summary["finished"], summary["unexpected_outcomes"]) for summary in summaries] == [(ORDERS, [])]
+        assert project.run_cli("audit", "--settle-seconds", "90")["violations"] == 0
+
+
+def test_killing_one_replica_of_each_service_loses_no_order(docker: DockerClient) -> None:
+    with compose_project(docker, "dockyard-replicas", (83, 93), COMPOSE_PROFILES="replicas") as project:
+        with repeat_in_background(lambda: project.run_cli("demo", "--orders", str(ORDERS))) as summaries:
+            for service in MESSAGING_SERVICES:
+                assert wait_until(partial(project.is_healthy, f"{service}-2"), SystemClock(), UP_TIMEOUT_SECONDS)
+                project.kill(service)
+                target_count = len(summaries) + 2
+                assert wait_until(partial(_has_at_least, summaries, target_count), SystemClock(), UP_TIMEOUT_SECONDS), (
+                    f"{service} was missed"
+                )
+        assert {(*item["failed"], *item["unexpected_outcomes"], item["finished"]) for item in summaries} == {(ORDERS,)}
+        assert project.run_cli("audit", "--settle-seconds", "90")["violations"] == 0
+
+
+def test_two_instances_run_side_by_side(docker: DockerClient, tmp_path: Path) -> None:
+    with (
+        compose_project(docker, "dockyard-one", (85, 95)) as first,
+        compose_project(docker, "dockyard-two", (86, 96)) as second,
+    ):
+        for project in (first, second):
+            with background_orders(project, tmp_path) as summaries:
+                pass
+            assert [(summary["finished"], summary["unexpected_outcomes"]) for summary in summaries] == [(ORDERS, [])]
+            # Its own, and the few by which the load finds out whether prices are known; none of the other's.
+            assert ORDERS <= project.run_cli("audit")["checked"]["orders"] < 2 * ORDERS
+            assert sum(project.peak_memory_mib().values()) < 1024

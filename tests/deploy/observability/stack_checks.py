@@ -1,0 +1,217 @@
+"""The platform is watched as deploy/observability says: by a real collector, Jaeger and Prometheus.
+
+`make test-observability` runs this, and `make test` does not: Jaeger has to be built once, which takes many minutes.
+"""
+
+import json
+import secrets
+import shutil
+import subprocess
+from collections.abc import Iterator, Mapping
+from dataclasses import dataclass
+from functools import partial
+from pathlib import Path
+
+import pytest
+from opentelemetry.exporter.otlp.proto.grpc.trace_exporter import OTLPSpanExporter
+from opentelemetry.sdk.resources import Resource
+from opentelemetry.sdk.trace import TracerProvider
+from opentelemetry.sdk.trace.export import BatchSpanProcessor
+from opentelemetry.trace import Status, StatusCode
+from opentelemetry.util.types import AttributeValue
+
+from dockyard.local.options import PlatformOptions
+from dockyard.local.platform import LocalPlatform
+from dockyard_contracts.events.v1 import events_pb2
+from libs.runtime.clock import SystemClock
+from libs.telemetry import names
+from libs.topology import SERVICE_NAMES
+from tests.conftest import StartPlatform
+from tests.deploy.external_tools import eventually
+from tests.deploy.observability.stack import (
+    CONFIG_DIR,
+    JaegerClient,
+    PrometheusClient,
+    Span,
+    build_jaeger,
+    run_prometheus,
+    run_tracing_stack,
+)
+from tests.e2e.shop import ShopClient
+
+HERE = Path(__file__).parent
+CALLER_SPAN_ID = "00f067aa0ba902b7"
+COORDINATION_MODES = ("orchestrated", "choreographed", "tcc", "twophase")
+# Of 1,000 traces that tell nothing a tenth is kept, within five standard deviations.
+ORDINARY_TRACE_COUNT, SAMPLED_RANGE = 1_000, range(53, 148)
+
+
+@pytest.fixture(scope="module")
+def traces(tmp_path_factory: pytest.TempPathFactory) -> Iterator[JaegerClient]:
+    if not shutil.which("go"):
+        pytest.skip("Go is not installed")
+    with run_tracing_stack(build_jaeger(), tmp_path_factory.mktemp("traces")) as traces:
+        yield traces
+
+
+@pytest.fixture(scope="module")
+def platform(start_platform: StartPlatform, traces: JaegerClient) -> Iterator[LocalPlatform]:
+    with start_platform(PlatformOptions(otlp_endpoint=traces.endpoint)) as platform:
+        yield platform
+
+
+@pytest.fixture(scope="module")
+def shop(platform: LocalPlatform) -> Iterator[ShopClient]:
+    shop = ShopClient(platform)
+    shop.open()
+    yield shop
+    shop.close()
+
+
+@pytest.fixture(scope="module")
+def prometheus(platform: LocalPlatform, tmp_path_factory: pytest.TempPathFactory) -> Iterator[PrometheusClient]:
+    if not shutil.which("prometheus"):
+        pytest.skip("Prometheus is not installed")
+    addresses = {name: url.removeprefix("http://") for name, url in platform.admin_urls.items()}
+    with run_prometheus(addresses, tmp_path_factory.mktemp("metrics")) as prometheus:
+        yield prometheus
+
+
+def place_order(shop: ShopClient, coordination: str, card: str = "tok_ok", tracestate: str = "") -> str:
+    """The trace of an order that has ended."""
+    trace_id = secrets.token_hex(16)
+    response = shop.place(
+        coordination=coordination, card=card, traceparent=f"00-{trace_id}-{CALLER_SPAN_ID}-01", tracestate=tracestate
+    )
+    assert response.json()["status"] == ("confirmed" if card == "tok_ok" else "rejected"), response.text
+    return trace_id
+
+
+def find_orphans(spans: list[Span]) -> list[Span]:
+    ids = {span.span_id for span in spans} | {CALLER_SPAN_ID}
+    return [span for span in spans if span.parent_id not in ids]
+
+
+@dataclass(frozen=True, slots=True)
+class OrderTraceIds:
+    """The traces of one style's orders."""
+
+    force_sampled: str
+    rejected: tuple[str, ...]
+
+
+@pytest.fixture(scope="module")
+def trace_ids(shop: ShopClient) -> dict[str, OrderTraceIds]:
+    """Orders of every style, all before the collector decides on the first of them."""
+    return {
+        coordination: OrderTraceIds(
+            place_order(shop, coordination, tracestate="dockyard=keep"),
+            tuple(place_order(shop, coordination, "tok_declined") for _ in range(3)),
+        )
+        for coordination in COORDINATION_MODES
+    }
+
+
+@pytest.mark.parametrize("coordination", COORDINATION_MODES)
+def test_jaeger_shows_an_order_as_one_connected_trace(
+    coordination: str, trace_ids: dict[str, OrderTraceIds], traces: JaegerClient
+) -> None:
+    trace_id = trace_ids[coordination].force_sampled
+
+    def is_complete() -> bool:
+        spans = traces.get_spans(trace_id)
+        return {span.service for span in spans} == set(SERVICE_NAMES) and not find_orphans(spans)
+
+    assert eventually(is_complete), traces.get_spans(trace_id)
+
+
+@pytest.mark.parametrize("coordination", COORDINATION_MODES)
+def test_rejected_order_is_always_sampled(
+    coordination: str, trace_ids: dict[str, OrderTraceIds], traces: JaegerClient
+) -> None:
+    assert eventually(lambda: all(traces.get_spans(trace_id) for trace_id in trace_ids[coordination].rejected))
+
+
+def send_traces(
+    traces: JaegerClient,
+    kind: str,
+    count: int,
+    *,
+    seconds: float = 0.01,
+    status: StatusCode = StatusCode.UNSET,
+    attributes: Mapping[str, AttributeValue] | None = None,
+    event: str = "",
+) -> None:
+    """So many traces of one span each, from a service that is called after their kind."""
+    provider = TracerProvider(resource=Resource({names.SERVICE_NAME: kind}))
+    provider.add_span_processor(BatchSpanProcessor(OTLPSpanExporter(traces.endpoint, insecure=True)))
+    tracer, start_ns = provider.get_tracer("test"), SystemClock().unix_ms() * 1_000_000
+    for _ in range(count):
+        span = tracer.start_span(kind, start_time=start_ns, attributes=attributes)
+        span.set_status(Status(status))
+        if event:
+            span.add_event(event)
+        span.end(start_ns + int(seconds * 1e9))
+    provider.shutdown()
+
+
+def test_tail_sampling_retains_all_anomalies_and_a_tenth_of_the_rest(traces: JaegerClient) -> None:
+    """Made by hand, so that nothing is slow or fails by itself."""
+    send_traces(traces, "ordinary", ORDINARY_TRACE_COUNT)
+    send_traces(traces, "failed", 20, status=StatusCode.ERROR)
+    send_traces(traces, "slow", 20, seconds=1.1)
+    send_traces(traces, "retried", 20, event=names.ATTEMPT_FAILED)
+    send_traces(traces, "rejected", 20, attributes={names.EVENT_TYPE: events_pb2.OrderRejected.DESCRIPTOR.full_name})
+
+    def all_sampled(kind: str) -> bool:
+        return traces.count_traces(kind) == 20
+
+    for kind in ("failed", "slow", "retried", "rejected"):
+        assert eventually(partial(all_sampled, kind)), kind
+    # They were decided on in the order in which they came.
+    assert traces.count_traces("ordinary") in SAMPLED_RANGE
+
+
+def test_every_service_is_scraped(prometheus: PrometheusClient) -> None:
+    def target_health() -> dict[str, str]:
+        return {item["labels"]["service"]: item["health"] for item in prometheus.get("targets")["activeTargets"]}
+
+    assert eventually(lambda: target_health() == dict.fromkeys(SERVICE_NAMES, "up")), target_health()
+
+
+def test_every_dashboard_query_returns_data(shop: ShopClient, prometheus: PrometheusClient) -> None:
+    for coordination in COORDINATION_MODES:
+        place_order(shop, coordination)
+    dashboards = [json.loads(path.read_text()) for path in sorted((CONFIG_DIR / "dashboards").glob("*.json"))]
+    panels = [(dashboard["title"], panel) for dashboard in dashboards for panel in dashboard["panels"]]
+    queries = {(title, panel["title"], target["expr"]) for title, panel in panels for target in panel["targets"]}
+    empty = set(queries)
+
+    def all_have_data() -> bool:
+        empty.difference_update(
+            {
+                item
+                for item in empty
+                if prometheus.get("query", query=item[2].replace("$__rate_interval", "5m"))["result"]
+            }
+        )
+        return not empty
+
+    assert len(queries) > 40 and eventually(all_have_data, 60), empty
+
+
+def test_service_down_alert_fires_and_resolves(platform: LocalPlatform, prometheus: PrometheusClient) -> None:
+    down = ("ServiceDown", "psp")
+    assert eventually(lambda: prometheus.get("alerts")["alerts"] is not None) and down not in prometheus.firing_alerts()
+    platform.stop("psp")
+    assert eventually(lambda: down in prometheus.firing_alerts())
+    platform.restart("psp")
+    assert eventually(lambda: down not in prometheus.firing_alerts())
+
+
+def test_alert_rules_pass_promtool() -> None:
+    if not shutil.which("promtool"):
+        pytest.skip("Prometheus is not installed")
+    for command in (("check", "config", CONFIG_DIR / "prometheus.yml"), ("test", "rules", HERE / "alerts_test.yml")):
+        result = subprocess.run(["promtool", *command], capture_output=True, text=True, check=False)
+        assert result.returncode == 0, result.stdout + result.stderr

@@ -1,0 +1,53 @@
+"""`dockyard dead-letters` as an operator runs it."""
+
+import asyncio
+import json
+from typing import Any
+
+import asyncpg
+
+from dockyard.local.platform import LocalPlatform
+from tests.e2e.test_demo import dockyard
+
+INSERT_DEAD_LETTER = """
+    INSERT INTO deferred_messages
+           (consumer_group, stream, number, event_id, type, source, subject, time, traceparent, data, error, parked)
+    VALUES ('nobody', 'orders:order:0', 1, 'evt_1', 'OrderConfirmed', '', 'ord_1', '', '', '', $1, true)
+"""
+AUDIT_OPTIONS = ("--operator", "olga", "--reason", "nobody is there")
+
+
+async def _insert_dead_letter(url: str) -> None:
+    connection = await asyncpg.connect(url)
+    await connection.execute(INSERT_DEAD_LETTER, "it cannot be digested")
+    await connection.close()
+
+
+def run_command(platform: LocalPlatform, *arguments: str) -> dict[str, Any]:
+    result = dockyard(platform, "dead-letters", *arguments)
+    assert result.returncode == 0, result.stderr
+    return dict(json.loads(result.stdout))
+
+
+def test_an_operator_lists_a_dead_letter_and_skips_it_with_evidence(platform: LocalPlatform) -> None:
+    asyncio.run(_insert_dead_letter(platform.database_urls["shipping"]))
+    (dead_letter,) = run_command(platform, "list", "--state", "dead-lettered")["messages"]
+    assert (dead_letter["service"], dead_letter["subject"], dead_letter["error"]) == (
+        "shipping",
+        "ord_1",
+        "it cannot be digested",
+    )
+    skipped = run_command(
+        platform, "skip", "shipping", dead_letter["message_id"], *AUDIT_OPTIONS, "--evidence", "the order is a test's"
+    )
+    assert (skipped["action_type"], skipped["operator"]) == ("skip", "olga")
+    assert run_command(platform, "list")["messages"] == []
+    assert run_command(platform, "actions", "shipping")["actions"] == [skipped]
+
+
+def test_an_unknown_message_or_service_gives_a_clear_error(platform: LocalPlatform) -> None:
+    missing = dockyard(platform, "dead-letters", "retry", "order", "99", *AUDIT_OPTIONS)
+    error = json.loads(missing.stderr)["error"]
+    assert (missing.returncode, error["code"], error["detail"]) == (1, "not-found", "no message 99 is parked")
+    unknown = dockyard(platform, "dead-letters", "retry", "psp", "99", *AUDIT_OPTIONS)
+    assert (unknown.returncode, "psp applies no messages" in unknown.stderr) == (2, True)

@@ -1,0 +1,43 @@
+"""Every service does what its OpenAPI document says, whatever it is sent."""
+
+import os
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+
+from dockyard.local.platform import LocalPlatform
+from libs.topology import SERVICE_NAMES
+
+# Requests that are drawn for each operation and each way from one to the next (`make fuzz`); those that walk along the
+# limits of its schema come always, and are enough for every day.
+EXAMPLES = int(os.environ.get("DOCKYARD_FUZZ_EXAMPLES", "0"))
+GENERATION_OPTIONS = [f"--max-examples={EXAMPLES}"] if EXAMPLES else ["--phases=coverage"]
+SEED = os.environ.get("DOCKYARD_FUZZ_SEED", "1")
+CHECKS = ["--checks=all", "--exclude-checks=positive_data_acceptance"]
+HOOKS = Path(__file__).with_name("fuzzing.py")
+
+
+@pytest.mark.xdist_group("documents")
+@pytest.mark.parametrize("urls_attribute", ["urls", pytest.param("admin_urls", marks=pytest.mark.sweep)])
+@pytest.mark.parametrize(
+    "service", [pytest.param(name, marks=() if name == "order" else pytest.mark.sweep) for name in SERVICE_NAMES]
+)
+def test_a_service_conforms_to_its_openapi_document(
+    fuzz_platform: LocalPlatform, service: str, urls_attribute: str, tmp_path: Path
+) -> None:
+    url = getattr(fuzz_platform, urls_attribute)[service]
+    run = subprocess.run(
+        [
+            Path(sys.executable).with_name("schemathesis"),
+            *("run", f"{url}/openapi.json", *CHECKS, *GENERATION_OPTIONS, f"--seed={SEED}"),
+            *("--generation-database=none", "--continue-on-failure", "--warnings=off", "--no-color"),
+        ],
+        cwd=tmp_path,
+        env={**os.environ, "SCHEMATHESIS_HOOKS": str(HOOKS)},
+        capture_output=True,
+        text=True,
+        check=False,
+    )
+    assert run.returncode == 0, run.stdout + run.stderr

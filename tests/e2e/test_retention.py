@@ -1,0 +1,126 @@
+"""A platform that remembers for a few seconds: under orders of every style nothing grows but the books."""
+
+import asyncio
+from collections.abc import Iterator
+from itertools import product
+
+import httpx
+import pytest
+
+from dockyard.audit.runner import audit_databases
+from dockyard.local.options import PlatformOptions
+from dockyard.local.platform import LocalPlatform
+from libs.runtime.clock import SystemClock
+from libs.runtime.purge import SECONDS_PER_DAY
+from libs.topology import MESSAGING_SERVICES, SERVICES
+from tests.conftest import StartPlatform
+from tests.e2e.conftest import LONG_TIMEOUTS, open_shop
+from tests.e2e.shop import ShopClient
+from tests.integration.participant.harness import rows
+from tests.waiting import WAIT_TIMEOUT_SECONDS, until
+
+# Longer than an order takes on a busy machine.
+RETENTION_SECONDS = 10
+COORDINATION_MODES = ("orchestrated", "choreographed", "tcc", "twophase")
+CARDS = ("tok_ok", "tok_ok", "tok_declined", "tok_lost_response")
+PURGED_TABLES = {
+    "order": ("barrier", "sagas", "saga_log", "choreographies", "choreography_log", "outbox"),
+    **dict.fromkeys(("inventory", "payment", "shipping"), ("barrier", "outbox")),
+}
+
+
+@pytest.fixture(scope="module")
+def short_retention_shop(start_platform: StartPlatform) -> Iterator[ShopClient]:
+    days = str(RETENTION_SECONDS / SECONDS_PER_DAY)
+    retention = {
+        "IDEMPOTENCY_KEY_RETENTION_DAYS": days,
+        "TRANSACTION_HISTORY_RETENTION_DAYS": days,
+        "PURGE_INTERVAL_SECONDS": "0.5",
+    }
+    environ = {
+        service.name: {f"{service.env_prefix}{name}": value for name, value in retention.items()}
+        for service in SERVICES
+        if service.name in MESSAGING_SERVICES
+    }
+    environ["order"] |= LONG_TIMEOUTS["order"]
+    # Two of each at the same rows.
+    replicas = {"order": 2, "payment": 2}
+    with start_platform(PlatformOptions(environ=environ, replicas=replicas)) as platform, open_shop(platform) as shop:
+        yield shop
+
+
+async def place_orders(shop: ShopClient, times: int) -> dict[str, str]:
+    """Customers of every style and with every card, all at once; how each order was coordinated."""
+    combinations = list(product(COORDINATION_MODES, CARDS)) * times
+    responses = await asyncio.gather(
+        *(asyncio.to_thread(shop.place, coordination=coordination, card=card) for coordination, card in combinations)
+    )
+    return {
+        response.json()["order_id"]: coordination
+        for response, (coordination, _) in zip(responses, combinations, strict=True)
+    }
+
+
+async def count_purgeable_rows(platform: LocalPlatform) -> dict[str, int]:
+    """Rows that are to be forgotten, where there are any."""
+    row_counts: dict[str, int] = {}
+    for service, tables in PURGED_TABLES.items():
+        counts = " UNION ALL ".join(f"SELECT '{service} {table}', count(*) FROM {table}" for table in tables)  # noqa: S608
+        row_counts |= dict(await rows(platform.database_urls[service], counts))
+    return {table: count for table, count in row_counts.items() if count}
+
+
+@pytest.mark.sweep
+async def test_only_business_records_remain_after_purging(short_retention_shop: ShopClient) -> None:
+    platform = short_retention_shop.platform
+
+    async def is_all_purged() -> bool:
+        return not await count_purgeable_rows(platform)
+
+    placed = await place_orders(short_retention_shop, 2)
+    # In the middle of purging what is old by then, and of orders under way.
+    for killed in ("order", "payment"):
+        platform.kill(killed)
+        placed |= await place_orders_after_restart(short_retention_shop)
+    assert await count_purgeable_rows(platform)
+    await until(is_all_purged, interval_seconds=1)
+
+    report = await audit_databases(platform.database_urls, SystemClock(), WAIT_TIMEOUT_SECONDS, print)
+    assert (report.settled, report.violations, report.counts["sagas"]) == (True, (), 0)
+    assert report.counts["orders"] >= len(placed)
+
+    # The books alone know what there is to be taken back.
+    confirmed = {
+        coordination: order_id
+        for order_id, coordination in placed.items()
+        if status(short_retention_shop, order_id) == "confirmed"
+    }
+    assert confirmed.keys() == set(COORDINATION_MODES)
+    for order_id in confirmed.values():
+        assert "not kept any more" in timeline(short_retention_shop, order_id)
+        short_retention_shop.post("order", f"/v1/orders/{order_id}/cancel", {}).raise_for_status()
+        short_retention_shop.wait_for_status(order_id, "cancelled")
+    report = await audit_databases(platform.database_urls, SystemClock(), WAIT_TIMEOUT_SECONDS, print)
+    assert (report.settled, report.violations) == (True, ())
+    await until(is_all_purged, interval_seconds=1)
+
+
+async def place_orders_after_restart(shop: ShopClient) -> dict[str, str]:
+    """Once whoever was killed is back."""
+
+    async def is_available() -> bool:
+        try:
+            return (await asyncio.to_thread(shop.place)).is_success
+        except httpx.HTTPError:
+            return False
+
+    await until(is_available)
+    return await place_orders(shop, 1)
+
+
+def status(shop: ShopClient, order_id: str) -> str:
+    return str(shop.get("order", f"/v1/orders/{order_id}").json()["status"])
+
+
+def timeline(shop: ShopClient, order_id: str) -> list[str]:
+    return [entry["description"] for entry in shop.get("order", f"/v1/orders/{order_id}/timeline").json()["entries"]]

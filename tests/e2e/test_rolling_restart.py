@@ -1,0 +1,66 @@
+"""Services get new processes while people use them, and nobody notices."""
+
+import asyncio
+import signal
+from collections import Counter
+from collections.abc import Iterator
+from functools import partial
+
+import httpx
+import pytest
+
+from dockyard.audit.runner import audit_databases
+from dockyard.local.options import PlatformOptions
+from dockyard.local.platform import LocalPlatform
+from libs.runtime.clock import SystemClock
+from libs.topology import SERVICE_NAMES
+from tests.conftest import StartPlatform
+from tests.e2e.background_clients import TrafficStats, background_traffic
+from tests.e2e.conftest import open_shop
+from tests.e2e.shop import ShopClient
+from tests.waiting import WAIT_TIMEOUT_SECONDS, until
+
+
+@pytest.fixture(scope="module")
+def restart_platform(start_platform: StartPlatform) -> Iterator[LocalPlatform]:
+    """Its processes are others afterwards."""
+    with start_platform(PlatformOptions()) as platform, open_shop(platform):
+        yield platform
+
+
+async def test_a_waiting_request_gets_a_response_during_shutdown(restart_platform: LocalPlatform) -> None:
+    shop = ShopClient(restart_platform)
+    restart_platform.kill("payment", signal.SIGSTOP)
+    try:
+        async with asyncio.TaskGroup() as group:
+            waiting = group.create_task(asyncio.to_thread(shop.place, customer="grace", wait=60))
+            orders = shop.url("order", "/v1/orders?customer=grace")
+            async with httpx.AsyncClient(timeout=WAIT_TIMEOUT_SECONDS, trust_env=False) as client:
+
+                async def is_accepted() -> bool:
+                    return bool((await client.get(orders)).json()["orders"])
+
+                await until(is_accepted)
+            await asyncio.to_thread(restart_platform.rolling_restart, "order")
+    finally:
+        restart_platform.kill("payment", signal.SIGCONT)
+    response = waiting.result()
+    assert (response.status_code, response.json()["status"]) == (202, "pending")
+    shop.wait_for_status(response.json()["order_id"], "confirmed")
+    shop.close()
+
+
+async def every_client_was_served(stats: TrafficStats, before: Counter[str]) -> bool:
+    return bool(stats.failed) or before.keys() <= (stats.succeeded - before).keys()
+
+
+@pytest.mark.sweep
+async def test_a_rolling_restart_of_every_service_loses_no_request(restart_platform: LocalPlatform) -> None:
+    async with background_traffic(restart_platform.addresses) as stats:
+        for name in SERVICE_NAMES:
+            await asyncio.to_thread(restart_platform.rolling_restart, name)
+            await until(partial(every_client_was_served, stats, stats.succeeded.copy()))
+            assert not stats.failed, name
+    assert not stats.failed
+    report = await audit_databases(restart_platform.database_urls, SystemClock(), WAIT_TIMEOUT_SECONDS, print)
+    assert (report.settled, report.violations) == (True, ())

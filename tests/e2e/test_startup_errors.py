@@ -1,0 +1,90 @@
+"""A service that cannot do its work says so in one message and does not start."""
+
+import os
+import subprocess
+from collections.abc import Mapping
+from urllib.parse import urlsplit
+
+import pytest
+
+from dockyard.local.ports import free_port
+from libs.runtime.envelope_encryption import generate_key_pair
+from tests import forked_module
+from tests.conftest import MakeDatabase
+from tests.waiting import WAIT_TIMEOUT_SECONDS
+
+UNREACHABLE_DATABASE_URL = "postgresql://nobody:secret-word@127.0.0.1:1/nothing"
+
+SERVICES: dict[str, dict[str, str]] = {
+    "order": {
+        **dict.fromkeys(("INVENTORY_ADDRESS", "PAYMENT_ADDRESS", "SHIPPING_ADDRESS"), "127.0.0.1:1"),
+        "CARD_PUBLIC_KEY": generate_key_pair()[1],
+    },
+    "inventory": {},
+}
+
+
+@pytest.mark.parametrize("service", SERVICES)
+def test_running_the_main_module_directly_prints_the_right_command(service: str) -> None:
+    result = forked_module.run(
+        f"services.{service}.main", "migrate", environ=os.environ, timeout_seconds=WAIT_TIMEOUT_SECONDS
+    )
+    assert (result.returncode, result.stdout) == (1, "")
+    assert f"{service} is started with `python -m services {service} [migrate]`" in result.stderr
+
+
+def start(service: str, settings: Mapping[str, str]) -> subprocess.CompletedProcess[str]:
+    prefix = f"DOCKYARD_{service.upper()}_"
+    ports = {name: str(free_port()) for name in ("HTTP_PORT", "GRPC_PORT", "ADMIN_HTTP_PORT", "ADMIN_GRPC_PORT")}
+    variables = {**ports, **SERVICES[service], **settings}
+    environ = {name: value for name, value in os.environ.items() if not name.startswith("DOCKYARD_")}
+    environ |= {prefix + name: value for name, value in variables.items()}
+    return forked_module.run("services", service, environ=environ, timeout_seconds=WAIT_TIMEOUT_SECONDS)
+
+
+@pytest.mark.parametrize("service", SERVICES)
+def test_an_unreachable_database_gives_a_short_error(service: str) -> None:
+    result = start(service, {"DATABASE_URL": UNREACHABLE_DATABASE_URL})
+    assert result.returncode == 3
+    assert f"{service} cannot start: " in result.stderr
+    assert "cannot connect to database" in result.stderr
+    assert "Traceback" not in result.stderr
+    assert "secret-word" not in result.stderr
+
+
+@pytest.mark.parametrize("service", SERVICES)
+@pytest.mark.parametrize("wrong", ["database", "role", "password"])
+async def test_a_wrong_database_or_login_gives_a_short_error(
+    service: str, wrong: str, make_database: MakeDatabase
+) -> None:
+    parts = urlsplit(await make_database(f"shut_{service}"))
+    _, _, host = parts.netloc.rpartition("@")
+    url = {
+        "database": parts._replace(path="/nowhere"),
+        "role": parts._replace(netloc=f"nobody:secret-word@{host}"),
+        "password": parts._replace(netloc=f"{parts.username}:secret-word@{host}"),
+    }[wrong].geturl()
+    result = start(service, {"DATABASE_URL": url})
+    assert result.returncode == 3
+    assert ("does not exist" if wrong == "database" else "password authentication failed") in result.stderr
+    assert "check the database URL" in result.stderr
+    assert "Traceback" not in result.stderr
+    assert "secret-word" not in result.stderr
+
+
+@pytest.mark.parametrize("service", SERVICES)
+def test_all_invalid_settings_are_reported_together(service: str) -> None:
+    result = start(service, {"DATABASE_URL": "mysql://x", "HTP_PORT": "1", "LOG_LEVEL": "LOUD"})
+    assert result.returncode == 2
+    prefix = f"DOCKYARD_{service.upper()}_"
+    for name in ("DATABASE_URL", "HTP_PORT", "LOG_LEVEL"):
+        assert f"{prefix}{name}" in result.stderr
+    assert "Traceback" not in result.stderr
+
+
+@pytest.mark.parametrize("service", SERVICES)
+async def test_an_outdated_schema_error_names_the_migrate_command(service: str, make_database: MakeDatabase) -> None:
+    result = start(service, {"DATABASE_URL": await make_database(f"stale_{service}")})
+    assert result.returncode == 3
+    assert f"python -m services {service} migrate" in result.stderr
+    assert "Traceback" not in result.stderr

@@ -1,0 +1,159 @@
+"""Services as processes that start in a fraction of a second, so that hundreds of them can be killed.
+
+A server process imports everything once and forks each service from there (`multiprocessing`'s forkserver); what runs
+in the child is the service's own main. It dies by its failpoint, or by `kill`, and leaves nothing behind.
+"""
+
+import multiprocessing
+import os
+import signal
+import sys
+import threading
+from collections.abc import Mapping
+from contextlib import suppress
+from datetime import timedelta
+from http.client import HTTPConnection, HTTPException
+from importlib import import_module
+from multiprocessing.connection import Connection
+from multiprocessing.process import BaseProcess
+from pathlib import Path
+from urllib.parse import urlsplit
+
+from dockyard import control_group
+from dockyard.local.polling import wait_until
+from libs.edge import serve
+from libs.runtime import failpoints
+from libs.runtime.clock import SystemClock
+from libs.topology import SERVICE_NAMES
+
+READY_TIMEOUT_SECONDS = 60.0
+EXIT_TIMEOUT_SECONDS = 60.0
+
+context = multiprocessing.get_context("forkserver")
+context.set_forkserver_preload(
+    [
+        *(f"services.{service}.main" for service in SERVICE_NAMES),
+        "tests.forked_platform",
+        "dockyard.cli",
+        # Imported only by who needs them.
+        "cryptography.hazmat.primitives.asymmetric.rsa",
+        "pydantic.v1",
+        "opentelemetry.exporter.otlp.proto.grpc.trace_exporter",
+        "tests.gc_freeze",
+    ]
+)
+
+
+def set_clock_ahead(seconds: float) -> None:
+    """As on a machine whose clock is wrong by this much: every service asks `SystemClock`, and nothing else."""
+    now, unix_ms, ahead = SystemClock.now, SystemClock.unix_ms, timedelta(seconds=seconds)
+    SystemClock.now = lambda clock: now(clock) + ahead  # type: ignore[assignment, method-assign]
+    SystemClock.unix_ms = lambda clock: unix_ms(clock) + int(seconds * 1000)  # type: ignore[assignment, method-assign]
+
+
+def _arm_failpoints_from_pipe(pipe: "Connection[str, str]") -> None:
+    """Each name is answered once its place is armed. When nobody can tell any more, this process ends."""
+    with suppress(EOFError, OSError):
+        while True:
+            failpoints.arm(pipe.recv())
+            pipe.send("armed")
+    os.kill(os.getpid(), signal.SIGKILL)
+
+
+def _serve(
+    service: str,
+    disabled_feature: str,
+    environ: Mapping[str, str],
+    log: str,
+    clock_offset_seconds: float,
+    pipe: "Connection[str, str]",
+) -> None:
+    """The child: the service's main, as its own process would run it."""
+    os.environ.update(environ)
+    descriptor = os.open(log, os.O_WRONLY | os.O_APPEND | os.O_CREAT, 0o600)
+    os.dup2(descriptor, 1)
+    os.dup2(descriptor, 2)
+    main = import_module(f"services.{service}.main")
+    set_clock_ahead(clock_offset_seconds)
+    threading.Thread(target=_arm_failpoints_from_pipe, args=(pipe,), daemon=True).start()
+    sys.exit(control_group.main(service, disabled_feature) if disabled_feature else serve.main(main.PROCESS, []))
+
+
+def is_ready(url: str) -> bool:
+    """Whether a service answers 200. It is asked hundreds of times while it starts: an HTTP client would cost more."""
+    connection = HTTPConnection(urlsplit(url).netloc, timeout=2)
+    try:
+        connection.request("GET", "/readyz")
+        return connection.getresponse().status == 200
+    except (OSError, HTTPException):
+        return False
+    finally:
+        connection.close()
+
+
+class ForkedService:
+    """One service; `start` it again after it died.
+
+    It runs without the part named in `without`, and believes that it is `clock_offset_seconds` later than it is.
+    """
+
+    def __init__(self, service: str, environ: Mapping[str, str], url: str, log: Path) -> None:
+        self.service = service
+        self._environ = dict(environ)
+        self.url = url
+        self._log = log
+        self.disabled_feature = ""
+        self.clock_offset_seconds = 0.0
+        self._process: BaseProcess | None = None
+        self._pipe: Connection[str, str] | None = None
+
+    def start(self, failpoint: str = "", **settings: str) -> None:
+        """Returns when it is ready, or has died of its failpoint before; `settings` are further fields of its own."""
+        assert self._process is None or not self._process.is_alive(), f"{self.service} is running"
+        fields = {"failpoint": failpoint, **settings}
+        environ = self._environ | {f"DOCKYARD_{self.service.upper()}_{name.upper()}": fields[name] for name in fields}
+        self._pipe, pipe = context.Pipe()
+        arguments = (self.service, self.disabled_feature, environ, str(self._log), self.clock_offset_seconds, pipe)
+        self._process = context.Process(target=_serve, args=arguments, daemon=True)
+        self._process.start()
+        pipe.close()
+        assert wait_until(self._is_ready_or_dead, SystemClock(), READY_TIMEOUT_SECONDS), (
+            f"{self.service} does not get ready"
+        )
+        # Of its failpoint it may die already.
+        exit_code = self._process.exitcode
+        assert exit_code in {None, -signal.SIGKILL}, (
+            f"{self.service} ended with {exit_code} when it started; see {self._log}"
+        )
+
+    def _is_ready_or_dead(self) -> bool:
+        assert self._process is not None
+        if not self._process.is_alive():
+            return True
+        return is_ready(self.url)
+
+    def arm(self, failpoint: str) -> None:
+        """It dies the next time it gets there."""
+        assert self._pipe is not None
+        self._pipe.send(failpoint)
+        self._pipe.recv()
+
+    @property
+    def pid(self) -> int | None:
+        """Of the process that runs now; None when there is none."""
+        return self._process.pid if self._process is not None and self._process.is_alive() else None
+
+    def signal(self, number: signal.Signals) -> None:
+        assert self.pid is not None, f"{self.service} is not running"
+        os.kill(self.pid, number)
+
+    def wait_killed(self, timeout_seconds: float = EXIT_TIMEOUT_SECONDS) -> bool:
+        """Whether it dies of its failpoint within the time."""
+        assert self._process is not None
+        self._process.join(timeout_seconds)
+        return self._process.exitcode == -signal.SIGKILL
+
+    def kill(self) -> None:
+        if self._process is not None and self._process.is_alive():
+            self._process.kill()
+            self._process.join(EXIT_TIMEOUT_SECONDS)

@@ -1,0 +1,403 @@
+"""One clean order in five real databases; then each kind of lie is told in SQL, and the audit must hear it."""
+
+from collections.abc import Mapping
+from pathlib import Path
+
+import asyncpg
+import pytest
+import pytest_asyncio
+
+from dockyard.audit import table_cursor
+from dockyard.audit.accumulator import FindingsAccumulator
+from dockyard.audit.snapshot_reader import read_records
+from tests.conftest import MakeDatabase
+
+SERVICES_DIR = Path(__file__).parents[3] / "services"
+
+# An order of two lamps, confirmed: placed, charged, taken, shipped; and its view.
+CLEAN_ORDER_SQL: Mapping[str, tuple[str, ...]] = {
+    "order": (
+        "INSERT INTO event_streams VALUES ('ord_1', 2)",
+        """
+        INSERT INTO events (stream_id, version, type, data, traceparent, recorded_at) VALUES
+        ('ord_1', 1, 'OrderPlaced', '{"lines": [{"sku": "lamp", "quantity": 2, "unit_price": null}],
+                                      "total": {"minor_units": 9800, "currency": "EUR"},
+                                      "coordination": "tcc", "customer_id": "ada"}', '', now()),
+        ('ord_1', 2, 'OrderConfirmed', '{}', '', now())
+        """,
+        """
+        INSERT INTO order_view VALUES
+        ('ord_1', 'ada', 'confirmed', '', 'tcc', '[{"sku": "lamp", "quantity": 2}]', 9800, 'EUR', '{}', now(), now(), 2)
+        """,
+        "INSERT INTO catalogue VALUES ('lamp', 'Lamp', 4900, 'EUR', 1)",
+        """
+        INSERT INTO sagas (saga_id, saga, version, status, input, traceparent, started_at, updated_at, outcome)
+        VALUES ('ord_1', 'checkout', 1, 'ended', '{}', '', now(), now(), 'completed')
+        """,
+    ),
+    "inventory": (
+        "INSERT INTO products VALUES ('lamp', 'Lamp', 4900, 'EUR', 8, 0, 2, 10, 1)",
+        """
+        INSERT INTO deductions (transaction_id, lines, status)
+        VALUES ('ord_1', '[{"sku": "lamp", "quantity": 2}]', 'deducted')
+        """,
+    ),
+    "payment": (
+        "INSERT INTO accounts VALUES ('ada', 'Ada')",
+        """
+        INSERT INTO payments (payment_id, transaction_id, step, account_id, amount_minor, currency, card_token, status,
+                              created_at)
+        VALUES ('pay_1', 'ord_1', 'charge', 'ada', 9800, 'EUR', 'tok_ok', 'charged', now())
+        """,
+        """
+        INSERT INTO postings (entry_id, account, amount_minor, currency, memo, payment_id) VALUES
+        ('pay_1/charge', 'customer:ada', 9800, 'EUR', 'charge', 'pay_1'),
+        ('pay_1/charge', 'merchant', -9800, 'EUR', 'charge', 'pay_1')
+        """,
+    ),
+    "shipping": (
+        "INSERT INTO carriers VALUES ('gull', 'Gull')",
+        "INSERT INTO carrier_zones VALUES ('gull', 'DE', 5)",
+        "INSERT INTO capacity_days VALUES ('gull', 'DE', '2026-02-01', 1, 5)",
+        """
+        INSERT INTO shipments VALUES
+        ('shp_1', 'ord_1', 'gull', 'DE', '2026-02-01', 1, '{}', 'released', 'LABEL', now())
+        """,
+    ),
+    "psp": (
+        """
+        INSERT INTO charges (charge_id, key, reference, amount_minor, currency, status)
+        VALUES ('ch_1', 'k', 'pay_1', 9800, 'EUR', 'captured')
+        """,
+    ),
+}
+
+VIOLATION_CASES: Mapping[str, tuple[str, str, str]] = {
+    "an order nobody works on": ("order", "DELETE FROM events WHERE version = 2", "G1 abandoned ord_1"),
+    "a second charge": (
+        "psp",
+        """
+        INSERT INTO charges (charge_id, key, reference, amount_minor, currency, status)
+        VALUES ('ch_2', 'k2', 'pay_1', 9800, 'EUR', 'captured')
+        """,
+        "G2 charged-twice ord_1",
+    ),
+    "a charge given back": ("psp", "UPDATE charges SET refunded_minor = 9800", "G3 not-paid-once ord_1"),
+    "another total": (
+        "order",
+        "UPDATE events SET data = jsonb_set(data, '{total,minor_units}', '1') WHERE version = 1",
+        "G3 wrong-amount ord_1",
+    ),
+    "stock put back": ("inventory", "UPDATE deductions SET status = 'restocked'", "G3 stock-not-deducted ord_1"),
+    "a shipment cancelled": ("shipping", "UPDATE shipments SET status = 'cancelled'", "G3 no-live-shipment ord_1"),
+    "a rejected order that keeps everything": (
+        "order",
+        "UPDATE events SET type = 'OrderRejected' WHERE version = 2",
+        "G4 charge-not-refunded ord_1",
+    ),
+    "money that was only authorised": ("psp", "UPDATE charges SET status = 'authorised'", "G3 hold-not-released ord_1"),
+    "an authorisation that was never captured": (
+        "payment",
+        "UPDATE payments SET status = 'authorised', lease_until = now()",
+        "G3 hold-not-released ord_1",
+    ),
+    "stock still held": (
+        "inventory",
+        "UPDATE deductions SET status = 'held', lease_until = now()",
+        "G3 hold-not-released ord_1",
+    ),
+    "a place still held": (
+        "shipping",
+        "UPDATE shipments SET status = 'held', lease_until = now()",
+        "G3 hold-not-released ord_1",
+    ),
+    "more reserved than held": (
+        "inventory",
+        "UPDATE products SET on_hand = on_hand - 1, reserved = reserved + 1",
+        "G5 reserved-mismatch lamp",
+    ),
+    "a choreography that everybody forgot": (
+        "order",
+        """
+        INSERT INTO choreographies (order_id, traceparent, status, started_at, last_progress_at, deadline_at)
+        VALUES ('ord_1', '', 'running', now(), now(), now() - interval '1 minute')
+        """,
+        "G1 choreography-overdue ord_1",
+    ),
+    "calls in a row that nobody goes on with": (
+        "order",
+        """
+        WITH gone AS (DELETE FROM sagas), less AS (DELETE FROM events WHERE version = 2)
+        UPDATE events SET data = data || '{"coordination": "naive"}' WHERE version = 1
+        """,
+        "G4 charge-not-refunded ord_1",
+    ),
+    "an effect without an order": (
+        "inventory",
+        "INSERT INTO deductions (transaction_id, lines, status) VALUES ('ord_9', '[]', 'restocked')",
+        "G4 orphan-deduction ord_9",
+    ),
+    "half a ledger entry": (
+        "payment",
+        "DELETE FROM postings WHERE account = 'merchant'",
+        "G5 entry-unbalanced pay_1/charge",
+    ),
+    "a ledger that forgot": ("payment", "DELETE FROM postings", "G5 ledger-mismatch pay_1"),
+    "stock from nowhere": (
+        "inventory",
+        "UPDATE products SET on_hand = on_hand + 1, sold = sold - 1",
+        "G5 sold-mismatch lamp",
+    ),
+    "a day oversold": (
+        "shipping",
+        "ALTER TABLE capacity_days DROP CONSTRAINT capacity_days_not_overbooked; UPDATE capacity_days SET capacity = 0",
+        "G5 capacity-oversold gull",
+    ),
+    "a day miscounted": ("shipping", "UPDATE capacity_days SET booked = 3", "G5 capacity-mismatch gull"),
+    "a release that shipping never heard of": (
+        "shipping",
+        "UPDATE shipments SET status = 'booked'",
+        "G8 shipment-not-released ord_1",
+    ),
+    "a parcel that left unheard": (
+        "shipping",
+        "UPDATE shipments SET status = 'dispatched'",
+        "G8 dispatch-not-applied ord_1",
+    ),
+    "an order shipped without a parcel": (
+        "order",
+        "UPDATE events SET type = 'OrderShipped' WHERE version = 2",
+        "G8 shipped-without-dispatch ord_1",
+    ),
+    "a price that the order service never heard of": (
+        "inventory",
+        "UPDATE products SET price_minor = 5100, revision = 2",
+        "G8 price-mismatch lamp",
+    ),
+    "a product that the order service never heard of": (
+        "order",
+        "DELETE FROM catalogue",
+        "G8 product-not-replicated lamp",
+    ),
+    "a product that nobody sells": (
+        "order",
+        "INSERT INTO catalogue VALUES ('moon', 'Moon', 1, 'EUR', 1)",
+        "G8 product-not-in-inventory moon",
+    ),
+    "a checkout that goes on after its order": (
+        "order",
+        """
+        INSERT INTO choreographies (order_id, traceparent, status, started_at, last_progress_at, deadline_at)
+        VALUES ('ord_1', '', 'running', now(), now(), now() + interval '1 minute')
+        """,
+        "G1 choreography-unfinished ord_1",
+    ),
+    "a view that lags": (
+        "order",
+        "UPDATE order_view SET status = 'pending', version = 1",
+        "G10 read-model-mismatch ord_1",
+    ),
+}
+
+
+@pytest_asyncio.fixture
+async def databases(make_database: MakeDatabase) -> dict[str, str]:
+    return {
+        name: await make_database(f"audit-{name}", SERVICES_DIR / name / "migrations", statements)
+        for name, statements in CLEAN_ORDER_SQL.items()
+    }
+
+
+async def execute(url: str, *statements: str) -> None:
+    connection = await asyncpg.connect(url)
+    for statement in statements:
+        await connection.execute(statement)
+    await connection.close()
+
+
+async def scan(databases: Mapping[str, str]) -> FindingsAccumulator:
+    findings = FindingsAccumulator()
+    async for chunk in read_records(databases):
+        findings.add(chunk)
+    return findings
+
+
+async def test_a_clean_order_has_no_violation(databases: dict[str, str]) -> None:
+    assert (await scan(databases)).collect_violations() == []
+
+
+@pytest.mark.parametrize(("service", "corruption", "expected"), VIOLATION_CASES.values(), ids=VIOLATION_CASES.keys())
+async def test_violation_injected_with_sql_is_detected(
+    shared_database: MakeDatabase, make_database: MakeDatabase, service: str, corruption: str, expected: str
+) -> None:
+    migrations = {name: SERVICES_DIR / name / "migrations" for name in CLEAN_ORDER_SQL}
+    databases = {
+        name: await shared_database(directory, CLEAN_ORDER_SQL[name]) for name, directory in migrations.items()
+    }
+    databases[service] = await make_database("audit", migrations[service], CLEAN_ORDER_SQL[service])
+    await execute(databases[service], corruption)
+    violations = [
+        f"{violation.guarantee} {violation.rule} {violation.ids[0]}"
+        for violation in (await scan(databases)).collect_violations()
+    ]
+    assert expected in violations
+
+
+async def test_dead_letters_and_forced_actions_are_reported_as_warnings(databases: dict[str, str]) -> None:
+    insert_dead_letters = """
+        INSERT INTO deferred_messages (consumer_group, subject, event_id, stream, number, type, source, time,
+                                      traceparent, data, error, parked)
+        VALUES ('some-group', 'ord_1', 'evt_1', 'orders:order:1', 1, 'OrderConfirmed', '', '', '', '',
+                'ValueError: first', true),
+               ('some-group', 'ord_1', 'evt_2', 'orders:order:1', 2, 'OrderShipped', '', '', '', '',
+                'waits behind it', false),
+               ('some-group', 'ord_2', 'evt_3', 'orders:order:1', 3, 'OrderConfirmed', '', '', '', '',
+                'its row is locked', false)
+    """
+    for name in ("order", "inventory", "payment", "shipping"):
+        await execute(databases[name], insert_dead_letters)
+    await execute(
+        databases["order"],
+        """
+        INSERT INTO operator_actions (action_id, idempotency_key, fingerprint, transaction_id, action_type, step, operator, justification,
+                                      evidence, outcome, rejected, at, forced)
+        VALUES ('act_1', 'k1', '', 'ord_1', 'close', '', 'ada', 'she called', 'trust me', 'done', false, now(), true),
+               ('act_2', 'k2', '', 'ord_1', 'close', '', 'ada', 'she called', 'a photo', 'done', false, now(), false)
+        """,
+    )
+    warnings = sorted((await scan(databases)).warnings)
+    assert [(warning.kind, warning.ids) for warning in warnings] == [
+        *[("dead-letters", ("ord_1",))] * 4,
+        ("forced-action", ("ord_1",)),
+    ]
+    assert {warning.message.partition(":")[0] for warning in warnings[:-1]} == {
+        "order",
+        "inventory",
+        "payment",
+        "shipping",
+    }
+    assert all(warning.message.endswith("2 parked by some-group: ValueError: first") for warning in warnings[:-1])
+
+
+async def test_unresolved_prepared_transaction_is_found_in_any_database(databases: dict[str, str]) -> None:
+    for name, url in databases.items():
+        gid = f"dockyard/{name}/ord_1"
+        await execute(url, "BEGIN", "CREATE TABLE kept (at int)", f"PREPARE TRANSACTION '{gid}'")
+        try:
+            violations = (await scan(databases)).collect_violations()
+        finally:
+            await execute(url, f"ROLLBACK PREPARED '{gid}'")
+        assert [
+            (violation.guarantee, violation.rule, violation.ids, violation.coordination) for violation in violations
+        ] == [("G3", "prepared-not-resolved", ("ord_1", gid), "tcc")]
+    assert (await scan(databases)).collect_violations() == []
+
+
+# Twenty more orders like the first one, whose payments sort the other way round; and somebody who paid without one.
+EXTRA_ORDERS_SQL: Mapping[str, tuple[str, ...]] = {
+    "order": (
+        """
+        INSERT INTO events (stream_id, version, type, data, traceparent, recorded_at)
+        SELECT 'ord_1' || n, version, type, data, '', now() FROM events, generate_series(10, 29) AS n
+        """,
+        """
+        INSERT INTO order_view
+        SELECT 'ord_1' || n, customer_id, status, reason, coordination, lines, total_minor, currency, ship_to, now(),
+               now(), version
+          FROM order_view, generate_series(10, 29) AS n
+        """,
+        """
+        INSERT INTO sagas (saga_id, saga, version, status, input, traceparent, started_at, updated_at, outcome)
+        SELECT 'ord_1' || n, saga, version, status, input, '', now(), now(), outcome
+          FROM sagas, generate_series(10, 29) AS n
+        """,
+    ),
+    "inventory": (
+        """
+        INSERT INTO deductions (transaction_id, lines, status)
+        SELECT 'ord_1' || n, lines, status FROM deductions, generate_series(10, 29) AS n
+        """,
+        "UPDATE products SET sold = 42, received = 50",
+    ),
+    "payment": (
+        """
+        INSERT INTO payments (payment_id, transaction_id, step, account_id, amount_minor, currency, card_token, status,
+                              created_at)
+        SELECT 'pay_' || 40 - n, 'ord_1' || n, 'charge', 'ada', 9800, 'EUR', '', 'charged', now()
+          FROM generate_series(10, 29) AS n
+         UNION ALL
+        SELECT 'pay_b' || n, 'by hand', 'step ' || n, 'ada', 1, 'EUR', '', 'declined', now()
+          FROM generate_series(1, 9) AS n
+        """,
+        """
+        INSERT INTO postings (entry_id, account, amount_minor, currency, memo, payment_id)
+        SELECT 'pay_' || 40 - n || '/charge', account, amount_minor, currency, memo, 'pay_' || 40 - n
+          FROM postings, generate_series(10, 29) AS n
+        """,
+    ),
+    "shipping": (
+        """
+        INSERT INTO shipments
+        SELECT 'shp_1' || n, 'ord_1' || n, carrier_id, zone, ship_date, parcels, address, status, label, booked_at
+          FROM shipments, generate_series(10, 29) AS n
+        """,
+        "UPDATE capacity_days SET booked = 21, capacity = 21",
+    ),
+    "psp": (
+        """
+        INSERT INTO charges (charge_id, key, reference, amount_minor, currency, status)
+        SELECT 'ch_1' || n, 'k' || n, 'pay_' || 40 - n, 9800, 'EUR', 'captured' FROM generate_series(10, 29) AS n
+        """,
+    ),
+}
+CORRUPTION_SQL: Mapping[str, str] = {
+    "order": "DELETE FROM order_view WHERE order_id = 'ord_117'",
+    "inventory": "UPDATE deductions SET status = 'restocked' WHERE transaction_id = 'ord_128'",
+    "payment": "DELETE FROM postings WHERE entry_id = 'pay_22/charge' AND account = 'merchant'",
+    "shipping": "UPDATE shipments SET parcels = 2 WHERE transaction_id = 'ord_111'",
+    "psp": "UPDATE charges SET reference = 'pay_nobody' WHERE charge_id = 'ch_129'",
+}
+
+
+@pytest.mark.parametrize("page_size", [1, 3, 1000])
+async def test_audit_result_does_not_depend_on_the_page_size(
+    databases: dict[str, str], monkeypatch: pytest.MonkeyPatch, page_size: int
+) -> None:
+    monkeypatch.setattr(table_cursor, "PAGE_SIZE", page_size)
+    for name, statements in EXTRA_ORDERS_SQL.items():
+        await execute(databases[name], *statements)
+    clean = await scan(databases)
+    assert (clean.collect_violations(), clean.in_flight, clean.counts["orders"], clean.counts["payments"]) == (
+        [],
+        0,
+        21,
+        30,
+    )
+    for name, corruption in CORRUPTION_SQL.items():
+        await execute(databases[name], corruption)
+    violations = (await scan(databases)).collect_violations()
+    assert {(violation.rule, *violation.ids, violation.coordination) for violation in violations} == {
+        ("read-model-missing-order", "ord_117", "tcc"),
+        ("stock-not-deducted", "ord_128", "tcc"),
+        ("sold-mismatch", "lamp", ""),
+        ("entry-unbalanced", "pay_22/charge", "tcc"),
+        ("capacity-mismatch", "gull", "DE", "2026-02-01", ""),
+        ("not-paid-once", "ord_129", "tcc"),
+        ("provider-mismatch", "pay_11", "tcc"),
+        ("orphan-charge", "ch_129", "pay_nobody", ""),
+    }
+    assert len(violations) == 8
+
+
+async def test_no_more_than_a_few_pages_are_read_at_once(
+    databases: dict[str, str], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(table_cursor, "PAGE_SIZE", 3)
+    for name, statements in EXTRA_ORDERS_SQL.items():
+        await execute(databases[name], *statements)
+    chunks = [chunk async for chunk in read_records(databases)]
+    assert max(len(chunk.orders) for chunk in chunks) <= 2 * table_cursor.PAGE_SIZE
+    assert [order.order_id for chunk in chunks for order in chunk.orders] == [
+        "ord_1",
+        *(f"ord_1{n}" for n in range(10, 30)),
+    ]

@@ -1,0 +1,391 @@
+"""The contract: what every style promises for one order, as cases that raise Broken where it is not kept.
+
+Each case takes the trial and a style. `FAULT_CASES` are those in which something goes wrong on the way: the naive style,
+which has neither a log nor an undo, must break all of them.
+"""
+
+import asyncio
+from collections.abc import Callable, Mapping
+from concurrent.futures import ThreadPoolExecutor
+from typing import Any
+
+import grpc
+
+from dockyard.local.polling import wait_until
+from dockyard_contracts.events.v1 import events_pb2
+from dockyard_contracts.kernel.v1 import kernel_pb2
+from dockyard_contracts.participant.v1 import participant_pb2
+from libs.choreography.events import EVENT_TYPE_PREFIX
+from libs.kernel.errors import RequestInProgressError
+from libs.kernel.money import Money
+from libs.participant.barrier import ExecutionMode, Operation
+from libs.runtime.clock import IdGenerator, SystemClock
+from libs.saga.remote_action import RemoteAction
+from libs.saga.remote_participant import MODES_TO_PROTO, OPERATIONS_TO_PROTO, ParticipantContract
+from services.order.adapters.participant_contracts import CONTRACTS
+from services.order.domain import Address, OrderLine
+from services.order.saga import REMOTE_ACTIONS, CheckoutInput
+from tests import peer_stubs
+from tests.e2e.shop import SERVED_ADDRESS, UNSERVED_ADDRESS
+from tests.integration.coordination.harness import NAIVE, OUTCOME_TIMEOUT_SECONDS, ContractHarness, expect
+
+ContractCase = Callable[[ContractHarness, str], None]
+
+SLOW_CARD = "tok_slow"
+# Orders of each style at once.
+CONCURRENT_ORDERS = 8
+
+# How each style has its effects; the naive one never undoes any.
+EXECUTION_MODES: Mapping[str, ExecutionMode] = {
+    "orchestrated": ExecutionMode.IMMEDIATE,
+    "naive": ExecutionMode.IMMEDIATE,
+    "tcc": ExecutionMode.RESERVE,
+    "twophase": ExecutionMode.PREPARE,
+}
+DO, CONFIRM, UNDO = Operation.DO, Operation.CONFIRM, Operation.UNDO
+
+
+def happy_path(harness: ContractHarness, coordination: str) -> None:
+    order = harness.place_and_wait(harness.make_request(coordination))
+    expect(order["status"] == "confirmed", f"it is {order['status']}: {order['reason']}")
+    harness.check(coordination, order["order_id"])
+
+
+def rejected_by_inventory(harness: ContractHarness, coordination: str) -> None:
+    _expect_rejection(harness, coordination, "out-of-stock", lines={"lamp": 1, "unobtainable": 1})
+
+
+def rejected_by_payment(harness: ContractHarness, coordination: str) -> None:
+    _expect_rejection(harness, coordination, "card-declined", card="tok_declined")
+
+
+def rejected_by_shipping(harness: ContractHarness, coordination: str) -> None:
+    _expect_rejection(harness, coordination, "zone-not-served", ship_to=UNSERVED_ADDRESS)
+
+
+def _expect_rejection(harness: ContractHarness, coordination: str, reason: str, **overrides: Any) -> None:
+    order = harness.place_and_wait(harness.make_request(coordination, **overrides))
+    expect((order["status"], order["reason"]) == ("rejected", reason), f"{order['status']}: {order['reason']}")
+    harness.check(coordination, order["order_id"])
+
+
+def provider_response_lost(harness: ContractHarness, coordination: str) -> None:
+    order = harness.place_and_wait(harness.make_request(coordination, card="tok_lost_response"))
+    expect(order["status"] == "confirmed", f"it is {order['status']}: {order['reason']}")
+    harness.check(coordination, order["order_id"])
+
+
+def cancelled_while_running(harness: ContractHarness, coordination: str) -> None:
+    harness.check(coordination, _cancel_during_charge(harness, coordination))
+
+
+def _cancel_during_charge(harness: ContractHarness, coordination: str) -> str:
+    """Cancel an order while the payment provider is paused, so that it cannot end first. Return its id."""
+    with harness.paused("psp"):
+        order_id = harness.place(harness.make_request(coordination))
+        harness.wait_for_rows("payment", "SELECT status FROM payments WHERE transaction_id = $1", order_id)
+        harness.cancel(order_id)
+    harness.wait_for_status(order_id, "cancelled")
+    return order_id
+
+
+def duplicate_submission(harness: ContractHarness, coordination: str) -> None:
+    request = harness.make_request(coordination)
+    customers = [harness.send_in_background(request) for _ in range(3)]
+    for customer in customers:
+        customer.join()
+    order = harness.place_and_wait(request)
+    placed = harness.rows(
+        "order", "SELECT count(*) FROM events WHERE version = 1 AND stream_id = $1", order["order_id"]
+    )
+    expect(placed == [(1,)], f"{placed} orders under one key")
+    expect(order["status"] == "confirmed", f"it is {order['status']}: {order['reason']}")
+    harness.check(coordination, order["order_id"])
+
+
+def duplicate_messages(harness: ContractHarness, coordination: str) -> None:
+    """While the order runs and again when it has ended; also one that is refused and undone."""
+    for ship_to in (SERVED_ADDRESS, UNSERVED_ADDRESS):
+        request = harness.make_request(coordination, ship_to=ship_to)
+        if coordination == "choreographed":
+            _redeliver_while_running(harness, harness.place(request))
+        order = harness.place_and_wait(request)
+        order_id = order["order_id"]
+        records = harness.settled_records(order_id)
+        if coordination == "choreographed":
+            _redeliver_after_settling(harness, order_id)
+        else:
+            _resend_commands(harness, coordination, order, ship_to)
+        records_after = harness.settled_records(order_id)
+        expect(
+            records_after == records, f"a repeat changed what {order_id} left behind: {records_after}, not {records}"
+        )
+        harness.check(coordination, order_id)
+
+
+def _redeliver_while_running(harness: ContractHarness, order_id: str) -> None:
+    """Each service says each thing once, however often it hears what calls for it."""
+    harness.force_redelivery()
+    harness.wait_until_consumed()
+    duplicated = [kind for kind, ids in _event_ids_by_type(harness, order_id).items() if len(ids) > 1]
+    expect(not duplicated, f"{', '.join(duplicated)} was said again because a message came twice")
+
+
+def _redeliver_after_settling(harness: ContractHarness, order_id: str) -> None:
+    """What comes again when all is over calls for nothing."""
+    harness.wait_until_consumed()
+    event_ids = _event_ids_by_type(harness, order_id)
+    harness.force_redelivery()
+    harness.wait_until_consumed()
+    expect(_event_ids_by_type(harness, order_id) == event_ids, "something was said because a message came twice")
+
+
+def _event_ids_by_type(harness: ContractHarness, order_id: str) -> dict[str, set[bytes]]:
+    """The ids of the events about an order, by type."""
+    event_ids: dict[str, set[bytes]] = {}
+    for fields in harness.messages(order_id):
+        event_ids.setdefault(fields[b"type"].decode(), set()).add(fields[b"id"])
+    return event_ids
+
+
+def _resend_commands(
+    harness: ContractHarness, coordination: str, order: Mapping[str, Any], ship_to: Mapping[str, str]
+) -> None:
+    """What its coordinator said comes once more, the first commands last."""
+    order_id, confirmed = order["order_id"], order["status"] == "confirmed"
+    final_operation = (
+        UNDO if not confirmed else CONFIRM if EXECUTION_MODES[coordination] is not ExecutionMode.IMMEDIATE else None
+    )
+    for effect in REMOTE_ACTIONS:
+        service = effect.participant
+        results = [
+            send_command(harness, coordination, effect, operation, order_id, ship_to)
+            for operation in (final_operation, DO)
+            if operation is not None
+        ]
+        for result in results:
+            expect(result.WhichOneof("result") != "fault", f"{service} did not answer: {result}")
+
+
+def late_messages(harness: ContractHarness, coordination: str) -> None:
+    """A do that was delayed on its way comes after its order has been undone: it is refused, or answered as before."""
+    if coordination == "choreographed":
+        order_id = _cancel_during_charge(harness, coordination)
+        _redeliver_after_settling(harness, order_id)
+    else:
+        order_id = harness.place_and_wait(harness.make_request(coordination, ship_to=UNSERVED_ADDRESS))["order_id"]
+        for effect in REMOTE_ACTIONS:
+            send_command(harness, coordination, effect, DO, order_id, SERVED_ADDRESS)
+    harness.check(coordination, order_id)
+
+
+def undo_before_do(harness: ContractHarness, coordination: str) -> None:
+    """The undo overtakes the do: nothing happens, then or later (G6)."""
+    order_id = IdGenerator(SystemClock()).new("ord")
+    if coordination == "choreographed":
+        _abort_before_start(harness, order_id)
+    else:
+        for effect in REMOTE_ACTIONS:
+            send_command(harness, coordination, effect, UNDO, order_id, SERVED_ADDRESS)
+            late = send_command(harness, coordination, effect, DO, order_id, SERVED_ADDRESS)
+            expect(late.WhichOneof("result") == "rejected", f"{effect.participant} did what was undone: {late}")
+    records = harness.order_records(order_id)
+    expect(not records["stock"] and not records["shipment"] and not any(records["charges"]), f"left behind: {records}")
+    violations = harness.violations([order_id])
+    expect(not violations, str(violations))
+
+
+def _abort_before_start(harness: ContractHarness, order_id: str) -> None:
+    """Going back arrives at every service before what it goes back from."""
+    harness.publish(
+        peer_stubs.make_event(events_pb2.CheckoutAborted(order_id=order_id, code="test", message="overtakes"))
+    )
+    harness.wait_until_consumed()
+    checkout = events_pb2.Checkout(
+        order_id=order_id,
+        customer_id="ada",
+        lines=[kernel_pb2.Line(sku="lamp", quantity=1)],
+        total=kernel_pb2.Money(minor_units=4900, currency="EUR"),
+        card="tok_ok",
+        ship_to=kernel_pb2.Address(**SERVED_ADDRESS),
+    )
+    for late in (
+        events_pb2.StockDeducted(checkout=checkout),
+        events_pb2.PaymentCharged(checkout=checkout, payment_id="pay_late"),
+    ):
+        harness.publish(peer_stubs.make_event(late))
+        harness.wait_until_consumed()
+    harness.wait_until_consumed()
+
+
+def inventory_outage(harness: ContractHarness, coordination: str) -> None:
+    _run_outage(harness, coordination, "inventory")
+
+
+def payment_outage(harness: ContractHarness, coordination: str) -> None:
+    _run_outage(harness, coordination, "payment")
+
+
+def shipping_outage(harness: ContractHarness, coordination: str) -> None:
+    _run_outage(harness, coordination, "shipping")
+
+
+def _run_outage(harness: ContractHarness, coordination: str, service: str) -> None:
+    """It is down for longer than one retry, then back: the order waits, and is confirmed."""
+    harness.services[service].kill()
+    try:
+        request = harness.make_request(coordination)
+        order_id = harness.place(request)
+        _wait_until_blocked(harness, coordination, service, order_id)
+    finally:
+        harness.start(service)
+    order = harness.place_and_wait(request)
+    expect(order["status"] == "confirmed", f"it is {order['status']}: {order['reason']}")
+    harness.check(coordination, order_id)
+
+
+def _wait_until_blocked(harness: ContractHarness, coordination: str, service: str, order_id: str) -> None:
+    """Returns when the order got as far as it can without the one who is away."""
+    if coordination == "choreographed":
+        pending_event = (
+            EVENT_TYPE_PREFIX
+            + {"inventory": "OrderPlaced", "payment": "StockDeducted", "shipping": "PaymentCharged"}[service]
+        )
+        is_published = wait_until(
+            lambda: pending_event in _event_ids_by_type(harness, order_id), SystemClock(), OUTCOME_TIMEOUT_SECONDS
+        )
+        expect(is_published, f"{pending_event} is never said")
+        harness.wait_until_consumed(unavailable_service=service)
+    elif coordination == NAIVE:
+        harness.wait_for_log("order", order_id, "a checkout was given up")
+    else:
+        retried_query = (
+            "SELECT count(*) FROM saga_log WHERE saga_id = $1 AND entry->>'type' = 'StepFailed' HAVING count(*) >= 2"
+        )
+        harness.wait_for_rows("order", retried_query, order_id)
+
+
+def coordinator_crash(harness: ContractHarness, coordination: str) -> None:
+    """The order service is killed while the card is being charged."""
+    request = harness.make_request(coordination)
+    with harness.paused("psp"):
+        order_id = harness.place(request)
+        harness.wait_for_rows("payment", "SELECT status FROM payments WHERE transaction_id = $1", order_id)
+        harness.services["order"].kill()
+    harness.start("order")
+    order = harness.place_and_wait(request)
+    expect(order["status"] == "confirmed", f"it is {order['status']}: {order['reason']}")
+    harness.check(coordination, order_id)
+
+
+def hold_expires(harness: ContractHarness, coordination: str) -> None:
+    """A participant's patience ends while the order is undecided: the answer it gets is the order's end."""
+    if coordination in {"tcc", "twophase"}:
+        harness.restart(
+            "inventory",
+            hold_lease_seconds="0.2",
+            prepared_tx_resolve_after_seconds="0.2",
+            hold_resolve_interval_seconds="0.1",
+        )
+    try:
+        # By its end the coordinator has found the new process: nothing is held before that.
+        harness.place_and_wait(harness.make_request(coordination))
+        order = harness.place_and_wait(harness.make_request(coordination, card=SLOW_CARD))
+        harness.check(coordination, order["order_id"])
+    finally:
+        if coordination in {"tcc", "twophase"}:
+            harness.restart("inventory")
+
+
+def race_for_last_item(harness: ContractHarness, coordination: str) -> None:
+    sku = f"last-{coordination}-{IdGenerator(SystemClock()).new('sku')[-6:]}"
+    harness.create_product(sku, on_hand=1)
+    requests = [harness.make_request(coordination, lines={sku: 1}) for _ in range(2)]
+    customers = [harness.send_in_background(request) for request in requests]
+    for customer in customers:
+        customer.join()
+    orders = [harness.place_and_wait(request) for request in requests]
+    outcomes = sorted(f"{order['status']} {order['reason']}".strip() for order in orders)
+    expect(outcomes == ["confirmed", "rejected out-of-stock"], f"the last one: {outcomes}")
+    harness.check(coordination, *(order["order_id"] for order in orders))
+
+
+def mixed_modes_share_a_product(harness: ContractHarness, coordination: str) -> None:
+    """Concurrent orders for one product are all confirmed, even though two-phase orders keep its row locked."""
+    coordinations = (coordination, "orchestrated" if coordination == "twophase" else "twophase")
+    requests = [harness.make_request(mode) for mode in coordinations for _ in range(CONCURRENT_ORDERS)]
+    with ThreadPoolExecutor(len(requests)) as customers:
+        orders = list(customers.map(harness.place_and_wait, requests))
+    rejected = [f"{order['coordination']} {order['reason']}" for order in orders if order["status"] != "confirmed"]
+    expect(not rejected, f"refused for the others: {rejected}")
+    for mode in coordinations:
+        harness.check(mode, *(order["order_id"] for order in orders if order["coordination"] == mode))
+
+
+# Something goes wrong on the way. Where every participant is well and says yes, calls in a row do as well as anything.
+FAULT_CASES: tuple[ContractCase, ...] = (
+    rejected_by_payment,
+    rejected_by_shipping,
+    cancelled_while_running,
+    payment_outage,
+    shipping_outage,
+    coordinator_crash,
+    inventory_outage,
+    duplicate_messages,
+    late_messages,
+)
+# What calls in a row keep as well as the others: nothing goes wrong, or a participant's own records make up for it.
+NAIVE_SAFE_CASES: tuple[ContractCase, ...] = (
+    happy_path,
+    rejected_by_inventory,
+    provider_response_lost,
+    duplicate_submission,
+    undo_before_do,
+    race_for_last_item,
+)
+# What is only about styles that keep something until they decide.
+HOLD_CASES: tuple[ContractCase, ...] = (hold_expires,)
+# What is about an honest style beside another honest one.
+MIXED_MODE_CASES: tuple[ContractCase, ...] = (mixed_modes_share_a_product,)
+CASES: tuple[ContractCase, ...] = (*NAIVE_SAFE_CASES, *HOLD_CASES, *MIXED_MODE_CASES, *FAULT_CASES)
+
+
+# Commands, sent as a coordinator would.
+
+
+def send_command(
+    harness: ContractHarness,
+    coordination: str,
+    effect: RemoteAction,
+    operation: Operation,
+    order_id: str,
+    ship_to: Mapping[str, str],
+) -> Any:
+    """The participant's result for one command in one batch; asked again, as by a coordinator, while it works on it."""
+    service, contract = effect.participant, CONTRACTS[effect.participant]
+    context = participant_pb2.CommandContext(
+        transaction_id=order_id,
+        step=effect.name,
+        operation=OPERATIONS_TO_PROTO[operation],
+        mode=MODES_TO_PROTO[EXECUTION_MODES[coordination]],
+        attempt=1,
+        wait_for_locks=True,
+    )
+    checkout = CheckoutInput(order_id, "ada", (OrderLine("lamp", 2),), Money(9800, "EUR"), Address(**ship_to), "tok_ok")
+    command = contract.command(context=context, **contract.field_builders[operation](effect.build_body(checkout)))
+    results: list[Any] = []
+
+    def is_finished() -> bool:
+        results[:] = asyncio.run(_execute(harness.platform.services[service].grpc_address, contract, command))
+        return bool(results[0].fault.code != RequestInProgressError.default_code)
+
+    message = f"{service} does not come to an end with {operation} {effect.name}"
+    expect(wait_until(is_finished, SystemClock(), OUTCOME_TIMEOUT_SECONDS), message)
+    return results[0]
+
+
+async def _execute(address: str, contract: ParticipantContract, command: Any) -> Any:
+    async with grpc.aio.insecure_channel(address) as channel:
+        request = contract.request(commands=[command])
+        response = await contract.stub(channel).ExecuteBatch(request, timeout=OUTCOME_TIMEOUT_SECONDS)
+        return response.results

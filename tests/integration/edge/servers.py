@@ -1,0 +1,142 @@
+"""Entrances on real sockets."""
+
+import asyncio
+import gc
+import socket
+import warnings
+from collections.abc import AsyncIterator, Callable, Iterator
+from contextlib import asynccontextmanager, contextmanager, suppress
+
+import grpc
+import httpx
+from starlette.types import ASGIApp
+
+from libs.edge.grpc import create_server
+from libs.edge.grpc_client import create_channel
+from libs.edge.http_server import HttpOptions, HttpServer
+from libs.edge.serve import BackgroundTask, ServiceComponents
+from libs.runtime.grpc_connection_options import GrpcConnectionOptions
+from tests.waiting import WAIT_TIMEOUT_SECONDS
+
+HTTP_OPTIONS = HttpOptions(drain_seconds=5.0, body_timeout_seconds=WAIT_TIMEOUT_SECONDS)
+# What each side of an HTTP/2 connection begins with, here with nothing in it.
+HTTP2_SETTINGS_FRAME = bytes([0, 0, 0, 4, 0, 0, 0, 0, 0])
+DEFAULT_CONNECTION_OPTIONS = GrpcConnectionOptions()
+
+
+@asynccontextmanager
+async def serve_http(app: ASGIApp, options: HttpOptions = HTTP_OPTIONS) -> AsyncIterator[httpx.AsyncClient]:
+    """Serve the application on a free port as a service does, and yield a client for it."""
+    listener = socket.create_server(("127.0.0.1", 0))
+    server = HttpServer(app, listener, options)
+    port = listener.getsockname()[1]
+    async with asyncio.TaskGroup() as group:
+        await server.start(group)
+        await server.wait_until_started()
+        try:
+            async with httpx.AsyncClient(base_url=f"http://127.0.0.1:{port}", timeout=WAIT_TIMEOUT_SECONDS) as client:
+                yield client
+        finally:
+            await server.stop()
+
+
+@asynccontextmanager
+async def serve_grpc(
+    name: str,
+    add_servicers: Callable[[grpc.aio.Server], None],
+    connection_options: GrpcConnectionOptions = DEFAULT_CONNECTION_OPTIONS,
+) -> AsyncIterator[tuple[str, grpc.aio.Channel]]:
+    """The address of a server on a free port, and a channel to it."""
+    server, set_serving = create_server([name], add_servicers, connection_options)
+    port = server.add_insecure_port("127.0.0.1:0")
+    await server.start()
+    await set_serving(True)
+    try:
+        async with create_channel(f"127.0.0.1:{port}") as peer:
+            yield f"127.0.0.1:{port}", peer
+    finally:
+        await server.stop(0)
+
+
+@asynccontextmanager
+async def serve_admin(components: ServiceComponents) -> AsyncIterator[tuple[httpx.AsyncClient, grpc.aio.Channel]]:
+    """A client and a channel for operators."""
+    assert components.admin_grpc is not None
+    server, _ = components.admin_grpc
+    port = server.add_insecure_port("127.0.0.1:0")
+    await server.start()
+    try:
+        async with serve_http(components.admin_app) as client, create_channel(f"127.0.0.1:{port}") as peer:
+            yield client, peer
+    finally:
+        await server.stop(0)
+
+
+@asynccontextmanager
+async def serve_components(
+    components: ServiceComponents, options: HttpOptions = HTTP_OPTIONS
+) -> AsyncIterator[tuple[httpx.AsyncClient, grpc.aio.Channel]]:
+    """A client and a channel of a service that runs as its process runs it; what it has begun ends before it does."""
+    assert components.grpc is not None
+    server, _ = components.grpc
+    port = server.add_insecure_port("127.0.0.1:0")
+    await server.start()
+    try:
+        async with asyncio.TaskGroup() as group:
+            tasks = [group.create_task(_run(task)) for task in components.background_tasks]
+            try:
+                async with (
+                    serve_http(components.app, options) as client,
+                    create_channel(f"127.0.0.1:{port}") as peer,
+                ):
+                    yield client, peer
+            finally:
+                for task in tasks:
+                    task.cancel()
+    finally:
+        await server.stop(0)
+        for drain in components.drain:
+            await drain()
+        _collect_leaked_connections()
+
+
+def _collect_leaked_connections() -> None:
+    """A loop that is cancelled while it opens a connection leaves that to the garbage collector."""
+    with warnings.catch_warnings():
+        warnings.simplefilter("ignore", ResourceWarning)
+        gc.collect()
+
+
+async def _run(task: BackgroundTask) -> None:
+    await task()
+
+
+@contextmanager
+def closed_port() -> Iterator[int]:
+    """A port that nobody listens on, and nobody else takes meanwhile."""
+    with socket.socket() as reserved:
+        reserved.bind(("127.0.0.1", 0))
+        yield reserved.getsockname()[1]
+
+
+@asynccontextmanager
+async def unresponsive_grpc_server() -> AsyncIterator[tuple[int, list[socket.socket]]]:
+    """The port of a gRPC server that greets whoever comes, and says nothing more; and the connections to it."""
+    connections: list[socket.socket] = []
+
+    async def accept_and_send_settings(listener: socket.socket) -> None:
+        with suppress(OSError):
+            while True:
+                connection, _ = await asyncio.get_running_loop().sock_accept(listener)
+                connections.append(connection)
+                await asyncio.get_running_loop().sock_sendall(connection, HTTP2_SETTINGS_FRAME)
+
+    with socket.create_server(("127.0.0.1", 0)) as listener:
+        listener.setblocking(False)
+        async with asyncio.TaskGroup() as group:
+            group.create_task(accept_and_send_settings(listener))
+            yield listener.getsockname()[1], connections
+            # Nobody comes any more, and whoever accepts hears that.
+            listener.shutdown(socket.SHUT_RDWR)
+    for connection in connections:
+        connection.close()

@@ -1,0 +1,37 @@
+"""Which callers reach a process at all."""
+
+import socket
+
+import pytest
+
+from dockyard.local.ports import free_port
+from libs.edge.sockets import bind_http, disable_defer_accept
+from tests.waiting import WAIT_TIMEOUT_SECONDS
+
+
+@pytest.mark.skipif(not hasattr(socket, "TCP_DEFER_ACCEPT"), reason="only Linux keeps them")
+def test_defer_accept_holds_back_idle_connections() -> None:
+    listener = bind_http("127.0.0.1", free_port(), reuse_port=False)
+    address = listener.getsockname()
+    with listener, socket.create_connection(address), socket.create_connection(address) as active:
+        active.sendall(b"GET")
+        listener.settimeout(WAIT_TIMEOUT_SECONDS)
+        accepted, peer_address = listener.accept()
+        accepted.close()
+        assert peer_address == active.getsockname()
+        listener.setblocking(False)
+        with pytest.raises(BlockingIOError):
+            listener.accept()
+
+
+def test_idle_connection_is_accepted_after_disabling_defer_accept() -> None:
+    listener = bind_http("127.0.0.1", free_port(), reuse_port=False)
+    disable_defer_accept(listener)
+    address = listener.getsockname()
+    with listener, socket.create_connection(address) as idle, socket.create_connection(address) as active:
+        active.sendall(b"GET")
+        listener.settimeout(WAIT_TIMEOUT_SECONDS)
+        # In the order in which they came.
+        accepted, peer_address = listener.accept()
+        accepted.close()
+        assert peer_address == idle.getsockname()

@@ -1,0 +1,32 @@
+"""The inventory service as its process builds it, on real sockets."""
+
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager
+from dataclasses import dataclass
+from typing import Any
+
+import httpx
+
+from dockyard_contracts.inventory.v1 import inventory_pb2_grpc
+from services.inventory.config import InventorySettings
+from services.inventory.main import PROCESS
+from tests.integration.edge.servers import serve_components
+
+
+@dataclass(frozen=True, slots=True)
+class InventoryClients:
+    http: httpx.AsyncClient
+    # Known to type checkers only.
+    stub: "inventory_pb2_grpc.InventoryServiceAsyncStub"
+
+
+@asynccontextmanager
+async def serve_inventory(database_url: str, **settings: Any) -> AsyncIterator[InventoryClients]:
+    """Both entrances of the service, and its loops."""
+    async with (
+        PROCESS.build(
+            InventorySettings(database_url=database_url, http_port=1, admin_http_port=1, **settings)
+        ) as components,
+        serve_components(components) as (client, channel),
+    ):
+        yield InventoryClients(client, inventory_pb2_grpc.InventoryServiceStub(channel))

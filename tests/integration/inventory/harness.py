@@ -1,0 +1,109 @@
+"""Inventory on a real database: its handlers, what it prepares, what it hears, and the books to check them by."""
+
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager
+
+from dockyard_contracts.events.v1 import events_pb2
+from libs.kernel.money import Money
+from libs.participant.barrier import BarrierKey, ExecutionMode, Operation
+from libs.participant.commands import Command
+from libs.participant.service import ParticipantResources
+from services.inventory.config import InventorySettings
+from services.inventory.domain import Line, new_product
+from services.inventory.handlers import (
+    CreateProducts,
+    InventoryAction,
+    InventoryResult,
+    build_command,
+    build_completion_command,
+    build_deduct_command,
+)
+from services.inventory.main import MIGRATIONS, InventoryService
+from tests.integration.participant.harness import LEASE_MS, BatchParticipantHarness, open_resources, settings_for
+
+__all__ = ["MIGRATIONS", "InventoryHarness", "open_inventory"]
+
+# What the deductions say that is reserved and sold, and what the products say, where the two differ.
+SELECT_STOCK_MISMATCHES = """
+    WITH taken AS (
+        SELECT line->>'sku' AS sku, (line->>'quantity')::bigint AS quantity, status
+          FROM deductions CROSS JOIN jsonb_array_elements(lines) AS line)
+    SELECT sku, reserved, sold FROM products
+     WHERE reserved <> (SELECT coalesce(sum(quantity), 0) FROM taken WHERE sku = products.sku AND status = 'held')
+        OR sold <> (SELECT coalesce(sum(quantity), 0) FROM taken WHERE sku = products.sku AND status = 'deducted')
+"""
+
+
+class InventoryHarness(BatchParticipantHarness[Command[InventoryAction], InventoryResult]):
+    def __init__(self, resources: ParticipantResources[InventorySettings]) -> None:
+        inventory = InventoryService(resources)
+        super().__init__(resources, inventory.dispatcher, inventory.queries, inventory.checkout_handler)
+        self.handler = inventory.handlers
+        self.queries = inventory.queries
+        self.application = inventory.application
+
+    async def stock(self, sku: str) -> tuple[int, int]:
+        """On hand and sold, while nothing is reserved."""
+        on_hand, reserved, sold = await self.stock_levels(sku)
+        assert not reserved
+        return on_hand, sold
+
+    async def stock_levels(self, sku: str) -> tuple[int, int, int]:
+        """On hand, reserved, sold, by the products and by the deductions alike."""
+        assert await self.rows(SELECT_STOCK_MISMATCHES) == [], "the products differ from the deductions"
+        ((on_hand, reserved, sold),) = await self.rows(
+            "SELECT on_hand, reserved, sold FROM products WHERE sku = $1", sku
+        )
+        return on_hand, reserved, sold
+
+    async def status(self, transaction_id: str) -> str:
+        rows = await self.rows("SELECT status FROM deductions WHERE transaction_id = $1", transaction_id)
+        return str(rows[0][0]) if rows else "none"
+
+    async def published_listings(self) -> list[tuple[str, int, int]]:
+        """Every listing that was written down to be published: sku, price, revision."""
+        rows = await self.rows("SELECT data FROM outbox WHERE topic = 'catalogue' ORDER BY sequence")
+        events = [events_pb2.ProductListed.FromString(data) for (data,) in rows]
+        return [(event.sku, event.price.minor_units, event.revision) for event in events]
+
+
+@asynccontextmanager
+async def open_inventory(url: str) -> AsyncIterator[InventoryHarness]:
+    """Ten lamps and a rope."""
+    async with open_resources("inventory", settings_for(InventorySettings, url)) as resources:
+        inventory = InventoryHarness(resources)
+        await inventory.execute(create_products("first", lamp=10, rope=1))
+        yield inventory
+
+
+def create_products(key: str, price: int = 100, **stock: int) -> Command[InventoryAction]:
+    products = tuple(new_product(sku, sku, Money(price, "EUR"), count) for sku, count in stock.items())
+    return build_command(BarrierKey(f"key:{key}", "create-products", Operation.DO), products, CreateProducts(products))
+
+
+def deduct(transaction_id: str, **lines: int) -> Command[InventoryAction]:
+    return build_deduct_command(transaction_id, build_lines(**lines))
+
+
+def hold(transaction_id: str, lease_ms: int = LEASE_MS, **lines: int) -> Command[InventoryAction]:
+    return build_deduct_command(transaction_id, build_lines(**lines), ExecutionMode.RESERVE, lease_ms)
+
+
+def prepare(transaction_id: str, **lines: int) -> Command[InventoryAction]:
+    return build_deduct_command(transaction_id, build_lines(**lines), ExecutionMode.PREPARE)
+
+
+def confirm(transaction_id: str, mode: ExecutionMode = ExecutionMode.RESERVE) -> Command[InventoryAction]:
+    return build_completion_command(transaction_id, Operation.CONFIRM, mode)
+
+
+def restock(transaction_id: str, mode: ExecutionMode = ExecutionMode.IMMEDIATE) -> Command[InventoryAction]:
+    return build_completion_command(transaction_id, Operation.UNDO, mode)
+
+
+def build_lines(**lines: int) -> tuple[Line, ...]:
+    return tuple(Line(sku, count) for sku, count in lines.items())
+
+
+def result_with(**lines: int) -> InventoryResult:
+    return InventoryResult(lines=build_lines(**lines))

@@ -1,0 +1,388 @@
+"""The service over REST and gRPC: the same operations, the same answers, the same refusals."""
+
+import asyncio
+from collections.abc import AsyncIterator
+from typing import Any
+
+import httpx
+import pytest
+import pytest_asyncio
+
+from dockyard_contracts.inventory.v1 import inventory_pb2
+from dockyard_contracts.kernel.v1 import kernel_pb2
+from dockyard_contracts.participant.v1 import participant_pb2
+from libs.edge.grpc_client import call_unary
+from libs.kernel.errors import (
+    DockyardError,
+    IdempotencyKeyReusedError,
+    InvalidRequestError,
+    NotFoundError,
+    RejectedError,
+)
+from libs.kernel.field_constraints import FIELD_CONSTRAINTS
+from tests.conftest import MakeDatabase
+from tests.integration.inventory.api_harness import InventoryClients, serve_inventory
+from tests.integration.inventory.harness import MIGRATIONS
+from tests.waiting import WAIT_TIMEOUT_SECONDS
+
+DO, UNDO = participant_pb2.OPERATION_DO, participant_pb2.OPERATION_UNDO
+
+
+@pytest_asyncio.fixture
+async def inventory(make_database: MakeDatabase) -> AsyncIterator[InventoryClients]:
+    async with serve_inventory(await make_database("inventory", MIGRATIONS)) as service:
+        created = await post(service, "/v1/products", catalogue_body(lamp=10, rope=1), key="catalogue")
+        assert created.status_code == 201
+        yield service
+
+
+# REST.
+
+
+async def post(inventory: InventoryClients, path: str, body: Any = None, key: str = "k") -> httpx.Response:
+    return await inventory.http.post(path, json=body, headers={"Idempotency-Key": key} if key else {})
+
+
+def product_body(sku: str, on_hand: int = 0, minor_units: int = 4900, name: str = "") -> dict[str, Any]:
+    price = {"minor_units": minor_units, "currency": "EUR"}
+    return {"sku": sku, "name": name or sku.title(), "price": price, "on_hand": on_hand}
+
+
+def catalogue_body(**stock: int) -> dict[str, Any]:
+    return {"products": [product_body(sku, on_hand) for sku, on_hand in stock.items()]}
+
+
+def lines_body(**quantities: int) -> dict[str, Any]:
+    return {"lines": [{"sku": sku, "quantity": quantity} for sku, quantity in quantities.items()]}
+
+
+def parse_problem(response: httpx.Response) -> tuple[int, str]:
+    assert response.headers["Content-Type"] == "application/problem+json"
+    return response.status_code, response.json()["code"]
+
+
+async def get_stock_levels(inventory: InventoryClients, sku: str) -> tuple[int, int, int]:
+    """On hand, sold, received."""
+    body = (await inventory.http.get(f"/v1/products/{sku}")).json()
+    return body["on_hand"], body["sold"], body["received"]
+
+
+async def test_a_product_can_be_read_as_it_was_created(inventory: InventoryClients) -> None:
+    created = (await post(inventory, "/v1/products", catalogue_body(anvil=3))).json()["products"]
+    assert created == [(await inventory.http.get("/v1/products/anvil")).json()]
+    assert created == [
+        product_body("anvil", 3) | {"reserved": 0, "sold": 0, "received": 3, "revision": 1},
+    ]
+
+
+async def test_creating_an_existing_product_updates_price_but_not_stock(inventory: InventoryClients) -> None:
+    (lamp,) = (await post(inventory, "/v1/products", {"products": [product_body("lamp", 99, 5200, "Lamp 2")]})).json()[
+        "products"
+    ]
+    assert (lamp["name"], lamp["price"]["minor_units"], lamp["revision"]) == ("Lamp 2", 5200, 2)
+    assert await get_stock_levels(inventory, "lamp") == (10, 0, 10)
+
+
+async def test_products_are_listed_by_sku_page_by_page(inventory: InventoryClients) -> None:
+    skus, token = [], ""
+    while True:
+        page = (await inventory.http.get("/v1/products", params={"page_size": 1, "page_token": token})).json()
+        skus.append([item["sku"] for item in page["products"]])
+        if not (token := page["next_page_token"]):
+            break
+    assert skus == [["lamp"], ["rope"]]
+
+
+async def test_lookup_by_sku_omits_unknown_products(inventory: InventoryClients) -> None:
+    body = (await inventory.http.get("/v1/products", params={"sku": ["rope", "kite", "lamp"]})).json()
+    assert [item["sku"] for item in body["products"]] == ["rope", "lamp"]
+    request = inventory_pb2.ListProductsRequest(skus=["kite", "lamp"])
+    (lamp,) = (await call_unary(inventory.stub.ListProducts, request, WAIT_TIMEOUT_SECONDS)).products
+    assert (lamp.sku, lamp.price.minor_units, lamp.revision) == ("lamp", 4900, 1)
+    with pytest.raises(InvalidRequestError):
+        await call_unary(
+            inventory.stub.ListProducts, inventory_pb2.ListProductsRequest(skus=["lamp"] * 5001), WAIT_TIMEOUT_SECONDS
+        )
+
+
+async def test_a_delivery_is_received_once(inventory: InventoryClients) -> None:
+    for _ in range(2):
+        received = await post(inventory, "/v1/products/lamp/receipts", {"quantity": 5})
+        assert (received.status_code, received.json()["on_hand"]) == (201, 15)
+    assert await get_stock_levels(inventory, "lamp") == (15, 0, 15)
+
+
+async def test_rest_deduction_and_restock_are_idempotent(inventory: InventoryClients) -> None:
+    for _ in range(2):
+        taken = await post(inventory, "/v1/deductions", lines_body(lamp=2))
+        assert (taken.status_code, taken.json()) == (201, {"transaction_id": "key:k", **lines_body(lamp=2)})
+    assert await get_stock_levels(inventory, "lamp") == (8, 2, 10)
+    for key in ("r1", "r1", "r2"):
+        response = await post(inventory, "/v1/deductions/key:k/restock", key=key)
+        assert response.json() == {"transaction_id": "key:k", **lines_body(lamp=2)}
+    assert await get_stock_levels(inventory, "lamp") == (10, 0, 10)
+
+
+async def test_out_of_stock_rejection_has_details_and_is_replayed(inventory: InventoryClients) -> None:
+    response = await post(inventory, "/v1/deductions", lines_body(lamp=1, rope=2))
+    assert parse_problem(response) == (409, "out-of-stock")
+    assert response.json()["details"] == {"sku": "rope", "wanted": "2", "on_hand": "1"}
+    await post(inventory, "/v1/products/rope/receipts", {"quantity": 5}, key="delivery")
+    assert parse_problem(await post(inventory, "/v1/deductions", lines_body(lamp=1, rope=2))) == (409, "out-of-stock")
+    assert await get_stock_levels(inventory, "lamp") == (10, 0, 10)
+
+
+async def test_idempotency_key_reuse_is_rejected(inventory: InventoryClients) -> None:
+    requests: tuple[tuple[str, Any, Any], ...] = (
+        ("/v1/products", catalogue_body(anvil=1), catalogue_body(anvil=2)),
+        ("/v1/products/lamp/receipts", {"quantity": 1}, {"quantity": 2}),
+        ("/v1/deductions", lines_body(lamp=1), lines_body(lamp=2)),
+        (
+            "/v1/deductions",
+            lines_body(lamp=1) | {"transaction_id": "t1"},
+            lines_body(lamp=1) | {"transaction_id": "t2"},
+        ),
+    )
+    for number, (path, first, other) in enumerate(requests):
+        key = f"k{number}"
+        assert (await post(inventory, path, first, key)).status_code == 201, path
+        assert parse_problem(await post(inventory, path, other, key)) == (422, "idempotency-key-reused"), path
+    await post(inventory, "/v1/deductions/t1/restock", key="back")
+    other = await post(inventory, "/v1/deductions/t2/restock", key="back")
+    assert parse_problem(other) == (422, "idempotency-key-reused")
+    assert await get_stock_levels(inventory, "lamp") == (10, 1, 11)
+
+
+async def test_transaction_is_deducted_once_across_idempotency_keys(inventory: InventoryClients) -> None:
+    for key in ("k1", "k2"):
+        response = await post(inventory, "/v1/deductions", lines_body(lamp=1) | {"transaction_id": "t1"}, key)
+        assert response.status_code == 201
+    assert await get_stock_levels(inventory, "lamp") == (9, 1, 10)
+
+
+async def test_every_post_requires_an_idempotency_key(inventory: InventoryClients) -> None:
+    for path in ("/v1/products", "/v1/products/lamp/receipts", "/v1/deductions", "/v1/deductions/t1/restock"):
+        assert parse_problem(await post(inventory, path, {}, key="")) == (400, "idempotency-key-missing")
+
+
+INVALID_REQUESTS: tuple[tuple[str, Any], ...] = (
+    ("/v1/products", {"products": []}),
+    ("/v1/products", {"products": [product_body("a\0b")]}),
+    ("/v1/products", {"products": [product_body("anvil", name="An\0vil")]}),
+    ("/v1/products", {"products": [product_body("anvil", minor_units=0)]}),
+    ("/v1/products", {"products": [product_body("anvil", on_hand=-1)]}),
+    ("/v1/products", {"products": [product_body(f"s{number}") for number in range(1001)]}),
+    ("/v1/products/lamp/receipts", {"quantity": 0}),
+    ("/v1/products/lamp/receipts", {"quantity": 10**12 + 1}),
+    ("/v1/products/a%00b/receipts", {"quantity": 1}),
+    ("/v1/deductions", lines_body()),
+    ("/v1/deductions", lines_body(lamp=0)),
+    ("/v1/deductions", lines_body(lamp=10_001)),
+    ("/v1/deductions", lines_body(lamp=1) | {"transaction_id": "a b"}),
+    ("/v1/deductions", lines_body(lamp=1) | {"tip": 1}),
+    ("/v1/deductions", {"lines": lines_body(lamp=1)["lines"] * 2}),
+    ("/v1/deductions", lines_body(**{f"s{number}": 1 for number in range(101)})),
+    ("/v1/deductions/a%00b/restock", None),
+)
+
+
+async def test_invalid_rest_request_is_rejected(inventory: InventoryClients) -> None:
+    for number, (path, body) in enumerate(INVALID_REQUESTS):
+        response = await post(inventory, path, body, key=f"k{number}")
+        assert response.status_code in {400, 422}, (path, body)
+    for path in ("/v1/products/a%00b", "/v1/products?page_size=0", "/v1/products?page_token=!", NUL_PAGE_TOKEN_PATH):
+        assert (await inventory.http.get(path)).status_code in {400, 422}, path
+
+
+async def test_validation_error_distinguishes_wrong_type_from_wrong_pattern(inventory: InventoryClients) -> None:
+    details = []
+    for sku in (5, "a b"):
+        response = await post(inventory, "/v1/deductions", {"lines": [{"sku": sku, "quantity": 1}]}, key="k")
+        details += [error["detail"] for error in response.json()["errors"]]
+    assert details == ["Input should be a valid string", FIELD_CONSTRAINTS["sku"].requirement]
+
+
+NUL_PAGE_TOKEN_PATH = "/v1/products?page_token=AA"
+
+
+async def test_unknown_product_returns_404(inventory: InventoryClients) -> None:
+    assert parse_problem(await inventory.http.get("/v1/products/unicorn")) == (404, "not-found")
+    response = await post(inventory, "/v1/products/unicorn/receipts", {"quantity": 1})
+    assert parse_problem(response) == (404, "not-found")
+
+
+# gRPC, as people use it.
+
+
+def line(sku: str, quantity: int) -> kernel_pb2.Line:
+    return kernel_pb2.Line(sku=sku, quantity=quantity)
+
+
+async def test_grpc_create_receive_deduct_and_restock_flow(inventory: InventoryClients) -> None:
+    stub = inventory.stub
+    price = kernel_pb2.Money(minor_units=700, currency="EUR")
+    new_products = [
+        inventory_pb2.NewProduct(sku=sku, name=sku.title(), price=price, on_hand=on_hand)
+        for sku, on_hand in (("bolt", 5), ("anvil", 3))
+    ]
+    create = inventory_pb2.CreateProductsRequest(idempotency_key="k", products=new_products)
+    created = (await call_unary(stub.CreateProducts, create, WAIT_TIMEOUT_SECONDS)).products
+    assert [(item.sku, item.on_hand, item.price) for item in created] == [("bolt", 5, price), ("anvil", 3, price)]
+    receive = inventory_pb2.ReceiveStockRequest(idempotency_key="k", sku="bolt", quantity=2)
+    assert (await call_unary(stub.ReceiveStock, receive, WAIT_TIMEOUT_SECONDS)).product.on_hand == 7
+    deduct = inventory_pb2.DeductStockRequest(transaction_id="t1", lines=[line("bolt", 4)])
+    for _ in range(2):
+        assert list((await call_unary(stub.DeductStock, deduct, WAIT_TIMEOUT_SECONDS)).deducted.lines) == [
+            line("bolt", 4)
+        ]
+    assert await get_stock_levels(inventory, "bolt") == (3, 4, 7)
+    restock = inventory_pb2.RestockRequest(transaction_id="t1")
+    assert list((await call_unary(stub.Restock, restock, WAIT_TIMEOUT_SECONDS)).restocked.lines) == [line("bolt", 4)]
+    bolt = (
+        await call_unary(stub.GetProduct, inventory_pb2.GetProductRequest(sku="bolt"), WAIT_TIMEOUT_SECONDS)
+    ).product
+    assert (bolt.on_hand, bolt.sold, bolt.received) == (7, 0, 7)
+    first = await call_unary(stub.ListProducts, inventory_pb2.ListProductsRequest(page_size=3), WAIT_TIMEOUT_SECONDS)
+    next_request = inventory_pb2.ListProductsRequest(page_size=3, page_token=first.next_page_token)
+    second = await call_unary(stub.ListProducts, next_request, WAIT_TIMEOUT_SECONDS)
+    assert [[item.sku for item in page.products] for page in (first, second)] == [["anvil", "bolt", "lamp"], ["rope"]]
+
+
+def deduct_request(transaction_id: str = "t1", sku: str = "lamp", quantity: int = 1) -> Any:
+    return inventory_pb2.DeductStockRequest(transaction_id=transaction_id, lines=[line(sku, quantity)])
+
+
+GRPC_ERROR_CASES: tuple[tuple[str, Any, type[DockyardError]], ...] = (
+    ("DeductStock", inventory_pb2.DeductStockRequest(), InvalidRequestError),
+    ("DeductStock", deduct_request("a\0b"), InvalidRequestError),
+    ("DeductStock", deduct_request("x" * 261), InvalidRequestError),
+    ("DeductStock", deduct_request(sku="a\0b"), InvalidRequestError),
+    ("DeductStock", deduct_request(sku="x" * 65), InvalidRequestError),
+    ("DeductStock", deduct_request(quantity=-1), InvalidRequestError),
+    ("DeductStock", deduct_request("taken", quantity=2), IdempotencyKeyReusedError),
+    ("DeductStock", deduct_request(quantity=11), RejectedError),
+    ("Restock", inventory_pb2.RestockRequest(), InvalidRequestError),
+    ("GetProduct", inventory_pb2.GetProductRequest(sku="\0"), InvalidRequestError),
+    ("GetProduct", inventory_pb2.GetProductRequest(sku="unicorn"), NotFoundError),
+    ("ListProducts", inventory_pb2.ListProductsRequest(page_size=-1), InvalidRequestError),
+    ("ListProducts", inventory_pb2.ListProductsRequest(page_token="AA"), InvalidRequestError),
+    ("CreateProducts", inventory_pb2.CreateProductsRequest(idempotency_key="k"), InvalidRequestError),
+    (
+        "CreateProducts",
+        inventory_pb2.CreateProductsRequest(products=[inventory_pb2.NewProduct(sku="a")]),
+        InvalidRequestError,
+    ),
+    ("ReceiveStock", inventory_pb2.ReceiveStockRequest(sku="lamp", quantity=1), InvalidRequestError),
+    ("ReceiveStock", inventory_pb2.ReceiveStockRequest(idempotency_key="k", sku="unicorn", quantity=1), NotFoundError),
+)
+
+
+async def test_grpc_errors_map_to_platform_errors(inventory: InventoryClients) -> None:
+    await call_unary(inventory.stub.DeductStock, deduct_request("taken"), WAIT_TIMEOUT_SECONDS)
+    for method, message, error in GRPC_ERROR_CASES:
+        with pytest.raises(error):
+            await call_unary(getattr(inventory.stub, method), message, WAIT_TIMEOUT_SECONDS)
+
+
+# gRPC, as coordinators use it.
+
+
+def build_command(
+    transaction_id: str, operation: participant_pb2.Operation.ValueType = DO, sku: str = "lamp", **context: Any
+) -> inventory_pb2.Command:
+    fields: dict[str, Any] = {
+        "transaction_id": transaction_id,
+        "step": "deduct-stock",
+        "operation": operation,
+    } | context
+    command_context = participant_pb2.CommandContext(**fields)
+    if operation == UNDO:
+        return inventory_pb2.Command(context=command_context, restock=inventory_pb2.RestockDeducted())
+    return inventory_pb2.Command(context=command_context, deduct_stock=inventory_pb2.DeductStock(lines=[line(sku, 1)]))
+
+
+async def execute_batch(inventory: InventoryClients, *commands: inventory_pb2.Command) -> list[str]:
+    """Each result in a word."""
+    request = inventory_pb2.ExecuteBatchRequest(commands=commands)
+    return [
+        _summarise_result(result)
+        for result in (await call_unary(inventory.stub.ExecuteBatch, request, WAIT_TIMEOUT_SECONDS)).results
+    ]
+
+
+def _summarise_result(result: inventory_pb2.Result) -> str:
+    match result.WhichOneof("result"):
+        case "rejected":
+            return result.rejected.code
+        case "fault":
+            return f"fault {result.fault.code}"
+        case "restocked" if not result.restocked.lines:
+            return "nothing restocked"
+        case kind:
+            assert kind is not None
+            return kind
+
+
+async def test_batch_results_are_in_command_order(inventory: InventoryClients) -> None:
+    first = [
+        build_command("t1"),
+        build_command("t2", sku="unicorn"),
+        build_command("t3", sku="rope"),
+        build_command("t4", sku="rope"),
+    ]
+    assert await execute_batch(inventory, *first) == [
+        "stock_deducted",
+        "unknown-product",
+        "stock_deducted",
+        "out-of-stock",
+    ]
+    undo = [build_command(f"t{number}", UNDO) for number in range(1, 6)]
+    assert await execute_batch(inventory, *undo) == [
+        "restocked",
+        "nothing restocked",
+        "restocked",
+        "nothing restocked",
+        "nothing restocked",
+    ]
+    assert await execute_batch(inventory, build_command("t5")) == ["already-compensated"]
+    assert (await get_stock_levels(inventory, "lamp"), await get_stock_levels(inventory, "rope")) == (
+        (10, 0, 10),
+        (1, 0, 1),
+    )
+
+
+async def test_action_duplicate_and_undo_in_one_batch_run_in_sequence(inventory: InventoryClients) -> None:
+    results = await execute_batch(
+        inventory, build_command("t1"), build_command("t1"), build_command("t1", UNDO), build_command("t1", UNDO)
+    )
+    assert results == ["stock_deducted", "stock_deducted", "restocked", "restocked"]
+    assert await get_stock_levels(inventory, "lamp") == (10, 0, 10)
+
+
+async def test_concurrent_duplicate_batches_deduct_once(inventory: InventoryClients) -> None:
+    commands = [build_command(f"t{number}") for number in range(20)]
+    results = await asyncio.gather(execute_batch(inventory, *commands), execute_batch(inventory, *reversed(commands)))
+    assert results[0] == list(reversed(results[1]))
+    assert sorted(results[0]) == ["out-of-stock"] * 10 + ["stock_deducted"] * 10
+    assert await get_stock_levels(inventory, "lamp") == (0, 10, 10)
+
+
+async def test_invalid_command_does_not_fail_its_batch(inventory: InventoryClients) -> None:
+    mixed = build_command("t1", UNDO)
+    mixed.deduct_stock.lines.append(line("lamp", 1))
+    invalid_commands = [
+        mixed,
+        inventory_pb2.Command(),
+        build_command("a\0b"),
+        build_command("t2", step="take-stock"),
+        build_command("t3", sku="a\0b"),
+        build_command("t4", sku="x" * 65),
+    ]
+    assert await execute_batch(inventory, *invalid_commands, build_command("t5")) == ["invalid-request"] * 6 + [
+        "stock_deducted"
+    ]
+
+
+async def test_oversized_batch_is_rejected(inventory: InventoryClients) -> None:
+    with pytest.raises(InvalidRequestError):
+        await execute_batch(inventory, *(build_command(f"t{number}") for number in range(501)))

@@ -1,0 +1,297 @@
+"""The service as coordinators use it in every mode, and as those do who want to know what happened."""
+
+from collections.abc import AsyncIterator
+from typing import Any
+
+import httpx
+import pytest
+import pytest_asyncio
+
+from dockyard_contracts.inventory.v1 import inventory_pb2
+from dockyard_contracts.kernel.v1 import kernel_pb2
+from dockyard_contracts.participant.v1 import participant_pb2
+from libs.edge.grpc_client import call_unary
+from libs.kernel.errors import InvalidRequestError
+from tests.conftest import MakeDatabase
+from tests.integration.inventory.api_harness import InventoryClients, serve_inventory
+from tests.integration.inventory.harness import MIGRATIONS
+from tests.integration.participant.stub_coordinator import serve_coordinator
+from tests.waiting import WAIT_TIMEOUT_SECONDS, until
+
+DO, UNDO, CONFIRM = (
+    participant_pb2.OPERATION_DO,
+    participant_pb2.OPERATION_UNDO,
+    participant_pb2.OPERATION_CONFIRM,
+)
+IMMEDIATE, RESERVE, PREPARE = (
+    participant_pb2.EXECUTION_MODE_UNSPECIFIED,
+    participant_pb2.EXECUTION_MODE_RESERVE,
+    participant_pb2.EXECUTION_MODE_PREPARE,
+)
+MODES = [IMMEDIATE, RESERVE, PREPARE]
+
+
+@pytest_asyncio.fixture
+async def inventory(make_database: MakeDatabase) -> AsyncIterator[InventoryClients]:
+    async with serve_inventory(await make_database("inventory", MIGRATIONS)) as service:
+        await seed_products(service)
+        yield service
+
+
+async def seed_products(service: InventoryClients) -> None:
+    """Ten lamps, and a rope."""
+    price = {"minor_units": 4900, "currency": "EUR"}
+    products = [
+        {"sku": sku, "name": sku, "price": price, "on_hand": count} for sku, count in (("lamp", 10), ("rope", 1))
+    ]
+    response = await service.http.post("/v1/products", json={"products": products}, headers={"Idempotency-Key": "k"})
+    assert response.status_code == 201
+
+
+def build_command(
+    transaction_id: str,
+    operation: participant_pb2.Operation.ValueType = DO,
+    mode: participant_pb2.ExecutionMode.ValueType = IMMEDIATE,
+    sku: str = "lamp",
+    **context: Any,
+) -> inventory_pb2.Command:
+    fields: dict[str, Any] = {"transaction_id": transaction_id, "step": "deduct-stock", "operation": operation}
+    command_context = participant_pb2.CommandContext(**fields | {"mode": mode} | context)
+    match operation:
+        case participant_pb2.OPERATION_CONFIRM:
+            return inventory_pb2.Command(context=command_context, confirm=inventory_pb2.ConfirmDeduction())
+        case participant_pb2.OPERATION_UNDO:
+            return inventory_pb2.Command(context=command_context, restock=inventory_pb2.RestockDeducted())
+        case _:
+            lines = [kernel_pb2.Line(sku=sku, quantity=2)]
+            return inventory_pb2.Command(context=command_context, deduct_stock=inventory_pb2.DeductStock(lines=lines))
+
+
+async def execute_batch(inventory: InventoryClients, *commands: inventory_pb2.Command) -> list[str]:
+    """Each result in a word or two."""
+    request = inventory_pb2.ExecuteBatchRequest(commands=commands)
+    return [
+        _summarise_result(result)
+        for result in (await call_unary(inventory.stub.ExecuteBatch, request, WAIT_TIMEOUT_SECONDS)).results
+    ]
+
+
+def _summarise_result(result: inventory_pb2.Result) -> str:
+    kind = result.WhichOneof("result")
+    assert kind is not None
+    match kind:
+        case "rejected":
+            return result.rejected.code
+        case "fault":
+            return f"fault {result.fault.code}"
+        case _:
+            lines = " ".join(f"{line.sku}={line.quantity}" for line in getattr(result, kind).lines)
+            return f"{kind} {lines or 'nothing'}"
+
+
+async def get_stock_levels(inventory: InventoryClients, sku: str = "lamp") -> tuple[int, int, int]:
+    """On hand, reserved, sold; the same over both entrances."""
+    rest_body = (await inventory.http.get(f"/v1/products/{sku}")).json()
+    product = (
+        await call_unary(inventory.stub.GetProduct, inventory_pb2.GetProductRequest(sku=sku), WAIT_TIMEOUT_SECONDS)
+    ).product
+    levels = (product.on_hand, product.reserved, product.sold)
+    assert levels == (rest_body["on_hand"], rest_body["reserved"], rest_body["sold"])
+    return levels
+
+
+@pytest.mark.parametrize(("mode", "before_confirm"), [(RESERVE, (8, 2, 0)), (PREPARE, (10, 0, 0))])
+async def test_confirm_sells_held_or_prepared_stock(
+    inventory: InventoryClients, mode: participant_pb2.ExecutionMode.ValueType, before_confirm: tuple[int, int, int]
+) -> None:
+    assert await execute_batch(inventory, build_command("t1", DO, mode)) == ["stock_deducted lamp=2"]
+    assert await get_stock_levels(inventory) == before_confirm
+    for _ in range(2):
+        assert await execute_batch(inventory, build_command("t1", CONFIRM, mode)) == ["confirmed lamp=2"]
+    assert await get_stock_levels(inventory) == (8, 0, 2)
+
+
+@pytest.mark.parametrize("mode", MODES)
+async def test_undo_restores_stock_in_every_mode(
+    inventory: InventoryClients, mode: participant_pb2.ExecutionMode.ValueType
+) -> None:
+    await execute_batch(inventory, build_command("t1", DO, mode))
+    for _ in range(2):
+        results = await execute_batch(inventory, build_command("t1", UNDO, mode))
+        assert results == ["restocked nothing" if mode == PREPARE else "restocked lamp=2"]
+    replayed = await execute_batch(inventory, build_command("t1", DO, mode))
+    assert replayed == ["already-compensated" if mode == PREPARE else "stock_deducted lamp=2"]
+    assert await get_stock_levels(inventory) == (10, 0, 0)
+
+
+@pytest.mark.parametrize("mode", MODES)
+async def test_early_undo_blocks_the_action_in_every_mode(
+    inventory: InventoryClients, mode: participant_pb2.ExecutionMode.ValueType
+) -> None:
+    assert await execute_batch(inventory, build_command("t1", UNDO, mode)) == ["restocked nothing"]
+    assert await execute_batch(inventory, build_command("t1", DO, mode)) == ["already-compensated"]
+
+
+@pytest.mark.parametrize("mode", MODES)
+async def test_undo_without_a_mode_compensates_every_mode(
+    inventory: InventoryClients, mode: participant_pb2.ExecutionMode.ValueType
+) -> None:
+    await execute_batch(inventory, build_command("t1", DO, mode))
+    if mode != IMMEDIATE:
+        await execute_batch(inventory, build_command("t1", CONFIRM, mode))
+    assert await execute_batch(inventory, build_command("t1", UNDO)) == ["restocked lamp=2"]
+    # The undo is the same one, whoever asks for it.
+    assert await execute_batch(inventory, build_command("t1", UNDO, mode)) == ["restocked lamp=2"]
+    assert await get_stock_levels(inventory) == (10, 0, 0)
+
+
+@pytest.mark.parametrize("mode", [RESERVE, PREPARE])
+async def test_confirm_after_undo_has_no_effect(
+    inventory: InventoryClients, mode: participant_pb2.ExecutionMode.ValueType
+) -> None:
+    await execute_batch(inventory, build_command("t1", DO, mode))
+    await execute_batch(inventory, build_command("t1", UNDO, mode))
+    results = await execute_batch(inventory, build_command("t1", CONFIRM, mode))
+    assert results == ["hold-not-found" if mode == PREPARE else "confirmed nothing"]
+    assert await get_stock_levels(inventory) == (10, 0, 0)
+
+
+async def test_batch_can_mix_execution_modes(inventory: InventoryClients) -> None:
+    results = await execute_batch(
+        inventory,
+        build_command("t1", DO, RESERVE),
+        build_command("t2", DO),
+        build_command("t3", DO, PREPARE, sku="rope"),
+        build_command("t4", CONFIRM, RESERVE),
+        build_command("t5", UNDO, PREPARE),
+    )
+    assert results == [
+        "stock_deducted lamp=2",
+        "stock_deducted lamp=2",
+        "out-of-stock",
+        "hold-not-found",
+        "restocked nothing",
+    ]
+
+
+async def test_invalid_command_does_not_fail_its_batch(inventory: InventoryClients) -> None:
+    mixed = build_command("t1", CONFIRM)
+    mixed.restock.SetInParent()
+    unknown_mode = build_command("t6")
+    unknown_mode.context.mode = 9  # type: ignore[assignment]
+    invalid_commands = [
+        mixed,
+        inventory_pb2.Command(),
+        build_command("a\0b", CONFIRM, RESERVE),
+        build_command("\u00e4", DO, PREPARE),
+        build_command("t2", CONFIRM, step="confirm-stock"),
+        unknown_mode,
+    ]
+    assert await execute_batch(inventory, *invalid_commands, build_command("t4")) == ["invalid-request"] * 6 + [
+        "stock_deducted lamp=2"
+    ]
+
+
+# What happened.
+
+
+async def get_trail(
+    inventory: InventoryClients, transaction_id: str = "t1"
+) -> tuple[list[str], list[tuple[str, bool]]]:
+    """What was done, and what was kept and whether that has ended; the same over both entrances."""
+    rest_body = (await inventory.http.get(f"/v1/transactions/{transaction_id}/trail")).json()
+    summary = (
+        [event["description"] for event in rest_body["events"]],
+        [(hold["description"], hold["until"] is not None) for hold in rest_body["holds"]],
+    )
+    request = inventory_pb2.GetTrailRequest(transaction_id=transaction_id)
+    grpc_trail = (await call_unary(inventory.stub.GetTrail, request, WAIT_TIMEOUT_SECONDS)).trail
+    assert summary == (
+        [event.description for event in grpc_trail.events],
+        [(hold.description, hold.until_unix_ms > 0) for hold in grpc_trail.holds],
+    )
+    assert all(event.step == "deduct-stock" and event.at_unix_ms > 0 for event in grpc_trail.events)
+    return summary
+
+
+async def test_the_trail_of_a_deduction(inventory: InventoryClients) -> None:
+    assert await get_trail(inventory) == ([], [])
+    await execute_batch(inventory, build_command("t1"))
+    assert await get_trail(inventory) == (["stock deducted"], [])
+    await execute_batch(inventory, build_command("t1", UNDO))
+    assert await get_trail(inventory) == (["stock deducted", "stock returned"], [])
+
+
+async def test_the_trail_of_held_stock(inventory: InventoryClients) -> None:
+    await execute_batch(inventory, build_command("t1", DO, RESERVE))
+    assert await get_trail(inventory) == (["stock held"], [("stock held", False)])
+    await execute_batch(inventory, build_command("t1", CONFIRM, RESERVE))
+    assert await get_trail(inventory) == (["stock held", "deduction confirmed"], [("stock held", True)])
+
+
+async def test_the_trail_of_a_prepared_deduction(inventory: InventoryClients) -> None:
+    locked = "rows locked by a prepared transaction"
+    await execute_batch(inventory, build_command("t1", DO, PREPARE))
+    assert await get_trail(inventory) == (["deduction prepared"], [(locked, False)])
+    await execute_batch(inventory, build_command("t1", CONFIRM, PREPARE))
+    assert await get_trail(inventory) == (["deduction prepared", "deduction confirmed"], [(locked, True)])
+
+
+async def test_effect_is_active_until_compensated(inventory: InventoryClients) -> None:
+    async def get_active_effects(transaction_id: str) -> list[tuple[str, bool]]:
+        request = inventory_pb2.GetTrailRequest(transaction_id=transaction_id)
+        items = (await call_unary(inventory.stub.GetTrail, request, WAIT_TIMEOUT_SECONDS)).trail.active_effects
+        return [(item.description, item.final) for item in items]
+
+    await execute_batch(inventory, build_command("t1"), build_command("t2", DO, PREPARE))
+    assert await get_active_effects("t1") == [("stock deducted", True)]
+    assert await get_active_effects("t2") == [("deduction prepared", False)]
+    await execute_batch(inventory, build_command("t1", UNDO), build_command("t2", CONFIRM, PREPARE))
+    assert await get_active_effects("t1") == []
+    assert await get_active_effects("t2") == [("deduction prepared", True)]
+
+
+async def test_the_trail_of_a_rejection(inventory: InventoryClients) -> None:
+    await execute_batch(inventory, build_command("t1", DO, RESERVE, sku="rope"), build_command("t2", CONFIRM, RESERVE))
+    assert await get_trail(inventory) == (["stock held: refused out-of-stock"], [])
+    assert await get_trail(inventory, "t2") == (["deduction confirmed: refused hold-not-found"], [])
+
+
+async def test_trail_requires_a_valid_transaction_id(inventory: InventoryClients) -> None:
+    response: httpx.Response = await inventory.http.get("/v1/transactions/a%00b/trail")
+    assert response.status_code in {400, 422}
+    for invalid_id in ("", "a\0b"):
+        with pytest.raises(InvalidRequestError):
+            await call_unary(
+                inventory.stub.GetTrail, inventory_pb2.GetTrailRequest(transaction_id=invalid_id), WAIT_TIMEOUT_SECONDS
+            )
+
+
+# Who kept something for too long asks.
+
+
+async def test_expired_holds_are_resolved_through_the_coordinator(make_database: MakeDatabase) -> None:
+    async with serve_coordinator() as address:
+        service = serve_inventory(
+            await make_database("inventory", MIGRATIONS),
+            coordinator_address=address,
+            prepared_tx_resolve_after_seconds=0.0,
+            hold_resolve_interval_seconds=0.01,
+        )
+        async with service as inventory:
+            await seed_products(inventory)
+            names = ["yes-held", "no-held", "yes-prepared", "no-prepared"]
+            for name in names:
+                mode = RESERVE if name.endswith("held") else PREPARE
+                assert await execute_batch(inventory, build_command(name, DO, mode, lease_ms=1)) == [
+                    "stock_deducted lamp=2"
+                ]
+
+            async def resolved_ids() -> list[str]:
+                items = [(await inventory.http.get(f"/v1/transactions/{name}/trail")).json()["holds"] for name in names]
+                return names if all(item["until"] for holds in items for item in holds) else []
+
+            await until(resolved_ids)
+            assert await get_stock_levels(inventory) == (6, 0, 4)
+            late_commands = [build_command("yes-held", CONFIRM, RESERVE), build_command("no-prepared", UNDO, PREPARE)]
+            assert await execute_batch(inventory, *late_commands) == ["confirmed lamp=2", "restocked nothing"]

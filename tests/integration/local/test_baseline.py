@@ -1,0 +1,19 @@
+"""The yardstick of `dockyard bench --baseline` measures something, and leaves nothing behind."""
+
+import os
+
+import asyncpg
+
+from dockyard.load.baseline import DDL_BY_SERVICE, measure_baseline
+from libs.runtime.clock import SystemClock
+from tests.conftest import MakeDatabase
+
+
+async def test_baseline_is_measured_and_leaves_no_tables(make_database: MakeDatabase) -> None:
+    urls = {name: await make_database(name) for name in DDL_BY_SERVICE}
+    result = await measure_baseline(urls, os.getpid(), 4, 0.2, SystemClock())
+    assert result.orders_per_s > 0 and result.p50_ms > 0 and result.cpu_ms_per_order > 0
+    for url in urls.values():
+        connection = await asyncpg.connect(url)
+        assert await connection.fetchval("SELECT count(*) FROM pg_namespace WHERE nspname = 'dockyard_floor'") == 0
+        await connection.close()

@@ -1,0 +1,246 @@
+"""What every command shows of one running platform: at several widths, in a pipe, and as JSON."""
+
+import fcntl
+import json
+import os
+import pty
+import re
+import struct
+import subprocess
+import sys
+import termios
+from collections.abc import Iterator, Mapping
+from contextlib import suppress
+from dataclasses import dataclass
+from io import StringIO
+from pathlib import Path
+from typing import NamedTuple
+
+import pytest
+
+from dockyard.cli import main
+from dockyard.local.options import PlatformOptions
+from dockyard.local.platform import LocalPlatform
+from tests.conftest import StartPlatform
+from tests.integration.local.test_commands import DOCKYARD, clean_environ
+from tests.waiting import eventually
+
+PIPE = 0
+WIDTHS = (60, 80, 200, PIPE)
+# Colours are ours; whatever else commands the terminal came with the data.
+COLOUR = re.compile(r"\x1b\[[0-9;]*m")
+# What the services let in; `terminal` shows also what they would not as an escape.
+HOSTILE = "[red]not wanted\u202e any more"
+ESCAPED = r"[red]not wanted\u202e any more"
+
+
+class FakeTerminal(StringIO):
+    """Takes what is written for the terminal that it says it is."""
+
+    def isatty(self) -> bool:
+        return True
+
+
+class CommandResult(NamedTuple):
+    """How a command ended, and what it wrote."""
+
+    code: int
+    out: str
+    err: str
+
+
+@dataclass(frozen=True, slots=True)
+class CliHarness:
+    """A platform in which an order's cancellation waits for a payment service that is away."""
+
+    platform: LocalPlatform
+    ids: Mapping[str, str]
+
+    def run(self, command: str, width: int = PIPE, *extra_args: str) -> CommandResult:
+        """Runs it on a terminal of this width or in a pipe."""
+        args = [word.format(**self.ids) for word in command.split()]
+        out, err = (StringIO(), StringIO()) if width == PIPE else (FakeTerminal(), FakeTerminal())
+        with pytest.MonkeyPatch.context() as patch:
+            patch.setattr(os, "environ", self.environ(width))
+            patch.setattr(sys, "argv", ["dockyard", *args, *extra_args])
+            patch.setattr(sys, "stdout", out)
+            patch.setattr(sys, "stderr", err)
+            with pytest.raises(SystemExit) as exit_info:
+                main()
+        return CommandResult(int(exit_info.value.code or 0), out.getvalue(), err.getvalue())
+
+    def environ(self, width: int) -> dict[str, str]:
+        columns = {} if width == PIPE else {"COLUMNS": str(width)}
+        others = {name: value for name, value in clean_environ().items() if name != "COLUMNS"}
+        return {**others, **columns, "DOCKYARD_HOME": str(self.platform.home.path), "TERM": "xterm"}
+
+
+def run_in_pty(arguments: list[str], variables: Mapping[str, str], width: int) -> str:
+    """What a process of its own shows on a real terminal."""
+    master_fd, slave_fd = pty.openpty()
+    fcntl.ioctl(slave_fd, termios.TIOCSWINSZ, struct.pack("HHHH", 50, width, 0, 0))
+    with subprocess.Popen(arguments, env=variables, stdin=slave_fd, stdout=slave_fd, stderr=slave_fd):
+        os.close(slave_fd)
+        output = b""
+        # Linux: reading fails when the last of those who had the terminal open is gone.
+        with suppress(OSError):
+            while chunk := os.read(master_fd, 65536):
+                output += chunk
+        os.close(master_fd)
+    return output.decode().replace("\r\n", "\n")
+
+
+@pytest.fixture(scope="module")
+def cli(start_platform: StartPlatform) -> Iterator[CliHarness]:
+    with start_platform(PlatformOptions(store_traces=True)) as platform:
+        cli = CliHarness(platform, {})
+        assert cli.run("product add lamp --price 49.99 --stock 10").code == 0
+        assert cli.run("carrier add gull-post DE=100").code == 0
+        order_id = json.loads(cli.run("order place lamp=2 --wait 60 --json").out)["order_id"]
+        trace_id = json.loads(cli.run(f"order show {order_id} --json").out)["timeline"]["trace_id"]
+        platform.stop("payment")
+        assert cli.run(f"order cancel {order_id} --wait 0", PIPE, "--reason", HOSTILE).code == 4
+        cancellation = eventually(lambda: stalled_cancellation(cli, order_id))
+        args = ("--operator", "olga", "--reason", HOSTILE)
+        assert cli.run(f"tx compensate {cancellation}", PIPE, *args).code == 1
+        grpc = f"127.0.0.1:{platform.addresses['inventory'].grpc_port}"
+        ids = {"order": order_id, "trace": trace_id, "tx": cancellation, "home": str(platform.home.path), "grpc": grpc}
+        cli = CliHarness(platform, ids)
+        eventually(lambda: assert_background_results(cli))
+        yield cli
+
+
+def stalled_cancellation(cli: CliHarness, order_id: str) -> str:
+    """Assert that the only unfinished transaction is the order's cancellation, at its refund. Return its id."""
+    transactions = json.loads(cli.run("tx list --json").out)["transactions"]
+    assert [order_id in item["transaction_id"] and "refund" in item["waits_for"] for item in transactions] == [True]
+    return str(transactions[0]["transaction_id"])
+
+
+def assert_background_results(cli: CliHarness) -> None:
+    """Assert that the read model, the stored spans and the logs have what the tests look for."""
+    for command in ("order list", "trace {order}", "logs {order}"):
+        output = cli.run(command).out
+        assert [item for item in COMMANDS[command] if item.format(**cli.ids) not in output] == []
+
+
+# A command, and what of it must be whole in its output.
+COMMANDS: Mapping[str, tuple[str, ...]] = {
+    "order list": ("{order}", "99.98"),
+    "order show {order}": ("{order}", "OrderPlaced"),
+    "order history {order}": ("{order}", "CancelRequested"),
+    "order cancel {order} --idempotency-key again --wait 0": ("{order}",),
+    "order place lamp=1 --wait 0 --customer grace-hopper-of-the-navy": ("grace-hopper-of-the-navy", "pending"),
+    "tx list": ("{tx}", "cancellation"),
+    "tx show {tx}": ("{tx}", "compensate"),
+    "tx actions": ("{tx}", "olga"),
+    "dead-letters actions order": (),
+    "dead-letters list": ("payment does not answer",),
+    "product list": ("lamp", "49.99"),
+    "product add rope --price 2.50": ("rope", "2.50"),
+    "carrier list": ("gull-post", "DE=100"),
+    "carrier add owl-express FR=7": ("owl-express", "FR=7"),
+    "trace {order}": ("{trace}", "psp charge", "saga checkout"),
+    "status": ("{home}", "inventory", "stopped"),
+    "audit --settle-seconds 0": ("{order}", "no-live-shipment"),
+    "logs order": ("{order}",),
+    "logs {order}": ("{order}",),
+    "call {grpc}": ("dockyard.inventory.v1.InventoryService/GetProduct",),
+    'call {grpc} dockyard.inventory.v1.InventoryService/GetProduct {{"sku":"lamp"}}': ('"sku": "lamp"',),
+    "up": ("{home}",),
+}  # fmt: skip
+# The cancellation stands still, which is a problem after a while.
+EXIT_CODES = {
+    "order cancel": {4},
+    "order place": {4},
+    "audit --settle-seconds": {1},
+    "status": {0, 1},
+    "dead-letters list": {0, 1},
+}
+
+
+@pytest.mark.parametrize("command", COMMANDS)
+def test_output_has_unbroken_ids_and_no_control_characters(cli: CliHarness, command: str) -> None:
+    expected = EXIT_CODES.get(" ".join(command.split()[:2]), {0})
+    for width in WIDTHS:
+        code, output, stderr = cli.run(command, width)
+        assert code in expected, stderr
+        missing = [item for item in COMMANDS[command] if item.format(**cli.ids) not in output]
+        assert not missing, f"at width {width}:\n{output}"
+        assert all(line.isprintable() for line in COLOUR.sub("", output).split("\n")), f"at width {width}:\n{output!r}"
+    code, output, _ = cli.run(command, PIPE, "--json")
+    assert code in expected
+    assert all(isinstance(json.loads(line), dict) for line in output.splitlines())
+    assert output.replace("\n", "").isprintable()
+
+
+def test_output_fits_the_width_of_a_real_terminal(cli: CliHarness) -> None:
+    output = COLOUR.sub("", run_in_pty([*DOCKYARD, "order", "show", cli.ids["order"]], cli.environ(PIPE), 60))
+    assert cli.ids["order"] in output
+    assert 50 < max(map(len, output.splitlines())) <= 60
+
+
+def test_operator_text_is_displayed_escaped(cli: CliHarness) -> None:
+    assert ESCAPED in cli.run("tx actions").out
+    assert ESCAPED in cli.run("order history {order}").out
+
+
+@pytest.mark.parametrize(
+    ("command", "exit_code", "code"),
+    [
+        ("order show ord_404", 1, "not-found"),
+        ("trace ord_404", 1, "no-trace"),
+        ("order place lamp=none", 2, "usage"),
+        ("order place", 2, "usage"),
+        ("order jump", 2, "usage"),
+        ("tx show ord_404", 1, "not-found"),
+        ("logs kitchen", 2, "invalid-request"),
+        ("audit --home {home}/nowhere", 1, "not-up"),
+        ("status --home {home}/state.json", 3, "environment"),
+        ("call {grpc} a.B/C", 1, "not-found"),
+        ("call {grpc} dockyard.inventory.v1.InventoryService/GetProduct", 1, "INVALID_ARGUMENT"),
+    ],
+)
+def test_errors_are_printed_as_text_or_json(cli: CliHarness, command: str, exit_code: int, code: str) -> None:
+    text_result, json_result = cli.run(command), cli.run(command, PIPE, "--json")
+    error = json.loads(json_result.err)["error"]
+    assert (text_result.code, json_result.code, error["code"]) == (exit_code, exit_code, code)
+    assert error["detail"] in text_result.err
+    assert (text_result.out, json_result.out) == ("", "")
+
+
+def test_invalid_home_gives_a_specific_error(cli: CliHarness, tmp_path: Path) -> None:
+    for home, expected in (
+        (tmp_path / "nowhere", "there is no home"),
+        (tmp_path, "is no instance's home"),
+        (cli.platform.home.state, "describes no deployment"),
+        ("", "this is empty"),
+    ):
+        for command in ("status", "order list", "product list", "dead-letters list", "audit"):
+            code, *outputs = cli.run(command, PIPE, "--home", str(home))
+            assert code and expected in " ".join(outputs), (command, home, outputs)
+
+
+def test_readded_product_retains_name_and_stock_and_can_be_restocked(cli: CliHarness) -> None:
+    assert cli.run("product add oar --price 5.00 --stock 3", PIPE, "--name", "Long oar").err == ""
+    repeated = cli.run("product add oar --price 6.00 --stock 4 --json")
+    (oar,) = json.loads(repeated.out)["products"]
+    assert (oar["name"], oar["on_hand"], oar["price"]["minor_units"]) == ("Long oar", 3, 600)
+    assert "`dockyard product receive oar 4`" in repeated.err
+    assert json.loads(cli.run("product receive oar 4 --json").out)["on_hand"] == 7
+
+
+@pytest.mark.parametrize("command", ["order place", "order cancel", "order list", "audit", "tx retry", "up", "logs"])
+def test_the_help_lists_the_exit_codes(cli: CliHarness, command: str) -> None:
+    code, output, _ = cli.run(command, PIPE, "--help")
+    assert code == 0
+    assert "Exit codes: 0 done; 1 " in output
+    assert ("; 4 " in " ".join(output.split())) == (command in ("order place", "order cancel"))
+
+
+def test_version_flag_and_shell_completion(cli: CliHarness) -> None:
+    assert re.fullmatch(r"dockyard \d+\.\d+\.\d+\n", cli.run("--version").out)
+    variables = clean_environ(_DOCKYARD_COMPLETE="complete_bash", COMP_WORDS="dockyard or", COMP_CWORD="1")
+    dockyard = Path(DOCKYARD[0]).with_name("dockyard")
+    result = subprocess.run([dockyard], env=variables, capture_output=True, text=True, check=False)
+    assert result.stdout.split() == ["order"]

@@ -1,0 +1,257 @@
+"""What a deployment needs before its services start: secrets that stay, and databases that these secrets open."""
+
+import asyncio
+import re
+import stat
+from collections.abc import Iterator, Mapping
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
+from threading import Barrier
+from urllib.parse import quote, urlsplit
+
+import asyncpg
+import pytest
+
+from dockyard.audit.runner import audit_databases
+from dockyard.deployment import Deployment, audit_database_urls
+from dockyard.local.databases import can_connect, provision_databases
+from dockyard.local.errors import HostEnvironmentError
+from dockyard.local.preflight import check_redis
+from dockyard.secrets import SecretsDirectory, ServerAddresses
+from libs.runtime.clock import SystemClock
+from libs.runtime.migrate import migrate
+from libs.topology import SERVICES
+from tests.databases import RUN_ID, DatabaseAdmin
+from tests.integration.local.test_commands import error_message, run_cli
+
+# As people choose them, and as somebody would who wants more than a password.
+PASSWORD = "it's \"100 %\" safe'; DROP ROLE postgres; --/@:"
+
+NAME_PREFIX = f"deployed_{RUN_ID}_"
+SERVERS = ServerAddresses("postgres:5432", "redis:6379")
+# What the role may do with at least one table.
+PRIVILEGES_SQL = """
+    SELECT DISTINCT may
+      FROM pg_tables, unnest(ARRAY['SELECT', 'INSERT', 'UPDATE', 'DELETE', 'TRUNCATE', 'TRIGGER']) AS may
+     WHERE schemaname = 'public' AND has_table_privilege(tablename, may)
+"""
+
+
+@pytest.fixture
+def directory(tmp_path: Path, administrator: DatabaseAdmin) -> Iterator[Path]:
+    """Secrets for the tests' server, with names that nobody else has there."""
+    directory = tmp_path / "secrets"
+    address = urlsplit(administrator.url).netloc.rpartition("@")[2]
+    SecretsDirectory(directory).generate(ServerAddresses(address, "127.0.0.1:1"))
+    rewrite(directory / "postgres" / "admin_url", administrator.url)
+    for path in (*directory.glob("*/database_url"), directory / "tools" / "target.json"):
+        rewrite(path, path.read_text().replace("dockyard_", NAME_PREFIX))
+    owners = [url.read_text() for url in directory.glob("*/database_url")]
+    yield directory
+    administrator.run_sync(administrator.drop_with_roles([*owners, *target_database_urls(directory).values()]))
+
+
+def target_database_urls(directory: Path) -> Mapping[str, str]:
+    """By which URLs commands look into the databases."""
+    return Deployment.from_file(directory / "tools" / "target.json").database_urls
+
+
+def rewrite(path: Path, text: str) -> None:
+    path.chmod(0o600)
+    path.write_text(text)
+
+
+def test_secrets_are_generated_once_in_a_private_directory(tmp_path: Path) -> None:
+    secrets, servers = SecretsDirectory(tmp_path / "secrets"), SERVERS
+    created = secrets.generate(servers)
+    before = {path: path.read_text() for path in created}
+    assert stat.S_IMODE((tmp_path / "secrets").stat().st_mode) == 0o700
+
+    assert secrets.generate(servers) == []
+    assert {path: path.read_text() for path in created} == before
+
+
+def test_each_deployment_has_its_own_redis_namespace(tmp_path: Path) -> None:
+    for name in ("staging", "production"):
+        SecretsDirectory(tmp_path / name).generate(SERVERS)
+        assert len({path.read_text() for path in tmp_path.glob(f"{name}/*/redis_namespace")}) == 1
+    assert len({path.read_text() for path in tmp_path.glob("*/*/redis_namespace")}) == 2
+
+
+def test_world_readable_directory_is_restricted(tmp_path: Path) -> None:
+    (tmp_path / "secrets" / "tools").mkdir(parents=True)
+    (tmp_path / "secrets").chmod(0o755)
+    SecretsDirectory(tmp_path / "secrets").generate(SERVERS)
+    assert stat.S_IMODE((tmp_path / "secrets").stat().st_mode) == 0o700
+
+
+def test_directory_with_unrelated_files_is_rejected(tmp_path: Path) -> None:
+    (tmp_path / "notes.txt").touch()
+    tmp_path.chmod(0o755)
+    with pytest.raises(HostEnvironmentError, match=r"holds notes\.txt too"):
+        SecretsDirectory(tmp_path).generate(SERVERS)
+    assert stat.S_IMODE(tmp_path.stat().st_mode) == 0o755
+    assert [path.name for path in tmp_path.iterdir()] == ["notes.txt"]
+
+
+@pytest.mark.parametrize(
+    "address", ["postgresql://me:hunter2@db:5432/postgres", "db", "db:0", "d\nb:5432", "db:5432/x"]
+)
+@pytest.mark.parametrize("server", ["--postgres", "--redis"])
+def test_server_address_must_be_host_and_port(tmp_path: Path, server: str, address: str) -> None:
+    message = error_message(run_cli("secrets", "create", str(tmp_path / "secrets"), server, address, "--json"), 2)
+    assert "HOST:PORT" in message and "hunter2" not in message
+    assert not (tmp_path / "secrets").exists()
+
+
+def test_concurrent_generation_gives_consistent_secrets(tmp_path: Path) -> None:
+    barrier = Barrier(8)
+
+    def make(_: int) -> list[Path]:
+        barrier.wait()
+        return SecretsDirectory(tmp_path).generate(SERVERS)
+
+    with ThreadPoolExecutor(8) as pool:
+        created = [path for paths in pool.map(make, range(8)) for path in paths]
+    assert len(created) == len(set(created))
+    owners = {path.parent.name: urlsplit(path.read_text()).path for path in tmp_path.glob("*/database_url")}
+    assert {name: urlsplit(url).path for name, url in target_database_urls(tmp_path).items()} == owners
+    password = urlsplit((tmp_path / "order" / "redis_url").read_text()).password
+    assert (tmp_path / "redis" / "redis.conf").read_text() == f"requirepass {password}\n"
+
+
+@pytest.mark.parametrize("name", ["redis/redis.conf", "order/database_url", "payment/card_private_keys"])
+@pytest.mark.parametrize("content", [b"", b"\xff"])
+def test_empty_or_binary_secret_file_is_reported(tmp_path: Path, name: str, content: bytes) -> None:
+    secrets, servers = SecretsDirectory(tmp_path), SERVERS
+    secrets.generate(servers)
+    (tmp_path / name).chmod(0o600)
+    (tmp_path / name).write_bytes(content)
+    with pytest.raises(HostEnvironmentError, match=f"{name} is empty or no text"):
+        secrets.generate(servers)
+
+
+def test_service_missing_from_the_target_is_reported(tmp_path: Path) -> None:
+    (tmp_path / "target.json").write_text('{"services": {}, "database_urls": {"order": "postgresql://"}}')
+    target = Deployment.from_file(tmp_path / "target.json")
+    with pytest.raises(HostEnvironmentError, match="does not say where order is"):
+        target.urls["order"]
+    with pytest.raises(HostEnvironmentError, match="does not name the database of"):
+        audit_database_urls(target)
+
+
+PARTIAL_TARGET = '{"services": {"order": {"host": "order", "http_port": 1, "grpc_port": 1}}, "database_urls": {%s}}'
+URLS = ", ".join(f'"{service.name}": "postgresql://me:hunter2@db/x?sslmode=perhaps"' for service in SERVICES)
+
+
+@pytest.mark.parametrize("command", ["status", "order list", "audit", "demo", "bench"])
+@pytest.mark.parametrize(
+    ("target", "expected"),
+    [
+        (None, "Too many levels of symbolic links"),
+        (PARTIAL_TARGET.replace('"order", "http', '"or\\nder", "http') % URLS, "does not say where order is"),
+        (PARTIAL_TARGET % URLS, "order|inventory|sslmode"),
+    ],
+)
+def test_invalid_target_fails_without_a_traceback(
+    tmp_path: Path, command: str, target: str | None, expected: str
+) -> None:
+    path = tmp_path / "target.json"
+    if target is None:
+        path.symlink_to(path)
+    else:
+        path.write_text(target)
+    result = run_cli(*command.split(), "--target", str(path))
+    assert result.returncode in {1, 3}
+    assert re.search(expected, result.stderr) and "Traceback" not in result.stderr, result.stderr
+
+
+def test_incomplete_key_pair_is_rejected(tmp_path: Path) -> None:
+    secrets, servers = SecretsDirectory(tmp_path), SERVERS
+    secrets.generate(servers)
+    (tmp_path / "order" / "card_public_key").unlink()
+    with pytest.raises(HostEnvironmentError, match="without its other half"):
+        secrets.generate(servers)
+
+
+def test_databases_accept_passwords_with_special_characters(directory: Path) -> None:
+    url = directory / "order" / "database_url"
+    parts = urlsplit(url.read_text())
+    address = parts.netloc.rpartition("@")[2]
+    rewrite(url, parts._replace(netloc=f"{parts.username}:{quote(PASSWORD, safe='')}@{address}").geturl())
+
+    async def create() -> None:
+        urls = await SecretsDirectory(directory).create_databases()
+        assert all([await can_connect(url) for url in urls.values()])
+        connection = await asyncpg.connect((directory / "postgres" / "admin_url").read_text())
+        collations = await connection.fetch(
+            "SELECT datcollate FROM pg_database WHERE datname LIKE $1", f"{NAME_PREFIX}%"
+        )
+        await connection.close()
+        assert {row["datcollate"] for row in collations} == {"C"}
+
+    asyncio.run(create())
+    asyncio.run(create())
+
+
+def test_audit_role_can_read_all_tables_but_not_write(directory: Path) -> None:
+    asyncio.run(SecretsDirectory(directory).create_databases())
+    for service in SERVICES:
+        asyncio.run(migrate((directory / service.name / "database_url").read_text(), service.migrations))
+    report = asyncio.run(audit_databases(target_database_urls(directory), SystemClock(), 0, print))
+    assert (report.settled, report.violations) == (True, ())
+    for name, url in target_database_urls(directory).items():
+        owner = (directory / name / "database_url").read_text()
+        # As a later migration does it.
+        assert asyncio.run(fetch_rows(owner, "CREATE TABLE of_tomorrow (id int PRIMARY KEY)")) == []
+        assert asyncio.run(fetch_rows(url, "SELECT * FROM of_tomorrow")) == []
+        assert asyncio.run(fetch_rows(url, PRIVILEGES_SQL)) == [("SELECT",)]
+        for change in ("INSERT INTO of_tomorrow VALUES (1)", "DELETE FROM alembic_version", "CREATE TABLE mine ()"):
+            with pytest.raises(asyncpg.InsufficientPrivilegeError):
+                asyncio.run(fetch_rows(url, change))
+    # Again, as every start of a deployment does it.
+    asyncio.run(SecretsDirectory(directory).create_databases())
+
+
+async def fetch_rows(url: str, query: str) -> list[tuple[object, ...]]:
+    connection = await asyncpg.connect(url)
+    try:
+        return [tuple(row) for row in await connection.fetch(query)]
+    finally:
+        await connection.close()
+
+
+@pytest.mark.parametrize(
+    ("owner", "query", "expected"),
+    [("postgres/admin_url", "?sslmode=perhaps", "sslmode"), ("order/database_url", "?sslmode=perhaps", "sslmode")],
+)
+def test_invalid_url_error_names_its_file(directory: Path, owner: str, query: str, expected: str) -> None:
+    rewrite(directory / owner, (directory / owner).read_text() + query)
+    message = error_message(run_cli("databases", "create", str(directory)), 3)
+    assert expected in message and message.endswith(f"correct {directory / owner}")
+
+
+@pytest.mark.parametrize(
+    ("role", "expected"),
+    [("somebody", "role and database have one name"), ('x"; DROP TABLE orders', "small letters, digits and _")],
+)
+def test_invalid_or_mismatched_role_name_is_rejected(directory: Path, role: str, expected: str) -> None:
+    url = directory / "order" / "database_url"
+    rewrite(url, url.read_text().replace(f"//{NAME_PREFIX}order:", f"//{quote(role)}:"))
+    with pytest.raises(HostEnvironmentError, match=expected):
+        asyncio.run(SecretsDirectory(directory).create_databases())
+
+
+def test_error_names_the_unknown_redis_url_option() -> None:
+    with pytest.raises(HostEnvironmentError, match="has the option colour"):
+        asyncio.run(check_redis("redis://127.0.0.1:1/0?colour=blue", "test"))
+
+
+def test_malformed_url_error_hides_the_password() -> None:
+    for attempt in (
+        provision_databases("postgresql://me:hunter2/x@db/postgres", []),
+        check_redis("redis://:hunter2/x@redis/0", "test"),
+    ):
+        with pytest.raises(HostEnvironmentError, match="%2F") as raised:
+            asyncio.run(attempt)
+        assert "hunter2" not in str(raised.value)

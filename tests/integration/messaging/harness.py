@@ -1,0 +1,159 @@
+"""The order service's outbox, a broker, and two groups that read it, whose effects are rows."""
+
+import asyncio
+from collections.abc import Awaitable, Callable, Collection, Sequence
+from datetime import UTC, datetime
+from functools import partial
+from typing import Any
+
+import asyncpg
+from redis.asyncio import Redis
+from sqlalchemy import text
+
+from libs.messaging.consumer import OFFSET_RESYNC_INTERVAL_SECONDS, Consumer
+from libs.messaging.event import Delivery, OutgoingEvent
+from libs.messaging.outbox import Outbox
+from libs.messaging.redelivery import RedeliveryWorker
+from libs.messaging.redis_streams import STREAM_PREFIX, RedisStreamsBroker
+from libs.messaging.relay import RECONCILE_INTERVAL_SECONDS, Relay
+from libs.messaging.streams import stream_for
+from libs.runtime.clock import Clock
+from libs.runtime.connection import Connection
+from libs.runtime.database import Database
+from tests.fakes.manual_clock import ManualClock
+from tests.redis_keys import NAMESPACE
+from tests.waiting import WAIT_TIMEOUT_SECONDS
+
+PREFIX = STREAM_PREFIX.format(NAMESPACE)
+TOPIC, SOURCE = "orders", "/services/order"
+# Both read the topic "orders".
+INVENTORY_GROUP, SHIPPING_GROUP = "inventory-checkouts", "shipping-orders"
+GROUPS = (INVENTORY_GROUP, SHIPPING_GROUP)
+
+EFFECTS_DDL = """
+    CREATE TABLE effects (
+        number bigint GENERATED ALWAYS AS IDENTITY, consumer_group text, event_id text, subject text)
+"""
+INSERT_EFFECT = text(
+    "INSERT INTO effects (consumer_group, event_id, subject) VALUES (:consumer_group, :event_id, :subject)"
+)
+
+
+class InstantClock(ManualClock):
+    """Time passes as fast as it is asked to."""
+
+    async def sleep(self, seconds: float) -> None:
+        self.advance(seconds)
+        await asyncio.sleep(0)
+
+
+def stream_key(subject: str) -> str:
+    """Redis's name for the stream that carries what is said about this subject."""
+    return PREFIX + stream_for(TOPIC, SOURCE, subject)
+
+
+class MessagingHarness:
+    """Everybody's database is one; nobody looks at the others' tables."""
+
+    def __init__(self, url: str, redis_url: str) -> None:
+        self.url = url
+        self.clock = InstantClock()
+        self.database = Database.open(url, 8, "test")
+        self.broker = RedisStreamsBroker.open(redis_url, NAMESPACE)
+        self.redis = Redis.from_url(redis_url)
+        # Events that cannot be digested, and what happens in an effect before anything else.
+        self.poison: set[str] = set()
+        self.before_apply: Callable[[Connection, Delivery], Any] = no_op
+        self.relay = self.new_relay()
+        self.consumers = {group: self.new_consumer(group) for group in GROUPS}
+
+    def new_relay(self, clock: Clock | None = None) -> Relay:
+        return Relay(self.database, self.broker, "order", clock or self.clock)
+
+    def new_consumer(self, group: str, clock: Clock | None = None) -> Consumer:
+        async def apply(connection: Connection, deliveries: Sequence[Delivery]) -> None:
+            for delivery in deliveries:
+                await self.before_apply(connection, delivery)
+                if delivery.id in self.poison:
+                    raise ValueError(f"cannot digest {delivery.id}")
+                values = {"consumer_group": group, "event_id": delivery.id, "subject": delivery.subject}
+                await connection.execute(INSERT_EFFECT, values)
+
+        return Consumer(self.database, self.broker, group, apply, clock or self.clock)
+
+    async def send(self, *events: tuple[str, str]) -> None:
+        """Events as (id, subject), in one transaction."""
+        async with self.database.transaction() as connection:
+            await Outbox(connection).add([make_event(id_, subject) for id_, subject in events])
+
+    async def publish(self) -> None:
+        """Everything there is to publish; the broker is compared with the outbox before."""
+        self.clock.advance(RECONCILE_INTERVAL_SECONDS)
+        await run_until_idle(self.relay.step)
+
+    async def consume(self, *groups: str) -> None:
+        """Everything there is to read, by these groups, and what waits has as many turns as it wants."""
+        for group in groups or GROUPS:
+            await run_until_idle(partial(self.consumers[group].step, 0))
+            self.clock.advance(OFFSET_RESYNC_INTERVAL_SECONDS)
+            await self.consumers[group].step(0)  # now the broker knows
+            await run_until_idle(partial(self._redeliver, self.consumers[group].redelivery))
+
+    async def _redeliver(self, worker: RedeliveryWorker) -> int:
+        self.clock.advance(10)
+        return await worker.step()
+
+    async def deliver(self, *groups: str) -> None:
+        """Until nothing is left to be published or read, whatever has to be mended on the way."""
+        for _ in range(2):
+            await self.publish()
+            await self.consume(*groups)
+
+    async def effects(self, group: str = INVENTORY_GROUP) -> list[str]:
+        rows = await self.rows("SELECT event_id FROM effects WHERE consumer_group = $1 ORDER BY number", group)
+        return [str(row[0]) for row in rows]
+
+    async def effects_on(self, subject: str, group: str = INVENTORY_GROUP) -> list[str]:
+        query = "SELECT event_id FROM effects WHERE consumer_group = $1 AND subject = $2 ORDER BY number"
+        return [str(row[0]) for row in await self.rows(query, group, subject)]
+
+    async def deferred_ids(self, *, dead_lettered: bool) -> list[str]:
+        """Events that were set aside, or are parked, in order."""
+        query = "SELECT event_id FROM deferred_messages WHERE parked = $1 ORDER BY message_id"
+        return [str(row[0]) for row in await self.rows(query, dead_lettered)]
+
+    async def rows(self, query: str, *values: Any) -> list[asyncpg.Record]:
+        connection = await asyncpg.connect(self.url)
+        try:
+            return list(await connection.fetch(query, *values))
+        finally:
+            await connection.close()
+
+    async def close(self) -> None:
+        await self.redis.aclose()
+        await self.broker.close()
+        await self.database.close()
+
+
+async def run_until_idle(step: Callable[[], Awaitable[int]]) -> None:
+    """Returns when a step has nothing left to do."""
+    async with asyncio.timeout(WAIT_TIMEOUT_SECONDS):
+        while await step():
+            pass
+
+
+def make_event(id_: str, subject: str) -> OutgoingEvent:
+    return OutgoingEvent(id_, TOPIC, "Test", SOURCE, subject, datetime(2026, 1, 31, tzinfo=UTC), "", b"data")
+
+
+def numbered_events(count: int, subject: str = "ord_1", after: int = 0) -> list[tuple[str, str]]:
+    """So many events about one subject: e01, e02, and so on."""
+    return [(f"e{number:02}", subject) for number in range(after + 1, after + count + 1)]
+
+
+def ids(events: Collection[tuple[str, str]]) -> list[str]:
+    return [id_ for id_, _ in events]
+
+
+async def no_op(connection: Connection, delivery: Delivery) -> None:
+    pass

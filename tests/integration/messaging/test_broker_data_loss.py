@@ -1,0 +1,245 @@
+"""Whatever the broker loses, while whoever is away: everything arrives, once each and in order."""
+
+from collections.abc import Awaitable, Callable
+from contextlib import suppress
+from random import Random  # noqa: TID251  (seeded: a run can be repeated)
+from typing import Any
+
+import pytest
+from redis.asyncio import Redis
+
+from libs.kernel.errors import UnavailableError
+from libs.messaging.redis_streams import METADATA_PREFIX
+from tests.integration.messaging.harness import (
+    GROUPS,
+    INVENTORY_GROUP,
+    PREFIX,
+    MessagingHarness,
+    ids,
+    numbered_events,
+    stream_key,
+)
+from tests.redis_keys import NAMESPACE
+
+DataLoss = Callable[[Redis], Awaitable[object]]
+STREAM_KEY = stream_key("ord_1")
+METADATA_KEY = STREAM_KEY.replace(PREFIX, METADATA_PREFIX.format(NAMESPACE))
+
+
+async def _restore_old_snapshot(redis: Redis) -> None:
+    """The broker comes back with what it had when one of the events was there."""
+    entries: Any = await redis.xrange(STREAM_KEY, count=1)
+    await redis.flushdb()
+    for entry, fields in entries:
+        await redis.xadd(STREAM_KEY, fields, id=entry)
+
+
+async def _add_foreign_entry(redis: Redis) -> None:
+    """Another program uses the stream's name."""
+    await redis.xadd(STREAM_KEY, {"hello": "world"})
+
+
+async def _occupy_next_id(redis: Redis) -> None:
+    """Another program takes the place of what comes next."""
+    await redis.xadd(STREAM_KEY, {"hello": "world"}, id="6-0")
+
+
+async def _overwrite_with_strings(redis: Redis) -> None:
+    await redis.set(STREAM_KEY, "hello")
+    await redis.set(METADATA_KEY, "world")
+
+
+LOSSES: dict[str, DataLoss] = {
+    "everything": lambda redis: redis.flushdb(),
+    "the stream": lambda redis: redis.delete(STREAM_KEY),
+    "what is known of its readers": lambda redis: redis.delete(METADATA_KEY),
+    "every entry": lambda redis: redis.xtrim(STREAM_KEY, maxlen=0, approximate=False),
+    "the older entries": lambda redis: redis.xtrim(STREAM_KEY, maxlen=1, approximate=False),
+    "the first entry": lambda redis: redis.xdel(STREAM_KEY, "1-0"),
+    "an entry in the middle": lambda redis: redis.xdel(STREAM_KEY, "3-0"),
+    "the newest entry": lambda redis: redis.xdel(STREAM_KEY, "5-0"),
+    "all but an old snapshot": _restore_old_snapshot,
+    "its purity": _add_foreign_entry,
+    "the place of the next entry": _occupy_next_id,
+    "the highest number": lambda redis: redis.xadd(STREAM_KEY, {"id": "x"}, id=f"{2**64 - 1}-0"),
+    "its type": _overwrite_with_strings,
+}
+
+
+@pytest.mark.parametrize("loss", LOSSES)
+async def test_recovers_from_loss_while_one_group_is_down(loss: str, harness: MessagingHarness) -> None:
+    await harness.send(*numbered_events(5))
+    await harness.publish()
+    await harness.consume(INVENTORY_GROUP)
+    await LOSSES[loss](harness.redis)
+    await harness.send(*numbered_events(2, after=5))
+    await harness.publish()
+    await harness.consume(INVENTORY_GROUP)
+    # Long enough for everything to be forgotten that is taken for read.
+    for _ in range(3):
+        await harness.publish()
+    await harness.deliver()
+    for group in GROUPS:
+        assert await harness.effects(group) == ids(numbered_events(7)), group
+    assert await harness.deferred_ids(dead_lettered=True) == []
+
+
+@pytest.mark.parametrize("loss", LOSSES)
+async def test_recovers_from_loss_between_two_reconciliations(loss: str, harness: MessagingHarness) -> None:
+    """The relay adds nothing behind a loss that it has not seen yet, or it makes it good."""
+    await harness.send(*numbered_events(5))
+    await harness.publish()
+    await LOSSES[loss](harness.redis)
+    await harness.send(*numbered_events(2, after=5))
+    for _ in range(2):  # what the first one could not add must not be passed over by the next
+        await harness.relay.step()
+    with suppress(UnavailableError):  # it says so until the relay has looked
+        await harness.consume(INVENTORY_GROUP)
+    await harness.deliver()
+    for group in GROUPS:
+        assert await harness.effects(group) == ids(numbered_events(7)), group
+
+
+@pytest.mark.parametrize("loss", LOSSES)
+async def test_recovers_from_loss_without_new_events(loss: str, harness: MessagingHarness) -> None:
+    await harness.send(*numbered_events(5))
+    await harness.publish()
+    await LOSSES[loss](harness.redis)
+    await harness.deliver()
+    for group in GROUPS:
+        assert await harness.effects(group) == ids(numbered_events(5)), group
+
+
+@pytest.mark.parametrize("loss", LOSSES)
+async def test_recovers_from_loss_after_everything_was_purged(loss: str, harness: MessagingHarness) -> None:
+    """A relay that has nothing to do still looks after the broker."""
+    await harness.send(*numbered_events(5))
+    for _ in range(3):
+        await harness.deliver()
+    await LOSSES[loss](harness.redis)
+    await harness.publish()
+    info = (await harness.broker.describe_streams([STREAM_KEY.removeprefix(PREFIX)]))[STREAM_KEY.removeprefix(PREFIX)]
+    assert (info.last, info.is_intact(info.writer, 5, 5)) == (5, True)
+    await harness.send(*numbered_events(2, after=5))
+    await harness.deliver()
+    for group in GROUPS:
+        assert await harness.effects(group) == ids(numbered_events(7)), group
+
+
+async def test_a_restored_consumer_dead_letters_the_purged_range_and_continues(harness: MessagingHarness) -> None:
+    await harness.send(*numbered_events(4))
+    await harness.deliver()
+    await harness.rows("UPDATE inbox SET number = 1 WHERE consumer_group = $1 AND number = 4", INVENTORY_GROUP)
+    await harness.redis.delete(STREAM_KEY)
+    harness.consumers[INVENTORY_GROUP] = harness.new_consumer(INVENTORY_GROUP)
+    await harness.send(*numbered_events(2, after=4))
+    await harness.deliver()
+    assert await harness.effects() == ids(numbered_events(6))
+    ((error,),) = await harness.rows("SELECT error FROM deferred_messages WHERE parked")
+    assert error.startswith("messages 2 to 4 of orders:order:")
+
+
+async def test_a_running_consumer_replays_messages_after_a_database_restore(harness: MessagingHarness) -> None:
+    await harness.send(*numbered_events(4))
+    await harness.deliver(INVENTORY_GROUP)
+    await harness.rows("UPDATE inbox SET number = 1 WHERE consumer_group = $1 AND number = 4", INVENTORY_GROUP)
+    await harness.rows("DELETE FROM effects WHERE event_id <> 'e01'")
+    await harness.send(*numbered_events(2, after=4))
+    await harness.deliver(INVENTORY_GROUP)
+    assert await harness.effects() == ids(numbered_events(6))
+    assert await harness.deferred_ids(dead_lettered=True) == []
+
+
+async def test_a_new_group_starts_at_the_oldest_retained_event(harness: MessagingHarness) -> None:
+    await harness.send(*numbered_events(4))
+    await harness.deliver()
+    await harness.rows("DELETE FROM inbox WHERE consumer_group = $1", INVENTORY_GROUP)
+    await harness.rows("DELETE FROM effects")
+    await harness.redis.delete(STREAM_KEY)
+    harness.consumers[INVENTORY_GROUP] = harness.new_consumer(INVENTORY_GROUP)
+    await harness.send(*numbered_events(2, after=4))
+    await harness.deliver()
+    assert await harness.effects() == ["e05", "e06"]
+    assert await harness.deferred_ids(dead_lettered=True) == []
+
+
+@pytest.mark.parametrize("new_events", [3, 6, 20])
+async def test_a_restored_publisher_loses_no_new_events(new_events: int, harness: MessagingHarness) -> None:
+    """Also if it has said as much as it lost, or more, before anybody looks."""
+    await harness.send(*numbered_events(9))
+    await harness.deliver()
+    await harness.rows("UPDATE outbox_streams SET last_number = 3, consumed_up_to = 3 WHERE last_number = 9")
+    harness.relay = harness.new_relay()
+    await harness.send(*numbered_events(new_events, after=9))
+    for _ in range(2):
+        await harness.deliver()
+    for group in GROUPS:
+        assert await harness.effects(group) == ids(numbered_events(9 + new_events))
+
+
+async def test_a_new_database_ignores_stale_offsets_in_the_broker(harness: MessagingHarness) -> None:
+    """What the broker was told of its readers was about somebody else's streams."""
+    await harness.send(*numbered_events(5))
+    await harness.deliver()
+    for table in ("outbox_streams", "inbox", "effects"):
+        await harness.rows(f"DELETE FROM {table}")  # noqa: S608  (a constant)
+    harness.relay, harness.consumers = harness.new_relay(), {group: harness.new_consumer(group) for group in GROUPS}
+    await harness.send(*numbered_events(6))
+    await harness.deliver(INVENTORY_GROUP)
+    assert len(await harness.rows("SELECT FROM outbox")) == 6
+    await harness.deliver()
+    for group in GROUPS:
+        assert await harness.effects(group) == ids(numbered_events(6))
+
+
+@pytest.mark.parametrize("seed", range(4))
+async def test_random_losses_still_deliver_once_and_in_order(seed: int, harness: MessagingHarness) -> None:
+    """Random losses; relays and readers come, go, and run two at a time."""
+    rng = Random(seed)  # noqa: S311
+    relays = [harness.new_relay(), harness.new_relay()]
+    consumers = [harness.new_consumer(group) for group in GROUPS * 2]
+    subjects = [f"ord_{number}" for number in range(6)]
+    sent: list[tuple[str, str]] = []
+
+    async def random_step() -> None:
+        match rng.randrange(10):
+            case 0 | 1 | 2:
+                count = rng.randrange(1, 9)
+                events = [(f"e{len(sent) + offset:03}", rng.choice(subjects)) for offset in range(count)]
+                await harness.send(*events)
+                sent.extend(events)
+            case 3 | 4:
+                harness.clock.advance(rng.choice([0, 3]))
+                await rng.choice(relays).step()
+            case 5 | 6 | 7:
+                await rng.choice(consumers).step(0)
+            case 8:
+                await _lose_random_data(harness.redis, rng)
+            case 9:
+                relays[rng.randrange(2)] = harness.new_relay()
+                index = rng.randrange(len(consumers))
+                consumers[index] = harness.new_consumer((GROUPS * 2)[index])
+
+    for _ in range(150):
+        await random_step()
+    for _ in range(2):
+        await harness.deliver()
+    for group in GROUPS:
+        for subject in subjects:
+            assert await harness.effects_on(subject, group) == [
+                id_ for id_, event_subject in sent if event_subject == subject
+            ]
+
+
+async def _lose_random_data(redis: Redis, rng: Random) -> None:
+    keys = sorted(await redis.keys())
+    key = rng.choice(keys) if keys else b"none"
+    match rng.randrange(4):
+        case 0:
+            await redis.flushdb()
+        case 1:
+            await redis.delete(key)
+        case _ if await redis.type(key) == b"stream":
+            entries: Any = await redis.xrange(key)
+            if entries:
+                await redis.xdel(key, *rng.sample([entry for entry, _ in entries], min(2, len(entries))))

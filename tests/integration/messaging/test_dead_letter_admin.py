@@ -1,0 +1,150 @@
+"""Parked messages are seen and handled over both protocols, on every service, and what was given up is kept."""
+
+from collections.abc import Mapping
+from importlib import import_module
+
+import asyncpg
+import pytest
+import pytest_asyncio
+
+from dockyard_contracts.messages.v1 import messages_pb2, messages_pb2_grpc
+from libs.edge.dead_letters import PARKED, WAITING, AuditInfo
+from libs.edge.grpc_client import call_unary
+from libs.kernel.errors import InvalidRequestError, NotFoundError
+from libs.messaging.dead_letter_admin import PostgresDeadLetterAdmin
+from tests.card_keys import PRIVATE_KEY, PUBLIC_KEY
+from tests.conftest import MakeDatabase
+from tests.integration.edge.servers import serve_admin
+from tests.integration.messaging.harness import INVENTORY_GROUP, MessagingHarness, ids, numbered_events
+from tests.waiting import WAIT_TIMEOUT_SECONDS
+
+WITHOUT_EVIDENCE = AuditInfo("ada", "the bug is mended")
+WITH_EVIDENCE = AuditInfo("ada", "nobody needs it", "ticket 7")
+
+
+@pytest_asyncio.fixture
+async def admin(harness: MessagingHarness) -> PostgresDeadLetterAdmin:
+    """The second of four events about one order is parked, the others wait behind it."""
+    harness.poison = {"e02"}
+    await harness.send(*numbered_events(4))
+    await harness.deliver(INVENTORY_GROUP)
+    harness.poison = set()
+    return PostgresDeadLetterAdmin(harness.database)
+
+
+async def test_dead_letters_and_deferred_messages_are_listed_in_order(admin: PostgresDeadLetterAdmin) -> None:
+    first, *deferred = await admin.list_messages("", 10, "")
+    assert (first.event_id, first.state, first.consumer_group, first.subject) == (
+        "e02",
+        PARKED,
+        INVENTORY_GROUP,
+        "ord_1",
+    )
+    assert (first.error, first.failures) == ("ValueError: cannot digest e02", 5)
+    assert [item.event_id for item in deferred] == ["e03", "e04"]
+    assert [item.event_id for item in await admin.list_messages(WAITING, 1, deferred[0].message_id)] == ["e04"]
+    assert [item.event_id for item in await admin.list_messages(PARKED, 10, "")] == ["e02"]
+
+
+async def test_retrying_a_dead_letter_applies_it_and_unblocks_its_subject(
+    admin: PostgresDeadLetterAdmin, harness: MessagingHarness
+) -> None:
+    (dead_letter,) = await admin.list_messages(PARKED, 10, "")
+    action = await admin.retry(dead_letter.message_id, WITHOUT_EVIDENCE)
+    assert (action.action_type, action.operator, action.subject) == ("retry", "ada", "ord_1")
+    await harness.deliver(INVENTORY_GROUP)
+    assert await harness.effects() == ids(numbered_events(4))
+    assert await admin.list_actions(10, "") == [action]
+
+
+async def test_skipping_a_dead_letter_archives_it_and_unblocks_its_subject(
+    admin: PostgresDeadLetterAdmin, harness: MessagingHarness
+) -> None:
+    (dead_letter,) = await admin.list_messages(PARKED, 10, "")
+    action = await admin.skip(dead_letter.message_id, WITH_EVIDENCE)
+    await harness.deliver(INVENTORY_GROUP)
+    assert await harness.effects() == ["e01", "e03", "e04"]
+    assert action.evidence == "ticket 7"
+    assert [tuple(row) for row in await harness.rows("SELECT message->>'event_id', data FROM message_actions")] == [
+        ("e02", b"data")
+    ]
+
+
+async def test_actions_require_a_dead_letter_and_a_reason(admin: PostgresDeadLetterAdmin) -> None:
+    (dead_letter,) = await admin.list_messages(PARKED, 10, "")
+    (deferred, _) = await admin.list_messages(WAITING, 10, "")
+    for message_id in (deferred.message_id, "999"):
+        with pytest.raises(NotFoundError):
+            await admin.skip(message_id, WITH_EVIDENCE)
+    with pytest.raises(InvalidRequestError, match="evidence"):
+        await admin.skip(dead_letter.message_id, WITHOUT_EVIDENCE)
+    with pytest.raises(InvalidRequestError, match="is not a message's id"):
+        await admin.retry("e02", WITHOUT_EVIDENCE)
+    with pytest.raises(InvalidRequestError, match="justification"):
+        AuditInfo("ada", " ")
+    assert await admin.list_actions(10, "") == []
+
+
+INSERT_DEAD_LETTERS = """
+    INSERT INTO deferred_messages
+           (consumer_group, stream, number, event_id, type, source, subject, time, traceparent, data, error, parked)
+    SELECT 'some-group', 'orders:order:0', 1, 'e' || number, 'Test', '', 'o' || number, '', '', '', '?', true
+      FROM generate_series(1, 3) AS number
+"""
+EXTRA_SETTINGS: Mapping[str, Mapping[str, str]] = {
+    "order": {
+        **dict.fromkeys(("inventory_address", "payment_address", "shipping_address"), "127.0.0.1:1"),
+        "card_public_key": PUBLIC_KEY,
+    },
+    "payment": {"psp_url": "http://127.0.0.1:1", "card_private_keys": PRIVATE_KEY},
+}
+
+
+@pytest.mark.parametrize("service", ["order", "payment", "inventory", "shipping"])
+async def test_every_service_serves_dead_letters_over_rest_and_grpc(service: str, make_database: MakeDatabase) -> None:
+    main = import_module(f"services.{service}.main")
+    url = await make_database(service, main.MIGRATIONS)
+    await _execute(url, INSERT_DEAD_LETTERS)
+    values = {"database_url": url, "http_port": 1, "admin_http_port": 1, **EXTRA_SETTINGS.get(service, {})}
+    settings = getattr(main, f"{service.title()}Settings")(**values)
+    async with main.PROCESS.build(settings) as components, serve_admin(components) as (http, channel):
+        listed = (await http.get("/v1/messages", params={"state": PARKED, "page_size": 2})).json()
+        assert [item["event_id"] for item in listed["messages"]] == ["e1", "e2"]
+        stub = messages_pb2_grpc.MessageServiceStub(channel)
+        rest = await call_unary(
+            stub.ListMessages, messages_pb2.ListMessagesRequest(state=PARKED, page_token=listed["next_page_token"]), 10
+        )
+        assert [item.event_id for item in rest.messages] == ["e3"]
+        first, second, third = [*(item["message_id"] for item in listed["messages"]), rest.messages[0].message_id]
+        operator = {"operator": "ada", "justification": "mended"}
+        assert (await http.post(f"/v1/messages/{first}/skip", json=operator)).status_code == 422
+        assert (await http.post(f"/v1/messages/{first}/skip", json={**operator, "evidence": "7"})).json()[
+            "action_type"
+        ] == "skip"
+        assert (await http.post(f"/v1/messages/{second}/retry", json=operator)).json()["action_type"] == "retry"
+        await call_unary(
+            stub.SkipMessage,
+            messages_pb2.SkipMessageRequest(message_id=third, **operator, evidence="8"),
+            WAIT_TIMEOUT_SECONDS,
+        )
+        with pytest.raises(NotFoundError):
+            await call_unary(
+                stub.RetryMessage, messages_pb2.RetryMessageRequest(message_id=third, **operator), WAIT_TIMEOUT_SECONDS
+            )
+        response = await call_unary(
+            stub.ListMessageActions, messages_pb2.ListMessageActionsRequest(), WAIT_TIMEOUT_SECONDS
+        )
+        assert [(item.action_type, item.evidence) for item in response.actions] == [
+            ("skip", "8"),
+            ("retry", ""),
+            ("skip", "7"),
+        ]
+        assert [item["action_type"] for item in (await http.get("/v1/messages/actions")).json()["actions"]][
+            1
+        ] == "retry"
+
+
+async def _execute(url: str, statement: str) -> None:
+    connection = await asyncpg.connect(url)
+    await connection.execute(statement)
+    await connection.close()

@@ -1,0 +1,53 @@
+"""How far everybody is behind is seen from outside, also while the broker or a reader is away."""
+
+import pytest
+from redis.asyncio import Redis
+
+from libs.kernel.errors import UnavailableError
+from libs.messaging.redis_streams import RedisStreamsBroker
+from libs.messaging.relay import Relay
+from libs.telemetry import names
+from libs.telemetry.metrics import REGISTRY
+from tests.integration.messaging.harness import INVENTORY_GROUP, SHIPPING_GROUP, MessagingHarness, numbered_events
+from tests.redis_keys import NAMESPACE
+
+HOUR = 3600
+BACKDATE_SQL = "UPDATE {} SET {} = now() - interval '1 hour'"
+
+
+def lag_seconds(component: str) -> float:
+    value = REGISTRY.get_sample_value(names.METRIC_LAG_SECONDS, {"component": component})
+    assert value is not None, f"nobody tells of {component}"
+    return value
+
+
+async def test_consumer_lag_is_the_age_of_the_oldest_unread_event(harness: MessagingHarness) -> None:
+    await harness.send(*numbered_events(3))
+    await harness.rows(BACKDATE_SQL.format("outbox", "written_at"))
+    await harness.deliver(INVENTORY_GROUP)
+    await harness.publish()
+    assert lag_seconds(f"consumer {SHIPPING_GROUP}") >= HOUR
+    assert lag_seconds(f"consumer {INVENTORY_GROUP}") < HOUR
+    assert lag_seconds("outbox") < HOUR
+
+
+async def test_outbox_lag_is_reported_while_the_broker_is_down(harness: MessagingHarness) -> None:
+    await harness.send(*numbered_events(3))
+    await harness.rows(BACKDATE_SQL.format("outbox", "written_at"))
+    unreachable = RedisStreamsBroker(Redis(port=1), NAMESPACE)
+    with pytest.raises(UnavailableError):
+        await Relay(harness.database, unreachable, "order", harness.clock).step()
+    assert lag_seconds("outbox") >= HOUR
+    await unreachable.close()
+
+
+async def test_deferred_messages_and_dead_letters_are_reported(harness: MessagingHarness) -> None:
+    harness.poison = {"e01"}
+    await harness.send(*numbered_events(3))
+    await harness.deliver(INVENTORY_GROUP)
+    await harness.rows(BACKDATE_SQL.format("deferred_messages", "deferred_at"))
+    harness.consumers[INVENTORY_GROUP].redelivery.wake()
+    await harness.consumers[INVENTORY_GROUP].redelivery.run_once()
+    component = f"deferred messages of {INVENTORY_GROUP}"
+    assert REGISTRY.get_sample_value(names.METRIC_PARKED_ITEMS, {"component": component}) == 1
+    assert lag_seconds(component) >= HOUR

@@ -1,0 +1,92 @@
+"""Events of one subject come in the order of their transactions, and no transaction holds up another's events."""
+
+import asyncio
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager
+from typing import Any
+
+import asyncpg
+
+from tests.integration.messaging.harness import MessagingHarness, ids, make_event, numbered_events
+from tests.peer_stubs import insert_into_outbox
+from tests.waiting import until
+
+
+@asynccontextmanager
+async def writer_connection(harness: MessagingHarness) -> AsyncIterator[asyncpg.Connection]:
+    """Somebody with a transaction of their own, open until the block ends."""
+    connection = await asyncpg.connect(harness.url)
+    try:
+        yield connection
+    finally:
+        await connection.close()
+
+
+async def write(connection: Any, id_: str, subject: str) -> None:
+    """Waits for whoever writes about the same subject, then adds, as every writer must."""
+    await connection.execute("SELECT FROM subjects WHERE subject = $1 FOR UPDATE", subject)
+    await insert_into_outbox(connection, make_event(id_, subject))
+
+
+async def create_subjects(harness: MessagingHarness, *names: str) -> None:
+    await harness.rows("CREATE TABLE subjects (subject text PRIMARY KEY, touched int)")
+    await harness.rows("INSERT INTO subjects SELECT unnest($1::text[])", list(names))
+
+
+async def test_events_follow_lock_order_not_transaction_start_order(harness: MessagingHarness) -> None:
+    await create_subjects(harness, "ord_1", "other")
+    async with writer_connection(harness) as early, writer_connection(harness) as late:
+        await early.execute("BEGIN")
+        await early.execute("UPDATE subjects SET touched = 1 WHERE subject = 'other'")  # has its transaction id
+        await late.execute("BEGIN")
+        await write(late, "first", "ord_1")
+        async with asyncio.TaskGroup() as group:
+            group.create_task(write(early, "second", "ord_1"))
+            await until(lambda: harness.rows("SELECT FROM pg_locks WHERE NOT granted"))
+            await late.execute("COMMIT")
+        await early.execute("COMMIT")
+    await harness.deliver()
+    assert await harness.effects() == ["first", "second"]
+
+
+async def test_an_event_that_commits_late_is_not_skipped(harness: MessagingHarness) -> None:
+    await create_subjects(harness, "ord_1", "ord_2")
+    async with writer_connection(harness) as slow:
+        await slow.execute("BEGIN")
+        await write(slow, "slow", "ord_2")
+        await harness.send(*numbered_events(3))
+        await harness.deliver()
+        assert await harness.effects() == ids(numbered_events(3))
+        await slow.execute("COMMIT")
+    await harness.deliver()
+    assert await harness.effects() == [*ids(numbered_events(3)), "slow"]
+
+
+async def test_a_prepared_transaction_delays_only_its_own_events(harness: MessagingHarness) -> None:
+    await create_subjects(harness, "ord_1", "ord_2")
+    async with writer_connection(harness) as prepared:
+        await prepared.execute("BEGIN")
+        await write(prepared, "prepared", "ord_2")
+        await prepared.execute("PREPARE TRANSACTION 'in-doubt'")
+        await harness.send(*numbered_events(3))
+        await harness.deliver()
+        assert await harness.effects() == ids(numbered_events(3))
+        await prepared.execute("COMMIT PREPARED 'in-doubt'")
+    await harness.deliver()
+    assert await harness.effects() == [*ids(numbered_events(3)), "prepared"]
+
+
+async def test_concurrent_numbering_has_no_gaps_or_duplicates(harness: MessagingHarness) -> None:
+    await harness.relay.step()
+    await harness.send(*numbered_events(300))
+
+    async def assign_numbers() -> None:
+        async with writer_connection(harness) as connection:
+            while await connection.fetchval("SELECT assign_outbox_numbers(7)"):
+                pass
+
+    async with asyncio.TaskGroup() as group:
+        for _ in range(4):
+            group.create_task(assign_numbers())
+    rows = await harness.rows("SELECT number, event_id FROM outbox ORDER BY number")
+    assert [tuple(row) for row in rows] == list(enumerate(ids(numbered_events(300)), start=1))

@@ -1,0 +1,132 @@
+"""What cannot be applied blocks its own subject, for as long as it must, and nothing else."""
+
+import asyncio
+from functools import partial
+
+import pytest
+from sqlalchemy import text
+
+from libs.kernel.errors import UnavailableError
+from libs.messaging.event import Delivery
+from libs.messaging.redelivery import FAILURES_MAX
+from libs.runtime.connection import Connection
+from tests.integration.messaging.harness import INVENTORY_GROUP, MessagingHarness, ids, numbered_events, run_until_idle
+from tests.integration.messaging.test_ordering import writer_connection
+
+TOUCH = text("UPDATE subjects SET touched = 1 WHERE subject = :subject")
+
+
+@pytest.mark.parametrize("poisoned", ["e1", "e2"])
+async def test_a_poison_message_is_dead_lettered_and_blocks_only_its_subject(
+    harness: MessagingHarness, poisoned: str
+) -> None:
+    harness.poison = {poisoned}
+    await harness.send(("e1", "ord_1"), ("e2", "ord_1"), ("e3", "ord_2"), ("e4", "ord_1"))
+    await harness.deliver(INVENTORY_GROUP)
+    await harness.send(("e5", "ord_1"), ("e6", "ord_2"))
+    await harness.deliver(INVENTORY_GROUP)
+    assert await harness.deferred_ids(dead_lettered=True) == [poisoned]
+    assert await harness.effects_on("ord_2") == ["e3", "e6"]
+    expected = ["e1", "e2", "e4", "e5"]
+    assert await harness.effects_on("ord_1") + [poisoned, *await harness.deferred_ids(dead_lettered=False)] == expected
+
+
+async def test_deferred_messages_of_a_subject_are_applied_in_order(harness: MessagingHarness) -> None:
+    harness.poison = {"e01"}
+    await harness.send(*numbered_events(3))
+    await harness.deliver(INVENTORY_GROUP)
+    harness.poison = set()
+    await harness.rows("UPDATE deferred_messages SET parked = false")
+    await harness.send(*numbered_events(2, after=3))
+    await harness.deliver(INVENTORY_GROUP)
+    assert await harness.effects() == ids(numbered_events(5))
+    assert await harness.rows("SELECT FROM deferred_messages") == []
+
+
+async def test_a_locked_subject_is_deferred_while_the_group_continues(harness: MessagingHarness) -> None:
+    await harness.rows("CREATE TABLE subjects (subject text PRIMARY KEY, touched int)")
+    await harness.rows("INSERT INTO subjects VALUES ('ord_1'), ('ord_2')")
+
+    async def touch(connection: Connection, delivery: Delivery) -> None:
+        await connection.execute(TOUCH, {"subject": delivery.subject})
+
+    harness.before_apply = touch
+    async with writer_connection(harness) as prepared:
+        await prepared.execute("BEGIN")
+        await prepared.execute("UPDATE subjects SET touched = 2 WHERE subject = 'ord_1'")
+        await prepared.execute("PREPARE TRANSACTION 'in-doubt'")
+        await harness.send(("e1", "ord_1"), ("e2", "ord_2"), ("e3", "ord_1"))
+        await harness.publish()
+        consumer = harness.consumers[INVENTORY_GROUP]
+        await run_until_idle(partial(consumer.step, 0.01))
+        for _ in range(FAILURES_MAX + 1):  # more often than a message may fail by its own fault
+            await consumer.redelivery.step()
+            harness.clock.advance(10)
+        assert await harness.effects() == ["e2"]
+        assert await harness.deferred_ids(dead_lettered=False) == ["e1", "e3"]
+        await prepared.execute("COMMIT PREPARED 'in-doubt'")
+    await harness.deliver(INVENTORY_GROUP)
+    assert await harness.effects() == ["e2", "e1", "e3"]
+
+
+async def test_only_one_replica_of_a_group_waits_for_a_locked_row(harness: MessagingHarness) -> None:
+    await harness.rows("CREATE TABLE subjects (subject text PRIMARY KEY, touched int)")
+    await harness.rows("INSERT INTO subjects VALUES ('ord_1')")
+    attempts = []
+
+    async def touch(connection: Connection, delivery: Delivery) -> None:
+        attempts.append(delivery.id)
+        await connection.execute(TOUCH, {"subject": delivery.subject})
+
+    harness.before_apply = touch
+    consumers = [harness.consumers[INVENTORY_GROUP], harness.new_consumer(INVENTORY_GROUP)]
+    for consumer in consumers:
+        await consumer.step(0.01)  # it knows where the group was
+    async with writer_connection(harness) as lock_holder:
+        await lock_holder.execute("BEGIN")
+        await lock_holder.execute("UPDATE subjects SET touched = 2")
+        await harness.send(("e1", "ord_1"))
+        await harness.publish()
+        async with asyncio.TaskGroup() as group:
+            for consumer in consumers:
+                group.create_task(run_until_idle(partial(consumer.step, 0.01)))
+        assert attempts == ["e1"]
+        assert await harness.deferred_ids(dead_lettered=False) == ["e1"]
+        await lock_holder.execute("ROLLBACK")
+    await harness.deliver(INVENTORY_GROUP)
+    assert await harness.effects() == ["e1"]
+
+
+async def test_transient_failures_never_dead_letter_a_message(harness: MessagingHarness) -> None:
+    times = iter(range(20))
+
+    async def fail_unavailable(connection: Connection, delivery: Delivery) -> None:
+        if next(times, None) is not None:
+            raise UnavailableError("come back later")
+
+    harness.before_apply = fail_unavailable
+    await harness.send(("e1", "ord_1"))
+    await harness.deliver(INVENTORY_GROUP)
+    assert await harness.deferred_ids(dead_lettered=True) == []
+    assert await harness.effects() == ["e1"]
+
+
+async def test_deferred_messages_are_retried_in_one_transaction(harness: MessagingHarness) -> None:
+    """It may be free for a moment only, and not once for each of them."""
+    transactions: list[str] = []
+
+    async def fail_first_attempt(connection: Connection, delivery: Delivery) -> None:
+        transactions.append(str(await connection.scalar(text("SELECT pg_current_xact_id()::text"))))
+        if len(transactions) == 1:
+            raise UnavailableError("somebody keeps the row")
+
+    harness.before_apply = fail_first_attempt
+    events = [(f"e{number}", f"ord_{number}") for number in range(5)]
+    await harness.send(*events)
+    await harness.publish()
+    consumer = harness.consumers[INVENTORY_GROUP]
+    await run_until_idle(partial(consumer.step, 0.01))
+    assert sorted(await harness.deferred_ids(dead_lettered=False)) == ids(events)
+    await consumer.redelivery.step()
+    assert sorted(await harness.effects()) == ids(events)
+    assert len(set(transactions[1:])) == 1

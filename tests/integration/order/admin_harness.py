@@ -1,0 +1,261 @@
+"""Where operators work: a real database, the coordinator, peers that can be told to fail, and both entrances."""
+
+import asyncio
+from collections.abc import AsyncIterator, Sequence
+from contextlib import asynccontextmanager
+from typing import Any
+
+import grpc
+import httpx
+
+from dockyard_contracts.order.v1 import admin_pb2, admin_pb2_grpc
+from libs.edge.http import create_app
+from libs.kernel.errors import DockyardError
+from libs.runtime.clock import SystemClock
+from libs.saga.definition import Command
+from libs.saga.entries import AnyEntry, Parked, PivotDecided, Started, StepDone, UndoDecided, UndoDone
+from libs.saga.executor import SagaExecutor
+from libs.saga.log import LogAppend, LogRecord
+from libs.saga.postgres_log import PostgresSagaLog
+from libs.saga.step_invoker import CommandContext, SagaParticipant
+from services.order.adapters.admin_actions import PostgresAdminActionService
+from services.order.adapters.admin_queries import PostgresAdminQueries
+from services.order.admin import (
+    REMOTE_PARTICIPANTS,
+    ActionType,
+    AdminActionRecord,
+    AdminActionRequest,
+    AdminActionResult,
+    ParticipantState,
+    TransactionSummary,
+)
+from services.order.coordination.local_commit import OrderLocalCommitter
+from services.order.coordination.local_participant import LocalOrderParticipant
+from services.order.coordination.naive import NaiveCheckoutRunner
+from services.order.domain import ORCHESTRATED, TCC
+from services.order.entrypoints import http_admin
+from services.order.entrypoints.grpc_admin import TransactionServicer
+from services.order.saga import INPUT_TYPES, SAGAS
+from services.order.wiring import CheckoutCoordinators
+from tests.integration.edge.servers import serve_grpc, serve_http
+from tests.integration.order.harness import NOON, OrderHarness, open_orders
+from tests.waiting import until
+
+REASON = "the bank was down"
+SERVICE = admin_pb2.DESCRIPTOR.services_by_name["TransactionService"].full_name
+
+SagaEntries = tuple[AnyEntry, ...]
+# What was logged of transactions that are parked.
+COMPLETED_STEPS: SagaEntries = (StepDone("place-order"), StepDone("deduct-stock"), StepDone("charge"))
+PARKED_AT_REFUND: SagaEntries = (
+    *COMPLETED_STEPS,
+    UndoDecided("book-shipment", "no-capacity", "full"),
+    Parked("undo of charge failed 60 times"),
+)
+PARKED_AT_PIVOT: SagaEntries = (
+    *COMPLETED_STEPS,
+    StepDone("book-shipment"),
+    PivotDecided("confirm-order"),
+    Parked("confirm-order failed 60 times"),
+)
+PARKED_AT_LOCAL_STEP: SagaEntries = (
+    StepDone("place-order"),
+    StepDone("deduct-stock"),
+    UndoDecided("charge", "card-declined", "no money"),
+    UndoDone("deduct-stock"),
+    Parked("undo of place-order failed 60 times"),
+)
+PARKED_AT_CONFIRM: SagaEntries = (
+    StepDone("place-order"),
+    *(StepDone(f"hold-{resource}") for resource in ("stock", "payment", "shipment")),
+    PivotDecided("decide-confirm"),
+    StepDone("decide-confirm"),
+    StepDone("confirm-stock"),
+    StepDone("confirm-shipment"),
+    Parked("confirm-payment failed 60 times"),
+)
+
+
+class RecordingParticipant:
+    """A participant that remembers what it was asked, and keeps whom it should waiting."""
+
+    def __init__(self) -> None:
+        self.calls: list[str] = []
+        self._call_recorded = asyncio.Condition()
+        self.gate = asyncio.Event()
+        self.gate.set()
+
+    async def execute(self, command: Command, context: CommandContext) -> Any:
+        await self.gate.wait()
+        async with self._call_recorded:
+            self.calls.append(f"{command} {command.transaction_id}")
+            self._call_recorded.notify_all()
+        return {}
+
+    def operations_for(self, order_id: str) -> list[str]:
+        """What it was asked about one order."""
+        return [item.split()[0] for item in self.calls if item.endswith(f" {order_id}")]
+
+    async def wait_for_calls(self, order_id: str, times: int) -> None:
+        async with self._call_recorded:
+            await self._call_recorded.wait_for(lambda: len(self.operations_for(order_id)) >= times)
+
+
+class FakeParticipantStateReader:
+    """Whose records say what they are told to: at first, that nothing stands anywhere."""
+
+    def __init__(self) -> None:
+        self.states = {name: ParticipantState(name) for name in sorted(REMOTE_PARTICIPANTS)}
+
+    def set_state(
+        self, service: str, *active_effects: str, is_final: bool = True, unavailable_reason: str = ""
+    ) -> None:
+        self.states[service] = ParticipantState(
+            service, active_effects, is_final and bool(active_effects), unavailable_reason
+        )
+
+    def set_all_applied(self) -> None:
+        for service, effect in {
+            "inventory": "stock deducted",
+            "payment": "card charged",
+            "shipping": "shipment booked",
+        }.items():
+            self.set_state(service, effect)
+
+    async def fetch(self, order_id: str) -> Sequence[ParticipantState]:
+        assert order_id, "an order has a name"
+        return list(self.states.values())
+
+
+class AdminHarness:
+    def __init__(self, orders: OrderHarness) -> None:
+        self.orders = orders
+        self.participant = RecordingParticipant()
+        self.state_reader = FakeParticipantStateReader()
+        clock = SystemClock()
+        self.log = PostgresSagaLog(orders.database, INPUT_TYPES)
+        self.membership = orders.membership
+        local_participant = LocalOrderParticipant(orders.command_batcher, clock)
+        participants: dict[str, SagaParticipant] = {
+            "order": local_participant,
+            **dict.fromkeys(("inventory", "payment", "shipping"), self.participant),
+        }
+        committer = OrderLocalCommitter(orders.uow_factory, local_participant)
+        self.executor = SagaExecutor(SAGAS, participants, self.log, self.membership, clock, committer=committer)
+        naive = NaiveCheckoutRunner(participants, orders.command_batcher, clock, 10)
+        self.coordinators = CheckoutCoordinators([], self.executor, naive)
+        self.queries = PostgresAdminQueries(orders.database, SAGAS, self.log, orders.queries, clock)
+        self.action_service = PostgresAdminActionService(
+            orders.database, self.queries, orders.uow_factory, self.executor, self.state_reader, clock
+        )
+
+    @asynccontextmanager
+    async def run_executor(self) -> AsyncIterator[None]:
+        """The coordinator runs meanwhile, and hears of what is committed."""
+        self.orders.uow_factory.on_commit = self.coordinators.on_commit
+        async with asyncio.TaskGroup() as group:
+            task = group.create_task(self.executor.run())
+            await until(self._is_member)
+            yield
+            task.cancel()
+        await self.executor.drain()
+
+    async def _is_member(self) -> int:
+        return self.membership.token
+
+    async def park(self, order_id: str, *entries: AnyEntry, coordination: str = ORCHESTRATED) -> None:
+        """An order whose checkout has come to rest with these lines."""
+        await self.orders.place(order_id, coordination)
+        await self.append_log(order_id, Started(), *entries)
+        if coordination == TCC:
+            assert await self.orders.confirm(order_id) == "confirmed"
+
+    async def append_log(self, saga_id: str, *entries: AnyEntry) -> None:
+        records = [LogRecord(seq, NOON, entry) for seq, entry in enumerate(entries, 1)]
+        assert not await self.log.write([LogAppend(saga_id, records)])
+
+    # What operators do.
+
+    async def execute(
+        self,
+        action_type: ActionType,
+        transaction_id: str,
+        key: str = "",
+        step: str = "",
+        evidence: str = "",
+        **overrides: Any,
+    ) -> AdminActionResult:
+        """`more`: why, and force."""
+        request = AdminActionRequest(
+            key or f"{action_type}-{transaction_id}",
+            action_type,
+            transaction_id,
+            "olga",
+            overrides.pop("justification", REASON),
+            step,
+            evidence,
+            **overrides,
+        )
+        return await self.action_service.execute(request)
+
+    async def try_execute(
+        self,
+        action_type: ActionType,
+        transaction_id: str,
+        key: str = "",
+        step: str = "",
+        evidence: str = "",
+        **overrides: Any,
+    ) -> str:
+        """The outcome, or the code of the refusal."""
+        try:
+            return (await self.execute(action_type, transaction_id, key, step, evidence, **overrides)).action.outcome
+        except DockyardError as error:
+            return error.code
+
+    # What is left.
+
+    async def get_transaction(self, transaction_id: str) -> TransactionSummary:
+        return await self.queries.get(transaction_id)
+
+    async def log_entry_types(self, transaction_id: str) -> list[str]:
+        """The names of the lines of its log."""
+        sagas = await self.log.load([transaction_id])
+        return [type(record.entry).__name__ for record in sagas[transaction_id].records]
+
+    async def actions(self, transaction_id: str = "") -> list[AdminActionRecord]:
+        return list((await self.queries.list_actions(transaction_id, 100, "")).actions)
+
+    async def outcomes(self, transaction_id: str = "") -> list[str]:
+        """What was done or refused, newest first."""
+        return [f"{item.action_type} {item.outcome}" for item in await self.actions(transaction_id)]
+
+    async def wait_until_finished(self, *transaction_ids: str) -> None:
+        async def all_finished() -> bool:
+            transactions = [await self.get_transaction(transaction_id) for transaction_id in transaction_ids]
+            return all(item.status == "ended" for item in transactions)
+
+        await until(all_finished)
+
+
+@asynccontextmanager
+async def open_admin_harness(url: str) -> AsyncIterator[AdminHarness]:
+    async with open_orders(url) as orders:
+        yield AdminHarness(orders)
+
+
+@asynccontextmanager
+async def serve_admin_rest(admin: AdminHarness) -> AsyncIterator[httpx.AsyncClient]:
+    app = create_app("order", "For operators.", http_admin.create_router(admin.queries, admin.action_service))
+    async with serve_http(app) as client:
+        yield client
+
+
+@asynccontextmanager
+async def serve_admin_grpc(admin: AdminHarness) -> AsyncIterator["admin_pb2_grpc.TransactionServiceAsyncStub"]:
+    def add_servicers(server: grpc.aio.Server) -> None:
+        servicer = TransactionServicer(admin.queries, admin.action_service)
+        admin_pb2_grpc.add_TransactionServiceServicer_to_server(servicer, server)
+
+    async with serve_grpc(SERVICE, add_servicers) as (_, channel):
+        yield admin_pb2_grpc.TransactionServiceStub(channel)

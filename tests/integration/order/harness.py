@@ -1,0 +1,209 @@
+"""The order service's write side on a real database: what it is asked, what it hears, and what is left of it."""
+
+import asyncio
+from collections.abc import AsyncIterator, Sequence
+from contextlib import asynccontextmanager
+from datetime import UTC, datetime
+from pathlib import Path
+from typing import Any
+
+import asyncpg
+from google.protobuf.message import Message
+
+import services.order
+from dockyard_contracts.events.v1 import events_pb2
+from libs.choreography.events import CHECKOUTS_TOPIC
+from libs.cluster.membership import ClusterMembership
+from libs.cluster.postgres_lease_store import PostgresLeaseStore
+from libs.eventsourcing.projection import Projector
+from libs.kernel.errors import DockyardError
+from libs.messaging.event import Delivery
+from libs.runtime.batching import Batcher
+from libs.runtime.clock import IdGenerator, SystemClock
+from libs.runtime.database import Database
+from services.order.adapters import order_projection
+from services.order.adapters.queries import PostgresOrderQueries
+from services.order.adapters.unit_of_work import CommittedChanges, PostgresUnitOfWorkFactory
+from services.order.coordination.choreography_timeouts import ChoreographyTimeoutMonitor
+from services.order.coordination.decision_log import OrderDecisionLog
+from services.order.domain import CHOREOGRAPHED, Address, Order, OrderLine, PlaceOrder
+from services.order.entrypoints.event_handlers import CheckoutEventHandler, ShipmentEventHandler
+from services.order.handlers import (
+    ConfirmOrder,
+    OrderCommand,
+    OrderHandlers,
+    OrderWriteResult,
+    PlaceOrderRequest,
+    RequestCancel,
+)
+from tests.waiting import WAIT_TIMEOUT_SECONDS
+
+MIGRATIONS = Path(services.order.__path__[0]) / "migrations"
+NOON = datetime(2026, 1, 31, 12, tzinfo=UTC)
+ADDRESS = Address("Ada", "Quay 1", "Hamburg", "20457", "DE")
+TRACEPARENT = "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01"
+POOL_SIZE = 8
+LEASE_SECONDS = 4.0
+# A view that is not fed catches up with nothing, however long its readers wait.
+CATCH_UP_TIMEOUT_SECONDS = 0.05
+
+
+class OrderHarness:
+    """One process's worth of the order service; two of them on one database are two replicas."""
+
+    def __init__(self, url: str, database: Database) -> None:
+        self.url = url
+        self.database = database
+        clock = SystemClock()
+        self.commits: list[CommittedChanges] = []
+        # Of nobody, until somebody runs sagas.
+        self.membership = ClusterMembership(PostgresLeaseStore(database, LEASE_SECONDS), clock)
+        self.uow_factory = PostgresUnitOfWorkFactory(
+            database, clock, IdGenerator(clock), self.commits.append, get_fencing_token=lambda: self.membership.token
+        )
+        self.handlers = OrderHandlers(self.uow_factory)
+        self.command_batcher: Batcher[OrderCommand, OrderWriteResult] = Batcher(
+            "test", self.handlers.execute, key=lambda command: command.order_id
+        )
+        self.projector = Projector(database, order_projection.PROJECTION_NAME, order_projection.apply_events, clock)
+        self.queries = PostgresOrderQueries(database, self.projector, catch_up_timeout_seconds=CATCH_UP_TIMEOUT_SECONDS)
+        self.checkout_handler = CheckoutEventHandler(self.uow_factory, clock)
+        self.shipment_handler = ShipmentEventHandler(self.uow_factory)
+        self.timeout_monitor = ChoreographyTimeoutMonitor(self.uow_factory, clock)
+        self.decision_log = OrderDecisionLog(self.queries, self.command_batcher, clock)
+
+    # What it is asked.
+
+    async def place(self, order_id: str, coordination: str = CHOREOGRAPHED, *skus: str) -> Order:
+        lines = tuple(OrderLine(sku, 2) for sku in skus or ("lamp",))
+        command = PlaceOrder(order_id, "ada", lines, "tok_ok", ADDRESS, coordination, NOON)
+        (result,) = await self.handlers.place(
+            [PlaceOrderRequest(command, f"key-{order_id}", order_id.encode(), TRACEPARENT)]
+        )
+        assert isinstance(result, OrderWriteResult)
+        return result.order
+
+    async def execute(self, command: OrderCommand) -> str:
+        """The order's status after it, or the code of the refusal."""
+        try:
+            return str((await self.command_batcher.submit(command)).order.status)
+        except DockyardError as error:
+            return error.code
+
+    async def confirm(self, order_id: str) -> str:
+        return await self.execute(ConfirmOrder(order_id, NOON, TRACEPARENT))
+
+    async def cancel(self, order_id: str) -> str:
+        return await self.execute(RequestCancel(order_id, "rain", f"cancel-{order_id}", b"", NOON, TRACEPARENT))
+
+    # What it hears.
+
+    async def consume(self, *deliveries: Delivery) -> None:
+        """As the consumer does it: one transaction, then those are told who act on it."""
+        async with self.database.transaction() as connection:
+            after_commit = await self.checkout_handler.apply(connection, deliveries)
+        after_commit()
+
+    async def expire_deadlines(self, *order_ids: str) -> None:
+        """The deadlines of these choreographies are over."""
+        await self.rows("UPDATE choreographies SET deadline_at = now() WHERE order_id = ANY($1)", list(order_ids))
+
+    async def append_unknown_event(self, order_id: str) -> None:
+        """A newer process adds to the order's history what this one does not know."""
+        await self.rows(
+            "INSERT INTO events (stream_id, version, type, data, traceparent, recorded_at)"
+            " VALUES ($1, 2, 'OrderTeleported', '{}', '', now())",
+            order_id,
+        )
+
+    # What is left.
+
+    async def rows(self, query: str, *values: Any) -> list[asyncpg.Record]:
+        connection = await asyncpg.connect(self.url)
+        try:
+            return list(await connection.fetch(query, *values))
+        finally:
+            await connection.close()
+
+    async def status(self, order_id: str) -> str:
+        """Its status, and why."""
+        order = await self.queries.load(order_id)
+        assert order is not None
+        return f"{order.status} {order.reason}".strip()
+
+    async def event_types(self, order_id: str) -> list[str]:
+        return [event.type for event in await self.queries.get_events(order_id)]
+
+    async def choreography_state(self, order_id: str) -> str:
+        """Its stage, and the last event that moved it."""
+        rows = await self.rows("SELECT status, last_event FROM choreographies WHERE order_id = $1", order_id)
+        return f"{rows[0][0]} {rows[0][1]}".strip() if rows else "none"
+
+    async def choreography_log(self, order_id: str) -> list[str]:
+        rows = await self.rows(
+            "SELECT event, detail FROM choreography_log WHERE order_id = $1 ORDER BY number", order_id
+        )
+        return [f"{event} {detail}".strip() for event, detail in rows]
+
+    async def outbox_events(self, topic: str = CHECKOUTS_TOPIC) -> list[Message]:
+        """Everything in the outbox for this topic, in order."""
+        rows = await self.rows("SELECT type, data FROM outbox WHERE topic = $1 ORDER BY sequence", topic)
+        return [getattr(events_pb2, type_.rpartition(".")[2]).FromString(data) for type_, data in rows]
+
+    async def published_aborts(self) -> list[str]:
+        """Whose checkout is given up, and why, as the others hear it."""
+        events = [event for event in await self.outbox_events() if isinstance(event, events_pb2.CheckoutAborted)]
+        return [f"{event.order_id} {event.code}" for event in events]
+
+    async def wait_for_lock_waiter(self) -> None:
+        """Returns when one connection to the database waits for what another keeps."""
+        query = "SELECT FROM pg_stat_activity WHERE wait_event_type = 'Lock' AND datname = current_database()"
+        async with asyncio.timeout(WAIT_TIMEOUT_SECONDS):
+            while True:
+                if await self.rows(query):
+                    return
+                await asyncio.sleep(0.01)
+
+
+@asynccontextmanager
+async def open_orders(url: str) -> AsyncIterator[OrderHarness]:
+    database = Database.open(url, POOL_SIZE, "test")
+    orders = OrderHarness(url, database)
+    await orders.rows(
+        "INSERT INTO catalogue VALUES ('lamp', 'Lamp', 4900, 'EUR', 1), ('rum', 'Rum', 900, 'GBP', 1)"
+        " ON CONFLICT DO NOTHING"
+    )
+    yield orders
+    await orders.command_batcher.drain()
+    await database.close()
+
+
+def make_delivery(event: Message, number: int = 1) -> Delivery:
+    """A message about an order, as it arrives."""
+    order_id = getattr(event, "order_id", "") or event.checkout.order_id  # type: ignore[attr-defined]  # one of both
+    event_type = event.DESCRIPTOR.full_name
+    event_id = f"evt-{order_id}-{event_type}-{number}"
+    return Delivery(
+        event_id, CHECKOUTS_TOPIC, event_type, "test", order_id, "", TRACEPARENT, event.SerializeToString(), "stream", 1
+    )
+
+
+def stock_deducted(order_id: str) -> Delivery:
+    return make_delivery(events_pb2.StockDeducted(checkout=events_pb2.Checkout(order_id=order_id)))
+
+
+def shipment_booked(order_id: str) -> Delivery:
+    return make_delivery(events_pb2.ShipmentBooked(order_id=order_id, shipment_id="shp_1"))
+
+
+def stock_rejected(order_id: str, code: str = "out-of-stock") -> Delivery:
+    return make_delivery(events_pb2.StockRejected(order_id=order_id, code=code, message="no lamps"))
+
+
+def stock_returned(order_id: str, code: str) -> Delivery:
+    return make_delivery(events_pb2.StockReturned(order_id=order_id, code=code, message="taken back"))
+
+
+def committed_statuses(commits: Sequence[CommittedChanges]) -> list[str]:
+    """What those were told who act on commits."""
+    return [f"{order.order_id} {order.status}" for committed in commits for order in committed.orders]

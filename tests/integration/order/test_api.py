@@ -1,0 +1,257 @@
+"""The order service as its process builds it: every style from its entrances, and the answers of its coordinator."""
+
+import asyncio
+from collections.abc import AsyncIterator, Mapping
+from contextlib import asynccontextmanager
+from dataclasses import replace
+from datetime import UTC, datetime
+from functools import partial
+from typing import Any
+
+import grpc
+import httpx
+import pytest
+import pytest_asyncio
+
+from dockyard_contracts.events.v1 import events_pb2
+from dockyard_contracts.kernel.v1 import kernel_pb2
+from dockyard_contracts.order.v1 import order_pb2, order_pb2_grpc
+from libs.edge.grpc_client import call_unary
+from libs.edge.http_server import HttpOptions
+from libs.kernel.errors import InvalidRequestError, OverloadedError
+from libs.messaging.redis_streams import RedisStreamsBroker
+from libs.messaging.streams import published_streams
+from libs.participant.coordinator_client import CoordinatorClient
+from libs.participant.outcomes import Outcome
+from libs.resilience import admission
+from libs.resilience.service_client import ServiceClient
+from services.order import main
+from services.order.config import OrderSettings
+from services.order.domain import COORDINATIONS, NAIVE, ORCHESTRATED, TCC
+from services.order.main import build
+from tests.card_keys import PUBLIC_KEY
+from tests.conftest import MakeDatabase
+from tests.integration.edge.servers import HTTP_OPTIONS, closed_port, serve_components
+from tests.integration.order.harness import MIGRATIONS, OrderHarness, open_orders
+from tests.peer_stubs import make_event, publish
+from tests.redis_keys import NAMESPACE
+from tests.waiting import WAIT_TIMEOUT_SECONDS, until
+
+ADDRESS = {"name": "Ada", "street": "Quay 1", "city": "Hamburg", "postcode": "20457", "zone": "DE"}
+ADDRESS_SETTINGS = ("inventory_address", "payment_address", "shipping_address")
+NOON = datetime(2026, 1, 31, 12, tzinfo=UTC)
+
+
+@asynccontextmanager
+async def serve_order_service(
+    url: str, http_options: HttpOptions = HTTP_OPTIONS, **settings: Any
+) -> AsyncIterator[tuple[httpx.AsyncClient, grpc.aio.Channel]]:
+    """Its participants are away."""
+    with closed_port() as port:
+        addresses = dict.fromkeys(ADDRESS_SETTINGS, f"127.0.0.1:{port}")
+        defaults: dict[str, Any] = {
+            "database_url": url,
+            "http_port": 1,
+            "admin_http_port": 1,
+            "card_public_key": PUBLIC_KEY,
+            **addresses,
+        }
+        async with (
+            build(OrderSettings(**defaults, **settings)) as components,
+            serve_components(components, http_options) as clients,
+        ):
+            yield clients
+
+
+@pytest_asyncio.fixture
+async def url(make_database: MakeDatabase) -> str:
+    url = await make_database("order", MIGRATIONS)
+    async with open_orders(url):
+        return url
+
+
+def order_body(coordination: str) -> Mapping[str, Any]:
+    lines = [{"sku": "lamp", "quantity": 2}]
+    return {
+        "customer_id": "ada",
+        "lines": lines,
+        "card_token": "tok_ok",
+        "ship_to": ADDRESS,
+        "coordination": coordination,
+    }
+
+
+async def post_order(http: httpx.AsyncClient, coordination: str, prefer: str = "") -> httpx.Response:
+    headers = {"Idempotency-Key": f"key-{coordination}", "Prefer": prefer}
+    return await http.post("/v1/orders", json=order_body(coordination), headers=headers)
+
+
+async def test_every_coordination_mode_is_accepted(url: str) -> None:
+    async with serve_order_service(url, allow_naive=True) as (http, _):
+        for coordination in COORDINATIONS:
+            response = await post_order(http, coordination)
+            assert (response.status_code, response.json()["coordination"]) == (202, coordination)
+
+
+async def test_location_header_includes_the_root_path(url: str) -> None:
+    async with serve_order_service(url, http_options=replace(HTTP_OPTIONS, root_path="/shop")) as (http, _):
+        response = await post_order(http, "orchestrated")
+    assert response.headers["Location"] == f"/shop/v1/orders/{response.json()['order_id']}"
+
+
+async def test_naive_orders_are_rejected_unless_allowed(url: str) -> None:
+    async with serve_order_service(url) as (http, channel):
+        response = await post_order(http, NAIVE)
+        assert (response.status_code, response.json()["code"]) == (400, "naive-not-allowed")
+        request = order_pb2.PlaceOrderRequest(
+            idempotency_key="key",
+            customer_id="ada",
+            lines=[kernel_pb2.Line(sku="lamp", quantity=1)],
+            card_token="tok_ok",
+            ship_to=kernel_pb2.Address(**ADDRESS),
+            coordination=NAIVE,
+        )
+        with pytest.raises(InvalidRequestError) as raised:
+            await call_unary(order_pb2_grpc.OrderServiceStub(channel).PlaceOrder, request, WAIT_TIMEOUT_SECONDS)
+        assert raised.value.code == "naive-not-allowed"
+
+
+async def test_participants_resolve_outcomes_over_grpc(url: str) -> None:
+    async with serve_order_service(url) as (http, channel):
+        order_id = (await post_order(http, TCC)).json()["order_id"]
+        coordinator = CoordinatorClient(ServiceClient("order", channel))
+        assert await coordinator.resolve([order_id, "nobody's"]) == [Outcome.CANCEL, Outcome.CANCEL]
+        history = (await http.get(f"/v1/orders/{order_id}/history")).json()
+        assert [event["type"] for event in history["events"]] == ["OrderPlaced", "CheckoutAborted"]
+        assert await coordinator.list_ended([order_id, "nobody's"]) == ()
+        for method in (coordinator.resolve, coordinator.list_ended):
+            with pytest.raises(InvalidRequestError):
+                await method(["o"] * 1001)
+
+
+async def test_waiting_request_returns_when_a_choreographed_order_is_decided(url: str, clean_redis: str) -> None:
+    async with (
+        serve_order_service(url, redis_url=clean_redis, redis_namespace=NAMESPACE) as (http, _),
+        asyncio.TaskGroup() as group,
+    ):
+        waiter = group.create_task(post_order(http, "choreographed", "wait=30"))
+        async with open_orders(url) as orders:
+            order_id = await wait_for_order_id(orders)
+            await publish(clean_redis, make_event(events_pb2.StockRejected(order_id=order_id, code="out-of-stock")))
+        response = await waiter
+    assert (response.status_code, response.json()["status"]) == (201, "rejected")
+
+
+async def test_decision_on_another_replica_wakes_the_waiter_and_frees_its_slot(url: str) -> None:
+    async with (
+        serve_order_service(url, orders_in_flight_max=1, order_latency_target_seconds=300) as (http, _),
+        open_orders(url) as other,
+    ):
+        async with asyncio.timeout(WAIT_TIMEOUT_SECONDS / 2), asyncio.TaskGroup() as group:
+            waiter = group.create_task(post_order(http, TCC, f"wait={WAIT_TIMEOUT_SECONDS}"))
+            await until(partial(other.rows, "SELECT stream_id FROM events"))
+            ((order_id,),) = await other.rows("SELECT stream_id FROM events")
+            assert await other.confirm(order_id) == "confirmed"
+        assert waiter.result().json()["status"] == "confirmed"
+        assert (await post_order(http, ORCHESTRATED)).status_code == 202
+
+
+async def test_events_are_published_on_both_topics(url: str, clean_redis: str) -> None:
+    async with serve_order_service(url, redis_url=clean_redis, redis_namespace=NAMESPACE) as (http, _):
+        order_id = (await post_order(http, "choreographed")).json()["order_id"]
+        cancel = {"Idempotency-Key": "cancel"}
+        assert (await http.post(f"/v1/orders/{order_id}/cancel", headers=cancel)).status_code == 202
+        broker = RedisStreamsBroker.open(clean_redis, NAMESPACE)
+        event_types: list[str] = []
+        async with asyncio.timeout(WAIT_TIMEOUT_SECONDS):
+            while len(event_types) < 2:
+                deliveries = await broker.read(dict.fromkeys(published_streams("order"), 0), 10, 1)
+                event_types = [
+                    delivery.type.rpartition(".")[2] for delivery in deliveries if delivery.subject == order_id
+                ]
+        await broker.close()
+    assert sorted(event_types) == ["CheckoutAborted", "OrderPlaced"]
+
+
+async def wait_for_order_id(orders: OrderHarness) -> str:
+    """The id of the only choreographed order."""
+    async with asyncio.timeout(WAIT_TIMEOUT_SECONDS):
+        while True:
+            if rows := await orders.rows("SELECT order_id FROM choreographies"):
+                return str(rows[0][0])
+            await asyncio.sleep(0.01)
+
+
+async def test_orders_beyond_capacity_are_rejected_before_validation(url: str) -> None:
+    async with serve_order_service(url, orders_in_flight_max=2, order_latency_target_seconds=300) as (http, channel):
+        for coordination in COORDINATIONS[:2]:
+            assert (await post_order(http, coordination)).status_code == 202
+        rejected = await http.post("/v1/orders", json={"not": "validated"})
+        assert (rejected.status_code, rejected.json()["code"]) == (429, "overloaded")
+        assert int(rejected.headers["Retry-After"]) >= 1
+        with pytest.raises(OverloadedError) as error:
+            await call_unary(
+                order_pb2_grpc.OrderServiceStub(channel).PlaceOrder,
+                grpc_request("other", "grace"),
+                WAIT_TIMEOUT_SECONDS,
+            )
+        assert error.value.retry_after_seconds
+        async with open_orders(url) as orders:
+            assert len(await orders.rows("SELECT DISTINCT stream_id FROM events")) == 2
+
+
+async def test_overload_sheds_lists_and_timelines_but_not_single_orders(
+    url: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(admission, "OVERLOAD_WINDOW_SECONDS", 3600)
+    async with serve_order_service(url, orders_in_flight_max=1, order_latency_target_seconds=300) as (http, _):
+        order_id = (await post_order(http, TCC)).json()["order_id"]
+        assert (await http.get("/v1/orders")).status_code == 200
+        assert (await post_order(http, ORCHESTRATED)).status_code == 429
+        for path in ("/v1/orders", f"/v1/orders/{order_id}/timeline"):
+            rejected = await http.get(path)
+            assert (rejected.status_code, rejected.json()["code"]) == (429, "overloaded"), path
+        assert (await http.get(f"/v1/orders/{order_id}")).status_code == 200
+        assert (await http.get(f"/v1/orders/{order_id}", headers={"Priority": "u=6"})).status_code == 429
+
+
+async def test_a_customers_rate_limit_covers_rest_and_grpc(url: str, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(main, "RATE_LIMIT_WINDOW_SECONDS", 3600)
+    async with serve_order_service(url, rate_limit_orders_per_10s=1) as (http, channel):
+        first = await post_order(http, TCC)
+        assert first.headers["RateLimit-Policy"] == '"orders";q=1;w=3600'
+        assert first.headers["RateLimit"].startswith('"orders";r=0;t=')
+        rejected = await post_order(http, ORCHESTRATED)
+        assert (rejected.status_code, rejected.json()["code"]) == (429, "rate-limited")
+        assert 1 <= int(rejected.headers["Retry-After"]) <= 3600 and "RateLimit" in rejected.headers
+        stub = order_pb2_grpc.OrderServiceStub(channel)
+        with pytest.raises(OverloadedError) as error:
+            await call_unary(stub.PlaceOrder, grpc_request("again", "ada"), WAIT_TIMEOUT_SECONDS)
+        assert error.value.code == "rate-limited"
+        await call_unary(stub.PlaceOrder, grpc_request("other", "grace"), WAIT_TIMEOUT_SECONDS)
+
+
+async def test_an_invalid_order_uses_no_quota_and_each_error_is_reported_once(url: str) -> None:
+    async with serve_order_service(url, rate_limit_orders_per_10s=1) as (http, _):
+        invalid = await http.post(
+            "/v1/orders", json={**order_body(TCC), "lines": None}, headers={"Idempotency-Key": "k"}
+        )
+        assert [error["pointer"] for error in invalid.json()["errors"]] == ["/body/lines"]
+        assert (await post_order(http, TCC)).status_code == 202
+
+
+async def test_retry_returns_the_same_order_and_holds_no_slot(url: str) -> None:
+    async with serve_order_service(url, orders_in_flight_max=2, order_latency_target_seconds=300) as (http, _):
+        order_ids = {(await post_order(http, TCC)).json()["order_id"] for _ in range(3)}
+        assert len(order_ids) == 1
+        assert (await post_order(http, ORCHESTRATED)).status_code == 202
+
+
+def grpc_request(key: str, customer_id: str) -> order_pb2.PlaceOrderRequest:
+    return order_pb2.PlaceOrderRequest(
+        idempotency_key=key,
+        customer_id=customer_id,
+        lines=[kernel_pb2.Line(sku="lamp", quantity=1)],
+        card_token="tok_ok",
+        ship_to=kernel_pb2.Address(**ADDRESS),
+    )

@@ -1,0 +1,111 @@
+"""An order that is cancelled at one process goes back in the one that runs it, while its participants are away."""
+
+import asyncio
+from collections.abc import AsyncIterator
+from contextlib import AsyncExitStack, asynccontextmanager
+from dataclasses import dataclass
+
+from libs.cluster.postgres_lease_store import PostgresLeaseStore
+from libs.resilience.service_client import ServiceClient
+from libs.runtime.database import Database
+from libs.saga.entries import CANCEL_REQUESTED
+from services.order.adapters.participant_contracts import CONTRACTS
+from services.order.config import OrderSettings
+from services.order.domain import TCC, OrderLine, PlaceOrder
+from services.order.handlers import PlaceOrderRequest, RequestCancel
+from services.order.wiring import CheckoutCoordinators, OrderCore, OrderListeners, build_commit_listener
+from tests.integration.order.harness import ADDRESS, LEASE_SECONDS, NOON, TRACEPARENT, OrderHarness
+from tests.waiting import WAIT_TIMEOUT_SECONDS, until
+
+UNREACHABLE_ADDRESS = "127.0.0.1:1"
+
+
+@dataclass(frozen=True, slots=True)
+class OrderReplica:
+    """An order service without entrances, whose participants are all away."""
+
+    core: OrderCore
+    listeners: OrderListeners
+
+    async def place(self, order_id: str) -> None:
+        """One that is given up when its tries are over, and waits for nobody after that."""
+        command = PlaceOrder(order_id, "ada", (OrderLine("lamp", 2),), "tok_ok", ADDRESS, TCC, NOON)
+        await self.core.place_batcher.submit(PlaceOrderRequest(command, f"key-{order_id}", b"", TRACEPARENT))
+
+    async def cancel(self, order_id: str) -> None:
+        """Whoever asks for it waits for what comes of it."""
+        with self.listeners.subscriptions.subscribe(order_id):
+            await self.core.command_batcher.submit(
+                RequestCancel(order_id, "rain", f"cancel-{order_id}", b"", NOON, TRACEPARENT)
+            )
+
+
+@asynccontextmanager
+async def open_replica(url: str, *, notifies: bool = True) -> AsyncIterator[OrderReplica]:
+    """One that `tells` the others what it did, and hears them, or else feeds the view, where they may look."""
+    async with AsyncExitStack() as stack:
+        database, cluster_database = Database.open(url, 4, "test"), Database.open(url, 2, "test")
+        stack.push_async_callback(database.close)
+        stack.push_async_callback(cluster_database.close)
+        settings = OrderSettings.model_construct(sagas_in_flight_max=10, participant_batches_in_flight_max=1)
+        core = OrderCore.create(database, PostgresLeaseStore(cluster_database, LEASE_SECONDS), settings)
+        clients = {
+            name: await stack.enter_async_context(ServiceClient.open(name, UNREACHABLE_ADDRESS, None))
+            for name in CONTRACTS
+        }
+        coordinators, listeners = (
+            CheckoutCoordinators.create(core, clients, settings),
+            OrderListeners.create(settings, core.clock),
+        )
+        notifier = listeners.create_replica_notifier(core, coordinators, cluster_database)
+        core.uow_factory.on_commit = build_commit_listener(
+            listeners, coordinators, notifier, [lambda _: core.projector.wake()]
+        )
+        async with asyncio.TaskGroup() as group:
+            workers = (coordinators.executor.run, notifier.run if notifies else core.projector.run)
+            tasks = [group.create_task(worker()) for worker in workers]
+
+            async def has_lease() -> int:
+                return core.membership.token
+
+            await until(has_lease)
+            yield OrderReplica(core, listeners)
+            for task in tasks:
+                task.cancel()
+
+
+async def wait_for_compensation_code(orders: OrderHarness, order_id: str) -> str:
+    """Who does not hear of it goes back as well, when his tries are over."""
+    query = "SELECT entry->>'code' FROM saga_log WHERE saga_id = $1 AND entry->>'type' = 'UndoDecided'"
+    await until(lambda: orders.rows(query, order_id))
+    return str((await orders.rows(query, order_id))[0][0])
+
+
+async def test_owner_is_notified_of_a_cancel_on_another_replica(orders: OrderHarness) -> None:
+    async with open_replica(orders.url) as owner, open_replica(orders.url) as other:
+        await owner.place("ord_1")
+        await other.cancel("ord_1")
+        assert await wait_for_compensation_code(orders, "ord_1") == CANCEL_REQUESTED
+
+
+async def test_owner_finds_a_cancel_by_polling_without_a_notification(orders: OrderHarness) -> None:
+    async with open_replica(orders.url) as owner, open_replica(orders.url, notifies=False) as other:
+        await owner.place("ord_1")
+        await other.cancel("ord_1")
+        assert await wait_for_compensation_code(orders, "ord_1") == CANCEL_REQUESTED
+
+
+async def test_waiter_on_another_replica_is_notified_of_the_outcome(orders: OrderHarness) -> None:
+    """Nobody there took the order, nor runs it; there is no view to look at either."""
+    async with open_replica(orders.url) as owner, open_replica(orders.url) as other:
+        await until(lambda: sees_other_replicas(owner))
+        await owner.place("ord_1")
+        with other.listeners.subscriptions.subscribe("ord_1") as subscription:
+            await owner.cancel("ord_1")
+            async with asyncio.timeout(WAIT_TIMEOUT_SECONDS):
+                decided = await subscription.wait_until(lambda order: order.is_decided, 1)
+        assert decided.order_id == "ord_1"
+
+
+async def sees_other_replicas(replica: OrderReplica) -> bool:
+    return bool(replica.core.membership.peer_tokens)

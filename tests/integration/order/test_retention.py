@@ -1,0 +1,156 @@
+"""What the order service forgets of orders that ended long ago, and what it keeps."""
+
+from typing import Any
+
+import pytest
+
+from libs.kernel.ids import min_id_at
+from libs.runtime.clock import SystemClock
+from libs.saga.entries import Ended, Parked, Started, UndoDecided
+from libs.saga.log import LogAppend, LogRecord
+from libs.saga.postgres_log import PostgresSagaLog
+from services.order.adapters.retention import FinishedOrderLookup, build_purge_jobs
+from services.order.config import OrderSettings
+from services.order.domain import CHOREOGRAPHED, ORCHESTRATED, TCC, TWO_PHASE
+from services.order.handlers import CloseUnconfirmedOrder
+from services.order.saga import INPUT_TYPES
+from tests.card_keys import PUBLIC_KEY
+from tests.integration.order.harness import NOON, OrderHarness, shipment_booked, stock_deducted
+
+CLOCK = SystemClock()
+COORDINATIONS = (ORCHESTRATED, CHOREOGRAPHED, TCC, TWO_PHASE)
+SETTINGS: dict[str, Any] = {
+    "database_url": "postgresql://nobody@127.0.0.1/none",
+    "http_port": 1,
+    "admin_http_port": 1,
+    "card_public_key": PUBLIC_KEY,
+    **dict.fromkeys(("inventory_address", "payment_address", "shipping_address"), "127.0.0.1:1"),
+}
+KEY_RETENTION_DAYS, HISTORY_RETENTION_DAYS = 7, 90
+SETTINGS |= {
+    "idempotency_key_retention_days": KEY_RETENTION_DAYS,
+    "transaction_history_retention_days": HISTORY_RETENTION_DAYS,
+}
+
+
+def make_order_id(name: str, days_ago: float = HISTORY_RETENTION_DAYS + 1) -> str:
+    """The id of an order that was placed so long ago."""
+    return min_id_at("ord", CLOCK.unix_ms() - round(days_ago * 86_400_000)) + name
+
+
+async def append_log(orders: OrderHarness, saga_id: str, *entries: Any) -> None:
+    """The coordinator's lines."""
+    records = [LogRecord(seq, NOON, entry) for seq, entry in enumerate((Started(), *entries), 1)]
+    assert not await PostgresSagaLog(orders.database, INPUT_TYPES).write([LogAppend(saga_id, records)])
+
+
+async def place_and_confirm(orders: OrderHarness, order_id: str, coordination: str) -> None:
+    """An order's whole life, up to where it could be shipped."""
+    await orders.place(order_id, coordination)
+    if coordination == CHOREOGRAPHED:
+        await orders.consume(stock_deducted(order_id))
+        await orders.consume(shipment_booked(order_id))
+    else:
+        assert await orders.confirm(order_id) == "confirmed"
+        await append_log(orders, order_id, Ended("confirmed"))
+
+
+async def backdate(orders: OrderHarness, days: float) -> None:
+    """So long ago was all that happened until now."""
+    for table, column in (
+        ("barrier", "created_at"),
+        ("sagas", "updated_at"),
+        ("choreographies", "last_progress_at"),
+    ):
+        await orders.rows(f"UPDATE {table} SET {column} = now() - $1 * interval '1 day'", days)  # noqa: S608
+
+
+async def purge(orders: OrderHarness) -> int:
+    """By everything that the service deletes by itself."""
+    while await orders.projector.step():
+        pass
+    jobs = build_purge_jobs(orders.database, OrderSettings(**SETTINGS), CLOCK)
+    return sum([await job.run_once() for job in jobs])
+
+
+async def retained_ids(orders: OrderHarness) -> set[str]:
+    """The orders of whose checkout anything is kept."""
+    rows = await orders.rows(
+        "SELECT saga_id FROM sagas UNION SELECT saga_id FROM saga_log"
+        " UNION SELECT order_id FROM choreographies UNION SELECT order_id FROM choreography_log"
+    )
+    return {row[0] for row in rows}
+
+
+@pytest.mark.parametrize("coordination", COORDINATIONS)
+async def test_purge_deletes_old_checkout_data_but_keeps_the_order(coordination: str, orders: OrderHarness) -> None:
+    finished, unfinished = make_order_id("over"), make_order_id("going-on")
+    await place_and_confirm(orders, finished, coordination)
+    await orders.place(unfinished, coordination)
+    await backdate(orders, HISTORY_RETENTION_DAYS + 1)
+    recent = make_order_id("young", 1)
+    await place_and_confirm(orders, recent, coordination)
+    if coordination != CHOREOGRAPHED:
+        await orders.rows("UPDATE sagas SET updated_at = now() WHERE saga_id = $1", recent)
+    assert await purge(orders) == 2  # and the key under which it was placed
+    assert await retained_ids(orders) == {unfinished, recent}
+    assert await orders.status(finished) == "confirmed"
+    assert {row[0] for row in await orders.rows("SELECT order_id FROM order_view")} == {unfinished, finished, recent}
+
+
+async def test_parked_saga_is_never_purged(orders: OrderHarness) -> None:
+    parked = make_order_id("parked")
+    await orders.place(parked, TCC)
+    await append_log(orders, parked, Parked("nobody knows"))
+    await backdate(orders, 10 * HISTORY_RETENTION_DAYS)
+    assert await purge(orders) == 0
+    assert await retained_ids(orders) == {parked}
+
+
+async def test_stale_owner_cannot_write_to_a_purged_saga(orders: OrderHarness) -> None:
+    finished = make_order_id("over")
+    await place_and_confirm(orders, finished, ORCHESTRATED)
+    await backdate(orders, HISTORY_RETENTION_DAYS + 1)
+    await purge(orders)
+    records = [LogRecord(seq, NOON, UndoDecided("charge", "timeout", "nobody answered")) for seq in (2, 3)]
+    assert await PostgresSagaLog(orders.database, INPUT_TYPES).write([LogAppend(finished, records, owner_token=7)]) == {
+        finished
+    }
+    assert await retained_ids(orders) == set()
+
+
+async def test_idempotency_key_expires_only_if_its_order_is_decided(orders: OrderHarness) -> None:
+    first, unfinished = (
+        make_order_id("first", KEY_RETENTION_DAYS + 1),
+        make_order_id("going-on", KEY_RETENTION_DAYS + 1),
+    )
+    for order_id in (first, unfinished):
+        await orders.place(order_id, TCC)
+    await orders.confirm(first)
+    await backdate(orders, KEY_RETENTION_DAYS - 1)
+    assert await purge(orders) == 0
+    assert (await orders.place(first, TCC)).status == "confirmed"  # answered as before
+    await backdate(orders, KEY_RETENTION_DAYS + 1)
+    assert await purge(orders) == 1
+    assert await orders.rows("SELECT convert_from(result, 'UTF8') FROM barrier") == [(unfinished,)]
+
+
+async def test_order_is_finished_when_decided_and_no_saga_is_active(orders: OrderHarness) -> None:
+    lookup = FinishedOrderLookup(orders.database)
+    for name in ("confirmed", "cancelling", "pending", "unlogged"):
+        await orders.place(name, TCC)
+    for name in ("confirmed", "cancelling", "unlogged"):
+        await orders.confirm(name)
+    for name in ("confirmed", "cancelling"):
+        await append_log(orders, name, Ended("confirmed"))
+    await orders.place("rejected", ORCHESTRATED)
+    await orders.execute(CloseUnconfirmedOrder("rejected", "card-declined", "", NOON))
+    await append_log(orders, "rejected", Ended("undone"))
+    await place_and_confirm(orders, "danced", CHOREOGRAPHED)
+    await orders.place("dancing", CHOREOGRAPHED)
+    await orders.cancel("cancelling")
+    await purge(orders)
+    order_ids = ["confirmed", "cancelling", "pending", "unlogged", "rejected", "danced", "dancing", "nobody's"]
+    assert sorted(await lookup.list_ended(order_ids)) == ["confirmed", "danced", "rejected"]
+    await append_log(orders, "cancelling/cancel/3", Ended("done"))
+    assert await lookup.list_ended(["cancelling"]) == ["cancelling"]

@@ -1,0 +1,218 @@
+"""Every participant on a real database, asked and looked at in the same words."""
+
+from collections.abc import AsyncIterator, Awaitable, Callable, Mapping, Sequence
+from contextlib import asynccontextmanager
+from dataclasses import dataclass
+from enum import StrEnum
+from typing import Any
+
+from google.protobuf.message import Message
+from msgspec.structs import replace
+
+from dockyard_contracts.events.v1 import events_pb2
+from dockyard_contracts.kernel.v1 import kernel_pb2
+from libs.choreography.events import CHECKOUTS_TOPIC
+from libs.choreography.rules import ServiceRules
+from libs.messaging.event import Delivery
+from libs.participant.barrier import ExecutionMode, Operation
+from services.inventory import choreography as inventory_choreography
+from services.inventory import handlers as inventory
+from services.payment import choreography as payment_choreography
+from services.payment import commands
+from services.payment import handlers as payment
+from services.payment.domain import PaymentStatus, new_payment
+from services.shipping import choreography as shipping_choreography
+from services.shipping import handlers as shipping
+from tests.conftest import MakeDatabase
+from tests.integration.inventory import harness as inventory_harness
+from tests.integration.participant.harness import LEASE_MS, ParticipantHarness, code
+from tests.integration.payment import harness as payment_harness
+from tests.integration.shipping import harness
+
+IMMEDIATE, RESERVE, PREPARE = ExecutionMode
+TRACEPARENT = "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01"
+
+
+class EffectState(StrEnum):
+    """Where an effect has got to, as everybody else sees it."""
+
+    NONE = "none"
+    HELD = "held"
+    APPLIED = "stands"
+    UNDONE = "gone"
+
+
+async def _no_follow_up() -> None:
+    """Of most participants an event's effect is had within its transaction."""
+
+
+@dataclass(frozen=True, slots=True)
+class ParticipantAdapter:
+    """A participant and what may be asked of it: something that can be had, something that is always refused, and the
+    end of either; and the events that ask for the first, and for its end.
+
+    `nothing` answers where there was nothing to end. `follow` does what is left to do after an event.
+    """
+
+    harness: ParticipantHarness
+    valid_command: Callable[[str, ExecutionMode, int], Any]
+    rejected_command: Callable[[str, ExecutionMode], Any]
+    completion_command: Callable[[str, Operation, ExecutionMode], Any]
+    empty_result: object
+    states: Mapping[str, EffectState]
+    status: Callable[[str], Awaitable[str]]
+    service_rules: ServiceRules
+    action_event: Callable[[str], Message]
+    compensation_event: Callable[[str], Message]
+    # What is seen of an effect that is prepared, and what is left of one that was rolled back.
+    prepared: EffectState = EffectState.NONE
+    rolled_back: EffectState = EffectState.NONE
+    run_follow_up: Callable[[], Awaitable[None]] = _no_follow_up
+
+    async def do(self, mode: ExecutionMode = IMMEDIATE, transaction_id: str = "t1", lease_ms: int = LEASE_MS) -> str:
+        return await self.execute(self.valid_command(transaction_id, mode, lease_ms))
+
+    async def confirm(self, mode: ExecutionMode = IMMEDIATE, transaction_id: str = "t1") -> str:
+        return await self.execute(self.completion_command(transaction_id, Operation.CONFIRM, mode))
+
+    async def undo(self, mode: ExecutionMode = IMMEDIATE, transaction_id: str = "t1") -> str:
+        return await self.execute(self.completion_command(transaction_id, Operation.UNDO, mode))
+
+    async def execute(self, command: Any) -> str:
+        """The answer in a word."""
+        result = await self.harness.try_execute(command)
+        return "nothing" if result == self.empty_result else code(result)
+
+    async def state(self, transaction_id: str = "t1") -> EffectState:
+        return self.states[await self.status(transaction_id)]
+
+    async def consume(self, *events: Message) -> None:
+        """One batch of the consumer, and all that follows from it."""
+        await self.harness.consume(*map(to_delivery, events))
+        await self.run_follow_up()
+
+    async def published_events(self) -> list[str]:
+        """The name and the reason of every event about a checkout in the outbox, in order."""
+        events = [getattr(events_pb2, name).FromString(data) for name, _, data in await self.harness.published_events()]
+        return [f"{event.DESCRIPTOR.name} {getattr(event, 'code', '')}".rstrip() for event in events]
+
+
+def to_delivery(event: Any) -> Delivery:
+    order_id = event.checkout.order_id if "checkout" in event.DESCRIPTOR.fields_by_name else event.order_id
+    type_, topic = event.DESCRIPTOR.full_name, "orders" if event.DESCRIPTOR.name == "OrderPlaced" else CHECKOUTS_TOPIC
+    data = event.SerializeToString()
+    return Delivery(f"evt-{order_id}-{type_}", topic, type_, "test", order_id, "", TRACEPARENT, data, "stream", 1)
+
+
+def checkout(order_id: str) -> events_pb2.Checkout:
+    return events_pb2.Checkout(
+        order_id=order_id,
+        customer_id="ada",
+        lines=[kernel_pb2.Line(sku="lamp", quantity=2)],
+        total=kernel_pb2.Money(minor_units=4900, currency="EUR"),
+        ship_to=kernel_pb2.Address(name="Ada", street="Quay 1", city="Hamburg", postcode="20457", zone="DE"),
+        card="tok_ok",
+    )
+
+
+@asynccontextmanager
+async def open_inventory(make_database: MakeDatabase) -> AsyncIterator[ParticipantAdapter]:
+    def action_event(order_id: str) -> Message:
+        details = checkout(order_id)
+        return events_pb2.OrderPlaced(order_id=order_id, lines=details.lines, coordination="choreographed")
+
+    async with inventory_harness.open_inventory(
+        await make_database("inventory", inventory_harness.MIGRATIONS)
+    ) as running:
+        yield ParticipantAdapter(
+            harness=running,
+            valid_command=lambda transaction_id, mode, lease_ms: inventory.build_deduct_command(
+                transaction_id, [_line("lamp")], mode, lease_ms
+            ),
+            rejected_command=lambda transaction_id, mode: inventory.build_deduct_command(
+                transaction_id, [_line("unicorn")], mode
+            ),
+            completion_command=inventory.build_completion_command,
+            empty_result=inventory.InventoryResult(),
+            states={
+                "none": EffectState.NONE,
+                "held": EffectState.HELD,
+                "deducted": EffectState.APPLIED,
+                "restocked": EffectState.UNDONE,
+            },
+            status=running.status,
+            service_rules=inventory_choreography.RULES,
+            action_event=action_event,
+            compensation_event=lambda order_id: events_pb2.PaymentRejected(order_id=order_id, code="why"),
+        )
+        await running.stock_levels("lamp")
+
+
+def _line(sku: str) -> Any:
+    (line,) = inventory_harness.build_lines(**{sku: 2})
+    return line
+
+
+@asynccontextmanager
+async def open_shipping(make_database: MakeDatabase) -> AsyncIterator[ParticipantAdapter]:
+    async with harness.open_shipping(await make_database("shipping", harness.MIGRATIONS)) as running:
+        yield ParticipantAdapter(
+            harness=running,
+            valid_command=lambda transaction_id, mode, lease_ms: harness.book(
+                transaction_id, mode=mode, lease_ms=lease_ms
+            ),
+            rejected_command=lambda transaction_id, mode: harness.book(transaction_id, zone="AQ", mode=mode),
+            completion_command=shipping.build_completion_command,
+            empty_result=shipping.ShippingResult(),
+            states={
+                "none": EffectState.NONE,
+                "held": EffectState.HELD,
+                "booked": EffectState.APPLIED,
+                "released": EffectState.APPLIED,
+                "cancelled": EffectState.UNDONE,
+            },
+            status=running.status,
+            service_rules=shipping_choreography.RULES,
+            action_event=lambda order_id: events_pb2.PaymentCharged(checkout=checkout(order_id), payment_id="pay_1"),
+            compensation_event=lambda order_id: events_pb2.CheckoutAborted(order_id=order_id, code="why"),
+        )
+        await running.booked_parcels()
+
+
+@asynccontextmanager
+async def open_payment(make_database: MakeDatabase) -> AsyncIterator[ParticipantAdapter]:
+    database = await make_database("payment", payment_harness.MIGRATIONS)
+    async with payment_harness.open_payment(database, payment_harness.FakePaymentProvider()) as running:
+
+        def charge(transaction_id: str, mode: ExecutionMode, lease_ms: int = LEASE_MS, card: str = "tok_ok") -> Any:
+            initial_payment = new_payment(transaction_id, "ada", payment_harness.PRICE, card, running.clock.now())
+            status = initial_payment.status if mode is IMMEDIATE else PaymentStatus.AUTHORISING
+            return commands.build_charge_command(replace(initial_payment, status=status), mode, lease_ms)
+
+        yield ParticipantAdapter(
+            harness=running,
+            valid_command=charge,
+            rejected_command=lambda transaction_id, mode: charge(transaction_id, mode, card="tok_declined"),
+            completion_command=commands.build_completion_command,
+            empty_result=payment.PaymentResult(),
+            states={
+                "none": EffectState.NONE,
+                "authorised": EffectState.HELD,
+                "charged": EffectState.APPLIED,
+                "declined": EffectState.NONE,
+                "voided": EffectState.UNDONE,
+                "refunded": EffectState.UNDONE,
+            },
+            status=running.status_or_none,
+            service_rules=payment_choreography.RULES,
+            action_event=lambda order_id: events_pb2.StockDeducted(checkout=checkout(order_id)),
+            compensation_event=lambda order_id: events_pb2.ShipmentRejected(order_id=order_id, code="why"),
+            # The authorisation before it is there for all to see.
+            prepared=EffectState.HELD,
+            rolled_back=EffectState.UNDONE,
+            run_follow_up=running.process_pending,
+        )
+        assert sum((await running.ledger()).values()) == 0
+
+
+PARTICIPANT_ADAPTERS: Sequence[Callable[[MakeDatabase], Any]] = (open_inventory, open_payment, open_shipping)

@@ -1,0 +1,35 @@
+"""A coordinator for participants in processes of their own."""
+
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager
+from typing import Any
+
+from dockyard_contracts.coordination.v1 import coordination_pb2, coordination_pb2_grpc
+from tests.integration.edge.servers import serve_grpc
+
+
+class StubCoordinatorServicer(coordination_pb2_grpc.CoordinatorServiceServicer):
+    """Confirms the transactions whose name says so; all are over."""
+
+    async def Resolve(self, request: coordination_pb2.ResolveRequest, context: Any) -> coordination_pb2.ResolveResponse:
+        outcomes = [
+            coordination_pb2.OUTCOME_CONFIRM if name.startswith("yes") else coordination_pb2.OUTCOME_CANCEL
+            for name in request.transaction_ids
+        ]
+        return coordination_pb2.ResolveResponse(outcomes=outcomes)
+
+    async def ListEnded(
+        self, request: coordination_pb2.ListEndedRequest, context: Any
+    ) -> coordination_pb2.ListEndedResponse:
+        return coordination_pb2.ListEndedResponse(transaction_ids=request.transaction_ids)
+
+
+@asynccontextmanager
+async def serve_coordinator() -> AsyncIterator[str]:
+    service = coordination_pb2.DESCRIPTOR.services_by_name["CoordinatorService"].full_name
+
+    def add(server: Any) -> None:
+        coordination_pb2_grpc.add_CoordinatorServiceServicer_to_server(StubCoordinatorServicer(), server)
+
+    async with serve_grpc(service, add) as (address, _):
+        yield address

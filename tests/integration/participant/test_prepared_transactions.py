@@ -1,0 +1,230 @@
+"""Prepared transactions on a real PostgreSQL: a vote survives, an outcome comes once, what is forgotten is found."""
+
+import asyncio
+from collections.abc import AsyncIterator
+from pathlib import Path
+
+import pytest
+import pytest_asyncio
+from asyncpg import PostgresError
+from sqlalchemy import text
+
+from libs.kernel.errors import DockyardError, InDoubtError, LockTimeoutError, RejectedError, UnavailableError
+from libs.participant.prepare_manager import PrepareManager
+from libs.participant.prepared_transactions import PreparedTransactions
+from libs.runtime.connection import Connection
+from libs.runtime.database import Database
+from libs.runtime.sql import LockingQuery, text_arrays
+from tests.conftest import MakeDatabase
+from tests.fakes.manual_clock import ManualClock
+from tests.servers import private_postgres
+from tests.waiting import until
+
+
+@pytest_asyncio.fixture
+async def database(make_database: MakeDatabase) -> AsyncIterator[Database]:
+    database = Database.open(await make_database("prepared"), 4, "test")
+    async with database.transaction() as connection:
+        await connection.execute(text("CREATE TABLE votes (name text PRIMARY KEY)"))
+    yield database
+    await database.close()
+
+
+@pytest.fixture
+def prepared(database: Database) -> PreparedTransactions:
+    return PreparedTransactions(database, "test")
+
+
+async def write(connection: Connection, name: str, *, votes_yes: bool = True) -> tuple[str, bool]:
+    await connection.execute(text("INSERT INTO votes VALUES (:name)"), {"name": name})
+    return name, votes_yes
+
+
+async def names(database: Database) -> list[str]:
+    async with database.read() as connection:
+        return list((await connection.execute(text("SELECT name FROM votes ORDER BY 1"))).column())
+
+
+async def test_prepared_writes_are_visible_only_after_commit(
+    database: Database, prepared: PreparedTransactions
+) -> None:
+    assert await prepared.prepare("o1", lambda connection: write(connection, "lamp")) == "lamp"
+    assert await names(database) == []
+    assert await prepared.commit("o1") is True
+    assert await names(database) == ["lamp"]
+    assert await prepared.commit("o1") is False
+
+
+async def test_rollback_discards_prepared_writes(database: Database, prepared: PreparedTransactions) -> None:
+    await prepared.prepare("o1", lambda connection: write(connection, "lamp"))
+    assert await prepared.roll_back("o1") is True
+    assert await prepared.roll_back("o1") is False
+    assert await names(database) == []
+
+
+async def test_repeated_prepare_does_not_run_the_work_again(prepared: PreparedTransactions) -> None:
+    assert await prepared.prepare("o1", lambda connection: write(connection, "lamp")) == "lamp"
+    assert await prepared.prepare("o1", lambda connection: write(connection, "rope")) is None
+    await prepared.roll_back("o1")
+
+
+async def test_no_vote_commits_immediately(database: Database, prepared: PreparedTransactions) -> None:
+    assert await prepared.prepare("o1", lambda connection: write(connection, "no", votes_yes=False)) == "no"
+    assert await names(database) == ["no"]
+    assert await prepared.commit("o1") is False
+
+
+async def test_failed_work_is_rolled_back(database: Database, prepared: PreparedTransactions) -> None:
+    async def reject(connection: Connection) -> tuple[str, bool]:
+        await write(connection, "lamp")
+        raise RejectedError("none left")
+
+    with pytest.raises(RejectedError):
+        await prepared.prepare("o1", reject)
+    assert await names(database) == []
+    assert await prepared.commit("o1") is False
+
+
+async def test_a_vote_whose_connection_was_lost_is_in_doubt(prepared: PreparedTransactions) -> None:
+    async def drop_connection(connection: Connection) -> tuple[str, bool]:
+        connection._driver.terminate()
+        return "lamp", True
+
+    with pytest.raises(InDoubtError):
+        await prepared.prepare("o1", drop_connection)
+
+
+async def test_prepare_blocked_by_a_prepared_transaction_is_retriable(prepared: PreparedTransactions) -> None:
+    await prepared.prepare("o1", lambda connection: write(connection, "lamp"))
+    with pytest.raises(UnavailableError):
+        await prepared.prepare("o2", lambda connection: write(connection, "lamp"), lock_timeout_ms=100)
+    await prepared.roll_back("o1")
+    assert await prepared.prepare("o2", lambda connection: write(connection, "lamp")) == "lamp"
+    await prepared.roll_back("o2")
+
+
+async def test_overdue_prepared_transactions_are_listed(database: Database, prepared: PreparedTransactions) -> None:
+    await prepared.prepare("o1", lambda connection: write(connection, "lamp"))
+    assert await prepared.list_overdue(0.0, 10) == ["o1"]
+    assert await prepared.list_overdue(60.0, 10) == []
+    assert await PreparedTransactions(database, "another").list_overdue(0.0, 10) == []
+    await prepared.roll_back("o1")
+
+
+@pytest_asyncio.fixture
+async def database_without_2pc(server_directory: Path) -> AsyncIterator[Database]:
+    """A server as PostgreSQL comes: it allows no prepared transactions."""
+    with private_postgres(server_directory, "reluctant", max_prepared_transactions="0") as url:
+        database = Database.open(url, 1, "test")
+        yield database
+        await database.close()
+
+
+async def test_a_server_without_prepared_transactions_rejects_the_vote(database_without_2pc: Database) -> None:
+    async def vote_yes(_: Connection) -> tuple[str, bool]:
+        return "lamp", True
+
+    prepared = PreparedTransactions(database_without_2pc, "test")
+    with pytest.raises(RejectedError, match="max_prepared_transactions = 0"):
+        await prepared.prepare("o1", vote_yes)
+    assert await prepared.roll_back("o1") is False
+
+
+async def test_orm_writes_are_prepared_with_the_transaction(database: Database, prepared: PreparedTransactions) -> None:
+    async def vote(connection: Connection) -> tuple[str, bool]:
+        await connection.session.execute(text("INSERT INTO votes VALUES ('lamp')"))
+        return "lamp", True
+
+    await prepared.prepare("o1", vote)
+    assert await names(database) == []
+    await prepared.commit("o1")
+    assert await names(database) == ["lamp"]
+
+
+class PrepareHarness:
+    """Prepares that want rows of one table; `name` begins with the row that it wants."""
+
+    def __init__(self, database: Database, prepared: PreparedTransactions) -> None:
+        self.clock = ManualClock()
+        self.work_seconds = 0.0
+        self.timed_out: list[str] = []
+        self._database = database
+        self.prepare_manager: PrepareManager[str, str] = PrepareManager(
+            prepared, "votes", self._vote, lambda _: "yes, again", str, 1, self.clock.monotonic
+        )
+
+    async def _vote(self, connection: Connection, name: str, wait_for_locks: bool) -> tuple[str | DockyardError, bool]:
+        row = name[0]
+        try:
+            _, locked = await LOCK_VOTES.lock_rows(connection, {"names": [row]}, wait_for_locks=wait_for_locks)
+        except PostgresError:
+            self.timed_out.append(name)
+            raise
+        if locked:
+            return LockTimeoutError.for_row(row), False
+        self.clock.advance(self.work_seconds)
+        return "yes", True
+
+    async def has_lock_waiter(self) -> bool:
+        async with self._database.read() as connection:
+            return bool(await connection.scalar(text("SELECT count(*) FROM pg_locks WHERE NOT granted")))
+
+
+LOCK_VOTES = LockingQuery(
+    "SELECT name FROM votes WHERE name = ANY(:names) ORDER BY name", text_arrays("names"), of="votes"
+)
+
+
+@pytest_asyncio.fixture
+async def harness(database: Database, prepared: PreparedTransactions) -> PrepareHarness:
+    async with database.transaction() as connection:
+        await connection.execute(text("INSERT INTO votes VALUES ('a'), ('b')"))
+    return PrepareHarness(database, prepared)
+
+
+async def test_lock_waiters_do_not_block_the_holder_or_other_rows(harness: PrepareHarness) -> None:
+    prepare_manager = harness.prepare_manager
+    assert await prepare_manager.prepare("a1") == "yes"
+    async with asyncio.TaskGroup() as group:
+        waiting = [group.create_task(prepare_manager.prepare(name)) for name in ("a2", "a3")]
+        await until(harness.has_lock_waiter)
+        # Its answer was lost, so it is asked again.
+        assert await prepare_manager.prepare("a1") == "yes, again"
+        assert await prepare_manager.prepare("b1") == "yes"
+        assert not harness.timed_out, "they got their turn only after somebody had given up"
+        for name in ("a1", "a2", "a3"):
+            await prepare_manager.commit(name)
+            await asyncio.wait(waiting, return_when=asyncio.FIRST_COMPLETED)
+            waiting = [task for task in waiting if not task.done()] or waiting
+    await prepare_manager.commit("b1")
+
+
+async def test_oldest_waiting_prepare_gets_the_row_first(harness: PrepareHarness) -> None:
+    prepare_manager, prepared_order = harness.prepare_manager, []
+
+    async def vote(name: str) -> None:
+        await prepare_manager.prepare(name)
+        prepared_order.append(name)
+        await prepare_manager.commit(name)
+
+    await prepare_manager.prepare("a0")
+    async with asyncio.TaskGroup() as group:
+        group.create_task(vote("a5"))
+        await until(harness.has_lock_waiter)
+        for name in ("a4", "a2", "a3", "a1"):
+            group.create_task(vote(name))
+        await asyncio.sleep(0)
+        # One at a time is asked which row it wants: this one after those.
+        assert await prepare_manager.prepare("b1") == "yes"
+        await prepare_manager.commit("a0")
+    assert prepared_order == ["a5", "a1", "a2", "a3", "a4"]
+    await prepare_manager.commit("b1")
+
+
+async def test_prepare_past_its_deadline_holds_no_locks(harness: PrepareHarness) -> None:
+    harness.work_seconds = 5.0
+    with pytest.raises(UnavailableError) as error:
+        await harness.prepare_manager.prepare("a1", deadline_at=harness.clock.monotonic() + 5.0)
+    assert error.value.code == "deadline-exceeded"
+    assert await harness.prepare_manager.prepare("a2") == "yes"
+    await harness.prepare_manager.commit("a2")

@@ -1,0 +1,42 @@
+"""The payment service as its process builds it, on real sockets."""
+
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager
+from dataclasses import dataclass
+from typing import Any
+
+import httpx
+
+from dockyard_contracts.payment.v1 import payment_pb2_grpc
+from services.payment.config import PaymentSettings
+from services.payment.main import PROCESS
+from tests.card_keys import PRIVATE_KEY
+from tests.integration.edge.servers import serve_components
+
+# How long the slow card lets everybody wait.
+SLOW_CARD_DELAY_SECONDS = 0.6
+# After which some do not wait for it.
+SHORT_RESPONSE_TIMEOUT_SECONDS = 0.25
+
+
+@dataclass(frozen=True, slots=True)
+class PaymentClients:
+    http: httpx.AsyncClient
+    # Known to type checkers only.
+    stub: "payment_pb2_grpc.PaymentServiceAsyncStub"
+
+
+@asynccontextmanager
+async def serve_payment(database_url: str, psp_url: str, **settings: Any) -> AsyncIterator[PaymentClients]:
+    """Both entrances of the service, and its loops; a batch is answered when all of it is, however busy the machine."""
+    overrides = {"batch_response_timeout_seconds": 10.0, **settings}
+    payment_settings = PaymentSettings(
+        database_url=database_url,
+        http_port=1,
+        admin_http_port=1,
+        psp_url=psp_url,
+        card_private_keys=PRIVATE_KEY,
+        **overrides,
+    )
+    async with PROCESS.build(payment_settings) as components, serve_components(components) as (client, channel):
+        yield PaymentClients(client, payment_pb2_grpc.PaymentServiceStub(channel))

@@ -1,0 +1,370 @@
+"""The service over REST and gRPC, with the real processor behind it."""
+
+from typing import Any
+
+import httpx
+import pytest
+
+from dockyard_contracts.kernel.v1 import kernel_pb2
+from dockyard_contracts.participant.v1 import participant_pb2
+from dockyard_contracts.payment.v1 import payment_pb2
+from libs.edge.grpc_client import call_unary
+from libs.kernel.errors import DockyardError, InvalidRequestError, NotFoundError, RejectedError
+from services.payment.domain import derive_payment_id
+from tests.card_keys import ENCRYPTOR
+from tests.conftest import MakeDatabase
+from tests.integration.edge.servers import closed_port
+from tests.integration.payment.api_harness import PaymentClients, serve_payment
+from tests.integration.payment.harness import MIGRATIONS
+from tests.waiting import WAIT_TIMEOUT_SECONDS
+
+DO, UNDO, CONFIRM = (
+    participant_pb2.OPERATION_DO,
+    participant_pb2.OPERATION_UNDO,
+    participant_pb2.OPERATION_CONFIRM,
+)
+
+
+# REST.
+
+
+async def post(payment: PaymentClients, path: str, body: Any = None, key: str = "k") -> httpx.Response:
+    return await payment.http.post(path, json=body, headers={"Idempotency-Key": key} if key else {})
+
+
+def payment_body(card: str = "tok_ok", amount: int = 4900, **extra: str) -> dict[str, Any]:
+    return {
+        "account_id": "ada",
+        "amount": {"minor_units": amount, "currency": "EUR"},
+        "card_token": card,
+        **extra,
+    }
+
+
+def parse_problem(response: httpx.Response) -> tuple[int, str]:
+    assert response.headers["Content-Type"] == "application/problem+json"
+    return response.status_code, response.json()["code"]
+
+
+async def provider_net_amounts(psp: httpx.AsyncClient) -> list[int]:
+    """What the processor took and kept of each charge."""
+    charges = (await psp.get("/v1/charges")).json()["charges"]
+    return [item["amount_minor"] - item["refunded_minor"] for item in charges if item["status"] == "captured"]
+
+
+async def test_a_charge_over_rest_is_made_once_and_can_be_read(payment: PaymentClients, psp: httpx.AsyncClient) -> None:
+    created, replayed = (
+        await post(payment, "/v1/payments", payment_body()),
+        await post(payment, "/v1/payments", payment_body()),
+    )
+    assert created.status_code == replayed.status_code == 201
+    body = created.json()
+    assert body == replayed.json() == (await payment.http.get(f"/v1/payments/{body['payment_id']}")).json()
+    assert (body["status"], body["transaction_id"]) == ("charged", "key:k")
+    assert "card_token" not in body
+    assert await provider_net_amounts(psp) == [4900]
+
+
+async def test_a_refund_over_rest_shows_on_the_statement(payment: PaymentClients, psp: httpx.AsyncClient) -> None:
+    created = (await post(payment, "/v1/payments", payment_body(transaction_id="t1"))).json()
+    for key in ("r1", "r2"):
+        refund = await post(payment, "/v1/transactions/t1/refund", key=key)
+        assert refund.json() == {
+            "transaction_id": "t1",
+            "payment_id": created["payment_id"],
+            "amount": {"minor_units": 4900, "currency": "EUR"},
+        }
+    postings = (await payment.http.get("/v1/accounts/ada/postings")).json()["postings"]
+    assert [(item["memo"], item["amount"]["minor_units"]) for item in postings] == [("refund", -4900), ("charge", 4900)]
+    account = (await payment.http.get("/v1/accounts/ada")).json()
+    assert account == {"account_id": "ada", "name": "ada", "charged": {"minor_units": 0, "currency": "EUR"}}
+    assert await provider_net_amounts(psp) == [0]
+
+
+async def test_default_transaction_id_can_be_used_for_the_refund(payment: PaymentClients) -> None:
+    created = await post(payment, "/v1/payments", payment_body(), key="8e03978e-40d5")
+    refund = await post(payment, "/v1/transactions/key:8e03978e-40d5/refund", key="r")
+    assert refund.json()["payment_id"] == created.json()["payment_id"]
+
+
+@pytest.mark.parametrize(
+    ("card", "code"),
+    [("tok_declined", "card-declined"), ("tok_insufficient", "insufficient-funds"), ("tok_nope", "unknown-card")],
+)
+async def test_decline_is_replayed_on_retry(payment: PaymentClients, card: str, code: str) -> None:
+    for _ in range(2):
+        assert parse_problem(await post(payment, "/v1/payments", payment_body(card))) == (409, code)
+    declined = await payment.http.get(f"/v1/payments/{derive_payment_id('key:k', 'charge')}")
+    assert (declined.json()["status"], declined.json()["decline_code"]) == ("declined", code)
+    refund = await post(payment, "/v1/transactions/key:k/refund", key="r")
+    assert refund.json() == {"transaction_id": "key:k", "payment_id": "", "amount": None}
+
+
+@pytest.mark.parametrize("card", ["tok_slow", "tok_flaky", "tok_lost_response", "tok_rate_limited"])
+async def test_card_with_transient_failures_is_charged_once(
+    payment: PaymentClients, psp: httpx.AsyncClient, card: str
+) -> None:
+    assert (await post(payment, "/v1/payments", payment_body(card))).status_code == 201
+    assert await provider_net_amounts(psp) == [4900]
+
+
+async def test_idempotency_key_reuse_is_rejected(payment: PaymentClients) -> None:
+    await post(payment, "/v1/payments", payment_body())
+    assert parse_problem(await post(payment, "/v1/payments", payment_body(amount=1))) == (422, "idempotency-key-reused")
+    await post(payment, "/v1/accounts", {"account_id": "bob", "name": "Bob"})
+    other = await post(payment, "/v1/accounts", {"account_id": "bob", "name": "Mallory"})
+    assert parse_problem(other) == (422, "idempotency-key-reused")
+    assert (await payment.http.get("/v1/accounts/bob")).json()["name"] == "Bob"
+
+
+async def test_every_post_requires_an_idempotency_key(payment: PaymentClients) -> None:
+    for path in ("/v1/payments", "/v1/accounts", "/v1/transactions/t1/refund"):
+        assert parse_problem(await post(payment, path, {}, key="")) == (400, "idempotency-key-missing")
+
+
+INVALID_BODIES: tuple[dict[str, Any], ...] = (
+    {},
+    payment_body(amount=0),
+    payment_body(amount=10**12 + 1),
+    payment_body(card=""),
+    payment_body(card="a\0b"),
+    payment_body(card="x" * 65),
+    payment_body(transaction_id="a b"),
+    payment_body(tip="1"),
+    payment_body() | {"account_id": "ada\0"},
+    payment_body() | {"amount": {"minor_units": 1, "currency": "eur"}},
+)
+
+
+async def test_invalid_payment_body_is_rejected(payment: PaymentClients) -> None:
+    for body in INVALID_BODIES:
+        assert parse_problem(await post(payment, "/v1/payments", body)) == (422, "invalid-request"), body
+
+
+INVALID_PATHS = (
+    "/v1/accounts/a%00b",
+    "/v1/accounts/ada/postings?page_size=0",
+    "/v1/accounts/ada/postings?page_size=201",
+    "/v1/accounts/ada/postings?page_token=!",
+    "/v1/accounts/ada/postings?page_token=AA",
+    "/v1/payments/%00",
+    f"/v1/payments/{'x' * 65}",
+)
+
+
+async def test_invalid_path_or_query_is_rejected(payment: PaymentClients) -> None:
+    await post(payment, "/v1/payments", payment_body())
+    for path in INVALID_PATHS:
+        assert (await payment.http.get(path)).status_code in {400, 422}, path
+
+
+async def test_account_name_with_control_character_is_rejected(payment: PaymentClients) -> None:
+    response = await post(payment, "/v1/accounts", {"account_id": "ada", "name": "Ada\0"})
+    assert parse_problem(response) == (422, "invalid-request")
+
+
+async def test_unknown_account_or_payment_returns_404(payment: PaymentClients) -> None:
+    for path in ("/v1/accounts/nobody", "/v1/accounts/nobody/postings", "/v1/payments/pay_none"):
+        assert parse_problem(await payment.http.get(path)) == (404, "not-found")
+
+
+async def test_early_refund_blocks_a_later_charge(payment: PaymentClients) -> None:
+    assert (await post(payment, "/v1/transactions/t1/refund")).json()["payment_id"] == ""
+    assert parse_problem(await post(payment, "/v1/payments", payment_body(transaction_id="t1"))) == (
+        409,
+        "already-compensated",
+    )
+
+
+# gRPC, as people use it.
+
+EUR_49 = kernel_pb2.Money(minor_units=4900, currency="EUR")
+
+
+def charge_request(transaction_id: str = "t1", card: str = "tok_ok") -> payment_pb2.ChargeRequest:
+    return payment_pb2.ChargeRequest(transaction_id=transaction_id, account_id="ada", amount=EUR_49, card_token=card)
+
+
+async def test_grpc_account_charge_and_refund_flow(payment: PaymentClients) -> None:
+    stub = payment.stub
+    account = await call_unary(
+        stub.OpenAccount,
+        payment_pb2.OpenAccountRequest(idempotency_key="k", account_id="ada", name="Ada Lovelace"),
+        5,
+    )
+    assert account.account.name == "Ada Lovelace"
+    charged = (await call_unary(stub.Charge, charge_request(), WAIT_TIMEOUT_SECONDS)).charged
+    assert (await call_unary(stub.Charge, charge_request(), WAIT_TIMEOUT_SECONDS)).charged == charged
+    fetched = (
+        await call_unary(
+            stub.GetPayment, payment_pb2.GetPaymentRequest(payment_id=charged.payment_id), WAIT_TIMEOUT_SECONDS
+        )
+    ).payment
+    assert (fetched.status, fetched.amount) == (payment_pb2.PAYMENT_STATUS_CHARGED, EUR_49)
+    refunded = (
+        await call_unary(stub.Refund, payment_pb2.RefundRequest(transaction_id="t1"), WAIT_TIMEOUT_SECONDS)
+    ).refunded
+    assert (refunded.payment_id, refunded.amount) == (charged.payment_id, EUR_49)
+    pages = []
+    token = ""
+    while True:
+        page = await call_unary(
+            stub.ListPostings, payment_pb2.ListPostingsRequest(account_id="ada", page_size=1, page_token=token), 5
+        )
+        pages.append([(posting.memo, posting.amount.minor_units) for posting in page.postings])
+        if not (token := page.next_page_token):
+            break
+    assert pages == [[("refund", -4900)], [("charge", 4900)]]
+    balance = (
+        await call_unary(stub.GetAccount, payment_pb2.GetAccountRequest(account_id="ada"), WAIT_TIMEOUT_SECONDS)
+    ).account
+    assert balance.charged == kernel_pb2.Money(minor_units=0, currency="EUR")
+
+
+GRPC_ERROR_CASES: tuple[tuple[str, Any, type[DockyardError]], ...] = (
+    ("Charge", payment_pb2.ChargeRequest(), InvalidRequestError),
+    ("Charge", charge_request("a\0b"), InvalidRequestError),
+    ("Charge", charge_request(card="x" * 65), InvalidRequestError),
+    ("Charge", charge_request(card="tok_declined"), RejectedError),
+    ("Refund", payment_pb2.RefundRequest(), InvalidRequestError),
+    ("GetPayment", payment_pb2.GetPaymentRequest(payment_id="\0"), InvalidRequestError),
+    ("GetPayment", payment_pb2.GetPaymentRequest(payment_id="none"), NotFoundError),
+    ("GetAccount", payment_pb2.GetAccountRequest(account_id="none"), NotFoundError),
+    ("ListPostings", payment_pb2.ListPostingsRequest(account_id="none"), NotFoundError),
+    ("ListPostings", payment_pb2.ListPostingsRequest(account_id="ada", page_size=-1), InvalidRequestError),
+    ("OpenAccount", payment_pb2.OpenAccountRequest(account_id="ada", name="Ada"), InvalidRequestError),
+    ("OpenAccount", payment_pb2.OpenAccountRequest(idempotency_key="k", account_id="ada"), InvalidRequestError),
+)
+
+
+async def test_grpc_errors_map_to_platform_errors(payment: PaymentClients) -> None:
+    for method, message, error in GRPC_ERROR_CASES:
+        with pytest.raises(error):
+            await call_unary(getattr(payment.stub, method), message, WAIT_TIMEOUT_SECONDS)
+
+
+# gRPC, as coordinators use it.
+
+
+def build_command(
+    transaction_id: str,
+    operation: participant_pb2.Operation.ValueType = DO,
+    card: str = "tok_ok",
+    **context: Any,
+) -> payment_pb2.Command:
+    fields: dict[str, Any] = {"transaction_id": transaction_id, "step": "charge", "operation": operation} | context
+    command_context = participant_pb2.CommandContext(**fields)
+    if operation == UNDO:
+        return payment_pb2.Command(context=command_context, refund=payment_pb2.RefundCharge())
+    if operation == CONFIRM:
+        return payment_pb2.Command(context=command_context, capture=payment_pb2.CaptureCharge())
+    charge = payment_pb2.ChargeCard(account_id="ada", amount=EUR_49, card=card)
+    return payment_pb2.Command(context=command_context, charge=charge)
+
+
+async def execute_batch(payment: PaymentClients, *commands: payment_pb2.Command) -> list[str]:
+    """Each result in a word."""
+    request = payment_pb2.ExecuteBatchRequest(commands=commands)
+    return [
+        _summarise_result(result)
+        for result in (await call_unary(payment.stub.ExecuteBatch, request, WAIT_TIMEOUT_SECONDS)).results
+    ]
+
+
+def _summarise_result(result: payment_pb2.Result) -> str:
+    kind = result.WhichOneof("result")
+    assert kind is not None
+    match kind:
+        case "rejected":
+            return result.rejected.code
+        case "fault":
+            return (
+                f"{result.fault.code} {participant_pb2.FaultKind.Name(result.fault.kind).removeprefix('FAULT_KIND_')}"
+            )
+        case "refunded" | "captured" if not getattr(result, kind).payment_id:
+            return f"nothing {kind}"
+        case _:
+            return kind
+
+
+async def retry_until_finished(payment: PaymentClients, request: payment_pb2.Command) -> str:
+    while (summary := (await execute_batch(payment, request))[0]).startswith("request-in-progress"):
+        pass
+    return summary
+
+
+async def test_slow_card_does_not_block_its_batch(
+    short_timeout_payment: PaymentClients, psp: httpx.AsyncClient
+) -> None:
+    commands = [build_command("t1"), build_command("t2", card="tok_slow"), build_command("t3", card="tok_declined")]
+    assert (await execute_batch(short_timeout_payment, *commands))[1] == "request-in-progress IN_DOUBT"
+    results = [await retry_until_finished(short_timeout_payment, item) for item in (commands[0], commands[2])]
+    assert results == ["charged", "card-declined"]
+    assert await retry_until_finished(short_timeout_payment, build_command("t2", card="tok_slow")) == "charged"
+    assert await provider_net_amounts(psp) == [4900, 4900]
+
+
+async def test_fault_includes_retry_after(short_timeout_payment: PaymentClients) -> None:
+    request = payment_pb2.ExecuteBatchRequest(commands=[build_command("t1", card="tok_slow")])
+    fault = (await call_unary(short_timeout_payment.stub.ExecuteBatch, request, WAIT_TIMEOUT_SECONDS)).results[0].fault
+    assert fault.retry_after_ms == 250
+    await retry_until_finished(short_timeout_payment, build_command("t1", card="tok_slow"))
+
+
+async def test_refund_during_an_in_flight_charge_is_applied(
+    short_timeout_payment: PaymentClients, psp: httpx.AsyncClient
+) -> None:
+    assert await execute_batch(short_timeout_payment, build_command("t1", card="tok_slow")) == [
+        "request-in-progress IN_DOUBT"
+    ]
+    assert await retry_until_finished(short_timeout_payment, build_command("t1", UNDO)) == "refunded"
+    assert await provider_net_amounts(psp) == [0]
+    replayed = [
+        await retry_until_finished(short_timeout_payment, item)
+        for item in (build_command("t1", card="tok_slow"), build_command("t1", UNDO))
+    ]
+    assert replayed == ["charged", "refunded"]
+
+
+async def test_batch_results_are_in_command_order(payment: PaymentClients) -> None:
+    cards = ["tok_ok", "tok_declined", "tok_insufficient", "tok_nope"] * 10
+    commands = [build_command(f"t{number}", card=card) for number, card in enumerate(cards)]
+    assert (
+        await execute_batch(payment, *commands)
+        == ["charged", "card-declined", "insufficient-funds", "unknown-card"] * 10
+    )
+
+
+async def test_card_encrypted_for_another_order_is_rejected_permanently(payment: PaymentClients) -> None:
+    encrypted = ENCRYPTOR.encrypt("tok_ok", "t1")
+    for mode in participant_pb2.ExecutionMode.values():
+        stolen_card_command = build_command(f"thief-{mode}", card=encrypted, mode=mode)
+        assert [await execute_batch(payment, stolen_card_command) for _ in range(2)] == [["card-decryption-failed"]] * 2
+        assert await execute_batch(payment, build_command(f"thief-{mode}", UNDO, mode=mode)) == ["nothing refunded"]
+    assert await execute_batch(payment, build_command("t1", card=encrypted)) == ["charged"]
+
+
+async def test_invalid_command_does_not_fail_its_batch(payment: PaymentClients) -> None:
+    mismatched = payment_pb2.Command(
+        context=participant_pb2.CommandContext(transaction_id="t1", step="charge", operation=UNDO),
+        charge=payment_pb2.ChargeCard(account_id="ada", amount=EUR_49, card="tok_ok"),
+    )
+    results = await execute_batch(
+        payment,
+        mismatched,
+        payment_pb2.Command(),
+        build_command("a\0b"),
+        build_command("t2", step="a\0b"),
+        build_command("t3", UNDO),
+        build_command("t4"),
+    )
+    assert results == ["invalid-request"] * 4 + ["nothing refunded", "charged"]
+
+
+async def test_commands_are_in_doubt_while_the_provider_is_unreachable(make_database: MakeDatabase) -> None:
+    database = await make_database("payment", MIGRATIONS)
+    with closed_port() as port:
+        async with serve_payment(database, f"http://127.0.0.1:{port}") as payment:
+            assert (await execute_batch(payment, build_command("t1")))[0].endswith(" IN_DOUBT")
+            assert (await execute_batch(payment, build_command("t1", UNDO)))[0].endswith(" IN_DOUBT")
+            assert parse_problem(await post(payment, "/v1/payments", payment_body())) == (504, "provider-unreachable")

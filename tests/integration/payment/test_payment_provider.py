@@ -1,0 +1,471 @@
+"""What the port Processor promises, held by the HTTP client against the real processor, and by the tests' own."""
+
+import asyncio
+from collections.abc import AsyncIterator, Awaitable, Callable
+from contextlib import asynccontextmanager
+from datetime import UTC, datetime
+
+import httpx
+import pytest
+import pytest_asyncio
+from msgspec.structs import replace
+
+from libs.kernel.errors import InDoubtError, RejectedError, UnavailableError
+from libs.kernel.money import Money
+from libs.resilience.call_policy import CallPolicy
+from libs.resilience.circuit_breaker import CircuitBreaker
+from services.payment.adapters.payment_provider import (
+    ATTEMPTS_MAX,
+    BREAKER_CONFIG,
+    RESPONSE_BYTES_MAX,
+    HttpPaymentProvider,
+)
+from services.payment.domain import (
+    ChargeApproval,
+    ChargeDecline,
+    Payment,
+    PaymentStatus,
+    ProviderVerdict,
+    VoidedBeforeAuthorisation,
+    derive_payment_id,
+)
+from services.payment.ports import ManualActionRequiredError, PaymentProvider
+from services.psp.domain import SimulatedBehaviour, choose_behaviour
+from tests.card_keys import ENCRYPTOR, PRIVATE_KEY
+from tests.conftest import MakeDatabase
+from tests.fakes.manual_clock import ManualClock
+from tests.integration.edge.servers import closed_port
+from tests.integration.payment.harness import PRICE, AutoAdvancingClock, FakePaymentProvider
+from tests.integration.psp.api_harness import MIGRATIONS, serve_psp
+from tests.tracing import in_trace
+from tests.waiting import WAIT_TIMEOUT_SECONDS
+
+Responder = Callable[[asyncio.StreamWriter], Awaitable[None]]
+
+
+def build_payment(transaction_id: str = "t1", card: str = "tok_ok") -> Payment:
+    return Payment(
+        payment_id=derive_payment_id(transaction_id, "charge"),
+        transaction_id=transaction_id,
+        step="charge",
+        account_id="ada",
+        amount=PRICE,
+        card=card,
+        status=PaymentStatus.CHARGING,
+        created_at=datetime(2026, 1, 31, tzinfo=UTC),
+    )
+
+
+@asynccontextmanager
+async def open_provider(
+    url: str, *, timeout_seconds: float = WAIT_TIMEOUT_SECONDS, in_flight_max: int = 8
+) -> AsyncIterator[HttpPaymentProvider]:
+    # Retries do not wait, and the breaker never forgets a call or ends its open period.
+    breaker = CircuitBreaker("card processor", BREAKER_CONFIG, ManualClock())
+    policy = CallPolicy("card processor", AutoAdvancingClock(), breaker=breaker, calls_max=in_flight_max)
+    provider = HttpPaymentProvider(url, PRIVATE_KEY, timeout_seconds, policy)
+    try:
+        yield provider
+    finally:
+        await provider.close()
+
+
+@pytest_asyncio.fixture
+async def psp(make_database: MakeDatabase) -> AsyncIterator[httpx.AsyncClient]:
+    async with serve_psp(await make_database("psp", MIGRATIONS)) as client:
+        yield client
+
+
+@pytest_asyncio.fixture(params=["http", "scripted"])
+async def provider(request: pytest.FixtureRequest, psp: httpx.AsyncClient) -> AsyncIterator[PaymentProvider]:
+    if request.param == "scripted":
+        yield FakePaymentProvider()
+    else:
+        async with open_provider(str(psp.base_url)) as http_provider:
+            yield http_provider
+
+
+# What both promise.
+
+
+async def test_charge_is_idempotent(provider: PaymentProvider) -> None:
+    verdict = await provider.charge(build_payment())
+    assert isinstance(verdict, ChargeApproval)
+    assert await provider.charge(build_payment()) == verdict
+    assert await provider.charge(build_payment("t2")) != verdict
+
+
+async def test_declined_card_returns_a_decline_with_its_reason(provider: PaymentProvider) -> None:
+    for _ in range(2):
+        verdict = await provider.charge(build_payment(card="tok_declined"))
+        assert verdict == ChargeDecline("card-declined", "the issuer declined the card")
+
+
+async def test_refund_is_idempotent(provider: PaymentProvider) -> None:
+    verdict = await provider.charge(build_payment())
+    assert isinstance(verdict, ChargeApproval)
+    charged = replace(build_payment(), status=PaymentStatus.REFUNDING, provider_reference=verdict.reference)
+    await provider.refund(charged)
+    await provider.refund(charged)
+    assert await provider.charge(build_payment()) == verdict
+
+
+async def authorise_payment(provider: PaymentProvider, transaction_id: str = "t1") -> Payment:
+    """A payment as it is once its authorisation is known."""
+    pending = replace(build_payment(transaction_id), status=PaymentStatus.AUTHORISING)
+    verdict = await provider.authorise(pending)
+    assert isinstance(verdict, ChargeApproval)
+    return replace(pending, status=PaymentStatus.AUTHORISED, provider_reference=verdict.reference)
+
+
+async def test_authorise_and_capture_are_idempotent_and_refundable(provider: PaymentProvider) -> None:
+    authorised = await authorise_payment(provider)
+    assert await authorise_payment(provider) == authorised
+    for _ in range(2):
+        await provider.capture(authorised)
+    assert await authorise_payment(provider) == authorised
+    await provider.refund(replace(authorised, status=PaymentStatus.REFUNDING))
+
+
+async def test_a_declined_card_is_not_authorised(provider: PaymentProvider) -> None:
+    for _ in range(2):
+        verdict = await provider.authorise(
+            replace(build_payment(card="tok_declined"), status=PaymentStatus.AUTHORISING)
+        )
+        assert verdict == ChargeDecline("card-declined", "the issuer declined the card")
+
+
+async def test_voided_authorisation_stays_voided(provider: PaymentProvider) -> None:
+    authorised = await authorise_payment(provider)
+    for _ in range(2):
+        await provider.void(authorised)
+    assert await provider.authorise(authorised) == VoidedBeforeAuthorisation()
+
+
+async def test_early_void_blocks_a_later_authorisation(provider: PaymentProvider) -> None:
+    late = replace(build_payment(), status=PaymentStatus.AUTHORISING)
+    await provider.void(late)
+    assert await provider.authorise(late) == VoidedBeforeAuthorisation()
+
+
+# What the cards do to the one over HTTP.
+
+
+def find_flaky_transaction(first: SimulatedBehaviour) -> str:
+    """One whose flaky card begins like this, and then drops the connection or not, as it likes."""
+    names = (f"t{number}" for number in range(99))
+    return next(name for name in names if choose_behaviour("tok_flaky", derive_payment_id(name, "charge"), 0) is first)
+
+
+@pytest.mark.parametrize("card", ["tok_ok", "tok_slow", "tok_lost_response", "tok_rate_limited"])
+async def test_card_with_transient_failures_is_charged_once(psp: httpx.AsyncClient, card: str) -> None:
+    async with open_provider(str(psp.base_url)) as provider:
+        assert isinstance(await provider.charge(build_payment(card=card)), ChargeApproval)
+    assert len((await psp.get("/v1/charges")).json()["charges"]) == 1
+
+
+@pytest.mark.parametrize("first", [SimulatedBehaviour.FAIL, SimulatedBehaviour.HANG_UP])
+async def test_a_flaky_card_is_charged_once(psp: httpx.AsyncClient, first: SimulatedBehaviour) -> None:
+    async with open_provider(str(psp.base_url)) as provider:
+        assert isinstance(
+            await provider.charge(build_payment(find_flaky_transaction(first), "tok_flaky")), ChargeApproval
+        )
+    assert len((await psp.get("/v1/charges")).json()["charges"]) == 1
+
+
+async def test_unknown_card_is_declined(psp: httpx.AsyncClient) -> None:
+    async with open_provider(str(psp.base_url)) as provider:
+        verdict = await provider.charge(build_payment(card="tok_nope"))
+    assert isinstance(verdict, ChargeDecline)
+    assert (verdict.code, verdict.message) == ("unknown-card", "there is no card '…'")
+
+
+async def test_encrypted_card_is_bound_to_its_transaction(psp: httpx.AsyncClient) -> None:
+    encrypted = ENCRYPTOR.encrypt("tok_ok", "t1")
+    async with open_provider(str(psp.base_url)) as provider:
+        assert isinstance(await provider.charge(build_payment("t1", encrypted)), ChargeApproval)
+        for operation in (provider.charge, provider.authorise):
+            with pytest.raises(RejectedError) as exc_info:
+                await operation(build_payment("t2", encrypted))
+            assert exc_info.value.code == "card-decryption-failed"
+    assert len((await psp.get("/v1/charges")).json()["charges"]) == 1
+
+
+async def test_idempotency_key_reuse_is_in_doubt(psp: httpx.AsyncClient) -> None:
+    async with open_provider(str(psp.base_url)) as provider:
+        await provider.charge(build_payment())
+        with pytest.raises(InDoubtError, match="422"):
+            await provider.charge(replace(build_payment(), amount=Money(1, "EUR")))
+
+
+async def test_capture_and_void_are_mutually_exclusive(psp: httpx.AsyncClient) -> None:
+    async with open_provider(str(psp.base_url)) as provider:
+        captured, voided = await authorise_payment(provider), await authorise_payment(provider, "t2")
+        await provider.capture(captured)
+        await provider.void(voided)
+        with pytest.raises(RejectedError, match="409"):
+            await provider.void(captured)
+        with pytest.raises(RejectedError, match="409"):
+            await provider.capture(voided)
+    statuses = [charge["status"] for charge in (await psp.get("/v1/charges")).json()["charges"]]
+    assert statuses == ["captured", "voided"]
+
+
+@pytest.mark.parametrize("reference", ["ch_none", "../charges", "ch none?", "ch_%2F", "ch_ü"])
+async def test_refund_of_unknown_or_malformed_reference_is_rejected(psp: httpx.AsyncClient, reference: str) -> None:
+    async with open_provider(str(psp.base_url)) as provider:
+        with pytest.raises(RejectedError, match="answered 4"):
+            await provider.refund(replace(build_payment(), provider_reference=reference))
+
+
+@pytest.mark.parametrize("card", ["tok ok", "tok_\U0001f600", "tok_ok\n", "../tok", "x" * 500])
+async def test_malformed_card_is_declined(psp: httpx.AsyncClient, card: str) -> None:
+    async with open_provider(str(psp.base_url)) as provider:
+        verdict = await provider.charge(build_payment(card=card))
+    assert isinstance(verdict, ChargeDecline)
+    assert (await psp.get("/v1/charges")).json()["charges"] == []
+
+
+# What it makes of answers that the real one does not give.
+
+
+@asynccontextmanager
+async def serve_stub(responder: Responder, request_headers: list[bytes] | None = None) -> AsyncIterator[str]:
+    """A server that reads a request, adds its head to `heads` and then does this with its connection."""
+
+    async def serve(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        header_block = await reader.readuntil(b"\r\n\r\n")
+        if request_headers is not None:
+            request_headers.append(header_block)
+        length = next(line for line in header_block.lower().split(b"\r\n") if line.startswith(b"content-length:"))
+        await reader.readexactly(int(length.partition(b":")[2]))
+        await responder(writer)
+        writer.close()
+
+    async with await asyncio.start_server(serve, "127.0.0.1", 0) as server:
+        yield f"http://127.0.0.1:{server.sockets[0].getsockname()[1]}"
+
+
+def respond_with(status: str, body: str = "", *headers: str) -> Responder:
+    async def write_response(writer: asyncio.StreamWriter) -> None:
+        lines = [f"HTTP/1.1 {status}", f"Content-Length: {len(body)}", "Connection: close", *headers, "", body]
+        writer.write("\r\n".join(lines).encode())
+        await writer.drain()
+
+    return write_response
+
+
+async def charge_at(url: str, **limits: float) -> ProviderVerdict:
+    async with open_provider(url, timeout_seconds=limits.get("seconds", WAIT_TIMEOUT_SECONDS)) as provider:
+        return await provider.charge(build_payment())
+
+
+@pytest.mark.parametrize(
+    "status",
+    [
+        "401 Unauthorized",
+        "408 Request Timeout",
+        "425 Too Early",
+        "429 Too Many Requests",
+        "503 Service Unavailable",
+    ],
+)
+@pytest.mark.parametrize(
+    ("headers", "seconds"),
+    [
+        ((), 0.2),
+        (("Retry-After: 7",), 7.0),
+        (("Retry-After: 86400",), 60.0),
+        (("Retry-After: Fri, 31 Jan 2020 00:00:00 GMT",), 0.2),
+        (("Retry-After: -1",), 0.2),
+    ],
+)
+async def test_busy_provider_is_unavailable_with_retry_after(
+    status: str, headers: tuple[str, ...], seconds: float
+) -> None:
+    async with serve_stub(respond_with(status, "", *headers)) as url:
+        with pytest.raises(UnavailableError) as exc_info:
+            await charge_at(url)
+    assert exc_info.value.retry_after_seconds == seconds
+
+
+@pytest.mark.parametrize(
+    ("status", "body"),
+    [
+        ("500 Internal Server Error", "oops"),
+        ("502 Bad Gateway", "<html>"),
+        ("504 Gateway Timeout", ""),
+        ("409 Conflict", ""),
+        ("409 Conflict", '{"code": "request-in-progress"}'),
+        ("302 Found", ""),
+        ("200 OK", "{}"),
+        ("201 Created", "not JSON"),
+        ("201 Created", '{"charge_id": 7}'),
+        ("422 Unprocessable", '{"code": "idempotency-key-reused"}'),
+    ],
+)
+async def test_inconclusive_response_is_in_doubt(status: str, body: str) -> None:
+    async with serve_stub(respond_with(status, body)) as url:
+        with pytest.raises(InDoubtError, match=status[:3]):
+            await charge_at(url)
+        async with open_provider(url) as provider:
+            with pytest.raises(InDoubtError, match=status[:3]):
+                await provider.refund(replace(build_payment(), provider_reference="ch_1"))
+
+
+@pytest.mark.parametrize("status", ["400 Bad Request", "413 Too Large", "422 Unprocessable"])
+async def test_invalid_request_response_is_a_decline(status: str) -> None:
+    async with serve_stub(respond_with(status, '{"code": "invalid-request", "detail": "no such card"}')) as url:
+        assert await charge_at(url) == ChargeDecline(
+            "provider-rejected", f"the card processor answered {status[:3]} no such card"
+        )
+
+
+@pytest.mark.parametrize("status", ["403 Forbidden", "404 Not Found", "409 Conflict", "451 Unavailable"])
+async def test_other_client_error_response_is_a_rejection(status: str) -> None:
+    async with serve_stub(respond_with(status, '{"code": "blocked"}')) as url:
+        with pytest.raises(RejectedError, match=status[:3]):
+            await charge_at(url)
+
+
+@pytest.mark.parametrize("body", ["", "not JSON", '{"code": ""}'])
+async def test_decline_without_a_code_gets_the_default_code(body: str) -> None:
+    async with serve_stub(respond_with("402 Payment Required", body)) as url:
+        verdict = await charge_at(url)
+    assert isinstance(verdict, ChargeDecline)
+    assert verdict.code == "card-declined"
+
+
+async def test_oversized_response_is_in_doubt() -> None:
+    async with serve_stub(respond_with("201 Created", " " * (RESPONSE_BYTES_MAX + 1))) as url:
+        with pytest.raises(InDoubtError, match="larger than"):
+            await charge_at(url)
+
+
+async def test_trace_context_is_propagated_without_baggage() -> None:
+    """It is somebody else's, and baggage may tell of customers."""
+    request_headers: list[bytes] = []
+    async with serve_stub(respond_with("201 Created", '{"charge_id": "ch_1"}'), request_headers) as url:
+        with in_trace(f"00-{'a' * 32}-{'b' * 16}-01", "rojo=1", "customer=ada"):
+            await charge_at(url)
+    (header_block,) = request_headers
+    assert (
+        b"\r\ntracestate: rojo=1\r\n" in header_block and b"baggage" not in header_block and b"ada" not in header_block
+    )
+
+
+async def test_unreachable_provider_is_unavailable() -> None:
+    with closed_port() as port, pytest.raises(UnavailableError) as exc_info:
+        await charge_at(f"http://127.0.0.1:{port}")
+    assert exc_info.value.code == "provider-unreachable"
+
+
+async def test_connection_lost_after_the_request_is_in_doubt() -> None:
+    async def close_silently(writer: asyncio.StreamWriter) -> None:
+        pass
+
+    async def truncate_body(writer: asyncio.StreamWriter) -> None:
+        writer.write(b'HTTP/1.1 201 Created\r\nContent-Length: 99\r\n\r\n{"charge_id": "ch_1"')
+        await writer.drain()
+
+    for responder in (close_silently, truncate_body):
+        async with serve_stub(responder) as url:
+            with pytest.raises(InDoubtError) as exc_info:
+                await charge_at(url)
+        assert exc_info.value.code == "provider-response-lost"
+
+
+@pytest.mark.parametrize(
+    ("first", "later", "error"),
+    [
+        ("503 Unavailable", "403 Forbidden", RejectedError),
+        ("500 Internal Server Error", "403 Forbidden", ManualActionRequiredError),
+        ("500 Internal Server Error", "503 Unavailable", InDoubtError),
+    ],
+)
+async def test_an_attempt_in_doubt_is_not_settled_by_a_later_error(
+    first: str, later: str, error: type[Exception]
+) -> None:
+    statuses = [first, *[later] * ATTEMPTS_MAX]
+
+    async def respond(writer: asyncio.StreamWriter) -> None:
+        await respond_with(statuses.pop(0))(writer)
+
+    async with serve_stub(respond) as url:
+        with pytest.raises(error):
+            await charge_at(url)
+
+
+async def test_the_breaker_opens_when_many_customers_fail_and_not_for_one() -> None:
+    request_headers: list[bytes] = []
+    async with (
+        serve_stub(respond_with("500 Internal Server Error"), request_headers) as url,
+        open_provider(url) as provider,
+    ):
+        for customer in ["ada"] * 2 * BREAKER_CONFIG.calls_min + [
+            f"c{number}" for number in range(BREAKER_CONFIG.calls_min - 1)
+        ]:
+            received = len(request_headers)
+            with pytest.raises(InDoubtError):
+                await provider.charge(replace(build_payment(), account_id=customer))
+            assert len(request_headers) > received
+        received = len(request_headers)
+        with pytest.raises(UnavailableError) as exc_info:
+            await provider.charge(build_payment())
+    assert (exc_info.value.code, len(request_headers)) == ("breaker-open", received)
+
+
+async def test_cookies_are_not_sent_back() -> None:
+    request_headers: list[bytes] = []
+    charged = respond_with("201 Created", '{"charge_id": "ch_1"}', "Set-Cookie: session=ada")
+    async with serve_stub(charged, request_headers) as url, open_provider(url) as provider:
+        for _ in range(2):
+            await provider.charge(build_payment())
+    assert b"session" not in request_headers[1]
+
+
+async def test_bulkhead_limits_calls_in_flight() -> None:
+    in_flight = peak = 0
+    limit_reached, release = asyncio.Event(), asyncio.Event()
+
+    async def track_concurrency(writer: asyncio.StreamWriter) -> None:
+        nonlocal in_flight, peak
+        in_flight += 1
+        peak = max(peak, in_flight)
+        if in_flight == 2:
+            limit_reached.set()
+        await release.wait()
+        in_flight -= 1
+        await respond_with("201 Created", '{"charge_id": "ch_1"}')(writer)
+
+    async with (
+        serve_stub(track_concurrency) as url,
+        open_provider(url, in_flight_max=2) as provider,
+        asyncio.TaskGroup() as group,
+    ):
+        calls = [group.create_task(provider.charge(build_payment(f"t{number}"))) for number in range(6)]
+        await limit_reached.wait()
+        release.set()
+    assert {call.result() for call in calls} == {ChargeApproval("ch_1")}
+    assert peak == 2
+
+
+async def test_provider_is_called_through_the_proxy(monkeypatch: pytest.MonkeyPatch) -> None:
+    request_headers: list[bytes] = []
+    async with serve_stub(respond_with("201 Created", '{"charge_id": "ch_1"}'), request_headers) as proxy:
+        monkeypatch.setenv("http_proxy", proxy)
+        assert await charge_at("http://cards.invalid") == ChargeApproval("ch_1")
+    assert request_headers[0].startswith(b"POST http://cards.invalid/v1/charges ")
+
+
+async def test_rejected_proxy_tunnel_is_unavailable(monkeypatch: pytest.MonkeyPatch) -> None:
+    async def reject_tunnel(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        await reader.readuntil(b"\r\n\r\n")
+        await respond_with("403 Forbidden")(writer)
+        writer.close()
+
+    async with await asyncio.start_server(reject_tunnel, "127.0.0.1", 0) as server:
+        monkeypatch.setenv("https_proxy", f"http://127.0.0.1:{server.sockets[0].getsockname()[1]}")
+        with pytest.raises(UnavailableError) as error:
+            await charge_at("https://cards.invalid")
+    assert error.value.code == "provider-unreachable"

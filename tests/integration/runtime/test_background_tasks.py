@@ -1,0 +1,197 @@
+"""Every loop that a service registers outlives every error that its clients can raise, wherever it waits."""
+
+import asyncio
+import socket
+from collections.abc import AsyncIterator, Generator, Sequence
+from contextlib import AbstractAsyncContextManager, asynccontextmanager
+from functools import partial
+from typing import Any
+
+import asyncpg
+import grpc
+import pytest
+import redis.exceptions
+import sqlalchemy.exc
+
+from libs.edge.serve import ServiceComponents
+from libs.kernel.errors import ConflictError, InDoubtError, OverloadedError, UnavailableError
+from libs.messaging.consumer import Consumer
+from libs.messaging.relay import Relay
+from libs.messaging.topics import TOPICS
+from libs.runtime.background_tasks import BackgroundTask, SupervisedTask, assign_task_names
+from libs.runtime.clock import SystemClock
+from libs.runtime.restart_policy import RestartPolicy
+from libs.topology import SERVICES
+from services.inventory import main as inventory
+from services.inventory.config import InventorySettings
+from services.order import main as order
+from services.order.config import OrderSettings
+from services.payment import main as payment
+from services.payment.config import PaymentSettings
+from services.psp import main as psp
+from services.psp.config import PspSettings
+from services.shipping import main as shipping
+from services.shipping.config import ShippingSettings
+from tests.card_keys import PRIVATE_KEY, PUBLIC_KEY
+from tests.conftest import MakeDatabase
+from tests.integration.edge.servers import closed_port
+from tests.redis_keys import NAMESPACE
+from tests.waiting import WAIT_TIMEOUT_SECONDS
+
+IMMEDIATE_RESTART = RestartPolicy(initial_delay_seconds=0.001, delay_seconds_max=0.001)
+INJECTION_DELAY_SECONDS = 0.01
+# Nobody listens at the peers' address: their clients have errors of their own to add.
+SERVICE_CASES: dict[str, Any] = {
+    "order": (order, OrderSettings, ("inventory_address", "payment_address", "shipping_address")),
+    "inventory": (inventory, InventorySettings, ("coordinator_address",)),
+    "payment": (payment, PaymentSettings, ("coordinator_address",)),
+    "shipping": (shipping, ShippingSettings, ("coordinator_address",)),
+    "psp": (psp, PspSettings, ()),
+}
+
+
+def client_errors() -> list[BaseException]:
+    """One of every class that our clients raise, and of what bugs in them or in us raise."""
+    return [
+        ConnectionResetError("Connection reset by peer"),
+        BrokenPipeError("Broken pipe"),
+        ConnectionRefusedError("Connection refused"),
+        TimeoutError(),
+        socket.gaierror("Name or service not known"),
+        OSError(28, "No space left on device"),
+        EOFError(),
+        RuntimeError("unable to perform operation on <TCPTransport closed=True reading=False>; the handler is closed"),
+        asyncpg.ConnectionDoesNotExistError("connection was closed in the middle of operation"),
+        asyncpg.InterfaceError("cannot perform operation: another operation is in progress"),
+        asyncpg.InternalClientError("got result for unknown protocol state 3"),
+        asyncpg.CannotConnectNowError("the database system is starting up"),
+        asyncpg.TooManyConnectionsError("sorry, too many clients already"),
+        asyncpg.DiskFullError("could not extend file"),
+        asyncpg.UndefinedTableError("relation does not exist"),
+        sqlalchemy.exc.TimeoutError("QueuePool limit reached"),
+        sqlalchemy.exc.InvalidRequestError("this connection is closed"),
+        redis.exceptions.ConnectionError("Connection closed by server."),
+        redis.exceptions.TimeoutError("Timeout reading from socket"),
+        redis.exceptions.BusyLoadingError("Redis is loading the dataset in memory"),
+        redis.exceptions.ReadOnlyError("You can't write against a read only replica."),
+        redis.exceptions.OutOfMemoryError("command not allowed when used memory > 'maxmemory'."),
+        redis.exceptions.ResponseError("NOGROUP No such key"),
+        redis.exceptions.InvalidResponse("Protocol Error"),
+        grpc.aio.AioRpcError(grpc.StatusCode.UNAVAILABLE, grpc.aio.Metadata(), grpc.aio.Metadata()),
+        grpc.aio.UsageError("Channel is closed."),
+        asyncio.InvalidStateError("invalid state"),
+        asyncio.CancelledError("cancelled by a client, not by us"),
+        ExceptionGroup("from a group of tasks", [OSError(), RuntimeError()]),
+        UnavailableError("nobody is there"),
+        OverloadedError("everybody is busy"),
+        InDoubtError("the answer was lost"),
+        ConflictError("somebody was faster"),
+        AssertionError("a bug of ours"),
+        KeyError("another"),
+    ]
+
+
+class ErrorInjector:
+    """A loop into which one error after the other is thrown where it waits: at once, or when it has waited a little."""
+
+    def __init__(self, target: BackgroundTask, errors: Sequence[BaseException]) -> None:
+        self._target = target
+        self._remaining_errors = [*reversed(errors)]
+        self._await_count = 0
+        self.survived = asyncio.Event()
+
+    async def run(self) -> None:
+        await self
+
+    def __await__(self) -> Generator[Any, Any, None]:
+        steps = self._target().__await__()
+        step = partial(steps.send, None)
+        while True:
+            try:
+                awaited = step()
+            except StopIteration:
+                return
+            try:
+                # Of each four waits one fails before anything could come of it.
+                self._await_count += 1
+                if self._await_count % 4 or not self._remaining_errors:
+                    yield from self._wait_briefly(awaited)
+                is_done = awaited is None or awaited.done()
+                step = partial(steps.send, None) if is_done else partial(steps.throw, self._remaining_errors.pop())
+            except BaseException as cancelled:  # noqa: BLE001  (it is passed on, as a plain await would)
+                self._remaining_errors.clear()
+                step = partial(steps.throw, cancelled)
+
+    def _wait_briefly(self, awaited: "asyncio.Future[Any] | None") -> Generator[Any, Any, None]:
+        """Waits until it is there, while there are errors left no longer than a moment."""
+        if awaited is None:
+            yield
+            return
+        # The future was handed over to be waited for; we do so in its place.
+        awaited._asyncio_future_blocking = False
+        if not self._remaining_errors:
+            self.survived.set()
+        yield from asyncio.wait(
+            [awaited], timeout=INJECTION_DELAY_SECONDS if self._remaining_errors else None
+        ).__await__()
+
+
+@asynccontextmanager
+async def build_service(name: str, database_url: str, redis_url: str, port: int) -> AsyncIterator[ServiceComponents]:
+    module, settings, peers = SERVICE_CASES[name]
+    values: dict[str, Any] = {
+        "database_url": database_url,
+        "http_port": 1,
+        "admin_http_port": 1,
+        **dict.fromkeys(peers, f"127.0.0.1:{port}"),
+    }
+    if name != "psp":
+        values |= {"redis_url": redis_url, "redis_namespace": NAMESPACE}
+    if name == "payment":
+        values |= {"psp_url": f"http://127.0.0.1:{port}", "card_private_keys": PRIVATE_KEY}
+    if name == "order":
+        values["card_public_key"] = PUBLIC_KEY
+    build: AbstractAsyncContextManager[ServiceComponents] = module.PROCESS.build(settings(**values))
+    async with build as components:
+        yield components
+
+
+@pytest.mark.parametrize("name", SERVICE_CASES)
+async def test_background_tasks_survive_every_client_error(
+    name: str, make_database: MakeDatabase, clean_redis: str
+) -> None:
+    url = await make_database(name, SERVICE_CASES[name][0].MIGRATIONS)
+    with closed_port() as port:
+        async with build_service(name, url, clean_redis, port) as components, asyncio.TaskGroup() as group:
+            injectors = {
+                task_name: ErrorInjector(target, client_errors())
+                for task_name, target in assign_task_names(components.background_tasks).items()
+            }
+            tasks = [
+                group.create_task(SupervisedTask(task_name, target.run, SystemClock(), policy=IMMEDIATE_RESTART).run())
+                for task_name, target in injectors.items()
+            ]
+            async with asyncio.timeout(WAIT_TIMEOUT_SECONDS):
+                for target in injectors.values():
+                    await target.survived.wait()
+            assert not any(task.done() for task in tasks)
+            for task in tasks:
+                task.cancel()
+
+
+async def test_relays_and_consumers_match_the_topic_registry(make_database: MakeDatabase, clean_redis: str) -> None:
+    sources, groups = set(), set()
+    with closed_port() as port:
+        for name in SERVICE_CASES:
+            async with build_service(
+                name, await make_database(name, SERVICE_CASES[name][0].MIGRATIONS), clean_redis, port
+            ) as components:
+                owners = [getattr(target, "__self__", None) for target in components.background_tasks]
+                sources |= {owner._source for owner in owners if isinstance(owner, Relay)}
+                groups |= {owner._group for owner in owners if isinstance(owner, Consumer)}
+    assert sources == {source for topic in TOPICS.values() for source in topic.sources}
+    assert groups == {group for topic in TOPICS.values() for group in topic.consumer_groups}
+
+
+def test_every_service_is_covered() -> None:
+    assert {service.name for service in SERVICES} == SERVICE_CASES.keys()

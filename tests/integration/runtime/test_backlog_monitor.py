@@ -1,0 +1,96 @@
+"""What a service has begun and not ended is seen in its metrics, however its tables are called."""
+
+from typing import Any
+
+import pytest
+
+from dockyard.local.health import ServiceHealth, parse_health
+from libs.runtime.backlog_monitor import PREPARED_TRANSACTIONS_BACKLOG, BacklogMonitor
+from libs.runtime.clock import SystemClock
+from libs.runtime.database import Database
+from libs.telemetry import metrics, names
+from services.inventory import main as inventory
+from services.inventory.adapters.queries import HOLDS as INVENTORY
+from services.order import main as order
+from services.order.adapters.backlog_queries import BACKLOG_QUERIES as ORDER
+from services.payment import main as payment
+from services.payment.adapters.queries import BACKLOG_QUERIES as PAYMENT
+from services.shipping import main as shipping
+from services.shipping.adapters.queries import HOLDS as SHIPPING
+from tests.conftest import MakeDatabase
+from tests.integration.audit.test_injected_violations import execute
+
+CASES: dict[str, tuple[Any, Any, tuple[str, ...], ServiceHealth, dict[str, int]]] = {
+    "order": (
+        order,
+        ORDER,
+        (
+            """
+            INSERT INTO sagas (saga_id, saga, version, status, input, traceparent, started_at, updated_at,
+                               parked_reason)
+            VALUES ('ord_1', 'checkout', 1, 'running', '{}', '', now(), now() - interval '50 s', ''),
+                   ('ord_2', 'checkout', 1, 'parked', '{}', '', now(), now() - interval '99 s', 'why'),
+                   ('ord_3', 'checkout', 1, 'ended', '{}', '', now(), now() - interval '99 s', '')
+            """,
+            """
+            INSERT INTO choreographies (order_id, traceparent, status, started_at, last_progress_at, deadline_at)
+            VALUES ('ord_4', '', 'running', now(), now(), now() + interval '9 s')
+            """,
+        ),
+        ServiceHealth({"sagas": 50, "choreographies": 0}, {"sagas": 1}),
+        {"sagas": 1, "choreographies": 1},
+    ),
+    "inventory": (
+        inventory,
+        (INVENTORY.backlog, PREPARED_TRANSACTIONS_BACKLOG),
+        (
+            """
+            INSERT INTO deductions (transaction_id, lines, status, lease_until)
+            VALUES ('ord_1', '[]', 'held', now() - interval '40 s'), ('ord_2', '[]', 'deducted', NULL)
+            """,
+        ),
+        ServiceHealth({"holds": 40, "prepared transactions": 0}),
+        {"holds": 1, "prepared transactions": 0},
+    ),
+    "payment": (
+        payment,
+        (*PAYMENT, PREPARED_TRANSACTIONS_BACKLOG),
+        (
+            "INSERT INTO accounts VALUES ('ada', 'Ada')",
+            """
+            INSERT INTO payments (payment_id, transaction_id, step, account_id, amount_minor, currency, card_token,
+                                  status, created_at, lease_until)
+            VALUES ('pay_1', 'o1', 's', 'ada', 1, 'EUR', 't', 'charging', now() - interval '60 s', NULL),
+                   ('pay_2', 'o2', 's', 'ada', 1, 'EUR', 't', 'authorised', now(), now() - interval '70 s')
+            """,
+        ),
+        ServiceHealth({"holds": 70, "payments": 60, "prepared transactions": 0}),
+        {"holds": 1, "payments": 1, "prepared transactions": 0},
+    ),
+    "shipping": (
+        shipping,
+        (SHIPPING.backlog, PREPARED_TRANSACTIONS_BACKLOG),
+        (),
+        ServiceHealth({"holds": 0, "prepared transactions": 0}),
+        {"holds": 0},
+    ),
+}
+
+
+@pytest.mark.parametrize("name", CASES)
+async def test_backlog_is_reported_in_metrics(name: str, make_database: MakeDatabase) -> None:
+    module, queries, statements, expected, unfinished = CASES[name]
+    url = await make_database(f"look-{name}", module.MIGRATIONS)
+    await execute(url, *statements)
+    database = Database.open(url, 1, "test")
+    await BacklogMonitor(database, queries, SystemClock()).poll()
+    await database.close()
+    health = parse_health(metrics.render().decode())
+    assert {
+        component: pytest.approx(seconds, abs=30) for component, seconds in expected.lag_seconds.items()
+    }.items() <= health.lag_seconds.items()
+    assert expected.parked.items() <= health.parked.items()
+    for component, count in unfinished.items():
+        assert metrics.REGISTRY.get_sample_value(names.METRIC_BACKLOG_ITEMS, {"component": component}) == count, (
+            component
+        )

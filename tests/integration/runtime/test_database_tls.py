@@ -1,0 +1,75 @@
+"""A service's connections to its database are as secret as its URL says."""
+
+import os
+from collections.abc import Iterator
+from datetime import timedelta
+from ipaddress import ip_address
+from pathlib import Path
+
+import pytest
+from cryptography import x509
+from cryptography.hazmat.primitives import hashes, serialization
+from cryptography.hazmat.primitives.asymmetric import ec
+from sqlalchemy import text
+
+from dockyard.local.os_user import server_user
+from libs.kernel.errors import UnavailableError
+from libs.runtime.clock import SystemClock
+from libs.runtime.database import Database
+from libs.runtime.migrate import check_schema, migrate
+from libs.topology import HOST
+from services.psp.main import MIGRATIONS
+from tests.servers import private_postgres
+
+IS_ENCRYPTED = text("SELECT ssl FROM pg_stat_ssl WHERE pid = pg_backend_pid()")
+
+
+def write_self_signed_certificate(path: Path) -> Path:
+    """A new certificate for this machine, which is its own authority; its key is beside it."""
+    key = ec.generate_private_key(ec.SECP256R1())
+    name = x509.Name([x509.NameAttribute(x509.NameOID.COMMON_NAME, path.stem)])
+    now = SystemClock().now()
+    signed = (
+        x509.CertificateBuilder(name, name, key.public_key(), x509.random_serial_number(), now, now + timedelta(days=1))
+        .add_extension(x509.SubjectAlternativeName([x509.IPAddress(ip_address(HOST))]), critical=False)
+        .sign(key, hashes.SHA256())
+    )
+    path.write_bytes(signed.public_bytes(serialization.Encoding.PEM))
+    key_format = (serialization.Encoding.PEM, serialization.PrivateFormat.PKCS8, serialization.NoEncryption())
+    key_path = path.with_suffix(".key")
+    key_path.write_bytes(key.private_bytes(*key_format))
+    key_path.chmod(0o600)
+    if account := server_user():
+        os.chown(key_path, account.uid, account.gid)
+    return path
+
+
+@pytest.fixture(scope="module")
+def certificate(server_directory: Path) -> Path:
+    return write_self_signed_certificate(server_directory / "server.crt")
+
+
+@pytest.fixture(scope="module")
+def tls_server_url(server_directory: Path, certificate: Path) -> Iterator[str]:
+    files = {"ssl_cert_file": str(certificate), "ssl_key_file": str(certificate.with_suffix(".key"))}
+    with private_postgres(server_directory, "secretive", ssl="on", **files) as url:
+        yield url
+
+
+async def test_verify_full_connects_over_tls(tls_server_url: str, certificate: Path) -> None:
+    url = f"{tls_server_url}?sslmode=verify-full&sslrootcert={certificate}"
+    await migrate(url, MIGRATIONS)
+    database = Database.open(url, 1, "test")
+    await check_schema(database, MIGRATIONS)
+    async with database.read() as connection:
+        assert await connection.scalar(IS_ENCRYPTED)
+    await database.close()
+
+
+async def test_untrusted_server_certificate_is_rejected(tls_server_url: str, tmp_path: Path) -> None:
+    untrusted = write_self_signed_certificate(tmp_path / "strange.crt")
+    database = Database.open(f"{tls_server_url}?sslmode=verify-full&sslrootcert={untrusted}", 1, "test")
+    with pytest.raises(UnavailableError) as raised:
+        await database.ping()
+    assert "certificate verify failed" in str(raised.value.__cause__)
+    await database.close()

@@ -1,0 +1,32 @@
+"""The shipping service as its process builds it, on real sockets."""
+
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager
+from dataclasses import dataclass
+from typing import Any
+
+import httpx
+
+from dockyard_contracts.shipping.v1 import shipping_pb2_grpc
+from services.shipping.config import ShippingSettings
+from services.shipping.main import PROCESS
+from tests.integration.edge.servers import serve_components
+
+
+@dataclass(frozen=True, slots=True)
+class ShippingClients:
+    http: httpx.AsyncClient
+    # Known to type checkers only.
+    stub: "shipping_pb2_grpc.ShippingServiceAsyncStub"
+
+
+@asynccontextmanager
+async def serve_shipping(database_url: str, **settings: Any) -> AsyncIterator[ShippingClients]:
+    """Both entrances of the service, and its loops."""
+    async with (
+        PROCESS.build(
+            ShippingSettings(database_url=database_url, http_port=1, admin_http_port=1, **settings)
+        ) as components,
+        serve_components(components) as (client, channel),
+    ):
+        yield ShippingClients(client, shipping_pb2_grpc.ShippingServiceStub(channel))

@@ -1,0 +1,108 @@
+"""Shipping on a real database: its handlers, what it prepares, what it hears, and the books to check them by."""
+
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager
+from datetime import UTC, datetime
+
+from libs.messaging.event import Delivery
+from libs.participant.barrier import BarrierKey, ExecutionMode, Operation
+from libs.participant.commands import Command, build_claim_request
+from libs.participant.service import ParticipantResources
+from services.shipping.adapters.order_confirmed_handler import ORDER_CONFIRMED
+from services.shipping.config import ShippingSettings
+from services.shipping.domain import Address, CarrierZone
+from services.shipping.handlers import (
+    BookShipment,
+    CreateCarrier,
+    DispatchShipment,
+    ShippingAction,
+    ShippingResult,
+    build_booking_command,
+    build_completion_command,
+)
+from services.shipping.main import MIGRATIONS, ShippingService
+from tests.integration.participant.harness import LEASE_MS, BatchParticipantHarness, open_resources, settings_for
+
+__all__ = ["MIGRATIONS", "ShippingHarness", "open_shipping"]
+
+NOON = datetime(2026, 1, 31, 12, tzinfo=UTC)
+BOOKING_WINDOW_DAYS = 2
+PARCELS_PER_DAY = 2
+TOTAL_CAPACITY = BOOKING_WINDOW_DAYS * PARCELS_PER_DAY
+
+
+class ShippingHarness(BatchParticipantHarness[Command[ShippingAction], ShippingResult]):
+    def __init__(self, resources: ParticipantResources[ShippingSettings]) -> None:
+        shipping = ShippingService(resources)
+        super().__init__(resources, shipping.dispatcher, shipping.queries, shipping.checkout_handler)
+        self.handler = shipping.handlers
+        self.queries = shipping.queries
+        self.application = shipping.application
+        self.order_confirmed_handler = shipping.order_confirmed_handler
+
+    async def booked_parcels(self) -> int:
+        """Places taken, by the counters and by the shipments alike."""
+        ((counter_total, shipment_total),) = await self.rows(
+            "SELECT (SELECT coalesce(sum(booked), 0)::int FROM capacity_days),"
+            " (SELECT coalesce(sum(parcels), 0)::int FROM shipments WHERE status <> 'cancelled')"
+        )
+        assert counter_total == shipment_total, "the counters differ from the shipments"
+        return int(counter_total)
+
+    async def status(self, transaction_id: str) -> str:
+        rows = await self.rows("SELECT status FROM shipments WHERE transaction_id = $1", transaction_id)
+        return str(rows[0][0]) if rows else "none"
+
+    async def confirm_orders(self, *transaction_ids: str) -> None:
+        """Shipping hears that these orders are confirmed."""
+        events = [
+            Delivery("evt", "orders", ORDER_CONFIRMED, "test", transaction_id, "", "", b"", "stream", 1)
+            for transaction_id in transaction_ids
+        ]
+        async with self.database.transaction() as connection:
+            await self.order_confirmed_handler.apply(connection, events)
+
+
+@asynccontextmanager
+async def open_shipping(url: str) -> AsyncIterator[ShippingHarness]:
+    """One carrier, one zone."""
+    settings = settings_for(ShippingSettings, url, booking_window_days=BOOKING_WINDOW_DAYS)
+    async with open_resources("shipping", settings) as resources:
+        shipping = ShippingHarness(resources)
+        carrier = CreateCarrier("gull", "Gull", (CarrierZone("gull", "DE", PARCELS_PER_DAY),))
+        await shipping.execute(
+            Command(build_claim_request(BarrierKey("key:c", "create-carrier", Operation.DO), b"c"), carrier)
+        )
+        yield shipping
+
+
+def book(
+    transaction_id: str,
+    zone: str = "DE",
+    parcels: int = 1,
+    mode: ExecutionMode = ExecutionMode.IMMEDIATE,
+    lease_ms: int = LEASE_MS,
+) -> Command[ShippingAction]:
+    address = Address("Ada", "Quay 1", "Hamburg", "20457", zone)
+    return build_booking_command(transaction_id, BookShipment(address, parcels, NOON, lease_ms), mode)
+
+
+def hold(transaction_id: str, lease_ms: int = LEASE_MS) -> Command[ShippingAction]:
+    return book(transaction_id, mode=ExecutionMode.RESERVE, lease_ms=lease_ms)
+
+
+def prepare(transaction_id: str, zone: str = "DE") -> Command[ShippingAction]:
+    return book(transaction_id, zone, mode=ExecutionMode.PREPARE)
+
+
+def confirm(transaction_id: str, mode: ExecutionMode = ExecutionMode.RESERVE) -> Command[ShippingAction]:
+    return build_completion_command(transaction_id, Operation.CONFIRM, mode)
+
+
+def cancel(transaction_id: str, mode: ExecutionMode = ExecutionMode.IMMEDIATE) -> Command[ShippingAction]:
+    return build_completion_command(transaction_id, Operation.UNDO, mode)
+
+
+def dispatch(key: str, shipment_id: str) -> Command[ShippingAction]:
+    entry = build_claim_request(BarrierKey(key, "dispatch", Operation.DO), shipment_id.encode())
+    return Command(entry, DispatchShipment(shipment_id, NOON))

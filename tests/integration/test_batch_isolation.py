@@ -1,0 +1,134 @@
+"""Into every batcher of every service one poisonous item of every kind of error: whoever shares its batch is served."""
+
+import asyncio
+from collections.abc import Awaitable, Callable, Iterator
+from typing import Any
+
+from libs.kernel.errors import InDoubtError, UnavailableError
+from libs.participant.barrier import BarrierKey, ClaimRequest, Operation
+from libs.runtime.batching import Batcher
+from libs.runtime.clock import IdGenerator, SystemClock
+from libs.runtime.database import Database
+from services.inventory.handlers import DEDUCT_STOCK
+from services.order.domain import TCC, OrderLine, PlaceOrder
+from services.order.handlers import ConfirmOrder, PlaceOrderRequest, RequestCancel
+from services.payment.commands import BeginCharge, SettleCharge, build_charge_command
+from services.payment.domain import ChargeApproval
+from services.psp.adapters.postgres import PostgresChargeRepository
+from services.psp.domain import ChargeRequest
+from services.shipping.handlers import BOOK_SHIPMENT
+from tests.conftest import MakeDatabase
+from tests.integration.inventory import harness as inventory_harness
+from tests.integration.order import harness as order_harness
+from tests.integration.payment import harness as payment_harness
+from tests.integration.psp.api_harness import MIGRATIONS as PSP_MIGRATIONS
+from tests.integration.shipping import harness
+from tests.unit.edge.error_hierarchy import kernel_error_classes
+
+GOOD_ITEMS_PER_BATCH = 3
+
+
+class PoisonItem:
+    """Has the attributes that it is given; whoever looks at any other gets the error."""
+
+    def __init__(self, error: Exception, **attributes: Any) -> None:
+        self.__dict__.update(attributes, error=error)
+
+    def __getattr__(self, name: str) -> Any:
+        raise self.error
+
+
+def errors() -> Iterator[Exception]:
+    """One of each kind that is about one item. A lost connection, an OSError, is about the whole batch."""
+    yield from (
+        kind("poison") for kind in kernel_error_classes() if not issubclass(kind, UnavailableError | InDoubtError)
+    )
+    yield from (ValueError("poison"), KeyError("poison"), AssertionError("poison"), TypeError("poison"))
+
+
+async def assert_poison_is_isolated(
+    submit: Callable[[Any], Awaitable[object]], good: Callable[[str], Any], poison: Callable[[str, Exception], Any]
+) -> None:
+    """Each error in a batch of its own, in the middle of good items."""
+    for number, error in enumerate(errors()):
+        items = [good(f"{number}-{name}") for name in range(GOOD_ITEMS_PER_BATCH)]
+        items.insert(1, poison(f"{number}-poison", error))
+        outcomes = await asyncio.gather(*(submit(item) for item in items), return_exceptions=True)
+        assert isinstance(outcomes.pop(1), Exception), f"{error!r} was swallowed"
+        failed = [outcome for outcome in outcomes if isinstance(outcome, BaseException)]
+        assert not failed, f"{error!r} became its neighbours'"
+
+
+def claim_request(step: str, name: str) -> ClaimRequest:
+    return ClaimRequest(BarrierKey(name, step, Operation.DO), b"")
+
+
+async def test_poison_item_does_not_fail_an_inventory_batch(make_database: MakeDatabase) -> None:
+    async with inventory_harness.open_inventory(
+        await make_database("inventory", inventory_harness.MIGRATIONS)
+    ) as running:
+        await running.execute(inventory_harness.create_products("k", bolt=1000))
+        await assert_poison_is_isolated(
+            running.dispatcher.execute,
+            lambda name: inventory_harness.deduct(name, bolt=1),
+            lambda name, error: PoisonItem(error, entry=claim_request(DEDUCT_STOCK, name)),
+        )
+        assert await running.stock("bolt") == (
+            1000 - GOOD_ITEMS_PER_BATCH * len(list(errors())),
+            GOOD_ITEMS_PER_BATCH * len(list(errors())),
+        )
+
+
+async def test_poison_item_does_not_fail_a_shipping_batch(make_database: MakeDatabase) -> None:
+    async with harness.open_shipping(await make_database("shipping", harness.MIGRATIONS)) as running:
+        await assert_poison_is_isolated(
+            running.dispatcher.execute,
+            harness.cancel,
+            lambda name, error: PoisonItem(error, entry=claim_request(BOOK_SHIPMENT, name)),
+        )
+
+
+async def test_poison_item_does_not_fail_a_payment_batch(make_database: MakeDatabase) -> None:
+    database = await make_database("payment", payment_harness.MIGRATIONS)
+    async with payment_harness.open_payment(database, payment_harness.FakePaymentProvider()) as running:
+        await assert_poison_is_isolated(
+            running.flow.execute,
+            lambda name: build_charge_command(running.build_payment(name)),
+            lambda name, error: BeginCharge(claim_request("charge", name), PoisonItem(error)),  # type: ignore[arg-type]
+        )
+        settle_batcher = Batcher("test", running.handlers.settle)
+        await assert_poison_is_isolated(
+            settle_batcher.submit,
+            lambda name: SettleCharge(
+                claim_request("charge", name).key, running.build_payment(name), ChargeApproval(f"ch_{name}")
+            ),
+            lambda name, error: PoisonItem(error, key=claim_request("charge", name).key),
+        )
+
+
+async def test_poison_item_does_not_fail_an_order_batch(make_database: MakeDatabase) -> None:
+    def place_request(name: str) -> PlaceOrderRequest:
+        lines = (OrderLine("lamp", 1),)
+        command = PlaceOrder(name, "ada", lines, "tok_ok", order_harness.ADDRESS, TCC, order_harness.NOON)
+        return PlaceOrderRequest(command, name, b"", order_harness.TRACEPARENT)
+
+    async with order_harness.open_orders(await make_database("order", order_harness.MIGRATIONS)) as running:
+        batcher = Batcher("test", running.handlers.place, key=lambda request: request.key)
+        await assert_poison_is_isolated(batcher.submit, place_request, lambda name, error: PoisonItem(error, key=name))
+        await assert_poison_is_isolated(
+            running.command_batcher.submit,
+            lambda name: ConfirmOrder(name, order_harness.NOON),
+            # What cannot be written down: the driver says so, and means the whole statement.
+            lambda name, error: RequestCancel("0-0", "\0", name, b"", order_harness.NOON),
+        )
+
+
+async def test_poison_item_does_not_fail_a_provider_batch(make_database: MakeDatabase) -> None:
+    database = Database.open(await make_database("psp", PSP_MIGRATIONS), 2, "test")
+    store = PostgresChargeRepository(database, IdGenerator(SystemClock()))
+    await assert_poison_is_isolated(
+        Batcher("test", store.charge, key=lambda request: request.key).submit,
+        lambda name: ChargeRequest(name, name, 100, "EUR", "tok_ok"),
+        lambda name, error: PoisonItem(error, key=name),
+    )
+    await database.close()

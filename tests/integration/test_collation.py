@@ -1,0 +1,155 @@
+"""Identifiers sort by their bytes in every service, also where the database sorts as people do.
+
+The tests' databases do, unless the server cannot.
+"""
+
+from collections.abc import AsyncIterator, Awaitable, Callable
+from contextlib import asynccontextmanager
+
+import asyncpg
+import pytest
+
+from dockyard.local.service_config import services_at_offset
+from libs.eventsourcing.projection import Projector
+from libs.participant.prepared_transactions import PreparedTransactions
+from libs.runtime.clock import IdGenerator, SystemClock
+from libs.runtime.database import Database
+from libs.saga.postgres_log import PostgresSagaLog
+from libs.topology import SERVICE_NAMES
+from services.inventory.adapters.queries import InventoryQueries
+from services.order.adapters import order_projection
+from services.order.adapters.admin_queries import PostgresAdminQueries
+from services.order.adapters.queries import PostgresOrderQueries
+from services.order.saga import INPUT_TYPES, SAGAS
+from services.psp.adapters.postgres import PostgresChargeRepository
+from services.shipping.adapters.queries import ShippingQueries
+from tests.conftest import MakeDatabase
+from tests.waiting import WAIT_TIMEOUT_SECONDS
+
+SERVICES = services_at_offset(0)
+# People put capitals beside small letters, and punctuation before both.
+IDS = ("ord_A", "ord_Z-1", "ord_Z.1", "ord_Za", "ord_a", "ord_b_1", "ord_b1")
+PAGE_SIZE = 3
+# What every page is about, one row for each id.
+ROWS = {
+    "order": (
+        """
+        INSERT INTO order_view VALUES ($1, 'ada', 'pending', '', 'naive', '[]', 1, 'EUR',
+          '{"name": "", "street": "", "city": "", "postcode": "", "zone": ""}', now(), now(), 1)
+        """,
+        """
+        INSERT INTO operator_actions
+        VALUES (replace($1, 'ord', 'act'), $1, '', 'tx', 'retry', '', 'olga', 'rain', '', '', false, now())
+        """,
+    ),
+    "inventory": ("INSERT INTO products VALUES ($1, 'Lamp', 1, 'EUR', 0, 0, 0, 0, 1)",),
+    "shipping": ("INSERT INTO carriers VALUES ($1, 'Gull Post')",),
+    "psp": (
+        """
+        INSERT INTO charges (charge_id, key, reference, amount_minor, currency, capture, status)
+        VALUES ($1, $1, 'r', 1, 'EUR', true, 'captured')
+        """,
+    ),
+}
+
+FetchPage = Callable[[str], Awaitable[tuple[list[str], str]]]
+
+
+@asynccontextmanager
+async def seeded_database(make_database: MakeDatabase, service: str) -> AsyncIterator[Database]:
+    url = await make_database(service, SERVICES[service].migrations)
+    connection = await asyncpg.connect(url)
+    for statement in ROWS[service]:
+        await connection.executemany(statement, [(item,) for item in IDS])
+    await connection.close()
+    database = Database.open(url, 2, "test")
+    yield database
+    await database.close()
+
+
+async def fetch_all_pages(page: FetchPage) -> list[str]:
+    """Everything, a few at a time."""
+    result, next_token = await page("")
+    while next_token:
+        more, next_token = await page(next_token)
+        result += more
+    return result
+
+
+async def test_orders_are_paged_newest_first(make_database: MakeDatabase) -> None:
+    async with seeded_database(make_database, "order") as database:
+        clock = SystemClock()
+        queries = PostgresOrderQueries(
+            database,
+            Projector(database, order_projection.PROJECTION_NAME, order_projection.apply_events, clock),
+            catch_up_timeout_seconds=WAIT_TIMEOUT_SECONDS,
+        )
+
+        def orders(customer: str) -> FetchPage:
+            async def page(before: str) -> tuple[list[str], str]:
+                result, _ = await queries.list_orders(customer, PAGE_SIZE, before)
+                return [order.order_id for order in result.orders], result.next_before
+
+            return page
+
+        assert await fetch_all_pages(orders("")) == await fetch_all_pages(orders("ada")) == sorted(IDS, reverse=True)
+        reader = PostgresAdminQueries(database, SAGAS, PostgresSagaLog(database, INPUT_TYPES), queries, clock)
+
+        async def transactions(after: str) -> tuple[list[str], str]:
+            result = await reader.list_unfinished("", PAGE_SIZE, after)
+            return [item.transaction_id for item in result.transactions], result.next_after
+
+        async def actions(before: str) -> tuple[list[str], str]:
+            result = await reader.list_actions("", PAGE_SIZE, before)
+            return [item.action_id.replace("act", "ord") for item in result.actions], result.next_before
+
+        assert await fetch_all_pages(transactions) == sorted(IDS)
+        assert await fetch_all_pages(actions) == sorted(IDS, reverse=True)
+
+
+async def test_products_are_paged_by_sku(make_database: MakeDatabase) -> None:
+    async with seeded_database(make_database, "inventory") as database:
+        queries = InventoryQueries(database, PreparedTransactions(database, "inventory"))
+
+        async def products(after: str) -> tuple[list[str], str]:
+            result, next_token = await queries.list_products(after, PAGE_SIZE)
+            return [item.sku for item in result], next_token
+
+        assert await fetch_all_pages(products) == sorted(IDS)
+
+
+async def test_carriers_are_paged_by_id(make_database: MakeDatabase) -> None:
+    async with seeded_database(make_database, "shipping") as database:
+        queries = ShippingQueries(database, PreparedTransactions(database, "shipping"))
+
+        async def carriers(after: str) -> tuple[list[str], str]:
+            result, next_token = await queries.list_carriers(after, PAGE_SIZE)
+            return [carrier_id for carrier_id, _, _ in result], next_token
+
+        assert await fetch_all_pages(carriers) == sorted(IDS)
+
+
+async def test_charges_are_paged_by_id(make_database: MakeDatabase) -> None:
+    async with seeded_database(make_database, "psp") as database:
+        store = PostgresChargeRepository(database, IdGenerator(SystemClock()))
+
+        async def charges(after: str) -> tuple[list[str], str]:
+            result, next_token = await store.list_charges("", after, PAGE_SIZE)
+            return [item.charge_id for item in result], next_token
+
+        assert await fetch_all_pages(charges) == sorted(IDS)
+
+
+@pytest.mark.parametrize("service", SERVICE_NAMES)
+async def test_every_text_column_declares_byte_order(shared_database: MakeDatabase, service: str) -> None:
+    """Pages, cursors and lock order rely on it. Write `text COLLATE "C"` in the migration."""
+    connection = await asyncpg.connect(await shared_database(SERVICES[service].migrations))
+    undeclared = await connection.fetch(
+        """
+        SELECT table_name, column_name FROM information_schema.columns
+         WHERE table_schema = current_schema() AND data_type = 'text' AND collation_name IS DISTINCT FROM 'C'
+        """
+    )
+    await connection.close()
+
+    assert undeclared == []

@@ -1,0 +1,25 @@
+"""docs/data-retention.md says of every table of every database who needs its rows."""
+
+import re
+from pathlib import Path
+
+import pytest
+
+from dockyard.local.service_config import services_at_offset
+from libs.topology import SERVICE_NAMES
+from tests.conftest import MakeDatabase
+from tests.integration.participant.harness import rows
+
+RETENTION_DOC = (Path(__file__).parents[2] / "docs/data-retention.md").read_text()
+TABLES = "SELECT tablename FROM pg_tables WHERE schemaname = current_schema() AND tablename <> 'alembic_version'"
+
+
+def documented_tables(service: str) -> set[str]:
+    lines = re.findall(r"^\| ([a-z, ]+) \| (`[^|]+`) \|", RETENTION_DOC, re.MULTILINE)
+    return {table for services, tables in lines if service in services for table in re.findall(r"`(\w+)`", tables)}
+
+
+@pytest.mark.parametrize("service", SERVICE_NAMES)
+async def test_retention_doc_lists_every_table(service: str, shared_database: MakeDatabase) -> None:
+    tables = await rows(await shared_database(services_at_offset(0)[service].migrations), TABLES)
+    assert {table for (table,) in tables} == documented_tables(service)

@@ -1,0 +1,130 @@
+"""Where bugs are planted: copies of the checkout, one for each worker, on servers that all of them share."""
+
+import os
+import shutil
+import subprocess
+import sys
+import tempfile
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import ExitStack, contextmanager
+from dataclasses import dataclass
+from importlib.util import cache_from_source
+from pathlib import Path
+
+from dockyard.local.ports import free_port
+from dockyard.local.redis import RedisConfig, find_redis, start_redis, stop_redis
+from tests.architecture.sources import ROOT
+from tests.mutants.mutant import Mutant
+
+# A test that a bug lets hang has not told anybody what is wrong. All tests together take a few minutes.
+# A test that waits in vain says so after a minute (`tests/waiting.py`).
+MUTANT_TIMEOUT_SECONDS, BASELINE_TIMEOUT_SECONDS = 90.0, 1200.0
+OUTPUT_LENGTH_MAX = 4000
+
+
+@dataclass(frozen=True, slots=True)
+class PytestResult:
+    """What pytest said: its exit code, None when it had to be stopped, and the last of its output."""
+
+    code: int | None
+    output: str
+
+    @property
+    def failure(self) -> str:
+        """The test that failed, and by what."""
+        lines = self.output.splitlines()
+        return next((line for line in lines if line.startswith(("FAILED tests/", "ERROR tests/"))), "")
+
+
+@dataclass(frozen=True, slots=True)
+class Worktree:
+    """One copy of the checkout, in which one bug at a time is planted and taken out again."""
+
+    root: Path
+    environ: Mapping[str, str]
+
+    @contextmanager
+    def mutated(self, mutant: Mutant) -> Iterator[None]:
+        """Raises Stale."""
+        path = self.root / mutant.path
+        original = path.read_text(encoding="utf-8")
+        broken = mutant.apply(original)
+        try:
+            self._write(path, broken)
+            yield
+        finally:
+            self._write(path, original)
+
+    def run_all(self, tests: Sequence[str]) -> PytestResult:
+        return self._run(tests, BASELINE_TIMEOUT_SECONDS)
+
+    def run_until_one_fails(self, tests: Sequence[str]) -> PytestResult:
+        return self._run(["-x", *tests], MUTANT_TIMEOUT_SECONDS)
+
+    def _run(self, arguments: Sequence[str], timeout_seconds: float) -> PytestResult:
+        command = [sys.executable, "-m", "pytest", "-q", "--no-header", "-p", "no:cacheprovider", "-p", "no:xdist"]
+        try:
+            result = subprocess.run(
+                [*command, *arguments],
+                cwd=self.root,
+                env=dict(self.environ),
+                stdout=subprocess.PIPE,
+                stderr=subprocess.STDOUT,
+                timeout=timeout_seconds,
+                check=False,
+            )
+        except subprocess.TimeoutExpired as error:
+            return PytestResult(None, _output_tail(error.stdout))
+        return PytestResult(result.returncode, _output_tail(result.stdout))
+
+    def _write(self, path: Path, text: str) -> None:
+        """An edit within the same second and of the same length would be overlooked by Python's cache."""
+        path.write_text(text, encoding="utf-8")
+        Path(cache_from_source(str(path))).unlink(missing_ok=True)
+
+
+def _output_tail(output: bytes | None) -> str:
+    return (output or b"").decode(errors="replace")[-OUTPUT_LENGTH_MAX:]
+
+
+@contextmanager
+def create_worktrees(postgres_url: str, count: int) -> Iterator[list[Worktree]]:
+    """So many copies, each with a Redis of its own; all of them are gone afterwards."""
+    with ExitStack() as closing:
+        yield [closing.enter_context(_create_worktree(postgres_url)) for _ in range(count)]
+
+
+@contextmanager
+def _create_worktree(postgres_url: str) -> Iterator[Worktree]:
+    with tempfile.TemporaryDirectory(prefix="dockyard-mutants-") as temp_directory:
+        directory = Path(temp_directory)
+        root = directory / "checkout"
+        _copy_checkout(root)
+        plan = RedisConfig(directory=directory, log=directory / "redis.log", port=free_port(), password="mutants")
+        process = start_redis(find_redis(os.environ.get("PATH", "")), plan)
+        environ = os.environ | {
+            "DOCKYARD_POSTGRES_URL": postgres_url,
+            "DOCKYARD_REDIS_URL": plan.url,
+            "PYTHONPATH": str(root),
+            "COLUMNS": "240",  # pytest says why a test failed where there is room for it
+        }
+        try:
+            yield Worktree(root, environ)
+        finally:
+            stop_redis(process)
+
+
+def _copy_checkout(root: Path) -> None:
+    """What git knows of, as it is now."""
+    listed = subprocess.run(
+        ["git", "ls-files", "--cached", "--others", "--exclude-standard", "-z"],
+        cwd=ROOT,
+        capture_output=True,
+        text=True,
+        check=True,
+    ).stdout
+    for name in filter(None, listed.split("\0")):
+        if (ROOT / name).is_file():
+            target = root / name
+            target.parent.mkdir(parents=True, exist_ok=True)
+            shutil.copyfile(ROOT / name, target)

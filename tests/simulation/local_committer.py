@@ -1,0 +1,54 @@
+"""Closes sagas in memory as a database does: the effect and its lines at once, or neither."""
+
+from collections.abc import Callable, Collection, Sequence
+
+from libs.kernel.errors import RejectedError
+from libs.saga.local_commit import LocalCommit
+from libs.saga.log import LogAppend
+from tests.fakes.saga_log import MemorySagaLog
+from tests.simulation.fake_participant import FakeParticipant
+
+
+class MemoryLocalCommitter:
+    """`before` and `after` each transaction something may happen, and raise what a lost database does."""
+
+    participant = "shop"
+
+    def __init__(
+        self,
+        log: MemorySagaLog,
+        shop: FakeParticipant,
+        before: Callable[[], None] = lambda: None,
+        after: Callable[[], None] = lambda: None,
+    ) -> None:
+        self._log = log
+        self._shop = shop
+        self._before = before
+        self._after = after
+        self.committed: list[str] = []
+
+    async def commit(self, commits: Sequence[LocalCommit], appends: Sequence[LogAppend]) -> Collection[str] | None:
+        self._before()
+        if not all(self._log.can_append(log_append) for log_append in appends):
+            return None
+        await self._log.write(appends)
+        committed_ids = [
+            local_commit.log_append.saga_id for local_commit in commits if await self._commit_one(local_commit)
+        ]
+        self.committed += committed_ids
+        self._after()
+        return committed_ids
+
+    async def _commit_one(self, local_commit: LocalCommit) -> bool:
+        """Nothing here waits, so nobody comes in between."""
+        stored = (await self._log.load([local_commit.log_append.saga_id]))[local_commit.log_append.saga_id]
+        if {record.seq for record in stored.records} & {record.seq for record in local_commit.log_append.records}:
+            return False
+        if not self._log.can_append(local_commit.log_append):
+            return False
+        try:
+            await self._shop.execute_locally(local_commit.context)
+        except RejectedError:
+            return False
+        assert not await self._log.write([local_commit.log_append])
+        return True

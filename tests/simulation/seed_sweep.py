@@ -1,0 +1,28 @@
+"""Thousands of small worlds: a few sagas, every kind of misfortune, one seed each. `make simulate` plays them.
+
+DOCKYARD_SEEDS says how many, DOCKYARD_SEED which is the first: a world that went wrong is played again by its seed.
+"""
+
+import os
+
+import pytest
+
+from tests.simulation.test_saga_faults import FAULT_PROFILES, Simulation, check_invariants
+
+FIRST_SEED = int(os.environ.get("DOCKYARD_SEED", "0"))
+SEED_COUNT = int(os.environ.get("DOCKYARD_SEEDS", "2000"))
+SEEDS_PER_TEST = 50
+SAGAS_PER_RUN = 6
+
+
+@pytest.mark.parametrize("first_seed", range(FIRST_SEED, FIRST_SEED + SEED_COUNT, SEEDS_PER_TEST))
+async def test_every_saga_completes_or_is_fully_compensated(first_seed: int) -> None:
+    for seed in range(first_seed, min(first_seed + SEEDS_PER_TEST, FIRST_SEED + SEED_COUNT)):
+        profile_name = [*FAULT_PROFILES][seed % len(FAULT_PROFILES)]
+        simulation = Simulation(FAULT_PROFILES[profile_name], seed, SAGAS_PER_RUN)
+        try:
+            await simulation.run()
+            await check_invariants(simulation)
+        except BaseException as error:
+            error.add_note(f"{profile_name}: `DOCKYARD_SEED={seed} DOCKYARD_SEEDS=1 make simulate` plays it again")
+            raise

@@ -1,0 +1,111 @@
+"""A breaker in front of a peer that is well, half well, slow, or gone for a while; what is drawn comes from a seed."""
+
+import asyncio
+from collections.abc import Callable
+from dataclasses import dataclass
+from random import Random  # noqa: TID251  (drawn from a seed)
+
+import pytest
+
+from libs.kernel.errors import UnavailableError
+from libs.resilience.circuit_breaker import BreakerConfig, CircuitBreaker
+from tests.fakes.manual_clock import ManualClock
+
+CONFIG = BreakerConfig()
+LATENCY_SECONDS = 0.005
+
+
+@dataclass(slots=True)
+class CallStats:
+    """What callers had of one stretch of time, in calls."""
+
+    succeeded: int = 0
+    failed: int = 0
+    rejected: int = 0
+
+    @property
+    def attempted(self) -> int:
+        return self.succeeded + self.failed
+
+
+class SimulatedDependency:
+    """Asked once every so often, by callers of whom each is another."""
+
+    def __init__(self, per_second: float, seed: int = 1) -> None:
+        self.clock = ManualClock()
+        self.breaker = CircuitBreaker("bank", CONFIG, self.clock)
+        self.failure_rate = 0.0
+        self.latency_seconds = LATENCY_SECONDS
+        self._pause_seconds = 1 / per_second
+        self._random = Random(seed)  # noqa: S311  (nothing secret)
+
+    async def _respond(self) -> None:
+        self.clock.advance(self.latency_seconds)
+        if self._random.random() < self.failure_rate:
+            raise UnavailableError("down")
+
+    async def serve(self, seconds: float, until: Callable[[], bool] = lambda: False) -> CallStats:
+        stats, ends_at = CallStats(), self.clock.monotonic() + seconds
+        while self.clock.monotonic() < ends_at and not until():
+            try:
+                await self.breaker.call(self._respond)
+                stats.succeeded += 1
+            except UnavailableError as error:
+                rejected = error.code == "breaker-open"
+                stats.rejected += rejected
+                stats.failed += not rejected
+            self.clock.advance(self._pause_seconds)
+        return stats
+
+    def is_open(self) -> bool:
+        return self.breaker.state != "closed"
+
+
+@pytest.mark.parametrize("per_second", [2, 50, 1000])
+async def test_occasional_failures_never_open_the_breaker(per_second: float) -> None:
+    dependency = SimulatedDependency(per_second)
+    dependency.failure_rate = 0.05
+    stats = await dependency.serve(10_000 / per_second)
+    assert stats.rejected == 0 and stats.failed > 0
+
+
+@pytest.mark.parametrize("per_second", [2, 50, 1000])
+async def test_open_breaker_probes_during_an_outage_and_closes_on_recovery(
+    per_second: float,
+) -> None:
+    dependency = SimulatedDependency(per_second)
+    await dependency.serve(CONFIG.window_seconds)
+    dependency.failure_rate = 1.0
+    until_open = await dependency.serve(60, until=dependency.is_open)
+    # Half of the window, or as long as it lasts.
+    assert until_open.failed <= min(CONFIG.calls_max, CONFIG.window_seconds * per_second) / 2 + 1
+    during_outage = await dependency.serve(60)
+    assert during_outage.succeeded == 0
+    assert 30 <= during_outage.failed <= 60 / CONFIG.open_seconds
+    dependency.failure_rate = 0.0
+    started_at = dependency.clock.monotonic()
+    await dependency.serve(60, until=lambda: not dependency.is_open())
+    assert dependency.clock.monotonic() - started_at <= CONFIG.open_seconds + 2 / per_second
+    assert (await dependency.serve(5)).rejected == 0
+
+
+async def test_high_failure_rate_makes_most_calls_fail_fast() -> None:
+    """Failures in a row would hardly ever be many."""
+    dependency = SimulatedDependency(per_second=100)
+    dependency.failure_rate = 0.67
+    stats = await dependency.serve(60)
+    assert stats.rejected > 0.5 * (stats.rejected + stats.attempted)
+
+
+async def test_slow_responses_open_the_breaker() -> None:
+    """Its callers do not wait for each other: a hundred of them came at once."""
+    dependency, may_respond = SimulatedDependency(per_second=100), asyncio.Event()
+    async with asyncio.TaskGroup() as group:
+        for _ in range(100):
+            group.create_task(dependency.breaker.call(may_respond.wait))
+        await asyncio.sleep(0)
+        dependency.clock.advance(CONFIG.slow_seconds * 1.1)
+        may_respond.set()
+    assert dependency.is_open()
+    await dependency.serve(2 * CONFIG.open_seconds)
+    assert not dependency.is_open()

@@ -1,0 +1,166 @@
+"""Plays one saga at a table: you are the participants and the misfortunes, the machine answers with what it wants.
+
+saga                       then one step a line: take, charge tries=3, confirm pivot, tell retriable,
+                           hold group=g, look nothing-to-undo
+STEP done|refused CODE|unavailable|no-response|in-doubt      the answer to a do
+STEP undone|not undone|away                                the answer to an undo
+save                       what was noted so far is written, as happens from time to time
+cancel WHY                 the customer asks to cancel
+crash                      the process dies; what was not written is lost
+take over                  another process carries on from the log
+resume WHO                 an operator lets a parked saga go on
+skip STEP WHO              an operator proves that a step was done, or undone
+force WHO                  an operator ends a parked saga as it stands
+
+-> step.do      a command is sent          == line     written durably before going on
+"""
+
+from collections.abc import Mapping
+from datetime import UTC, datetime
+from typing import Any
+
+from libs.saga import timeline
+from libs.saga.definition import NOTHING_TO_UNDO, Command, RetryPolicy, Saga, Step, StepKind
+from libs.saga.entries import (
+    AnyEntry,
+    CancelRequested,
+    FaultKind,
+    ForceClosed,
+    Resumed,
+    Skipped,
+    Started,
+    StepDone,
+    StepFailed,
+    StepRejected,
+    TakenOver,
+    UndoDone,
+    UndoFailed,
+)
+from libs.saga.log import LogRecord
+from libs.saga.state_machine import DoAction, LogAction, SagaState, UndoAction, fold, next_actions, skippable_steps
+
+NOON = datetime(2026, 3, 1, 12, tzinfo=UTC)
+
+
+class SagaInterpreter:
+    def __init__(self) -> None:
+        self._saga = Saga("none", (Step("none", _command, _command),))
+        self._log: list[AnyEntry] = []
+        self._saved = 0
+        self._pending: dict[str, DoAction | UndoAction] = {}
+        self._results: list[AnyEntry] = []
+
+    def __call__(self, inputs: list[str]) -> list[str]:
+        if inputs[0] == "saga":
+            self._saga = Saga("demo", tuple(_parse_step(line) for line in inputs[1:]))
+            self._log = [Started()]
+            return self._advance()
+        return [line for input_line in inputs for line in self._handle_input(input_line)]
+
+    def _handle_input(self, input_line: str) -> list[str]:
+        match input_line.split():
+            case ["save"]:
+                self._saved = len(self._log)
+                return []
+            case ["crash"]:
+                return self._crash()
+            case ["take", "over"]:
+                return self._append_durably(TakenOver("another process"))
+            case ["resume", operator]:
+                return self._append_durably(Resumed(operator, "fixed it"))
+            case ["skip", step, operator]:
+                allowed = skippable_steps(self._saga, self._state())
+                if step not in allowed:
+                    return [f"not skipped; may be: {', '.join(allowed) or 'nothing'}"]
+                return self._append_durably(Skipped(step, operator, "by hand", "seen"))
+            case ["force", operator]:
+                return self._append_durably(ForceClosed(operator, "enough"))
+            case ["cancel", *reason]:
+                self._log.append(CancelRequested(" ".join(reason)))
+                return [] if self._pending else self._advance()
+            case [step, *response]:
+                return self._handle_response(step, response)
+        raise AssertionError(f"nobody understands {input_line!r}")
+
+    def _handle_response(self, step: str, response: list[str]) -> list[str]:
+        action = self._pending.pop(step)
+        self._results.append(_to_entry(action, response))
+        if self._pending:
+            return [f"(waits for {', '.join(self._pending)})"]
+        self._log += self._results
+        self._results = []
+        return self._advance()
+
+    def _crash(self) -> list[str]:
+        lost = self._log[self._saved :]
+        del self._log[self._saved :]
+        self._pending, self._results = {}, []
+        return [f"lost: {', '.join(_describe_entry(entry) for entry in lost) or 'nothing'}"]
+
+    def _append_durably(self, entry: AnyEntry) -> list[str]:
+        self._log.append(entry)
+        self._saved = len(self._log)
+        return [f"== {_describe_entry(entry)}", *self._advance()]
+
+    def _advance(self) -> list[str]:
+        """Writes what must be written, then sends what is to be sent."""
+        state = self._state()
+        actions = next_actions(self._saga, state)
+        if not actions:
+            return []
+        if isinstance(actions[0], LogAction):
+            return self._append_durably(actions[0].entry)
+        self._pending = {action.step: action for action in actions if isinstance(action, DoAction | UndoAction)}
+        return [_format_action(action) for action in self._pending.values()]
+
+    def _state(self) -> SagaState:
+        return fold(self._log)
+
+
+def _parse_step(line: str) -> Step:
+    name, *words = line.split()
+    options = dict(word.split("=") for word in words if "=" in word)
+    kind = next((StepKind(word) for word in words if word in set(StepKind)), StepKind.COMPENSATABLE)
+    undo = NOTHING_TO_UNDO if "nothing-to-undo" in words else _command
+    retry = RetryPolicy(attempts_max=int(options.get("tries", 2)))
+    return Step(
+        name,
+        _command,
+        undo if kind is StepKind.COMPENSATABLE else None,
+        kind,
+        retry=retry,
+        undo_retry=retry,
+        group=options.get("group", ""),
+    )
+
+
+def _command(_: Any, __: Mapping[str, Any]) -> Command:
+    return Command("table", "anything", "t1")
+
+
+def _to_entry(action: DoAction | UndoAction, response: list[str]) -> AnyEntry:
+    match action, response:
+        case DoAction(step=step), ["done"]:
+            return StepDone(step)
+        case DoAction(step=step), ["refused", code]:
+            return StepRejected(step, code, "")
+        case DoAction(step=step, attempt=attempt), [("unavailable" | "no-response" | "in-doubt") as kind]:
+            return StepFailed(step, attempt, FaultKind(kind), "")
+        case UndoAction(step=step), ["undone"]:
+            return UndoDone(step)
+        case UndoAction(step=step, attempt=attempt), ["not", "undone"]:
+            return UndoFailed(step, attempt, "no answer")
+        case UndoAction(step=step, attempt=attempt), ["away"]:
+            return UndoFailed(step, attempt, "closed", FaultKind.UNAVAILABLE)
+    raise AssertionError(f"{' '.join(response)!r} does not answer {action}")
+
+
+def _format_action(action: DoAction | UndoAction) -> str:
+    operation = "do" if isinstance(action, DoAction) else "undo"
+    retry_note = f" (try {action.attempt}, after {action.delay_seconds} s)" if action.delay_seconds else ""
+    return f"-> {action.step}.{operation}{retry_note}"
+
+
+def _describe_entry(entry: AnyEntry) -> str:
+    (event,) = timeline.to_events([LogRecord(1, NOON, entry)])
+    return f"{event.description}: {event.detail}" if event.description == "parked" else event.description

@@ -1,0 +1,18 @@
+"""What breaks no promise by itself is told all the same."""
+
+from dockyard.audit.records import AuditRecords, DeadLetterRecord, ForcedActionRecord
+from dockyard.audit.warnings import AuditWarning, collect_warnings
+
+
+def test_dead_letters_and_forced_actions_produce_warnings() -> None:
+    records = AuditRecords(
+        dead_letters=(DeadLetterRecord("shipping", "shipping-orders", "ord_1", 2, "ValueError: no such zone"),),
+        forced_actions=(ForcedActionRecord("ord_2", "close", "ada", "the customer called"),),
+    )
+    assert collect_warnings(records) == [
+        AuditWarning("dead-letters", ("ord_1",), "shipping: 2 parked by shipping-orders: ValueError: no such zone"),
+        AuditWarning(
+            "forced-action", ("ord_2",), "ada said `close` against the services' records: the customer called"
+        ),
+    ]
+    assert collect_warnings(AuditRecords()) == []

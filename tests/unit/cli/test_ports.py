@@ -1,0 +1,8 @@
+"""Ports are drawn for servers that are only about to listen."""
+
+from dockyard.local.ports import free_port
+
+
+def test_free_port_does_not_repeat_recent_ports() -> None:
+    ports = [free_port() for _ in range(200)]
+    assert len(set(ports)) == len(ports)

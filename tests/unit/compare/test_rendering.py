@@ -1,0 +1,64 @@
+"""The result as a table, as JSON and as a picture."""
+
+import os
+from io import StringIO
+from pathlib import Path
+
+import msgspec
+from rich.console import Console
+
+from dockyard.compare import schema
+from dockyard.compare.plan import COORDINATION_MODES
+from dockyard.compare.plot import plot_comparison
+from dockyard.compare.result import ComparisonResult
+from dockyard.compare.table import render_comparison
+from tests.unit.compare.result_factories import make_comparison, make_mode_result, with_violations
+
+
+def render_text(result: ComparisonResult) -> str:
+    console = Console(width=160, file=StringIO(), record=True)
+    console.print(render_comparison(result))
+    return console.export_text()
+
+
+def test_table_shows_every_mode_and_its_customer_statements() -> None:
+    text = render_text(make_comparison())
+
+    assert all(name in text for name in COORDINATION_MODES)
+    assert "charge, refund" in text and "1234.56" in text
+    assert "every style that promises something kept it" in text
+
+
+def test_failing_mode_is_reported_with_its_violated_rules() -> None:
+    text = render_text(make_comparison(with_violations(make_mode_result("tcc"))))
+
+    assert "tcc broke its promise: G4 charge-not-refunded, G4 stock-not-released, G1 abandoned" in text
+
+
+def test_mode_meets_its_guarantees_only_without_violations() -> None:
+    assert make_mode_result("tcc").meets_guarantees
+    assert not make_mode_result("naive").meets_guarantees
+
+
+def test_json_names_its_schema_and_round_trips() -> None:
+    result = make_comparison()
+
+    encoded = msgspec.json.encode(result)
+
+    assert msgspec.json.decode(encoded, type=ComparisonResult) == result
+    assert msgspec.json.decode(encoded)["schema"] == "dockyard.compare/1"
+    assert [mode["coordination"] for mode in msgspec.json.decode(encoded)["modes"]] == list(COORDINATION_MODES)
+
+
+def test_plot_is_a_png(tmp_path: Path) -> None:
+    plot_comparison(make_comparison(), tmp_path / "styles.png")
+
+    assert (tmp_path / "styles.png").read_bytes().startswith(b"\x89PNG")
+
+
+def test_shipped_schema_matches_the_result_types() -> None:
+    schema_path = Path(schema.__file__).with_name("schema.json")
+    if os.environ.get("DOCKYARD_REWRITE_TRANSCRIPTS"):
+        schema_path.write_bytes(schema.encode_schema())
+
+    assert schema_path.read_bytes() == schema.encode_schema()

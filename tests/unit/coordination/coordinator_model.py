@@ -1,0 +1,423 @@
+"""Coordinators, their logs, the order, two participants, and everything that can happen to them.
+
+A coordinator does what `libs.saga.state_machine` says about the definitions that run in production, cut down to two
+participants and few tries, and writes its log as `libs.saga.executor` does: what must be durable is before it goes on,
+everything else may be lost with it. One that was slow may come back when another has taken over.
+"""
+
+from collections.abc import Callable, Iterator, Sequence
+from dataclasses import dataclass, field
+from functools import lru_cache
+from itertools import product
+
+from libs.participant.barrier import ExecutionMode, Operation
+from libs.participant.outcomes import Outcome
+from libs.saga import state_machine
+from libs.saga.definition import Saga
+from libs.saga.entries import (
+    AnyEntry,
+    CancelRequested,
+    FaultKind,
+    PivotDecided,
+    Resumed,
+    Started,
+    StepDone,
+    StepFailed,
+    StepRejected,
+    TakenOver,
+    UndoDone,
+    UndoFailed,
+)
+from libs.saga.state_machine import DoAction, LogAction, SagaAction, SagaPhase, SagaState, UndoAction
+from services.order.domain import Order
+from services.order.saga import to_checkout_input
+from tests.unit.coordination import order_model
+from tests.unit.coordination.invariants import INVARIANTS, Invariant, find_violation
+from tests.unit.coordination.model_state import (
+    WAITING,
+    CoordinatorRun,
+    FaultBudget,
+    InternTable,
+    ModelState,
+    SagaNode,
+    replace_run,
+    replace_saga,
+)
+from tests.unit.coordination.network import ORDER, PARTICIPANTS, Message, Network
+from tests.unit.coordination.participant_model import (
+    DONE,
+    NO_RESPONSE,
+    REJECTED,
+    ParticipantBehaviour,
+    ParticipantState,
+    deliver,
+)
+
+CHECKOUT, CANCELLATION = 0, 1
+PARKED = frozenset({SagaPhase.PARKED_COMMITTING, SagaPhase.PARKED_COMPENSATING})
+CHECKOUT_OF_ORDER = to_checkout_input(order_model.PLACED)
+STOPPED = PARKED | {SagaPhase.ENDED}
+
+
+@dataclass(frozen=True, slots=True)
+class ProtocolRules:
+    """Who may do what, and what must hold; a planted bug replaces one of them."""
+
+    next_actions: Callable[[Saga, SagaState], tuple[SagaAction, ...]] = state_machine.next_actions
+    behaviour: ParticipantBehaviour = field(default_factory=ParticipantBehaviour)
+    resolve: Callable[[Order], tuple[Order, Outcome]] = order_model.resolve
+    logs_the_decision: bool = True
+    queries_coordinator_on_expiry: bool = True
+    invariants: Sequence[Invariant] = INVARIANTS
+
+
+def _state_key(state: SagaState) -> object:
+    steps = tuple(sorted(state.steps.items()))
+    return state.phase.value, steps, state.log_may_lag, state.undo, state.cancel, state.parked, state.outcome
+
+
+class CoordinatorModel:
+    """One order's checkout, and the cancellation that may follow it if there is one.
+
+    `sorts` says how each site works where they differ.
+    """
+
+    def __init__(
+        self,
+        checkout: Saga,
+        cancellation: Saga | None,
+        budget: FaultBudget,
+        rules: ProtocolRules,
+        behaviours: tuple[ParticipantBehaviour, ...] = (),
+    ) -> None:
+        self._sagas = (checkout, cancellation)
+        self._budget = budget
+        self._rules = rules
+        self._behaviours = behaviours or (rules.behaviour,) * len(PARTICIPANTS)
+        self._network = Network()
+        self.states = InternTable(_state_key)
+        self.orders = InternTable()
+        self.participants = InternTable()
+        self._entries = InternTable()
+        self.apply = lru_cache(maxsize=None)(self._apply)
+        self.actions = lru_cache(maxsize=None)(self._actions)
+        self._bit_of = lru_cache(maxsize=None)(self._bit)
+        self._results = lru_cache(maxsize=None)(self._deliver)
+        self._order_results = lru_cache(maxsize=None)(self._deliver_to_order)
+        self._arrivals = lru_cache(maxsize=None)(self._arrive)
+        self._moves = lru_cache(maxsize=None)(self._move)
+        self._violations = lru_cache(maxsize=None)(self._check_invariants)
+        self._starts = lru_cache(maxsize=None)(self._start_calls)
+
+    # -- what happens next
+
+    def initial_state(self) -> ModelState:
+        started = self.states(state_machine.apply(SagaState(), Started()))
+        participants = (self.participants(ParticipantState()),) * len(PARTICIPANTS)
+        return ModelState(
+            (SagaNode(started, (CoordinatorRun(started),)),),
+            self.orders(order_model.PLACED),
+            participants,
+            0,
+            self._budget,
+        )
+
+    def successors(self, node: ModelState) -> Iterator[tuple[str, ModelState]]:
+        for saga_index, saga_node in enumerate(node.sagas):
+            for index in range(len(saga_node.runs)):
+                yield from self._run_steps(node, saga_index, index)
+            yield from self._takeover_steps(node, saga_index, saga_node)
+        yield from self._messages(node)
+        yield from self._cancel(node)
+
+    def _run_steps(self, node: ModelState, saga_index: int, index: int) -> Iterator[tuple[str, ModelState]]:
+        run = node.sagas[saga_index].runs[index]
+        if run.calls:
+            for call_index, call in enumerate(run.calls):
+                if call == WAITING:
+                    yield (
+                        "a call gets no answer",
+                        self._receive_result(
+                            node, saga_index, index, call_index, self._timeout_entry(saga_index, run, call_index)
+                        ),
+                    )
+        else:
+            actions = self.actions(saga_index, run.state)
+            if isinstance(actions[0], LogAction):
+                yield self._log_step(node, saga_index, index, actions[0])
+            else:
+                for bits, calls in self._starts(saga_index, run.state):
+                    calling = run._replace(call_state=run.state, calls=calls)
+                    yield (
+                        "it calls",
+                        self._record_results(node._replace(sent=node.sent | bits), saga_index, index, calling),
+                    )
+        yield from self._crash_steps(node, saga_index, index)
+
+    def _log_step(self, node: ModelState, saga_index: int, index: int, action: LogAction) -> tuple[str, ModelState]:
+        run = node.sagas[saga_index].runs[index]
+        updated = run._replace(state=self.apply(run.state, self._entries(action.entry)))
+        label = f"it records {type(action.entry).__name__}"
+        if isinstance(action.entry, PivotDecided) and not self._rules.logs_the_decision:
+            return label, replace_run(node, saga_index, index, updated)
+        return label, self._write_log(node, saga_index, index, updated)
+
+    def _crash_steps(self, node: ModelState, saga_index: int, index: int) -> Iterator[tuple[str, ModelState]]:
+        saga_node, budget = node.sagas[saga_index], node.budget
+        run = saga_node.runs[index]
+        if budget.crashes:
+            yield (
+                "a coordinator dies",
+                replace_run(node._replace(budget=budget._replace(crashes=budget.crashes - 1)), saga_index, index),
+            )
+        if run.is_last_writer and run.state != saga_node.log and (budget.crashes or budget.rivals):
+            yield "its lines are saved", self._write_log(node, saga_index, index, run)
+
+    def _takeover_steps(
+        self, node: ModelState, saga_index: int, saga_node: SagaNode
+    ) -> Iterator[tuple[str, ModelState]]:
+        budget, phase = node.budget, self.states[saga_node.log].phase
+        if phase in PARKED and not saga_node.runs and budget.resumes:
+            resumed = saga_node._replace(log=self.apply(saga_node.log, self._entries(Resumed("ops", "fixed"))))
+            spent = node._replace(budget=budget._replace(resumes=budget.resumes - 1))
+            yield "an operator resumes it", replace_saga(spent, saga_index, resumed)
+        if phase in STOPPED or len(saga_node.runs) > 1 or (saga_node.runs and not budget.rivals):
+            return
+        remaining_budget = budget._replace(rivals=budget.rivals - 1) if saga_node.runs else budget
+        successor = CoordinatorRun(self.apply(saga_node.log, self._entries(TakenOver("another"))))
+        joined = replace_saga(node, saga_index, saga_node._replace(runs=(*saga_node.runs, successor)))._replace(
+            budget=remaining_budget
+        )
+        yield "another takes over", self._write_log(joined, saga_index, len(saga_node.runs), successor)
+
+    def _messages(self, node: ModelState) -> Iterator[tuple[str, ModelState]]:
+        """What was sent arrives; its sender hears what came of it, if it still waits, or does not."""
+        sagas, order, participants, sent, budget = node
+        for label, order_after, participants_after, sent_after in self._moves(order, participants, sent):
+            yield label, ModelState(sagas, order_after, participants_after, sent_after, budget)
+        for saga_index, index, call_index, bit in self._waiting(sagas):
+            for label, order_after, participants_after, result in self._arrivals(bit, order, participants):
+                if result != NO_RESPONSE:
+                    entry = self._result_entry(saga_index, sagas[saga_index].runs[index], call_index, result)
+                    arrived = ModelState(sagas, order_after, participants_after, sent, budget)
+                    yield (
+                        f"{label}, and its sender hears",
+                        self._receive_result(arrived, saga_index, index, call_index, entry),
+                    )
+
+    def _waiting(self, sagas: tuple[SagaNode, ...]) -> Iterator[tuple[int, int, int, int]]:
+        """Which call, of which run of which saga, waits for the answer to which message."""
+        for saga_index, saga_node in enumerate(sagas):
+            for index, run in enumerate(saga_node.runs):
+                for call_index, call in enumerate(run.calls):
+                    if call == WAITING:
+                        yield (
+                            saga_index,
+                            index,
+                            call_index,
+                            self._bit_of(saga_index, self._attempts(saga_index, run.call_state)[call_index]),
+                        )
+
+    def _cancel(self, node: ModelState) -> Iterator[tuple[str, ModelState]]:
+        if not node.budget.cancels:
+            return
+        order: Order = self.orders[node.order]
+        cancelled_order = order_model.request_cancel(order)
+        if cancelled_order is order:
+            return
+        spent = node._replace(
+            order=self.orders(cancelled_order), budget=node.budget._replace(cancels=node.budget.cancels - 1)
+        )
+        if order.is_decided:
+            if self._sagas[CANCELLATION] is not None:
+                started = self.states(state_machine.apply(SagaState(), Started()))
+                yield (
+                    "the customer cancels",
+                    spent._replace(sagas=(*node.sagas, SagaNode(started, (CoordinatorRun(started),)))),
+                )
+            return
+        yield "the customer cancels, nobody is told", spent
+        for index, run in enumerate(node.sagas[CHECKOUT].runs):
+            state: SagaState = self.states[run.state]
+            if state.outcome is None:
+                notified = run._replace(state=self.apply(run.state, self._entries(CancelRequested("changed my mind"))))
+                yield "the customer cancels", replace_run(spent, CHECKOUT, index, notified)
+
+    # -- calls
+
+    def _start_calls(self, saga_index: int, state: int) -> list[tuple[int, tuple[int, ...]]]:
+        """Each call is sent, or is certain not to be."""
+        actions = self._attempts(saga_index, state)
+        choices = [(WAITING, self._entries(self._unavailable_entry(action))) for action in actions]
+        started = []
+        for calls in product(*choices):
+            bits = 0
+            for action, call in zip(actions, calls, strict=True):
+                bits |= self._bit_of(saga_index, action) if call == WAITING else 0
+            started.append((bits, calls))
+        return started
+
+    def _attempts(self, saga_index: int, state: int) -> Sequence[DoAction | UndoAction]:
+        return self.actions(saga_index, state)  # type: ignore[return-value]  # asked only where there is nothing to record
+
+    def _receive_result(
+        self, node: ModelState, saga_index: int, index: int, call_index: int, entry: AnyEntry
+    ) -> ModelState:
+        run = node.sagas[saga_index].runs[index]
+        calls = (*run.calls[:call_index], self._entries(entry), *run.calls[call_index + 1 :])
+        return self._record_results(node, saga_index, index, run._replace(calls=calls))
+
+    def _record_results(self, node: ModelState, saga_index: int, index: int, run: CoordinatorRun) -> ModelState:
+        """A round of calls is noted when the last of them has come to something."""
+        if WAITING not in run.calls:
+            state = run.state
+            for entry in run.calls:
+                state = self.apply(state, entry)
+            run = CoordinatorRun(state, is_last_writer=run.is_last_writer)
+            if run.is_last_writer and not (node.budget.crashes or node.budget.rivals):
+                return self._write_log(node, saga_index, index, run)  # nobody will ever read the difference
+        return replace_run(node, saga_index, index, run)
+
+    def _result_entry(self, saga_index: int, run: CoordinatorRun, call_index: int, result: str) -> AnyEntry:
+        action = self._attempts(saga_index, run.call_state)[call_index]
+        if isinstance(action, UndoAction):
+            return UndoDone(action.step) if result == DONE else UndoFailed(action.step, action.attempt, "failed")
+        return StepDone(action.step) if result == DONE else StepRejected(action.step, "refused", "no")
+
+    def _timeout_entry(self, saga_index: int, run: CoordinatorRun, call_index: int) -> AnyEntry:
+        action = self._attempts(saga_index, run.call_state)[call_index]
+        if isinstance(action, UndoAction):
+            return UndoFailed(action.step, action.attempt, "failed")
+        return StepFailed(action.step, action.attempt, FaultKind.IN_DOUBT, "failed")
+
+    def _unavailable_entry(self, action: DoAction | UndoAction) -> AnyEntry:
+        if isinstance(action, UndoAction):
+            return UndoFailed(action.step, action.attempt, "failed")
+        return StepFailed(action.step, action.attempt, FaultKind.UNAVAILABLE, "failed")
+
+    def _bit(self, saga_index: int, action: DoAction | UndoAction) -> int:
+        """The message of a call, by the command that its definition makes."""
+        saga = self._sagas[saga_index]
+        assert saga is not None
+        step = saga.step(action.step)
+        make = step.do if isinstance(action, DoAction) else step.compensation
+        assert make is not None
+        command = make(CHECKOUT_OF_ORDER, {})
+        if command.participant == "order":
+            return self._network.bit(Message(ORDER, Operation.DO, ExecutionMode.IMMEDIATE, command.name))
+        return self._network.bit(
+            Message(PARTICIPANTS.index(command.participant), command.operation, command.mode, command.name)
+        )
+
+    def _write_log(self, node: ModelState, saga_index: int, index: int, run: CoordinatorRun) -> ModelState:
+        """The log takes the lines of a run that wrote last, which may rest then; any other finds out and stops."""
+        if not run.is_last_writer:
+            return replace_run(node, saga_index, index)
+        runs = node.sagas[saga_index].runs
+        if len(runs) > 1:
+            runs = tuple(other._replace(is_last_writer=False) for other in runs)
+        is_stopped = not run.calls and not self.actions(saga_index, run.state)
+        return replace_saga(
+            node, saga_index, SagaNode(run.state, (*runs[:index], *(() if is_stopped else (run,)), *runs[index + 1 :]))
+        )
+
+    # -- memoised: what each part does, by numbers
+
+    def _apply(self, state: int, entry: int) -> int:
+        return self.states(state_machine.apply(self.states[state], self._entries[entry]))
+
+    def _actions(self, saga_index: int, state: int) -> tuple[SagaAction, ...]:
+        saga = self._sagas[saga_index]
+        assert saga is not None
+        return self._rules.next_actions(saga, self.states[state])
+
+    def _deliver_to_order(self, message: Message, order: int) -> list[tuple[str, int, str]]:
+        changed, accepted = order_model.handle_command(self.orders[order], message.name)
+        result = DONE if accepted else REJECTED
+        return [(f"{message.name} arrives: {result}", self.orders(changed), result)]
+
+    def _deliver(self, message: Message, participant: int) -> list[tuple[str, int, str]]:
+        results = deliver(
+            self.participants[participant], message.operation, message.mode, self._behaviours[message.participant]
+        )
+        return [(f"{message.name} arrives: {result}", self.participants(after), result) for after, result in results]
+
+    def _arrive(
+        self, bit: int, order: int, participants: tuple[int, ...]
+    ) -> list[tuple[str, int, tuple[int, ...], str]]:
+        """Everything that may come of a message: the order and the sites after it, and the answer."""
+        ((_, message),) = self._network.sent(bit)
+        index = message.participant
+        if index == ORDER:
+            return [
+                (label, changed, participants, result) for label, changed, result in self._order_results(message, order)
+            ]
+        return [
+            (label, order, (*participants[:index], participant, *participants[index + 1 :]), result)
+            for label, participant, result in self._results(message, participants[index])
+        ]
+
+    def _move(
+        self, order: int, participants: tuple[int, ...], sent: int
+    ) -> list[tuple[str, int, tuple[int, ...], int]]:
+        """What may change without any coordinator: a message arrives, or a participant asks."""
+        moves = [
+            (label, changed, after, sent)
+            for bit, _ in self._network.sent(sent)
+            for label, changed, after, _ in self._arrivals(bit, order, participants)
+        ]
+        for index, participant in enumerate(participants):
+            if self.participants[participant].is_pending:
+                changed, bit, outcome = self._query_coordinator(order, index)
+                moves.append((f"{PARTICIPANTS[index]} asks and hears {outcome}", changed, participants, sent | bit))
+        return [move for move in moves if move[1:] != (order, participants, sent)]
+
+    def _query_coordinator(self, order: int, index: int) -> tuple[int, int, str]:
+        """The order after a participant asked, and what the participant then tells itself to do."""
+        outcome = Outcome.CANCEL
+        resolved_order = self.orders[order]
+        if self._rules.queries_coordinator_on_expiry:
+            resolved_order, outcome = self._rules.resolve(resolved_order)
+        operation = Operation.CONFIRM if outcome is Outcome.CONFIRM else Operation.UNDO
+        message = Message(index, operation, ExecutionMode.PREPARE, f"{PARTICIPANTS[index]}'s own {operation.value}")
+        return self.orders(resolved_order), self._network.bit(message), outcome.value
+
+    def _check_invariants(self, order: int, participants: tuple[int, ...]) -> str:
+        return find_violation(
+            self.orders[order], [self.participants[participant] for participant in participants], self._rules.invariants
+        )
+
+    # -- what is looked at
+
+    def find_violation(self, node: ModelState) -> str:
+        return self._violations(node.order, node.participants)
+
+    def outcome(self, node: ModelState) -> str:
+        if any(saga_node.runs for saga_node in node.sagas):
+            return ""
+        phases = [self.states[saga_node.log].phase for saga_node in node.sagas]
+        if any(phase in PARKED for phase in phases):
+            return "" if node.budget.resumes else "parked"
+        pending = any(self.participants[participant].is_pending for participant in node.participants)
+        order: Order = self.orders[node.order]
+        ended = order.is_decided and all(phase is SagaPhase.ENDED for phase in phases)
+        return order.status.value if ended and not pending else ""
+
+    def describe(self, node: ModelState) -> str:
+        order: Order = self.orders[node.order]
+        logs = [self.states[saga_node.log].phase.value for saga_node in node.sagas]
+        running = [[self.states[run.state].phase.value for run in saga_node.runs] for saga_node in node.sagas]
+        requests = f"{order.cancel_requested}{order.withdrawn}" or "nothing asked"
+        participants = "; ".join(
+            f"{name} {_describe_participant(self.participants[participant])}"
+            for name, participant in zip(PARTICIPANTS, node.participants, strict=True)
+        )
+        return f"order {order.status} ({requests}), log {logs}, running {running}; {participants}"
+
+
+def _describe_participant(participant: ParticipantState) -> str:
+    rows = "+".join(operation.value for operation in Operation if getattr(participant, operation.value)) or "no row"
+    prepared = ", prepared" if participant.prepared else ""
+    return (
+        f"{participant.status or 'nothing'} ({rows}{prepared}{', ' * bool(participant.provider)}{participant.provider})"
+    )

@@ -1,0 +1,84 @@
+"""The order, by the domain's own decisions: what it answers to each command, to its customer, and to who asks."""
+
+from datetime import UTC, datetime
+from functools import cache
+
+from msgspec.structs import replace
+
+from libs.kernel.errors import ConflictError, RejectedError
+from libs.kernel.money import Money
+from libs.participant.outcomes import Outcome
+from services.order import domain
+from services.order.domain import Address, Order, OrderPlaced, OrderStatus, PricedLine
+
+AT = datetime(2024, 5, 17, tzinfo=UTC)
+LAMP = Money(4900, "EUR")
+PLACED = domain.create_order(
+    OrderPlaced(
+        order_id="o1",
+        customer_id="ada",
+        lines=(PricedLine("lamp", 1, LAMP),),
+        total=LAMP,
+        ship_to=Address("Ada", "Quay 1", "Hamburg", "20095", "DE"),
+        coordination=domain.ORCHESTRATED,
+        at=AT,
+    )
+)
+
+
+def apply_event(order: Order, event: domain.OrderChangeEvent | None) -> Order:
+    """The order with one more event; it does not count them, or it would never be the same again."""
+    return order if event is None else replace(domain.evolve(order, event), version=1)
+
+
+@cache
+def handle_command(order: Order, command: str) -> tuple[Order, bool]:
+    """The order after a command, and whether the answer is yes."""
+    try:
+        return apply_event(order, _decide(order, command)), True
+    except RejectedError:
+        return order, False
+
+
+def _decide(order: Order, command: str) -> domain.OrderChangeEvent | None:
+    match command:
+        case "accept-order":
+            return None
+        case "confirm-order":
+            return domain.confirm(order, AT)
+        case "reject-order":
+            return domain.close_unconfirmed(order, "refused", "", AT)
+        case "mark-cancelled":
+            return domain.cancel(order, AT)
+        case "reject-cancel":
+            return domain.reject_cancel(order, "refused", AT)
+        case unknown:
+            raise AssertionError(f"the order knows no {unknown}")
+
+
+@cache
+def request_cancel(order: Order) -> Order:
+    """The order after its customer changed their mind; the same when it is too late, or was asked before."""
+    try:
+        return apply_event(order, domain.request_cancel(order, "changed my mind", AT))
+    except ConflictError:
+        return order
+
+
+@cache
+def resolve(order: Order) -> tuple[Order, Outcome]:
+    """What a participant hears that asks: asking fixes it."""
+    if order.status in {OrderStatus.CONFIRMED, OrderStatus.SHIPPED}:
+        return order, Outcome.CONFIRM
+    if order.is_decided:
+        return order, Outcome.CANCEL
+    return abort(order), Outcome.CANCEL
+
+
+@cache
+def abort(order: Order) -> Order:
+    """The order after its checkout was given up; the same when it has ended."""
+    try:
+        return apply_event(order, domain.abort_checkout(order, "too-late", "", AT))
+    except ConflictError:
+        return order

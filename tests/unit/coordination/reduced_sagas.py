@@ -1,0 +1,39 @@
+"""The definitions that run in production, cut down to two participants and to tries that can be counted on one hand."""
+
+from collections.abc import Collection
+from dataclasses import replace
+
+from libs.saga.definition import RetryPolicy, Saga, StepKind
+from services.order.saga import CANCELLATION, CHECKOUT, CHECKOUT_TCC, CHECKOUT_TWO_PHASE
+
+# Inventory works as shipping does: one that asks outside and one that does not are enough.
+OMITTED_STEPS = frozenset({"deduct-stock", "restock", "hold-stock", "confirm-stock", "prepare-stock", "commit-stock"})
+
+
+def reduce_saga(
+    saga: Saga, attempts: int = 1, pivot_attempts: int = 2, without: Collection[str] = OMITTED_STEPS
+) -> Saga:
+    """The saga without these steps; everything is tried so often."""
+    step_retry, pivot_retry = RetryPolicy(attempts_max=attempts), RetryPolicy(attempts_max=pivot_attempts)
+    return Saga(
+        saga.name,
+        tuple(
+            replace(step, retry=pivot_retry if step.kind is StepKind.PIVOT else step_retry, undo_retry=step_retry)
+            for step in saga.steps
+            if step.name not in without
+        ),
+    )
+
+
+def with_two_attempts(saga: Saga) -> Saga:
+    """The same, trying everything twice."""
+    return reduce_saga(saga, attempts=2)
+
+
+def with_one_attempt(saga: Saga) -> Saga:
+    """The same, trying everything once, the pivot too."""
+    return reduce_saga(saga, pivot_attempts=1)
+
+
+ORCHESTRATED, TCC, TWO_PHASE = reduce_saga(CHECKOUT), reduce_saga(CHECKOUT_TCC), reduce_saga(CHECKOUT_TWO_PHASE)
+CANCELLING = reduce_saga(CANCELLATION)

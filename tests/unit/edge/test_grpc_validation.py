@@ -1,0 +1,49 @@
+"""Messages are checked field by field, and refusing one costs less than reading it."""
+
+import pytest
+from google.protobuf.message import Message
+
+from dockyard_contracts.inventory.v1 import inventory_pb2
+from dockyard_contracts.kernel.v1 import kernel_pb2
+from dockyard_contracts.order.v1 import order_pb2
+from dockyard_contracts.participant.v1 import participant_pb2
+from libs.edge import grpc_validation
+from libs.edge.grpc import BATCH_REQUEST_BYTES_MAX
+from libs.edge.grpc_validation import REPEATED_MESSAGES_MAX, REPEATED_STRINGS_MAX, validate_message
+from libs.kernel.errors import InvalidRequestError
+from libs.kernel.field_constraints import FIELD_CONSTRAINTS
+from libs.saga.remote_participant import COMMANDS_PER_CALL_MAX
+from services.order.domain import LINES_MAX
+
+
+@pytest.mark.parametrize(
+    ("message", "field"),
+    [
+        (order_pb2.PlaceOrderRequest(lines=[kernel_pb2.Line()] * (REPEATED_MESSAGES_MAX + 1)), "lines"),
+        (inventory_pb2.ListProductsRequest(skus=[""] * (REPEATED_STRINGS_MAX + 1)), "skus"),
+    ],
+)
+def test_oversized_repeated_field_is_rejected_without_iterating(
+    message: Message, field: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(grpc_validation, "enumerate", lambda _: pytest.fail("it was looked at"), raising=False)
+    with pytest.raises(InvalidRequestError) as raised:
+        validate_message(message)
+    assert raised.value.fields.keys() == {field}
+
+
+def test_invalid_field_is_reported_by_its_path() -> None:
+    line, invalid_line = kernel_pb2.Line(sku="lamp", quantity=1), kernel_pb2.Line(sku="\0", quantity=1)
+    with pytest.raises(InvalidRequestError) as raised:
+        validate_message(order_pb2.PlaceOrderRequest(customer_id="cust-1", lines=[line, invalid_line]))
+    assert raised.value.fields.keys() == {"lines.1.sku"}
+
+
+def test_the_largest_batch_of_commands_fits_into_a_message() -> None:
+    context = participant_pb2.CommandContext(
+        transaction_id="o" * 64, step="reserve", baggage="b" * 8192, tracestate="t" * 512
+    )
+    lines = [kernel_pb2.Line(sku="s" * FIELD_CONSTRAINTS["sku"].max_length, quantity=10_000)] * LINES_MAX
+    command = inventory_pb2.Command(context=context, deduct_stock=inventory_pb2.DeductStock(lines=lines))
+    batch = inventory_pb2.ExecuteRequest(commands=[command] * COMMANDS_PER_CALL_MAX)
+    assert BATCH_REQUEST_BYTES_MAX / 2 < batch.ByteSize() < BATCH_REQUEST_BYTES_MAX

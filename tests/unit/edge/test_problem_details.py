@@ -1,0 +1,100 @@
+import msgspec
+import pytest
+
+from libs.edge.problem_details import HTTP_STATUSES, TITLES, Problem, problem_response, to_http_status
+from libs.kernel.errors import DockyardError, RejectedError
+from tests.tracing import in_trace
+from tests.unit.edge.error_hierarchy import unmapped_errors, walk_subclasses
+
+TRACEPARENT = "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-00"
+
+# What design and contracts promise to callers; a change here breaks them.
+EXPECTED_STATUSES = {
+    "Invalid": 400,
+    "NotFound": 404,
+    "Conflict": 409,
+    "StillRunning": 409,
+    "Mismatch": 422,
+    "Refused": 409,
+    "Unavailable": 503,
+    "Overloaded": 429,
+    "Locked": 503,
+    "InDoubt": 504,
+    "DockyardError": 500,
+}
+
+
+def test_every_error_has_an_http_status() -> None:
+    assert unmapped_errors(DockyardError, HTTP_STATUSES) == set()
+    assert {error_class.__name__: status for error_class, status in HTTP_STATUSES.items()} == EXPECTED_STATUSES
+
+
+def test_unmapped_error_class_is_detected() -> None:
+    class RootError(Exception):
+        __module__ = "libs.kernel.errors"
+
+    class MappedError(RootError):
+        __module__ = "libs.kernel.errors"
+
+    class DerivedError(MappedError):
+        __module__ = "services.order.domain"
+
+    class UnmappedError(RootError):
+        __module__ = "services.order.domain"
+
+    class CliError(RootError):
+        __module__ = "dockyard.cli"
+
+    assert set(walk_subclasses(RootError)) == {RootError, MappedError, DerivedError, UnmappedError, CliError}
+    assert unmapped_errors(RootError, {RootError: 500, MappedError: 400}) == {UnmappedError}
+    assert unmapped_errors(RootError, {MappedError: 400}) == {RootError, UnmappedError}
+
+
+@pytest.mark.parametrize(
+    "error_class", [error_class for error_class in HTTP_STATUSES if error_class.__base__ is DockyardError]
+)
+def test_removing_any_status_mapping_is_detected(error_class: type[DockyardError]) -> None:
+    table = {other: status for other, status in HTTP_STATUSES.items() if other is not error_class}
+    # With all that derive from it, wherever they are defined.
+    assert error_class in unmapped_errors(DockyardError, table)
+    assert all(issubclass(subclass, error_class) for subclass in unmapped_errors(DockyardError, table))
+
+
+def test_error_subclass_gets_the_status_of_its_base_class() -> None:
+    class CardDeclinedError(RejectedError):
+        pass
+
+    assert to_http_status(CardDeclinedError("no")) == 409
+
+
+def test_every_status_has_a_title() -> None:
+    assert set(HTTP_STATUSES.values()) <= set(TITLES)
+
+
+def test_problem_response_has_all_fields_and_the_trace_id() -> None:
+    with in_trace(TRACEPARENT):
+        response = problem_response(
+            409, "card-declined", "the bank says no", {"path": "/v1/orders/ord 1"}, details={"bank": "faulty"}
+        )
+    assert response.status_code == 409
+    assert response.headers["content-type"] == "application/problem+json"
+    body = msgspec.json.decode(response.body)
+    assert body == {
+        "type": "/problems/card-declined",
+        "title": "The state does not allow it",
+        "status": 409,
+        "detail": "the bank says no",
+        "instance": "/v1/orders/ord%201",
+        "code": "card-declined",
+        "trace_id": TRACEPARENT[3:35],
+        "details": {"bank": "faulty"},
+    }
+    Problem.model_validate(body, extra="forbid")
+
+
+@pytest.mark.parametrize("error_class", list(HTTP_STATUSES))
+def test_every_error_serialises_as_problem_details(error_class: type[DockyardError]) -> None:
+    error = error_class("sentence")
+    response = problem_response(to_http_status(error), error.code, error.message, {"path": "/"}, details=error.details)
+    problem = Problem.model_validate_json(bytes(response.body))
+    assert (problem.code, problem.detail, problem.status) == (error.code, "sentence", HTTP_STATUSES[error_class])

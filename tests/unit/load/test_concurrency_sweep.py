@@ -1,0 +1,96 @@
+"""A ladder's rounds become one column for each load, a picture, and JSON."""
+
+from dataclasses import replace
+from pathlib import Path
+
+import msgspec
+import pytest
+from rich.console import Console
+from typer.testing import CliRunner
+
+from dockyard.cli import create_app
+from dockyard.load.baseline import BaselineResult
+from dockyard.load.benchmark import BenchmarkMetrics
+from dockyard.load.concurrency_sweep import LOAD_LEVELS, SweepResult, recursive_median, summarise_level
+from dockyard.load.database_usage import DatabaseUsage
+from dockyard.load.plot import plot_sweep
+from dockyard.load.table import render_result
+from libs.kernel.errors import InvalidRequestError
+
+MACHINE: dict[str, str | int | float] = {"cpu": "Z80", "cores": 2, "memory_gib": 4, "system": "CP/M", "python": "3.11"}
+
+
+def make_metrics(orders_per_s: float, commits: float = 9.0, failed: int = 0) -> BenchmarkMetrics:
+    return BenchmarkMetrics(
+        seconds=4.0,
+        orders=100,
+        orders_per_s=orders_per_s,
+        p50_ms=30.0,
+        p99_ms=90.0,
+        cpu_ms_per_order=12.0,
+        cpu_ms_by_process={"order": 8.0, "load": 4.0},
+        databases_per_order={"order": DatabaseUsage(commits, 12.0), "psp": DatabaseUsage(1.0, 1.0)},
+        outcomes={"confirmed": 90, "rejected: zone-not-served": 10},
+        failed=failed,
+    )
+
+
+def make_sweep(failed: int = 0) -> SweepResult:
+    baselines = [BaselineResult(400.0, 2.0, 1.5), BaselineResult(500.0, 3.0, 2.0), BaselineResult(900.0, 1.0, 1.0)]
+    levels = [
+        summarise_level(
+            concurrency,
+            lines,
+            [make_metrics(20.0), make_metrics(70.0, 30.0), make_metrics(40.0, 8.0, failed)],
+            baselines,
+        )
+        for concurrency, lines in LOAD_LEVELS
+    ]
+    return SweepResult("tcc", 3, levels, DatabaseUsage(0.1, 4.0), 7.0, 0, {}, MACHINE)
+
+
+def render_text(sweep: SweepResult) -> str:
+    console = Console(width=160)
+    with console.capture() as capture:
+        console.print(render_result(sweep))
+    return capture.get()
+
+
+def test_each_metric_is_the_median_of_its_rounds() -> None:
+    level = make_sweep().levels[0]
+    assert (level.orders_per_s, level.orders_per_s_by_round) == (40.0, (20.0, 70.0, 40.0))
+    assert level.databases_per_order["order"] == DatabaseUsage(9.0, 12.0)
+    assert level.baseline == BaselineResult(500.0, 2.0, 1.5)
+
+
+def test_outcome_missing_from_a_round_counts_as_zero() -> None:
+    rounds = [
+        make_metrics(1.0),
+        replace(make_metrics(1.0), outcomes={"confirmed": 50}),
+        replace(make_metrics(1.0), outcomes={}),
+    ]
+    assert recursive_median(rounds).outcomes == {"confirmed": 50, "rejected: zone-not-served": 0}
+
+
+def test_failed_order_in_any_round_is_reported() -> None:
+    assert make_sweep(failed=1).failed == len(LOAD_LEVELS)
+    assert "without an end" in render_text(make_sweep(failed=1))
+    assert "without an end" not in render_text(make_sweep())
+
+
+def test_table_shows_every_load_level_and_the_baseline() -> None:
+    output = render_text(make_sweep())
+    assert all(name in output for name in ("1 customer", "16 customers", "64 customers", "64 customers, tpcc lines"))
+    assert "commits per order" in output and "four bare commits" in output
+
+
+def test_plot_is_a_png_and_json_round_trips(tmp_path: Path) -> None:
+    plot_sweep(make_sweep(), tmp_path / "ladder.png")
+    assert (tmp_path / "ladder.png").read_bytes().startswith(b"\x89PNG")
+    assert msgspec.json.decode(msgspec.json.encode(make_sweep()), type=SweepResult) == make_sweep()
+
+
+@pytest.mark.parametrize("arguments", [["--sweep", "--lines", "one"], ["--rounds", "2"], ["--plot", "picture.png"]])
+def test_option_without_effect_is_rejected(arguments: list[str]) -> None:
+    result = CliRunner().invoke(create_app(), ["bench", *arguments])
+    assert isinstance(result.exception, InvalidRequestError)

@@ -1,0 +1,41 @@
+"""What `dockyard status` reads out of a service's metrics."""
+
+from pathlib import Path
+
+import pytest
+
+from dockyard.commands.platform import _health_notes
+from dockyard.deployment import Deployment
+from dockyard.local.health import ServiceHealth, parse_health
+from dockyard.local.platform import ServiceAddress
+from dockyard.local.status import ProcessStatus, get_deployment_status
+from libs.kernel.errors import UnavailableError
+from libs.resilience.circuit_breaker import BreakerConfig, CircuitBreaker
+from libs.telemetry import metrics
+
+
+async def fail() -> None:
+    raise UnavailableError("down")
+
+
+async def test_breaker_states_are_parsed_and_open_ones_displayed() -> None:
+    quay, crane = (CircuitBreaker(peer, BreakerConfig(calls_min=1)) for peer in ("quay", "crane"))
+    assert quay.state == "closed"
+    with pytest.raises(UnavailableError):
+        await crane.call(fail)
+    breakers = parse_health(metrics.render().decode()).breakers
+    assert (breakers["quay"], breakers["crane"]) == ("closed", "open")
+    process = ProcessStatus(
+        "berth", "ready", 1, (), 0.0, 0, "", None, None, {}, {}, {"quay": "closed", "crane": "open"}
+    )
+    assert list(_health_notes(process)) == ["berth: its breaker to crane is open"]
+
+
+def test_stalled_sagas_are_reported_as_a_problem(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(
+        "dockyard.local.status.fetch_health", lambda _: ServiceHealth(lag_seconds={"sagas": 600.0, "outbox": 1.0})
+    )
+    status = get_deployment_status(
+        Path("elsewhere"), Deployment({"order": ServiceAddress("order", 8101, 9101, "http://order:8121")})
+    )
+    assert status.problems == ("order: sagas 600 s behind: see its log",)

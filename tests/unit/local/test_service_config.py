@@ -1,0 +1,115 @@
+"""What services are started with."""
+
+import json
+from pathlib import Path
+
+import pytest
+from typer.testing import CliRunner
+
+from dockyard.cli import create_app
+from dockyard.local.errors import HostEnvironmentError
+from dockyard.local.home import HomeDirectory
+from dockyard.local.process_monitor import READY_TIMEOUT_SECONDS
+from dockyard.local.process_specs import POSTGRES_PORT, REDIS_PORT, service_spec
+from dockyard.local.service_config import (
+    PORT_OFFSET_STEP,
+    check_no_overrides,
+    service_environ,
+    services_at_offset,
+    with_replicas,
+)
+from dockyard.local.state import PersistentState
+from libs.runtime.envelope_encryption import Decryptor, Encryptor
+from libs.topology import SERVICE_NAMES, SERVICES
+from tests.fakes.manual_clock import ManualClock
+
+DATABASE = "postgresql://dockyard_order:secret@127.0.0.1:5432/dockyard_order"
+REDIS = "redis://:secret@127.0.0.1:6379/0"
+PERSISTENT = PersistentState(
+    redis_namespace="shop", card_keys={"card_private_keys": "private", "card_public_key": "public"}
+)
+
+
+def test_every_service_has_a_schema_and_no_port_is_used_twice() -> None:
+    assert all((service.migrations / "versions").is_dir() for service in SERVICES)
+    ports = [port for service in SERVICES for port in service.ports]
+    assert len(ports) == len(set(ports)) == 18
+
+
+def test_instances_at_adjacent_offsets_share_no_port() -> None:
+    ports = {port for service in SERVICES for port in service.ports} | {POSTGRES_PORT, REDIS_PORT}
+    assert max(port % 1000 for port in ports) - min(port % 1000 for port in ports) < PORT_OFFSET_STEP
+
+
+def test_order_service_gets_its_peer_addresses() -> None:
+    assert service_environ("order", services_at_offset(100), DATABASE, REDIS, "", PERSISTENT) == {
+        "DOCKYARD_ORDER_DATABASE_URL": DATABASE,
+        "DOCKYARD_ORDER_REDIS_URL": REDIS,
+        "DOCKYARD_ORDER_REDIS_NAMESPACE": "shop",
+        "DOCKYARD_ORDER_HTTP_PORT": "8201",
+        "DOCKYARD_ORDER_GRPC_PORT": "9201",
+        "DOCKYARD_ORDER_ADMIN_HTTP_PORT": "8221",
+        "DOCKYARD_ORDER_ADMIN_GRPC_PORT": "9221",
+        "DOCKYARD_ORDER_INVENTORY_ADDRESS": "127.0.0.1:9203",
+        "DOCKYARD_ORDER_PAYMENT_ADDRESS": "127.0.0.1:9202",
+        "DOCKYARD_ORDER_SHIPPING_ADDRESS": "127.0.0.1:9204",
+        "DOCKYARD_ORDER_CARD_PUBLIC_KEY": "public",
+    }
+
+
+def test_replicas_have_own_ports_and_clients_get_all_addresses() -> None:
+    all_processes = with_replicas(services_at_offset(0), {"payment-2": [30_001, 30_002, 30_003, 30_004]})
+    order = service_environ("order", all_processes, DATABASE, REDIS, "", PERSISTENT)
+    assert order["DOCKYARD_ORDER_PAYMENT_ADDRESS"] == "ipv4:127.0.0.1:9102,127.0.0.1:30003"
+    first, second = (
+        service_environ(name, all_processes, DATABASE, REDIS, "", PERSISTENT) for name in ("payment", "payment-2")
+    )
+    assert {name: value for name, value in second.items() if first[name] != value} == {
+        "DOCKYARD_PAYMENT_HTTP_PORT": "30001",
+        "DOCKYARD_PAYMENT_ADMIN_HTTP_PORT": "30002",
+        "DOCKYARD_PAYMENT_GRPC_PORT": "30003",
+        "DOCKYARD_PAYMENT_ADMIN_GRPC_PORT": "30004",
+    }
+
+
+def test_only_payment_gets_the_private_card_key() -> None:
+    environ = {
+        name: service_environ(name, services_at_offset(0), DATABASE, REDIS, "", PERSISTENT) for name in SERVICE_NAMES
+    }
+    assert environ["payment"]["DOCKYARD_PAYMENT_CARD_PRIVATE_KEYS"] == "private"
+    assert [name for name, values in environ.items() if "private" in values.values()] == ["payment"]
+
+
+def test_psp_gets_no_grpc_or_redis_settings() -> None:
+    assert service_environ("psp", services_at_offset(0), DATABASE, REDIS, "", PERSISTENT) == {
+        "DOCKYARD_PSP_DATABASE_URL": DATABASE,
+        "DOCKYARD_PSP_HTTP_PORT": "8109",
+        "DOCKYARD_PSP_ADMIN_HTTP_PORT": "8129",
+    }
+
+
+def test_card_keys_command_generates_a_matching_pair() -> None:
+    keys = json.loads(CliRunner().invoke(create_app(), ["card-keys", "--json"]).output)
+    encrypted = Encryptor(keys["DOCKYARD_ORDER_CARD_PUBLIC_KEY"], ManualClock().monotonic).encrypt("tok_ok", "ord_1")
+    assert Decryptor([keys["DOCKYARD_PAYMENT_CARD_PRIVATE_KEYS"]]).decrypt(encrypted, "ord_1") == "tok_ok"
+
+
+@pytest.mark.parametrize("name", SERVICE_NAMES)
+def test_otlp_endpoint_is_passed_to_every_service(name: str) -> None:
+    environ = service_environ(name, services_at_offset(0), DATABASE, REDIS, "http://127.0.0.1:4317", PERSISTENT)
+    assert environ["OTEL_EXPORTER_OTLP_ENDPOINT"] == "http://127.0.0.1:4317"
+
+
+def test_overriding_a_managed_variable_is_rejected() -> None:
+    managed = service_environ("order", services_at_offset(0), DATABASE, REDIS, "", PERSISTENT)
+    user_environ = {"DOCKYARD_ORDER_LOG_LEVEL": "DEBUG", "OTEL_EXPORTER_OTLP_ENDPOINT": "http://elsewhere"}
+    with pytest.raises(HostEnvironmentError, match=r"^DOCKYARD_ORDER_HTTP_PORT is decided by `dockyard up` itself"):
+        check_no_overrides(managed, {**user_environ, "DOCKYARD_ORDER_HTTP_PORT": "80"})
+
+
+def test_ready_timeout_scales_with_the_process_count(tmp_path: Path) -> None:
+    order = services_at_offset(0)["order"]
+    specs = [
+        service_spec("order", order, HomeDirectory(tmp_path), dict, times * len(SERVICE_NAMES)) for times in (1, 2)
+    ]
+    assert [spec.ready_timeout_seconds for spec in specs] == [READY_TIMEOUT_SECONDS, 2 * READY_TIMEOUT_SECONDS]

@@ -1,0 +1,34 @@
+"""A relay is told at once of what somebody waits for, and soon of all else."""
+
+import asyncio
+from typing import Any
+
+import pytest
+
+from libs.messaging import relay as relays
+from libs.messaging.relay import Relay
+from tests.fakes.manual_clock import ManualClock
+from tests.waiting import WAIT_TIMEOUT_SECONDS
+
+
+@pytest.fixture
+def relay(monkeypatch: pytest.MonkeyPatch) -> Relay:
+    monkeypatch.setattr(relays, "LAZY_WAKE_DELAY_SECONDS", 0.01)
+    unused: Any = None
+    return Relay(unused, unused, "order", ManualClock())
+
+
+async def test_lazy_wakeup_fires_after_a_delay(relay: Relay) -> None:
+    relay.wake_lazily()
+    relay.wake_lazily()
+    assert not relay._wakeup.is_set()
+    async with asyncio.timeout(WAIT_TIMEOUT_SECONDS):
+        await relay._wakeup.wait()
+
+
+async def test_immediate_wakeup_cancels_the_lazy_timer(relay: Relay) -> None:
+    relay.wake_lazily()
+    timer = relay._wake_timer
+    relay.wake()
+    assert relay._wakeup.is_set()
+    assert timer is not None and timer.cancelled()

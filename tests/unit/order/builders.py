@@ -1,0 +1,37 @@
+"""Orders and sagas as an operator finds them."""
+
+from datetime import UTC, datetime, timedelta
+
+from libs.kernel.money import Money
+from libs.saga.definition import Saga
+from libs.saga.entries import AnyEntry, Started
+from libs.saga.log import LogRecord, SagaInstance, StoredSaga
+from libs.saga.state_machine import SagaState, fold
+from services.order import domain
+from services.order.admin import SagaTransaction
+from services.order.domain import ORCHESTRATED, Address, Order, OrderPlaced, PricedLine
+from services.order.saga import CANCELLATION, CancellationInput, to_checkout_input
+
+NOON = datetime(2026, 1, 31, 12, tzinfo=UTC)
+LATER = NOON + timedelta(minutes=5)
+
+
+def make_order(*events: domain.OrderChangeEvent, coordination: str = ORCHESTRATED) -> Order:
+    lines = (PricedLine("lamp", 2, Money(4900, "EUR")),)
+    address = Address("Ada", "Quay 1", "Hamburg", "20457", "DE")
+    return domain.fold([OrderPlaced("ord_1", "ada", lines, Money(9800, "EUR"), address, coordination, NOON), *events])
+
+
+def make_saga_transaction(saga: Saga, state: SagaState, *records: LogRecord) -> SagaTransaction:
+    is_cancellation = saga.name == CANCELLATION.name
+    saga_input = CancellationInput("ord_1") if is_cancellation else to_checkout_input(make_order())
+    saga_id = "ord_1/cancel/2" if is_cancellation else "ord_1"
+    return SagaTransaction(
+        saga, StoredSaga(SagaInstance(saga_id, saga.name, saga.version, saga_input, "", NOON), "", records), state
+    )
+
+
+def saga_with_log(saga: Saga, *entries: AnyEntry) -> SagaTransaction:
+    """A saga whose log holds these lines."""
+    records = [LogRecord(seq, NOON, entry) for seq, entry in enumerate((Started(), *entries), 1)]
+    return make_saga_transaction(saga, fold(record.entry for record in records), *records)

@@ -1,0 +1,456 @@
+"""What operators may do, decided: each verb, each refusal, and every parked state of every saga."""
+
+import dataclasses
+from collections.abc import Iterator
+from typing import Any
+
+import pytest
+
+from libs.kernel.errors import ConflictError, InvalidRequestError
+from libs.saga.definition import Saga, Step, StepKind
+from libs.saga.entries import (
+    AnyEntry,
+    CancelRequested,
+    Ended,
+    FaultKind,
+    ForceClosed,
+    Parked,
+    PivotDecided,
+    Resumed,
+    Skipped,
+    StepDone,
+    StepFailed,
+    UndoDecided,
+    UndoDone,
+    UndoFailed,
+)
+from libs.saga.log import COMPENSATING, PARKED, RUNNING
+from libs.saga.state_machine import SagaPhase
+from services.order import domain
+from services.order.admin import (
+    ActionType,
+    AdminActionRequest,
+    SagaTransaction,
+    UncoordinatedTransaction,
+    validate_state_filter,
+)
+from services.order.admin_actions import (
+    COMPENSATED_BY_OPERATOR,
+    FORCED_CLOSE,
+    AdminLogEntry,
+    decide_log_entry,
+    decide_saga_event,
+    decide_uncoordinated_event,
+    list_outstanding_steps,
+    validate_request,
+)
+from services.order.domain import CHOREOGRAPHED, NAIVE, Order
+from services.order.saga import CANCELLATION, CHECKOUT, CHECKOUT_TCC, CHECKOUT_TWO_PHASE
+from tests.unit.order.builders import LATER, NOON, make_order, saga_with_log
+
+CONFIRMED = make_order(domain.OrderConfirmed(LATER))
+ABORTED = make_order(domain.CheckoutAborted(COMPENSATED_BY_OPERATOR, "", LATER))
+CANCELLING = make_order(domain.OrderConfirmed(LATER), domain.CancelRequested("too late", LATER))
+
+
+def make_request(action_type: ActionType, step: str = "", evidence: str = "") -> AdminActionRequest:
+    return AdminActionRequest("key", action_type, "ord_1", "olga", "the bank is back", step, evidence)
+
+
+def step_failures(step: str, attempts: int = 60) -> list[AnyEntry]:
+    return [StepFailed(step, n, FaultKind.IN_DOUBT, "no answer") for n in range(1, attempts + 1)]
+
+
+def undo_failures(step: str) -> list[AnyEntry]:
+    return [UndoFailed(step, n, "no answer") for n in range(1, 61)]
+
+
+def steps_done(*steps: str) -> list[AnyEntry]:
+    return [StepDone(step) for step in steps]
+
+
+COMPENSATING_LOG = [
+    *steps_done("place-order", "deduct-stock", "charge"),
+    UndoDecided("book-shipment", "no-capacity", "full"),
+]
+PARKED_AT_REFUND = saga_with_log(CHECKOUT, *COMPENSATING_LOG, *undo_failures("charge"), Parked("stuck"))
+PARKED_AT_LOCAL_STEP = saga_with_log(
+    CHECKOUT,
+    *COMPENSATING_LOG,
+    UndoDone("charge"),
+    UndoDone("deduct-stock"),
+    *undo_failures("place-order"),
+    Parked("stuck"),
+)
+PARKED_AT_PIVOT = saga_with_log(
+    CHECKOUT,
+    *steps_done("place-order", "deduct-stock", "charge", "book-shipment"),
+    PivotDecided("confirm-order"),
+    *step_failures("confirm-order"),
+    Parked("stuck"),
+)
+HOLDS_LOG = steps_done("place-order", "hold-stock", "hold-payment", "hold-shipment")
+PARKED_AT_CONFIRM = saga_with_log(
+    CHECKOUT_TCC,
+    *HOLDS_LOG,
+    PivotDecided("decide-confirm"),
+    *steps_done("decide-confirm", "confirm-stock", "confirm-shipment"),
+    *step_failures("confirm-payment"),
+    Parked("stuck"),
+)
+CANCELLATION_LOG = [
+    StepDone("request-cancel"),
+    PivotDecided("cancel-booking"),
+    *steps_done("cancel-booking", "refund", "restock"),
+]
+PARKED_AT_MARK_CANCELLED = saga_with_log(
+    CANCELLATION, *CANCELLATION_LOG, *step_failures("mark-cancelled"), Parked("stuck")
+)
+PARKED_AT_REJECT_CANCEL = saga_with_log(
+    CANCELLATION,
+    StepDone("request-cancel"),
+    PivotDecided("cancel-booking"),
+    UndoDecided("cancel-booking", "already-dispatched", "gone"),
+    *undo_failures("request-cancel"),
+    Parked("stuck"),
+)
+RUNNING_SAGA = saga_with_log(CHECKOUT, *steps_done("place-order", "deduct-stock"))
+FINISHED_SAGA = saga_with_log(CHECKOUT, *COMPENSATING_LOG, Ended("undone"))
+
+
+def rejection_code(request: AdminActionRequest, target: SagaTransaction, order: Order) -> str:
+    with pytest.raises(ConflictError) as raised:
+        decide(request, target, order)
+    return raised.value.code
+
+
+def decide(
+    request: AdminActionRequest, target: SagaTransaction, order: Order
+) -> tuple[AdminLogEntry | None, domain.OrderChangeEvent | None]:
+    return decide_log_entry(request, target, order), decide_saga_event(request, target, order, LATER)
+
+
+@pytest.mark.parametrize(
+    "target", [PARKED_AT_REFUND, PARKED_AT_PIVOT, PARKED_AT_CONFIRM], ids=["refund", "pivot", "confirm"]
+)
+def test_parked_saga_can_be_retried(target: SagaTransaction) -> None:
+    assert decide(make_request(ActionType.RETRY), target, make_order()) == (Resumed("olga", "the bank is back"), None)
+
+
+@pytest.mark.parametrize("action_type", [ActionType.RETRY, ActionType.SKIP, ActionType.CLOSE])
+def test_running_saga_rejects_retry_skip_and_close(action_type: ActionType) -> None:
+    assert rejection_code(make_request(action_type, evidence="seen"), RUNNING_SAGA, make_order()) == "not-parked"
+
+
+@pytest.mark.parametrize("action_type", ActionType)
+def test_finished_saga_rejects_every_action(action_type: ActionType) -> None:
+    assert rejection_code(make_request(action_type, evidence="seen"), FINISHED_SAGA, make_order()) == "already-ended"
+
+
+def test_stuck_compensation_can_be_skipped_with_evidence() -> None:
+    assert PARKED_AT_REFUND.skippable_steps == ("charge", "deduct-stock")
+    skipped = Skipped("charge", "olga", "the bank is back", "bank statement 7")
+    assert decide(make_request(ActionType.SKIP, "", "bank statement 7"), PARKED_AT_REFUND, ABORTED) == (skipped, None)
+
+
+def test_stuck_confirm_can_be_skipped_with_evidence() -> None:
+    entry, event = decide(
+        make_request(ActionType.SKIP, "confirm-payment", "captured by hand"), PARKED_AT_CONFIRM, CONFIRMED
+    )
+    assert entry == Skipped("confirm-payment", "olga", "the bank is back", "captured by hand")
+    assert event is None
+
+
+@pytest.mark.parametrize(
+    ("step", "target", "code"),
+    [
+        ("", PARKED_AT_PIVOT, "pivot-not-skippable"),
+        ("confirm-order", PARKED_AT_PIVOT, "pivot-not-skippable"),
+        ("book-shipment", PARKED_AT_REFUND, "not-skippable"),
+        ("place-order", PARKED_AT_REFUND, "not-skippable"),
+        ("no-such-step", PARKED_AT_REFUND, "not-skippable"),
+        ("confirm-stock", PARKED_AT_CONFIRM, "not-skippable"),
+        ("", PARKED_AT_LOCAL_STEP, "local-step-not-skippable"),
+        ("mark-cancelled", PARKED_AT_MARK_CANCELLED, "local-step-not-skippable"),
+    ],
+)
+def test_pivot_and_local_steps_cannot_be_skipped(step: str, target: SagaTransaction, code: str) -> None:
+    assert rejection_code(make_request(ActionType.SKIP, step, "seen"), target, make_order()) == code
+
+
+def test_compensate_aborts_a_running_checkout_without_a_log_entry() -> None:
+    entry, event = decide(make_request(ActionType.COMPENSATE), RUNNING_SAGA, make_order())
+    assert entry is None
+    assert event == domain.CheckoutAborted(COMPENSATED_BY_OPERATOR, "the bank is back", LATER)
+
+
+def test_compensate_aborts_the_order_and_retries_a_stuck_pivot() -> None:
+    entry, event = decide(make_request(ActionType.COMPENSATE), PARKED_AT_PIVOT, make_order())
+    assert entry == Resumed("olga", "the bank is back")
+    assert isinstance(event, domain.CheckoutAborted)
+    assert decide(make_request(ActionType.COMPENSATE), PARKED_AT_PIVOT, ABORTED) == (entry, None)
+
+
+@pytest.mark.parametrize(
+    ("target", "order", "code"),
+    [
+        (PARKED_AT_CONFIRM, CONFIRMED, "order-confirmed"),
+        (PARKED_AT_PIVOT, CONFIRMED, "order-confirmed"),
+        (RUNNING_SAGA, CONFIRMED, "order-confirmed"),
+        (PARKED_AT_REFUND, ABORTED, "already-compensating"),
+        (saga_with_log(CHECKOUT, *COMPENSATING_LOG), ABORTED, "already-compensating"),
+        (PARKED_AT_MARK_CANCELLED, CANCELLING, "not-a-checkout"),
+    ],
+)
+def test_decided_or_compensating_saga_rejects_compensate(target: SagaTransaction, order: Order, code: str) -> None:
+    assert rejection_code(make_request(ActionType.COMPENSATE), target, order) == code
+
+
+@pytest.mark.parametrize(
+    ("target", "order", "outstanding"),
+    [
+        (PARKED_AT_REFUND, ABORTED, ("undo of charge", "undo of deduct-stock")),
+        (PARKED_AT_PIVOT, make_order(), ("undo of deduct-stock", "undo of charge", "undo of book-shipment")),
+        (PARKED_AT_CONFIRM, CONFIRMED, ("confirm-payment",)),
+        (PARKED_AT_PIVOT, CONFIRMED, ()),
+        (PARKED_AT_LOCAL_STEP, make_order(), ()),
+        (PARKED_AT_MARK_CANCELLED, CANCELLING, ()),
+        (PARKED_AT_REJECT_CANCEL, CANCELLING, ()),
+        (
+            saga_with_log(
+                CANCELLATION,
+                StepDone("request-cancel"),
+                PivotDecided("cancel-booking"),
+                *step_failures("cancel-booking"),
+                Parked("stuck"),
+            ),
+            CANCELLING,
+            ("cancel-booking", "refund", "restock"),
+        ),
+    ],
+)
+def test_close_is_rejected_while_steps_are_outstanding(
+    target: SagaTransaction, order: Order, outstanding: tuple[str, ...]
+) -> None:
+    assert list_outstanding_steps(target, order) == outstanding
+    if outstanding:
+        with pytest.raises(ConflictError, match=", ".join(outstanding)) as raised:
+            decide_log_entry(make_request(ActionType.CLOSE), target, order)
+        assert raised.value.code == "steps-outstanding"
+        assert raised.value.details == {"owed": ", ".join(outstanding)}
+    else:
+        assert decide_log_entry(make_request(ActionType.CLOSE), target, order) == ForceClosed(
+            "olga", "the bank is back"
+        )
+
+
+def test_close_gives_the_order_the_outcome_of_its_saga() -> None:
+    def close_event(target: SagaTransaction, order: Order) -> domain.OrderChangeEvent | None:
+        return decide_saga_event(make_request(ActionType.CLOSE), target, order, LATER)
+
+    assert close_event(PARKED_AT_LOCAL_STEP, make_order()) == domain.OrderRejected(
+        "no-capacity", "the bank is back", LATER
+    )
+    assert close_event(PARKED_AT_PIVOT, CONFIRMED) is None
+    assert close_event(PARKED_AT_MARK_CANCELLED, CANCELLING) == domain.OrderCancelled("too late", LATER)
+    rejection = domain.CancelRejected("already-dispatched", LATER)
+    assert close_event(PARKED_AT_REJECT_CANCEL, CANCELLING) == rejection
+
+
+def _parked_sagas(saga: Saga) -> Iterator[SagaTransaction]:
+    """Parked at every step it can be parked at, after every way of having come there."""
+    groups = saga.groups()
+    for index, group in enumerate(groups):
+        before: list[AnyEntry] = [StepDone(step.name) for earlier in groups[:index] for step in earlier]
+        if group[0].kind is not StepKind.COMPENSATABLE:
+            yield from (
+                saga_with_log(saga, *_committing_log(saga, before, list(group), stuck_step)) for stuck_step in group
+            )
+        else:
+            for reached in range(index + 1, len(groups) + 1):
+                yield from (
+                    saga_with_log(saga, *_compensating_log(saga, index, reached, stuck_step)) for stuck_step in group
+                )
+
+
+def _committing_log(saga: Saga, before: list[AnyEntry], group: list[Step], stuck_step: Step) -> list[AnyEntry]:
+    pivot = next(step.name for step in saga.steps if step.kind is StepKind.PIVOT)
+    others = [StepDone(step.name) for step in group if step is not stuck_step]
+    return [
+        *before,
+        PivotDecided(pivot),
+        *others,
+        *step_failures(stuck_step.name, stuck_step.retry.attempts_max),
+        Parked("stuck"),
+    ]
+
+
+def _compensating_log(saga: Saga, index: int, reached: int, stuck_step: Step) -> list[AnyEntry]:
+    """Going back from before group `reached`, undone down to group `at`, where one is stuck."""
+    groups = [group for group in saga.groups() if group[0].kind is StepKind.COMPENSATABLE][:reached]
+    sent: list[AnyEntry] = [StepDone(step.name) for group in groups for step in group]
+    undone: list[AnyEntry] = [UndoDone(step.name) for group in groups[index + 1 :] for step in group]
+    undone += [UndoDone(step.name) for step in groups[index] if step is not stuck_step]
+    decision: list[AnyEntry] = [CancelRequested("no"), UndoDecided(groups[-1][-1].name, "cancel-requested", "no")]
+    return [*sent, *decision, *undone, *undo_failures(stuck_step.name), Parked("stuck")]
+
+
+SAGAS = (CHECKOUT, CHECKOUT_TCC, CHECKOUT_TWO_PHASE, CANCELLATION)
+ORDERS = (make_order(), CONFIRMED, ABORTED)
+PARKED_STATES = [(target, known_order) for saga in SAGAS for target in _parked_sagas(saga) for known_order in ORDERS]
+
+
+def test_no_action_leaves_partial_effects_in_any_parked_state() -> None:
+    assert len(PARKED_STATES) > 100
+    for target, known_order in PARKED_STATES:
+        compensating = target.state.phase is SagaPhase.PARKED_COMPENSATING
+        for step in target.skippable_steps:
+            step_state = target.state.step_state(step)
+            assert not (step_state.undone if compensating else step_state.done), "what is known needs no proof"
+            assert target.saga.step(step).kind is not StepKind.PIVOT, "whoever decides must be asked"
+            assert not target.is_local(target.saga.step(step)), "the order knows that itself"
+        pivot = next(step for step in target.saga.steps if step.kind is StepKind.PIVOT)
+        if not compensating and not target.state.step_state(pivot.name).done:
+            assert target.skippable_steps == (), "nothing is proven before it is decided"
+        outstanding = list_outstanding_steps(target, known_order)
+        others = [step for step in target.saga.steps if not target.is_local(step)]
+        if outstanding:
+            assert rejection_code(make_request(ActionType.CLOSE), target, known_order) == "steps-outstanding"
+        elif compensating:
+            sent = [step for step in others if step.compensation and target.state.step_state(step.name).done]
+            assert all(target.state.step_state(step.name).undone for step in sent)
+        else:
+            assert all(target.state.step_state(step.name).done for step in others)
+
+
+def uncoordinated(coordination: str, status: str = RUNNING, *, is_abandoned: bool = False) -> UncoordinatedTransaction:
+    return UncoordinatedTransaction("ord_1", coordination, status, "", "what follows", NOON, NOON, is_abandoned)
+
+
+def pending_order(*events: domain.OrderChangeEvent, coordination: str = CHOREOGRAPHED) -> Order:
+    return make_order(*events, coordination=coordination)
+
+
+TIMED_OUT_ORDER = pending_order(domain.CheckoutAborted("checkout-timed-out", "", LATER))
+CANCEL_REQUESTED_ORDER = pending_order(domain.CancelRequested("changed my mind", LATER))
+
+
+def test_compensate_aborts_a_choreography() -> None:
+    event = decide_uncoordinated_event(
+        make_request(ActionType.COMPENSATE), pending_order(), uncoordinated(CHOREOGRAPHED), LATER
+    )
+    assert event == domain.CheckoutAborted(COMPENSATED_BY_OPERATOR, "the bank is back", LATER)
+
+
+def test_retry_republishes_the_abort_of_a_parked_choreography() -> None:
+    for aborted, code in ((TIMED_OUT_ORDER, "checkout-timed-out"), (CANCEL_REQUESTED_ORDER, "changed my mind")):
+        event = decide_uncoordinated_event(
+            make_request(ActionType.RETRY), aborted, uncoordinated(CHOREOGRAPHED, PARKED), LATER
+        )
+        assert event == domain.CheckoutAborted(code, "said again", LATER)
+
+
+def test_uncoordinated_checkout_can_be_closed_with_evidence() -> None:
+    rejected = domain.OrderRejected(FORCED_CLOSE, "the bank is back", LATER)
+    request = make_request(ActionType.CLOSE, evidence="no trail in any service")
+    naive = uncoordinated(NAIVE, PARKED, is_abandoned=True)
+    assert decide_uncoordinated_event(request, pending_order(coordination=NAIVE), naive, LATER) == rejected
+    parked = uncoordinated(CHOREOGRAPHED, PARKED, is_abandoned=True)
+    assert decide_uncoordinated_event(request, TIMED_OUT_ORDER, parked, LATER) == rejected
+    cancelled = domain.OrderCancelled("changed my mind", LATER)
+    assert decide_uncoordinated_event(request, CANCEL_REQUESTED_ORDER, parked, LATER) == cancelled
+
+
+@pytest.mark.parametrize(
+    ("action_type", "evidence", "order", "target", "code"),
+    [
+        (ActionType.RETRY, "", pending_order(), uncoordinated(CHOREOGRAPHED), "not-parked"),
+        (ActionType.RETRY, "", pending_order(), uncoordinated(CHOREOGRAPHED, PARKED), "checkout-not-aborted"),
+        (ActionType.RETRY, "", pending_order(coordination=NAIVE), uncoordinated(NAIVE, PARKED), "no-coordinator"),
+        (ActionType.SKIP, "seen", pending_order(), uncoordinated(CHOREOGRAPHED, PARKED), "no-coordinator"),
+        (ActionType.COMPENSATE, "", pending_order(coordination=NAIVE), uncoordinated(NAIVE), "no-coordinator"),
+        (
+            ActionType.COMPENSATE,
+            "",
+            TIMED_OUT_ORDER,
+            uncoordinated(CHOREOGRAPHED, COMPENSATING),
+            "already-compensating",
+        ),
+        (ActionType.CLOSE, "seen", pending_order(), uncoordinated(CHOREOGRAPHED), "transaction-active"),
+        (ActionType.CLOSE, "seen", pending_order(coordination=NAIVE), uncoordinated(NAIVE), "transaction-active"),
+        (
+            ActionType.CLOSE,
+            "seen",
+            pending_order(),
+            uncoordinated(CHOREOGRAPHED, is_abandoned=True),
+            "checkout-not-aborted",
+        ),
+        (
+            ActionType.CLOSE,
+            "",
+            TIMED_OUT_ORDER,
+            uncoordinated(CHOREOGRAPHED, PARKED, is_abandoned=True),
+            "steps-outstanding",
+        ),
+        (
+            ActionType.CLOSE,
+            "",
+            pending_order(coordination=NAIVE),
+            uncoordinated(NAIVE, PARKED, is_abandoned=True),
+            "steps-outstanding",
+        ),
+        (ActionType.RETRY, "", pending_order(), uncoordinated(CHOREOGRAPHED, "ended"), "already-ended"),
+    ],
+)
+def test_uncoordinated_checkout_rejects_inapplicable_actions(
+    action_type: ActionType, evidence: str, order: Order, target: UncoordinatedTransaction, code: str
+) -> None:
+    with pytest.raises(ConflictError) as raised:
+        decide_uncoordinated_event(make_request(action_type, evidence=evidence), order, target, LATER)
+    assert raised.value.code == code
+
+
+@pytest.mark.parametrize(
+    ("change", "field"),
+    [
+        ({"operator": ""}, "operator"),
+        ({"operator": " "}, "operator"),
+        ({"operator": "o" * 101}, "operator"),
+        ({"justification": ""}, "justification"),
+        ({"justification": "w" * 1001}, "justification"),
+        ({"justification": "nul\0"}, "justification"),
+        ({"evidence": ""}, "evidence"),
+        ({"evidence": "\t"}, "evidence"),
+        ({"evidence": "p" * 1001}, "evidence"),
+        ({"step": "s" * 101}, "step"),
+        ({"transaction_id": ""}, "id"),
+        ({"transaction_id": "a\0b"}, "id"),
+        ({"transaction_id": "o" * 261}, "id"),
+    ],
+)
+def test_missing_or_oversized_request_fields_are_invalid(change: dict[str, Any], field: str) -> None:
+    with pytest.raises(InvalidRequestError, match=field):
+        validate_request(dataclasses.replace(make_request(ActionType.SKIP, "charge", "seen"), **change))
+
+
+def test_valid_input_passes_validation_unchanged() -> None:
+    for request in (
+        make_request(ActionType.SKIP, "charge", "seen"),
+        make_request(ActionType.CLOSE),
+        make_request(ActionType.CLOSE, evidence="seen"),
+    ):
+        assert validate_request(request) == request
+    assert validate_state_filter("parked") == "parked"
+    with pytest.raises(InvalidRequestError, match="running, compensating, parked"):
+        validate_state_filter("lost")
+
+
+def test_fingerprint_distinguishes_different_requests() -> None:
+    request = make_request(ActionType.SKIP, "charge", "seen")
+    assert request.fingerprint == make_request(ActionType.SKIP, "charge", "seen").fingerprint
+    others = [
+        make_request(ActionType.SKIP, "charge", "heard"),
+        make_request(ActionType.SKIP, "restock", "seen"),
+        make_request(ActionType.CLOSE, "charge", "seen"),
+    ]
+    assert len({request.fingerprint, *(other.fingerprint for other in others)}) == 4

@@ -1,0 +1,47 @@
+"""What a command says besides what it is about."""
+
+import math
+
+import pytest
+
+from dockyard_contracts.participant.v1 import participant_pb2
+from libs.kernel.errors import InvalidRequestError
+from libs.participant.barrier import ExecutionMode
+from libs.participant.command_options import DEFAULT_OPTIONS, CommandOptions
+from libs.participant.grpc_commands import check_context, parse_options
+from libs.resilience.deadline import Deadline
+
+DO, UNDO, CONFIRM = (
+    participant_pb2.OPERATION_DO,
+    participant_pb2.OPERATION_UNDO,
+    participant_pb2.OPERATION_CONFIRM,
+)
+
+
+def test_deadline_is_measured_from_arrival_on_the_local_clock() -> None:
+    context = participant_pb2.CommandContext(operation=DO, time_left_ms=2500, wait_for_locks=True, lease_ms=7)
+    assert parse_options(context, now=100.0) == CommandOptions(ExecutionMode.IMMEDIATE, 7, Deadline(102.5))
+
+
+@pytest.mark.parametrize("operation", [UNDO, CONFIRM])
+def test_undo_and_confirm_have_no_deadline(operation: int) -> None:
+    context = participant_pb2.CommandContext(time_left_ms=1)
+    context.operation = operation  # type: ignore[assignment]
+    assert parse_options(context, now=100.0).deadline_at == math.inf
+
+
+def test_default_context_has_no_deadline_and_no_lock_wait() -> None:
+    options = parse_options(participant_pb2.CommandContext(operation=DO), now=100.0)
+    assert (options.deadline_at, options.wait_for_locks, DEFAULT_OPTIONS.wait_for_locks) == (math.inf, False, True)
+
+
+def test_unknown_execution_mode_is_rejected() -> None:
+    context = participant_pb2.CommandContext(transaction_id="t1", step="first", operation=DO)
+    context.mode = 99  # type: ignore[assignment]
+    with pytest.raises(InvalidRequestError):
+        check_context(context)
+
+
+def test_command_context_has_no_absolute_timestamps() -> None:
+    fields = participant_pb2.CommandContext.DESCRIPTOR.fields_by_name
+    assert not [name for name in fields if "unix" in name or name.endswith("_at")]

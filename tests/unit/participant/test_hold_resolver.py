@@ -1,0 +1,61 @@
+"""Asking about what is overdue: whoever cannot be settled is nobody else's problem."""
+
+import asyncio
+from collections.abc import Sequence
+
+import pytest
+
+from dockyard_contracts.coordination.v1 import coordination_pb2
+from libs.kernel.errors import InDoubtError, LockTimeoutError, RejectedError, UnavailableError
+from libs.participant.coordinator_client import parse_outcome
+from libs.participant.hold_resolver import HoldResolver
+from libs.participant.outcomes import Outcome
+from tests.fakes.manual_clock import ManualClock
+from tests.waiting import WAIT_TIMEOUT_SECONDS
+
+TRANSACTION_IDS = ("t1", "broken", "t2", "t3")
+ERRORS = (
+    UnavailableError("away"),
+    LockTimeoutError.for_row("lamp"),
+    InDoubtError("lost"),
+    RejectedError("no"),
+    ValueError("a bug"),
+    OSError("reset"),
+)
+
+
+class StubCoordinator:
+    """Says yes to everybody but `t3`, about whom nothing is known yet."""
+
+    async def resolve(self, transaction_ids: Sequence[str]) -> Sequence[Outcome]:
+        return [Outcome.UNDECIDED if transaction_id == "t3" else Outcome.CONFIRM for transaction_id in transaction_ids]
+
+
+async def find_expired(limit: int) -> Sequence[str]:
+    return TRANSACTION_IDS[:limit]
+
+
+@pytest.mark.parametrize("error", ERRORS, ids=lambda error: type(error).__name__)
+async def test_failure_to_resolve_one_hold_does_not_stop_the_others(error: Exception) -> None:
+    failed = asyncio.Event()
+    applied: list[tuple[str, Outcome]] = []
+
+    async def apply_outcome(transaction_id: str, outcome: Outcome) -> None:
+        if transaction_id == "broken":
+            failed.set()
+            raise error
+        # Under way when the broken one fails, and not over before everybody has heard of that.
+        await failed.wait()
+        for _ in range(5):
+            await asyncio.sleep(0)
+        applied.append((transaction_id, outcome))
+
+    async with asyncio.timeout(WAIT_TIMEOUT_SECONDS):
+        await HoldResolver(find_expired, apply_outcome, StubCoordinator(), ManualClock()).poll()
+    assert sorted(applied) == [("t1", Outcome.CONFIRM), ("t2", Outcome.CONFIRM)]
+
+
+def test_unknown_outcome_is_parsed_as_undecided() -> None:
+    """A coordinator of a newer version may give one."""
+    values = [coordination_pb2.OUTCOME_CONFIRM, coordination_pb2.OUTCOME_UNSPECIFIED, 99]
+    assert [parse_outcome(value) for value in values] == [Outcome.CONFIRM, Outcome.UNDECIDED, Outcome.UNDECIDED]

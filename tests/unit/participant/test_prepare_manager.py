@@ -1,0 +1,67 @@
+"""An undo that meets its prepare: it would find nothing prepared, and then wait for what the prepare has locked."""
+
+import asyncio
+from typing import Any, cast
+
+import pytest
+
+from libs.kernel.errors import LockTimeoutError
+from libs.participant.prepare_manager import PrepareManager
+from libs.participant.prepared_transactions import PreparedTransactions
+
+
+class SlowDatabase:
+    """Prepares when it is let, and keeps what happened in order."""
+
+    def __init__(self) -> None:
+        self.started, self.may_finish = asyncio.Event(), asyncio.Event()
+        self.events: list[str] = []
+
+    async def prepare(self, transaction_id: str, work: object, lock_timeout_ms: int) -> str:
+        self.started.set()
+        await self.may_finish.wait()
+        self.events.append("prepared")
+        return transaction_id
+
+    async def roll_back(self, transaction_id: str) -> bool:
+        self.events.append("rolled back")
+        return True
+
+
+async def unused_work(connection: object, command: str, wait_for_locks: bool) -> Any:
+    raise AssertionError("the database does the work")
+
+
+@pytest.fixture
+def database() -> SlowDatabase:
+    return SlowDatabase()
+
+
+@pytest.fixture
+def prepare_manager(database: SlowDatabase) -> PrepareManager[str, str]:
+    return PrepareManager(cast(PreparedTransactions, database), "test", unused_work, str, str, in_flight_max=1)
+
+
+async def test_rollback_waits_for_a_running_prepare(
+    database: SlowDatabase, prepare_manager: PrepareManager[str, str]
+) -> None:
+    async with asyncio.TaskGroup() as group:
+        group.create_task(prepare_manager.prepare("t1"))
+        await database.started.wait()
+        group.create_task(prepare_manager.roll_back("t1"))
+        for _ in range(5):
+            await asyncio.sleep(0)
+        database.may_finish.set()
+    assert database.events == ["prepared", "rolled back"]
+
+
+async def test_no_wait_rollback_of_a_running_prepare_raises_a_lock_timeout(
+    database: SlowDatabase, prepare_manager: PrepareManager[str, str]
+) -> None:
+    async with asyncio.TaskGroup() as group:
+        group.create_task(prepare_manager.prepare("t1"))
+        await database.started.wait()
+        with pytest.raises(LockTimeoutError):
+            await prepare_manager.roll_back("t1", wait_for_locks=False)
+        database.may_finish.set()
+    assert database.events == ["prepared"]

@@ -1,0 +1,282 @@
+import asyncio
+
+import pytest
+
+from libs.kernel.errors import (
+    DockyardError,
+    InDoubtError,
+    NotFoundError,
+    OverloadedError,
+    RejectedError,
+    UnavailableError,
+)
+from libs.resilience.circuit_breaker import CONCLUSIVE_TIMEOUT_SECONDS, BreakerConfig, CircuitBreaker
+from libs.telemetry import metrics, names
+from tests.fakes.manual_clock import ManualClock
+
+OPEN_SECONDS = 30.0
+CONFIG = BreakerConfig(calls_min=3, open_seconds=OPEN_SECONDS)
+
+
+class FakeBank:
+    """Answers "charged", or fails as it is told to."""
+
+    def __init__(self) -> None:
+        self.failure: BaseException | None = None
+        self.calls = 0
+
+    async def charge(self) -> str:
+        self.calls += 1
+        if self.failure is not None:
+            raise self.failure
+        return "charged"
+
+
+@pytest.fixture
+def clock() -> ManualClock:
+    return ManualClock()
+
+
+@pytest.fixture
+def bank() -> FakeBank:
+    return FakeBank()
+
+
+@pytest.fixture
+def breaker(clock: ManualClock) -> CircuitBreaker:
+    return CircuitBreaker("bank", CONFIG, clock)
+
+
+async def fail(breaker: CircuitBreaker, bank: FakeBank, error: BaseException, times: int) -> None:
+    bank.failure = error
+    for _ in range(times):
+        with pytest.raises(type(error)) as raised:
+            await breaker.call(bank.charge)
+        assert raised.value is error
+    bank.failure = None
+
+
+async def test_a_successful_call_passes_through(breaker: CircuitBreaker, bank: FakeBank) -> None:
+    assert await breaker.call(bank.charge) == "charged"
+    assert breaker.state == "closed"
+
+
+@pytest.mark.parametrize("error", [UnavailableError("down"), InDoubtError("lost")])
+async def test_opens_when_most_calls_fail(breaker: CircuitBreaker, bank: FakeBank, error: DockyardError) -> None:
+    await fail(breaker, bank, error, times=2)
+    assert breaker.state == "closed"
+    await fail(breaker, bank, error, times=1)
+    assert breaker.state == "open"
+
+
+async def test_open_breaker_fails_fast_with_retry_after(
+    breaker: CircuitBreaker, bank: FakeBank, clock: ManualClock
+) -> None:
+    await fail(breaker, bank, UnavailableError("down"), times=3)
+    clock.advance(12)
+    with pytest.raises(UnavailableError) as raised:
+        await breaker.call(bank.charge)
+    assert raised.value.code == "breaker-open"
+    assert raised.value.retry_after_seconds == pytest.approx(OPEN_SECONDS - 12)
+    assert bank.calls == 3
+
+
+@pytest.mark.parametrize(
+    "rejection", [RejectedError("declined"), NotFoundError("no such account"), OverloadedError("too many")]
+)
+async def test_rejections_never_open_the_breaker(
+    breaker: CircuitBreaker, bank: FakeBank, rejection: DockyardError
+) -> None:
+    await fail(breaker, bank, rejection, times=20)
+    assert breaker.state == "closed"
+
+
+async def test_opens_at_a_failure_rate_of_one_half(breaker: CircuitBreaker, bank: FakeBank) -> None:
+    await breaker.call(bank.charge)
+    await fail(breaker, bank, UnavailableError("down"), times=1)
+    await breaker.call(bank.charge)
+    await breaker.call(bank.charge)
+    await fail(breaker, bank, UnavailableError("down"), times=1)
+    assert breaker.state == "closed"
+    await fail(breaker, bank, UnavailableError("down"), times=1)
+    assert breaker.state == "open"
+
+
+async def test_stays_closed_at_a_low_failure_rate(breaker: CircuitBreaker, bank: FakeBank) -> None:
+    for _ in range(100):
+        await fail(breaker, bank, UnavailableError("down"), times=1)
+        await breaker.call(bank.charge)
+        await breaker.call(bank.charge)
+        await breaker.call(bank.charge)
+    assert breaker.state == "closed"
+
+
+async def test_calls_outside_the_window_do_not_count(
+    breaker: CircuitBreaker, bank: FakeBank, clock: ManualClock
+) -> None:
+    for _ in range(5):
+        await fail(breaker, bank, UnavailableError("down"), times=2)
+        clock.advance(CONFIG.window_seconds)
+    assert breaker.state == "closed"
+    for _ in range(50):
+        await breaker.call(bank.charge)
+    clock.advance(CONFIG.window_seconds)
+    await fail(breaker, bank, UnavailableError("down"), times=3)
+    assert breaker.state == "open"
+
+
+async def test_slow_calls_open_the_breaker(breaker: CircuitBreaker, bank: FakeBank, clock: ManualClock) -> None:
+    async def slow() -> str:
+        clock.advance(CONFIG.slow_seconds + 0.1)
+        return await bank.charge()
+
+    for _ in range(3):
+        assert await breaker.call(slow) == "charged"
+    assert breaker.state == "open"
+    clock.advance(OPEN_SECONDS)
+    assert await breaker.call(slow) == "charged"
+    assert breaker.state == "open"
+
+
+async def test_window_is_cleared_when_the_breaker_opens(
+    breaker: CircuitBreaker, bank: FakeBank, clock: ManualClock
+) -> None:
+    await fail(breaker, bank, UnavailableError("down"), times=3)
+    clock.advance(OPEN_SECONDS)
+    await breaker.call(bank.charge)
+    await fail(breaker, bank, UnavailableError("down"), times=2)
+    assert breaker.state == "closed"
+
+
+async def test_a_successful_trial_closes_the_breaker(
+    breaker: CircuitBreaker, bank: FakeBank, clock: ManualClock
+) -> None:
+    await fail(breaker, bank, UnavailableError("down"), times=3)
+    clock.advance(OPEN_SECONDS + 1)
+    assert await breaker.call(bank.charge) == "charged"
+    assert breaker.state == "closed"
+
+
+async def test_a_failed_trial_reopens_the_breaker(breaker: CircuitBreaker, bank: FakeBank, clock: ManualClock) -> None:
+    await fail(breaker, bank, UnavailableError("down"), times=3)
+    clock.advance(OPEN_SECONDS + 1)
+    await fail(breaker, bank, UnavailableError("still down"), times=1)
+    assert breaker.state == "open"
+    with pytest.raises(UnavailableError) as raised:
+        await breaker.call(bank.charge)
+    assert raised.value.retry_after_seconds == pytest.approx(OPEN_SECONDS)
+
+
+async def test_half_open_breaker_admits_one_trial_at_a_time(
+    breaker: CircuitBreaker, bank: FakeBank, clock: ManualClock
+) -> None:
+    await fail(breaker, bank, UnavailableError("down"), times=3)
+    clock.advance(OPEN_SECONDS + 1)
+    started, release = asyncio.Event(), asyncio.Event()
+
+    async def slow() -> str:
+        started.set()
+        await release.wait()
+        return "charged"
+
+    async with asyncio.TaskGroup() as group:
+        trial = group.create_task(breaker.call(slow))
+        await started.wait()
+        with pytest.raises(UnavailableError) as raised:
+            await breaker.call(bank.charge)
+        assert raised.value.code == "breaker-open" and raised.value.retry_after_seconds
+        release.set()
+    assert await trial == "charged"
+    assert await breaker.call(bank.charge) == "charged"
+
+
+async def test_a_cancelled_trial_leaves_the_breaker_half_open(
+    breaker: CircuitBreaker, bank: FakeBank, clock: ManualClock
+) -> None:
+    await fail(breaker, bank, UnavailableError("down"), times=3)
+    clock.advance(OPEN_SECONDS + 1)
+    started = asyncio.Event()
+
+    async def hang() -> str:
+        started.set()
+        await asyncio.Event().wait()
+        return "never"
+
+    async with asyncio.TaskGroup() as group:
+        trial = group.create_task(breaker.call(hang))
+        await started.wait()
+        trial.cancel()
+    assert breaker.state == "half-open"
+    assert await breaker.call(bank.charge) == "charged"
+
+
+@pytest.mark.parametrize(
+    "error",
+    [
+        asyncio.CancelledError(),
+        UnavailableError("too late to begin", code="deadline-exceeded"),
+        InDoubtError("no answer", code="grpc-deadline-exceeded"),
+    ],
+    ids=lambda error: type(error).__name__,
+)
+async def test_short_deadlines_and_cancellations_are_not_counted(
+    breaker: CircuitBreaker, bank: FakeBank, error: BaseException
+) -> None:
+    await fail(breaker, bank, error, times=20)
+    assert breaker.state == "closed"
+    await fail(breaker, bank, UnavailableError("down"), times=2)
+    await fail(breaker, bank, error, times=1)
+    await fail(breaker, bank, UnavailableError("down"), times=1)
+    assert breaker.state == "open"
+
+
+async def test_long_timeouts_open_the_breaker(breaker: CircuitBreaker, bank: FakeBank, clock: ManualClock) -> None:
+    async def time_out() -> str:
+        clock.advance(CONCLUSIVE_TIMEOUT_SECONDS)
+        raise InDoubtError("no answer", code="grpc-deadline-exceeded")
+
+    for _ in range(3):
+        with pytest.raises(InDoubtError):
+            await breaker.call(time_out)
+    assert breaker.state == "open"
+
+
+async def test_failures_of_a_single_key_do_not_open_the_breaker(breaker: CircuitBreaker, bank: FakeBank) -> None:
+    bank.failure = InDoubtError("the connection broke")
+    for _ in range(20):
+        with pytest.raises(InDoubtError):
+            await breaker.call(bank.charge, key="mallory")
+    assert breaker.state == "closed"
+    for customer in ("ada", "grace"):
+        with pytest.raises(InDoubtError):
+            await breaker.call(bank.charge, key=customer)
+    assert breaker.state == "open"
+
+
+async def test_calls_in_flight_when_the_breaker_opens_do_not_close_it(breaker: CircuitBreaker, bank: FakeBank) -> None:
+    started, release = asyncio.Event(), asyncio.Event()
+
+    async def slow() -> str:
+        started.set()
+        await release.wait()
+        return "charged"
+
+    async with asyncio.TaskGroup() as group:
+        early = group.create_task(breaker.call(slow))
+        await started.wait()
+        await fail(breaker, bank, UnavailableError("down"), times=3)
+        release.set()
+    assert await early == "charged"
+    assert breaker.state == "open"
+
+
+async def test_state_is_exported_as_a_metric(breaker: CircuitBreaker, bank: FakeBank, clock: ManualClock) -> None:
+    def gauge_value() -> float | None:
+        return metrics.REGISTRY.get_sample_value(names.METRIC_BREAKER_OPEN, {"peer": "bank"})
+
+    assert gauge_value() == 0
+    await fail(breaker, bank, UnavailableError("down"), times=3)
+    assert gauge_value() == 1
+    clock.advance(OPEN_SECONDS + 1)
+    await breaker.call(bank.charge)
+    assert gauge_value() == 0

@@ -1,0 +1,156 @@
+"""A loop that ends is started again, and says so; only what cannot heal ends the process."""
+
+import asyncio
+import logging
+from collections.abc import AsyncIterator, Callable, Coroutine
+from contextlib import asynccontextmanager
+from functools import partial
+from typing import Any
+
+import pytest
+
+from libs.kernel.errors import UnavailableError
+from libs.runtime import lag_registry
+from libs.runtime.background_tasks import SupervisedTask, assign_task_names
+from libs.runtime.clock import SystemClock
+from libs.runtime.restart_policy import RestartPolicy
+from libs.runtime.retry_loop import retry_forever
+from libs.telemetry import metrics, names
+from tests.fakes.manual_clock import ManualClock
+from tests.waiting import WAIT_TIMEOUT_SECONDS
+
+POLICY = RestartPolicy(initial_delay_seconds=1.0, delay_seconds_max=1.0, stable_seconds=10.0)
+
+
+class FlakyWorker:
+    """Fails in the given ways, one a start, then shines until it is put out."""
+
+    def __init__(self, *failures: BaseException | None) -> None:
+        self.failures = list(failures)
+        self.starts = 0
+
+    async def run(self) -> None:
+        self.starts += 1
+        if self.failures:
+            failure = self.failures.pop(0)
+            if failure is None:
+                return
+            raise failure
+        await asyncio.Event().wait()
+
+
+@asynccontextmanager
+async def supervised(worker: FlakyWorker, clock: ManualClock) -> AsyncIterator["asyncio.Task[None]"]:
+    async with asyncio.TaskGroup() as group:
+        task = group.create_task(SupervisedTask("lighthouse", worker.run, clock, policy=POLICY).run())
+        yield task
+        task.cancel()
+
+
+async def advance_until(clock: ManualClock, is_done: Callable[[], bool]) -> None:
+    """Moves the clock a second at a time until it is done."""
+    async with asyncio.timeout(WAIT_TIMEOUT_SECONDS):
+        while not is_done():
+            await asyncio.sleep(0)
+            clock.advance(1)
+
+
+@pytest.mark.parametrize(
+    "failure",
+    [ConnectionResetError("by peer"), AssertionError(), ExceptionGroup("two", [ValueError(), OSError()]), None],
+)
+async def test_task_that_fails_or_returns_is_restarted(failure: Exception | None) -> None:
+    worker, clock = FlakyWorker(failure, failure), ManualClock()
+    async with supervised(worker, clock) as task:
+        await advance_until(clock, lambda: worker.starts == 3)
+        assert not task.done()
+
+
+async def test_stray_cancelled_error_restarts_the_task() -> None:
+    worker, clock = FlakyWorker(asyncio.CancelledError("the channel was closed")), ManualClock()
+    async with supervised(worker, clock) as task:
+        await advance_until(clock, lambda: worker.starts == 2 or task.done())
+        assert not task.done()
+
+
+async def test_cancelled_task_is_not_restarted() -> None:
+    worker = FlakyWorker()
+    async with supervised(worker, ManualClock()) as task:
+        await asyncio.sleep(0)
+        task.cancel()
+        await asyncio.sleep(0)
+        await asyncio.sleep(0)
+        assert task.cancelled() and worker.starts == 1
+
+
+async def fail_to_clean_up() -> None:
+    """As a client whose connection was closed while it waited on it."""
+    try:
+        await asyncio.Event().wait()
+    finally:
+        raise UnavailableError("the connection cannot be given back")
+
+
+@pytest.mark.parametrize(
+    "target",
+    [
+        SupervisedTask("stubborn", fail_to_clean_up, SystemClock()).run,
+        partial(retry_forever, fail_to_clean_up, SystemClock(), "waiting", {}),
+    ],
+    ids=["kept", "again and again"],
+)
+async def test_cancellation_masked_by_a_cleanup_error_still_stops_the_task(
+    target: Callable[[], Coroutine[Any, Any, None]],
+) -> None:
+    async with asyncio.TaskGroup() as group:
+        task = group.create_task(target())
+        await asyncio.sleep(0)
+        task.cancel()
+        await asyncio.wait([task], timeout=WAIT_TIMEOUT_SECONDS)
+        assert task.cancelled()
+
+
+class FatalError(Exception):
+    """What no lighthouse can heal."""
+
+
+@pytest.mark.parametrize(
+    "failure", [FatalError(), ExceptionGroup("from a group of its own", [OSError(), FatalError()])]
+)
+async def test_fatal_error_is_raised(failure: Exception) -> None:
+    with pytest.raises(FatalError):
+        await SupervisedTask(
+            "lighthouse", FlakyWorker(failure).run, ManualClock(), (MemoryError, FatalError), POLICY
+        ).run()
+
+
+async def test_crash_looping_task_is_reported_as_stalled_until_stable(caplog: pytest.LogCaptureFixture) -> None:
+    worker, clock = FlakyWorker(*[OSError("no oil")] * 40), ManualClock()
+    labels = {"task": "lighthouse"}
+    before = metrics.REGISTRY.get_sample_value(f"{names.METRIC_BACKGROUND_TASK_RESTARTS}_total", labels) or 0.0
+    with caplog.at_level(logging.ERROR):
+        async with supervised(worker, clock):
+            await advance_until(clock, lambda: worker.starts == 40)
+            assert lag_registry.stalled_components()["task lighthouse"] >= 30
+            await advance_until(clock, lambda: worker.starts == 41)
+            clock.advance(2 * POLICY.stable_seconds)
+            assert "task lighthouse" not in lag_registry.stalled_components()
+    assert metrics.REGISTRY.get_sample_value(f"{names.METRIC_BACKGROUND_TASK_RESTARTS}_total", labels) == before + 40
+    counts = [vars(record)["count"] for record in caplog.records]
+    assert counts == [1, 2, 4, 8, 16, 32], "ever fewer lines, each with the count"
+
+
+def test_tasks_are_named_after_their_class_or_function() -> None:
+    assert [
+        *assign_task_names([FlakyWorker().run, partial(FlakyWorker().run), test_cancelled_task_is_not_restarted])
+    ] == [
+        "Lighthouse",
+        "Lighthouse 2",
+        "test_cancelled_task_is_not_restarted",
+    ]
+
+
+def test_task_can_set_its_own_name() -> None:
+    named_worker = FlakyWorker()
+    named_worker.called = "Lighthouse of the faulty"  # type: ignore[attr-defined]  # as a class with many of a kind does
+    assert [*assign_task_names([FlakyWorker().run, named_worker.run])] == ["Lighthouse", "Lighthouse of the faulty"]

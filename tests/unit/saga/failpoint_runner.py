@@ -1,0 +1,73 @@
+"""Runs sagas that complete, are refused, parked, or taken over, once for each failpoint, and says which of them kill.
+
+Each run is a forked process of its own: a failpoint ends it by SIGKILL.
+"""
+
+import asyncio
+import os
+from typing import Any
+
+from msgspec.structs import replace
+
+from libs.kernel.errors import InDoubtError
+from libs.runtime import failpoints
+from libs.saga.definition import Command, Saga
+from libs.saga.executor import SagaExecutor, saga_failpoints
+from libs.saga.log import SagaInstance
+from libs.saga.step_invoker import CommandContext
+from tests.fakes.lease_store import single_member_cluster
+from tests.fakes.manual_clock import ManualClock
+from tests.fakes.saga_log import MemorySagaLog
+from tests.simulation.fake_participant import Deliver, FakeParticipant, advance_time, run_until_idle
+from tests.unit.saga.step_builders import pivot, retriable, step
+
+CHECKOUT = Saga("checkout", (step("take"), step("charge"), pivot("confirm"), retriable("tell")))
+SCENARIOS = ("completes", "refused", "given-up", "parked", "taken-over")
+
+
+async def _network(_: Command, context: CommandContext, deliver: Deliver) -> Any:
+    if context.saga_id == "given-up" and context.step == "charge" and context.operation == "do":
+        raise InDoubtError("it broke")
+    if context.saga_id == "parked" and context.step == "tell":
+        raise InDoubtError("it broke")
+    return await deliver()
+
+
+async def _run_scenario(scenario: str) -> None:
+    clock, log = ManualClock(), MemorySagaLog()
+    membership = single_member_cluster(clock)
+    shop = FakeParticipant(_network, frozenset({("refused", "confirm")}))
+    executor = SagaExecutor({"checkout": CHECKOUT}, {"shop": shop}, log, membership, clock)
+    instance = SagaInstance(scenario, "checkout", 1, {}, "", clock.now())
+    async with asyncio.TaskGroup() as group:
+        running = group.create_task(executor.run())
+        if scenario == "taken-over":
+            log.start([instance])
+        await run_until_idle()
+        instance = replace(instance, owner_token=membership.token)
+        log.start([instance])
+        executor.start([instance])
+        await advance_time(clock, 5)
+        running.cancel()
+    assert not await log.list_unfinished("", 1), f"{scenario} is not at rest"
+
+
+def _is_killed_at(failpoint_name: str, scenario: str) -> bool:
+    child = os.fork()
+    if child == 0:
+        failpoints.arm(failpoint_name)
+        asyncio.run(_run_scenario(scenario))
+        os._exit(0)
+    _, status = os.waitpid(child, 0)
+    assert os.WIFSIGNALED(status) or os.WEXITSTATUS(status) == 0, f"{scenario} failed by itself"
+    return os.WIFSIGNALED(status)
+
+
+def main() -> None:
+    for failpoint_name in saga_failpoints(CHECKOUT):
+        if any(_is_killed_at(failpoint_name, scenario) for scenario in SCENARIOS):
+            print(failpoint_name)
+
+
+if __name__ == "__main__":
+    main()

@@ -1,0 +1,371 @@
+"""Every way a small saga can go: each answer of each call, each crash, a rival coordinator, a cancel, late messages,
+and whatever an operator may do with one that is parked.
+
+A node of the graph is what the log holds, what each running coordinator has in memory, and what the participants did.
+Coordinators follow the machine; participants follow the barrier's contract. The edges are everything the world may do
+next. A coordinator's lines are durable at once until the world decides that they lag; then they are lost if it dies
+before it writes again. Operators prove only what is true.
+"""
+
+from collections.abc import Callable, Iterator, Mapping
+from dataclasses import dataclass, field
+from functools import lru_cache
+from typing import NamedTuple
+
+import msgspec
+
+from libs.saga import state_machine
+from libs.saga.definition import Saga, StepKind
+from libs.saga.entries import (
+    AnyEntry,
+    CancelRequested,
+    FaultKind,
+    ForceClosed,
+    Resumed,
+    Skipped,
+    Started,
+    StepDone,
+    StepFailed,
+    StepRejected,
+    TakenOver,
+    UndoDone,
+    UndoFailed,
+)
+from libs.saga.state_machine import DoAction, LogAction, SagaAction, SagaPhase, SagaState, UndoAction
+
+DONE, REJECTED, SUSPENDED = "done", "refused", "suspended"
+PARKED = frozenset({SagaPhase.PARKED_COMMITTING, SagaPhase.PARKED_COMPENSATING})
+
+
+class ParticipantState(NamedTuple):
+    """What one participant holds of one step: the do's row, its undo, and a do that is still on its way."""
+
+    row: str = ""
+    undone: bool = False
+    late: bool = False
+
+    @property
+    def is_applied(self) -> bool:
+        return self.row == DONE and not self.undone
+
+
+ParticipantStates = tuple[ParticipantState, ...]
+
+
+class CoordinatorState(NamedTuple):
+    """One run of the saga. `first`: nobody wrote to the log since it last read or wrote it."""
+
+    state: int
+    todo: tuple[SagaAction, ...] = ()
+    results: tuple[AnyEntry, ...] = ()
+    lags: bool = False
+    is_last_writer: bool = True
+
+
+class FaultBudget(NamedTuple):
+    """How often each misfortune may still happen."""
+
+    crashes: int = 0
+    rivals: int = 0
+    cancels: int = 0
+    resumes: int = 0
+    skips: int = 0
+    forced: int = 0
+    outages: int = 0
+
+
+NO_FAULTS = FaultBudget()
+
+
+class Node(NamedTuple):
+    log: int
+    coordinators: tuple[CoordinatorState, ...]
+    world: ParticipantStates
+    budget: FaultBudget
+
+
+@dataclass(frozen=True, slots=True)
+class StateMachineUnderTest:
+    """The machine under test; a test plants a bug by replacing one of them."""
+
+    apply: Callable[[SagaState, AnyEntry], SagaState] = state_machine.apply
+    skippable: Callable[[Saga, SagaState], tuple[str, ...]] = state_machine.skippable_steps
+    next_actions: Callable[[Saga, SagaState], tuple[SagaAction, ...]] = state_machine.next_actions
+    logs_takeover: bool = True
+
+
+class InvariantViolationError(AssertionError):
+    """Something the machine promises did not hold."""
+
+
+@dataclass
+class ModelChecker:
+    """Visits every node once. `answers` fixes which steps are refused; None lets each go either way.
+
+    `faults`: calls may fail. Raises Violation at the first broken promise.
+    """
+
+    saga: Saga
+    budget: FaultBudget = NO_FAULTS
+    fixed_results: Mapping[str, str] | None = None
+    faults: bool = True
+    rules: StateMachineUnderTest = field(default_factory=StateMachineUnderTest)
+    end_states: set[tuple[str, tuple[bool, ...]]] = field(default_factory=set)
+    visited: int = 0
+
+    def __post_init__(self) -> None:
+        self._names = [step.name for step in self.saga.steps]
+        self._states: list[SagaState] = []
+        self._ids: dict[object, int] = {}
+        # Few states, each met in thousands of nodes.
+        self._apply = lru_cache(maxsize=None)(self._apply_uncached)
+        self._next_actions = lru_cache(maxsize=None)(self._next_actions_uncached)
+
+    def run(self) -> "ModelChecker":
+        started = self._apply(self._intern(SagaState()), Started())
+        root = Node(started, (CoordinatorState(started),), (ParticipantState(),) * len(self._names), self.budget)
+        open_nodes: set[Node] = set()
+        seen = {root}
+        stack: list[tuple[Node, Iterator[Node]]] = [(root, self._successors(root))]
+        open_nodes.add(root)
+        while stack:
+            node, successors = stack[-1]
+            successor = next(successors, None)
+            if successor is None:
+                open_nodes.remove(node)
+                stack.pop()
+            elif successor in open_nodes:
+                raise InvariantViolationError(f"it may go round for ever: {self._describe(successor)}")
+            elif successor not in seen:
+                self._check(successor)
+                seen.add(successor)
+                open_nodes.add(successor)
+                stack.append((successor, self._successors(successor)))
+        self.visited = len(seen)
+        return self
+
+    def _successors(self, node: Node) -> Iterator[Node]:
+        progress = [*self._coordinator_steps(node), *self._recovery_steps(node)]
+        faults = [*self._crashes(node), *self._cancels(node), *self._late_messages(node)]
+        if not progress:
+            self._check_end(node)
+        yield from progress
+        yield from faults
+
+    def _coordinator_steps(self, node: Node) -> Iterator[Node]:
+        for index, coordinator in enumerate(node.coordinators):
+            todo = coordinator.todo or self._next_actions(coordinator.state)
+            if not todo:
+                yield self._remove_coordinator(node, index)
+            elif isinstance(todo[0], LogAction):
+                next_state = self._apply(coordinator.state, todo[0].entry)
+                yield self._write_log(node, index, coordinator._replace(state=next_state))
+            else:
+                for world, entry in self._attempt_outcomes(node.world, todo[0]):
+                    budget = node.budget
+                    if self._is_outage(coordinator, entry):
+                        if not budget.outages:
+                            continue
+                        budget = budget._replace(outages=budget.outages - 1)
+                    updated = coordinator._replace(todo=todo[1:], results=(*coordinator.results, entry))
+                    yield self._record_results(node._replace(world=world, budget=budget), index, updated)
+            if coordinator.lags and coordinator.state != node.log:
+                yield self._write_log(node, index, coordinator)
+
+    def _is_outage(self, coordinator: CoordinatorState, entry: AnyEntry) -> bool:
+        """Whether nobody was there, at a time when that is no try: it may last, but not for ever."""
+        is_fault = isinstance(entry, StepFailed | UndoFailed) and entry.kind is not FaultKind.IN_DOUBT
+        return is_fault and self._states[coordinator.state].phase is not SagaPhase.RUNNING
+
+    def _record_results(self, node: Node, index: int, coordinator: CoordinatorState) -> Node:
+        """A round of tries is noted when the last of them is answered."""
+        if coordinator.todo:
+            return self._replace_coordinator(node, index, coordinator)
+        state = coordinator.state
+        for entry in coordinator.results:
+            state = self._apply(state, entry)
+        coordinator = coordinator._replace(state=state, results=())
+        return (
+            self._replace_coordinator(node, index, coordinator)
+            if coordinator.lags
+            else self._write_log(node, index, coordinator)
+        )
+
+    def _write_log(self, node: Node, index: int, coordinator: CoordinatorState) -> Node:
+        """The log takes the lines of a coordinator that wrote last; any other finds out and stops."""
+        if not coordinator.is_last_writer:
+            return self._remove_coordinator(node, index)
+        others = tuple(
+            coordinator if position == index else other._replace(is_last_writer=False)
+            for position, other in enumerate(node.coordinators)
+        )
+        return node._replace(log=coordinator.state, coordinators=others)
+
+    def _recovery_steps(self, node: Node) -> Iterator[Node]:
+        log = self._states[node.log]
+        if log.phase in PARKED:
+            # Who ran it and was overtaken may still be at it: its lines are not taken any more, its calls are made.
+            fenced = tuple(coordinator._replace(is_last_writer=False) for coordinator in node.coordinators)
+            for entry, budget in self._admin_actions(node, log):
+                written = self._apply(node.log, entry)
+                yield Node(written, fenced, node.world, budget)
+        elif not node.coordinators and self._next_actions(node.log):
+            yield self._take_over(node)
+
+    def _admin_actions(self, node: Node, log: SagaState) -> Iterator[tuple[AnyEntry, FaultBudget]]:
+        """What an operator may write into the log of a parked saga."""
+        budget = node.budget
+        if budget.resumes:
+            yield Resumed("ops", "fixed"), budget._replace(resumes=budget.resumes - 1)
+        if budget.forced:
+            yield ForceClosed("ops", "enough"), budget._replace(forced=budget.forced - 1)
+        for step in self.rules.skippable(self.saga, log) if budget.skips else ():
+            if self._has_evidence(node, step, log.phase):
+                yield Skipped(step, "ops", "by hand", "seen"), budget._replace(skips=budget.skips - 1)
+
+    def _has_evidence(self, node: Node, step: str, phase: SagaPhase) -> bool:
+        """Of a step to be done: it stands. Of a step to be undone: it does not, and nobody can still send it."""
+        effect = node.world[self._names.index(step)]
+        if phase is SagaPhase.PARKED_COMMITTING:
+            return effect.is_applied
+        return not effect.is_applied and (bool(effect.row) or not (effect.late or node.coordinators))
+
+    def _take_over(self, node: Node) -> Node:
+        """Who takes over says so in the log before doing anything: from then on nobody else can write to it."""
+        successor = CoordinatorState(self._apply(node.log, TakenOver("another")))
+        joined = node._replace(coordinators=(*node.coordinators, successor))
+        return self._write_log(joined, len(node.coordinators), successor) if self.rules.logs_takeover else joined
+
+    def _crashes(self, node: Node) -> Iterator[Node]:
+        budget = node.budget
+        for index, coordinator in enumerate(node.coordinators):
+            if budget.crashes:
+                yield self._remove_coordinator(node, index)._replace(budget=budget._replace(crashes=budget.crashes - 1))
+            if not coordinator.lags and (budget.crashes or budget.rivals):
+                yield self._replace_coordinator(node, index, coordinator._replace(lags=True))
+        if budget.rivals and node.coordinators and self._next_actions(node.log):
+            yield self._take_over(node)._replace(budget=budget._replace(rivals=budget.rivals - 1))
+
+    def _cancels(self, node: Node) -> Iterator[Node]:
+        if node.budget.cancels:
+            spent = node._replace(budget=node.budget._replace(cancels=node.budget.cancels - 1))
+            for index, coordinator in enumerate(node.coordinators):
+                state = self._apply(coordinator.state, CancelRequested("changed my mind"))
+                yield self._replace_coordinator(spent, index, coordinator._replace(state=state))
+
+    def _late_messages(self, node: Node) -> Iterator[Node]:
+        for index, effect in enumerate(node.world):
+            if effect.late:
+                arrived = _replace_item(node.world, index, effect._replace(late=False))
+                for world in self._do(arrived, index):
+                    yield node._replace(world=world)
+
+    def _attempt_outcomes(
+        self, world: ParticipantStates, action: SagaAction
+    ) -> Iterator[tuple[ParticipantStates, AnyEntry]]:
+        assert isinstance(action, DoAction | UndoAction)
+        index = self._names.index(action.step)
+        if isinstance(action, UndoAction):
+            undone = _replace_item(world, index, _undo(world[index]))
+            yield undone, UndoDone(action.step)
+            if self.faults:
+                lost = UndoFailed(action.step, action.attempt, "no answer")
+                yield undone, lost
+                yield world, lost
+                yield undone, msgspec.structs.replace(lost, kind=FaultKind.NO_RESPONSE)
+                yield world, msgspec.structs.replace(lost, kind=FaultKind.UNAVAILABLE)
+            return
+        in_doubt = StepFailed(action.step, action.attempt, FaultKind.IN_DOUBT, "no answer")
+        for done in self._do(world, index):
+            yield done, _result_entry(action.step, done[index])
+            if self.faults:
+                yield done, in_doubt
+                if self.budget.outages:
+                    yield done, msgspec.structs.replace(in_doubt, kind=FaultKind.NO_RESPONSE)
+        if self.faults:
+            yield world, StepFailed(action.step, action.attempt, FaultKind.UNAVAILABLE, "closed")
+            yield _replace_item(world, index, world[index]._replace(late=True)), in_doubt
+
+    def _do(self, world: ParticipantStates, index: int) -> Iterator[ParticipantStates]:
+        effect = world[index]
+        if effect.row:
+            yield world
+            return
+        fixed_result = (self.fixed_results or {}).get(self._names[index])
+        may_reject = self.saga.steps[index].kind is not StepKind.RETRIABLE
+        for row in [fixed_result] if fixed_result else [DONE, *[REJECTED] * may_reject]:
+            yield _replace_item(world, index, effect._replace(row=row))
+
+    def _check(self, node: Node) -> None:
+        """Once something that cannot be undone was done, nothing may be undone, nor the other way round."""
+        decided = [index for index, step in enumerate(self.saga.steps) if step.kind is not StepKind.COMPENSATABLE]
+        if any(node.world[index].row == DONE for index in decided) and any(effect.undone for effect in node.world):
+            raise InvariantViolationError(f"undone although the pivot is done: {self._describe(node)}")
+
+    def _check_end(self, node: Node) -> None:
+        log = self._states[node.log]
+        applied = tuple(effect.is_applied for effect in node.world)
+        match log.phase:
+            case SagaPhase.ENDED if log.outcome == state_machine.COMPLETED:
+                self._expect(all(applied), "completed, but something is missing", node)
+            case SagaPhase.ENDED if log.outcome == state_machine.FORCED:
+                pass  # whatever was done stays, and whatever was undone
+            case SagaPhase.ENDED:
+                self._expect(not any(applied), "undone, but something stands", node)
+                waiting = any(effect.late and not effect.row for effect in node.world)
+                self._expect(not waiting, "undone, but a late message can still do something", node)
+            case SagaPhase.PARKED_COMMITTING | SagaPhase.PARKED_COMPENSATING:
+                self._expect(bool(log.parked), "parked without a reason", node)
+            case _:
+                raise InvariantViolationError(f"it neither ended nor was it parked: {self._describe(node)}")
+        self.end_states.add((log.outcome or "parked", applied))
+
+    def _expect(self, condition: bool, message: str, node: Node) -> None:
+        if not condition:
+            raise InvariantViolationError(f"{message}: {self._describe(node)}")
+
+    def _describe(self, node: Node) -> str:
+        world = ", ".join(f"{name} {effect}" for name, effect in zip(self._names, node.world, strict=True))
+        running = [self._states[coordinator.state] for coordinator in node.coordinators]
+        return f"log {self._states[node.log]}; running {running}; world {world}"
+
+    def _replace_coordinator(self, node: Node, index: int, coordinator: CoordinatorState) -> Node:
+        return node._replace(coordinators=_replace_item(node.coordinators, index, coordinator))
+
+    def _remove_coordinator(self, node: Node, index: int) -> Node:
+        return node._replace(coordinators=node.coordinators[:index] + node.coordinators[index + 1 :])
+
+    def _apply_uncached(self, state: int, entry: AnyEntry) -> int:
+        return self._intern(self.rules.apply(self._states[state], entry))
+
+    def _next_actions_uncached(self, state: int) -> tuple[SagaAction, ...]:
+        return self.rules.next_actions(self.saga, self._states[state])
+
+    def _intern(self, state: SagaState) -> int:
+        key = (
+            state.phase,
+            tuple(sorted(state.steps.items())),
+            state.log_may_lag,
+            state.undo,
+            state.cancel,
+            state.parked,
+            state.outcome,
+        )
+        if key not in self._ids:
+            self._ids[key] = len(self._states)
+            self._states.append(state)
+        return self._ids[key]
+
+
+def _undo(effect: ParticipantState) -> ParticipantState:
+    if not effect.row:
+        return effect._replace(row=SUSPENDED)
+    return effect._replace(undone=effect.row == DONE)
+
+
+def _result_entry(step: str, effect: ParticipantState) -> AnyEntry:
+    return StepDone(step) if effect.row == DONE else StepRejected(step, effect.row, "no")
+
+
+def _replace_item(items: tuple, index: int, item: object) -> tuple:  # type: ignore[type-arg]
+    return (*items[:index], item, *items[index + 1 :])

@@ -1,0 +1,36 @@
+"""Sagas small enough to go through every way they can run."""
+
+from collections.abc import Mapping
+from typing import Any
+
+from libs.saga.definition import Command, CommandFactory, RetryPolicy, Step, StepKind
+
+
+def command(name: str) -> CommandFactory:
+    def make(body: Any, _: Mapping[str, Any]) -> Command:
+        return Command("shop", name, "t1", body)
+
+    return make
+
+
+def step(
+    name: str, kind: StepKind = StepKind.COMPENSATABLE, *, attempts: int = 2, undo_attempts: int = 2, group: str = ""
+) -> Step:
+    undo = command(f"undo-{name}") if kind is StepKind.COMPENSATABLE else None
+    return Step(
+        name,
+        command(name),
+        undo,
+        kind,
+        RetryPolicy(attempts_max=attempts),
+        RetryPolicy(attempts_max=undo_attempts),
+        group=group,
+    )
+
+
+def pivot(name: str, attempts: int = 2) -> Step:
+    return step(name, StepKind.PIVOT, attempts=attempts)
+
+
+def retriable(name: str, attempts: int = 2) -> Step:
+    return step(name, StepKind.RETRIABLE, attempts=attempts)

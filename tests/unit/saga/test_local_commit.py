@@ -1,0 +1,190 @@
+"""A pivot or a last undo that is done and written down in one commit leaves what one does that goes step by step."""
+
+import asyncio
+from collections.abc import Callable, Sequence
+from dataclasses import replace
+from typing import Any, NoReturn
+
+import pytest
+
+from libs.kernel.errors import DockyardError, InDoubtError, UnavailableError
+from libs.saga.definition import Command, Saga
+from libs.saga.executor import FLUSH_INTERVAL_SECONDS, SWEEP_INTERVAL_SECONDS
+from libs.saga.local_commit import LocalCommit
+from libs.saga.log import ENDED, PARKED, LogAppend
+from libs.saga.step_invoker import CommandContext
+from tests.simulation.fake_participant import Deliver, advance_time, run_until_idle
+from tests.unit.saga.step_builders import pivot, retriable, step
+from tests.unit.saga.test_executor import ExecutorHarness, running_executor
+
+SHORT = Saga("checkout", (step("take"), pivot("confirm")))
+LONG = Saga("checkout", (step("take"), pivot("confirm"), retriable("tell")))
+
+
+@pytest.mark.parametrize("saga", [SHORT, LONG], ids=["short", "long"])
+async def test_local_commit_writes_the_same_log_as_separate_steps(saga: Saga) -> None:
+    logs = []
+    for local_commit in (False, True):
+        async with running_executor(sagas={"checkout": saga}, local_commit=local_commit) as harness:
+            harness.start("o1", saga=saga)
+            await run_until_idle()
+            assert harness.committer.committed == (["o1"] if local_commit else [])
+            assert (await harness.load("o1")).status == ENDED
+            assert [(saga_id, state.outcome) for saga_id, state in harness.stopped] == [("o1", "completed")]
+            assert set(harness.shop.dos.values()) == {1}
+            records = (await harness.load("o1")).records
+            assert [record.seq for record in records] == [*range(1, len(records) + 1)]
+            logs.append(await harness.entry_types("o1"))
+    assert logs[0] == logs[1]
+
+
+async def test_rejected_local_commit_falls_back_to_separate_steps() -> None:
+    async with running_executor(sagas={"checkout": SHORT}, local_commit=True, sold_out=[("o1", "confirm")]) as harness:
+        harness.start("o1", "o2", saga=SHORT)
+        await run_until_idle()
+        assert harness.committer.committed == ["o2"]
+        assert harness.shop.active_effects("o1", "take") == 0
+        assert {saga_id: state.outcome for saga_id, state in harness.stopped} == {"o1": "undone", "o2": "completed"}
+
+
+async def test_last_compensation_commits_with_the_end_entry() -> None:
+    logs = []
+    for local_commit in (False, True):
+        async with running_executor(local_commit=local_commit, sold_out=[("o1", "charge")]) as harness:
+            harness.start("o1")
+            await run_until_idle()
+            assert harness.committer.committed == (["o1"] if local_commit else [])
+            assert [(saga_id, state.outcome) for saga_id, state in harness.stopped] == [("o1", "undone")]
+            assert harness.shop.active_effects("o1", "take") == 0
+            logs.append(await harness.entry_types("o1"))
+    assert logs[0] == logs[1]
+
+
+async def test_earlier_compensation_does_not_end_the_saga() -> None:
+    long = Saga("checkout", (step("take"), step("charge"), step("book"), pivot("confirm")))
+    async with running_executor(sagas={"checkout": long}, local_commit=True, sold_out=[("o1", "book")]) as harness:
+        harness.start("o1", saga=long)
+        await run_until_idle()
+        assert harness.shop.calls[-1] == "o1 charge.undo"
+        assert harness.committer.committed == ["o1"]
+        assert harness.shop.active_effects("o1", "take") == harness.shop.active_effects("o1", "charge") == 0
+
+
+async def test_failed_local_commit_does_not_lose_other_sagas_entries() -> None:
+    def inject_failure(harness: ExecutorHarness) -> None:
+        harness.committer._before = fail_once(UnavailableError("gone"))
+
+    sold_out = [("o1", "take"), ("o3", "take")]
+    async with running_executor(
+        sagas={"checkout": LONG}, local_commit=True, sold_out=sold_out, setup=inject_failure
+    ) as harness:
+        harness.log.gate.clear()
+        harness.start("o1", saga=LONG)
+        await run_until_idle()
+        # While that writes, the next two wait for each other's company.
+        harness.start("o2", "o3", saga=LONG)
+        await run_until_idle()
+        harness.log.gate.set()
+        await run_until_idle()
+        assert await harness.entry_types("o2") == []
+        assert await harness.entry_types("o3") == ["Started", "StepRejected", "UndoDecided", "Ended"]
+
+
+async def test_saga_flushed_during_a_failed_local_commit_does_not_retry_it() -> None:
+    """A flush queues whoever has something unsaved; a second try beside the steps would do both."""
+    gate = asyncio.Event()
+    attempted: list[str] = []
+
+    def block_commits(harness: ExecutorHarness) -> None:
+        async def commit(commits: Sequence[LocalCommit], _: Sequence[LogAppend]) -> None:
+            attempted.extend(local_commit.log_append.saga_id for local_commit in commits)
+            await gate.wait()
+
+        harness.committer.commit = commit  # type: ignore[method-assign, assignment]
+
+    async with running_executor(local_commit=True, setup=block_commits) as harness:
+        harness.start("o1")
+        await run_until_idle()
+        await advance_time(harness.clock, 2 * FLUSH_INTERVAL_SECONDS)
+        gate.set()
+        await run_until_idle()
+        assert attempted == ["o1"]
+        assert [(saga_id, state.outcome) for saga_id, state in harness.stopped] == [("o1", "completed")]
+        assert (await harness.entry_types("o1"))[-1] == "Ended"
+
+
+def raise_bug(*_: object) -> NoReturn:
+    raise AssertionError("its effects must not be undone")
+
+
+async def test_saga_is_parked_when_its_local_compensation_keeps_failing() -> None:
+    def break_committer(harness: ExecutorHarness) -> None:
+        harness.committer._before = raise_bug
+
+    async def network(_: Command, context: CommandContext, deliver: Deliver) -> Any:
+        return raise_bug() if context.operation == "undo" else await deliver()
+
+    async with running_executor(
+        local_commit=True, network=network, sold_out=[("o1", "charge")], setup=break_committer
+    ) as harness:
+        harness.start("o1")
+        await advance_time(harness.clock, 10 * SWEEP_INTERVAL_SECONDS)
+        assert (await harness.load("o1")).status == PARKED
+
+
+async def test_saga_is_parked_when_its_compensation_cannot_be_built() -> None:
+    saga = Saga("checkout", (replace(step("take"), undo=raise_bug), step("charge"), pivot("confirm")))
+    async with running_executor(sagas={"checkout": saga}, local_commit=True, sold_out=[("o1", "charge")]) as harness:
+        harness.start("o1", saga=saga)
+        await advance_time(harness.clock, 10 * SWEEP_INTERVAL_SECONDS)
+        assert (await harness.load("o1")).status == PARKED
+
+
+def fail_once(error: DockyardError) -> Callable[[], None]:
+    """Raises it the first time."""
+    errors = [error]
+
+    def fail() -> None:
+        if errors:
+            raise errors.pop()
+
+    return fail
+
+
+@pytest.mark.parametrize("when", ["before", "after"])
+async def test_lost_local_commit_is_recovered_from_the_log(when: str) -> None:
+    def inject_failure(harness: ExecutorHarness) -> None:
+        error = UnavailableError("gone") if when == "before" else InDoubtError("lost in the commit")
+        setattr(harness.committer, f"_{when}", fail_once(error))
+
+    async with running_executor(sagas={"checkout": LONG}, local_commit=True, setup=inject_failure) as harness:
+        harness.start("o1", saga=LONG)
+        await run_until_idle()
+        assert harness.stopped == []
+        await advance_time(harness.clock, 2 * SWEEP_INTERVAL_SECONDS)
+        assert [(saga_id, state.outcome) for saga_id, state in harness.stopped] == [("o1", "completed")]
+        assert set(harness.shop.dos.values()) == {1}
+
+
+@pytest.mark.parametrize("saga", [SHORT, LONG], ids=["short", "long"])
+async def test_cancel_request_during_the_local_commit_has_no_effect(saga: Saga) -> None:
+    async with running_executor(sagas={"checkout": saga}, local_commit=True) as harness:
+        harness.committer._before = lambda: harness.executor.request_cancel("o1", "changed my mind")
+        harness.start("o1", saga=saga)
+        await run_until_idle()
+        assert [(saga_id, state.outcome) for saga_id, state in harness.stopped] == [("o1", "completed")]
+        assert harness.shop.active_effects("o1", "confirm") == 1
+        records = (await harness.load("o1")).records
+        assert [record.seq for record in records] == [*range(1, len(records) + 1)]
+
+
+async def test_flush_concurrent_with_a_local_commit_writes_entries_once() -> None:
+    """The log is flushed now and then; a flush that is under way must not be overtaken by the end of its saga."""
+    async with running_executor(sagas={"checkout": SHORT}, local_commit=True) as harness:
+        harness.log.gate.clear()
+        harness.start("o1", saga=SHORT)
+        await advance_time(harness.clock, 2 * FLUSH_INTERVAL_SECONDS)
+        harness.log.gate.set()
+        await run_until_idle()
+        assert harness.committer.committed == ["o1"]
+        assert await harness.entry_types("o1") == ["Started", "StepDone", "PivotDecided", "StepDone", "Ended"]
