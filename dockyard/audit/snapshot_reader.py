@@ -144,11 +144,11 @@ def _to_deduction_record(transaction_id: str, status: str, lines: str) -> StockD
 # none is about products, days or messages: there are few of them, and they come with the first part.
 TABLE_QUERIES = (
     TableQuery("order", "orders", _to_order_record, ORDERS_SQL, "order_id"),
-    TableQuery("order", "views", _to_order_record, READ_MODEL_SQL, "order_id"),
+    TableQuery("order", "read_model", _to_order_record, READ_MODEL_SQL, "order_id"),
     TableQuery("order", "sagas", _to_saga_record, SAGAS_SQL, "saga_id"),
     TableQuery("order", "choreographies", ChoreographyRecord, CHOREOGRAPHIES_SQL, "order_id"),
-    TableQuery("order", "copies", ProductListingRecord, CATALOGUE_SQL),
-    TableQuery("order", "forced", ForcedActionRecord, FORCED_ACTIONS_SQL),
+    TableQuery("order", "catalogue", ProductListingRecord, CATALOGUE_SQL),
+    TableQuery("order", "forced_actions", ForcedActionRecord, FORCED_ACTIONS_SQL),
     TableQuery("inventory", "products", ProductStockRecord, STOCK_SQL),
     TableQuery("inventory", "listings", ProductListingRecord, LISTINGS_SQL),
     TableQuery("inventory", "deductions", _to_deduction_record, DEDUCTIONS_SQL, "transaction_id"),
@@ -163,7 +163,7 @@ TABLE_QUERIES = (
         )
         for name in SERVICE_NAMES
     ),
-    *(TableQuery(name, "parked", partial(DeadLetterRecord, name), DEAD_LETTERS_SQL) for name in MESSAGING_SERVICES),
+    *(TableQuery(name, "dead_letters", partial(DeadLetterRecord, name), DEAD_LETTERS_SQL) for name in MESSAGING_SERVICES),
 )
 
 

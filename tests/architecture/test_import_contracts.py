@@ -37,37 +37,37 @@ LIBRARY_LAYERS = (
 # Said here in the architecture's words, not taken from the contracts: a contract that was weakened does not agree.
 FORBIDDEN_IMPORTS: Mapping[str, Sequence[tuple[str, str]]] = {
     "top-level-layers": [
-        ("dockyard_contracts.planted", "libs.kernel.planted"),
-        ("libs.runtime.planted", "services.order.adapters.planted"),
-        ("libs.runtime.planted", "dockyard.planted"),
-        ("dockyard.planted", "services.order.adapters.planted"),
-        ("services.order.adapters.planted", "dockyard.planted"),
+        ("dockyard_contracts.injected", "libs.kernel.injected"),
+        ("libs.runtime.injected", "services.order.adapters.injected"),
+        ("libs.runtime.injected", "dockyard.injected"),
+        ("dockyard.injected", "services.order.adapters.injected"),
+        ("services.order.adapters.injected", "dockyard.injected"),
     ],
     "library-layers": [
-        *((f"libs.{lower}.planted", f"libs.{higher}.planted") for lower, higher in pairwise(LIBRARY_LAYERS)),
-        ("libs.messaging.planted", "libs.eventsourcing.planted"),
-        ("libs.eventsourcing.planted", "libs.participant.planted"),
+        *((f"libs.{lower}.injected", f"libs.{higher}.injected") for lower, higher in pairwise(LIBRARY_LAYERS)),
+        ("libs.messaging.injected", "libs.eventsourcing.injected"),
+        ("libs.eventsourcing.injected", "libs.participant.injected"),
     ],
     "independent-services": [
-        (f"services.{importer}.adapters.planted", f"services.{other}.adapters.planted")
+        (f"services.{importer}.adapters.injected", f"services.{other}.adapters.injected")
         for importer, other in permutations(SERVICES, 2)
     ],
     "service-layers": [
-        ("services.order.domain", "services.order.adapters.planted"),
-        ("services.order.saga", "services.order.adapters.planted"),
-        ("services.order.ports", "services.order.entrypoints.planted"),
-        ("services.order.handlers", "services.order.adapters.planted"),
-        ("services.order.handlers", "services.order.entrypoints.planted"),
-        ("services.order.adapters.planted", "services.order.entrypoints.planted"),
-        ("services.order.entrypoints.planted", "services.order.adapters.planted"),
+        ("services.order.domain", "services.order.adapters.injected"),
+        ("services.order.saga", "services.order.adapters.injected"),
+        ("services.order.ports", "services.order.entrypoints.injected"),
+        ("services.order.handlers", "services.order.adapters.injected"),
+        ("services.order.handlers", "services.order.entrypoints.injected"),
+        ("services.order.adapters.injected", "services.order.entrypoints.injected"),
+        ("services.order.entrypoints.injected", "services.order.adapters.injected"),
         ("services.order.entrypoints.configured", "services.order.config"),
     ],
     "pure-cores": [
         *((f"services.{service}.domain", "asyncio") for service in SERVICES),
         ("services.order.domain", "time"),
         ("services.order.saga", "random"),
-        ("libs.kernel.planted", "uuid"),
-        ("libs.kernel.planted", "os"),
+        ("libs.kernel.injected", "uuid"),
+        ("libs.kernel.injected", "os"),
         ("libs.saga.state_machine", "socket"),
         ("libs.saga.definition", "opentelemetry"),
         ("libs.participant.barrier", "sqlalchemy"),

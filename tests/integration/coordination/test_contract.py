@@ -25,7 +25,7 @@ def test_coordination_mode_satisfies_the_contract(
 def test_naive_mode_violates_the_contract_under_faults(
     case: ContractCase, harness: ContractHarness, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(harness, "end_seconds", ABANDONED_TIMEOUT_SECONDS)
+    monkeypatch.setattr(harness, "outcome_timeout_seconds", ABANDONED_TIMEOUT_SECONDS)
     with pytest.raises(ContractViolationError) as raised:
         case(harness, NAIVE)
     print(f"naive {_case_id(case)}: {raised.value}")

@@ -237,6 +237,6 @@ def test_service_logs_include_all_replicas(home: Path) -> None:
 
 def test_cli_startup_imports_no_heavy_modules() -> None:
     heavy = ["sqlalchemy", "grpc", "fastapi", "asyncpg", "redis", "opentelemetry", "alembic", "rich.table"]
-    code = "import dockyard.cli, sys; dockyard.cli.application(); print(*sys.modules)"
+    code = "import dockyard.cli, sys; dockyard.cli.create_app(); print(*sys.modules)"
     result = subprocess.run([sys.executable, "-c", code], capture_output=True, text=True, check=True)
     assert not set(heavy) & set(result.stdout.split())

@@ -308,10 +308,10 @@ def test_platform_stops_when_its_parent_is_killed(unstarted: tuple[LocalPlatform
 import shutil
 import signal
 from pathlib import Path
-from dockyard.local.options import Options
-from dockyard.local.platform import Platform
-platform = Platform.open(Path({str(platform.home.path)!r}))
-platform.up(Options(**{fields!r}), tethered=True)
+from dockyard.local.options import PlatformOptions
+from dockyard.local.platform import LocalPlatform
+platform = LocalPlatform.open(Path({str(platform.home.path)!r}))
+platform.up(PlatformOptions(**{fields!r}), stop_with_parent=True)
 print("up", flush=True)
 signal.pause()
 """

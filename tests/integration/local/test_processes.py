@@ -113,12 +113,12 @@ def test_child_exits_when_its_parent_is_killed(tmp_path: Path, *, as_nobody: boo
     parent_script = f"""
 import signal, sys
 from pathlib import Path
-from dockyard.local.account import server_account
-from dockyard.local.children import Program, start
-account = server_account() if {as_nobody} else None
+from dockyard.local.os_user import server_user
+from dockyard.local.child_process import ChildCommand, start_child
+user = server_user() if {as_nobody} else None
 argv = ["/bin/sh", "-c", "echo ready; while :; do sleep 3600; done"]
 log = Path({str(tmp_path / "log")!r})
-child = start(Program(argv, log, signal.SIGKILL, {{"PATH": "/usr/bin:/bin"}}, account=account))
+child = start_child(ChildCommand(argv, log, signal.SIGKILL, {{"PATH": "/usr/bin:/bin"}}, user=user))
 print(child.pid, flush=True)
 signal.pause()
 """

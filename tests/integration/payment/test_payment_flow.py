@@ -132,7 +132,7 @@ async def test_charge_that_cannot_be_recorded_is_in_doubt(
     payments: PaymentHarness, provider: FakePaymentProvider
 ) -> None:
     await payments.flow._settle_batcher.drain()  # it takes nothing any more, and says Unavailable
-    assert (await describe_outcome(payments.charge("t1"))).startswith("InDoubt")
+    assert (await describe_outcome(payments.charge("t1"))).startswith("InDoubtError")
     assert provider.net_charges[RESULT.payment_id] == 1
 
 
@@ -241,9 +241,9 @@ async def test_rejection_is_a_decline_unless_an_earlier_attempt_is_in_doubt(
         await payments.charge("t1")
     assert (exc_info.value.code, await payments.status("t1")) == ("provider-rejected", "declined")
     provider.errors_after.append(InDoubtError("lost"))
-    assert await describe_outcome(payments.charge("t2")) == "InDoubt in-doubt"
+    assert await describe_outcome(payments.charge("t2")) == "InDoubtError in-doubt"
     provider.errors_before.append(rejection)
-    assert await describe_outcome(payments.charge("t2")) == "StillOwed provider-rejected"
+    assert await describe_outcome(payments.charge("t2")) == "ManualActionRequiredError provider-rejected"
     assert await payments.status("t2") == "charging"
     assert await payments.charge("t2") == PaymentResult(derive_payment_id("t2", "charge"), PRICE)
 
@@ -251,7 +251,7 @@ async def test_rejection_is_a_decline_unless_an_earlier_attempt_is_in_doubt(
 async def test_rejected_refund_stays_pending(payments: PaymentHarness, provider: FakePaymentProvider) -> None:
     await payments.charge("t1")
     provider.errors_before.append(RejectedError("404", code="provider-rejected"))
-    assert await describe_outcome(payments.refund("t1")) == "StillOwed provider-rejected"
+    assert await describe_outcome(payments.refund("t1")) == "ManualActionRequiredError provider-rejected"
     assert (provider.calls[REFUND_CALL], await payments.status("t1")) == (1, "refunding")
     assert await payments.refund("t1") == RESULT
 
@@ -259,7 +259,7 @@ async def test_rejected_refund_stays_pending(payments: PaymentHarness, provider:
 async def test_rejected_refund_is_retried_with_backoff(payments: PaymentHarness, provider: FakePaymentProvider) -> None:
     await payments.charge("t1")
     provider.errors_before.extend([RejectedError("404", code="provider-rejected")] * 3)
-    assert await describe_outcome(payments.refund("t1")) == "StillOwed provider-rejected"
+    assert await describe_outcome(payments.refund("t1")) == "ManualActionRequiredError provider-rejected"
     call_counts = []
     for seconds in (1, 1, REJECTION_BACKOFF_SECONDS, REJECTION_BACKOFF_SECONDS, REJECTION_BACKOFF_SECONDS):
         payments.clock.advance(seconds)

@@ -30,15 +30,15 @@ from pathlib import Path
 from fastapi import APIRouter
 from libs.edge.grpc import create_server
 from libs.edge.http import create_admin_app, create_app
-from libs.edge.serve import Entrances, Process, main
+from libs.edge.serve import ServiceComponents, ServiceDefinition, main
 from libs.runtime.settings import ServiceSettings
 
 @asynccontextmanager
 async def build(settings):
     apps = create_app("lamp", "Lamps.", APIRouter()), create_admin_app("lamp")
-    yield Entrances(*apps, create_server([], id), create_server([], id))
+    yield ServiceComponents(*apps, create_server([], id), create_server([], id))
 
-sys.exit(main(Process("lamp", ServiceSettings, Path(), build), []))
+sys.exit(main(ServiceDefinition("lamp", ServiceSettings, Path(), build), []))
 """
 PORTS = ("http_port", "grpc_port", "admin_http_port", "admin_grpc_port")
 

@@ -21,7 +21,7 @@ from contextlib import asynccontextmanager
 from pathlib import Path
 from libs.runtime.migrate import SchemaMismatchError
 from libs.edge.http import create_admin_app, create_app
-from libs.edge.serve import Entrances, Process, main
+from libs.edge.serve import ServiceComponents, ServiceDefinition, main
 from libs.runtime.settings import ServiceSettings
 from fastapi import APIRouter
 
@@ -40,9 +40,10 @@ async def loop():
 
 @asynccontextmanager
 async def build(settings):
-    yield Entrances(create_app("lamp", "Lamps.", APIRouter()), create_admin_app("lamp"), loops=[loop], drain=[finish])
+    apps = create_app("lamp", "Lamps.", APIRouter()), create_admin_app("lamp")
+    yield ServiceComponents(*apps, background_tasks=[loop], drain=[finish])
 
-sys.exit(main(Process("lamp", ServiceSettings, Path(), build), []))
+sys.exit(main(ServiceDefinition("lamp", ServiceSettings, Path(), build), []))
 """
 
 
@@ -142,7 +143,7 @@ def test_the_proxy_and_cors_settings_apply_to_the_public_port_only() -> None:
 def test_idle_connection_is_still_served_during_port_handover() -> None:
     port = free_port()
     # It takes its time, so that this test need not hurry.
-    slow = SERVICE_SCRIPT.replace("ended = 0", "ended = 0\nfrom libs.edge import serve\nserve.SPEAKING_SECONDS = 300")
+    slow = "from libs.edge import serve\nserve.HANDOVER_DELAY_SECONDS = 300\n" + SERVICE_SCRIPT
     script = slow.format(loop="await __import__('asyncio').Event().wait()")
     environment = environ(port, SHUTDOWN_DELAY_SECONDS="300", REUSE_PORT="true")
     service = subprocess.Popen([sys.executable, "-c", script], env=environment)
@@ -162,7 +163,7 @@ def test_idle_connection_is_still_served_during_port_handover() -> None:
 def test_stopping_process_gets_no_new_connections_on_a_shared_port() -> None:
     """A connection that reached its accept queue would be reset when the listener closes."""
     port = free_port()
-    slow = SERVICE_SCRIPT.replace("ended = 0", "ended = 0\nfrom libs.edge import serve\nserve.SPEAKING_SECONDS = 300")
+    slow = "from libs.edge import serve\nserve.HANDOVER_DELAY_SECONDS = 300\n" + SERVICE_SCRIPT
     command = [sys.executable, "-c", slow.format(loop="await asyncio.Event().wait()")]
     with ExitStack() as stack:
 

@@ -270,17 +270,17 @@ VIOLATION_CASES: dict[str, tuple[Mutation, str]] = {
     "a day oversold": (change_first("capacities", parcels_per_day=0), "G5 capacity-oversold gull"),
     "a day miscounted": (change_first("capacities", booked=3), "G5 capacity-mismatch gull"),
     "a booking on a day nobody counts": (remove_first("capacities"), "G5 capacity-mismatch gull"),
-    "a view that misses an order": (remove_first("views"), "G10 read-model-missing-order ord_1"),
+    "a view that misses an order": (remove_first("read_model"), "G10 read-model-missing-order ord_1"),
     "a checkout that goes on after its order": (
         add_row("choreographies", ChoreographyRecord("ord_1", "running", "", -9.0)),
         "G1 choreography-unfinished ord_1",
     ),
-    "a view that lags": (change_first("views", status="pending", version=1), "G10 read-model-mismatch ord_1"),
+    "a view that lags": (change_first("read_model", status="pending", version=1), "G10 read-model-mismatch ord_1"),
     "a view that gives it to somebody else": (
-        change_first("views", customer_id="eve"),
+        change_first("read_model", customer_id="eve"),
         "G10 read-model-mismatch ord_1",
     ),
-    "a view of other lines": (change_first("views", lines={"lamp": 1}), "G10 read-model-mismatch ord_1"),
+    "a view of other lines": (change_first("read_model", lines={"lamp": 1}), "G10 read-model-mismatch ord_1"),
     "a confirmation that shipping never heard": (
         change_first("shipments", status="booked"),
         "G8 shipment-not-released ord_1",
@@ -290,15 +290,15 @@ VIOLATION_CASES: dict[str, tuple[Mutation, str]] = {
         change_first("orders", status="shipped"),
         "G8 shipped-without-dispatch ord_1",
     ),
-    "a product that was never heard of": (remove_first("copies"), "G8 product-not-replicated lamp"),
+    "a product that was never heard of": (remove_first("catalogue"), "G8 product-not-replicated lamp"),
     "a price change that was never heard of": (
-        change_first("copies", price_minor=4500, revision=0),
+        change_first("catalogue", price_minor=4500, revision=0),
         "G8 price-mismatch lamp",
     ),
-    "another price at the same revision": (change_first("copies", price_minor=1), "G8 price-mismatch lamp"),
+    "another price at the same revision": (change_first("catalogue", price_minor=1), "G8 price-mismatch lamp"),
     "a product that nobody sells": (remove_first("listings"), "G8 product-not-in-inventory lamp"),
     "a view that invents an order": (
-        add_row("views", replace(ORDERS[0], order_id="ord_9")),
+        add_row("read_model", replace(ORDERS[0], order_id="ord_9")),
         "G10 read-model-unknown-order ord_9",
     ),
 }

@@ -10,16 +10,16 @@ TRACEPARENT = "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-00"
 
 # What design and contracts promise to callers; a change here breaks them.
 EXPECTED_STATUSES = {
-    "Invalid": 400,
-    "NotFound": 404,
-    "Conflict": 409,
-    "StillRunning": 409,
-    "Mismatch": 422,
-    "Refused": 409,
-    "Unavailable": 503,
-    "Overloaded": 429,
-    "Locked": 503,
-    "InDoubt": 504,
+    "InvalidRequestError": 400,
+    "NotFoundError": 404,
+    "ConflictError": 409,
+    "RequestInProgressError": 409,
+    "IdempotencyKeyReusedError": 422,
+    "RejectedError": 409,
+    "UnavailableError": 503,
+    "OverloadedError": 429,
+    "LockTimeoutError": 503,
+    "InDoubtError": 504,
     "DockyardError": 500,
 }
 

@@ -95,11 +95,11 @@ def test_every_default_and_decline_code_has_a_problem_type() -> None:
 
 
 def test_code_without_a_problem_type_is_detected() -> None:
-    source = 'raise Refused("no", code="crane-taken")\nInvalid("no", code=f"crane-{n}")\nInvalid("no", code=SLACK)'
+    source = 'raise RejectedError("", code="crane-taken")\nConflictError("", code=f"crane-{n}")\nConflictError("", code=SLACK)'
     module = ModuleType("faulty")
     module.SLACK = "slack-tide"  # type: ignore[attr-defined]
     found = list(raised_codes(module, ast.parse(source)))
-    assert found == [("crane-taken", "Refused"), ("crane-{}", "Invalid"), ("slack-tide", "Invalid")]
+    assert found == [("crane-taken", "RejectedError"), ("crane-{}", "ConflictError"), ("slack-tide", "ConflictError")]
     assert not {code for code, _ in found} & set(PROBLEM_TYPES)
 
 

@@ -54,7 +54,11 @@ async def test_duplicate_of_an_in_progress_request_is_rejected_immediately() -> 
         assert duplicate.done(), "it waits for nobody"
         assert await place_error_code(application, RequestOptions("k", b"something else")) == "idempotency-key-reused"
         release.set()
-    assert (first.result(), duplicate.result(), handled) == ("unavailable", "request-in-progress", ["Placing"])
+    assert (first.result(), duplicate.result(), handled) == (
+        "unavailable",
+        "request-in-progress",
+        ["PlaceOrderRequest"],
+    )
 
 
 async def test_request_cancelled_while_queued_releases_its_slot() -> None:

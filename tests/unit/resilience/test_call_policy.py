@@ -65,8 +65,8 @@ async def outcome(policy: CallPolicy, bank: FakeBank, request: RequestContext) -
 async def test_critical_calls_bypass_an_open_breaker() -> None:
     bank, policy = FakeBank(*[UnavailableError("down")] * 3), make_policy(ManualClock())
     for _ in range(3):
-        assert await outcome(policy, bank, RequestContext()) == "Unavailable unavailable"
-    assert await outcome(policy, bank, RequestContext()) == "Unavailable breaker-open"
+        assert await outcome(policy, bank, RequestContext()) == "UnavailableError unavailable"
+    assert await outcome(policy, bank, RequestContext()) == "UnavailableError breaker-open"
     assert await outcome(policy, bank, RequestContext(priority=Priority.CRITICAL)) == 4
 
 
@@ -81,7 +81,14 @@ async def test_full_bulkhead_queues_by_priority_and_drops_abandoned_calls() -> N
         await bank.wait_for_calls(3)
         caller.is_disconnected = True
         bank.gate.set()
-    assert [task.result() for task in tasks] == [1, 2, 4, "Unavailable deadline-exceeded", "Overloaded overloaded", 3]
+    assert [task.result() for task in tasks] == [
+        1,
+        2,
+        4,
+        "UnavailableError deadline-exceeded",
+        "OverloadedError overloaded",
+        3,
+    ]
     assert await outcome(policy, bank, RequestContext(priority=Priority.SHEDDABLE)) == 5, "all places are free again"
 
 

@@ -144,13 +144,13 @@ def test_tasks_are_named_after_their_class_or_function() -> None:
     assert [
         *assign_task_names([FlakyWorker().run, partial(FlakyWorker().run), test_cancelled_task_is_not_restarted])
     ] == [
-        "Lighthouse",
-        "Lighthouse 2",
+        "FlakyWorker",
+        "FlakyWorker 2",
         "test_cancelled_task_is_not_restarted",
     ]
 
 
 def test_task_can_set_its_own_name() -> None:
     named_worker = FlakyWorker()
-    named_worker.called = "Lighthouse of the faulty"  # type: ignore[attr-defined]  # as a class with many of a kind does
-    assert [*assign_task_names([FlakyWorker().run, named_worker.run])] == ["Lighthouse", "Lighthouse of the faulty"]
+    named_worker.task_name = "custom name"  # type: ignore[attr-defined]  # as a class with many of a kind does
+    assert [*assign_task_names([FlakyWorker().run, named_worker.run])] == ["FlakyWorker", "custom name"]

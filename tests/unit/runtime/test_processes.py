@@ -7,7 +7,7 @@ import pytest
 
 from libs.runtime.processes import current_process_name, has_exited
 
-PRINT_NAME_SCRIPT = "from libs.runtime.processes import this_process; print(this_process(), flush=True); input()"
+PRINT_NAME_SCRIPT = "from libs.runtime import processes; print(processes.current_process_name(), flush=True); input()"
 if sys.platform != "linux":
     pytest.skip("read from /proc", allow_module_level=True)
 

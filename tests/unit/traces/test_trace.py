@@ -18,7 +18,7 @@ def span(span_id: str, parent_id: str = "", start_ms: int = 0, duration_ms: int 
     """A span of these milliseconds; its ids are short."""
     fields = {
         "service": "order", "name": span_id, "trace_id": TRACE, "state": "", "attributes": {}, "links": {},
-        "failure": "", "began_ns": start_ms * MS, "ended_ns": (start_ms + duration_ms) * MS,
+        "failure": "", "start_ns": start_ms * MS, "end_ns": (start_ms + duration_ms) * MS,
     }  # fmt: skip
     return Span(span_id=span_id, parent_id=parent_id, **(fields | overrides))  # type: ignore[arg-type]  # its fields
 
