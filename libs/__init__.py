@@ -1,0 +1,1 @@
+"""Shared libraries for building the services: sagas, messaging, resilience, telemetry and more."""

@@ -1,20 +1,30 @@
-"""Who is there: each service of the platform, its ports, and what it is told of the others. The one list of them."""
+"""The single list of the platform's services, with their ports and the peers that each one calls."""
 
 from collections.abc import Mapping
 from dataclasses import dataclass, replace
 from pathlib import Path
 
-# Where services listen that share one machine, unless they are told otherwise.
+# The default address of services that run on one machine.
 HOST = "127.0.0.1"
-# Who begins orders, and ends them.
+# The service that coordinates the distributed transaction of each order.
 COORDINATOR = "order"
 
 
 @dataclass(frozen=True, slots=True)
 class ServiceSpec:
-    """A service as the others and the platform see it. A gRPC port of 0 means that it has none.
+    """The name, ports and dependencies of one service.
 
-    Operators reach it on ports of their own, and so does whoever reads its metrics.
+    Attributes:
+        name: The service's name, which is also its package name under `services`.
+        http_port: The port of the public REST API.
+        admin_http_port: The port of the admin REST API and the metrics.
+        grpc_port: The port of the gRPC API, or 0 if there is none.
+        admin_grpc_port: The port of the admin gRPC API, or 0 if there is none.
+        uses_redis: True if the service needs Redis.
+        peers: Maps each setting that holds another service's address to that service's name and a flag: True for its
+            gRPC address, False for its HTTP URL.
+        card_key_setting: The setting that receives the public or private key for card tokens. Empty if the service
+            needs neither.
     """
 
     name: str
@@ -23,44 +33,48 @@ class ServiceSpec:
     grpc_port: int = 0
     admin_grpc_port: int = 0
     uses_redis: bool = True
-    # Settings that name another service: field → (service, by gRPC).
     peers: Mapping[str, tuple[str, bool]] | None = None
-    # The setting that gets its one of the two keys for cards.
     card_key_setting: str = ""
 
     @property
     def env_prefix(self) -> str:
+        """The prefix of the service's environment variables, such as `DOCKYARD_ORDER_`."""
         return f"DOCKYARD_{self.name.upper()}_"
 
     @property
     def url(self) -> str:
+        """The base URL of the service's public REST API on this machine."""
         return f"http://{HOST}:{self.http_port}"
 
     @property
     def grpc_address(self) -> str:
+        """The `host:port` of the service's gRPC API on this machine."""
         return f"{HOST}:{self.grpc_port}"
 
     @property
     def admin_url(self) -> str:
+        """The base URL of the service's admin REST API on this machine."""
         return f"http://{HOST}:{self.admin_http_port}"
 
     @property
     def public_ports(self) -> Mapping[int, str]:
-        """What each of them is for."""
+        """The service's enabled public ports, each mapped to a label such as "order HTTP"."""
         return _enabled_ports({self.http_port: f"{self.name} HTTP", self.grpc_port: f"{self.name} gRPC"})
 
     @property
     def admin_ports(self) -> Mapping[int, str]:
+        """The service's enabled admin ports, each mapped to a label such as "order admin HTTP"."""
         return _enabled_ports(
             {self.admin_http_port: f"{self.name} admin HTTP", self.admin_grpc_port: f"{self.name} admin gRPC"}
         )
 
     @property
     def ports(self) -> Mapping[int, str]:
+        """All enabled ports of the service, public and admin, each mapped to a label."""
         return {**self.public_ports, **self.admin_ports}
 
     def with_port_offset(self, offset: int) -> "ServiceSpec":
-        """The same on other ports."""
+        """Return a copy of this service specification with `offset` added to every enabled port."""
         return replace(
             self,
             http_port=self.http_port + offset,
@@ -71,7 +85,7 @@ class ServiceSpec:
 
     @property
     def migrations(self) -> Path:
-        """Beside this package, whether it is installed or a checkout."""
+        """The directory of the service's database migrations, in a checkout or in an installed package."""
         return Path(__file__).parents[1] / "services" / self.name / "migrations"
 
 
@@ -82,21 +96,24 @@ def _enabled_ports(ports: Mapping[int, str]) -> Mapping[int, str]:
 def _participant(
     name: str, number: int, peers: Mapping[str, tuple[str, bool]] | None = None, card_key_setting: str = ""
 ) -> ServiceSpec:
-    """Who takes part in the coordinator's transactions asks it about what was kept for too long."""
+    """Build the specification of a participant service, whose ports are derived from `number`.
+
+    Every participant gets the coordinator's address, which it needs to resolve expired holds and prepared transactions.
+    """
     peers = {**(peers or {}), "coordinator_address": (COORDINATOR, True)}
     return ServiceSpec(
         name, 8100 + number, 8120 + number, 9100 + number, 9120 + number, peers=peers, card_key_setting=card_key_setting
     )
 
 
-# In the order in which a choreographed checkout meets them.
+# In the order in which a choreographed checkout visits them.
 _PARTICIPANTS = (
     _participant("inventory", 3),
     _participant("payment", 2, {"psp_url": ("psp", False)}, card_key_setting="card_private_keys"),
     _participant("shipping", 4),
 )
 PARTICIPANTS = tuple(service.name for service in _PARTICIPANTS)
-# Each after those whom it calls.
+# In start-up order: each service comes after the services that it sends commands to.
 SERVICES = (
     ServiceSpec("psp", 8109, 8129, uses_redis=False),
     *_PARTICIPANTS,
@@ -111,5 +128,5 @@ SERVICES = (
     ),
 )
 SERVICE_NAMES = tuple(service.name for service in SERVICES)
-# Who tells others what happened, and hears it.
+# The services that publish and consume events.
 MESSAGING_SERVICES = (COORDINATOR, *PARTICIPANTS)

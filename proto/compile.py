@@ -1,7 +1,8 @@
-"""Writes the Python stubs of every contract: `dockyard/order/v1/order.proto` becomes `dockyard_contracts.order.v1`.
+"""The build script that generates Python stubs from the protobuf contracts.
 
-protoc names a stub after the file of its contract, and `dockyard` is the command line's package. So the files are
-renamed between the two halves of protoc's work; messages and services keep their names.
+`dockyard/order/v1/order.proto` becomes `dockyard_contracts.order.v1`. protoc derives a stub's module from the file
+path, but `dockyard` is already the CLI's package. The script therefore compiles a descriptor set, renames its files,
+and generates the stubs from that. Messages and services keep their names.
 """
 
 import sys
@@ -20,7 +21,7 @@ OUTPUTS: Final = ("--python_out=", "--grpc_python_out=", "--mypy_out=quiet:", "-
 
 
 def run_protoc(*arguments: str) -> None:
-    """Ends the process when protoc refuses; protoc has said why."""
+    """Run protoc and exit with status 1 if it fails, leaving protoc to print the error."""
     if protoc.main(["protoc", *arguments]) != 0:
         sys.exit(1)
 

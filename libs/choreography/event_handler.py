@@ -1,7 +1,8 @@
-"""The choreographed saga's event handler: it applies a service's rule to an event and publishes the outcome.
+"""The choreographed saga's event handler, which applies a service's rules to events and publishes the outcomes.
 
 There is no coordinator. Each rule (`libs.choreography.rules`) names the event that triggers it, the effect to apply,
 and the events to publish on success and on rejection. A rejection event triggers the previous service's compensation.
+See docs/coordination.md.
 """
 
 from collections.abc import Awaitable, Callable, Mapping, Sequence
@@ -22,16 +23,17 @@ from libs.telemetry.tracing import record_error
 C = TypeVar("C")
 R = TypeVar("R")
 
-# The command of each effect that the part's rules name. Raises Invalid for what could never be done.
+# Maps each effect named in a service's rules to a function that builds its command. The function raises
+# `InvalidRequestError` if the event's data is invalid.
 CommandBuilders = Mapping[str, Callable[[RuleMatch], C]]
 
 
 class CompensationRejectedError(Exception):
-    """A checkout goes back and what was done for it cannot be taken back."""
+    """A service rejected a compensation in a choreographed checkout, so the earlier action remains in effect."""
 
 
 class EventFactory:
-    """Makes the events that a service says about checkouts."""
+    """A factory for the outbox events that report a service's outcomes in a choreographed checkout."""
 
     def __init__(self, service_rules: ServiceRules, clock: Clock, ids: IdGenerator) -> None:
         self._source = f"/services/{service_rules.service}"
@@ -39,16 +41,21 @@ class EventFactory:
         self._ids = ids
 
     def build_events(self, outcomes: Sequence[tuple[RuleMatch, object, Mapping[str, Any]]]) -> list[OutgoingEvent]:
-        """What is said after each outcome, with these fields beside what the next service has to know.
+        """Build the success or rejection event for each outcome of a choreography rule, if the rule has one.
 
-        Raises UndoRefused, and an outcome that is an error and no answer.
+        Args:
+            outcomes: Tuples of the matched rule, the command's result or error, and extra fields for the event.
+
+        Raises:
+            CompensationRejectedError: If a rule that has no rejection event was rejected.
+            DockyardError: If an outcome is an error other than a rejection.
         """
         return [event for item in outcomes if (event := self._build_event(*item)) is not None]
 
     def _build_event(self, rule_match: RuleMatch, outcome: object, fields: Mapping[str, Any]) -> OutgoingEvent | None:
         if isinstance(outcome, RejectedError) and not rule_match.rule.on_rejection:
             raise CompensationRejectedError(
-                f"{rule_match.order_id}: {rule_match.rule.effect} was refused: {outcome.message}"
+                f"order {rule_match.order_id}: {rule_match.rule.effect} was rejected: {outcome.message}"
             )
         at = self._clock.now()
         message = result_event(rule_match, outcome, at, **fields)
@@ -60,7 +67,7 @@ class EventFactory:
 
 
 def build_commands(command_builders: CommandBuilders[C], matches: Sequence[RuleMatch]) -> list[C | RejectedError]:
-    """What each event asks for; what could never be done is refused, as everything else is that cannot be done."""
+    """Build the command for each matched choreography rule, or a `RejectedError` if its event is invalid."""
     return [_build_command(command_builders, rule_match) for rule_match in matches]
 
 
@@ -72,9 +79,17 @@ def _build_command(command_builders: CommandBuilders[C], rule_match: RuleMatch) 
 
 
 class ChoreographyHandler(Generic[C, R]):
-    """Has the effects that the events of checkouts call for, and says what came of them, in one transaction.
+    """A message handler that runs a service's steps of a choreographed saga and adds the outcomes to the outbox.
 
-    `execute` has them; `fields` are what the next service is told of an answer. `publish` is called after the commit.
+    The commands and their result events are committed in the consumer's transaction.
+
+    Args:
+        service_rules: The service's choreography rules.
+        command_builders: Builds the command for each effect that the rules name.
+        execute: Executes commands on the connection, and returns one result or error for each, in order.
+        event_factory: Builds the result events.
+        wake_relay: Called after the commit, so that the result events are published.
+        event_fields: Returns the fields of a command's result to include in the success event.
     """
 
     def __init__(
@@ -96,7 +111,16 @@ class ChoreographyHandler(Generic[C, R]):
         self._event_fields = event_fields
 
     async def apply(self, connection: Connection, deliveries: Sequence[Delivery]) -> AfterCommit:
-        """Raises UndoRefused, DecodeError, and what the database says when the same may be tried again."""
+        """Execute the commands that the delivered events trigger, and add the result events to the outbox.
+
+        Returns:
+            The callback to run after the commit.
+
+        Raises:
+            CompensationRejectedError: If a compensation is rejected.
+            DecodeError: If an event's payload is malformed.
+            DockyardError: If a command fails with an error other than a rejection. The events are then redelivered.
+        """
         rejections: list[tuple[RuleMatch, RejectedError]] = []
         for batch in split_by_key(deliveries):
             matches = match_rules(self._service_rules, batch)
@@ -112,7 +136,10 @@ class ChoreographyHandler(Generic[C, R]):
         return partial(self._after_commit, rejections)
 
     def _after_commit(self, rejections: Sequence[tuple[RuleMatch, RejectedError]]) -> None:
-        """Mark rejections in the trace only now: a transaction that is retried may have another outcome."""
+        """Record rejections on their spans and wake the outbox relay.
+
+        Rejections are recorded only after the commit, because a retried transaction may have a different outcome.
+        """
         for rule_match, rejection in rejections:
             record_error(rule_match.span, rejection)
         self._wake_relay()

@@ -1,4 +1,4 @@
-"""The events of the choreographed checkout: which message each name is, and what is said after a rule's effect."""
+"""Functions that match choreographed checkout events to rules and build the protobuf events that follow."""
 
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
@@ -24,7 +24,7 @@ MESSAGE_TYPES: Mapping[str, type[Message]] = {
 
 @dataclass(frozen=True, slots=True)
 class RuleMatch:
-    """A rule, and the event that calls for it."""
+    """A choreography rule together with the decoded event that triggered it and the event's trace context."""
 
     rule: ChoreographyRule
     event: Any
@@ -34,9 +34,10 @@ class RuleMatch:
 
 
 def should_handle(service_rules: ServiceRules, delivery: Delivery) -> bool:
-    """Whether this event calls for something; an order of another style calls for nothing.
+    """Return whether a delivered event triggers one of the service's choreography rules.
 
-    What cannot be read concerns everybody: whoever applies it will say what is wrong.
+    `OrderPlaced` matches only for a choreographed order. A malformed payload also matches, so that the handler reports
+    the error.
     """
     name = delivery.type.removeprefix(EVENT_TYPE_PREFIX)
     if name != events_pb2.OrderPlaced.DESCRIPTOR.name or name not in service_rules.consumed_events:
@@ -48,10 +49,13 @@ def should_handle(service_rules: ServiceRules, delivery: Delivery) -> bool:
 
 
 def match_rules(service_rules: ServiceRules, deliveries: Sequence[Delivery]) -> list[RuleMatch]:
-    """What these events call for. Raises DecodeError for no event.
+    """Decode the delivered events and pair each with the choreography rule that it triggers.
 
-    What would take something is not begun when its order has given the checkout up by now: that is heard in a moment,
-    and it would be taken back.
+    A forward step is omitted if its event has expired: the order service is aborting that checkout, so the step would
+    only have to be compensated.
+
+    Raises:
+        DecodeError: If an event's payload is malformed.
     """
     matches = []
     for delivery in deliveries:
@@ -69,9 +73,10 @@ def _is_expired(event: Any, age_seconds: float) -> bool:
 
 
 def result_event(rule_match: RuleMatch, outcome: object, at: datetime, **fields: Any) -> Message | None:
-    """What the rule says after this outcome; None when it says nothing more.
+    """Build the event that a choreography rule publishes for a command's outcome, or None if there is none.
 
-    Raises the outcome if it is an error that is no answer: then the event is to be applied again.
+    Raises:
+        DockyardError: The outcome itself, if it is an error other than a rejection. The event must be redelivered.
     """
     if isinstance(outcome, TransactionExpiredError):
         # This may be a duplicate for a confirmed order, and a rejection event would compensate it. If it is a first
@@ -85,12 +90,15 @@ def result_event(rule_match: RuleMatch, outcome: object, at: datetime, **fields:
         raise outcome
     event = build_event(rule_match.rule.then, rule_match.event, at, **fields)
     for field in rule_match.rule.redacted_fields:
-        event.checkout.ClearField(field)  # type: ignore[union-attr]  # only a step forward forgets
+        event.checkout.ClearField(field)  # type: ignore[union-attr]  # only forward events have a checkout to redact
     return event
 
 
 def build_event(name: str, cause: Any, at: datetime, **fields: Any) -> Message | None:
-    """The event of this name that follows from its cause, with what the cause knows of the order and the reason."""
+    """Build the named protobuf event, copying the order data and the rejection reason from its causing event.
+
+    Returns None if `name` is empty. Entries of `fields` that the message does not declare are ignored.
+    """
     if not name:
         return None
     message_type = MESSAGE_TYPES[name]
@@ -107,7 +115,7 @@ def build_event(name: str, cause: Any, at: datetime, **fields: Any) -> Message |
 
 
 def get_checkout(event: Any) -> events_pb2.Checkout:
-    """What the services need to know of the order, from whichever event brings it."""
+    """Return the order's checkout data from an `OrderPlaced` event or from a later forward event."""
     if not isinstance(event, events_pb2.OrderPlaced):
         checkout: events_pb2.Checkout = event.checkout
         return checkout
@@ -123,14 +131,14 @@ def get_checkout(event: Any) -> events_pb2.Checkout:
 
 
 def get_order_id(event: Any) -> str:
-    """The order an event is about."""
+    """Return the order ID from any event of a choreographed checkout."""
     return str(event.checkout.order_id if "checkout" in event.DESCRIPTOR.fields_by_name else event.order_id)
 
 
 def to_outgoing_event(
     event: Message, source: str, at: datetime, traceparent: str, new_id: Callable[[str], str]
 ) -> OutgoingEvent:
-    """The event as the outbox takes it."""
+    """Wrap a protobuf checkout event in an outbox envelope, with the order ID as its ordering key."""
     return OutgoingEvent(
         id=new_id("evt"),
         topic=CHECKOUTS_TOPIC,

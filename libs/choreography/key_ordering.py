@@ -1,4 +1,4 @@
-"""Deliveries in rounds: what concerns one subject comes one after another, the rest together."""
+"""Splitting of message deliveries into batches that preserve the order of each subject (ordering key)."""
 
 from collections.abc import Sequence
 
@@ -6,7 +6,10 @@ from libs.messaging.event import Delivery
 
 
 def split_by_key(deliveries: Sequence[Delivery]) -> list[list[Delivery]]:
-    """Rounds in which each subject appears at most once; everything about one subject keeps its order."""
+    """Split deliveries into consecutive batches that each contain at most one message per subject.
+
+    Processing the batches in sequence preserves each subject's order.
+    """
     batches: list[list[Delivery]] = []
     counts: dict[str, int] = {}
     for delivery in deliveries:

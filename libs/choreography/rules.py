@@ -1,7 +1,7 @@
-"""A choreography is a table: on this event have that effect, then say this; refused, say that.
+"""Declarative rules for a choreographed saga, with a validator and a diagram renderer.
 
-Each service writes only its own part. Put together, the parts can be checked (nobody waits for an event that nobody
-sends, nothing is said that nobody hears) and drawn.
+Each service declares only its own rules. The combined rules can be checked for events that have no publisher or no
+consumer. See docs/coordination.md and ADR 11.
 """
 
 from collections.abc import Iterator, Sequence
@@ -10,10 +10,16 @@ from dataclasses import dataclass
 
 @dataclass(frozen=True, slots=True)
 class ChoreographyRule:
-    """On `on` have `effect`, then say `then`; if the answer is no, say `refused`. Events without their package.
+    """One step of a choreographed saga: the triggering event, the action to run, and the events to publish.
 
-    An empty `then` or `refused` says nothing more: this is where a checkout ends, or the effect cannot be refused.
-    Those after this step need not know the fields of the checkout that it `forgets`.
+    Events are named by their protobuf message name, without the package.
+
+    Attributes:
+        on: The event that triggers the rule.
+        effect: The name of the action or compensation to run.
+        then: The event to publish on success. Empty if the checkout ends here.
+        on_rejection: The event to publish on rejection. Empty if the effect must not be rejected.
+        redacted_fields: Checkout fields to clear in the published event, because later steps do not need them.
     """
 
     on: str
@@ -25,34 +31,44 @@ class ChoreographyRule:
 
 @dataclass(frozen=True, slots=True)
 class ServiceRules:
-    """One service's rules."""
+    """The choreography rules that define one service's part in a saga."""
 
     service: str
     rules: tuple[ChoreographyRule, ...]
 
     def rule_for(self, event: str) -> ChoreographyRule:
+        """Return the service's choreography rule for an event name, which must be in `consumed_events`."""
         return next(rule for rule in self.rules if rule.on == event)
 
     @property
     def consumed_events(self) -> tuple[str, ...]:
-        """The events this service waits for."""
+        """The names of the events that trigger this service's choreography rules."""
         return tuple(rule.on for rule in self.rules)
 
 
 def validate_rules(
     rule_sets: Sequence[ServiceRules], initial_events: Sequence[str], terminal_events: Sequence[str]
 ) -> list[str]:
-    """What is wrong with the parts together, in sentences; `begins` comes from outside, `ends` needs no listener."""
+    """Check the combined choreography rules for unpublished events, unconsumed events and duplicate rules.
+
+    Args:
+        rule_sets: The rules of every service.
+        initial_events: Events that are published outside the rules and start a flow.
+        terminal_events: Events that need no consumer.
+
+    Returns:
+        One message per problem, or an empty list if the rules are consistent.
+    """
     published = {
         event for rule_set in rule_sets for rule in rule_set.rules for event in (rule.then, rule.on_rejection) if event
     }
     consumed = {rule.on for rule_set in rule_sets for rule in rule_set.rules}
     errors = [
-        f"nobody says {event}, yet somebody waits for it"
+        f"no service publishes {event}, but a rule consumes it"
         for event in sorted(consumed - published - set(initial_events))
     ]
     errors += [
-        f"nobody listens to {event}"
+        f"no service consumes {event}"
         for event in sorted((published | set(initial_events)) - consumed - set(terminal_events))
     ]
     errors += [
@@ -65,7 +81,10 @@ def validate_rules(
 
 
 def render_diagram(rule_sets: Sequence[ServiceRules], initial_events: Sequence[str]) -> str:
-    """The choreography as a Mermaid flowchart: effects as nodes, events as arrows, refusals dashed."""
+    """Render choreography rules as a Mermaid flowchart: effects are nodes, and events are arrows.
+
+    Rejection events are drawn as dashed arrows.
+    """
     lines = ["flowchart LR"]
     lines += [f"    {event}([{event}])" for event in initial_events]
     for rule_set in rule_sets:
@@ -83,7 +102,7 @@ def render_diagram(rule_sets: Sequence[ServiceRules], initial_events: Sequence[s
 
 
 def _distinct_rules(rule_set: ServiceRules) -> list[ChoreographyRule]:
-    """One rule for each effect, in order."""
+    """Return one choreography rule for each distinct effect of a service."""
     return list({rule.effect: rule for rule in reversed(rule_set.rules)}.values())[::-1]
 
 

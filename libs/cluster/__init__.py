@@ -1,0 +1,1 @@
+"""Coordination of a service's replicas with leases, fencing tokens and consistent hashing."""

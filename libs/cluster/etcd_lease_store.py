@@ -1,7 +1,7 @@
-"""Leases of etcd, which several machines agree on: for those who have one, and do not trust one database with this.
+"""A lease store backed by etcd, as a replicated alternative to storing leases in the service's database.
 
-A member is a key that its lease keeps; the revision at which it was made is the fencing token. Spoken to in JSON, as
-etcd's own gateway has it. Where one endpoint does not answer, the next is asked.
+Each member is a key attached to an etcd lease, and the key's creation revision is the fencing token. Requests use
+etcd's JSON gateway and fail over to the next endpoint. See docs/replicas.md.
 """
 
 import base64
@@ -17,30 +17,37 @@ from libs.cluster.lease_store import Member, lease_lost_error
 from libs.kernel.errors import InDoubtError, UnavailableError
 
 KEY_PREFIX = b"dockyard/members/"
-# Each endpoint is asked once, and has so long.
+# Timeout per endpoint. A request tries each endpoint at most once.
 ENDPOINT_TIMEOUT_SECONDS = 1.0
 
 
 class EtcdLeaseStore:
-    """`url` is `etcd://host:port,host:port`, with the service's name as its path."""
+    """A store for replica leases and fencing tokens that is backed by an etcd cluster.
+
+    Args:
+        url: The endpoints and the service name, as `etcd://host:port,host:port/service`.
+        ttl_seconds: The lease duration, rounded up to whole seconds.
+        verify: TLS context with the trusted CAs and, for mTLS, the client certificate. None disables TLS.
+    """
 
     def __init__(self, url: str, ttl_seconds: float, verify: ssl.SSLContext | None = None) -> None:
-        """`verify` says how endpoints are known, and what they are shown; without it there is no TLS."""
         hosts, _, service = url.removeprefix("etcd://").partition("/")
         scheme = "https" if verify else "http"
         self._endpoints = [f"{scheme}://{host}" for host in hosts.split(",")]
         self._prefix = KEY_PREFIX + service.encode() + b"/"
-        # etcd counts whole seconds.
+        # etcd accepts TTLs in whole seconds only.
         self.ttl_seconds = float(math.ceil(ttl_seconds))
         self._client = httpx.AsyncClient(timeout=ENDPOINT_TIMEOUT_SECONDS, verify=verify or True, trust_env=False)
-        # By the tokens: which keys those are, and which leases keep them.
+        # The etcd key and the etcd lease ID of each fencing token.
         self._keys: dict[int, str] = {}
         self._lease_ids: dict[int, str] = {}
 
     async def close(self) -> None:
+        """Close the HTTP connections to etcd."""
         await self._client.aclose()
 
     async def acquire(self, process: str) -> int:
+        """Create an etcd lease and a member key for the process, and return the fencing token."""
         lease_id = (await self._post("lease/grant", {"TTL": str(int(self.ttl_seconds))}))["ID"]
         key = _encode_base64(self._prefix + secrets.token_hex(8).encode())
         response = await self._post(
@@ -51,10 +58,11 @@ class EtcdLeaseStore:
         return token
 
     async def renew(self, token: int) -> Sequence[Member]:
+        """Extend the etcd lease and return all live members, ordered by fencing token."""
         keepalive = await self._post("lease/keepalive", {"ID": self._lease_ids.get(token, "0")})
         if int(keepalive.get("result", {}).get("TTL", 0)) <= 0:
             raise lease_lost_error(token)
-        # Below the prefix with its last byte raised.
+        # etcd selects a prefix as a range that ends at the prefix with its last byte incremented.
         range_end = self._prefix[:-1] + bytes([self._prefix[-1] + 1])
         response = await self._post(
             "kv/range", {"key": _encode_base64(self._prefix), "range_end": _encode_base64(range_end)}
@@ -66,11 +74,17 @@ class EtcdLeaseStore:
         return [Member(item, _decode_base64(members[item].get("value", "")).decode()) for item in sorted(members)]
 
     async def release(self, token: int) -> None:
+        """End a lease by deleting its member key from etcd."""
         if key := self._keys.pop(token, None):
             await self._post("kv/deleterange", {"key": key})
 
     async def _post(self, path: str, body: Mapping[str, str]) -> Any:
-        """The first answer that is one. Raises Unavailable, or InDoubt where a request may have been heard."""
+        """Send a request to each etcd endpoint in turn, and return the first successful JSON response.
+
+        Raises:
+            UnavailableError: If every endpoint was unreachable or returned an error.
+            InDoubtError: If no endpoint succeeded, but one may have received the request without responding.
+        """
         error: Exception | None = None
         is_sent = False
         for endpoint in [*self._endpoints]:
@@ -85,11 +99,11 @@ class EtcdLeaseStore:
                 if response.is_success:
                     return response.json()
                 error = UnavailableError(f"{response.status_code}: {response.text[:200]}")
-            # The next question begins with somebody else.
+            # Move the failed endpoint to the end, so that the next request tries another one first.
             self._endpoints.append(self._endpoints.pop(0))
         error_type = InDoubtError if is_sent else UnavailableError
         raise error_type(
-            f"no etcd of {len(self._endpoints)} answers: {error!r}", code="lease-store-unavailable"
+            f"all {len(self._endpoints)} etcd endpoints failed: {error!r}", code="lease-store-unavailable"
         ) from error
 
 

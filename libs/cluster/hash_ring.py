@@ -1,18 +1,24 @@
-"""Who of several has what: a consistent-hash ring with virtual nodes (Karger et al., STOC 1997)."""
+"""Consistent hashing with virtual nodes, which assigns keys to replicas (Karger et al., STOC 1997).
+
+See docs/patterns.md.
+"""
 
 from bisect import bisect_right
 from collections.abc import Collection
 from hashlib import blake2b
 
-# Places of each member on the ring. With so many the largest share is a tenth above the mean, also among dozens.
+# Ring positions per member. With this many, the largest share is about 10% above the mean, even with dozens of members.
 VIRTUAL_NODES = 512
 
 
 class HashRing:
-    """Each key has one owner. When a member joins or leaves, only the keys that it gets or gives move."""
+    """A consistent hash ring that assigns each key to exactly one cluster member.
+
+    When a member joins or leaves, only the keys that it gains or loses change owner. Members are identified by
+    integers, and every process with the same members computes the same ring.
+    """
 
     def __init__(self, members: Collection[int]) -> None:
-        """`members` are told apart by their numbers, which any process sees alike."""
         points = sorted(
             (_hash(f"{member}/{number}"), member) for member in set(members) for number in range(VIRTUAL_NODES)
         )
@@ -20,7 +26,7 @@ class HashRing:
         self._members = [member for _, member in points]
 
     def owner(self, key: str) -> int | None:
-        """None where there is nobody."""
+        """Return the cluster member that owns a key, or None if the hash ring is empty."""
         if not self._members:
             return None
         return self._members[bisect_right(self._positions, _hash(key)) % len(self._members)]

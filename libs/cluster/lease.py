@@ -1,35 +1,48 @@
-"""A lease as its holder sees it (Gray and Cheriton, "Leases", SOSP 1989).
+"""The holder's view of a time-limited lease (Gray and Cheriton, "Leases", SOSP 1989).
 
-The holder counts by its own clock that never goes back, from when it asked. The store counts by its own, from when it
-was asked, which is later: so the holder gives up before anybody else begins, and no two clocks are compared. A machine
-that was suspended is the exception, for its clock stood still: what it still writes, the fencing token stops.
+The holder measures the TTL on its monotonic clock from when it sent the request. The store measures it from when it
+received the request, which is later. The holder therefore stops before another replica can take over, and no two clocks
+are compared. The exception is a suspended machine, whose clock pauses; the fencing token rejects its late writes. See
+docs/replicas.md.
 """
 
 from dataclasses import dataclass, replace
 
-# How often a lease is renewed while it lasts: one try may fail, and a second one.
+# Renewals per TTL. The lease survives two consecutive failed renewals.
 RENEWALS_PER_TTL = 4
-# None lasts longer.
+# Upper limit of any lease's TTL.
 LEASE_TTL_SECONDS_MAX = 60
 
 
 @dataclass(frozen=True, slots=True)
 class Lease:
-    """`asked_at` is when the holder last asked for it and got it, in seconds of its own clock."""
+    """A replica's time-limited lease on its cluster membership, identified by a fencing token.
+
+    Attributes:
+        token: The fencing token.
+        ttl_seconds: How long the lease lasts after each renewal.
+        requested_at: Time on the holder's monotonic clock when it sent the last successful request for the lease.
+    """
 
     token: int
     ttl_seconds: float
     requested_at: float
 
     def is_held(self, now: float) -> bool:
+        """Return whether the lease is still valid at the given monotonic time."""
         return self.remaining_seconds(now) > 0
 
     def remaining_seconds(self, now: float) -> float:
+        """Return the seconds until the lease expires, or 0 if it has expired."""
         return max(self.requested_at + self.ttl_seconds - now, 0.0)
 
     def renewed(self, requested_at: float) -> "Lease":
+        """Return a copy of the lease whose TTL starts at the time of a successful renewal request."""
         return replace(self, requested_at=requested_at)
 
     def renewal_delay_seconds(self, now: float, jitter: float) -> float:
-        """At its end at the latest; `chance`, from 0 to 1, keeps those apart who joined together."""
+        """Return the seconds to wait before the next lease renewal, at most the time until the lease expires.
+
+        `jitter` is a random number from 0 to 1. It spreads the renewals of replicas that joined at the same time.
+        """
         return min(self.ttl_seconds / RENEWALS_PER_TTL * (0.75 + jitter / 2), self.remaining_seconds(now))

@@ -1,4 +1,7 @@
-"""Where it is kept who takes part; `tests/conformance/test_lease_store.py` is what another store has to pass."""
+"""The interface of the store that records the leases and fencing tokens of a service's replicas.
+
+A new implementation must pass `tests/conformance/test_lease_store.py`. See docs/replicas.md.
+"""
 
 from collections.abc import Sequence
 from dataclasses import dataclass
@@ -11,36 +14,50 @@ LEASE_LOST = "lease-lost"
 
 @dataclass(frozen=True, slots=True)
 class Member:
-    """Who holds a lease: its token, and the name of its process (`libs.runtime.processes::current_process_name`)."""
+    """A replica that holds a lease, identified by its fencing token and its process name.
+
+    `process` is the result of `libs.runtime.processes.current_process_name`.
+    """
 
     token: int
     process: str
 
 
 class LeaseStore(Protocol):
-    """The promise: no token is given out twice, each is higher than all before it, and a lease that was not renewed in
-    time is over for good, by the store's clock.
+    """A store that grants time-limited leases to replicas and issues their fencing tokens.
 
-    Everything here raises Unavailable or InDoubt when the store does not answer, and may then have been done.
+    Tokens are unique and strictly increasing. A lease that is not renewed in time, by the store's clock, expires
+    permanently.
+
+    Every method raises `UnavailableError` or `InDoubtError` if the store does not respond. The operation may still have
+    taken effect.
     """
 
     @property
     def ttl_seconds(self) -> float:
-        """How long a lease lasts after it was renewed."""
+        """The number of seconds that a lease lasts after it is acquired or renewed."""
         ...
 
     async def acquire(self, process: str) -> int:
-        """Begins a lease; its token."""
+        """Acquire a new lease for the named process and return its fencing token."""
         ...
 
     async def renew(self, token: int) -> Sequence[Member]:
-        """Prolongs the lease and says who else holds one. Raises Unavailable with the code `lease-lost`."""
+        """Extend a lease and return all members that hold a valid lease, including the caller.
+
+        Raises:
+            UnavailableError: With the code `lease-lost`, if the lease has expired or was released.
+        """
         ...
 
     async def release(self, token: int) -> None:
-        """Ends the lease at once, whoever asks; one that is over is left alone."""
+        """End a lease immediately, or do nothing if it has already ended.
+
+        Any replica may release any lease, such as that of a crashed process.
+        """
         ...
 
 
 def lease_lost_error(token: int) -> UnavailableError:
-    return UnavailableError(f"lease {token} is over: others may have taken up what its holder did", code=LEASE_LOST)
+    """Build the error that reports that a lease has expired or was released."""
+    return UnavailableError(f"lease {token} has expired; another replica may have taken over its work", code=LEASE_LOST)

@@ -1,4 +1,4 @@
-"""Opens the store of leases that the settings name."""
+"""The factory that opens the configured lease store, either PostgreSQL or etcd."""
 
 import ssl
 from collections.abc import AsyncIterator
@@ -13,11 +13,19 @@ from libs.runtime.database import Database
 async def open_lease_store(
     url: str, ttl_seconds: float, database: Database, service: str, verify: ssl.SSLContext | None
 ) -> AsyncIterator[LeaseStore]:
-    """`url` is `etcd://host:port,…`, or "" for the service's own `database`; `verify` is for TLS to an etcd."""
+    """Open the PostgreSQL or etcd lease store for the duration of an `async with` block.
+
+    Args:
+        url: `etcd://host:port,host:port` for etcd, or "" for PostgreSQL.
+        ttl_seconds: The lease duration.
+        database: The service's own database, used if `url` is empty.
+        service: The service name, which prefixes the etcd keys.
+        verify: TLS context for etcd, or None for plain HTTP.
+    """
     if not url:
         yield PostgresLeaseStore(database, ttl_seconds)
         return
-    # Some 10 MiB that a process without etcd does not need.
+    # Imported lazily, which saves about 10 MiB in a process that does not use etcd.
     from libs.cluster.etcd_lease_store import EtcdLeaseStore  # noqa: PLC0415
 
     store = EtcdLeaseStore(f"{url}/{service}", ttl_seconds, verify)

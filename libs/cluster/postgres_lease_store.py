@@ -1,4 +1,7 @@
-"""Leases as rows of the service's own database: nothing more to run, and the database's clock decides."""
+"""A lease store in the service's own PostgreSQL database, which needs no additional infrastructure.
+
+Leases expire by the database's clock. See docs/replicas.md.
+"""
 
 from collections.abc import Sequence
 
@@ -25,8 +28,9 @@ ACQUIRE = text(
     VALUES (:process, clock_timestamp() + make_interval(secs => :seconds)) RETURNING token
     """
 ).bindparams(_TTL_PARAM)
-# Everybody whose lease lasts, the caller among them; nobody when the caller's is over. Old rows are of no more use.
-# What ends later than any lease does was written before the database's clock was set back: who lives renews it at once.
+# Renews the caller's lease and selects all valid leases, or no rows if the caller's has expired. Also deletes old rows.
+# A lease that ends more than the maximum TTL ahead was written before the database's clock was set back. It is ignored
+# until its holder renews it.
 RENEW = text(
     """
     WITH renewed AS (
@@ -43,17 +47,22 @@ RELEASE = text("DELETE FROM replica_leases WHERE token = :token")
 
 
 class PostgresLeaseStore:
-    """`database` should have a connection for this alone: a lease must not be lost because others are busy."""
+    """A store for replica leases and fencing tokens that is backed by a PostgreSQL table.
+
+    Give it a `database` with a dedicated connection, so that a busy pool cannot delay renewals and cost the lease.
+    """
 
     def __init__(self, database: Database, ttl_seconds: float) -> None:
         self._database = database
         self.ttl_seconds = ttl_seconds
 
     async def acquire(self, process: str) -> int:
+        """Insert a lease row for the process and return its fencing token."""
         async with self._database.read() as connection:
             return int(await connection.scalar(ACQUIRE, {"process": process, "seconds": self.ttl_seconds}))
 
     async def renew(self, token: int) -> Sequence[Member]:
+        """Extend the lease row's expiry and return all live members, ordered by fencing token."""
         async with self._database.read() as connection:
             rows = await connection.execute(RENEW, {"token": token, "seconds": self.ttl_seconds})
         if not rows:
@@ -61,5 +70,6 @@ class PostgresLeaseStore:
         return [Member(*row) for row in rows]
 
     async def release(self, token: int) -> None:
+        """End a lease by deleting its row."""
         async with self._database.read() as connection:
             await connection.execute(RELEASE, {"token": token})

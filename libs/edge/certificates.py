@@ -1,7 +1,7 @@
-"""Who may speak to a service, and as whom it speaks: certificates of one authority at both ends of a connection.
+"""Certificates for mutual TLS (mTLS), loaded from a directory and reloaded when the files change.
 
-They are read anew when their files are, as cert-manager and the kubelet renew them: the next connection has the new
-ones. What cannot be used is logged, and the ones before it stay.
+When cert-manager or the kubelet renews the files, the next connection uses the new certificates. If the new files are
+invalid, the error is logged and the previous certificates stay in use. See docs/deployment.md and ADR 18.
 """
 
 import ssl
@@ -14,8 +14,7 @@ import grpc
 from libs.kernel.errors import StartupError
 from libs.telemetry.logs import get_logger
 
-# As in a Kubernetes Secret of the type kubernetes.io/tls: our certificate and whoever stands between it and the
-# authority, its key, and the authorities whose certificates we accept.
+# The certificate chain, its private key and the trusted CAs, named as in a Kubernetes `kubernetes.io/tls` Secret.
 CERT_FILE, KEY_FILE, CA_FILE = "tls.crt", "tls.key", "ca.crt"
 
 log = get_logger(__name__)
@@ -23,7 +22,7 @@ log = get_logger(__name__)
 
 @dataclass(frozen=True, slots=True)
 class TlsCredentials:
-    """What the files said at one moment."""
+    """A snapshot of the TLS certificate chain, private key and CA bundle, with a server context built from them."""
 
     chain: bytes
     key: bytes = field(repr=False)
@@ -32,7 +31,11 @@ class TlsCredentials:
 
 
 class CertificateStore:
-    """Those of one directory. Raises CannotStart when they cannot be used from the start."""
+    """A source of mTLS credentials for servers and clients that reloads its directory when the files change.
+
+    Raises:
+        StartupError: If the certificates are missing or invalid when the store is created.
+    """
 
     def __init__(self, directory: Path) -> None:
         self._directory = directory
@@ -40,15 +43,15 @@ class CertificateStore:
         self._credentials = load_credentials(directory)
 
     def current(self) -> TlsCredentials:
-        """What the files say, or the last thing they said that can be used."""
+        """Return the latest valid TLS credentials, reloading the files first if they have changed."""
         versions = self._file_versions()
         if versions != self._loaded_versions:
             self._loaded_versions = versions
             try:
                 self._credentials = load_credentials(self._directory)
-                log.info("certificates renewed")
+                log.info("TLS certificates reloaded")
             except StartupError as error:
-                log.warning("new certificates are not used: %s", error)
+                log.warning("TLS certificate reload failed; keeping the previous certificates: %s", error)
         return self._credentials
 
     def _file_versions(self) -> list[tuple[int, int]]:
@@ -57,7 +60,7 @@ class CertificateStore:
         return [(stat.st_mtime_ns, stat.st_ino) for stat in stats]
 
     def for_grpc_server(self) -> grpc.ServerCredentials:
-        """Whoever connects must have a certificate; asked anew at each connection."""
+        """Return gRPC server credentials that require a client certificate and are refreshed for each connection."""
 
         def configuration() -> grpc.ServerCertificateConfiguration:
             credentials = self.current()
@@ -68,23 +71,26 @@ class CertificateStore:
         return grpc.dynamic_ssl_server_credentials(configuration(), configuration, require_client_authentication=True)
 
     def for_http_server(self) -> ssl.SSLContext:
-        """The same for asyncio's servers."""
+        """Return an asyncio server's SSL context that requires a client certificate and follows renewals."""
         context = _ReloadingSslContext(ssl.PROTOCOL_TLS_SERVER)
         context.certificates = self
         return context
 
     def for_grpc_client(self) -> grpc.ChannelCredentials:
-        """What a channel shows for as long as it lasts."""
+        """Return gRPC channel credentials with the current client certificate. They do not follow renewals."""
         credentials = self.current()
         return grpc.ssl_channel_credentials(credentials.ca_bundle, credentials.key, credentials.chain)
 
     def for_http_client(self) -> ssl.SSLContext:
-        """The same for one client; it also believes whom everybody does."""
+        """Return an HTTP client's SSL context that presents this process's certificate.
+
+        The context trusts the system's CAs as well as the CA bundle. It does not follow renewals.
+        """
         return _load_into_context(ssl.create_default_context(), self._directory)
 
 
 class _ReloadingSslContext(ssl.SSLContext):
-    """Stands for the context that the files make at the moment of a connection."""
+    """An SSL context that delegates each new connection to the context built from the current certificates."""
 
     certificates: CertificateStore
 
@@ -103,15 +109,23 @@ class _ReloadingSslContext(ssl.SSLContext):
 
 @cache
 def get_certificate_store(directory: str) -> CertificateStore | None:
-    """The certificates of this process; none where no directory is named. Raises CannotStart."""
+    """Return the process-wide certificate store for a directory, or None if `directory` is empty.
+
+    Raises:
+        StartupError: If the certificates are missing or invalid.
+    """
     return CertificateStore(Path(directory)) if directory else None
 
 
 def load_credentials(directory: Path) -> TlsCredentials:
-    """Raises CannotStart with what is wrong with them."""
+    """Read and validate the TLS certificate, private key and CA bundle in a directory.
+
+    Raises:
+        StartupError: If a file is missing or invalid.
+    """
     paths = [directory / name for name in (CERT_FILE, KEY_FILE, CA_FILE)]
     chain, key, ca_bundle = (_read_file(path) for path in paths)
-    # Some 9 MiB that a process without certificates does not need.
+    # Imported late, because `cryptography` takes about 9 MiB that a process without TLS does not need.
     from libs.edge.certificate_checks import validate_certificates  # noqa: PLC0415
 
     validate_certificates(directory, chain, key, ca_bundle)
@@ -124,14 +138,14 @@ def _read_file(path: Path) -> bytes:
     try:
         return path.read_bytes()
     except OSError as error:
-        raise StartupError(f"{path} cannot be read ({error.strerror}): put it there, or set no TLS_DIRECTORY") from None
+        raise StartupError(f"{path} cannot be read ({error.strerror}): provide it, or unset TLS_DIRECTORY") from None
 
 
 def _load_into_context(context: ssl.SSLContext, directory: Path) -> ssl.SSLContext:
-    """The context with our certificate, and trusting our authorities as well."""
+    """Load the certificate, key and CA bundle from a directory into an SSL context, and return the context."""
     try:
         context.load_verify_locations(directory / CA_FILE)
         context.load_cert_chain(str(directory / CERT_FILE), str(directory / KEY_FILE))
     except OSError:
-        raise StartupError(f"{directory} changed while it was read: try again") from None
+        raise StartupError(f"the certificates in {directory} changed while they were read: try again") from None
     return context

@@ -1,4 +1,8 @@
-"""Messages that a service has read and not applied yet, as its operators see them, and what they may do."""
+"""The admin interface for inspecting, retrying and skipping a service's dead letters.
+
+A deferred message has been consumed but not yet applied. A dead letter is a deferred message that is no longer retried
+automatically and needs an operator. See docs/patterns.md.
+"""
 
 from collections.abc import Sequence
 from dataclasses import dataclass
@@ -9,13 +13,22 @@ from libs.kernel.errors import InvalidRequestError
 from libs.kernel.field_constraints import validate_field
 
 PARKED, WAITING = "dead-lettered", "deferred"
-# They are counted up in 64 bits.
+# Ids come from a 64-bit sequence.
 ID_DIGITS_MAX = 18
 
 
 @dataclass(frozen=True, slots=True)
 class DeferredMessage:
-    """`state` is parked when it waits for an operator, waiting when it is tried again or waits behind another one."""
+    """A message that a consumer has received but not yet applied.
+
+    Attributes:
+        subject: The ordering key. Messages with the same subject are applied in order.
+        state: "dead-lettered" if the message needs an operator. "deferred" if it will be retried or is queued behind
+            another message.
+        error: The error of the last failed attempt.
+        failures: The number of failed attempts.
+        since: The time at which the message was deferred.
+    """
 
     message_id: str
     consumer_group: str
@@ -31,7 +44,7 @@ class DeferredMessage:
 
 @dataclass(frozen=True, slots=True)
 class MessageAction:
-    """What an operator did to a message: to retry it, or to skip it on a proof."""
+    """An audit log entry that records an operator's retry or skip of a dead letter."""
 
     action_id: str
     action_type: str
@@ -47,7 +60,13 @@ class MessageAction:
 
 @dataclass(frozen=True, slots=True)
 class AuditInfo:
-    """Who does it, why, and what shows that nothing is lost by it. Raises Invalid for one that says too little."""
+    """The operator's name, justification and evidence that are recorded with an action on a dead letter.
+
+    The evidence shows that skipping the message loses nothing. A retry needs none.
+
+    Raises:
+        InvalidRequestError: If a field violates its length or pattern constraint.
+    """
 
     operator: str
     justification: str
@@ -61,30 +80,54 @@ class AuditInfo:
 
 
 class DeadLetterAdmin(Protocol):
+    """The operations with which an operator lists, retries and skips a service's dead letters."""
+
     async def list_messages(self, state: str, limit: int, after: str) -> Sequence[DeferredMessage]:
-        """Messages in this state, or in any for "", in the order in which they were set aside."""
+        """Return a page of deferred and dead-lettered messages, oldest first.
+
+        Args:
+            state: The state to filter by, or "" for both.
+            limit: The page size.
+            after: The id of the last message of the previous page, or "" for the first page.
+        """
         ...
 
     async def retry(self, message_id: str, audit_info: AuditInfo) -> MessageAction:
-        """Lets a parked message try again. Raises NotFound for one that is not parked."""
+        """Schedule a dead letter for another attempt, and return the audit log entry.
+
+        Raises:
+            NotFoundError: If there is no dead letter with this id.
+        """
         ...
 
     async def skip(self, message_id: str, audit_info: AuditInfo) -> MessageAction:
-        """Gives a parked message up for good. Raises NotFound for one that is not parked, Invalid without a proof."""
+        """Discard a dead letter without applying it, and return the audit log entry.
+
+        Raises:
+            NotFoundError: If there is no dead letter with this id.
+            InvalidRequestError: If `audit_info` has no evidence.
+        """
         ...
 
     async def list_actions(self, limit: int, before: str) -> Sequence[MessageAction]:
-        """What operators did, newest first."""
+        """Return a page of the operators' actions on dead letters, newest first.
+
+        `before` is the id of the last action of the previous page, or "" for the first page.
+        """
         ...
 
 
 def is_numeric_id(text: str) -> bool:
-    """Whether it may be the id of a message, or of an action."""
+    """Return whether a string has the form of a message id or action id: at most 18 ASCII digits."""
     return text.isascii() and text.isdecimal() and len(text) <= ID_DIGITS_MAX
 
 
 def validate_state(state: str) -> str:
-    """Raises Invalid."""
+    """Validate a filter on message state and return it unchanged.
+
+    Raises:
+        InvalidRequestError: If the filter is not "dead-lettered", "deferred" or empty.
+    """
     if state not in {"", PARKED, WAITING}:
-        raise InvalidRequestError(f"state is {PARKED}, {WAITING} or empty, not {state[:40]!r}")
+        raise InvalidRequestError(f"state must be {PARKED}, {WAITING} or empty, not {state[:40]!r}")
     return state

@@ -1,4 +1,4 @@
-"""Operators' view of waiting messages, and their verbs, over gRPC: the same as over REST."""
+"""The gRPC admin API for listing, retrying and skipping dead letters. It mirrors the REST API."""
 
 from collections.abc import Sequence
 from typing import Any
@@ -16,14 +16,15 @@ Context = grpc.aio.ServicerContext[Any, Any]
 
 
 class DeadLetterServicer(messages_pb2_grpc.MessageServiceServicer):
-    """Translates messages to and from what operators see and do."""
+    """The gRPC `MessageService`, which passes operators' requests about dead letters to a `DeadLetterAdmin`."""
 
     def __init__(self, admin: DeadLetterAdmin) -> None:
         self._admin = admin
 
-    async def ListMessages(  # noqa: N802  (the contract's name)
+    async def ListMessages(  # noqa: N802  (named in the .proto file)
         self, request: messages_pb2.ListMessagesRequest, context: Context
     ) -> messages_pb2.ListMessagesResponse:
+        """Return a page of deferred and dead-lettered messages, oldest first."""
         limit = resolve_page_size(request.page_size)
         items = await self._admin.list_messages(
             validate_state(request.state),
@@ -36,23 +37,26 @@ class DeadLetterServicer(messages_pb2_grpc.MessageServiceServicer):
             next_page_token=_next_page_token([item.message_id for item in items], limit, "messages", request.state),
         )
 
-    async def RetryMessage(  # noqa: N802  (the contract's name)
+    async def RetryMessage(  # noqa: N802  (named in the .proto file)
         self, request: messages_pb2.RetryMessageRequest, context: Context
     ) -> messages_pb2.RetryMessageResponse:
+        """Schedule a dead letter for another attempt."""
         action = await self._admin.retry(request.message_id, AuditInfo(request.operator, request.justification))
         return to_message(messages_pb2.RetryMessageResponse, action=action)
 
-    async def SkipMessage(  # noqa: N802  (the contract's name)
+    async def SkipMessage(  # noqa: N802  (named in the .proto file)
         self, request: messages_pb2.SkipMessageRequest, context: Context
     ) -> messages_pb2.SkipMessageResponse:
+        """Discard a dead letter without applying it."""
         action = await self._admin.skip(
             request.message_id, AuditInfo(request.operator, request.justification, request.evidence)
         )
         return to_message(messages_pb2.SkipMessageResponse, action=action)
 
-    async def ListMessageActions(  # noqa: N802  (the contract's name)
+    async def ListMessageActions(  # noqa: N802  (named in the .proto file)
         self, request: messages_pb2.ListMessageActionsRequest, context: Context
     ) -> messages_pb2.ListMessageActionsResponse:
+        """Return a page of the operators' actions on dead letters, newest first."""
         limit = resolve_page_size(request.page_size)
         items = await self._admin.list_actions(
             limit, decode_page_token(request.page_token, "message-actions", is_key=is_numeric_id)
@@ -65,6 +69,7 @@ class DeadLetterServicer(messages_pb2_grpc.MessageServiceServicer):
 
 
 def add_dead_letter_servicer(server: grpc.aio.Server, admin: DeadLetterAdmin) -> None:
+    """Register the dead letter admin service on a gRPC server."""
     messages_pb2_grpc.add_MessageServiceServicer_to_server(DeadLetterServicer(admin), server)
 
 

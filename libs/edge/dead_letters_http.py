@@ -1,4 +1,4 @@
-"""Operators' view of waiting messages, and their verbs, over REST: the same routes on every service."""
+"""The REST admin API for listing, retrying and skipping dead letters. Services share these routes."""
 
 from datetime import datetime
 from typing import Annotated, Literal
@@ -18,18 +18,18 @@ from libs.edge.dead_letters import PARKED, WAITING, AuditInfo, DeadLetterAdmin, 
 from libs.edge.page_tokens import PAGE_SIZE, PAGE_SIZE_MAX, decode_page_token, encode_page_token
 
 MessageId = Annotated[
-    str, field_constraints("message_id"), Field(description="The `message_id` of a parked message.", examples=["1"])
+    str, field_constraints("message_id"), Field(description="The `message_id` of a dead letter.", examples=["1"])
 ]
 StateFilter = Annotated[
     str,
     optional_field_constraints("state"),
-    Query(description="empty: both", json_schema_extra={"enum": ["", PARKED, WAITING]}),
+    Query(description="The state to filter by. Empty lists both.", json_schema_extra={"enum": ["", PARKED, WAITING]}),
 ]
 PageSize = Annotated[int, Query(ge=1, le=PAGE_SIZE_MAX)]
 
 
 class RetryMessageIn(RequestBody):
-    """Who does it, and why."""
+    """A request to retry a dead letter, with the operator's name and justification for the audit log."""
 
     operator: Annotated[
         str,
@@ -44,6 +44,8 @@ class RetryMessageIn(RequestBody):
 
 
 class SkipMessageIn(RetryMessageIn):
+    """A request to discard a dead letter, with evidence that doing so loses nothing."""
+
     evidence: Annotated[
         str,
         field_constraints("evidence"),
@@ -54,6 +56,12 @@ class SkipMessageIn(RetryMessageIn):
 
 
 class MessageOut(ResponseBody):
+    """A message that the service has received but not yet applied.
+
+    A `deferred` message is retried automatically or is queued behind another one. A `dead-lettered` message needs an
+    operator.
+    """
+
     message_id: str
     consumer_group: str
     subject: str
@@ -67,6 +75,8 @@ class MessageOut(ResponseBody):
 
 
 class MessageActionOut(ResponseBody):
+    """An audit log entry that records an operator's retry or skip of a dead letter."""
+
     action_id: str
     action_type: Literal["retry", "skip"]
     message_id: str
@@ -80,16 +90,21 @@ class MessageActionOut(ResponseBody):
 
 
 class MessagePageOut(ResponseBody):
+    """A page of deferred and dead-lettered messages. `next_page_token` is empty on the last page."""
+
     messages: list[MessageOut]
     next_page_token: str
 
 
 class MessageActionPageOut(ResponseBody):
+    """A page of operators' actions on dead letters. `next_page_token` is empty on the last page."""
+
     actions: list[MessageActionOut]
     next_page_token: str
 
 
 def dead_letter_router(admin: DeadLetterAdmin) -> APIRouter:
+    """Create the admin routes under `/v1/messages` that list, retry and skip dead letters."""
     routes = APIRouter(prefix="/v1/messages", tags=["messages"], route_class=StrictJsonRoute)
 
     @routes.get("")
@@ -98,7 +113,7 @@ def dead_letter_router(admin: DeadLetterAdmin) -> APIRouter:
         page_size: PageSize = PAGE_SIZE,
         page_token: PageToken = "",
     ) -> MessagePageOut:
-        """Messages that were read and are not applied yet, in the order in which they were set aside."""
+        """List the messages that the service has received but not yet applied, oldest first."""
         items = await admin.list_messages(
             validate_state(state), page_size, decode_page_token(page_token, "messages", state, is_key=is_numeric_id)
         )
@@ -109,7 +124,7 @@ def dead_letter_router(admin: DeadLetterAdmin) -> APIRouter:
 
     @routes.get("/actions")
     async def list_message_actions(page_size: PageSize = PAGE_SIZE, page_token: PageToken = "") -> MessageActionPageOut:
-        """What operators did to messages, newest first."""
+        """List the operators' retries and skips of dead letters, newest first."""
         items = await admin.list_actions(
             page_size, decode_page_token(page_token, "message-actions", is_key=is_numeric_id)
         )
@@ -120,14 +135,14 @@ def dead_letter_router(admin: DeadLetterAdmin) -> APIRouter:
 
     @routes.post("/{message_id}/retry")
     async def retry_message(message_id: MessageId, body: RetryMessageIn) -> MessageActionOut:
-        """Lets a parked message try again; what waits behind it follows once it is applied."""
+        """Retry a dead letter. Once it is applied, the messages queued behind it are processed."""
         return MessageActionOut.model_validate(
             await admin.retry(message_id, AuditInfo(body.operator, body.justification))
         )
 
     @routes.post("/{message_id}/skip")
     async def skip_message(message_id: MessageId, body: SkipMessageIn) -> MessageActionOut:
-        """Gives a parked message up for good, on a proof; it is kept with the action."""
+        """Discard a dead letter without applying it. The audit log keeps the message and the evidence."""
         return MessageActionOut.model_validate(
             await admin.skip(message_id, AuditInfo(body.operator, body.justification, body.evidence))
         )

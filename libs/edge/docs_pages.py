@@ -1,6 +1,6 @@
-"""What people see of a service in a browser: where to go, the API's documentation, and what each problem means.
+"""A service's HTML pages: the index, Swagger UI and an explanation of each error code.
 
-Everything comes from this process, and the pages let nothing else in: they work without the internet.
+The process serves all assets itself, so the pages work offline. A content security policy blocks other origins.
 """
 
 import re
@@ -19,7 +19,7 @@ from libs.edge.problem_types import PROBLEM_TYPES, ClientAdvice, ProblemType
 from libs.kernel.errors import NotFoundError
 
 SECURITY_HEADERS = {
-    # The documentation's style sheet has its small icons in itself, as data.
+    # Swagger UI's style sheet embeds its icons as `data:` URLs.
     "Content-Security-Policy": "default-src 'self'; img-src 'self' data:; base-uri 'none'; frame-ancestors 'none'",
     "Referrer-Policy": "no-referrer",
     "X-Content-Type-Options": "nosniff",
@@ -27,19 +27,19 @@ SECURITY_HEADERS = {
 ASSET_MAX_AGE_SECONDS = 3600
 
 Links = Mapping[str, tuple[str, str]]
-"""Where to go from the first page: each name with its path and what is there."""
+"""The links on a service's index page, as a mapping from name to path and description."""
 
 LINKS: Links = {
-    "docs": ("/docs", "the API, to read and to try"),
-    "openapi": ("/openapi.json", "the same for programs"),
-    "problems": ("/problems", "what each error means, and what to do next"),
-    "health": ("/healthz", "whether the process runs"),
-    "readiness": ("/readyz", "whether it can answer, and what stands still behind it"),
+    "docs": ("/docs", "interactive API documentation"),
+    "openapi": ("/openapi.json", "the OpenAPI document"),
+    "problems": ("/problems", "error codes and how to handle them"),
+    "health": ("/healthz", "liveness check"),
+    "readiness": ("/readyz", "readiness check, with any stalled components"),
 }
 
 _STATIC = Path(__file__).with_name("static")
 _SWAGGER_UI = Path(str(files("fastapi_swagger.resources")))
-# By name and not by folder: nothing else in a folder is ever served.
+# An allowlist, so that no other file in these folders can be served.
 _ASSETS: Mapping[str, tuple[Path, str]] = {
     "docs.js": (_STATIC, "text/javascript"),
     "page.css": (_STATIC, "text/css"),
@@ -54,12 +54,15 @@ async def _root_path(request: Request) -> str:
 
 
 Accept = Annotated[str, Header()]
-# The prefix of every link: the path under which a proxy shows the service.
+# The path prefix under which a proxy exposes the service. Every link starts with it.
 Root = Annotated[str, Depends(_root_path)]
 
 
 def docs_router(service: str, description: str, links: Links) -> APIRouter:
-    """The routes of a service's pages. They are for people, so the API's document does not list them."""
+    """Create the routes for a service's index page, Swagger UI and error code pages.
+
+    The routes are left out of the OpenAPI document. The index and the error code pages also have a JSON form.
+    """
     routes = APIRouter(include_in_schema=False)
     about = {"service": service, "description": description, "version": version("dockyard")}
 
@@ -76,7 +79,7 @@ def docs_router(service: str, description: str, links: Links) -> APIRouter:
     @routes.get("/docs/{name}")
     async def show_asset(name: str) -> Response:
         if name not in _ASSETS:
-            raise NotFoundError("the documentation has no such file")
+            raise NotFoundError("there is no documentation asset with this name")
         folder, media_type = _ASSETS[name]
         headers = {**SECURITY_HEADERS, "Cache-Control": f"max-age={ASSET_MAX_AGE_SECONDS}"}
         return FileResponse(folder / name, media_type=media_type, headers=headers)
@@ -93,7 +96,7 @@ def docs_router(service: str, description: str, links: Links) -> APIRouter:
     async def show_problem(code: str, root: Root, accept: Accept = "") -> Response:
         problem = PROBLEM_TYPES.get(code)
         if problem is None:
-            raise NotFoundError(f"there is no problem {code[:64]!r}")
+            raise NotFoundError(f"there is no problem type {code[:64]!r}; see /problems")
         if prefers_json(accept):
             return _json_response(_problem_to_dict(root, code, problem))
         return _page_response(root, f"Problem {code}", _render_problem(root, problem))
@@ -102,13 +105,13 @@ def docs_router(service: str, description: str, links: Links) -> APIRouter:
 
 
 def prefers_json(accept: str) -> bool:
-    """Whether an Accept header asks for JSON rather than for a page (RFC 9110 §12.5.1); "" and */* get the page."""
+    """Return whether an `Accept` header ranks JSON above HTML (RFC 9110 §12.5.1). Wildcards are ignored."""
     weights = dict(_parse_media_range(media_range) for media_range in accept.lower().split(","))
     return weights.get("application/json", 0.0) > weights.get("text/html", 0.0)
 
 
 def _parse_media_range(media_range: str) -> tuple[str, float]:
-    """`text/html;q=0.8` as its type and its weight; a weight that cannot be read is none."""
+    """Split a media range such as `text/html;q=0.8` into its type and weight. An invalid weight counts as 0."""
     media_type, *parameters = (part.strip() for part in media_range.split(";"))
     weight = next((parameter[2:] for parameter in parameters if parameter.startswith("q=")), "1")
     return media_type, float(weight) if weight.replace(".", "", 1).isdecimal() and weight.isascii() else 0.0
@@ -119,7 +122,7 @@ def _json_response(body: Any) -> Response:
 
 
 def _page_response(root: str, title: str, body: str) -> Response:
-    """`title` is text, `body` is HTML."""
+    """Build an HTML page with a heading. The title is escaped; `body` must already be safe HTML."""
     return _html_response(root, title, "page.css", f"<h1>{escape(title)}</h1>\n{body}")
 
 
@@ -142,7 +145,7 @@ def _html_response(root: str, title: str, style: str, body: str) -> Response:
 
 
 _DOCS_TEMPLATE = """<div id="swagger-ui"></div>
-<noscript>This page needs JavaScript; <a href="{root}/openapi.json">the document behind it</a> does not.</noscript>
+<noscript>This page needs JavaScript. You can read <a href="{root}/openapi.json">the OpenAPI document</a>.</noscript>
 <script src="{root}/docs/swagger-ui-bundle.js"></script>
 <script src="{root}/docs/docs.js"></script>"""
 
@@ -179,5 +182,5 @@ def _render_row(root: str, code: str, problem: ProblemType) -> str:
 
 
 def _render_text(text: str) -> str:
-    """A sentence as HTML; what it has in backquotes is code."""
+    """Escape text for HTML and turn spans in backticks into `<code>` elements."""
     return re.sub(r"`([^`]+)`", r"<code>\1</code>", escape(text))

@@ -1,4 +1,4 @@
-"""The gRPC server every service shares: errors as google.rpc.Status, traces, reflection, health."""
+"""The gRPC server that all services use, with validation, rich errors, tracing, health checks and reflection."""
 
 import asyncio
 import math
@@ -27,28 +27,28 @@ from libs.telemetry import metrics, names
 from libs.telemetry.logs import get_logger
 from libs.telemetry.tracing import add_error_event, current_ids, mark_failed, new_unsampled_context, tracer, use_context
 
-# What is asked, as over HTTP. Read, a message may take thirty times as much memory.
+# The default limit for a request. A parsed message can take thirty times as much memory.
 REQUEST_BYTES_MAX = 256 * 1024
-# What other services ask: 128 commands, each with 100 lines and with 8 KiB of its customer's baggage.
+# The limit for a batch from another service: 128 commands, each with 100 order lines and 8 KiB of baggage.
 BATCH_REQUEST_BYTES_MAX = 2560 * 1024
-# What is answered: a page of 200 orders of 100 lines.
+# The limit for a response. The largest is a page of 200 orders with 100 lines each.
 MESSAGE_BYTES_MAX = 4 * 1024 * 1024
-# As over HTTP. By itself gRPC refuses calls with more than 8 KiB by chance, and baggage alone may be as long.
+# The same limit as for HTTP headers. By default gRPC randomly rejects calls above 8 KiB, which baggage alone can reach.
 METADATA_BYTES_MAX = 32 * 1024
-# Who says nothing for so long is asked whether it is there, and has so long to answer.
+# The server pings a silent client after this interval, and disconnects it if the ping times out.
 KEEPALIVE_MS = 10_000
 KEEPALIVE_TIMEOUT_MS = 5_000
-# Services ask each other more often: one that stands still keeps what it was asked, while others could do it.
+# Channels between services ping more often, because a frozen replica holds up calls that another could serve.
 PEER_KEEPALIVE_MS = 3_000
 PEER_KEEPALIVE_TIMEOUT_MS = 2_000
-# Who connects speaks HTTP/2 by then.
+# The time that a new connection has to complete the HTTP/2 handshake.
 HANDSHAKE_TIMEOUT_MS = 10_000
-# For the calls that are under way when their connection has had its time: more than any of them waits.
+# The time for calls in flight to finish when their connection reaches its maximum age. It exceeds any call's timeout.
 CONNECTION_AGE_GRACE_MS = 90_000
 CONNECTIONS_MAX = 1_000
-# Calls at once on one connection; more of them wait at their caller.
+# Concurrent calls per connection. The client queues any further calls.
 CONCURRENT_STREAMS_MAX = 256
-# In milliseconds (gRPC proposal A6).
+# The trailer that tells a client how many milliseconds to wait before a retry (gRPC proposal A6).
 RETRY_PUSHBACK_KEY = "grpc-retry-pushback-ms"
 # The status codes that mark a server span as failed, according to OpenTelemetry's conventions for gRPC.
 SERVER_ERRORS = frozenset({"UNKNOWN", "DEADLINE_EXCEEDED", "UNIMPLEMENTED", "INTERNAL", "UNAVAILABLE", "DATA_LOSS"})
@@ -64,12 +64,12 @@ ServerWithHealth = tuple[grpc.aio.Server, Callable[[bool], Awaitable[None]]]
 
 
 class _ServerInterceptor(grpc.aio.ServerInterceptor):
-    """Around every unary call: its trace, its metrics, and its error as a rich status. Streams are bounded."""
+    """A gRPC interceptor that adds validation, tracing, metrics and rich errors to unary calls, and limits streams."""
 
     def __init__(self, priority: Priority) -> None:
         self._priority = priority
         self.streams = StreamLimiter(_abort)
-        # One for each method we have; made once, for they are asked for at every call.
+        # Wrapped handlers by method name. They are cached because gRPC looks up the handler for every call.
         self._handlers: dict[str, grpc.RpcMethodHandler[Any, Any]] = {}
 
     async def intercept_service(self, continuation: Any, details: grpc.HandlerCallDetails) -> Any:
@@ -93,20 +93,23 @@ class _ServerInterceptor(grpc.aio.ServerInterceptor):
 
 
 def _wrap_deserializer(deserializer: Callable[[bytes], Any]) -> Callable[[bytes], Any]:
-    """What cannot be read arrives as the error it is: grpc itself would say no more than UNKNOWN."""
+    """Wrap a protobuf deserializer so that it returns an `InvalidRequestError` for malformed input.
+
+    If the deserializer raised, gRPC would report only UNKNOWN to the client.
+    """
 
     def deserialize(data: bytes) -> Any:
         try:
             return deserializer(data)
         except DecodeError:
-            return InvalidRequestError("the request is not the message that this method takes", code="malformed-body")
+            return InvalidRequestError("the request is not a valid message for this method", code="malformed-body")
 
     return deserialize
 
 
 def _wrap_unary(method: str, handler: UnaryHandler, priority: Priority) -> UnaryHandler:
     duration = metrics.GRPC_DURATION_SECONDS.labels(method)
-    # Each command of a batch is checked, and refused, by itself (batch_rpc).
+    # The commands of a batch are validated and rejected individually, by the batch handler.
     is_batch = method.endswith("/ExecuteBatch")
     is_health_check = method.startswith(f"{health.SERVICE_NAME}/")
 
@@ -126,10 +129,10 @@ def _wrap_unary(method: str, handler: UnaryHandler, priority: Priority) -> Unary
             except grpc.aio.AbortError:
                 raise
             except NotImplementedError:
-                # What generated stubs do with a method of the contract that nobody wrote.
+                # Generated servicers raise this for a method that the service does not override.
                 _record_status(method, "UNIMPLEMENTED")
                 await context.abort(grpc.StatusCode.UNIMPLEMENTED, f"{method} is not implemented")
-            except Exception as error:  # noqa: BLE001  (the outermost loop of a call: nothing internal leaves)
+            except Exception as error:  # noqa: BLE001  (outermost handler: internal errors must not reach the client)
                 await _abort(method, context, error)
             _record_status(method, "OK")
         return response
@@ -139,7 +142,7 @@ def _wrap_unary(method: str, handler: UnaryHandler, priority: Priority) -> Unary
 
 @contextmanager
 def _server_span(method: str, metadata: Iterable[tuple[str, str | bytes]]) -> Iterator[None]:
-    """Continue the client's trace, or start one. `_record_status` sets the span's status."""
+    """Open a server span that continues the client's trace, if any. `_record_status` sets the span's status."""
     headers: dict[str, str] = {}
     for name, value in metadata:
         if isinstance(value, str):
@@ -158,7 +161,7 @@ def _server_span(method: str, metadata: Iterable[tuple[str, str | bytes]]) -> It
 
 
 def _record_status(method: str, code: str, message: str = "") -> None:
-    """Count the call, and set its gRPC status on the current span."""
+    """Count a finished gRPC call in the metrics, and set its status code on the current span."""
     metrics.GRPC_CALLS.labels(method, code).inc()
     span = trace.get_current_span()
     span.set_attribute(names.RPC_STATUS, code)
@@ -169,26 +172,29 @@ def _record_status(method: str, code: str, message: str = "") -> None:
 def _build_request_context(
     metadata: Iterable[tuple[str, str | bytes]], context: Context, priority: Priority
 ) -> RequestContext:
-    """What the caller says of the request, with the time that its gRPC timeout leaves."""
-    # Its stub forgets that a caller may wait for ever.
+    """Build the request context from a gRPC call's metadata, with the call's timeout as its deadline."""
+    # The type stub omits None, which means that the client set no deadline.
     remaining = cast("float | None", context.time_remaining())
     return parse_request_context(metadata, math.inf if remaining is None else _monotonic() + remaining, priority)
 
 
 async def _abort(method: str, context: Context, error: Exception) -> NoReturn:
-    """Ends the call with the error; what is a bug of ours is logged, once, and told as no more than that."""
+    """Abort a gRPC call with the rich status for an error.
+
+    An unexpected error is logged, and the client receives only INTERNAL and the trace id.
+    """
     if not isinstance(error, DockyardError) or to_status_code(error) == code_pb2.INTERNAL:
-        log.error("call failed", exc_info=error, extra={"method": method})
+        log.error("gRPC call failed", exc_info=error, extra={"method": method})
         error = DockyardError("the error is logged under this trace id", details={"trace_id": current_ids()[0]})
     status = to_rich_status(error)
     add_error_event(trace.get_current_span(), names.REJECTED, error.code, error.message)
     _record_status(method, code_pb2.Code.Name(status.code), error.message)
     await context.abort_with_status(_with_pushback(rpc_status.to_status(status), get_retry_after(error)))
-    raise AssertionError("a call goes on after its end")
+    raise AssertionError("abort_with_status must raise")
 
 
 def _with_pushback(status: Any, seconds: float | None) -> grpc.Status:
-    """Tells gRPC's own retries as well when to come back, which know nothing of RetryInfo."""
+    """Add the retry delay to a status as a pushback trailer, because gRPC's built-in retries ignore `RetryInfo`."""
     pushback = ((RETRY_PUSHBACK_KEY, str(ceil_ms(seconds))),) if seconds else ()
     updated: grpc.Status = status._replace(trailing_metadata=(*status.trailing_metadata, *pushback))
     return updated
@@ -197,13 +203,21 @@ def _with_pushback(status: Any, seconds: float | None) -> grpc.Status:
 def create_server(
     service_names: Sequence[str],
     add_servicers: AddServicers,
-    connection_options: GrpcConnectionOptions = GrpcConnectionOptions(),  # noqa: B008  (it cannot change)
+    connection_options: GrpcConnectionOptions = GrpcConnectionOptions(),  # noqa: B008  (immutable)
     priority: Priority = Priority.NORMAL,
     request_bytes_max: int = REQUEST_BYTES_MAX,
 ) -> ServerWithHealth:
-    """A server with reflection and health; the second value tells the health service whether we serve.
+    """Create a gRPC server with the health and reflection services. It is not yet bound or started.
 
-    Calls that do not say how much they matter have its `priority`.
+    Args:
+        service_names: The full names of the services, for health checks, reflection and metrics.
+        add_servicers: Registers the servicers on the server.
+        connection_options: Port sharing and the maximum connection age.
+        priority: The priority of calls that do not specify one.
+        request_bytes_max: The size limit for a request message.
+
+    Returns:
+        The server, and an async function that sets its health status to serving (True) or not serving (False).
     """
     interceptor = _ServerInterceptor(priority)
     server = grpc.aio.server(
@@ -212,7 +226,7 @@ def create_server(
             ("grpc.max_receive_message_length", request_bytes_max),
             ("grpc.max_send_message_length", MESSAGE_BYTES_MAX),
             ("grpc.max_metadata_size", METADATA_BYTES_MAX),
-            # A second process on our port takes half of our calls.
+            # With SO_REUSEPORT, a second process on the same port receives half of the connections.
             ("grpc.so_reuseport", int(connection_options.reuse_port)),
             *keepalive_options(KEEPALIVE_MS, KEEPALIVE_TIMEOUT_MS),
             ("grpc.server_handshake_timeout_ms", HANDSHAKE_TIMEOUT_MS),
@@ -227,12 +241,12 @@ def create_server(
     stop = server.stop
 
     async def stop_with_streams(grace: float | None) -> None:
-        """By itself it waits for those who hold a stream until the time is over."""
-        # First they are told to go elsewhere with whatever is new.
+        """Stop the gRPC server and close its open streams, which would otherwise use up the grace period."""
+        # Deferred, so that `stop` first tells clients to send new calls elsewhere.
         asyncio.get_running_loop().call_soon(interceptor.streams.close)
         await stop(grace)
 
-    server.stop = stop_with_streams  # type: ignore[method-assign]  # its class cannot be extended
+    server.stop = stop_with_streams  # type: ignore[method-assign]  # the server class cannot be subclassed
     add_servicers(server)
     _init_call_metrics(service_names)
     health_servicer = health.aio.HealthServicer()
@@ -248,16 +262,17 @@ def create_server(
 
 
 def keepalive_options(interval_ms: int, timeout_ms: int) -> list[tuple[str, int]]:
+    """Return the gRPC options that send keepalive pings at an interval and drop a connection on timeout."""
     return [
         ("grpc.keepalive_time_ms", interval_ms),
         ("grpc.keepalive_timeout_ms", timeout_ms),
-        # By itself it is a minute, and the longer one counts.
+        # This defaults to one minute, and the longer of the two timeouts applies.
         ("grpc.http2.ping_timeout_ms", timeout_ms),
     ]
 
 
 def _init_call_metrics(service_names: Sequence[str]) -> None:
-    """Every method begins with a count of zero: of answers, and of our failures."""
+    """Initialise each gRPC method's metrics at zero, so that Prometheus sees the first call as an increase."""
     for name in service_names:
         for method in descriptor_pool.Default().FindServiceByName(name).methods:
             full_name = f"{name}/{method.name}"

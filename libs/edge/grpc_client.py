@@ -1,4 +1,4 @@
-"""Calls to services over gRPC: a channel that comes back, and one call with its deadline, trace and errors."""
+"""gRPC client helpers: a reconnecting channel, and unary calls with a deadline, tracing and typed errors."""
 
 from collections.abc import Awaitable, Callable
 from functools import cache
@@ -25,10 +25,11 @@ R = TypeVar("R")
 
 
 def create_channel(address: str, certificates: CertificateStore | None = None) -> grpc.aio.Channel:
-    """A channel that notices a dead peer and comes back soon after a restart.
+    """Create a gRPC channel that detects a dead server with keepalive pings and reconnects quickly.
 
-    Where the address names several processes, as a name or as `ipv4:host:port,host:port` does, they take turns. With
-    certificates both ends show theirs.
+    Args:
+        address: `host:port` or `ipv4:host:port,host:port`. Calls are balanced round robin over all its addresses.
+        certificates: Enables mTLS. Without it, the channel is not encrypted.
     """
     first, _, others = address.removeprefix("ipv4:").partition(",")
     options = [
@@ -51,9 +52,12 @@ def create_channel(address: str, certificates: CertificateStore | None = None) -
 
 
 async def call_unary(method: Callable[..., Awaitable[R]], request: Any, timeout_seconds: float) -> R:
-    """One unary call to a service of ours, with a deadline and our trace.
+    """Make one unary gRPC call with a timeout, propagating the trace and the request context.
 
-    Raises the peer's error, Unavailable or InDoubt.
+    Raises:
+        UnavailableError: If the call was not sent.
+        InDoubtError: If the call failed and the server may have processed it.
+        DockyardError: The error that the server returned, as its original class.
     """
     name = _find_method_name(request.DESCRIPTOR)
     with child_span(name, kind=SpanKind.CLIENT, attributes={names.RPC_SYSTEM: "grpc", names.RPC_METHOD: name}):
@@ -67,7 +71,7 @@ async def call_unary(method: Callable[..., Awaitable[R]], request: Any, timeout_
 
 @cache
 def _find_method_name(request: Descriptor) -> str:
-    """Return the full name of the method that takes this request. A stub's methods do not expose their names."""
+    """Return the full name of the gRPC method that takes this request type. Stubs do not expose method names."""
     methods = (method for service in request.file.services_by_name.values() for method in service.methods)
     return next(
         (f"{method.containing_service.full_name}/{method.name}" for method in methods if method.input_type is request),

@@ -1,4 +1,4 @@
-"""Errors as gRPC tells them: google.rpc.Status with details, and what a failed call means to its caller."""
+"""Conversion between the platform's errors and gRPC's rich error model (`google.rpc.Status`)."""
 
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
@@ -27,7 +27,8 @@ from libs.kernel.errors import (
 
 ERROR_DOMAIN = "dockyard"
 
-# An error travels in headers, its message three times over and partly as %XX; peers drop headers of more than 8 KiB.
+# An error travels in trailers, with its message three times and partly percent-encoded. Clients drop trailers that
+# exceed 8 KiB.
 ERROR_TEXT_BYTES_MAX = 500
 
 VIOLATIONS_MAX = 10
@@ -63,13 +64,13 @@ WIRE_NAMES: Mapping[type[DockyardError], str] = {
     DockyardError: "internal",
 }
 
-# How an error of ours is recognised on the other side. A bug of the peer's is not among them: it may have happened.
+# The error class for each wire name. "internal" is left out: after a bug in the server, the outcome is in doubt.
 _ERROR_CLASSES: Mapping[str, type[DockyardError]] = {
     name: error_class for error_class, name in WIRE_NAMES.items() if error_class is not DockyardError
 }
 
-# What a status without our details means: only these say for certain that nothing happened. (RESOURCE_EXHAUSTED does
-# not: an answer that was too large to receive has it as well.)
+# The statuses that prove, even without error details, that the call had no effect. RESOURCE_EXHAUSTED does not: gRPC
+# also uses it when the response was too large to receive.
 _BARE_STATUS_ERRORS: Mapping[grpc.StatusCode, type[DockyardError]] = {
     grpc.StatusCode.INVALID_ARGUMENT: InvalidRequestError,
     grpc.StatusCode.NOT_FOUND: NotFoundError,
@@ -78,23 +79,23 @@ _BARE_STATUS_ERRORS: Mapping[grpc.StatusCode, type[DockyardError]] = {
     grpc.StatusCode.UNAUTHENTICATED: RejectedError,
 }
 
-# grpc's own words for a call that was never sent. What the system says of a socket ("connection refused", "no route to
-# host") is none of them: it ends connections that are open with the same words, and calls that have arrived.
+# gRPC's messages for a call that was never sent. Socket errors ("connection refused", "no route to host") are not
+# listed, because they also appear when an open connection fails after the server has received the call.
 _NOT_SENT_PHRASES = ("failed to connect", "connections to all backends failing", "dns resolution failed")
 
-# The key of an ErrorInfo's metadata under which the class of an error travels.
+# The key in `ErrorInfo.metadata` that holds the wire name of the error's class.
 KIND_KEY = "kind"
 
 M = TypeVar("M", bound=Message)
 
 
 def to_status_code(error: DockyardError) -> int:
-    """The google.rpc code of an error, by the nearest class in the table."""
+    """Return the gRPC status code for an error, using its nearest base class in `STATUS_CODES`."""
     return next(STATUS_CODES[error_class] for error_class in type(error).__mro__ if error_class in STATUS_CODES)
 
 
 def to_rich_status(error: DockyardError) -> status_pb2.Status:
-    """The error with everything it says, as google.rpc.Status with ErrorInfo, RetryInfo and BadRequest."""
+    """Convert an error to a `google.rpc.Status` with `ErrorInfo`, and `RetryInfo` and `BadRequest` if they apply."""
     error_class = next(WIRE_NAMES[error_class] for error_class in type(error).__mro__ if error_class in WIRE_NAMES)
     message = _truncate(error.message)
     metadata = {key: _truncate(value) for key, value in error.details.items()}
@@ -128,7 +129,11 @@ def _pack(message: Any) -> any_pb2.Any:
 
 
 def from_rpc_error(error: grpc.aio.AioRpcError) -> DockyardError:
-    """What a failed call means to its caller: the peer's own error, or the safest reading of a bare status."""
+    """Convert a failed gRPC call to the platform error that the client should raise.
+
+    An error from another Dockyard service keeps its class, code and details. Any other status becomes `InDoubtError`,
+    unless it proves that the call had no effect.
+    """
     message = error.details() or error.code().name
     details = _parse_details(error)
     info = _unpack_first(details, error_details_pb2.ErrorInfo())
@@ -149,7 +154,7 @@ def from_rpc_error(error: grpc.aio.AioRpcError) -> DockyardError:
 
 
 def _parse_details(error: grpc.aio.AioRpcError) -> Sequence[any_pb2.Any]:
-    """What a google.rpc.Status in the trailers carries; nothing if there is none, or none that can be read."""
+    """Return the details of the `google.rpc.Status` in a call's trailers, or nothing if it is missing or invalid."""
     for key, value in error.trailing_metadata() or ():
         if key == STATUS_DETAILS_KEY and isinstance(value, bytes):
             with suppress(DecodeError):
@@ -158,7 +163,7 @@ def _parse_details(error: grpc.aio.AioRpcError) -> Sequence[any_pb2.Any]:
 
 
 def _unpack_first(details: Sequence[any_pb2.Any], message: M) -> M | None:
-    """The first detail of this type."""
+    """Unpack the first status detail of the given message's type into it and return it, or None if there is none."""
     for detail in details:
         with suppress(DecodeError):
             if detail.Unpack(message):

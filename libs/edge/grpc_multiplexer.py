@@ -1,7 +1,7 @@
-"""Questions over a gRPC stream that stays open: they are sent as they come, and answered in any order.
+"""Multiplexing of commands over long-lived gRPC streams, with results that may arrive in any order.
 
-A call of its own costs each end several times as much as a message on a stream that is there. A peer may have several
-processes, and a stream leads to one of them: so there are a few, which take turns and are renewed.
+A unary call costs both sides several times as much as a message on an open stream. Each stream reaches only one
+replica, so a small pool of streams is used round robin and renewed regularly. See ADR 32.
 """
 
 import asyncio
@@ -16,36 +16,40 @@ from libs.edge.grpc_errors import from_rpc_error
 from libs.kernel.errors import DockyardError, InDoubtError
 
 STREAM_POOL_SIZE = 2
-# A stream takes no more questions then: processes that are new have their share, and those that leave have none.
+# An older stream accepts no new commands, so that load moves to new replicas and away from stopping ones.
 STREAM_LIFETIME_SECONDS = 10.0
-# When to ask again for what the peer is still at.
+# The suggested retry delay for a command that the server is still processing.
 IN_PROGRESS_RETRY_AFTER_SECONDS = 0.25
 
-# Opens a stream.
+# Opens a bidirectional streaming call.
 StreamFactory = Callable[[], Any]
 
 
 class StreamLostError(InDoubtError):
-    """The stream ended before the answer: the same may be asked again over another one."""
+    """The gRPC stream closed before the response arrived. The command can be retried on another stream."""
 
     default_code = "stream-lost"
 
 
 class _PendingBatch:
-    """Questions that were asked together, and the answers that have come so far; `slow` are those that come later."""
+    """The results received so far for a batch of commands, with futures for those that the server reports as slow."""
 
     def __init__(self, count: int) -> None:
         self.results: list[Any] = [None] * count
         self.late_results: dict[int, asyncio.Future[Any]] = {}
         self.remaining = count
-        # When the peer said it answered, by its own clock.
+        # The time of the response, by the server's clock.
         self.responded_at_unix_ms = 0
         self.done: asyncio.Future[None] = asyncio.get_running_loop().create_future()
 
 
 class StreamMultiplexer:
-    """`ask` sends questions together. `opens` begins a stream of `request` messages with `commands` and `first_sequence`,
-    whose answers have `results` and their `numbers`, and `pending_sequences` of those that come later.
+    """A client that sends batches of commands over a pool of gRPC streams and matches results by sequence number.
+
+    Args:
+        open_stream: Opens a bidirectional stream. Its responses must have the fields `results`, `sequences`,
+            `pending_sequences` (commands whose results come later) and `responded_at_unix_ms`.
+        request_type: The request message class, with the fields `commands` and `first_sequence`.
     """
 
     def __init__(self, open_stream: StreamFactory, request_type: type) -> None:
@@ -54,10 +58,17 @@ class StreamMultiplexer:
         self._streams: deque[_MultiplexedStream] = deque()
 
     async def execute(self, commands: Sequence[Any], timeout_seconds: float) -> tuple[Sequence[Any], int]:
-        """Their answers in the same order, and when the peer gave them by its own clock, in ms.
+        """Send a batch of commands on one of the pooled gRPC streams and wait for their results.
 
-        For one that the peer calls slow there is a future, which fails as this does: StreamLost, Unavailable when they
-        were certainly not sent, and InDoubt when the answers take longer than so many `seconds`.
+        Returns:
+            The results in the order of the commands, and the server's response time in Unix milliseconds. A command
+                that the server reports as pending has a future in place of its result. That future has the same
+                deadline and can fail with the same errors.
+
+        Raises:
+            UnavailableError: If the commands were certainly not sent.
+            StreamLostError: If the stream closed before the results arrived.
+            InDoubtError: If the results did not arrive within the timeout.
         """
         stream, batch = self._next_stream(), _PendingBatch(len(commands))
         first = stream.send(commands, batch)
@@ -67,7 +78,7 @@ class StreamMultiplexer:
             async with asyncio.timeout_at(deadline):
                 await batch.done
         except TimeoutError:
-            raise InDoubtError("the peer has not answered in time", code="grpc-deadline-exceeded") from None
+            raise InDoubtError("the service did not respond in time", code="grpc-deadline-exceeded") from None
         except asyncio.CancelledError:
             for future in batch.late_results.values():
                 future.cancel()
@@ -91,7 +102,10 @@ class StreamMultiplexer:
 
 
 class _MultiplexedStream:
-    """One stream. It is read and written by tasks of its own: who gives up waiting must not end it for others."""
+    """A gRPC stream shared by many callers.
+
+    It has its own reader and writer tasks, so that a cancelled caller does not close it for the others.
+    """
 
     def __init__(self, call: Any, request_type: type, expires_at: float) -> None:
         self._call = call
@@ -102,28 +116,28 @@ class _MultiplexedStream:
         self._unsent: deque[Any] = deque()
         self._wakeup = asyncio.Event()
         self._is_closing = False
-        # Somebody waits no more for what he asked.
+        # True once a caller has stopped waiting for a result.
         self._has_abandoned_requests = False
         loop = asyncio.get_running_loop()
-        # Whoever asked first does not own them: no trace, no deadline.
+        # An empty context, so that the tasks do not inherit the first caller's trace and deadline.
         self._tasks = [loop.create_task(work(), context=Context()) for work in (self._read, self._write)]
 
     def is_accepting(self, now: float) -> bool:
         return now < self._expires_at and not self._is_closing
 
     def close(self) -> None:
-        """Nothing more is asked; what was is answered first."""
+        """Stop accepting commands, and close the stream once the pending results have arrived."""
         self._is_closing = True
         self._wakeup.set()
         self._cancel_if_abandoned()
 
     def _cancel_if_abandoned(self) -> None:
-        """Where nobody waits for what the peer still has to say: it has room for so many streams only."""
+        """Cancel a closing stream if only abandoned commands remain, to free one of the server's stream slots."""
         if self._is_closing and self._has_abandoned_requests and not self._pending:
             self._call.cancel()
 
     def send(self, commands: Sequence[Any], batch: _PendingBatch) -> int:
-        """The number of the first of them."""
+        """Queue a batch of commands for writing to the stream, and return the first one's sequence number."""
         first = self._next_sequence
         self._next_sequence += len(commands)
         self._pending.update((first + index, (batch, index)) for index in range(len(commands)))
@@ -132,7 +146,7 @@ class _MultiplexedStream:
         return first
 
     def abandon(self, sequences: range, batch: _PendingBatch) -> None:
-        """Nobody waits for these any more, but for the slow ones."""
+        """Stop waiting for a batch's outstanding results, except those that the server reported as pending."""
         if batch.remaining:
             for index, sequence in enumerate(sequences):
                 if index not in batch.late_results:
@@ -149,17 +163,17 @@ class _MultiplexedStream:
                     await self._call.write(self._unsent.popleft())
             await self._call.done_writing()
         except (grpc.aio.AioRpcError, grpc.aio.UsageError, asyncio.InvalidStateError, asyncio.CancelledError):
-            pass  # why it ended is for who reads
+            pass  # The reader task reports why the stream closed.
 
     async def _read(self) -> None:
-        failure: DockyardError = StreamLostError("the peer has left before the answer")
+        failure: DockyardError = StreamLostError("the service closed the stream before it responded")
         try:
             while (response := await self._call.read()) is not grpc.aio.EOF:
                 self._handle_response(response)
         except grpc.aio.AioRpcError as error:
             failure = _translate_error(error)
         except (grpc.aio.UsageError, asyncio.CancelledError):
-            pass  # our own channel is closed
+            pass  # This process closed the channel.
         finally:
             self.close()
             for batch, index in self._pending.values():
@@ -177,7 +191,7 @@ class _MultiplexedStream:
         for sequence, result in zip(response.sequences, response.results, strict=False):
             batch, index = self._pending.pop(sequence, (None, 0))
             if batch is None:
-                continue  # nobody waits for it any more
+                continue  # The caller has stopped waiting.
             if (late_result := batch.late_results.get(index)) is None:
                 batch.results[index] = result
                 self._record_result(batch, response)
@@ -192,10 +206,12 @@ class _MultiplexedStream:
 
 
 def _time_out(future: "asyncio.Future[Any]") -> None:
-    """The peer is there, and said that it takes longer."""
+    """Fail the future of a slow command with a "request-in-progress" error, unless its result has arrived."""
     if not future.done():
         error = InDoubtError(
-            "the peer is still at it", code="request-in-progress", retry_after_seconds=IN_PROGRESS_RETRY_AFTER_SECONDS
+            "the service is still processing the command",
+            code="request-in-progress",
+            retry_after_seconds=IN_PROGRESS_RETRY_AFTER_SECONDS,
         )
         future.set_exception(error)
 
@@ -203,7 +219,7 @@ def _time_out(future: "asyncio.Future[Any]") -> None:
 def _translate_error(error: grpc.aio.AioRpcError) -> DockyardError:
     translated = from_rpc_error(error)
     return (
-        StreamLostError("the connection ended before the answer")
+        StreamLostError("the connection was lost before the response arrived")
         if isinstance(translated, InDoubtError)
         else translated
     )

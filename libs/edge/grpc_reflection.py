@@ -1,4 +1,7 @@
-"""Reflection in both of its versions: newer clients ask for v1 first, and grpcio-reflection has v1alpha alone."""
+"""gRPC server reflection in versions v1 and v1alpha.
+
+Newer clients try v1 first, but `grpcio-reflection` implements only v1alpha.
+"""
 
 from collections.abc import Sequence
 
@@ -13,10 +16,10 @@ V1 = V1ALPHA.replace("v1alpha", "v1")
 
 
 def enable_reflection(service_names: Sequence[str], server: grpc.aio.Server) -> None:
-    """Lets callers ask the server for the contracts of these services, and of reflection itself."""
+    """Enable gRPC reflection on a server, so that clients can fetch the schemas of the named services."""
     _register_v1_descriptor()
     servicer = reflection.aio.ReflectionServicer((*service_names, V1, V1ALPHA))
-    # The two versions are the same messages under other names.
+    # Both versions use the same messages under different names.
     method = grpc.stream_stream_rpc_method_handler(
         servicer.ServerReflectionInfo,
         request_deserializer=reflection_pb2.ServerReflectionRequest.FromString,
@@ -28,7 +31,7 @@ def enable_reflection(service_names: Sequence[str], server: grpc.aio.Server) -> 
 
 
 def _register_v1_descriptor() -> None:
-    """Clients look up every service that is listed: v1's contract has to be there as well."""
+    """Register a descriptor for gRPC reflection v1, because clients look up every service that the server lists."""
     descriptor = FileDescriptorProto()
     reflection_pb2.DESCRIPTOR.CopyToProto(descriptor)
     renamed = text_format.Parse(str(descriptor).replace("v1alpha", "v1"), FileDescriptorProto())

@@ -1,4 +1,4 @@
-"""Streams stay open for as long as their callers like: how many of them one connection may have."""
+"""A limit on the open gRPC streams per connection, and closing of those streams at shutdown."""
 
 import asyncio
 import inspect
@@ -11,7 +11,7 @@ import grpc
 
 from libs.kernel.errors import DockyardError, InvalidRequestError
 
-# To watch whether we serve and to ask for our contracts takes one each; an open one keeps its memory until it ends.
+# Health watches and reflection need one stream each. A stream holds memory for as long as the client keeps it open.
 STREAMS_MAX = 16
 
 HANDLER_FACTORIES = {
@@ -25,7 +25,10 @@ Context = grpc.aio.ServicerContext[Any, Any]
 
 
 class RequestIterator:
-    """What a caller sends over a stream, until he or the server ends it. Raises Invalid for what cannot be read."""
+    """An async iterator over a gRPC stream's requests that the server can close during a read.
+
+    Iteration raises `InvalidRequestError` for a message that cannot be parsed.
+    """
 
     def __init__(self, requests: AsyncIterator[Any]) -> None:
         self._requests = requests
@@ -44,7 +47,7 @@ class RequestIterator:
         except asyncio.CancelledError:
             if not self._should_stop():
                 raise
-            assert reader is not None, "somebody reads"
+            assert reader is not None, "the read runs in a task"
             reader.uncancel()
             raise StopAsyncIteration from None
         finally:
@@ -57,28 +60,33 @@ class RequestIterator:
         return self._is_closed
 
     def close(self) -> None:
-        """Nothing more is read."""
+        """Stop iterating over the stream's requests, and interrupt a read in progress."""
         self._is_closed = True
         if self._reader is not None:
             self._reader.cancel()
 
 
 class StreamLimiter:
-    """Those of one server; whoever has enough of them is refused the next one.
+    """A tracker of a gRPC server's open streams that rejects more than `STREAMS_MAX` per connection.
 
-    `abort` ends a call with an error; it is told the method.
+    Args:
+        abort: Aborts a call with an error. It receives the method name, the call's context and the error.
     """
 
     def __init__(self, abort: Callable[[str, Context, Exception], Awaitable[Any]]) -> None:
         self._abort = abort
         self._open_counts: Counter[str] = Counter()
         self._request_iterators: set[RequestIterator] = set()
-        # Those that were asked once, and tell what is new until their caller has enough.
+        # The tasks of server-streaming calls, such as health watches, which run until the client cancels them.
         self._server_stream_tasks: set[asyncio.Task[Any]] = set()
         self._is_closed = False
 
     def close(self) -> None:
-        """Reads nothing more of any, nor of one that begins now: each ends as soon as it has answered."""
+        """Cancel the server-streaming calls and stop reading from client streams, for shutdown.
+
+        A client stream, including one that opens later, ends once the server has responded to the requests already
+        read.
+        """
         self._is_closed = True
         for iterator in self._request_iterators:
             iterator.close()
@@ -88,14 +96,18 @@ class StreamLimiter:
     def wrap_handler(
         self, method: str, handler: "grpc.RpcMethodHandler[Any, Any]", deserializer: Callable[[bytes], Any]
     ) -> "grpc.RpcMethodHandler[Any, Any]":
-        """The same method, for those who have room for one more stream; `read` reads what they send."""
+        """Wrap a streaming gRPC handler to enforce the stream limit and send errors as rich statuses.
+
+        A call over the limit fails with RESOURCE_EXHAUSTED. `deserializer` replaces the handler's request deserializer.
+        """
         method_handler: Any = handler.unary_stream or handler.stream_unary or handler.stream_stream
 
         async def handle_with_limit(request: Any, context: grpc.aio.ServicerContext[Any, Any]) -> Any:
             connection = context.peer()
             if self._open_counts[connection] >= STREAMS_MAX:
                 await context.abort(
-                    grpc.StatusCode.RESOURCE_EXHAUSTED, f"a connection has at most {STREAMS_MAX} streams: end one first"
+                    grpc.StatusCode.RESOURCE_EXHAUSTED,
+                    f"a connection may have at most {STREAMS_MAX} streams: close one first",
                 )
             self._open_counts[connection] += 1
             try:
@@ -121,7 +133,7 @@ class StreamLimiter:
             except* DockyardError as errors:
                 error = _first_error(errors)
             if error is not None:
-                # Not above: what is raised there belongs to a group, and gRPC knows its own error only by itself.
+                # Abort outside `except*`, which could wrap the `AbortError` in a group that gRPC does not recognise.
                 await self._abort(method, context, error)
             return None
 
@@ -145,7 +157,7 @@ class StreamLimiter:
     @contextmanager
     def _track_server_stream(self, request: Any) -> Iterator[Any]:
         task = asyncio.current_task()
-        assert task is not None, "a call is a task"
+        assert task is not None, "a gRPC call runs in a task"
         self._server_stream_tasks.add(task)
         try:
             yield request
@@ -161,5 +173,5 @@ def _first_error(errors: BaseExceptionGroup[DockyardError]) -> DockyardError:
     error: BaseException = errors
     while isinstance(error, BaseExceptionGroup):
         error = error.exceptions[0]
-    assert isinstance(error, DockyardError), "the group has no others"
+    assert isinstance(error, DockyardError), "the group contains only DockyardError"
     return error

@@ -1,4 +1,4 @@
-"""Every text field of a request, checked by the table that REST uses as well, before anybody looks at it."""
+"""Validation of the string fields of gRPC requests, with the same constraints as the REST API (ADR 14)."""
 
 from collections.abc import Sequence
 from dataclasses import dataclass
@@ -10,17 +10,17 @@ from google.protobuf.message import Message
 
 from libs.kernel.field_constraints import FIELD_CONSTRAINTS, StringConstraint, invalid_fields_error
 
-# Of a message that is wrong everywhere, enough to begin with.
+# Validation skips the remaining items of a repeated message field after this many violations.
 VIOLATIONS_MAX = 20
-# More than any request has. An empty one takes two bytes, so a message has room for half a million; to look at them all
-# would keep everybody else waiting.
+# More items than any request has. An empty item takes two bytes, so a message could hold half a million, and validating
+# them would block the event loop.
 REPEATED_STRINGS_MAX = 5_000
 REPEATED_MESSAGES_MAX = 1_000
 
 
 @dataclass(frozen=True, slots=True)
 class _ValidationPlan:
-    """What to look at in a message of one type: to ask its descriptor each time would take four times as long."""
+    """The fields to validate in one protobuf message type, cached because reading the descriptor is 4 times slower."""
 
     strings: tuple[tuple[str, StringConstraint], ...]
     repeated_strings: tuple[tuple[str, StringConstraint], ...]
@@ -29,7 +29,13 @@ class _ValidationPlan:
 
 
 def validate_message(message: Message) -> None:
-    """Raises Invalid with the fields that are not as they have to be. One that is empty was not given."""
+    """Validate the string fields of a protobuf message, including those of nested messages.
+
+    An empty singular field counts as not set and is not checked.
+
+    Raises:
+        InvalidRequestError: If a field is invalid. The error lists the fields by path.
+    """
     violations: dict[str, str] = {}
     _collect_violations(message, "", violations)
     if violations:
@@ -60,10 +66,10 @@ def _collect_violations(message: Any, prefix: str, violations: dict[str, str]) -
 
 
 def _get_repeated(message: Any, name: str, prefix: str, count_max: int) -> Sequence[Any]:
-    """The values of a repeated field. Raises Invalid when there are too many to look at."""
+    """Return the values of a repeated protobuf field, or raise `InvalidRequestError` if there are too many."""
     values: Sequence[Any] = getattr(message, name)
     if len(values) > count_max:
-        raise invalid_fields_error({prefix + name: f"has at most {count_max:,} values"})
+        raise invalid_fields_error({prefix + name: f"must have at most {count_max:,} values"})
     return values
 
 

@@ -50,9 +50,9 @@ POSITION_HEADER = "Dockyard-Position"
 AFTER_HEADER = "Dockyard-After"
 WAIT_SECONDS_MAX = 60.0
 IDEMPOTENCY_KEY_LENGTH_MAX = FIELD_CONSTRAINTS["idempotency_key"].max_length
-# What other servers write when the caller left before the answer; only metrics see it.
+# nginx's status for a client that disconnected before the response. It appears only in metrics.
 CLIENT_CLOSED_REQUEST = 499
-# Combinations of method, route and status whose counters are at hand.
+# The number of combinations of method, route and status whose metric objects are cached.
 METRIC_CACHE_SIZE = 1_000
 
 log = get_logger(__name__)
@@ -64,7 +64,7 @@ _PREFER_WAIT = re.compile(r"(?:^|,)\s*wait\s*=\s*\"?(\d{1,6}(?:\.\d+)?)\"?", re.
 _monotonic = SystemClock().monotonic
 
 ReadinessCheck = Callable[[], Awaitable[None]]
-# For those who hand routes on and know no framework.
+# An alias for modules that pass routers along without importing FastAPI.
 Router = APIRouter
 
 
@@ -82,8 +82,8 @@ def create_app(
         service: The service's name.
         description: One sentence for the OpenAPI document.
         router: The service's routes.
-        ready: Checks that `/readyz` awaits. Each raises if the service cannot work.
-        lifespan: A FastAPI lifespan, which runs around serving.
+        readiness_checks: Checks that `/readyz` awaits. Each raises if the service cannot handle requests.
+        lifespan: A FastAPI lifespan for the service's startup and shutdown.
     """
     routers = [router, _health_router(readiness_checks), APIRouter(lifespan=lifespan)]
     return _build_app(service, description, LINKS, routers, Priority.NORMAL)
@@ -92,9 +92,12 @@ def create_app(
 def create_admin_app(
     service: str, readiness_checks: Sequence[ReadinessCheck] = (), routers: Iterable[APIRouter] = ()
 ) -> FastAPI:
-    """Create a service's admin application, which also serves `/metrics`."""
-    links = {**LINKS, "metrics": ("/metrics", "for Prometheus")}
-    description = f"What operators see of {service} and do there."
+    """Create a service's admin FastAPI application, which serves the given routers, health checks and `/metrics`.
+
+    Admin requests have critical priority, so they are never shed.
+    """
+    links = {**LINKS, "metrics": ("/metrics", "Prometheus metrics")}
+    description = f"The admin API of the {service} service, for operators."
     return _build_app(
         service, description, links, [*routers, _health_router(readiness_checks), _metrics_router()], Priority.CRITICAL
     )
@@ -108,14 +111,14 @@ def _build_app(
         description=description,
         version="1",
         max_body_size=MAX_BODY_BYTES,
-        # FastAPI's own pages load scripts from a CDN; `pages` serves them from this process.
+        # FastAPI's own pages load scripts from a CDN. `docs_router` serves them from this process.
         docs_url=None,
         redoc_url=None,
-        # A redirect would lead wherever the request's Host header says.
+        # A redirect would trust the request's Host header.
         redirect_slashes=False,
         # FastAPI creates the server span. Metrics go to Prometheus, and logs to standard error.
         telemetry={"operation_spans": False, "metrics": False, "logs": False, "exclude": _is_probe},
-        # The names that generated clients give their functions.
+        # Generated clients use the operation id as the function name.
         generate_unique_id_function=lambda route: route.name,
     )
     for router in routers:
@@ -141,15 +144,18 @@ def _health_router(readiness_checks: Sequence[ReadinessCheck]) -> APIRouter:
 
     @routes.get("/healthz")
     async def live() -> dict[str, str]:
-        """The process runs."""
+        """Report that the process is running (liveness check)."""
         return {"status": "live"}
 
     @routes.get("/readyz")
     async def is_ready(request: Request) -> dict[str, Any]:
-        """The service can answer, by the process `pid`. What stands still behind it is named with its seconds, and is
-        no reason to send callers elsewhere: they would find the same there."""
+        """Report whether the service can handle requests (readiness check).
+
+        `pid` is the id of the responding process. `stalled` maps each stalled background component to its lag in
+        seconds. A stalled component does not fail the check, because the other replicas would have the same lag.
+        """
         if getattr(request.app.state, "is_shutting_down", False):
-            raise UnavailableError("this process is stopping; ask another", code="shutting-down")
+            raise UnavailableError("this replica is shutting down; retry on another one", code="shutting-down")
         for check in readiness_checks:
             await check()
         return {"status": "ready", "pid": os.getpid(), "stalled": lag_registry.stalled_components()}
@@ -163,7 +169,7 @@ def _metrics_router() -> APIRouter:
 
     @routes.get("/metrics", response_class=Response, responses={200: text})
     async def show_metrics() -> Response:
-        """Prometheus metrics."""
+        """Return the process's metrics in the Prometheus text format."""
         return Response(metrics.render(), media_type=metrics.CONTENT_TYPE)
 
     return routes
@@ -190,7 +196,7 @@ class _RequestMiddleware:
         )
 
     async def _serve(self, scope: Scope, receive: Receive, send: Send) -> int:
-        """Run the application and return the status of its response."""
+        """Run the ASGI application for one request and return the response status. An unhandled error becomes 500."""
         status = 0
 
         async def send_and_record_status(message: Message) -> None:
@@ -203,10 +209,10 @@ class _RequestMiddleware:
             await self._app(scope, receive, send_and_record_status)
         except ClientDisconnect:
             status = CLIENT_CLOSED_REQUEST
-        except Exception:  # the outermost loop of a request: the error is logged and never shown to the client
+        except Exception:  # The outermost handler: the error is logged and never shown to the client.
             if status:
-                raise  # the response has begun, so the server logs the error and closes the connection
-            log.exception("request failed", extra={"method": scope["method"], "path": scope["path"]})
+                raise  # The response has started, so the server logs the error and closes the connection.
+            log.exception("HTTP request failed", extra={"method": scope["method"], "path": scope["path"]})
             response = problem_response(500, "internal", "the error is logged under this trace id", scope)
             await response(scope, receive, send_and_record_status)
         return status
@@ -249,7 +255,7 @@ def _get_metrics(method: str, route: str, status: int) -> tuple[Any, Any]:
 
 
 def _init_request_metrics(app: FastAPI) -> None:
-    """Every operation begins with a count of zero: of what it answers when all is well, and of our failures."""
+    """Initialise each API route's metrics at zero, so that Prometheus sees the first request as an increase."""
     for route in iter_route_contexts(app.routes):
         path = route.path or ""
         if path.startswith("/v1/"):
@@ -265,17 +271,17 @@ def _is_probe(scope: Scope) -> bool:
 
 
 def _route_label(scope: Scope) -> str:
-    """The route's template: a label with few values, whatever paths people try."""
+    """Return the request's route template as a metric label. Raw paths would make the cardinality unbounded."""
     return getattr(scope.get("route"), "path", "unmatched")
 
 
 def _method_label(scope: Scope) -> str:
-    """A label with few values, whatever methods people invent; `_OTHER` as OpenTelemetry has it."""
+    """Return the request's HTTP method as a metric label, or OpenTelemetry's `_OTHER` for an unknown method."""
     method: str = scope["method"]
     return method if method in _KNOWN_METHODS else "_OTHER"
 
 
-# A coroutine, so that it does not cost a trip to a thread.
+# Async, because FastAPI runs a synchronous dependency in a thread.
 async def idempotency_key(
     key: Annotated[
         str,
@@ -289,12 +295,15 @@ async def idempotency_key(
         ),
     ],
 ) -> str:
-    """The caller's key (draft-ietf-httpapi-idempotency-key-header); one missing or unusable is answered 400."""
+    """Return the request's `Idempotency-Key` header, as a FastAPI dependency.
+
+    A missing or invalid key results in 400. See draft-ietf-httpapi-idempotency-key-header.
+    """
     return key
 
 
 def parse_prefer_wait(prefer: str) -> float:
-    """How many seconds the caller is willing to wait (RFC 7240 §4.3), at most a minute; 0 when it does not say."""
+    """Return the `wait` seconds of a `Prefer` header (RFC 7240 §4.3), capped at 60, or 0 if there are none."""
     match = _PREFER_WAIT.search(prefer)
     return min(float(match.group(1)), WAIT_SECONDS_MAX) if match else 0.0
 

@@ -49,8 +49,8 @@ class ConnectionPool:
             is_streamed: Given the status and headers, returns whether the body is left for the caller to read.
 
         Raises:
-            Unavailable: The request was not sent.
-            InDoubt: The request may have been sent, and there is no complete response.
+            UnavailableError: If the request was not sent.
+            InDoubtError: If the request may have been sent and there is no complete response.
         """
         transport = self._current
         self._in_flight[transport] += 1
@@ -66,7 +66,7 @@ class ConnectionPool:
             except httpx.UnsupportedProtocol:
                 raise
             except (httpx.TransportError, aiohttp.ClientError, OSError, UnicodeError) as error:
-                # httpx-aiohttp also raises `ConnectError` for a disconnect after the request, so only the cause tells.
+                # httpx-aiohttp also raises `ConnectError` for a disconnect after sending, so check the cause.
                 if isinstance(error.__cause__, NOT_SENT_ERRORS):
                     raise UnavailableError(f"cannot connect to {self._peer}", code="peer-unreachable") from error
                 if transport is self._current:
@@ -74,7 +74,7 @@ class ConnectionPool:
                 raise InDoubtError(f"the response from {self._peer} was lost or timed out") from error
 
     async def aclose(self) -> None:
-        """Close all connections."""
+        """Close all connections of the pool, including those in use."""
         for transport in {self._current, *self._in_flight}:
             await transport.aclose()
 
@@ -87,7 +87,7 @@ class ConnectionPool:
 
 
 class _StreamedBody(httpx.AsyncByteStream):
-    """A response body that runs `cleanup` when it is closed."""
+    """A streamed HTTP response body that releases its connection when it is closed."""
 
     def __init__(self, response: httpx.Response, cleanup: AsyncExitStack) -> None:
         self._response = response

@@ -1,4 +1,4 @@
-"""HTTP conventions that apply to every route."""
+"""ASGI middleware for conventions that apply to every route: HEAD, repeated headers and trailing slashes."""
 
 from starlette.types import ASGIApp, Receive, Scope, Send
 
@@ -22,6 +22,7 @@ class HttpConventionsMiddleware:
         self._app = app
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
+        """Apply the conventions for HEAD, repeated headers and trailing slashes to one request."""
         if scope["type"] != "http":
             await self._app(scope, receive, send)
             return
@@ -29,7 +30,7 @@ class HttpConventionsMiddleware:
         path = route_path(scope)
         if path.endswith("/") and path != "/":
             # A `{name:path}` parameter would match it as an empty name.
-            response = problem_response(404, "no-such-path", "no path ends in a slash", scope)
+            response = problem_response(404, "no-such-path", "the path must not end in a slash", scope)
             await response(scope, receive, send)
         elif scope["method"] == "HEAD":
             await self._serve_as_get(scope, receive, send)

@@ -22,13 +22,13 @@ _PLAIN_TEXT = (b"content-type", b"text/plain; charset=utf-8")
 class RequestLimitsMiddleware:
     """ASGI middleware that rejects oversized, ambiguous and slow requests, and detects client disconnects.
 
-    A disconnect does not cancel the route. It sets `current_request().caller.has_left`, so that queued work for the
-    request is dropped before it starts.
+    A disconnect does not cancel the route. It sets `current_request().client.is_disconnected`, so that queued work for
+    the request is dropped before it starts.
 
     Args:
         app: The application to protect.
-        body_timeout_seconds: Time from the application's first read of a body to its last byte. A slower client gets
-            408.
+        body_timeout_seconds: The time from the application's first read of a body to its last byte. A slower client
+            gets 408.
     """
 
     def __init__(self, app: ASGIApp, body_timeout_seconds: float) -> None:
@@ -36,6 +36,7 @@ class RequestLimitsMiddleware:
         self._body_timeout_seconds = body_timeout_seconds
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
+        """Reject a request with oversized or ambiguous headers, or serve it with a body timeout."""
         if scope["type"] != "http":
             await self._app(scope, receive, send)
         elif rejection := _check_headers(scope):
@@ -52,7 +53,7 @@ def _check_headers(scope: Scope) -> Response | None:
         detail = f"the request target and headers are larger than {MAX_HEADER_BYTES} bytes"
         return _rejection(scope, 431, "headers-too-large", detail)
     if {b"content-length", b"transfer-encoding"} <= {name for name, _ in scope["headers"]}:
-        # A proxy could see another end of the body than this server does (request smuggling, RFC 9112 §6.3).
+        # A proxy and this server could disagree on where the body ends (request smuggling, RFC 9112 §6.3).
         return _rejection(scope, 400, "malformed-request", "send Content-Length or Transfer-Encoding, not both")
     return None
 
@@ -63,7 +64,7 @@ def _rejection(scope: Scope, status: int, code: str, detail: str) -> Response:
 
 
 class _RequestCycle:
-    """One request and its response, as they pass between the server and the application."""
+    """The state of one HTTP request, which enforces the body timeout and watches for a client disconnect."""
 
     def __init__(self, scope: Scope, receive: Receive, send: Send, body_timeout_seconds: float) -> None:
         self._scope = scope

@@ -60,7 +60,7 @@ class HttpServer:
         self._stopped = asyncio.Event()
 
     async def start(self, group: asyncio.TaskGroup) -> None:
-        """Run the server as a task of `group`."""
+        """Start the HTTP server as a task of `group`, keeping the process's own signal handlers."""
         handlers = {number: signal.getsignal(number) for number in (signal.SIGINT, signal.SIGTERM)}
         group.create_task(self._serve())
         await asyncio.sleep(0)
@@ -73,7 +73,7 @@ class HttpServer:
         """Wait until the server accepts requests.
 
         Raises:
-            CannotStart: The application's lifespan failed.
+            StartupError: If the application's lifespan failed.
         """
         while not self._server.started:
             if self._stopped.is_set():
@@ -92,7 +92,7 @@ class HttpServer:
     async def _serve(self) -> None:
         try:
             await self._server.serve(sockets=[self._listener])
-        except SystemExit:  # how uvicorn reports a failed lifespan
+        except SystemExit:  # uvicorn reports a failed lifespan this way.
             self._listener.close()
         finally:
             self._stopped.set()

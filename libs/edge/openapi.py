@@ -1,6 +1,6 @@
-"""What the OpenAPI document says of every operation's answers: each status with its body and its headers.
+"""Additions to FastAPI's OpenAPI document: error responses, response headers and integer formats.
 
-Routes name what they answer when all goes well; which errors may come follows from what an operation takes.
+Routes declare only their successful responses. The possible errors are derived from each operation's method and inputs.
 """
 
 import math
@@ -16,17 +16,17 @@ Responses = dict[int | str, dict[str, Any]]
 
 _SCHEMAS = "#/components/schemas/"
 _RETRY_AFTER = "Retry-After"
-# They ask nobody: neither the database nor another service.
+# These paths use neither the database nor another service.
 _PATHS_WITHOUT_DEPENDENCIES = frozenset({"/healthz", "/metrics"})
-# Generators for languages with integers of several widths take 32 bits unless they are told otherwise.
+# Client generators assume 32-bit integers unless the schema says otherwise.
 _INT32_MAX = 2**31 - 1
-# The framework's errors, which nobody is answered with.
+# FastAPI's validation error schemas. The services return problem details instead.
 _UNUSED_SCHEMAS = ("HTTPValidationError", "ValidationError")
 
 
 @dataclass(frozen=True, slots=True)
 class ResponseHeader:
-    """A header that an answer always has."""
+    """The OpenAPI description of a header that a response always includes."""
 
     name: str
     description: str
@@ -35,32 +35,39 @@ class ResponseHeader:
 
 @dataclass(frozen=True, slots=True)
 class OpenApiOperation:
+    """An operation in an OpenAPI document, with the properties that determine which errors it can return."""
+
     method: str
     path: str
     document: Mapping[str, Any]
 
     @property
     def has_body(self) -> bool:
+        """True if the operation takes a request body."""
         return "requestBody" in self.document
 
     @property
     def has_input(self) -> bool:
+        """True if the operation takes a request body or parameters."""
         return self.has_body or bool(self.document.get("parameters"))
 
     @property
     def is_write(self) -> bool:
+        """True if the operation's HTTP method is not GET."""
         return self.method != "get"
 
     @property
     def has_path_parameter(self) -> bool:
+        """True if the operation's path contains a parameter."""
         return "{" in self.path
 
     @property
     def has_dependencies(self) -> bool:
+        """True if the operation may use the database or another service."""
         return self.path not in _PATHS_WITHOUT_DEPENDENCIES
 
 
-# 405 is missing: it answers methods that an address, and so the document, does not have.
+# 405 is not listed, because it applies only to methods that are not in the document.
 _ERROR_CONDITIONS: Mapping[int, Callable[[OpenApiOperation], bool]] = {
     400: lambda operation: operation.has_input,
     404: lambda operation: operation.has_path_parameter,
@@ -73,7 +80,7 @@ _ERROR_CONDITIONS: Mapping[int, Callable[[OpenApiOperation], bool]] = {
     503: lambda operation: operation.has_dependencies,
     504: lambda operation: operation.is_write,
 }
-# Nothing happened, so it is always said when to try again; with the others sometimes.
+# 429 and 503 always include `Retry-After`, because the request had no effect. 409 and 504 sometimes do.
 _RETRY_AFTER_REQUIRED = frozenset({429, 503})
 _RETRY_AFTER_OPTIONAL = frozenset({409, 504})
 
@@ -81,7 +88,7 @@ _RETRY_AFTER_OPTIONAL = frozenset({409, 504})
 def document_responses(
     *statuses: int, model: type[BaseModel] | None = None, headers: Iterable[ResponseHeader] = ()
 ) -> Responses:
-    """For a route's `responses`: what it answers with these statuses, beyond what the framework sees by itself."""
+    """Build a FastAPI route's `responses` argument, documenting a body model and headers for each status."""
     header_specs = {
         header.name: {
             "description": header.description,
@@ -94,7 +101,7 @@ def document_responses(
 
 
 def problem_response_spec(status: int) -> dict[str, Any]:
-    """An error of this status, as the document describes it."""
+    """Return the OpenAPI response object that describes a problem details error with the given status."""
     spec: dict[str, Any] = {
         "description": TITLES[status],
         "content": {PROBLEM_MEDIA_TYPE: {"schema": {"$ref": f"{_SCHEMAS}{Problem.__name__}"}}},
@@ -102,7 +109,7 @@ def problem_response_spec(status: int) -> dict[str, Any]:
     if status in _RETRY_AFTER_REQUIRED | _RETRY_AFTER_OPTIONAL:
         spec["headers"] = {
             _RETRY_AFTER: {
-                "description": "Seconds to wait before the retry",
+                "description": "The number of seconds to wait before retrying.",
                 "required": status in _RETRY_AFTER_REQUIRED,
                 "schema": {"type": "integer", "minimum": 1},
             }
@@ -111,7 +118,7 @@ def problem_response_spec(status: int) -> dict[str, Any]:
 
 
 def complete_openapi(document: dict[str, Any]) -> dict[str, Any]:
-    """The framework's document, with every error that an operation can answer, and how wide integers are."""
+    """Add error responses, parameter examples and `int64` formats to an OpenAPI document, in place, and return it."""
     for path, operations in document["paths"].items():
         for method, spec in operations.items():
             operation = OpenApiOperation(method, path, spec)

@@ -1,4 +1,4 @@
-"""Where the next page of a list begins, as an opaque token that is good for this list alone."""
+"""Opaque pagination tokens that encode the start of the next page and are valid for only one list."""
 
 import base64
 import binascii
@@ -10,22 +10,26 @@ from libs.kernel.errors import InvalidRequestError
 from libs.kernel.field_constraints import FIELD_CONSTRAINTS
 
 PAGE_TOKEN_LENGTH_MAX = FIELD_CONSTRAINTS["page_token"].max_length
-# Of a list whose rows are no small ones.
+# The default and maximum page sizes, chosen for lists with large items.
 PAGE_SIZE, PAGE_SIZE_MAX = 50, 200
 
 
 def resolve_page_size(requested: int, default: int = PAGE_SIZE, maximum: int = PAGE_SIZE_MAX) -> int:
-    """How many to a page; who asks for 0 leaves it to us. Raises Invalid."""
+    """Return the requested page size, or the default if the client requested 0.
+
+    Raises:
+        InvalidRequestError: If the size is not between 1 and `maximum`.
+    """
     size = requested or default
     if not 1 <= size <= maximum:
-        raise InvalidRequestError(f"page_size is 1 to {maximum}, not {size}")
+        raise InvalidRequestError(f"page_size must be 1 to {maximum}, not {size}")
     return size
 
 
 def encode_page_token(key: str, *scope: str) -> str:
-    """The key of the next page as an opaque token; "" stays "": the last page.
+    """Encode a pagination key as an opaque page token. An empty key, for the last page, gives an empty token.
 
-    `listed` is what the pages are of, and by which filter: the token is good for nothing else.
+    `scope` names the list and its filters. The token is valid only with the same scope. It is not signed.
     """
     return base64.urlsafe_b64encode((_scope_checksum(scope) + key).encode()).rstrip(b"=").decode() if key else ""
 
@@ -37,9 +41,15 @@ def _scope_checksum(scope: tuple[str, ...]) -> str:
 def decode_page_token(
     token: str, *scope: str, is_key: Callable[[str], bool] = FIELD_CONSTRAINTS["transaction_id"].is_valid
 ) -> str:
-    """The key behind a token; "" is the first page.
+    """Return the pagination key in a page token, or "" for an empty token, which requests the first page.
 
-    Raises Invalid for a token of another list, and for what cannot be a key of this one; most lists' keys are ids.
+    Args:
+        token: A token from `encode_page_token`.
+        *scope: The name of the list and its filters, as passed to `encode_page_token`.
+        is_key: Validates the decoded key. By default it must have the form of a transaction id.
+
+    Raises:
+        InvalidRequestError: If the token is malformed, belongs to another list, or contains an invalid key.
     """
     if not token:
         return ""
@@ -49,4 +59,6 @@ def decode_page_token(
             key = decoded.removeprefix(_scope_checksum(scope))
             if key != decoded and is_key(key):
                 return key
-    raise InvalidRequestError("page_token is not one we gave out", code="page-token-invalid")
+    raise InvalidRequestError(
+        "page_token is not valid for this list; use the previous page's next_page_token", code="page-token-invalid"
+    )

@@ -1,4 +1,4 @@
-"""Errors as HTTP tells them: problem details (RFC 9457), every one of them, whoever found it."""
+"""Conversion of platform, validation and FastAPI errors to HTTP problem details responses (RFC 9457)."""
 
 import math
 from collections.abc import Mapping, Sequence
@@ -36,7 +36,7 @@ from libs.telemetry.tracing import add_error_event, current_ids
 PROBLEM_MEDIA_TYPE = "application/problem+json"
 IDEMPOTENCY_KEY = "Idempotency-Key"
 HTTP_METHODS = ("GET", "HEAD", "POST", "PUT", "PATCH", "DELETE", "OPTIONS")
-# Of a body that is wrong everywhere, enough to begin with.
+# A response lists at most this many invalid fields.
 FIELD_PROBLEMS_MAX = 20
 
 HTTP_STATUSES: Mapping[type[DockyardError], int] = {
@@ -56,20 +56,20 @@ HTTP_STATUSES: Mapping[type[DockyardError], int] = {
 TITLES: Mapping[int, str] = {
     400: "The request is malformed",
     401: "Authentication is required",
-    402: "The payment was refused",
+    402: "The payment was declined",
     403: "Permission is denied",
-    404: "There is no such thing",
-    405: "That method is not supported here",
-    408: "The request did not come in time",
-    409: "The state does not allow it",
+    404: "The resource was not found",
+    405: "The method is not allowed",
+    408: "The request timed out",
+    409: "The request conflicts with the current state",
     413: "The request is too large",
-    415: "That media type is not supported",
+    415: "The media type is not supported",
     422: "The request cannot be processed",
     429: "Too many requests",
     431: "The headers are too large",
-    500: "Something went wrong on our side",
-    503: "Not available at the moment",
-    504: "It is not known whether it happened",
+    500: "Internal server error",
+    503: "The service is temporarily unavailable",
+    504: "The outcome of the request is unknown",
 }
 
 BODY_TOO_LARGE = "body-too-large"
@@ -82,14 +82,20 @@ _FRAMEWORK_CODES: Mapping[int, str] = {
 
 
 class FieldProblem(BaseModel):
-    """One field that is wrong: `/body/lines/0/quantity`, `/query/page_size`, `/header/Prefer` (as in RFC 6901)."""
+    """A validation error in one field of a request.
+
+    `pointer` locates the field as in RFC 6901: `/body/lines/0/quantity`, `/query/page_size` or `/header/Prefer`.
+    """
 
     pointer: str
     detail: str
 
 
 class Problem(BaseModel):
-    """An error as RFC 9457 describes it. Programs look at `code`, people at `detail`."""
+    """An error response in the problem details format (RFC 9457).
+
+    `code` is a stable identifier for programs, and `detail` is a human-readable message.
+    """
 
     type: str
     title: str
@@ -130,20 +136,21 @@ def problem_response(
 
 
 def to_http_status(error: DockyardError) -> int:
-    """The HTTP status of an error, by the nearest class in the table."""
+    """Return the HTTP status for an error, using its nearest base class in `HTTP_STATUSES`."""
     return next(HTTP_STATUSES[error_class] for error_class in type(error).__mro__ if error_class in HTTP_STATUSES)
 
 
 async def on_dockyard_error(request: Request, error: Exception) -> Response:
+    """Convert a `DockyardError` that a route raised to a problem details response. Re-raise an internal error."""
     assert isinstance(error, DockyardError)
     if to_http_status(error) == 500:
-        raise error  # a bug of ours: logged and answered like every other, by the entrance
+        raise error  # The request middleware logs it and responds with 500, as for any other bug.
     add_error_event(trace.get_current_span(), names.REJECTED, error.code, error.message)
     return to_problem_response(error, request.scope)
 
 
 def to_problem_response(error: DockyardError, scope: Scope) -> Response:
-    """The error as an HTTP answer, with when to ask again where that is known."""
+    """Convert an error to a problem details response, with `Retry-After` if the error has a retry delay."""
     retry_seconds = get_retry_after(error)
     headers = {"Retry-After": str(math.ceil(retry_seconds))} if retry_seconds else {}
     if isinstance(error, RateLimitedError):
@@ -171,7 +178,7 @@ async def on_validation_error(request: Request, error: Exception) -> Response:
         detail = (
             f"this request needs an {IDEMPOTENCY_KEY} header"
             if missing
-            else f"{IDEMPOTENCY_KEY} is 1 to 255 visible characters"
+            else f"{IDEMPOTENCY_KEY} must be 1 to 255 visible characters"
         )
     else:
         status, code = 422, "invalid-request"
@@ -180,26 +187,29 @@ async def on_validation_error(request: Request, error: Exception) -> Response:
 
 
 def _field_error_detail(problem: Mapping[str, Any]) -> str:
-    """What is wrong with a field: of a text that is in the table, what it has to be, in the table's words."""
+    """Return the message for a field's validation error, preferring the wording that gRPC validation also uses."""
     names = [part for part in problem["loc"] if isinstance(part, str)]
-    # What is no text at all, as 5 for "5", is told just that.
+    # A value of the wrong type, such as 5 for "5", keeps Pydantic's message.
     is_text = problem["type"].startswith("string_") and problem["type"] != "string_type"
     constraint = FIELD_CONSTRAINTS.get(names[-1]) if is_text else None
     return constraint.requirement if constraint else str(problem["msg"])
 
 
 async def on_http_exception(request: Request, error: Exception) -> Response:
-    """What the framework itself refuses: no such path, method or media type, a body it cannot read."""
+    """Convert an `HTTPException`, such as for an unknown path or method, to a problem details response.
+
+    An OPTIONS request for an existing path gets 204 with an `Allow` header instead.
+    """
     assert isinstance(error, HTTPException)
     status, scope, headers = error.status_code, request.scope, dict(error.headers or {})
     match status:
         case 404:
-            return problem_response(404, "no-such-path", "nothing is here", scope, headers=headers)
+            return problem_response(404, "no-such-path", "no route matches this path", scope, headers=headers)
         case 405:
             allowed = ", ".join(_allowed_methods(request))
             if request.method == "OPTIONS":
                 return Response(status_code=204, headers={"Allow": allowed})
-            detail = f"{request.method} is not supported here; these are: {allowed}"
+            detail = f"{request.method} is not allowed for this path; use one of: {allowed}"
             return problem_response(405, "method-not-allowed", detail, scope, headers={**headers, "Allow": allowed})
         case _:
             code = _FRAMEWORK_CODES.get(status, "http-rejected")
@@ -209,14 +219,17 @@ async def on_http_exception(request: Request, error: Exception) -> Response:
 
 
 def _allowed_methods(request: Request) -> list[str]:
-    """Every method this path has (RFC 9110 §10.2.1); the framework names those of the first route only."""
+    """Return all HTTP methods that the request's path supports, for the `Allow` header (RFC 9110 §10.2.1).
+
+    Starlette reports only the methods of the first matching route.
+    """
     scope = dict(request.scope)
     routed = {
         method
         for method in HTTP_METHODS
         if any(route.matches({**scope, "method": method})[0] is Match.FULL for route in request.app.routes)
     }
-    # HEAD is answered wherever GET is, OPTIONS wherever anything is: here.
+    # Every path supports OPTIONS, and every path with GET supports HEAD.
     return [
         method for method in HTTP_METHODS if method in routed | {"OPTIONS"} or (method == "HEAD" and "GET" in routed)
     ]

@@ -1,7 +1,7 @@
-"""Every type of problem that the platform answers: what it means, and what the caller may do next.
+"""The catalogue of API error codes, with the meaning of each and advice for the client.
 
-The `type` of a problem is `/problems/CODE`, and every service explains every code there: an error that one of them
-raised may reach the caller through another.
+A problem's `type` is `/problems/CODE`. Every service documents every code, because an error from one service can reach
+the client through another.
 """
 
 from collections.abc import Mapping
@@ -26,7 +26,7 @@ from libs.kernel.errors import (
 
 @dataclass(frozen=True, slots=True)
 class ClientAdvice:
-    """What the caller may do next when a problem comes with this status."""
+    """An HTTP error status and the step that a client should take after receiving it."""
 
     status: int
     next_step: str
@@ -34,7 +34,10 @@ class ClientAdvice:
 
 @dataclass(frozen=True, slots=True)
 class ProblemType:
-    """`also` is for a code that comes with a second status, or means a second thing to the caller."""
+    """The documentation of one API error code: its meaning and the advice for the client.
+
+    `alternative` is set for a code that can come with a second status or call for a different reaction.
+    """
 
     meaning: str
     advice: ClientAdvice
@@ -42,40 +45,43 @@ class ProblemType:
 
     @property
     def all_advice(self) -> tuple[ClientAdvice, ...]:
+        """The client advice for this error code, followed by the alternative advice if there is any."""
         return (self.advice,) if self.alternative is None else (self.advice, self.alternative)
 
 
-FIX_REQUEST = ClientAdvice(400, "Correct the request, then send it again. The same request is always refused.")
-USE_OTHER_CARD = ClientAdvice(402, "Nothing was charged. Use another card, under a new Idempotency-Key.")
-CHECK_URL = ClientAdvice(404, "Check the address and the id. Repeating the request does not help.")
-USE_OTHER_METHOD = ClientAdvice(405, "Use one of the methods that the Allow header names.")
+FIX_REQUEST = ClientAdvice(400, "Correct the request and send it again. Retrying it unchanged will fail.")
+USE_OTHER_CARD = ClientAdvice(402, "Nothing was charged. Use another card, with a new Idempotency-Key.")
+CHECK_URL = ClientAdvice(404, "Check the URL and the id. Retrying will not help.")
+USE_OTHER_METHOD = ClientAdvice(405, "Use one of the methods in the Allow header.")
 SEND_FASTER = ClientAdvice(
-    408, "Send the whole request again without pausing, under the same Idempotency-Key if it has one."
+    408, "Send the whole request again without pausing, with the same Idempotency-Key if it has one."
 )
-RELOAD_STATE = ClientAdvice(409, "Read the current state, then decide whether you still want it.")
+RELOAD_STATE = ClientAdvice(409, "Fetch the current state, then decide whether the request still applies.")
 RETRY_SAME_KEY = ClientAdvice(
-    409, "Send the same request again in a moment, under the same key: it gets the first one's answer."
+    409, "Retry shortly with the same Idempotency-Key to get the result of the original request."
 )
-DO_NOT_RETRY = ClientAdvice(409, "The answer stays no. Give this request up, and undo what you did for its sake.")
-SEND_LESS = ClientAdvice(413, "Send less at once.")
-SEND_JSON = ClientAdvice(415, "Send the body as application/json, and say so in Content-Type.")
-SEND_FEWER_HEADERS = ClientAdvice(431, "Send fewer or shorter headers, or a shorter address.")
-FIX_FIELDS = ClientAdvice(422, "Correct the fields that `errors` names or `detail` describes, then send it again.")
-USE_NEW_KEY = ClientAdvice(422, "Use a new Idempotency-Key for a new request, or repeat the first one unchanged.")
+DO_NOT_RETRY = ClientAdvice(
+    409, "The rejection is final. Do not retry, and compensate any work that depends on this request."
+)
+SEND_LESS = ClientAdvice(413, "Send a smaller body, or split it into several requests.")
+SEND_JSON = ClientAdvice(415, "Send the body as JSON, with `Content-Type: application/json`.")
+SEND_FEWER_HEADERS = ClientAdvice(431, "Send fewer or shorter headers, or a shorter URL.")
+FIX_FIELDS = ClientAdvice(422, "Correct the fields listed in `errors` or `detail`, then send the request again.")
+USE_NEW_KEY = ClientAdvice(422, "Use a new Idempotency-Key for a new request, or retry the original request unchanged.")
 SLOW_DOWN = ClientAdvice(
     429,
-    "This try did nothing; an earlier one under the same key may have. Send the same request again after the seconds in"
-    " Retry-After.",
+    "This attempt had no effect, but an earlier one with the same Idempotency-Key may have. Retry the same request"
+    " after the delay in Retry-After.",
 )
 REPORT_BUG = ClientAdvice(
-    500, "This is a bug. Tell the operator the trace_id. Whether anything happened is not known: look first."
+    500, "This is a bug. Report the `trace_id` to the operator. The outcome is unknown, so check it before retrying."
 )
-RETRY = ClientAdvice(503, "Nothing happened. Send the same request again after the seconds in Retry-After.")
+RETRY = ClientAdvice(503, "The request had no effect. Retry it after the delay in Retry-After.")
 CHECK_OUTCOME = ClientAdvice(
-    504, "It may have happened. Look whether it did, or repeat it under the same Idempotency-Key."
+    504, "The request may have taken effect. Check its outcome, or retry with the same Idempotency-Key."
 )
 
-# The nearest class counts, as for the status.
+# An error's nearest base class in this table applies, as for its HTTP status.
 ADVICE_BY_ERROR: Mapping[type[DockyardError], ClientAdvice] = {
     InvalidRequestError: FIX_REQUEST,
     NotFoundError: CHECK_URL,
@@ -91,150 +97,160 @@ ADVICE_BY_ERROR: Mapping[type[DockyardError], ClientAdvice] = {
 }
 
 _REQUEST_PROBLEMS: Mapping[str, ProblemType] = {
-    "body-too-large": ProblemType("The body is larger than any request needs to be.", SEND_LESS),
-    "malformed-body": ProblemType("The body is not what its Content-Type says.", FIX_REQUEST),
-    "headers-too-large": ProblemType("The headers are larger than any request needs them.", SEND_FEWER_HEADERS),
-    "http-rejected": ProblemType("HTTP itself refuses the request; the status says why.", FIX_REQUEST),
-    "idempotency-key-invalid": ProblemType("An Idempotency-Key is 1 to 255 visible characters.", FIX_REQUEST),
+    "body-too-large": ProblemType("The request body exceeds the size limit.", SEND_LESS),
+    "malformed-body": ProblemType("The request body cannot be parsed as its Content-Type.", FIX_REQUEST),
+    "headers-too-large": ProblemType("The URL and headers exceed the size limit.", SEND_FEWER_HEADERS),
+    "http-rejected": ProblemType("The HTTP layer rejected the request. The status gives the reason.", FIX_REQUEST),
+    "idempotency-key-invalid": ProblemType("The Idempotency-Key must be 1 to 255 visible characters.", FIX_REQUEST),
     "idempotency-key-missing": ProblemType(
-        "This request changes something: give it a header such as `Idempotency-Key: order-17`, a new one for each.",
+        "This operation needs a header such as `Idempotency-Key: order-17`, with a new key for each new request.",
         FIX_REQUEST,
     ),
-    "idempotency-key-reused": ProblemType("The Idempotency-Key was used before, with another request.", USE_NEW_KEY),
+    "idempotency-key-reused": ProblemType("The Idempotency-Key was already used for a different request.", USE_NEW_KEY),
     "invalid-request": ProblemType("Fields are missing, unknown or out of range.", FIX_FIELDS, FIX_REQUEST),
-    "media-type-not-supported": ProblemType("The body is of a type that is not read here.", SEND_JSON),
-    "method-not-allowed": ProblemType("The address exists, but not for this method.", USE_OTHER_METHOD),
-    "no-such-path": ProblemType("Nothing is at this address. A slash at the end makes another address.", CHECK_URL),
-    "not-found": ProblemType("There is nothing with this id.", CHECK_URL),
-    "page-token-invalid": ProblemType("The page_token is not one that an earlier page gave out.", FIX_REQUEST),
-    "position-invalid": ProblemType("The position to read after is not one that a write gave out.", FIX_REQUEST),
+    "media-type-not-supported": ProblemType("The Content-Type of the body is not supported.", SEND_JSON),
+    "method-not-allowed": ProblemType("The path exists but does not support this method.", USE_OTHER_METHOD),
+    "no-such-path": ProblemType("No route matches this path. Paths do not end in a slash.", CHECK_URL),
+    "not-found": ProblemType("There is no resource with this id.", CHECK_URL),
+    "page-token-invalid": ProblemType("The `page_token` did not come from a previous page of this list.", FIX_REQUEST),
+    "position-invalid": ProblemType("The position to read after was not returned by an earlier write.", FIX_REQUEST),
     "request-timeout": ProblemType("The request body did not arrive in time.", SEND_FASTER),
     "malformed-request": ProblemType("The request has both Content-Length and Transfer-Encoding.", FIX_REQUEST),
 }
 
 _STATE_PROBLEMS: Mapping[str, ProblemType] = {
-    "conflict": ProblemType("The current state does not allow it.", RELOAD_STATE),
-    "rejected": ProblemType("A rule of the business says no.", DO_NOT_RETRY),
-    "request-in-progress": ProblemType("The same request is still being worked on.", RETRY_SAME_KEY, CHECK_OUTCOME),
-    "hold-not-found": ProblemType("There is nothing held or prepared under this key to confirm.", DO_NOT_RETRY),
+    "conflict": ProblemType("The resource's current state does not allow this operation.", RELOAD_STATE),
+    "rejected": ProblemType("The request violates a business rule.", DO_NOT_RETRY),
+    "request-in-progress": ProblemType("The same request is still being processed.", RETRY_SAME_KEY, CHECK_OUTCOME),
+    "hold-not-found": ProblemType("There is no hold or prepared transaction to confirm for this key.", DO_NOT_RETRY),
     "transaction-expired": ProblemType(
         "The transaction is older than the service's idempotency records.", DO_NOT_RETRY
     ),
-    "already-compensated": ProblemType("It was taken back before it was done, so it is never done.", DO_NOT_RETRY),
+    "already-compensated": ProblemType(
+        "The compensation arrived before the action, so the action will never run.", DO_NOT_RETRY
+    ),
 }
 
 _ORDER_PROBLEMS: Mapping[str, ProblemType] = {
     "abandoned": ProblemType(
-        "Nobody goes on with the order's checkout, nor takes it back: tell an operator.", RELOAD_STATE
+        "The order's checkout stopped without completing or being compensated. Contact an operator.", RELOAD_STATE
     ),
-    "already-rejected": ProblemType("The order was rejected: there is nothing to cancel.", RELOAD_STATE),
-    "already-shipped": ProblemType("The parcel has left: the order cannot be cancelled any more.", RELOAD_STATE),
-    "cancel-requested": ProblemType("The customer asked to cancel before the order was confirmed.", DO_NOT_RETRY),
-    "checkout-timed-out": ProblemType(
-        "The services did not finish the checkout in time; it was given up.", DO_NOT_RETRY
+    "already-rejected": ProblemType("The order was rejected, so there is nothing to cancel.", RELOAD_STATE),
+    "already-shipped": ProblemType("The order has shipped and can no longer be cancelled.", RELOAD_STATE),
+    "cancel-requested": ProblemType("The customer cancelled the order before it was confirmed.", DO_NOT_RETRY),
+    "checkout-timed-out": ProblemType("The checkout did not finish in time and was aborted.", DO_NOT_RETRY),
+    "hold-expired": ProblemType(
+        "A hold expired before the order was decided, so the checkout was aborted.", DO_NOT_RETRY
     ),
-    "hold-expired": ProblemType("A service waited too long for the decision, so the order was given up.", DO_NOT_RETRY),
-    "mixed-currencies": ProblemType("The products of one order are priced in more than one currency.", DO_NOT_RETRY),
-    "naive-not-allowed": ProblemType("Naive checkouts lose money and are switched off here.", FIX_REQUEST),
+    "mixed-currencies": ProblemType("The order's products are priced in more than one currency.", DO_NOT_RETRY),
+    "naive-not-allowed": ProblemType("The naive coordination mode can lose money and is disabled.", FIX_REQUEST),
     "order-cancelled": ProblemType("The order is cancelled.", RELOAD_STATE, DO_NOT_RETRY),
     "order-confirmed": ProblemType("The order is confirmed.", RELOAD_STATE, DO_NOT_RETRY),
-    "order-pending": ProblemType("The order is not decided yet.", RELOAD_STATE, DO_NOT_RETRY),
+    "order-pending": ProblemType("The order is still pending.", RELOAD_STATE, DO_NOT_RETRY),
     "order-rejected": ProblemType("The order is rejected.", RELOAD_STATE, DO_NOT_RETRY),
-    "order-shipped": ProblemType("The order's parcel has left.", RELOAD_STATE, DO_NOT_RETRY),
-    "total-too-large": ProblemType("The order costs more than can be charged at once.", DO_NOT_RETRY),
+    "order-shipped": ProblemType("The order has shipped.", RELOAD_STATE, DO_NOT_RETRY),
+    "total-too-large": ProblemType("The order's total exceeds the limit for one charge.", DO_NOT_RETRY),
 }
 
 _INVENTORY_AND_SHIPPING_PROBLEMS: Mapping[str, ProblemType] = {
-    "already-dispatched": ProblemType("The parcel has left: its booking cannot be cancelled.", DO_NOT_RETRY),
-    "no-capacity": ProblemType("No carrier has room for this zone on the days that can be booked.", DO_NOT_RETRY),
-    "not-released": ProblemType("The shipment waits for its order to be confirmed.", RELOAD_STATE),
-    "out-of-stock": ProblemType("Less is on hand than was asked for; `details` has the product.", DO_NOT_RETRY),
-    "products-contended": ProblemType("Somebody else is adding the same products.", RETRY),
-    "stock-overflow": ProblemType("More of the product than we can count would have been received.", DO_NOT_RETRY),
+    "already-dispatched": ProblemType("The shipment was dispatched and can no longer be cancelled.", DO_NOT_RETRY),
+    "no-capacity": ProblemType("No carrier has capacity for this zone within the booking window.", DO_NOT_RETRY),
+    "not-released": ProblemType("The shipment cannot be dispatched until its order is confirmed.", RELOAD_STATE),
+    "out-of-stock": ProblemType("The requested quantity is not in stock. `details` names the product.", DO_NOT_RETRY),
+    "products-contended": ProblemType("A concurrent request is adding the same products.", RETRY),
+    "stock-overflow": ProblemType("The product's total received quantity would exceed the maximum.", DO_NOT_RETRY),
     "unknown-product": ProblemType("The catalogue has no such product.", DO_NOT_RETRY),
     "zone-not-served": ProblemType("No carrier delivers to this zone.", DO_NOT_RETRY),
 }
 
 _PAYMENT_PROBLEMS: Mapping[str, ProblemType] = {
-    "card-declined": ProblemType("The card's issuer declined it.", USE_OTHER_CARD, DO_NOT_RETRY),
+    "card-declined": ProblemType("The issuer declined the card.", USE_OTHER_CARD, DO_NOT_RETRY),
     "card-decryption-failed": ProblemType(
-        "The card was not sealed for this payment; nothing was charged.", DO_NOT_RETRY
+        "The card token could not be decrypted for this payment. Nothing was charged.", DO_NOT_RETRY
     ),
-    "charge-authorised": ProblemType("The money is set aside, neither taken nor let go.", DO_NOT_RETRY),
-    "charge-captured": ProblemType("The money was taken: it can be refunded, not voided.", DO_NOT_RETRY),
-    "charge-voided": ProblemType("The charge was voided, and never charges again.", DO_NOT_RETRY),
-    "insufficient-funds": ProblemType("There is not enough money on the card.", USE_OTHER_CARD, DO_NOT_RETRY),
-    "not-a-charge": ProblemType("What was done under this key charged nobody.", DO_NOT_RETRY),
-    "provider-response-lost": ProblemType("The card processor's answer did not arrive.", CHECK_OUTCOME),
-    "provider-busy": ProblemType("The card processor takes no requests at the moment.", RETRY),
+    "charge-authorised": ProblemType("The charge is authorised but has not been captured or voided.", DO_NOT_RETRY),
+    "charge-captured": ProblemType("The charge was captured. It can be refunded but not voided.", DO_NOT_RETRY),
+    "charge-voided": ProblemType("The charge was voided and can no longer be authorised or captured.", DO_NOT_RETRY),
+    "insufficient-funds": ProblemType("The card has insufficient funds.", USE_OTHER_CARD, DO_NOT_RETRY),
+    "not-a-charge": ProblemType("The operation recorded under this key is not a charge.", DO_NOT_RETRY),
+    "provider-response-lost": ProblemType("The payment provider's response did not arrive.", CHECK_OUTCOME),
+    "provider-busy": ProblemType("The payment provider is temporarily not accepting requests.", RETRY),
     "provider-failed": ProblemType(
-        "The card processor failed, and did not say what became of the money.", CHECK_OUTCOME
+        "The payment provider failed without reporting the outcome of the request.", CHECK_OUTCOME
     ),
-    "provider-rejected": ProblemType("The card processor refuses the request, whatever the card.", DO_NOT_RETRY),
-    "provider-unreachable": ProblemType("The card processor cannot be reached.", RETRY),
-    "refund-too-large": ProblemType("Less is left of the charge than shall be refunded.", DO_NOT_RETRY),
-    "unknown-card": ProblemType("The card processor knows no such card.", FIX_FIELDS, FIX_REQUEST),
+    "provider-rejected": ProblemType(
+        "The payment provider rejected the request for a reason other than the card.", DO_NOT_RETRY
+    ),
+    "provider-unreachable": ProblemType("The payment provider cannot be reached.", RETRY),
+    "refund-too-large": ProblemType("The refund exceeds the remaining amount of the charge.", DO_NOT_RETRY),
+    "unknown-card": ProblemType("The payment provider does not recognise the card.", FIX_FIELDS, FIX_REQUEST),
 }
 
 _ADMIN_PROBLEMS: Mapping[str, ProblemType] = {
-    "already-ended": ProblemType("The transaction has ended.", RELOAD_STATE),
-    "already-compensating": ProblemType("The transaction is being taken back already.", RELOAD_STATE),
-    "compensated-by-operator": ProblemType("An operator had the checkout taken back.", DO_NOT_RETRY),
+    "already-ended": ProblemType("The transaction has already finished.", RELOAD_STATE),
+    "already-compensating": ProblemType("The transaction is already being compensated.", RELOAD_STATE),
+    "compensated-by-operator": ProblemType("An operator compensated the checkout.", DO_NOT_RETRY),
     "evidence-contradicted": ProblemType(
-        "A service's record says otherwise; `details` has what each of them says.", RELOAD_STATE
+        "A service's records contradict the evidence. `details` shows what each service recorded.", RELOAD_STATE
     ),
-    "force-closed": ProblemType("An operator ended the checkout.", DO_NOT_RETRY),
-    "no-coordinator": ProblemType("Nobody coordinates this checkout, so this cannot be done to it.", RELOAD_STATE),
-    "not-a-checkout": ProblemType("A cancellation takes an order back already: retry, skip or end it.", RELOAD_STATE),
+    "force-closed": ProblemType("An operator closed the checkout.", DO_NOT_RETRY),
+    "no-coordinator": ProblemType("This action needs a coordinator, and the checkout has none.", RELOAD_STATE),
+    "not-a-checkout": ProblemType("A cancellation cannot be compensated. Retry, skip or close it.", RELOAD_STATE),
     "not-parked": ProblemType(
-        "The transaction goes on by itself; only one that is parked needs an operator.", RELOAD_STATE
+        "The transaction is still running automatically. This action applies only to a parked one.", RELOAD_STATE
     ),
-    "not-skippable": ProblemType("This step cannot be skipped; `detail` names those that can.", RELOAD_STATE),
-    "checkout-not-aborted": ProblemType("The checkout was not given up: compensate it first.", RELOAD_STATE),
-    "concurrent-update": ProblemType("Somebody else went on with the transaction meanwhile.", RELOAD_STATE),
+    "not-skippable": ProblemType("This step cannot be skipped. `detail` lists the steps that can.", RELOAD_STATE),
+    "checkout-not-aborted": ProblemType("The checkout has not been aborted. Compensate it first.", RELOAD_STATE),
+    "concurrent-update": ProblemType("Another process or operator changed the transaction first.", RELOAD_STATE),
     "rebuild-not-allowed": ProblemType(
-        "The database does not let it be built anew; the detail says why.", RELOAD_STATE
+        "The database does not allow the projection to be rebuilt. `detail` gives the reason.", RELOAD_STATE
     ),
-    "rebuild-running": ProblemType("Somebody else builds this view anew, or did a moment ago.", RELOAD_STATE),
+    "rebuild-running": ProblemType(
+        "Another rebuild of this projection is running or was recently active.", RELOAD_STATE
+    ),
     "local-step-not-skippable": ProblemType(
-        "What is left is the order's own and needs no proof: retry or end it.", RELOAD_STATE
+        "Only the order service's own step remains, and it cannot be skipped. Retry or close the transaction.",
+        RELOAD_STATE,
     ),
     "pivot-not-skippable": ProblemType(
-        "The transaction waits for the step that decides, which nobody can prove: retry it.", RELOAD_STATE
+        "The transaction is waiting for its pivot step, which decides the outcome and cannot be skipped. Retry it.",
+        RELOAD_STATE,
     ),
-    "transaction-active": ProblemType("The transaction still moves: wait until it is parked.", RELOAD_STATE),
+    "transaction-active": ProblemType("The transaction is still active. Wait until it is parked.", RELOAD_STATE),
     "steps-outstanding": ProblemType(
-        "Something may still have to be done or undone; `details` has what.", RELOAD_STATE
+        "Actions or compensations may still be outstanding. `details` lists them.", RELOAD_STATE
     ),
 }
 
 _INFRASTRUCTURE_PROBLEMS: Mapping[str, ProblemType] = {
-    "breaker-open": ProblemType("A service that is needed failed too often, and is left alone for a while.", RETRY),
-    "broker-unavailable": ProblemType("The message broker cannot be used.", RETRY),
-    "database-busy": ProblemType("Somebody else keeps a row that is needed, or the database is changing.", RETRY),
-    "deadline-exceeded": ProblemType("The time that the request had was over.", RETRY, CHECK_OUTCOME),
-    "empty-result": ProblemType("A service answered without saying what it did.", CHECK_OUTCOME),
-    "lease-lost": ProblemType("This process was silent for too long: others go on with its orders.", RETRY),
-    "lease-store-unavailable": ProblemType("Who keeps the leases of processes does not answer.", RETRY),
-    "history-unreadable": ProblemType("This history cannot be read here; a newer version may have written it.", RETRY),
-    "in-doubt": ProblemType("Nobody knows yet whether it happened.", CHECK_OUTCOME),
-    "internal": ProblemType("Something went wrong on our side.", REPORT_BUG, CHECK_OUTCOME),
-    "read-model-stale": ProblemType("The list does not have the write yet that it was to be read after.", RETRY),
-    "shutting-down": ProblemType("This process is about to stop.", RETRY),
+    "breaker-open": ProblemType("A dependency failed too often, so its circuit breaker is open.", RETRY),
+    "broker-unavailable": ProblemType("The message broker is unavailable.", RETRY),
+    "database-busy": ProblemType("Another transaction has locked a required row, or the schema is changing.", RETRY),
+    "deadline-exceeded": ProblemType("The request's deadline passed.", RETRY, CHECK_OUTCOME),
+    "empty-result": ProblemType("A service responded without a result.", CHECK_OUTCOME),
+    "lease-lost": ProblemType("This replica's lease expired, and other replicas are taking over its orders.", RETRY),
+    "lease-store-unavailable": ProblemType("The store that holds the replicas' leases is unavailable.", RETRY),
+    "history-unreadable": ProblemType(
+        "This replica cannot read the order's history. A newer version may have written it.", RETRY
+    ),
+    "in-doubt": ProblemType("It is not yet known whether the request took effect.", CHECK_OUTCOME),
+    "internal": ProblemType("The service failed with an unexpected error.", REPORT_BUG, CHECK_OUTCOME),
+    "read-model-stale": ProblemType("The read model has not yet caught up with the requested position.", RETRY),
+    "shutting-down": ProblemType("This replica is shutting down.", RETRY),
     "backpressure": ProblemType("Accepted work lags too far behind, so new work is rejected.", SLOW_DOWN),
-    "overloaded": ProblemType("Too much work is waiting already.", SLOW_DOWN),
-    "peer-unreachable": ProblemType("A service that is needed cannot be reached.", RETRY),
-    "saga-ownership-lost": ProblemType("Another process went on with the same transaction.", RELOAD_STATE),
-    "stream-lost": ProblemType("The connection to a service ended before its answer.", CHECK_OUTCOME),
-    "timeout": ProblemType("A service did not answer in time.", CHECK_OUTCOME),
+    "overloaded": ProblemType("The service is overloaded and is shedding load.", SLOW_DOWN),
+    "peer-unreachable": ProblemType("A required service cannot be reached.", RETRY),
+    "saga-ownership-lost": ProblemType("Another replica has taken over the transaction.", RELOAD_STATE),
+    "stream-lost": ProblemType("The connection to a service was lost before its response arrived.", CHECK_OUTCOME),
+    "timeout": ProblemType("A service did not respond in time.", CHECK_OUTCOME),
     "rate-limited": ProblemType("The client exceeded its rate limit.", SLOW_DOWN),
-    "too-many-prepared": ProblemType("Too many prepared transactions are waiting for their end.", SLOW_DOWN),
+    "too-many-prepared": ProblemType("Too many prepared transactions are waiting to commit or roll back.", SLOW_DOWN),
     "two-phase-not-supported": ProblemType("The database server does not allow prepared transactions.", DO_NOT_RETRY),
-    "unavailable": ProblemType("Something that is needed is not available at the moment.", RETRY),
-    "version-conflict": ProblemType("Somebody else changed the same order at the same moment.", RETRY),
+    "unavailable": ProblemType("A dependency is temporarily unavailable.", RETRY),
+    "version-conflict": ProblemType("A concurrent request changed the same order.", RETRY),
 }
 
-# As `libs/edge/grpc_errors.py` reads a status that came without an error of ours: every other one leaves it open.
+# Mirrors how `libs/edge/grpc_errors.py` treats a status without error details. Any other status is in doubt.
 _GRPC_ADVICE: Mapping[grpc.StatusCode, ClientAdvice] = {
     grpc.StatusCode.INVALID_ARGUMENT: FIX_REQUEST,
     grpc.StatusCode.NOT_FOUND: CHECK_URL,
@@ -244,7 +260,8 @@ _GRPC_ADVICE: Mapping[grpc.StatusCode, ClientAdvice] = {
 }
 _GRPC_PROBLEMS: Mapping[str, ProblemType] = {
     f"grpc-{code.name.lower().replace('_', '-')}": ProblemType(
-        f"A call to another service ended with {code.name} and no reason.", _GRPC_ADVICE.get(code, CHECK_OUTCOME)
+        f"A gRPC call to another service failed with {code.name} and no error details.",
+        _GRPC_ADVICE.get(code, CHECK_OUTCOME),
     )
     for code in grpc.StatusCode
     if code is not grpc.StatusCode.OK

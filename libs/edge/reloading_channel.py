@@ -1,4 +1,4 @@
-"""A gRPC channel whose certificate can change: by itself one has the same from its first connection to its last."""
+"""A gRPC channel that picks up renewed mTLS certificates. A standard channel keeps its first ones forever."""
 
 import asyncio
 from collections.abc import Callable
@@ -8,7 +8,7 @@ import grpc
 
 from libs.edge.certificates import CertificateStore
 
-# Longer than any call takes. Then the channel of the certificates before ends.
+# The time for which a replaced channel stays open. It exceeds the duration of any call.
 OLD_CHANNEL_GRACE_SECONDS = 90.0
 
 ChannelFactory = Callable[[grpc.ChannelCredentials], grpc.aio.Channel]
@@ -16,12 +16,15 @@ MultiCallable = Callable[..., Any]
 
 
 class ReloadingTlsChannel:
-    """Each call goes over a channel with the certificates of its moment."""
+    """A gRPC channel wrapper that opens a new underlying channel whenever the TLS certificates change.
+
+    Calls in flight finish on the old channel.
+    """
 
     def __init__(self, open_channel: ChannelFactory, certificates: CertificateStore) -> None:
         self._open_channel, self._certificates = open_channel, certificates
         self._credentials = certificates.current()
-        # The newest is the last.
+        # Oldest first.
         self._channels = [open_channel(certificates.for_grpc_client())]
 
     def _current_channel(self) -> grpc.aio.Channel:
@@ -29,20 +32,24 @@ class ReloadingTlsChannel:
         if credentials is not self._credentials:
             self._credentials = credentials
             self._channels.append(self._open_channel(self._certificates.for_grpc_client()))
-            # A channel that nobody refers to closes.
+            # A channel closes when its last reference is dropped.
             asyncio.get_running_loop().call_later(OLD_CHANNEL_GRACE_SECONDS, self._channels.pop, 0)
         return self._channels[-1]
 
     def unary_unary(self, *args: Any, **kwargs: Any) -> MultiCallable:
+        """Return a callable that makes a unary gRPC call with the current certificates."""
         return self._multi_callable("unary_unary", args, kwargs)
 
     def unary_stream(self, *args: Any, **kwargs: Any) -> MultiCallable:
+        """Return a callable that makes a server-streaming gRPC call with the current certificates."""
         return self._multi_callable("unary_stream", args, kwargs)
 
     def stream_unary(self, *args: Any, **kwargs: Any) -> MultiCallable:
+        """Return a callable that makes a client-streaming gRPC call with the current certificates."""
         return self._multi_callable("stream_unary", args, kwargs)
 
     def stream_stream(self, *args: Any, **kwargs: Any) -> MultiCallable:
+        """Return a callable that makes a bidirectional streaming gRPC call with the current certificates."""
         return self._multi_callable("stream_stream", args, kwargs)
 
     def _multi_callable(self, kind: str, args: tuple[Any, ...], kwargs: dict[str, Any]) -> MultiCallable:
@@ -52,6 +59,7 @@ class ReloadingTlsChannel:
         return call
 
     async def close(self) -> None:
+        """Close the current gRPC channel and any replaced channels that are still open."""
         for channel in self._channels:
             await channel.close()
 

@@ -1,7 +1,10 @@
-"""A service process from its first line to its last: start, one clear sentence when that fails, drain, stop.
+"""The lifecycle of a service process: startup, serving, graceful shutdown and exit codes.
 
-Once it serves it ends when it is asked to, and for what no loop can heal by trying again (see libs.runtime.background_tasks).
-Exit codes: 0 stopped as asked, 2 settings, 3 environment (a port, the database, its schema), 1 anything else.
+A running service stops only on a signal, or on an error that restarting a background task cannot fix (see
+`libs.runtime.background_tasks`). A startup failure is reported in one sentence. See ADR 13 and ADR 22.
+
+Exit codes: 0 for a requested shutdown, 2 for invalid settings, 3 for a problem in the environment (a port, the database
+or its schema), and 1 for anything else.
 """
 
 import asyncio
@@ -40,36 +43,41 @@ __all__ = ["BackgroundTask", "ServiceComponents", "ServiceDefinition", "main"]
 EXIT_FAILED = 1
 EXIT_SETTINGS = 2
 EXIT_ENVIRONMENT = 3
-# A request allocates a few hundred short-lived objects: at Python's default of 700 every other one would collect.
+# A request allocates a few hundred short-lived objects. At Python's default of 700, every second request would trigger
+# a garbage collection.
 GC_THRESHOLD = (50_000, 20, 20)
-# For callers who have connected to say what they want, before the port is left to another process.
+# The time for clients that have just connected to send their request during a port handover.
 HANDOVER_DELAY_SECONDS = 0.5
-# When callers have taken all the time that there was: for what is noted already and not yet written down.
+# The time left for flushing pending writes, even if requests in flight used up the whole drain period.
 DRAIN_SECONDS_MIN = 1.0
-# What a process may have open. Many systems give it 1,024 unless it asks; callers alone may have twice as many.
+# Many systems default to a soft limit of 1,024 open files. Client connections alone can need twice as many.
 OPEN_FILES_LIMIT = 4096
-# What no loop heals by trying again: an environment that somebody must change first, which the message asks for, and
-# memory that was refused, because anything may be half done then that a new process begins afresh.
+# Errors that restarting a task cannot fix. After `StartupError`, an operator must change the environment. After
+# `MemoryError`, any in-memory state may be inconsistent.
 FATAL_ERRORS = (StartupError, MemoryError)
 
 log = get_logger(__name__)
 
 S = TypeVar("S", bound=ServiceSettings)
 
-# Its exception is why the process cannot go on; its result, whether callers are given time to go elsewhere.
+# Completes when shutdown begins. The result says whether to apply the shutdown delay; an exception is a fatal error.
 ShutdownFuture = asyncio.Future[bool]
-# A server, and how it is told whether we serve.
+# A server, and the function that sets its health status.
 GrpcServer = tuple[grpc.aio.Server, Callable[[bool], Awaitable[None]]]
 
 
 @dataclass(frozen=True, slots=True)
 class ServiceComponents:
-    """What a built service consists of.
+    """The applications, gRPC servers, background tasks and shutdown hooks that make up a service.
 
-    `app` and `grpc` are for callers, `admin_app` and `admin_grpc` for operators, on ports of their own.
-    `loops` run until they are cancelled, and are started again when they end by themselves.
-    `release_waiters` is for callers who wait for something that may take longer than this process has. `drain` finishes what
-    was begun, after the entrances closed.
+    Attributes:
+        app: The public HTTP application.
+        admin_app: The HTTP application for operators, on its own port.
+        grpc: The gRPC server for clients and other services, if any.
+        admin_grpc: The gRPC server for operators, on its own port, if any.
+        background_tasks: Tasks that run until shutdown and are restarted if they stop.
+        release_waiters: Called at shutdown to wake long-polling requests, so that they do not delay it.
+        drain: Awaited in order after the servers have stopped, to finish work in flight.
     """
 
     app: FastAPI
@@ -86,7 +94,15 @@ ServiceFactory = Callable[[S], AbstractAsyncContextManager[ServiceComponents]]
 
 @dataclass(frozen=True, slots=True)
 class ServiceDefinition(Generic[S]):
-    """A service as its `main` describes it. `build` opens what the service needs and closes it again."""
+    """The description of a service that `main` needs to run it or migrate its database.
+
+    Attributes:
+        name: The service's name, as in `python -m services NAME`.
+        settings: The settings class.
+        migrations: The directory of database migrations.
+        build: Takes the settings and returns an async context manager that opens the service's resources, yields its
+            components and closes the resources.
+    """
 
     name: str
     settings: type[S]
@@ -94,14 +110,14 @@ class ServiceDefinition(Generic[S]):
     build: ServiceFactory[S]
 
     def __post_init__(self) -> None:
-        """Whoever runs a service's module by itself would else see it end at once, as if all were well."""
+        """Exit with a usage hint if the service's module is run directly, which would otherwise do nothing."""
         spec = getattr(sys.modules["__main__"], "__spec__", None)
         if spec is not None and spec.name == f"services.{self.name}.main":
-            sys.exit(f"{self.name} is started with `python -m services {self.name} [migrate]`")
+            sys.exit(f"start {self.name} with `python -m services {self.name} [migrate]`")
 
 
 def main(service: ServiceDefinition[S], arguments: Sequence[str]) -> int:
-    """Serves, or with the argument `migrate` brings the schema up to date; returns the exit code."""
+    """Run a service, or migrate its database if the argument is `migrate`, and return the exit code."""
     if arguments not in ([], ["migrate"]):
         return _report_error(f"usage: python -m services {service.name} [migrate]", EXIT_SETTINGS)
     try:
@@ -132,12 +148,11 @@ def _run(name: str, work: Callable[[], Awaitable[object]]) -> int:
         return _report_error(f"{name} cannot start: {error}", EXIT_ENVIRONMENT)
     except DockyardError as error:
         return _report_error(
-            f"{name} cannot start: {error.message}; check its database_url and that the server runs", EXIT_ENVIRONMENT
+            f"{name} cannot start: {error.message}; check its database_url and that the database is running",
+            EXIT_ENVIRONMENT,
         )
     except MemoryError:
-        return _report_error(
-            f"{name} cannot go on: it was refused memory; give it more, or less to do at once", EXIT_FAILED
-        )
+        return _report_error(f"{name} ran out of memory; raise its memory limit or reduce its concurrency", EXIT_FAILED)
     return 0
 
 
@@ -198,7 +213,7 @@ async def _serve_until_shutdown(
 
 @asynccontextmanager
 async def _task_group() -> AsyncIterator[asyncio.TaskGroup]:
-    """Open a task group that raises CannotStart unwrapped, so that it is reported in one sentence."""
+    """Open a task group that raises `StartupError` unwrapped, so that it is reported in one sentence."""
     try:
         async with asyncio.TaskGroup() as group:
             yield group
@@ -212,7 +227,7 @@ def _create_http_servers(
     sockets: Sequence[socket.socket],
     certificates: CertificateStore | None,
 ) -> Sequence[HttpServer]:
-    """Create the public and the admin server. The settings for proxies and browsers apply to the public one only."""
+    """Create the public and admin HTTP servers. Proxy and CORS settings apply to the first, mTLS to the second."""
     common = HttpOptions(settings.drain_seconds, settings.http_body_timeout_seconds)
     public = replace(
         common,
@@ -232,7 +247,11 @@ async def _delay_shutdown(
     sockets: Sequence[socket.socket],
     shutdown: ShutdownFuture,
 ) -> None:
-    """Serves callers until they have gone elsewhere; whoever is new goes there at once if another one listens here."""
+    """Fail the readiness check and keep serving for the shutdown delay, so that clients can move to another replica.
+
+    Shared ports are handed over to the next process first, unless a fatal error caused the shutdown. After SIGINT there
+    is no delay.
+    """
     for app in (components.app, components.admin_app):
         app.state.is_shutting_down = True
     failed = shutdown.exception() is not None
@@ -246,7 +265,7 @@ async def _delay_shutdown(
 
 
 async def _hand_over_ports(settings: ServiceSettings, sockets: Sequence[socket.socket]) -> None:
-    """Leave shared ports to the next process without resetting connections that are not accepted yet."""
+    """Hand shared ports over to the next process without resetting connections that are not yet accepted."""
     grpc_ports = [port for port in (settings.grpc_port, settings.admin_grpc_port) if port]
     for port in (settings.http_port, settings.admin_http_port, *grpc_ports):
         hand_over_port(port)
@@ -261,7 +280,7 @@ async def _hand_over_ports(settings: ServiceSettings, sockets: Sequence[socket.s
 async def _start_grpc_servers(
     settings: ServiceSettings, components: ServiceComponents, certificates: CertificateStore | None
 ) -> Sequence[GrpcServer]:
-    """Starts those that have a port."""
+    """Bind and start each of the service's gRPC servers that has a port configured, and return those servers."""
     started = []
     for grpc_server, port in ((components.grpc, settings.grpc_port), (components.admin_grpc, settings.admin_grpc_port)):
         if grpc_server is not None and port:
@@ -274,7 +293,10 @@ async def _start_grpc_servers(
 async def _drain(
     components: ServiceComponents, tasks: Collection["asyncio.Task[None]"], timeout_seconds: float
 ) -> None:
-    """Finishes what was begun. Loops that were told to end go first: what they note then is written down as well."""
+    """Wait for the cancelled background tasks, then run the service's drain hooks, all within the timeout.
+
+    The tasks go first, so that the hooks also flush what the tasks write while they stop.
+    """
     try:
         async with asyncio.timeout(timeout_seconds):
             if tasks:
@@ -282,22 +304,22 @@ async def _drain(
             for finish in components.drain:
                 await finish()
     except TimeoutError:
-        log.warning("stopped before everything begun was finished; it is durable and resumes at the next start")
+        log.warning("shutdown: drain timed out; unfinished work is durable and resumes at the next start")
 
 
 async def _supervise(name: str, task: BackgroundTask, shutdown: ShutdownFuture) -> None:
-    """Runs a loop until it is cancelled; what no loop can heal ends the process, as gently as a signal does."""
+    """Run a background task with restarts until it is cancelled. Start a graceful shutdown on a fatal error."""
     try:
         with use_context(UNTRACED):
             await SupervisedTask(name, task, SystemClock(), FATAL_ERRORS).run()
     except FATAL_ERRORS as error:
-        log.exception("the process cannot go on", extra={"task": name})
+        log.exception("background task failed with a fatal error; shutting down", extra={"task": name})
         if not shutdown.done():
             shutdown.set_exception(error)
 
 
 def _tune_gc() -> None:
-    """What exists now lives as long as the process: the collector need not look at it again, nor for the first time."""
+    """Exclude the objects created at startup from garbage collection, and make collections less frequent."""
     gc.freeze()
     gc.set_threshold(*GC_THRESHOLD)
 
@@ -311,9 +333,9 @@ def _raise_open_files_limit() -> None:
 
 @contextmanager
 def _handle_signals(shutdown: ShutdownFuture) -> Iterator[None]:
-    """The first SIGTERM or SIGINT stops gracefully, the second at once.
+    """Install signal handlers so that the first SIGTERM or SIGINT shuts down gracefully and the second exits at once.
 
-    After SIGTERM callers have time to go elsewhere. SIGINT is for when there is no other process to go to.
+    SIGTERM applies the shutdown delay, so that clients can move to another replica. SIGINT skips it.
     """
     loop = asyncio.get_running_loop()
 

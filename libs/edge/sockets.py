@@ -1,4 +1,4 @@
-"""The ports that a process listens on: taken when it starts, left to the next process before it stops."""
+"""Listening sockets: binding at startup, and handing shared ports over to the next process (ADR 22)."""
 
 import ctypes
 import os
@@ -14,11 +14,11 @@ import grpc
 from libs.edge.certificates import CertificateStore
 from libs.kernel.errors import StartupError
 
-# Callers that are not accepted yet; Linux has no more for each port unless it is told to (net.core.somaxconn).
+# The length of the accept queue. Linux caps it at `net.core.somaxconn`, which defaults to this value.
 HTTP_BACKLOG = 4096
 # Linux keeps a connection that sends nothing in the kernel for about this long (TCP_DEFER_ACCEPT).
 DEFER_ACCEPT_SECONDS = 10
-# What this process has open, on Linux and on macOS.
+# Lists this process's open file descriptors, on Linux and macOS.
 FD_DIRECTORY = Path("/dev/fd")
 # From socket(7); Python's socket module has no name for it.
 SO_ATTACH_REUSEPORT_CBPF = 51
@@ -27,9 +27,13 @@ CHOOSE_SECOND_LISTENER = struct.pack("HBBI", 0x06, 0, 0, 1)
 
 
 def bind_http(host: str, port: int, *, reuse_port: bool) -> socket.socket:
-    """A socket for a server over HTTP; callers that come before it serves wait in its queue. Raises CannotStart.
+    """Create and bind a non-blocking TCP socket for an HTTP server.
 
-    On a shared port they are another process's until then, so it does not listen yet.
+    Without `reuse_port`, the socket listens at once, so early clients wait in the accept queue. With it, the socket
+    does not listen yet, so the previous process keeps receiving connections until this server starts.
+
+    Raises:
+        StartupError: If the port cannot be bound.
     """
     listener = socket.socket(socket.AF_INET6 if ":" in host else socket.AF_INET)
     listener.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
@@ -44,14 +48,17 @@ def bind_http(host: str, port: int, *, reuse_port: bool) -> socket.socket:
     except OSError as error:
         listener.close()
         raise StartupError(
-            f"port {port} on {host} is not free ({error.strerror}); stop who uses it or choose another"
+            f"port {port} on {host} is not free ({error.strerror}); stop the process that uses it or choose another"
         ) from error
     listener.setblocking(False)
     return listener
 
 
 def disable_defer_accept(listener: socket.socket) -> None:
-    """From now on whoever connects reaches the process at once. When it stops listening, others are cut off."""
+    """Turn off `TCP_DEFER_ACCEPT` on a listener, so that new connections are accepted before they send data.
+
+    Connections that the kernel still holds back are reset when the listener closes.
+    """
     if hasattr(socket, "TCP_DEFER_ACCEPT"):
         listener.setsockopt(socket.IPPROTO_TCP, socket.TCP_DEFER_ACCEPT, 0)
 
@@ -72,7 +79,11 @@ def hand_over_port(port: int) -> None:
 
 
 def bind_grpc(server: grpc.aio.Server, host: str, port: int, certificates: CertificateStore | None) -> None:
-    """Raises CannotStart."""
+    """Bind a gRPC server to a port, with mTLS if certificates are given.
+
+    Raises:
+        StartupError: If the port cannot be bound.
+    """
     address = f"[{host}]:{port}" if ":" in host else f"{host}:{port}"
     try:
         if certificates is None:
@@ -82,14 +93,14 @@ def bind_grpc(server: grpc.aio.Server, host: str, port: int, certificates: Certi
     except RuntimeError:
         bound = 0
     if bound == 0:
-        raise StartupError(f"port {port} on {host} is not free; stop who uses it or choose another")
+        raise StartupError(f"port {port} on {host} is not free; stop the process that uses it or choose another")
 
 
 def stop_listening(port: int) -> None:
-    """Accepts nobody new on a port of ours, and leaves those alone who are connected.
+    """Stop accepting new connections on a port, and leave established connections open.
 
-    A server over gRPC has no word for this: it can only end its connections as well. So its socket is asked, which
-    Linux allows (elsewhere it goes on); the server notes that in the log.
+    A gRPC server has no API for this, so its listening socket is shut down directly, and gRPC logs an error. This works
+    only on Linux; elsewhere the port keeps accepting connections.
     """
     for listener in _find_listeners(port):
         with suppress(OSError):
@@ -98,7 +109,7 @@ def stop_listening(port: int) -> None:
 
 def _find_listeners(port: int) -> Iterator[socket.socket]:
     for path in [*FD_DIRECTORY.iterdir()]:
-        # Connections of gRPC's threads end while we look.
+        # gRPC's threads may close a descriptor during the scan.
         with suppress(OSError), socket.socket(fileno=os.dup(int(path.name))) as sock:
             if sock.getsockopt(socket.SOL_SOCKET, socket.SO_ACCEPTCONN) and sock.getsockname()[1] == port:
                 yield sock

@@ -1,0 +1,1 @@
+"""Event sourcing and CQRS on PostgreSQL: the event store, projections and read model rebuilds."""

@@ -1,4 +1,4 @@
-"""Events as JSON under a stable name, with upcasters for the shapes they had before."""
+"""JSON serialization of stored events, with upcasters that migrate old event schemas on read."""
 
 from collections.abc import Callable, Mapping
 from typing import Any, Generic, TypeVar
@@ -11,9 +11,12 @@ Upcaster = Callable[[dict[str, Any]], dict[str, Any]]
 
 
 class EventCodec(Generic[E]):
-    """Names for event classes, and their data as JSON.
+    """A serializer that converts domain events to and from a stable type name and a JSON payload.
 
-    An old shape is brought to today's by the upcasters of its name, in order, when it is read; nothing stored changes.
+    Args:
+        types: Maps each stored type name to its event class.
+        upcasters: Maps a type name to functions that convert older payloads to the current schema. They run in order on
+            every read; stored events are never modified.
     """
 
     def __init__(
@@ -28,11 +31,15 @@ class EventCodec(Generic[E]):
         assert not unknown, f"upcasters for unknown events: {sorted(unknown)}"
 
     def encode(self, event: E) -> tuple[str, bytes]:
-        """The event's name and its data."""
+        """Serialize a domain event to its type name and JSON payload."""
         return self._names[type(event)], self._encoder.encode(event)
 
     def decode(self, name: str, data: bytes | str) -> E:
-        """The event a name and data stand for; an unknown name is a bug and says so."""
+        """Deserialize a stored event from its type name and JSON payload, applying any upcasters first.
+
+        Raises:
+            KeyError: If the type name is not registered.
+        """
         upcasters = self._upcasters.get(name)
         if not upcasters:
             return self._decoders[name].decode(data)

@@ -1,34 +1,33 @@
-"""Where a reader of the event store is: the number of the newest event it has seen, and how far it may go.
+"""Global event positions, and the watermark up to which the event store can be read without missing an event.
 
-An event gets its number when it is written, not when it commits. A reader that remembered the highest number it saw
-would skip the event of a slower transaction for ever. So every writer says beforehand from where on it may still add
-something, and a reader goes no further than that: up to there all is *settled*.
+An event gets its position when it is inserted, not when it commits. A reader that only tracked the highest position
+it had seen would permanently skip the events of a slower transaction. Readers therefore stop at a watermark, called
+the *settled* position, at or below which no new event can appear (ADR 3):
 
-1.  Before a statement adds events, a trigger takes a shared advisory lock whose key is the sequence's newest number.
-    What the transaction adds afterwards has higher numbers. The lock ends with the transaction: after what it wrote
-    can be seen, or is given up. A prepared transaction keeps it.
-2.  A reader asks, in this order, for the sequence's newest number and for the smallest key that is locked. Settled is
-    the smaller of the two.
-3.  It reads events up to there, with a snapshot taken after that.
+1.  Before a statement inserts events, a trigger takes a shared advisory lock whose key is the sequence's last value.
+    The transaction's events all get higher positions. The lock is released after the transaction has committed or
+    rolled back. A prepared transaction keeps it.
+2.  A reader fetches the sequence's last value, and then the smallest locked key. The watermark is the smaller one.
+3.  The reader selects events up to the watermark, in a snapshot taken afterwards.
 
-Nothing is skipped: let an event's number be at most what is settled. It was drawn before the reader's first look, so
-its writer had its lock before that, under a key below the number. At the second look that lock was gone, or the key
-would bound what is settled; so its writer had ended, and the snapshot taken afterwards sees what it wrote.
+No event is skipped. A position at or below the watermark was allocated before the reader's first query, so its writer
+already held a lock with a lower key. That lock was released by the second query, or the watermark would be lower. The
+writer had therefore finished, and the later snapshot sees its committed events.
 
-Only writers of events take part. Whatever else is open in the database, for however long, holds no reader back.
+Only transactions that write events can hold back the watermark. Other long transactions do not delay readers.
 """
 
 from sqlalchemy import text
 
 from libs.kernel.errors import InvalidRequestError
 
-# Before the first event.
+# The position before the first event.
 START_POSITION = 0
-# Numbers have 48 bits; the 16 above them keep these advisory locks apart from all others.
+# An advisory lock key is a 16-bit tag followed by a 48-bit position. The tag prevents clashes with other locks.
 ADVISORY_LOCK_TAG = 0x4456
 POSITION_MAX = 2**48 - 1
 
-# The last number that was drawn, whoever drew it, and whether or not it is committed.
+# The last position allocated by any transaction, committed or not.
 LAST_POSITION_SQL = "coalesce(pg_sequence_last_value('events_sequence_seq'), 0)"
 SELECT_LAST_POSITION = text(f"SELECT {LAST_POSITION_SQL}")
 
@@ -46,7 +45,7 @@ POSITIONS_DDL = (
     CREATE TRIGGER events_are_announced BEFORE INSERT ON events
        FOR EACH STATEMENT EXECUTE FUNCTION announce_events()
     """,
-    # VOLATILE and two statements: each has a snapshot of its own, the second one a later one.
+    # VOLATILE gives each of the two statements its own snapshot, so the locks are read after the sequence.
     f"""
     CREATE FUNCTION settled_events(OUT settled bigint, OUT newest bigint) LANGUAGE plpgsql VOLATILE AS $$
     BEGIN
@@ -60,13 +59,17 @@ POSITIONS_DDL = (
     """,  # noqa: S608  (constants)
 )
 
-# Up to where nothing can appear any more, and the newest number. What is read up to there is read by a later
-# statement: this one's own snapshot may be too old for it.
+# Selects the watermark and the last allocated position. Read the events in a later statement, because this statement's
+# snapshot may be too old to include all events up to the watermark.
 SELECT_WATERMARK = text("SELECT settled, newest FROM settled_events()")
 
 
 def parse_position(value: str) -> int:
-    """Reads a position that a caller sends back; none is the beginning. Raises Invalid."""
+    """Parse an event store position sent by a client, treating an empty string as the start.
+
+    Raises:
+        InvalidRequestError: If the value is not a decimal number or is too long.
+    """
     if not value:
         return START_POSITION
     if not (value.isascii() and value.isdecimal() and len(value) <= len(str(POSITION_MAX))):
@@ -75,4 +78,7 @@ def parse_position(value: str) -> int:
 
 
 def invalid_position_error(value: object) -> InvalidRequestError:
-    return InvalidRequestError(f"{str(value)[:40]!r} is not a position we gave out", code="position-invalid")
+    """Build the error for an event store position that is malformed or was never issued."""
+    return InvalidRequestError(
+        f"{str(value)[:40]!r} is not a valid position; use one from an earlier response", code="position-invalid"
+    )

@@ -1,7 +1,8 @@
 """The read side of CQRS: a background projector that keeps a read model up to date with the event store.
 
 Commands append events (`libs.eventsourcing.store`), and queries read a separate table that is derived from them. The
-read model is eventually consistent. A client that needs to read its own write waits for that write's position.
+read model is eventually consistent. A client that needs to read its own write waits for that write's position. See
+docs/patterns.md.
 """
 
 import asyncio
@@ -20,23 +21,27 @@ from libs.telemetry import metrics, names
 from libs.telemetry.logs import get_logger
 from libs.telemetry.tracing import batch_context, restore_context, start_child_span, use_context
 
-# How long a projector sleeps when nobody nudges it: while something waits for a writer that may give up or for another
-# try, and when it is idle, or another one feeds the view.
+# The poll interval while events are pending (an uncommitted writer or a quarantined stream), and the interval while the
+# projector is idle or another replica updates the read model.
 POLL_INTERVAL_SECONDS = 0.25
 IDLE_POLL_INTERVAL_SECONDS = 2.0
 RETRY_DELAY_SECONDS = 1.0
-# How long events collect after a round, so that a view is fed a few dozen at a time; cut short by who waits. Nobody
-# else notices: a list is as old when it has been looked at.
+# Delay after each batch, so that a busy projector applies a few dozen events at a time. A request that waits for a
+# position ends the delay early.
 LINGER_SECONDS = 0.25
 
 log = get_logger(__name__)
 
 
 class Projector:
-    """Feeds one view; `run` until cancelled. Whatever fails delays a stream, or the view: an event is never skipped.
+    """A background task that applies new events from the event store to one read model.
 
-    Of several that feed the same view, the one that `leads` does it; the others look whether it does, and feed it for
-    their own readers.
+    A failure delays one stream or the whole projection, but no event is ever skipped. With several replicas, the leader
+    (`is_leader`) applies the events. Another replica does so only at startup, while one of its own requests waits for a
+    position, or if the checkpoint has not advanced since its last poll.
+
+    Attributes:
+        position: The read model's position in the event store, as last seen by this replica.
     """
 
     def __init__(
@@ -53,7 +58,7 @@ class Projector:
         self._is_leader = is_leader
         self._wakeup = asyncio.Event()
         self._urgent_wakeup = asyncio.Event()
-        # Readers who wait for a position.
+        # Number of requests that are waiting in `wait_for`.
         self._waiter_count = 0
         self._position_changed = asyncio.Condition()
         self._updater = ProjectionUpdater(database, name, _with_tracing(name, apply))
@@ -66,10 +71,11 @@ class Projector:
         )
 
     def wake(self) -> None:
-        """Something was committed: look soon."""
+        """Notify the projector that new events have been committed."""
         self._wakeup.set()
 
     async def run(self) -> None:
+        """Keep the read model up to date until the task is cancelled, retrying after any error."""
         failures = 0
         while True:
             try:
@@ -78,26 +84,27 @@ class Projector:
                 failures += 1
                 if failures == 1:
                     log.warning(
-                        "projection waits for its database", extra={"projection": self._name, "error": error.message}
+                        "projection cannot use its database; retrying",
+                        extra={"projection": self._name, "error": error.message},
                     )
-            except Exception:  # the outermost loop of a view: a bug in it must not take the writers along
+            except Exception:  # The outermost loop: a bug in a projection must not stop the write side.
                 failures += 1
                 if failures == 1:
                     log.exception(
-                        "projection stands still", extra={"projection": self._name, "position": self.position}
+                        "projection failed; retrying", extra={"projection": self._name, "position": self.position}
                     )
             else:
                 if failures:
-                    log.info("projection goes on", extra={"projection": self._name, "failures": failures})
+                    log.info("projection recovered", extra={"projection": self._name, "failures": failures})
                 failures = 0
                 await self._wait(linger=advanced)
                 continue
             await self._clock.sleep(RETRY_DELAY_SECONDS)
 
     async def step(self) -> bool:
-        """Applies the next events; False when there were none, or somebody else does it.
+        """Apply the next batch of events to the read model, and return whether this replica read any.
 
-        Raises what is not one stream's fault.
+        An error caused by one event quarantines its stream. All other errors propagate.
         """
         started_at = self._clock.monotonic()
         state = await self._load_state_if_advanced()
@@ -112,13 +119,13 @@ class Projector:
         return bool(page.events)
 
     def _should_apply(self) -> bool:
-        """Whether this process is to feed the view: for all, or for a reader of its own."""
+        """Return whether this replica should update the read model: it is the leader or has a waiting request."""
         return self._is_leader() or self._waiter_count > 0
 
     async def _load_state_if_advanced(self) -> tuple[EventPage, QuarantineStats] | None:
-        """How the view is, if somebody else has brought it further since this process saw it: then it need not.
+        """Return the projection's state if another replica has advanced it, or None if this one must apply events.
 
-        Who has just begun feeds it in any case: it may be able to do what others were not.
+        A newly started replica always applies events, because its code may handle events that the others could not.
         """
         if self._should_apply() or self.position == START_POSITION:
             return None
@@ -126,7 +133,11 @@ class Projector:
         return state if state[0].reached > self.position else None
 
     async def wait_for(self, position: int, timeout_seconds: float) -> bool:
-        """Whether the view reached the position within the time. Raises Invalid for one that nobody can have got."""
+        """Wait until the read model has reached an event store position, and return False on timeout.
+
+        Raises:
+            InvalidRequestError: If the position is beyond the last one allocated.
+        """
         if self.position >= position:
             return True
         async with self._database.read() as connection:
@@ -145,7 +156,10 @@ class Projector:
         return True
 
     async def _wait(self, linger: bool) -> None:
-        """Lingers after a round, then waits to be nudged; who waits for a position ends either."""
+        """Sleep until the projector should poll again, first letting events accumulate if `linger` is set.
+
+        A request that starts to wait for a position ends the sleep immediately.
+        """
         if not linger and not self._should_apply():
             await _wait_for_event(self._urgent_wakeup, IDLE_POLL_INTERVAL_SECONDS)
             self._urgent_wakeup.clear()
@@ -167,7 +181,7 @@ async def _wait_for_event(event: asyncio.Event, timeout_seconds: float) -> None:
 
 
 def _with_tracing(projection: str, apply: ProjectionHandler) -> ProjectionHandler:
-    """Wrap `apply` so that each event gets a span `project <type>` in the trace that recorded the event.
+    """Wrap a projection handler so that each event gets a `project <type>` span in its original trace.
 
     A batch that fails is applied again, so its spans are not exported.
     """

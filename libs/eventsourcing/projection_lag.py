@@ -1,20 +1,24 @@
-"""For how long a view has lacked something, and its reader been held back."""
+"""Measurement of how far a projection lags behind the event store, in seconds."""
 
 from libs.eventsourcing.position import START_POSITION
 from libs.eventsourcing.store import EventPage
 
 
 class LagTracker:
-    """Fed with each stretch that a reader got, and when it had begun to read; all times are of one monotonic clock."""
+    """A tracker of a projection's lag, and of how long an uncommitted event writer has blocked it.
+
+    All times are seconds on the same monotonic clock.
+    """
 
     def __init__(self, now: float) -> None:
         self._caught_up_at = now
-        # The newest event that there was at some moment: whoever has read it was complete at that moment.
+        # The last position at an earlier time. Once the projection reaches it, it is up to date as of that time.
         self._target_position, self._target_seen_at = START_POSITION, now
         self._watermark = START_POSITION
         self._blocked_since: float | None = None
 
     def record(self, started_at: float, page: EventPage) -> None:
+        """Update the projection's lag from a page of events whose read began at `started_at`."""
         if page.reached >= self._target_position:
             self._caught_up_at = self._target_seen_at
             self._target_position, self._target_seen_at = page.newest, started_at
@@ -27,9 +31,9 @@ class LagTracker:
         self._watermark = page.settled
 
     def lag_seconds(self, now: float) -> float:
-        """How long ago the reader last had everything that there was."""
+        """Return the seconds since the latest time as of which the projection has applied all events."""
         return now - self._caught_up_at
 
     def blocked_seconds(self, now: float) -> float:
-        """For how long one and the same unfinished writer has kept the reader from what is newer."""
+        """Return the seconds for which one uncommitted writer has held back the read watermark, or 0."""
         return 0.0 if self._blocked_since is None else now - self._blocked_since

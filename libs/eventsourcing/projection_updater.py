@@ -1,7 +1,8 @@
-"""A view is brought up to the events: what it shows and the position it has reached are one transaction.
+"""Transactional updates of a CQRS read model and its checkpoint, with quarantine for poison events.
 
-An event that a view cannot digest stops its own stream only. The stream is set aside, with whatever follows in it, and
-tried again: after a while, and by every process that starts, for that may know what the last one did not.
+The read model and its position in the event store are committed together. An event that cannot be applied blocks only
+its own stream, which is quarantined. Quarantined streams are retried with exponential backoff, and whenever a replica
+starts, because a new version may contain a fix. See docs/patterns.md.
 """
 
 from collections.abc import Awaitable, Callable, Collection, Sequence
@@ -40,19 +41,19 @@ PROJECTIONS_DDL = (
 
 # One transaction applies at most this many events.
 BATCH_SIZE_MAX = 500
-# A stream that was set aside is tried again after a second, then after twice as long each time.
+# Upper limit of a quarantined stream's retry delay, which starts at one second and doubles.
 RETRY_DELAY_SECONDS_MAX = 3600.0
-# Streams tried again in one transaction.
+# Maximum number of quarantined streams retried in one transaction.
 RETRY_BATCH_SIZE_MAX = 20
 REASON_LENGTH_MAX = 500
-# What is said of data that the server, or the driver before it, does not take; all else is not about one event.
+# The SQLSTATE classes for data exceptions and constraint violations. Only these can be caused by a single event.
 BAD_DATA_SQLSTATES = ("22", "23")
 
 log = get_logger(__name__)
 
 INSERT_CHECKPOINT = text("INSERT INTO projections (name, sequence) VALUES (:name, 0) ON CONFLICT DO NOTHING")
-# Where the view is, and the streams that it goes on without: how many, for how long the oldest one, and whether any is
-# due again. The lock keeps a second process from feeding the same view.
+# Selects the checkpoint and, for the quarantined streams, their count, the oldest age and whether a retry is due.
+# `LOCK_STATE` also locks the checkpoint, so that only one replica updates the read model at a time.
 STATE_SQL = """
     SELECT name, sequence, count, seconds, is_due
       FROM projections CROSS JOIN LATERAL (
@@ -84,19 +85,28 @@ QUARANTINE_STREAM = text(
     """
 ).bindparams(bindparam("seconds_max", RETRY_DELAY_SECONDS_MAX, type_=Double))
 SELECT_DUE = text(
-    "SELECT stream_id FROM quarantined_streams WHERE projection = :name AND retry_at <= now() ORDER BY retry_at LIMIT :limit"
+    """
+    SELECT stream_id FROM quarantined_streams WHERE projection = :name AND retry_at <= now()
+     ORDER BY retry_at LIMIT :limit
+    """
 )
 MARK_ALL_DUE = text("UPDATE quarantined_streams SET retry_at = now() WHERE projection = :name")
 RELEASE_STREAM = text("DELETE FROM quarantined_streams WHERE projection = :name AND stream_id = :stream_id")
 
-# Brings the view up to these events, in order, and leaves alone what it has already. Raises anything at all for an
-# event that it cannot digest.
+# Applies events to the read model in order. It must be idempotent, ignoring events that are already applied, and may
+# raise any exception for an event that it cannot apply.
 ProjectionHandler = Callable[[Connection, Sequence[RecordedEvent]], Awaitable[None]]
 
 
 @dataclass(frozen=True, slots=True)
 class QuarantineStats:
-    """Streams that a view goes on without."""
+    """Statistics on the event streams that a projection has quarantined because it could not apply them.
+
+    Attributes:
+        count: Number of quarantined streams.
+        oldest_age_seconds: Time since the earliest of them was quarantined.
+        is_due: True if at least one stream is due for a retry.
+    """
 
     count: int = 0
     oldest_age_seconds: float = 0.0
@@ -104,7 +114,10 @@ class QuarantineStats:
 
 
 class ProjectionUpdater:
-    """Feeds one view, a batch at a time. Whatever fails delays a stream, or the view: an event is never skipped."""
+    """An updater that applies batches of stored events to one read model and advances its checkpoint.
+
+    A failure delays one stream or the whole projection, but no event is ever skipped.
+    """
 
     def __init__(self, database: Database, name: str, apply: ProjectionHandler) -> None:
         self._database = database
@@ -113,14 +126,19 @@ class ProjectionUpdater:
         self._is_first_run = True
 
     async def load_state(self) -> tuple[EventPage, QuarantineStats]:
-        """How far the view is, whoever feeds it; who keeps him waiting is his to say."""
+        """Return the projection's checkpoint and quarantine statistics without applying any events.
+
+        The returned page is empty and never reports a blocking writer. The replica that applies events reports that.
+        """
         async with self._database.read() as connection:
             ((newest, _, position, *quarantine),) = await connection.execute(SELECT_STATE, {"names": [self._name]})
         return EventPage((), position, newest, newest), QuarantineStats(*quarantine)
 
     async def advance(self) -> tuple[EventPage, QuarantineStats]:
-        """Applies the next events, and tries what was set aside where that is due. Raises what is not one stream's
-        fault."""
+        """Apply the next batch of events to the read model, then retry the quarantined streams that are due.
+
+        An error caused by one event quarantines its stream. All other errors propagate.
+        """
         try:
             page, quarantine = await self._advance(self._apply)
         except DockyardError:
@@ -128,7 +146,7 @@ class ProjectionUpdater:
         except Exception as error:
             if not _is_poison_event_error(error):
                 raise
-            log.info("events could not be applied together; trying stream by stream", extra={"projection": self._name})
+            log.info("projection batch failed; applying each stream separately", extra={"projection": self._name})
             page, quarantine = await self._advance(self._apply_per_stream)
         self._is_first_run = False
         if quarantine.is_due:
@@ -136,7 +154,10 @@ class ProjectionUpdater:
         return page, quarantine
 
     async def advance_within(self, connection: Connection) -> EventPage:
-        """The same as a part of the caller's transaction, which must be able to wait for locks."""
+        """Apply the next batch of events to the read model inside the caller's transaction.
+
+        The transaction must be allowed to wait for locks. Quarantined streams are not retried.
+        """
         page, _ = await self._advance_in(connection, self._apply_per_stream)
         return page
 
@@ -169,12 +190,12 @@ class ProjectionUpdater:
         return position, QuarantineStats(*quarantine)
 
     async def _find_quarantined(self, connection: Connection, stream_ids: Collection[str]) -> Collection[str]:
-        """Those of these streams that are set aside."""
+        """Return those of the given event stream IDs that this projection has quarantined."""
         params = {"name": self._name, "stream_ids": list(stream_ids)}
         return set((await connection.execute(SELECT_QUARANTINED, params)).column())
 
     async def _apply_per_stream(self, connection: Connection, events: Sequence[RecordedEvent]) -> None:
-        """Stream by stream; one that cannot be applied is set aside."""
+        """Apply events to the read model one stream at a time, quarantining each stream that fails."""
         streams: dict[str, list[RecordedEvent]] = {}
         for event in events:
             streams.setdefault(event.stream_id, []).append(event)
@@ -182,7 +203,7 @@ class ProjectionUpdater:
             await self._apply_or_quarantine(connection, stream_id, stream_events)
 
     async def _retry_quarantined(self) -> None:
-        """Applies streams that were set aside, up to where the view is; from there on they go with it if they can."""
+        """Replay the due quarantined streams up to the projection's checkpoint, and release those that succeed."""
         async with self._database.transaction() as connection:
             position, _ = await self._lock_checkpoint(connection)
             due = (await connection.execute(SELECT_DUE, {"name": self._name, "limit": RETRY_BATCH_SIZE_MAX})).column()
@@ -191,19 +212,22 @@ class ProjectionUpdater:
                     connection, stream_id, [event for event in events if event.position <= position]
                 ):
                     await connection.execute(RELEASE_STREAM, {"name": self._name, "stream_id": stream_id})
-                    log.info("stream goes on", extra={"projection": self._name, "stream_id": stream_id})
+                    log.info(
+                        "projection released a quarantined stream",
+                        extra={"projection": self._name, "stream_id": stream_id},
+                    )
 
     async def _apply_or_quarantine(
         self, connection: Connection, stream_id: str, events: Sequence[RecordedEvent]
     ) -> bool:
-        """Whether these events of one stream could be applied; it is set aside if not."""
+        """Apply one stream's events to the read model, or quarantine the stream and return False on failure."""
         try:
             async with connection.savepoint():
                 await self._apply(connection, events)
         except Exception as error:
             if not _is_poison_event_error(error):
                 raise
-            log.exception("stream set aside", extra={"projection": self._name, "stream_id": stream_id})
+            log.exception("projection quarantined a stream", extra={"projection": self._name, "stream_id": stream_id})
             reason = f"{type(error).__name__}: {error}"[:REASON_LENGTH_MAX]
             await connection.execute(QUARANTINE_STREAM, {"name": self._name, "stream_id": stream_id, "reason": reason})
             return False
@@ -211,7 +235,10 @@ class ProjectionUpdater:
 
 
 def _is_poison_event_error(error: Exception) -> bool:
-    """Whether it can be one event's fault: a bug or its data, not a database that is away, busy or of another shape."""
+    """Return whether an error may be caused by one event, through invalid data or a bug in the handler.
+
+    Database outages, lock timeouts and schema mismatches do not count.
+    """
     if isinstance(error, DATABASE_ERRORS):
         return sqlstate(error).startswith(BAD_DATA_SQLSTATES)
     return not isinstance(error, DockyardError)

@@ -1,15 +1,15 @@
-"""A read model is built anew beside the one that serves, and takes its place in one transaction.
+"""Online rebuild of a CQRS read model: events are replayed into a new table that then replaces the live one.
 
-What a rebuild needs is in a schema of its own: an empty table like the one that serves, and how far it is. Connections
-that look for tables there first feed it with the code that feeds the other one; events they find where they always are.
+The rebuild uses a separate schema with an empty copy of the table and its own checkpoint. That schema comes first in
+the connection's search path, so the ordinary projection handler fills the copy and still finds the event store.
 
-1.  The schema is made.
-2.  Its view is fed, batch by batch, until it lacks no event that has settled.
-3.  In one transaction the serving view stands still, the new one catches up with it, and its table and its position
-    take the place of the others. The schema goes.
+1.  Create the schema.
+2.  Apply events in batches until the copy has reached the watermark.
+3.  In one transaction: lock the live checkpoint, catch up with it, swap the table and the checkpoint, and drop the
+    schema.
 
-Before the third step is committed nobody sees anything of it. Whoever is killed leaves the schema, and whoever comes
-next goes on there.
+Queries see no change until step 3 commits. After a crash the schema remains, and the next run resumes from it. See
+ADR 27.
 """
 
 from collections.abc import AsyncIterator
@@ -34,11 +34,11 @@ from libs.runtime.failpoints import declare, failpoint
 from libs.telemetry.logs import get_logger
 
 SCHEMA = "rebuilding"
-# One call feeds for about so long, and whoever asked calls again.
+# Approximate duration of one catch-up phase. The client repeats its call until the rebuild is done.
 TIME_SLICE_SECONDS = 1.0
-# A run of which nothing was heard for so long is over, and another one may go on with its work.
+# A run that has not been resumed for this long has expired, and another run may take over its work.
 RUN_TIMEOUT_SECONDS = 10.0
-# Readers wait for the tables to change places no longer than this, each time that it is tried.
+# Lock timeout of each attempt to swap the tables. It limits how long queries queue behind the swap.
 SWAP_LOCK_TIMEOUT_MS = 50
 
 AFTER_START, AFTER_BATCH, BEFORE_SWAP, AFTER_SWAP = (
@@ -48,15 +48,15 @@ declare(AFTER_START, AFTER_BATCH, BEFORE_SWAP, AFTER_SWAP)
 
 log = get_logger(__name__)
 
-# Holds the serving view where it is until the transaction ends; of two that begin a rebuild, one is the first.
+# Locks the live checkpoint until the transaction ends. This pauses the projector and serializes concurrent rebuilds.
 LOCK_LIVE_CHECKPOINT = text(
     """
     INSERT INTO public.projections AS serving (name, sequence) VALUES (:view, 0)
     ON CONFLICT (name) DO UPDATE SET sequence = serving.sequence
     """
 )
-# What makes an empty table like the one that serves, in the order in which it is to be run: with its storage, its keys
-# and indexes under their names, and for whom it may be read.
+# Generates the statements, in execution order, that create an empty copy of the live table with the same storage
+# options, constraints, index names and grants.
 SELECT_COPY_DDL = text(
     """
     WITH serving AS (
@@ -88,7 +88,7 @@ SELECT_COLUMNS = text(
      WHERE attrelid = to_regclass('public.' || quote_ident(:view)) AND attnum > 0 AND NOT attisdropped
     """
 )
-# Beside the view's copy: how far it is, which streams it goes on without, and who builds it.
+# The rebuild's own checkpoint and quarantine, and a record of the run that owns it.
 CREATE_SCHEMA_DDL = (
     f"CREATE SCHEMA {SCHEMA}",
     f"CREATE TABLE {SCHEMA}.projections (LIKE public.projections INCLUDING ALL)",
@@ -104,10 +104,10 @@ SELECT_RUN = text(
 ).bindparams(bindparam("silent_seconds_max", RUN_TIMEOUT_SECONDS, type_=Double))
 INSERT_RUN = text("INSERT INTO runs (view, run, last_progress_at, shape) VALUES (:view, :run, now(), :shape)")
 RESUME_RUN = text("UPDATE runs SET run = :run, last_progress_at = now()")
-# Which run has built the table that serves.
+# The live table's comment holds the ID of the run that built it.
 SELECT_BUILT_BY = text("SELECT obj_description(to_regclass('public.' || quote_ident(:view)), 'pg_class')")
 
-# The position only goes forward: who was told one reads at least that much.
+# The checkpoint never moves backwards, which preserves read-your-writes consistency.
 COPY_CHECKPOINT = text(
     """
     INSERT INTO public.projections AS serving (name, sequence) SELECT name, sequence FROM projections
@@ -116,7 +116,7 @@ COPY_CHECKPOINT = text(
 )
 DELETE_QUARANTINE = text("DELETE FROM public.quarantined_streams WHERE projection = :view")
 COPY_QUARANTINE = text("INSERT INTO public.quarantined_streams SELECT * FROM quarantined_streams")
-# Of the new view while it is being built, and of the one that serves when no schema comes before it.
+# Reads the rebuild's progress, or that of the live read model once the rebuild schema has been dropped.
 SELECT_PROGRESS = text(
     """
     SELECT sequence, coalesce(pg_sequence_last_value('events_sequence_seq'), 0),
@@ -128,9 +128,13 @@ SELECT_PROGRESS = text(
 
 @dataclass(frozen=True, slots=True)
 class RebuildProgress:
-    """How far a rebuild is: at event number `position` of `newest`, without `quarantined_streams` that it could not read.
+    """The progress of a read model rebuild.
 
-    Once it `is_done` the new view serves.
+    Attributes:
+        is_done: True once the rebuilt table has replaced the live one.
+        position: The event store position that the rebuilt table has reached.
+        newest: The last position in the event store.
+        quarantined_streams: Number of streams whose events could not be applied.
     """
 
     is_done: bool
@@ -140,9 +144,10 @@ class RebuildProgress:
 
 
 class ProjectionRebuilder:
-    """Builds one view anew, for about a second at a time, whoever calls and in whichever process.
+    """A resumable job that rebuilds one read model from the event store while the old one serves queries.
 
-    The view is one table of its name. It takes a connection of its own, so that customers miss none.
+    Each call works for about a second, and any replica can continue the work. The read model must be a single table
+    named after the projection. The rebuild opens its own connection, so it takes none from the request pool.
     """
 
     def __init__(self, url: str, projection: str, apply: ProjectionHandler, clock: Clock) -> None:
@@ -152,28 +157,36 @@ class ProjectionRebuilder:
         self._clock = clock
 
     async def resume(self, key: str) -> RebuildProgress:
-        """Goes on with the run of this key, begins it, or takes over the work of one that is over.
+        """Start or continue the read model rebuild identified by an idempotency key, and return its progress.
 
-        Raises Conflict while another run is at it.
+        Call repeatedly with the same key until `is_done` is true. The work of an expired run is taken over.
+
+        Raises:
+            ConflictError: If another run is active, or a dependent object or missing privilege prevents the rebuild.
         """
-        # A table's comment takes no parameters: this is harmless in it, whatever the key is.
+        # COMMENT ON TABLE accepts no bind parameters. A hex digest is safe to interpolate, whatever the key is.
         run_id = sha256(key.encode()).hexdigest()
         async with self._open_database() as database:
             try:
                 is_done = await self._claim(database, run_id) or await self._build(database, run_id)
             except (InvalidSchemaNameError, UndefinedTableError):
-                # Another request of this run has finished meanwhile: the next one says so.
+                # A concurrent request with the same key has finished the rebuild. The next call reports that.
                 is_done = False
             except (DependentObjectsStillExistError, InsufficientPrivilegeError) as error:
                 detail = " ".join(filter(None, (error.args[0], error.detail)))
-                raise ConflictError(f"the database does not allow it: {detail}", code="rebuild-not-allowed") from error
+                raise ConflictError(
+                    f"the database rejected the rebuild: {detail}", code="rebuild-not-allowed"
+                ) from error
             async with database.read() as connection:
                 return RebuildProgress(
                     is_done, *(await connection.execute(SELECT_PROGRESS, {"view": self._projection})).one()
                 )
 
     async def _claim(self, database: Database, run_id: str) -> bool:
-        """Whether this run has built already what serves; else its work is there, and nobody else's for a while."""
+        """Claim the read model rebuild for this run, and return True if the run has already completed.
+
+        Creates the rebuild schema if it is missing or outdated.
+        """
         async with database.transaction() as connection:
             await connection.execute(LOCK_LIVE_CHECKPOINT, {"view": self._projection})
             if await connection.scalar(SELECT_BUILT_BY, {"view": self._projection}) == run_id:
@@ -190,13 +203,14 @@ class ProjectionRebuilder:
             )
             if existing and existing.run != run_id and not existing.is_expired:
                 raise ConflictError(
-                    f"another run rebuilds {existing.view}; if it has ended, come back in {RUN_TIMEOUT_SECONDS:.0f} s",
+                    f"another rebuild of {existing.view} is running; "
+                    f"if it has stopped, retry in {RUN_TIMEOUT_SECONDS:.0f} s",
                     code="rebuild-running",
                 )
             if existing and {"view": existing.view, "shape": existing.shape} == expected:
                 await connection.execute(RESUME_RUN, {"run": run_id})
                 return False
-            # Nothing is there, or it has not the shape any more that the serving table has.
+            # There is no rebuild to resume, or the live table's definition has changed since it started.
             for command in (*([DROP_SCHEMA] if existing else []), *CREATE_SCHEMA_DDL, *commands):
                 await connection.run(command)
             await connection.execute(INSERT_RUN, {**expected, "run": run_id})
@@ -204,12 +218,12 @@ class ProjectionRebuilder:
         return False
 
     async def _build(self, database: Database, run_id: str) -> bool:
-        """Feeds the new view for a while. Whether it serves now."""
+        """Replay events into the new read model for a limited time, and return whether it has gone live."""
         updater = ProjectionUpdater(database, self._projection, self._apply)
         if not await self._catch_up(updater):
             return False
         async with database.read() as connection:
-            # Its first readers would be planned for an empty table.
+            # Without statistics, the first queries would be planned for an empty table.
             await connection.run(f"ANALYZE {SCHEMA}.{self._projection}")
         if not await self._catch_up(updater):
             return False
@@ -217,13 +231,13 @@ class ProjectionRebuilder:
             async with database.transaction() as connection:
                 is_done = await self._swap_tables(connection, updater, run_id)
         except LockTimeoutError:
-            log.info("a rebuilt view waits for those who read the old one", extra={"projection": self._projection})
+            log.info("rebuild timed out waiting for a lock to swap tables", extra={"projection": self._projection})
             return False
         failpoint(AFTER_SWAP)
         return is_done
 
     async def _catch_up(self, updater: ProjectionUpdater) -> bool:
-        """Whether the new view has every event that has settled, before the time is over."""
+        """Apply events to the new read model, and return whether it reached the watermark within the time slice."""
         deadline = self._clock.monotonic() + TIME_SLICE_SECONDS
         while self._clock.monotonic() < deadline:
             page, _ = await updater.advance()
@@ -233,7 +247,11 @@ class ProjectionRebuilder:
         return False
 
     async def _swap_tables(self, connection: Connection, updater: ProjectionUpdater, run_id: str) -> bool:
-        """Whether it was as far as the serving view, and has taken its place. Raises Locked while that is read."""
+        """Replace the live read model table with the rebuilt one, or return False if the rebuilt one still lags.
+
+        Raises:
+            LockTimeoutError: If running queries hold a lock on the live table.
+        """
         await connection.execute(LOCK_LIVE_CHECKPOINT, {"view": self._projection})
         await updater.advance_within(connection)
         if not await connection.count(COPY_CHECKPOINT):
@@ -241,7 +259,7 @@ class ProjectionRebuilder:
         await connection.execute(DELETE_QUARANTINE, {"view": self._projection})
         await connection.execute(COPY_QUARANTINE)
         for command in (
-            # Whoever vacuums the new table gives way to this after a second.
+            # Lock before the timeout is shortened: autovacuum takes a second to yield the new table.
             f"LOCK TABLE {SCHEMA}.{self._projection}",
             f"SET LOCAL lock_timeout = {SWAP_LOCK_TIMEOUT_MS}",
             f"DROP TABLE public.{self._projection}",

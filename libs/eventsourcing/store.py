@@ -1,7 +1,7 @@
 """The PostgreSQL event store for event sourcing, and the write side of CQRS.
 
 An aggregate is stored as a stream of events. Each append states the version it expects (optimistic concurrency
-control). Projections read all streams in one global order that never skips a committed event.
+control). Projections read all streams in one global order that never skips a committed event. See docs/patterns.md.
 """
 
 from collections.abc import Collection, Iterable, Mapping, Sequence
@@ -37,9 +37,9 @@ EVENTS_DDL = (
     *POSITIONS_DDL,
 )
 
-# Moves each stream from its expected version on and adds its events; a stream that is elsewhere by now adds nothing
-# and is missing from the answer. Streams are taken in order of their ids, so two batches never wait in a circle. An
-# event gets its number while its stream is locked: versions and numbers agree.
+# Advances each stream from its expected version and inserts its events. A stream at another version gets no events and
+# is omitted from the result. Streams are locked in ID order to prevent deadlocks. An event gets its position while its
+# stream is locked, so positions increase with versions.
 APPEND = text(
     """
     WITH asked AS (
@@ -78,17 +78,17 @@ APPEND = text(
 
 _COLUMNS = "SELECT sequence, stream_id, version, type, data::text, traceparent, recorded_at FROM events"
 
-# Whole streams, oldest event first.
+# Selects complete streams, oldest event first.
 LOAD = text(_COLUMNS + " WHERE stream_id = ANY(:stream_ids) ORDER BY stream_id, version").bindparams(
     *text_arrays("stream_ids")
 )
 
-# What lies between two positions, in order. The upper one is settled, and was so before this statement began.
+# Selects the events between two positions, in order. `settled` must be a watermark read by an earlier statement.
 READ_BETWEEN = text(_COLUMNS + " WHERE sequence > :after AND sequence <= :settled ORDER BY sequence LIMIT :limit")
 
 
 class NewEvent(msgspec.Struct, frozen=True):
-    """An event to store: its name, its data as JSON, when it happened, and the trace it happened in."""
+    """An event to append to the event store, with its type name, JSON payload, time and trace context."""
 
     type: str
     data: bytes
@@ -97,7 +97,7 @@ class NewEvent(msgspec.Struct, frozen=True):
 
 
 class AppendRequest(msgspec.Struct, frozen=True):
-    """Events for one stream that must be at `expected_version` now; 0 means it does not exist yet."""
+    """A request to append events to one stream if it is at `expected_version`, which is 0 for a new stream."""
 
     stream_id: str
     expected_version: int
@@ -105,18 +105,20 @@ class AppendRequest(msgspec.Struct, frozen=True):
 
 
 class AppendResult(msgspec.Struct, frozen=True):
+    """The result of a successful append: the stream's new version and the global position of its last event."""
+
     version: int
     position: int
 
 
 class VersionConflict(msgspec.Struct, frozen=True):
-    """The stream was not where it was expected; nothing was added to it."""
+    """The result of an append that stored nothing because the stream was not at the expected version."""
 
     stream_id: str
 
 
 class RecordedEvent(msgspec.Struct, frozen=True):
-    """A stored event; `position` is its number among all events."""
+    """An event read from the event store, with its global `position` and its `version` within its stream."""
 
     position: int
     stream_id: str
@@ -128,9 +130,13 @@ class RecordedEvent(msgspec.Struct, frozen=True):
 
 
 class EventPage(msgspec.Struct, frozen=True):
-    """Every event after one position and up to `reached`, in order.
+    """A batch of consecutive events from the event store, with the positions that show the reader's progress.
 
-    Up to `settled` nothing new can appear any more; above it, and up to `newest`, somebody is still writing.
+    Attributes:
+        events: All events after the requested position and up to `reached`, in order.
+        reached: The position from which to continue reading.
+        settled: The watermark. No new event can appear at or below it.
+        newest: The last allocated position. Events above `settled` may still be uncommitted.
     """
 
     events: Sequence[RecordedEvent]
@@ -140,21 +146,31 @@ class EventPage(msgspec.Struct, frozen=True):
 
 
 class PostgresEventStore:
-    """The event store inside the caller's transaction."""
+    """An append-only event store in PostgreSQL that runs inside the caller's transaction."""
 
     def __init__(self, connection: Connection) -> None:
         self._connection = connection
 
     async def append(self, appends: Sequence[AppendRequest]) -> Sequence[AppendResult | VersionConflict]:
+        """Append events to several streams, each only if it is at its expected version.
+
+        Each request must name a different stream and contain at least one event.
+
+        Returns:
+            One result per request, in order. A `VersionConflict` does not affect the other requests.
+        """
         if not appends:
             return []
-        assert len({append.stream_id for append in appends}) == len(appends), "a stream appears twice in one append"
-        assert all(append.events for append in appends), "an append without events"
+        assert len({append.stream_id for append in appends}) == len(appends), (
+            "each stream may appear only once per append"
+        )
+        assert all(append.events for append in appends), "each append request needs at least one event"
         rows = await self._connection.execute(APPEND, _append_columns(appends))
         positions = {row[0]: row[1] for row in rows}
         return [_to_append_result(append, positions) for append in appends]
 
     async def load(self, stream_ids: Collection[str]) -> Mapping[str, Sequence[RecordedEvent]]:
+        """Return all events of each given stream, oldest first, omitting streams that do not exist."""
         streams: dict[str, list[RecordedEvent]] = {}
         if stream_ids:
             for event in _to_events(await self._connection.execute(LOAD, {"stream_ids": list(stream_ids)})):
@@ -162,6 +178,7 @@ class PostgresEventStore:
         return streams
 
     async def read_after(self, position: int, limit: int) -> EventPage:
+        """Return up to `limit` events of all streams after a global position, stopping at the watermark."""
         watermark, last_position = (await self._connection.execute(SELECT_WATERMARK)).one()
         if watermark <= position:
             return EventPage([], position, watermark, last_position)
@@ -170,6 +187,7 @@ class PostgresEventStore:
         return EventPage(events, events[-1].position if len(events) == limit else watermark, watermark, last_position)
 
     async def get_last_position(self) -> int:
+        """Return the last position allocated in the event store, even if its event is not yet committed."""
         return int(await self._connection.scalar(SELECT_LAST_POSITION) or 0)
 
 

@@ -1,0 +1,1 @@
+"""Basic types without I/O that all other code can use: errors, ids, money and field validation."""

@@ -1,20 +1,21 @@
-"""The errors of Dockyard: each says what the caller may do next.
+"""Dockyard's exception hierarchy, in which the class of an error tells the caller what it may do next.
 
     DockyardError
-    ├── Invalid        the request is malformed: correct it
-    ├── NotFound       there is no such thing: do not repeat
-    ├── Conflict       the state does not allow it now: read again, then decide
-    │   └── StillRunning   the same request is being worked on: ask again later
-    ├── Mismatch       the key was used before with another request: use a new key
-    ├── Refused        the answer is no and stays no: give up, undo what was done
-    │   └── TransactionExpiredError   too old to run; an earlier attempt may have run: give up
-    ├── Unavailable    nothing happened: retry
-    │   ├── Overloaded     nothing happened, too much work is waiting: retry after `retry_after_seconds`
-    │   │   └── RateLimitedError  nothing happened, the client is over its quota: retry after `retry_after_seconds`
-    │   └── Locked         nothing happened, somebody else keeps a row that is needed: wait for it, then retry
-    └── InDoubt        it may have happened: ask, or retry under the same key
+    ├── InvalidRequestError              The request is malformed. Correct it.
+    ├── NotFoundError                    The resource does not exist. Do not retry.
+    ├── ConflictError                    The current state forbids the request. Read the state again.
+    │   └── RequestInProgressError       The same request is still being processed. Retry later.
+    ├── IdempotencyKeyReusedError        The key was used for a different request. Use a new key.
+    ├── RejectedError                    A final rejection. Do not retry; compensate earlier steps.
+    │   └── TransactionExpiredError      Too old to run, but an earlier attempt may have run. Do not retry.
+    ├── UnavailableError                 The request had no effect. Retry.
+    │   ├── OverloadedError              Too much work is queued. Retry after `retry_after_seconds`.
+    │   │   └── RateLimitedError         The client is over its rate limit. Retry after `retry_after_seconds`.
+    │   └── LockTimeoutError             Another transaction holds a lock. Retry when it is released.
+    └── InDoubtError                     The outcome is unknown. Query it, or retry with the same idempotency key.
 
-The edges map the tree to HTTP and to gRPC, each by one table; a test proves both tables total.
+`libs.edge` maps these classes to HTTP and gRPC status codes, with one table for each protocol. A test checks that both
+tables cover every class. See docs/patterns.md.
 """
 
 import math
@@ -26,7 +27,14 @@ _NO_DETAILS: Mapping[str, str] = MappingProxyType({})
 
 
 class DockyardError(Exception):
-    """What went wrong, as a stable kebab-case `code`, a sentence for people, and details for programs."""
+    """Base class of the errors that a service reports to its callers.
+
+    Attributes:
+        message: A human-readable description.
+        code: A stable kebab-case identifier. Defaults to the class's `default_code`.
+        details: Machine-readable key-value pairs.
+        retry_after_seconds: How long the caller should wait before a retry, or None if unspecified.
+    """
 
     default_code: ClassVar[str] = "internal"
 
@@ -49,7 +57,11 @@ class DockyardError(Exception):
 
 
 class InvalidRequestError(DockyardError):
-    """`fields` says of each field that is wrong, by its path ("lines.0.sku"), what it has to be."""
+    """A malformed request, which the client must correct before sending it again.
+
+    Attributes:
+        fields: Maps the path of each invalid field, such as "lines.0.sku", to the requirement that it violates.
+    """
 
     default_code = "invalid-request"
 
@@ -59,78 +71,106 @@ class InvalidRequestError(DockyardError):
 
 
 class NotFoundError(DockyardError):
+    """A request for a resource that does not exist. The caller should not retry."""
+
     default_code = "not-found"
 
 
 class ConflictError(DockyardError):
+    """A request that the resource's current state does not allow. The caller should read the state again."""
+
     default_code = "conflict"
 
 
 class RequestInProgressError(ConflictError):
+    """A duplicate of a request that is still being processed. The caller should retry later."""
+
     default_code = "request-in-progress"
 
 
-# What a caller waits who was not told how long, where asking again is what helps.
+# The delay for a retryable error that does not specify its own.
 DEFAULT_RETRY_AFTER_SECONDS = 1.0
 
 
 def get_retry_after(error: DockyardError) -> float | None:
-    """When to ask again, in seconds; None where that is no use, or may do it twice."""
+    """Return the number of seconds that a caller should wait before it retries after this error.
+
+    An error's own `retry_after_seconds` takes precedence. Without it, errors that are safe to retry get the default
+    delay, and all others get None.
+    """
     if error.retry_after_seconds is None and isinstance(error, UnavailableError | RequestInProgressError):
         return DEFAULT_RETRY_AFTER_SECONDS
     return error.retry_after_seconds
 
 
 def ceil_ms(seconds: float) -> int:
-    """For those who count whole milliseconds: to come back in a moment is not the same as not to come back."""
+    """Convert seconds to whole milliseconds, rounding up so that a short retry delay never becomes 0."""
     return math.ceil(seconds * 1000)
 
 
 class IdempotencyKeyReusedError(DockyardError):
+    """An idempotency key that was already used for a different request. The client must use a new key."""
+
     default_code = "idempotency-key-reused"
 
 
 class RejectedError(DockyardError):
+    """A final business rejection, such as a declined card. A retry would be rejected too."""
+
     default_code = "rejected"
 
 
 class TransactionExpiredError(RejectedError):
-    """The participant may have purged this transaction's idempotency records, so it cannot tell if the action ran."""
+    """A command for a transaction that is older than the participant's retention period.
+
+    The participant may have purged the idempotency records, so it cannot determine whether the action already ran.
+    """
 
     default_code = "transaction-expired"
 
 
 class UnavailableError(DockyardError):
+    """A temporary failure in which the request had no effect, so it is safe to retry."""
+
     default_code = "unavailable"
 
 
 class OverloadedError(UnavailableError):
+    """A request that was shed because too much work is queued. It had no effect and can be retried later."""
+
     default_code = "overloaded"
 
 
 class RateLimitedError(OverloadedError):
-    """The client exceeded its rate limit. `details` holds the `RateLimit` response headers."""
+    """A request from a client that exceeded its rate limit. `details` holds the `RateLimit` headers."""
 
     default_code = "rate-limited"
 
 
 class LockTimeoutError(UnavailableError):
+    """A database lock that was not granted in time. The request had no effect and can be retried."""
+
     default_code = "database-busy"
 
     @classmethod
     def for_row(cls, row: str) -> "LockTimeoutError":
-        """Somebody else keeps this row: those who want the same can wait for it together."""
-        return cls(f"somebody else keeps {row}", details={"row": row})
+        """Create a lock error that names the locked row, so that requests for that row can wait together."""
+        return cls(f"{row} is locked by another transaction; retry", details={"row": row})
 
     @property
     def row(self) -> str:
-        """What is waited for; "" where nobody knows."""
+        """The name of the locked database row, or an empty string if it is unknown."""
         return self.details.get("row", "")
 
 
 class InDoubtError(DockyardError):
+    """A failure after which it is unknown whether the request took effect, such as a lost response.
+
+    The caller should query the outcome, or retry with the same idempotency key.
+    """
+
     default_code = "in-doubt"
 
 
 class StartupError(Exception):
-    """No answer to any caller: the environment does not let this process start. The message says what to do."""
+    """A problem in the environment that prevents the process from starting. The message explains the fix."""

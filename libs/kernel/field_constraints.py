@@ -1,6 +1,6 @@
-"""What a text that comes from outside may be, by the name of its field: one table for every protocol and service.
+"""Validation rules for request fields, looked up by field name and shared by all protocols and services.
 
-Texts for people take any script, with what joins its letters, and no control characters; names for programs take ASCII.
+Free text may use any script, including joiner characters, but no control characters. Identifiers are ASCII. See ADR 14.
 """
 
 import re
@@ -13,9 +13,12 @@ from libs.kernel.errors import InvalidRequestError
 
 @dataclass(frozen=True, slots=True)
 class StringConstraint:
-    """At least one letter, at most `max_length`, all of them as in `pattern`; `says` tells people what that is.
+    """A validation rule for a non-empty string field: a maximum length and a regular expression.
 
-    The pattern means the same to Python, to pydantic and to JSON Schema.
+    Attributes:
+        max_length: The maximum number of characters.
+        pattern: Must match the whole value, and must mean the same in Python, pydantic and JSON Schema.
+        description: The allowed characters in words, for error messages.
     """
 
     max_length: int
@@ -27,19 +30,21 @@ class StringConstraint:
         object.__setattr__(self, "_regex", re.compile(self.pattern))
 
     def is_valid(self, value: str) -> bool:
+        """Return True if the string is within the length limit and matches the pattern."""
         return len(value) <= self.max_length and self._regex.fullmatch(value) is not None
 
     @property
     def requirement(self) -> str:
-        return f"has 1 to {self.max_length} characters: {self.description}"
+        """The validation rule as a phrase that follows the field's name in an error message."""
+        return f"must have 1 to {self.max_length} characters: {self.description}"
 
 
-# One of them at least is more than a space.
+# No control characters, and at least one character that is not whitespace.
 _PRINTABLE_PATTERN = r"^[^\x00-\x1f\x7f-\x9f]*[^\s\x00-\x1f\x7f-\x9f][^\x00-\x1f\x7f-\x9f]*$"
 
 
 def _free_text(max_length: int) -> StringConstraint:
-    return StringConstraint(max_length, _PRINTABLE_PATTERN, "any that can be read")
+    return StringConstraint(max_length, _PRINTABLE_PATTERN, "printable text that is not blank")
 
 
 def _identifier(max_length: int) -> StringConstraint:
@@ -54,22 +59,22 @@ FIELD_CONSTRAINTS: Mapping[str, StringConstraint] = {
     **dict.fromkeys(("customer_id", "account_id", "carrier_id", "card_token", "sku", "skus"), _identifier(64)),
     **dict.fromkeys(("order_id", "payment_id", "shipment_id"), _identifier(64)),
     **dict.fromkeys(("coordination", "state", "step"), _identifier(100)),
-    # Also those that are named after an Idempotency-Key, or after the order they belong to.
+    # Long enough for ids that are derived from an Idempotency-Key or an order id.
     **dict.fromkeys(("transaction_id", "transaction_ids"), _visible_ascii(260)),
     "idempotency_key": _visible_ascii(255),
-    # As services hand it on: sealed, see `libs/runtime/envelope_encryption.py`.
-    "card": StringConstraint(250, r"^[A-Za-z0-9._:~-]+$", "a card's token, or what seals it"),
+    # Services pass card tokens to each other encrypted; see `libs/runtime/envelope_encryption.py`.
+    "card": StringConstraint(250, r"^[A-Za-z0-9._:~-]+$", "a plain or encrypted card token"),
     "message_id": StringConstraint(18, r"^[0-9]+$", "digits"),
     "traceparent": _visible_ascii(128),
     **dict.fromkeys(
         ("tracestate", "baggage"), StringConstraint(8192, r"^[!-~][ -~\t]*$", "ASCII without control characters")
     ),
     "after": _visible_ascii(40),
-    # What a health check asks about.
+    # The service name in a gRPC health check.
     "service": _visible_ascii(200),
     "page_token": StringConstraint(200, r"^[A-Za-z0-9_-]+$", "letters, digits, _ and -"),
-    "currency": StringConstraint(3, r"^[A-Z]{3}$", "an ISO 4217 code in capitals, as EUR"),
-    "zone": StringConstraint(2, r"^[A-Z]{2}$", "an ISO 3166-1 alpha-2 country code in capitals, as DE"),
+    "currency": StringConstraint(3, r"^[A-Z]{3}$", "an upper-case ISO 4217 code, such as EUR"),
+    "zone": StringConstraint(2, r"^[A-Z]{2}$", "an upper-case ISO 3166-1 alpha-2 country code, such as DE"),
     **dict.fromkeys(("name", "street", "city", "reason"), _free_text(200)),
     "postcode": _free_text(20),
     "operator": _free_text(100),
@@ -78,35 +83,50 @@ FIELD_CONSTRAINTS: Mapping[str, StringConstraint] = {
 
 
 def invalid_fields_error(violations: Mapping[str, str]) -> InvalidRequestError:
-    """The error for fields that are not as they have to be, by their paths."""
+    """Build an `InvalidRequestError` from a mapping of field paths to the requirements that they violate.
+
+    The message lists the first three violations, and `fields` holds all of them.
+    """
     message = "; ".join(f"{path} {requirement}" for path, requirement in [*violations.items()][:3])
     return InvalidRequestError(message, fields=violations)
 
 
 def validate_field(name: str, value: str) -> str:
-    """The value of a field that has to be there. Raises Invalid."""
+    """Validate a required string field against the rule for its name, and return the value.
+
+    Raises:
+        InvalidRequestError: If the value is empty, too long or does not match the rule's pattern.
+    """
     if not FIELD_CONSTRAINTS[name].is_valid(value):
         raise invalid_fields_error({name: FIELD_CONSTRAINTS[name].requirement})
     return value
 
 
-# Versions and attempts are 32 bits wide wherever they are kept.
+# Version and attempt numbers are stored as 32-bit integers.
 VERSION_MAX = 2**31 - 1
 TIMESTAMP_MIN, TIMESTAMP_MAX = datetime(1970, 1, 1, tzinfo=UTC), datetime(9999, 1, 1, tzinfo=UTC)
 
 
 def validate_version(version: int) -> int:
-    """The number of a version. Raises Invalid."""
+    """Validate a version number given in the `as_of` request field, and return it.
+
+    Raises:
+        InvalidRequestError: If it is not between 1 and `VERSION_MAX`.
+    """
     if not 1 <= version <= VERSION_MAX:
-        raise invalid_fields_error({"as_of": f"is a version from 1 to {VERSION_MAX}"})
+        raise invalid_fields_error({"as_of": f"must be a version from 1 to {VERSION_MAX}"})
     return version
 
 
 def validate_timestamp(at: datetime) -> datetime:
-    """An instant that every database and protocol can say. Raises Invalid."""
+    """Validate a timestamp given in the `as_of` request field, and return it.
+
+    Raises:
+        InvalidRequestError: If it has no time zone, or is outside the range that every database and protocol supports.
+    """
     if at.tzinfo is None:
-        raise invalid_fields_error({"as_of": "needs a time zone: append Z for UTC"})
-    # As it is written: near the ends of the calendar another zone's clock may have no such time.
+        raise invalid_fields_error({"as_of": "must have a time zone: append Z for UTC"})
+    # Compare the year as written: a conversion to UTC could overflow near the limits of `datetime`.
     if not TIMESTAMP_MIN.year < at.year < TIMESTAMP_MAX.year:
-        raise invalid_fields_error({"as_of": f"lies between {TIMESTAMP_MIN.year} and {TIMESTAMP_MAX.year}"})
+        raise invalid_fields_error({"as_of": f"must be after {TIMESTAMP_MIN.year} and before {TIMESTAMP_MAX.year}"})
     return at

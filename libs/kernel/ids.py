@@ -1,6 +1,6 @@
-"""Identifiers that sort by the time they were made: UUIDv7 (RFC 9562 §5.7) behind a prefix that names the thing.
+"""Identifiers that sort by creation time: a type prefix followed by a UUIDv7 (RFC 9562 §5.7).
 
-Time and randomness are arguments; `libs.runtime.clock.Ids` supplies them.
+Time and randomness are arguments; `libs.runtime.clock.IdGenerator` supplies them.
 """
 
 RANDOM_BYTES = 10
@@ -8,8 +8,12 @@ _TIMESTAMP_LIMIT = 1 << 48
 
 
 def sortable_id(prefix: str, at_unix_ms: int, random: bytes) -> str:
-    """`ord_0192f3c1a5b37cde8f0123456789abcd`: prefix, 48 bits of time, version, variant, 74 random bits."""
-    assert len(random) == RANDOM_BYTES, f"{RANDOM_BYTES} random bytes wanted, got {len(random)}"
+    """Build an id that sorts by creation time, such as `ord_0192f3c1a5b37cde8f0123456789abcd`.
+
+    The prefix is followed by a UUIDv7 in hexadecimal: a 48-bit timestamp, the version, the variant and 74 random bits.
+    `random` must be `RANDOM_BYTES` long.
+    """
+    assert len(random) == RANDOM_BYTES, f"expected {RANDOM_BYTES} random bytes, got {len(random)}"
     assert 0 <= at_unix_ms < _TIMESTAMP_LIMIT, at_unix_ms
     value = int.from_bytes(random)
     version_and_high = 0x7000 | (value >> 68 & 0x0FFF)
@@ -18,5 +22,5 @@ def sortable_id(prefix: str, at_unix_ms: int, random: bytes) -> str:
 
 
 def min_id_at(prefix: str, at_unix_ms: int) -> str:
-    """Where the ids of this moment begin: all that were made before sort below it."""
+    """Return the lower bound of the ids created at the given time; all older ids sort before it."""
     return f"{prefix}_{at_unix_ms:012x}"

@@ -1,4 +1,4 @@
-"""Money as whole minor units of one currency; adding two currencies is a bug and says so."""
+"""Amounts of money, stored as a whole number of minor units (such as cents) of one currency."""
 
 import re
 from collections.abc import Iterable
@@ -19,23 +19,30 @@ _AMOUNT = re.compile(r"(?P<whole>[0-9]{1,16})(\.(?P<fraction>[0-9]+))?")
 
 
 class Money(msgspec.Struct, frozen=True, order=True):
-    """`minor_units` of `currency` (ISO 4217): `Money(1999, "EUR")` is 19.99 euros."""
+    """An amount in minor units of an ISO 4217 currency: `Money(1999, "EUR")` is 19.99 euros.
+
+    Adding amounts of different currencies is a programming error and fails an assertion.
+
+    Raises:
+        InvalidRequestError: If the currency code is malformed or the amount exceeds `MINOR_UNITS_MAX`.
+    """
 
     minor_units: int
     currency: str
 
     def __post_init__(self) -> None:
         if len(self.currency) != CURRENCY_CODE_LENGTH or not self.currency.isupper():
-            raise InvalidRequestError(f"currency {self.currency!r} is not three capital letters")
+            raise InvalidRequestError(f"currency must be three capital letters, got {self.currency!r}")
         if abs(self.minor_units) > MINOR_UNITS_MAX:
-            raise InvalidRequestError(f"an amount is at most {MINOR_UNITS_MAX} minor units")
+            raise InvalidRequestError(f"an amount must be at most {MINOR_UNITS_MAX} minor units")
 
     @classmethod
     def parse(cls, amount: str, currency: str) -> "Money":
-        """Convert an amount in major units, such as ``"19.99"``, without rounding.
+        """Parse a decimal amount in major units, such as ``"19.99"``, into `Money` without rounding.
 
         Raises:
-            Invalid: The currency is not in ISO 4217, or the amount is malformed or has too many decimal places.
+            InvalidRequestError: If the currency is not in ISO 4217, or the amount is malformed or has too many decimal
+                places.
         """
         exponent = _EXPONENTS.get(currency)
         if exponent is None:
@@ -67,5 +74,5 @@ class Money(msgspec.Struct, frozen=True, order=True):
 
 
 def total(amounts: Iterable[Money], currency: str) -> Money:
-    """The sum, zero of `currency` when there are none."""
+    """Return the sum of the amounts of money, or zero in `currency` if there are none."""
     return sum(amounts, start=Money(0, currency))

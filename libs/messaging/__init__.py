@@ -1,0 +1,1 @@
+"""Reliable messaging between services: transactional outbox, idempotent consumers and dead letters."""

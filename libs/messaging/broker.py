@@ -1,7 +1,8 @@
-"""What messaging needs of a broker; it is transport, never truth, and may lose everything or any part.
+"""The publisher and subscriber interfaces that a message broker adapter implements.
 
-An event's number is its place in its stream. A broker keeps a stretch of each stream, and never one with a hole unless
-it lost something. `tests/conformance/test_broker.py` is what another engine has to pass.
+The broker is only a transport and may lose any of its data; the outbox is the source of truth (ADR 4). An event's
+number is its position in its stream. The broker retains a contiguous range of each stream, so a gap means data loss. A
+new adapter must pass `tests/conformance/test_broker.py`.
 """
 
 from collections.abc import Mapping, Sequence
@@ -13,10 +14,15 @@ from libs.messaging.event import Delivery, OutgoingEvent
 
 @dataclass(frozen=True, slots=True)
 class StreamInfo:
-    """What a broker keeps of one stream: `count` events from `first` to `last`, the newest it was ever given.
+    """A snapshot of one stream at the message broker: its retained events and its consumer group offsets.
 
-    `first` is `last + 1` where it keeps none. `newest` is the id of the last event, or "" if that is gone. `read` is
-    how far each group said it has read.
+    Attributes:
+        writer: ID of the outbox that publishes to the stream.
+        first: Number of the oldest retained event, or `last + 1` if the stream is empty.
+        last: Number of the newest event ever published, even if it is no longer retained.
+        count: Number of retained events.
+        last_event_id: ID of the event numbered `last`, or "" if it is no longer retained.
+        group_offsets: The offset that each consumer group has committed.
     """
 
     writer: str
@@ -27,7 +33,7 @@ class StreamInfo:
     group_offsets: Mapping[str, int]
 
     def is_intact(self, writer: str, after: int, upto: int) -> bool:
-        """Whether it is this writer's, goes no further than `upto`, and lacks nothing behind `after`."""
+        """Return whether the stream belongs to `writer`, has no gap after `after` and ends at or before `upto`."""
         return (
             self.writer == writer
             and self.first <= after + 1 <= self.last + 1 <= upto + 1
@@ -36,38 +42,57 @@ class StreamInfo:
 
 
 class Publisher(Protocol):
-    """Everything here raises Unavailable when the broker does not answer, or refuses; it may then have been done."""
+    """The message broker operations that the outbox relay uses to publish events.
+
+    Every method raises `UnavailableError` if the broker is unreachable or rejects the command. The command may still
+    have taken effect.
+    """
 
     async def describe_streams(self, streams: Sequence[str]) -> Mapping[str, StreamInfo]:
-        """What is there of each of these streams; one of which nothing is known is missing."""
+        """Return a snapshot of each of the given broker streams, omitting streams that do not exist."""
         ...
 
     async def reset_stream(self, stream: str, writer: str, after: int) -> None:
-        """Forgets the stream and what was said of it: it is this writer's now, and its next event is `after + 1`."""
+        """Replace a broker stream and its offsets with an empty stream that belongs to `writer`.
+
+        The next event published to the stream has the number `after + 1`.
+        """
         ...
 
     async def publish(self, batches: Mapping[str, tuple[int, Sequence[OutgoingEvent]]]) -> Mapping[str, int]:
-        """Adds to each stream the events that come `after` a number, all of them or none; where each stream ends now.
+        """Append a batch of events to each broker stream, if the stream ends at the expected number.
 
-        Nothing is added to a stream that ends elsewhere. One that is not there ends at -1.
+        Args:
+            batches: Maps each stream to its expected last number and the events that follow it. A batch is appended
+                completely or not at all.
+
+        Returns:
+            The last number of each stream after the call, or -1 for a stream that does not exist.
         """
         ...
 
     async def trim(self, offsets: Mapping[str, int]) -> None:
-        """Everybody has read this far: it need not be kept, and nobody will be given it again."""
+        """Allow the broker to delete each stream's events up to an offset that all consumer groups have passed."""
         ...
 
 
 class Subscriber(Protocol):
-    """Everything here raises Unavailable when the broker does not answer, or refuses."""
+    """The message broker operations that a consumer uses to read events and commit offsets.
+
+    Every method raises `UnavailableError` if the broker is unreachable or rejects the command.
+    """
 
     async def read(self, after: Mapping[str, int], count: int, timeout_seconds: float) -> Sequence[Delivery]:
-        """What comes after these numbers, in order, at most `count` of each stream; waits `seconds` for the first.
+        """Read the events that follow the given offsets from the broker, at most `count` per stream.
 
-        There may be holes: the broker may have lost something.
+        Waits up to `timeout_seconds` for the first event. Each stream's events are in order, but have gaps if the
+        broker has lost data.
         """
         ...
 
     async def commit_offsets(self, group: str, offsets: Mapping[str, int]) -> Mapping[str, int]:
-        """Says how far the group has read each stream for good; answers up to where each stream is forgotten."""
+        """Report a consumer group's offsets to the broker, and return the offset each stream is trimmed to.
+
+        The offsets must already be durable in the consumer's database.
+        """
         ...

@@ -1,7 +1,8 @@
-"""A consumer: what arrives is claimed and applied in one transaction, a batch at a time.
+"""The idempotent event consumer, which applies each batch of events in one database transaction.
 
-Its group's position moves with the effects, so each is had once, whatever is delivered again and whoever else of the
-group is at work. Nothing is acknowledged: the broker is told now and then how far the group is, so that it may forget.
+The consumer group's offsets (the inbox) are updated in the same transaction as the handler's changes. Each event
+therefore takes effect once, despite duplicate deliveries and concurrent replicas. Events are not acknowledged
+individually: offsets are committed to the broker periodically, so that old events can be purged. See docs/patterns.md.
 """
 
 import asyncio
@@ -26,34 +27,43 @@ from libs.runtime.retry_loop import retry_forever
 from libs.telemetry import metrics, names
 from libs.telemetry.logs import get_logger
 
-# Messages of one stream in one transaction; a group reads up to sixteen streams.
+# Maximum number of messages per stream in one transaction. A group reads up to sixteen streams.
 BATCH_SIZE_MAX = 50
-# How long a consumer waits for the first message. Whatever comes ends the wait.
+# Timeout of a blocking read. The read returns as soon as a message arrives.
 READ_TIMEOUT_SECONDS = 10.0
-# How often the broker is told of positions that moved, and how often of all: it may have forgotten them.
+# How often changed offsets are committed to the broker, and how often all are, in case the broker has lost them.
 OFFSET_COMMIT_INTERVAL_SECONDS = 0.5
 OFFSET_RESYNC_INTERVAL_SECONDS = 2.0
-# How long a consumer that found a hole lets the relay mend it before it looks again.
+# Delay after a gap in a stream is detected, which gives the relay time to republish the missing events.
 GAP_RETRY_DELAY_SECONDS = 0.2
-# How long a process that another one of its group has overtaken leaves the work to it. Each message would else be read,
-# applied and thrown away by all of them. Who is left behind by one that has died goes on after that time.
+# Backoff of a replica that lost a batch to another replica of its group. Without it, every replica would read and try
+# to claim every message. If the active replica dies, another one takes over after this delay.
 CONFLICT_BACKOFF_SECONDS = 1.0
-# How long a batch waits for a row that somebody locks. Its group waits with it; what takes longer is set aside.
+# How long a batch waits for a row lock before it is deferred. The whole group is blocked during this wait.
 LOCK_TIMEOUT_MS = 1000
 
 log = get_logger(__name__)
 
 
 def consumer_failpoints(group: str) -> tuple[str, ...]:
-    """Every place where a consumer of this group can be killed: around the commit of an effect."""
+    """Return the names of the failpoints before and after a consumer group's database commit."""
     return (f"consumer.before-commit:{group}", f"consumer.after-commit:{group}")
 
 
 class Consumer:
-    """One process's part in a group; `run` until cancelled. A group may have any number of processes.
+    """One replica of a consumer group, which reads events from the broker and passes them to a handler.
 
-    Events that it is not concerned with are passed over. What cannot be applied with its batch is set aside, and the
-    group goes on (`stragglers`).
+    A group may have any number of replicas. If the handler fails, the batch is deferred to the `RedeliveryWorker` and
+    the group continues with the next events.
+
+    Args:
+        database: The database that holds the inbox and the handler's tables.
+        broker: The broker to read from.
+        group: Name of the consumer group, as declared in `libs.messaging.topics`.
+        apply: The handler. It runs inside the transaction that advances the offsets.
+        clock: The clock for intervals and backoff.
+        accepts: A filter. Events for which it returns False are skipped.
+        inbox_factory: Creates the group's inbox on a connection.
     """
 
     def __init__(
@@ -80,16 +90,17 @@ class Consumer:
         self._accepts = accepts
         self._inbox_factory = inbox_factory
         self.redelivery = RedeliveryWorker(database, group, self._run_handler, clock)
-        # How far this process has read; None until the database was asked, also after anything failed.
+        # The offsets to read from next. None means that they must be loaded: at startup and after any failure.
         self._read_offsets: dict[str, int] | None = None
-        # How far the group was when the database was asked.
+        # The group's offsets when they were last loaded from the database.
         self._loaded_offsets: dict[str, int] = {}
-        # How far the database knows that it has, and the broker; when they are told next.
+        # The offsets last saved in the database and at the broker, and the times of the next commit and resync.
         self._stored_offsets: dict[str, int] = {}
         self._broker_offsets: dict[str, int] = {}
         self._next_commit_at = self._next_resync_at = 0.0
 
     async def run(self) -> None:
+        """Consume events and retry deferred messages until the task is cancelled."""
         log_fields = {"group": self._group}
         async with asyncio.TaskGroup() as group:
             group.create_task(retry_forever(self._run_once, self._clock, "consuming", log_fields))
@@ -97,12 +108,18 @@ class Consumer:
 
     async def _run_once(self) -> None:
         await self.step(READ_TIMEOUT_SECONDS)
-        # Not whoever has moved the group since: of several that overtake each other one is always awake.
+        # Back off after a conflict, unless this replica has advanced the offsets since it loaded them. Competing
+        # replicas thus never all sleep at once.
         if self._read_offsets is None and self._stored_offsets == self._loaded_offsets:
             await self._clock.sleep(CONFLICT_BACKOFF_SECONDS)
 
     async def step(self, timeout_seconds: float) -> int:
-        """Takes and applies what comes next; returns how many messages. Raises Unavailable or InDoubt."""
+        """Read one batch of events from the broker, apply it, and return the number of events read.
+
+        Raises:
+            UnavailableError: If the database or the broker is unavailable.
+            InDoubtError: If the outcome of a commit is unknown. The call is safe to retry.
+        """
         offsets, self._read_offsets = self._read_offsets or await self._load_offsets(), None
         if offsets != self._broker_offsets:
             timeout_seconds = min(timeout_seconds, max(0.0, self._next_commit_at - self._clock.monotonic()))
@@ -127,7 +144,7 @@ class Consumer:
         return offsets
 
     async def _process(self, deliveries: Sequence[Delivery]) -> bool:
-        """Applies these, or sets them aside; False when another process of the group has applied some of them."""
+        """Apply or defer the deliveries, and return False if another replica has already consumed any of them."""
         try:
             with process_spans(self._group, deliveries) as traced:
                 try:
@@ -143,7 +160,11 @@ class Consumer:
         return True
 
     async def _apply_batch(self, deliveries: Sequence[Delivery]) -> None:
-        """Claim and apply the deliveries in one transaction. Raises AlreadyConsumedError."""
+        """Claim and apply the deliveries in one database transaction.
+
+        Raises:
+            AlreadyConsumedError: If another replica has claimed any of them first.
+        """
         async with self._database.transaction() as connection:
             await self._inbox_factory(connection, self._group).claim(deliveries, self._stored_offsets, LOCK_TIMEOUT_MS)
             after_commit = await self._apply_or_defer(connection, deliveries)
@@ -152,22 +173,28 @@ class Consumer:
         after_commit()
 
     async def _apply_or_defer(self, connection: Connection, deliveries: Sequence[Delivery]) -> Callable[[], None]:
-        """In the transaction that has claimed them: who waits for that finds them done, and does not try them again."""
+        """Run the message handler in a savepoint, and defer the deliveries to the retry queue if it fails.
+
+        The transaction keeps its claim, so a replica that waits for the claim does not repeat the failing batch.
+        """
         try:
             with translate_errors(self._database.name):
                 async with connection.savepoint():
                     return await self._apply_claimed(connection, deliveries)
-        except Exception as error:  # noqa: BLE001  (as in `_take`)
+        except Exception as error:  # noqa: BLE001  (as in `_process`)
             self._log_deferral(deliveries, error)
             await RetryQueue(connection, self._group).add(deliveries, _format_error(error))
             return self.redelivery.wake
 
     async def _apply_claimed(self, connection: Connection, deliveries: Sequence[Delivery]) -> Callable[[], None]:
-        """Answers what is to be done after the commit."""
+        """Run the handler on claimed deliveries, and return the callback to run after the commit.
+
+        A delivery whose subject already has a deferred message is deferred too, to preserve the subject's order.
+        """
         retry_queue = RetryQueue(connection, self._group)
         blocked_subjects = await retry_queue.find_blocked_subjects({delivery.subject for delivery in deliveries})
         deferred = [delivery for delivery in deliveries if delivery.subject in blocked_subjects]
-        await retry_queue.add(deferred, "waits behind another message of its subject")
+        await retry_queue.add(deferred, "blocked by an earlier deferred message with the same subject")
         ready = [delivery for delivery in deliveries if delivery.subject not in blocked_subjects]
         on_applied = await self._run_handler(connection, ready) if ready else None
 
@@ -181,12 +208,16 @@ class Consumer:
 
     def _log_deferral(self, deliveries: Sequence[Delivery], error: Exception) -> None:
         extra = {"group": self._group, "messages": len(deliveries), "error": repr(error)}
-        log.info("a batch is set aside", extra=extra)
+        log.info("consumer deferred a failed batch", extra=extra)
         for delivery in deliveries:
             delivery.span.add_event(names.DEFERRED, {names.ERROR_TYPE: type(error).__name__})
 
     async def _defer(self, deliveries: Sequence[Delivery], error: str) -> None:
-        """Raises AlreadyConsumedError as well."""
+        """Claim the deliveries and add them to the retry queue in a new transaction.
+
+        Raises:
+            AlreadyConsumedError: If another replica has claimed any of them first.
+        """
         async with self._database.transaction() as connection:
             await self._inbox_factory(connection, self._group).claim(deliveries, self._stored_offsets, LOCK_TIMEOUT_MS)
             await RetryQueue(connection, self._group).add(deliveries, error)
@@ -202,11 +233,17 @@ class Consumer:
             after_commit()
 
     async def _commit_offsets(self, offsets: dict[str, int], missing: Mapping[str, int | None]) -> bool:
-        """Writes down how far the group is and tells the broker, in this order: what it forgets is never asked for.
+        """Save the consumer group's offsets in the database, then commit them to the broker.
 
-        `missing` are the streams that did not bring what comes next, with the number that came instead. What comes next
-        there may have been forgotten: then it never comes. False when the group is elsewhere: further, by another
-        process, or back, by a database that was restored.
+        In this order, the broker never trims an event that the group still needs.
+
+        Args:
+            offsets: The offsets read so far. Advanced in place past events that are already trimmed.
+            missing: The streams whose next event did not arrive, each with the number that arrived instead, or None if
+                the stream was idle. If the next event has been trimmed, it is skipped.
+
+        Returns:
+            False if the stored offsets have changed: another replica advanced them, or the database was restored.
         """
         now = self._clock.monotonic()
         if now >= self._next_resync_at:
@@ -241,20 +278,26 @@ class Consumer:
         return True
 
     async def _skip_trimmed(self, stream: str, after: int, upto: int) -> bool:
-        """Everybody else has read this far, and so had this group, or it is new. Whether it was still there.
+        """Advance a stream's offset past trimmed events, and return False if the offset is no longer `after`.
 
-        A new group begins with what is there. One that was further before has lost effects with its database: an
-        operator has to know of it.
+        A new consumer group simply starts at the oldest retained event. An existing group had consumed these events and
+        lost the results in a database restore, so a dead letter is recorded to alert an operator.
         """
         async with self._database.transaction() as connection:
             if not await self._inbox_factory(connection, self._group).skip(stream, after, upto):
                 return False
             if after == 0:
                 return True
-            error = f"messages {after + 1} to {upto} of {stream} are gone: was this database restored from a backup?"
+            error = (
+                f"messages {after + 1} to {upto} of {stream} were purged and cannot be redelivered; "
+                "check whether this database was restored from a backup"
+            )
             placeholder = Delivery("", topic_of(stream), "", "", stream, "", "", b"", stream, upto)
             await RetryQueue(connection, self._group).add([placeholder], error, dead_lettered=True)
-        log.error("messages are gone", extra={"group": self._group, "stream": stream, "after": after, "upto": upto})
+        log.error(
+            "consumer skipped purged messages",
+            extra={"group": self._group, "stream": stream, "after": after, "upto": upto},
+        )
         return True
 
 
@@ -263,9 +306,9 @@ def _format_error(error: Exception) -> str:
 
 
 def split_at_gaps(offsets: Mapping[str, int], deliveries: Sequence[Delivery]) -> tuple[list[Delivery], dict[str, int]]:
-    """Of each stream what comes next without a hole, and the first number behind a hole.
+    """Return the deliveries that follow each stream's offset without a gap, and the first number after each gap.
 
-    What has no id is no event: somebody else put it where one will come.
+    An entry without an ID was not published by the relay and counts as a gap.
     """
     last_numbers = dict(offsets)
     ready: list[Delivery] = []

@@ -1,4 +1,4 @@
-"""What travels: a CloudEvent (CloudEvents 1.0) in binary mode, its attributes beside its protobuf data."""
+"""Event envelopes in CloudEvents 1.0 binary mode: context attributes alongside a protobuf payload."""
 
 from datetime import datetime
 
@@ -7,7 +7,11 @@ from opentelemetry.trace import INVALID_SPAN, Span
 
 
 class OutgoingEvent(msgspec.Struct, frozen=True):
-    """`subject` is the key within which order is kept; `type` is the full name of the protobuf message in `data`."""
+    """An event that a service adds to its outbox for publication to the message broker.
+
+    `subject` is the ordering key: events with the same subject are delivered in order. `type` is the full name of the
+    protobuf message serialized in `data`.
+    """
 
     id: str
     topic: str
@@ -20,10 +24,13 @@ class OutgoingEvent(msgspec.Struct, frozen=True):
 
 
 class Delivery(msgspec.Struct, frozen=True):
-    """An event as a consumer gets it: the `number`-th of its `stream`, counted from one without gaps.
+    """An event as a consumer receives it from the message broker, with its position in its stream.
 
-    How long it had been at the broker is by the broker's own clock; 0 where that is not known. `span` is the
-    consumer's span while the event is processed.
+    Attributes:
+        stream: The stream that carried the event.
+        number: The event's position in the stream, counted from 1 without gaps.
+        age_seconds: Time the event has spent at the broker, by the broker's clock. 0 if unknown.
+        span: The consumer's span while the event is processed.
     """
 
     id: str

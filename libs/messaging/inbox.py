@@ -1,7 +1,7 @@
-"""The inbox: how far each group has read each stream, kept where its effects are.
+"""The inbox of the idempotent consumer: each consumer group's stream offsets, stored in its own database.
 
-A position moves in the transaction of the effects, and remembers for ever: whatever is delivered again, to whichever
-process of the group, is known to be done.
+An offset is updated in the same transaction as the handler's changes and never expires. Any replica can therefore
+recognize a duplicate delivery, however late it arrives. See docs/patterns.md.
 """
 
 from collections.abc import Mapping, Sequence
@@ -25,11 +25,11 @@ SELECT_OFFSETS = text(
     "SELECT stream, number FROM inbox WHERE consumer_group = :consumer_group AND stream = ANY(:streams)"
 ).bindparams(_GROUP, *text_arrays("streams"))
 
-# Claims each stream up to a number, if the group is still where the claimant knew it: not further, by another process
-# that did the work, and not back either, by a database that was restored. The rows stay locked, so another process of
-# the group waits, and then finds the work done. In order, so that nobody waits in a circle.
+# Advances each stream's offset only if it has the expected value. It differs if another replica has consumed the
+# messages or the database was restored. The rows stay locked until commit, so a competing replica waits and then finds
+# the offsets changed. Rows are locked in sorted order to prevent deadlocks.
 #
-# From here on the transaction waits less long for what others lock: the rest of its group waits for it.
+# Also shortens the transaction's lock timeout, because the rest of the group waits for this transaction.
 CLAIM = text(
     """
     WITH mine AS (
@@ -42,7 +42,7 @@ CLAIM = text(
     """
 ).bindparams(_GROUP, bindparam("patience_ms", type_=Text), *text_arrays("streams"), *bigint_arrays("known", "uptos"))
 
-# A position never goes back.
+# An offset never decreases.
 ADVANCE_OFFSETS = text(
     """
     UPDATE inbox SET number = read.upto FROM unnest(:streams, :uptos) AS read (stream, upto)
@@ -60,14 +60,14 @@ class AlreadyConsumedError(Exception):
 
 
 class Inbox:
-    """One group's positions, on the caller's connection."""
+    """The stream offsets of one consumer group, read and updated on the caller's database connection."""
 
     def __init__(self, connection: Connection, group: str) -> None:
         self._connection = connection
         self._group = group
 
     async def load_offsets(self, streams: Sequence[str]) -> dict[str, int]:
-        """How far the group has read each of these streams; 0 for one that it never read."""
+        """Return the consumer group's offset in each stream, creating missing offsets at 0."""
         await self._connection.execute(INSERT_MISSING_OFFSETS, {"consumer_group": self._group, "streams": streams})
         return await self._select_offsets(streams)
 
@@ -76,14 +76,16 @@ class Inbox:
         return dict(rows)
 
     async def has_offsets(self, expected: Mapping[str, int]) -> bool:
-        """Whether the group is where the caller left it, in every stream."""
+        """Return whether the consumer group's stored offsets equal the expected ones in every given stream."""
         return await self._select_offsets(list(expected)) == expected
 
     async def claim(self, deliveries: Sequence[Delivery], expected: Mapping[str, int], lock_timeout_ms: int) -> None:
-        """Advance the group from the `known` positions past these deliveries, and lock its rows.
+        """Advance the consumer group's offsets from `expected` past the deliveries, and lock the offset rows.
+
+        Also sets the lock timeout for the rest of the transaction.
 
         Raises:
-            AlreadyConsumedError: Another replica has consumed some of them. The caller must roll back.
+            AlreadyConsumedError: If a stored offset differs from `expected`. The caller must roll back.
         """
         new_offsets = {delivery.stream: delivery.number for delivery in deliveries}
         params = {
@@ -97,12 +99,12 @@ class Inbox:
             raise AlreadyConsumedError
 
     async def skip(self, stream: str, after: int, upto: int) -> bool:
-        """Goes on behind what is lost for good; whether the group was still there."""
+        """Move a stream's offset from `after` to `upto`, past lost events, and return whether it was updated."""
         params = {"consumer_group": self._group, "stream": stream, "after": after, "upto": upto}
         return await self._connection.count(SKIP, params) == 1
 
     async def advance_offsets(self, offsets: Mapping[str, int]) -> None:
-        """Nothing up to these numbers calls for anything any more."""
+        """Advance the consumer group's stored offsets to the given values, never moving one backwards."""
         if offsets:
             params = {"consumer_group": self._group, "streams": list(offsets), "uptos": list(offsets.values())}
             await self._connection.execute(ADVANCE_OFFSETS, params)

@@ -1,7 +1,7 @@
 """The transactional outbox: events are inserted in the same database transaction as the change they describe.
 
 The relay (`libs.messaging.relay`) publishes them after the commit, so an event is published if and only if its change
-was committed.
+was committed. See docs/patterns.md.
 """
 
 from collections.abc import Mapping, Sequence
@@ -13,7 +13,7 @@ from libs.messaging.streams import stream_for
 from libs.runtime.connection import Connection
 from libs.runtime.sql import bytea_arrays, text_arrays, timestamp_arrays
 
-# Writes the events down in the order given: that is the order in which they will be published.
+# Inserts the events in the given order, which is the order in which they are published.
 INSERT_EVENTS = text(
     """
     INSERT INTO outbox (stream, event_id, topic, type, source, subject, time, traceparent, data)
@@ -30,29 +30,32 @@ INSERT_EVENTS = text(
 
 
 class Outbox:
-    """Adds events to the caller's transaction.
+    """The transactional outbox writer, which inserts events in the caller's database transaction.
 
-    The events of one subject are published in the order of their transactions if those wait for each other before they
-    add: each holds a row that belongs to the subject (its event stream, its product, its shipment, the barrier's row of
-    its effect) from before the first event to its commit. Then whoever adds later got a later sequence, and whoever is
-    seen was added after everybody that is seen as well. (Only what is refused without a look at any row holds none: it
-    follows from nothing that others did.) Nothing else is asked of a transaction: it may begin early, stay open for
-    long, or be prepared, and delays nobody's events but its own.
+    Events with the same subject are published in commit order, provided that each transaction locks a row of that
+    subject (such as its event stream, product, shipment or barrier record) before it adds events. The lock makes the
+    outbox sequence agree with the commit order. A rejection that reads no row needs no lock, because it does not depend
+    on other transactions.
+
+    A transaction may otherwise start early, stay open for a long time, or be prepared. It delays only its own events.
+
+    Attributes:
+        has_events: True once an event has been added, so the relay should be woken after the commit.
     """
 
     def __init__(self, connection: Connection) -> None:
         self._connection = connection
-        # Whether there is anything to publish once the transaction is committed.
         self.has_events = False
 
     async def add(self, events: Sequence[OutgoingEvent]) -> None:
+        """Insert events into the outbox table, to be published in the given order after the commit."""
         if events:
             self.has_events = True
             await self._connection.execute(INSERT_EVENTS, to_insert_params(events))
 
 
 def to_insert_params(events: Sequence[OutgoingEvent]) -> Mapping[str, Sequence[object]]:
-    """The parameters of `INSERT_EVENTS`."""
+    """Convert events to the array parameters of the outbox's `INSERT_EVENTS` statement."""
     return {
         "streams": [stream_for(event.topic, event.source, event.subject) for event in events],
         "event_ids": [event.id for event in events],

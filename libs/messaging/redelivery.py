@@ -1,4 +1,7 @@
-"""Messages that were set aside get their turn while their group goes on with the others."""
+"""Redelivery of deferred messages, with exponential backoff and a dead letter queue.
+
+Retries run in the background, so a failing message does not block its consumer group. See docs/patterns.md.
+"""
 
 import asyncio
 from collections.abc import Awaitable, Callable, Sequence
@@ -16,21 +19,21 @@ from libs.runtime.database import Database
 from libs.telemetry import metrics
 from libs.telemetry.logs import get_logger
 
-# How often a message may fail by its own fault before it is parked.
+# Number of non-transient failures after which a message becomes a dead letter.
 FAILURES_MAX = 5
-# The pause after a message's first failure, doubled each time, and the longest.
+# The delay after a message's first failure, which doubles with each attempt, and its upper limit.
 RETRY_DELAY_SECONDS, RETRY_DELAY_SECONDS_MAX = 0.1, 5.0
-# How long those who have their turn together wait for a row that somebody locks; and then each of them, if that failed:
-# they could not all wait for long, one after another.
+# Lock timeouts for a batch, and for each message after its batch has failed. The second is short because those messages
+# are retried one after another.
 LOCK_TIMEOUT_MS, SHORT_LOCK_TIMEOUT_MS = 2000, 50
-# How often an idle loop looks for what another process set aside, or an operator let go.
+# How often an idle worker polls for messages that another replica deferred or an operator requeued.
 POLL_INTERVAL_SECONDS = 2.0
 BATCH_SIZE_MAX = 100
-# A pause that is over for so long belongs to a message that somebody else took.
+# Retry state that is overdue by this long is dropped: another replica has processed the message.
 RETRY_STATE_TTL_SECONDS = 60.0
 
 AfterCommit = Callable[[], None]
-# Has the effects of these deliveries on the connection; answers what is to be done once they are committed.
+# Applies the deliveries on the connection, and optionally returns a callback to run after the commit.
 MessageHandler = Callable[[Connection, Sequence[Delivery]], Awaitable[AfterCommit | None]]
 
 log = get_logger(__name__)
@@ -38,20 +41,20 @@ log = get_logger(__name__)
 
 @dataclass(frozen=True, slots=True)
 class RetryState:
-    """How often a message was tried here, and when it is tried again."""
+    """The in-memory backoff state of a deferred message: attempts so far and the time of the next retry."""
 
     attempts: int
     retry_at: float
 
 
 class RedeliveryWorker:
-    """Gives each subject's first message its turn, again and again.
+    """A background worker that retries the oldest deferred message of each subject (ordering key).
 
-    All together at first: many may want one row, and by the time that each had waited for it alone others would have
-    given them up. If that fails, each has a turn of its own, in which it hardly waits.
+    Due messages are first retried as one batch. Many may need the same row, and if each waited for the lock separately
+    their requests could time out. If the batch fails, each message is retried alone with a short lock timeout.
 
-    A message that fails because something is away, locked or contended is tried for ever. One that fails by its own
-    fault is parked after `FAILURES_MAX` turns, and what follows on its subject waits behind it.
+    Transient errors (`UnavailableError`, `InDoubtError`) are retried indefinitely. After `FAILURES_MAX` other errors
+    the message becomes a dead letter, which blocks later messages with the same subject.
     """
 
     def __init__(self, database: Database, group: str, apply: MessageHandler, clock: Clock) -> None:
@@ -63,15 +66,21 @@ class RedeliveryWorker:
         self._wakeup = asyncio.Event()
 
     def wake(self) -> None:
-        """Something was set aside: look now."""
+        """Wake the redelivery worker because a message has been deferred."""
         self._wakeup.set()
 
     async def run_once(self) -> None:
+        """Report the backlog and retry the deferred messages that are due, or wait if there are none."""
         if not (await self._report_backlog() and await self.step()):
             await self._wait()
 
     async def step(self) -> int:
-        """Gives their turn to those who may have it now; how many had it. Raises Unavailable or InDoubt."""
+        """Retry the deferred messages that are due, and return how many were attempted.
+
+        Raises:
+            UnavailableError: If the database is unavailable.
+            InDoubtError: If the outcome of a commit is unknown.
+        """
         now = self._clock.monotonic()
         self._retries = {
             row_id: retry for row_id, retry in self._retries.items() if retry.retry_at > now - RETRY_STATE_TTL_SECONDS
@@ -90,16 +99,18 @@ class RedeliveryWorker:
         return len(due)
 
     async def _retry_batch(self, row_ids: Sequence[int]) -> int | None:
-        """How many are applied: 0 where somebody else has them.
+        """Retry several deferred messages in one transaction.
 
-        None if that fails: whose fault it was shows when each has its own turn.
+        Returns:
+            The size of the batch, 0 if another replica has taken all its messages, or None if it failed. After a
+                failure, the caller retries each message alone to find the one that caused it.
         """
         try:
             if not await self._redeliver(row_ids, LOCK_TIMEOUT_MS):
                 return 0
-        except Exception as error:  # noqa: BLE001  (whatever an effect raises: each message has a turn of its own then)
+        except Exception as error:  # noqa: BLE001  (after any handler error, each message is retried alone)
             extra = {"group": self._group, "messages": len(row_ids), "error": repr(error)}
-            log.info("messages that waited have their turns one by one", extra=extra)
+            log.info("redelivery of a batch failed; retrying its messages individually", extra=extra)
             return None
         for row_id in row_ids:
             self._retries.pop(row_id, None)
@@ -113,14 +124,14 @@ class RedeliveryWorker:
                 return
         except (UnavailableError, InDoubtError) as error:
             extra = {"group": self._group, "message_id": row_id, "error": error.message}
-            log.info("a message waits for others", extra=extra)
-        except Exception as error:  # noqa: BLE001  (the outermost loop of a message: the error is kept beside it)
+            log.info("redelivery hit a transient error; the message will be retried", extra=extra)
+        except Exception as error:  # noqa: BLE001  (any handler error is stored with the message)
             await self._record_failure(row_id, error)
         delay_seconds = min(RETRY_DELAY_SECONDS * 2 ** min(attempts, 10), RETRY_DELAY_SECONDS_MAX)
         self._retries[row_id] = RetryState(attempts + 1, self._clock.monotonic() + delay_seconds)
 
     async def _redeliver(self, row_ids: Sequence[int], lock_timeout_ms: int) -> bool:
-        """Whether any is applied; False when somebody else has them at this moment."""
+        """Dequeue and apply deferred messages, and return False if another replica has taken all of them."""
         with ExitStack() as spans:
             async with self._database.transaction() as connection:
                 deliveries = await RetryQueue(connection, self._group).dequeue(row_ids, lock_timeout_ms)
@@ -138,10 +149,12 @@ class RedeliveryWorker:
             retry_queue = RetryQueue(connection, self._group)
             dead_lettered = await retry_queue.record_failure(row_id, f"{type(error).__name__}: {error}", FAILURES_MAX)
         if dead_lettered:
-            log.error("message parked", extra={"group": self._group, "message_id": row_id}, exc_info=error)
+            log.error(
+                "redelivery dead-lettered a message", extra={"group": self._group, "message_id": row_id}, exc_info=error
+            )
 
     async def _report_backlog(self) -> bool:
-        """Whether anything waits; how much, and for how long, is a metric."""
+        """Update the retry queue's lag and dead letter metrics, and return whether any message is deferred."""
         async with self._database.read() as connection:
             dead_lettered, deferred, lag_seconds = await RetryQueue(connection, self._group).count()
         component = f"deferred messages of {self._group}"
@@ -150,7 +163,7 @@ class RedeliveryWorker:
         return deferred > 0
 
     async def _wait(self) -> None:
-        """Returns when something was set aside, when a pause is over, or after a while."""
+        """Sleep until a message is deferred, the next retry is due, or the poll interval has elapsed."""
         now = self._clock.monotonic()
         delay_seconds = min(
             (retry.retry_at - now for retry in self._retries.values() if retry.retry_at > now),

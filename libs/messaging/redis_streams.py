@@ -1,4 +1,7 @@
-"""The broker on Redis Streams: an event's number is its entry's id, so Redis itself refuses what it has already."""
+"""The message broker adapter for Redis Streams.
+
+An event's number is used as its Redis entry ID, so Redis itself rejects duplicates. See ADR 4.
+"""
 
 from collections.abc import AsyncIterator, Mapping, Sequence
 from contextlib import asynccontextmanager
@@ -17,20 +20,20 @@ from libs.telemetry.logs import get_logger
 # Shorter than the client's timeout, which also applies to blocking reads.
 BLOCK_SECONDS_MAX = 10.0
 
-# What everybody has read stays in its stream for a while, for people who look there for what happened.
+# Number of consumed entries that stay in each stream for debugging.
 RETAINED_ENTRIES = 100
-# Lua counts in doubles. A stream with an id beyond that is none of ours.
+# Lua numbers are doubles. A stream with an entry ID beyond this limit was not written by a relay.
 ENTRY_NUMBER_MAX = 2**53
 
-# Key prefixes, to be formatted with the namespace. The notes of a stream are a hash with its writer, the position up
-# to which it is trimmed, and the position of each consumer group.
+# Key prefixes, to be formatted with the namespace. A stream's metadata is a hash with its writer, the offset up to
+# which it is trimmed, and the offset of each consumer group.
 STREAM_PREFIX, METADATA_PREFIX = "{}:stream:", "{}:notes:"
 PROBE_STREAM = "probe"
 WRITER_FIELD, TRIMMED_FIELD, GROUP_PREFIX = "writer", "trimmed", "group:"
 _ATTRIBUTES = (b"id", b"type", b"source", b"subject", b"time", b"traceparent")
 
-# Adds events behind the one that must be the last, or nothing; answers where the stream ends. A stream that lost its
-# newest entries still knows their numbers.
+# Appends the events only if the stream ends at the expected number, and returns the stream's last number. Redis keeps
+# `last-generated-id` even if the newest entries are deleted.
 PUBLISH_SCRIPT = """
 local ends, time = -1, redis.call('TIME')
 local now = string.format('%.0f', time[1] * 1000 + math.floor(time[2] / 1000))
@@ -54,7 +57,7 @@ log = get_logger(__name__)
 
 
 class RedisStreamsBroker:
-    """Publisher and subscriber on Redis Streams.
+    """A message broker adapter that publishes and reads events with Redis Streams.
 
     Args:
         redis: The client, which `close` closes.
@@ -69,17 +72,24 @@ class RedisStreamsBroker:
 
     @classmethod
     def open(cls, url: str, namespace: str) -> "RedisStreamsBroker":
-        """Create a broker that connects on first use. Raises CannotStart if the URL is malformed."""
+        """Create a Redis Streams broker that connects on first use.
+
+        Raises:
+            StartupError: If the URL is malformed.
+        """
         return cls(open_redis(url), namespace)
 
     async def close(self) -> None:
+        """Close the Redis client and its connections."""
         await self._redis.aclose()
 
     async def check(self) -> None:
-        """Check the server at start-up, and only log a warning if it is unavailable: events wait in the outbox.
+        """Check the Redis server at startup, logging only a warning if it is unavailable.
+
+        The service can start without the broker, because events wait in the outbox.
 
         Raises:
-            CannotStart: If the server is misconfigured or rejects one of the broker's commands.
+            StartupError: If the server is misconfigured or rejects one of the broker's commands.
         """
         try:
             await self.probe()
@@ -87,11 +97,11 @@ class RedisStreamsBroker:
             log.warning("starting without the message broker", extra={"error": error.message})
 
     async def probe(self) -> None:
-        """Check the server's configuration, then run every command of the broker on a scratch stream.
+        """Check the Redis server's configuration, then run every broker operation on a scratch stream.
 
         Raises:
-            CannotStart: If the server is misconfigured or rejects a command.
-            Unavailable: If the server cannot be reached, or is temporarily unable to serve.
+            StartupError: If the server is misconfigured or rejects a command.
+            UnavailableError: If the server cannot be reached, or is temporarily unable to serve.
         """
         try:
             async with self._translate_errors():
@@ -109,6 +119,7 @@ class RedisStreamsBroker:
             raise
 
     async def describe_streams(self, streams: Sequence[str]) -> Mapping[str, StreamInfo]:
+        """Return a snapshot of each of the given Redis streams, omitting missing or invalid ones."""
         async with self._translate_errors(), self._redis.pipeline(transaction=False) as pipeline:
             for stream in streams:
                 pipeline.xinfo_stream(self._stream_prefix + stream)
@@ -127,17 +138,19 @@ class RedisStreamsBroker:
         }
 
     async def reset_stream(self, stream: str, writer: str, after: int) -> None:
+        """Replace a Redis stream with an empty one whose next event has the number `after + 1`."""
         key, metadata_key = self._stream_prefix + stream, self._metadata_prefix + stream
         async with self._translate_errors(), self._redis.pipeline(transaction=True) as pipeline:
             pipeline.delete(key, metadata_key)
-            # An entry that is gone at once leaves an empty stream that knows where it goes on.
+            # Adding an entry and trimming it leaves an empty stream with the required last ID.
             pipeline.xadd(key, {"": ""}, id=f"{after}-1")
             pipeline.xtrim(key, maxlen=0, approximate=False)
             pipeline.hset(metadata_key, mapping={WRITER_FIELD: writer, TRIMMED_FIELD: after})
             await pipeline.execute()
 
     async def publish(self, batches: Mapping[str, tuple[int, Sequence[OutgoingEvent]]]) -> Mapping[str, int]:
-        # In one transaction: who waits for several of the streams wakes up once, and finds all.
+        """Append each batch to its Redis stream if it ends at the expected number, and return the last numbers."""
+        # One transaction, so that a consumer blocked on several streams wakes once and receives all the events.
         async with self._translate_errors(), self._redis.pipeline(transaction=True) as pipeline:
             for stream, (after, events) in batches.items():
                 values = [value for event in events for value in _to_script_args(event)]
@@ -146,6 +159,7 @@ class RedisStreamsBroker:
         return dict(zip(batches, last_numbers, strict=True))
 
     async def trim(self, offsets: Mapping[str, int]) -> None:
+        """Record each Redis stream's trimmed offset and delete consumed entries, except the most recent ones."""
         async with self._translate_errors(), self._redis.pipeline(transaction=False) as pipeline:
             for stream, number in offsets.items():
                 pipeline.hset(self._metadata_prefix + stream, TRIMMED_FIELD, str(number))
@@ -155,17 +169,20 @@ class RedisStreamsBroker:
             await pipeline.execute()
 
     async def read(self, after: Mapping[str, int], count: int, timeout_seconds: float) -> Sequence[Delivery]:
+        """Read the events that follow the given offsets from Redis, blocking up to the timeout for the first."""
         last_ids: dict[Any, Any] = {self._stream_prefix + stream: f"{number}-1" for stream, number in after.items()}
-        # Redis ends a wait in vain late, by its `hz`: who has no time does not begin one. 0 would be for ever.
+        # BLOCK 0 would wait forever, and Redis expires short waits late (at its `hz` rate). So a zero timeout does not
+        # block at all.
         block_ms = int(min(timeout_seconds, BLOCK_SECONDS_MAX) * 1000) or None
         async with self._translate_errors(), self._redis.pipeline(transaction=False) as pipeline:
             pipeline.xread(last_ids, count=count, block=block_ms)
-            # Asked when the wait is over: Redis does one command of a connection after the other.
+            # Redis runs a connection's commands in order, so this is the time at which the read returned.
             pipeline.time()
             response, (seconds_now, micros) = await pipeline.execute()
         return _parse_deliveries(response, self._stream_prefix, seconds_now * 1000 + micros // 1000)
 
     async def commit_offsets(self, group: str, offsets: Mapping[str, int]) -> Mapping[str, int]:
+        """Store a consumer group's offsets in Redis, and return the offset each stream is trimmed to."""
         async with self._translate_errors(), self._redis.pipeline(transaction=False) as pipeline:
             for stream, number in offsets.items():
                 pipeline.hset(self._metadata_prefix + stream, GROUP_PREFIX + group, str(number))
@@ -175,7 +192,7 @@ class RedisStreamsBroker:
 
     @asynccontextmanager
     async def _translate_errors(self) -> AsyncIterator[None]:
-        """Translate every error of the client to Unavailable.
+        """Translate every error of the Redis client to `UnavailableError`.
 
         Besides its own errors, redis-py lets through those of sockets, asyncio transports and its parser.
         """
@@ -189,7 +206,10 @@ class RedisStreamsBroker:
 
 
 def _decode(value: bytes | str) -> str:
-    """Text that a database takes, whatever somebody else put into the stream: it must be possible to park it."""
+    """Decode a Redis value to text that PostgreSQL accepts, replacing invalid bytes and NUL characters.
+
+    Even a malformed stream entry must be storable as a dead letter.
+    """
     text = value if isinstance(value, str) else value.decode(errors="replace")
     return text.replace("\0", "\N{REPLACEMENT CHARACTER}")
 
@@ -199,7 +219,7 @@ def _entry_number(entry_id: bytes | str) -> int:
 
 
 def _is_missing_stream(error: Exception) -> bool:
-    """Whether there is nothing under the name, or something that is no stream: it is begun anew."""
+    """Return whether a Redis error means that the key is missing or has the wrong type."""
     return isinstance(error, ResponseError) and ("no such key" in str(error) or "WRONGTYPE" in str(error))
 
 
@@ -211,7 +231,7 @@ def _to_stream_info(info: Mapping[str, Any], raw_metadata: Mapping[bytes, bytes]
         writer=metadata.get(WRITER_FIELD, ""),
         first=_entry_number(first_entry[0]) if first_entry else last + 1,
         last=last,
-        # An entry without an id is no event: where it stands, one is missing.
+        # An entry without an ID is not an event, so it counts as a missing one.
         count=info["length"] - (last_fields is not None and b"id" not in last_fields),
         last_event_id=_decode((last_fields or {}).get(b"id", b"")),
         group_offsets={
@@ -223,13 +243,16 @@ def _to_stream_info(info: Mapping[str, Any], raw_metadata: Mapping[bytes, bytes]
 
 
 def _to_script_args(event: OutgoingEvent) -> tuple[str | bytes, ...]:
-    """In the order in which `PUBLISH_SCRIPT` takes them."""
+    """Return an event's fields in the argument order of the Lua script `PUBLISH_SCRIPT`."""
     time = event.time.isoformat()
     return (event.id, event.type, event.source, event.subject, time, event.traceparent, event.data)
 
 
 def _parse_deliveries(response: Any, prefix: str, now_ms: int) -> list[Delivery]:
-    """redis-py answers a list of pairs in RESP2 and a mapping in RESP3."""
+    """Convert a Redis XREAD response to deliveries.
+
+    redis-py returns a list of pairs with RESP2 and a mapping with RESP3.
+    """
     streams = response.items() if isinstance(response, dict) else response or ()
     named_streams = ((_decode(stream).removeprefix(prefix), entries) for stream, entries in streams)
     return [

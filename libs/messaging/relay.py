@@ -1,8 +1,8 @@
-"""The transactional outbox's relay: it numbers committed events and publishes them to the broker in that order.
+"""The transactional outbox relay, which numbers committed events and publishes them to the broker in order.
 
 The outbox table is the source of truth. Each stream's events are numbered without gaps, so the relay can detect that
-the broker has lost events and publish the stream again. An event is purged only after every consumer group has read
-it; the groups are declared in `libs/messaging/topics.py`.
+the broker has lost events and publish the stream again. An event is purged only after every consumer group has read it;
+the groups are declared in `libs/messaging/topics.py`. See docs/patterns.md.
 """
 
 import asyncio
@@ -27,21 +27,22 @@ from libs.telemetry import metrics
 from libs.telemetry.logs import get_logger
 from libs.telemetry.tracing import batch_context, record_error, use_context
 
-# Events of one stream in one message to the broker: bounds it to some hundred kilobytes.
+# Maximum number of events per stream in one publish request. Limits it to a few hundred kilobytes.
 BATCH_SIZE_MAX = 200
-# Events numbered in one transaction.
+# Maximum number of events numbered in one transaction.
 NUMBERING_BATCH_SIZE_MAX = 1000
-# How long events collect after a round, so that a busy relay sends a few dozen at a time.
+# Delay after publishing, so that a busy relay sends a few dozen events per batch.
 LINGER_SECONDS = 0.03
-# How long events collect that nobody waits for: their readers then have a few with each transaction.
+# Delay before non-urgent events are published, so that consumers process several per transaction.
 LAZY_WAKE_DELAY_SECONDS = 0.25
-# How often the relay compares what the broker keeps with what it must keep: a loss lasts no longer. An idle one that
-# nobody nudges sleeps until then; what a process that died had written waits as long.
+# How often the relay compares the broker's streams with the outbox to detect data loss. This is also an idle relay's
+# poll interval, so it bounds the delay of events left by a crashed process.
 RECONCILE_INTERVAL_SECONDS = 2.0
-# How soon it looks again when the broker was not as it was known to be.
+# Delay before the next reconciliation after the broker was found in an unexpected state.
 RECONCILE_RETRY_DELAY_SECONDS = 0.1
-# Events that the broker keeps for the slowest readers, about 600 bytes each; what is more waits in the outbox. Each
-# stream has its share: a group that is away holds up no stream but its own. No purge deletes more rows than that.
+# Backpressure: the maximum number of unread events at the broker, about 600 bytes each. Further events wait in the
+# outbox. The limit is divided among the streams, so a stopped consumer group blocks only the streams that it reads. It
+# also bounds the number of rows that one purge deletes.
 UNREAD_EVENTS_MAX = 100_000
 
 BEFORE_PUBLISH, AFTER_PUBLISH = "relay.before-publish", "relay.after-publish"
@@ -55,7 +56,7 @@ INSERT_MISSING_STREAMS = text(
     ON CONFLICT DO NOTHING
     """
 ).bindparams(*text_arrays("streams"))
-# With the id of the event whose number is that at which the broker's stream ends; "" once it is purged.
+# Also selects the ID of the outbox event that has the broker's last number, or "" if that event is purged.
 SELECT_STREAM_STATES = text(
     """
     SELECT at.stream, writer, last_number, consumed_up_to, coalesce(event_id, '')
@@ -66,7 +67,7 @@ SELECT_STREAM_STATES = text(
 ).bindparams(*text_arrays("streams"), *bigint_arrays("lasts"))
 ASSIGN_NUMBERS = text("SELECT assign_outbox_numbers(:limit)")
 
-# What comes next in each stream, also of what is numbered only now.
+# Numbers newly committed events, then selects the next events of each stream.
 SELECT_NEXT_EVENTS = text(
     """
     SELECT stream, number, event_id, topic, type, source, subject, time, traceparent, data
@@ -74,7 +75,7 @@ SELECT_NEXT_EVENTS = text(
     """
 ).bindparams(*text_arrays("streams"), *bigint_arrays("afters", "uptos"))
 
-# How old the oldest event behind each of these positions is; "" asks for what the relay itself has not published.
+# The age of the oldest event after each reader's offsets. The reader "" stands for the relay's unpublished events.
 SELECT_LAG = text(
     """
     SELECT reader, coalesce(extract(epoch FROM now() - min(oldest.written_at)), 0)::float8
@@ -86,7 +87,7 @@ SELECT_LAG = text(
     """
 ).bindparams(*text_arrays("readers", "streams"), *bigint_arrays("numbers"))
 
-# It never goes back, whatever the broker forgot of what it was told.
+# `consumed_up_to` never decreases, even if the broker loses the committed offsets.
 ADVANCE_READ_BY_ALL = text(
     """
     WITH mine AS (SELECT stream FROM outbox_streams WHERE stream = ANY(:streams) ORDER BY stream FOR UPDATE)
@@ -96,17 +97,18 @@ ADVANCE_READ_BY_ALL = text(
     """
 ).bindparams(*text_arrays("streams"), *bigint_arrays("numbers"))
 
-# The stream knows more than its writer, or other things: this database was restored from a backup, or is a new one. It
-# counts on behind both, and what it is not sure the readers know gets new numbers.
+# Used when the broker or a consumer has seen events that this database lacks, as after a restore from a backup.
+# Numbering continues after the highest number on either side, and events that may be unread get new numbers.
 FAST_FORWARD_STREAM = text(
     """
-    UPDATE outbox_streams SET last_number = greatest(last_number, :number), consumed_up_to = greatest(last_number, :number)
+    UPDATE outbox_streams
+       SET last_number = greatest(last_number, :number), consumed_up_to = greatest(last_number, :number)
      WHERE stream = :stream RETURNING last_number
     """
 )
 CLEAR_NUMBERS = text("UPDATE outbox SET number = NULL WHERE stream = :stream AND number > :after")
 
-# Rows that nobody needs any more. Where the last purge ended is known, so none looks at rows that were deleted before.
+# Deletes events that every group has consumed. The lower bound avoids scanning rows deleted by an earlier purge.
 PURGE = text(
     """
     DELETE FROM outbox USING unnest(:streams, :afters, :uptos) AS old (stream, after, upto)
@@ -117,7 +119,14 @@ PURGE = text(
 
 @dataclass(frozen=True, slots=True)
 class OutboxStreamState:
-    """What the sender's database knows of a stream; `newest` is the id of its event where the broker's stream ends."""
+    """The state of one stream as recorded in the publishing service's database.
+
+    Attributes:
+        writer: Random ID that identifies this outbox as the stream's publisher.
+        last_number: The highest number assigned to an event.
+        consumed_up_to: The offset that every consumer group has reached.
+        last_event_id: ID of the outbox event that has the broker's last number, or "" if there is none.
+    """
 
     writer: str
     last_number: int
@@ -125,7 +134,10 @@ class OutboxStreamState:
     last_event_id: str = ""
 
     def highest_unknown_number(self, info: StreamInfo) -> int:
-        """Up to where readers may have been told what this database does not know; 0 if they were not."""
+        """Return the highest event number that consumers may have seen but the outbox database lacks, or 0.
+
+        A nonzero result means that the database has diverged from the broker, as after a restore from a backup.
+        """
         has_diverged = info.last_event_id and (
             info.last > self.last_number or self.last_event_id not in ("", info.last_event_id)
         )
@@ -137,11 +149,11 @@ class OutboxStreamState:
 
 
 class Relay:
-    """Publishes one service's outbox; `run` until cancelled.
+    """A background task that publishes the events in one service's outbox table to the message broker.
 
-    Any number of relays may do so at once, and one that was frozen may wake up and go on: the broker adds an event only
-    behind the one that it follows. Of several, the one that `leads` publishes what nobody waits for; the others look
-    whether it does.
+    Any number of relays may run concurrently, and a paused one may safely resume, because the broker appends an event
+    only directly after its predecessor. Only the leader (`is_leader`) reacts to `wake_lazily`. The other relays publish
+    on `wake`, and poll as a fallback.
     """
 
     def __init__(
@@ -163,10 +175,11 @@ class Relay:
         self._is_leader = is_leader
         self._wakeup = asyncio.Event()
         self._wake_timer: asyncio.TimerHandle | None = None
-        # Where each stream ends at the broker, and up to where all have read it; empty until that was found out.
+        # Per stream: the last number at the broker, and the offset that all groups have reached. Empty until the first
+        # reconciliation.
         self._last_published: dict[str, int] = {}
         self._read_by_all: dict[str, int] = {}
-        # How far each group has read each stream, as far as the broker was told.
+        # Each group's offset in each stream, as last committed to the broker.
         self._group_offsets: dict[tuple[str, str], int] = {
             (group, stream): 0 for stream, groups in self._groups_by_stream.items() for group in groups
         }
@@ -174,18 +187,22 @@ class Relay:
         self._next_reconcile_at = 0.0
 
     def wake(self) -> None:
-        """Something was committed: publish now."""
+        """Wake the outbox relay so that it publishes newly committed events immediately."""
         if self._wake_timer is not None:
             self._wake_timer.cancel()
             self._wake_timer = None
         self._wakeup.set()
 
     def wake_lazily(self) -> None:
-        """Something was committed that nobody waits for: publish it soon, together with what follows it."""
+        """Wake the outbox relay after a short delay, so that non-urgent events are published in one batch.
+
+        Does nothing unless this replica is the leader.
+        """
         if self._wake_timer is None and not self._wakeup.is_set() and self._is_leader():
             self._wake_timer = asyncio.get_running_loop().call_later(LAZY_WAKE_DELAY_SECONDS, self.wake)
 
     async def run(self) -> None:
+        """Publish outbox events until the task is cancelled, retrying transient errors with backoff."""
         await retry_forever(self._run_once, self._clock, "publishing", {"source": self._source})
 
     async def _run_once(self) -> None:
@@ -196,19 +213,22 @@ class Relay:
             await self._wait()
 
     async def step(self) -> int:
-        """Publishes the next events; returns how many. Raises Unavailable or InDoubt, and may then be repeated."""
-        next_reconcile_at, self._next_reconcile_at = (
-            self._next_reconcile_at,
-            0.0,
-        )  # until this step has succeeded: after an error it looks again
+        """Publish the next batch of outbox events, reconciling with the broker if due, and return their count.
+
+        Raises:
+            UnavailableError: If the database or the broker is unavailable.
+            InDoubtError: If the outcome of a commit is unknown. The call is safe to retry.
+        """
+        # Reset until this step succeeds, so that an error forces a reconciliation.
+        next_reconcile_at, self._next_reconcile_at = self._next_reconcile_at, 0.0
         now = self._clock.monotonic()
-        # What another one has published since moved the ends of the streams.
+        # A non-leader always reconciles, because the leader has probably published since its last step.
         if should_reconcile := now >= next_reconcile_at or not self._is_leader():
             next_reconcile_at = now + RECONCILE_INTERVAL_SECONDS
             await self._reconcile()
         published = await self._publish_next()
         if not (self._last_published or should_reconcile):
-            # Another one did so though it does not lead, for somebody who waits.
+            # A stream did not end where expected, usually because a non-leader has published urgent events.
             await self._reconcile()
             published = await self._publish_next()
         self._next_reconcile_at = next_reconcile_at if self._last_published else 0.0
@@ -222,9 +242,10 @@ class Relay:
 
     async def _reconcile(self) -> None:
         """Compare the broker's streams with the outbox, and purge what every group has read."""
-        await self._assign_numbers()  # so that what waits has its place and its age, also while the broker is away
+        await self._assign_numbers()  # First, so that lag can be measured even while the broker is down.
         await self._report_lag()
-        # In this order: another relay may be at work, and what was published was numbered before.
+        # Read the broker before the database. Events are numbered before they are published, so a concurrent relay
+        # cannot make the broker appear to be ahead.
         infos = await self._broker.describe_streams(list(self._groups_by_stream))
         states = await self._load_stream_states(infos)
         for stream, state in states.items():
@@ -236,19 +257,23 @@ class Relay:
     async def _reconcile_stream(
         self, stream: str, state: OutboxStreamState, info: StreamInfo | None
     ) -> tuple[int, int]:
-        """Where the stream ends at the broker, and up to where everybody has read it; begins it anew if it must be."""
+        """Compare one broker stream with the outbox, and reset it for republishing if it has lost events.
+
+        Returns:
+            The stream's last number at the broker, and the offset that every consumer group has reached.
+        """
         if info is not None and info.writer == state.writer and (number := state.highest_unknown_number(info)):
             state = await self._fast_forward(stream, state, number)
         if info is None or not info.is_intact(state.writer, state.consumed_up_to, state.last_number):
             await self._reset_stream(stream, state, info)
             return state.consumed_up_to, state.consumed_up_to
-        # A group that said nothing has read nothing.
+        # A group without a committed offset is at 0.
         offsets = {group: info.group_offsets.get(group, 0) for group in self._groups_by_stream[stream]}
         self._group_offsets.update({(group, stream): number for group, number in offsets.items()})
         return info.last, max(state.consumed_up_to, min(*offsets.values(), info.last))
 
     async def _report_lag(self) -> None:
-        """Report each group's lag from its last known position. This works while the broker is down."""
+        """Report the lag of the outbox and of each consumer group, even while the broker is down."""
         offsets = {
             ("", stream): self._last_published.get(stream, 0) for stream in self._groups_by_stream
         } | self._group_offsets
@@ -270,13 +295,13 @@ class Relay:
     async def _reset_stream(self, stream: str, state: OutboxStreamState, info: StreamInfo | None) -> None:
         if state.last_number > state.consumed_up_to:
             extra = {"stream": stream, "after": state.consumed_up_to, "upto": state.last_number, "found": str(info)}
-            log.warning("the broker lacks messages: they are published again", extra=extra)
+            log.warning("relay is republishing events that the broker has lost", extra=extra)
         await self._broker.reset_stream(stream, state.writer, state.consumed_up_to)
 
     async def _fast_forward(self, stream: str, state: OutboxStreamState, number: int) -> OutboxStreamState:
         extra = {"stream": stream, "last_number": state.last_number, "broker_number": number}
         log.error(
-            "its readers were told what this database does not know: was it restored? its messages are published again",
+            "relay is republishing a stream that diverged from the outbox; check whether the database was restored",
             extra=extra,
         )
         async with self._database.transaction() as connection:
@@ -308,7 +333,7 @@ class Relay:
         failpoint(AFTER_PUBLISH)
         published = {stream for stream, (after, batch) in batches.items() if last_numbers[stream] == after + len(batch)}
         if len(published) < len(batches):
-            # The broker lost something just now, or somebody else wrote: another relay, or a stranger. Look first.
+            # The broker has just lost data, or another client wrote to the stream. Reconcile before continuing.
             self._last_published.clear()
         else:
             self._last_published.update(last_numbers)
@@ -317,10 +342,10 @@ class Relay:
         return len(events)
 
     async def _load_next_batches(self) -> Mapping[str, tuple[int, Sequence[OutgoingEvent]]]:
-        """The next events of each stream, and after which number they come.
+        """Load each stream's next unpublished events from the outbox, with the number that they follow.
 
-        None when they do not come next where a stream ends: another relay was further, and this one, which had been
-        frozen in the middle of a step, has put the stream back. Then it has to look again.
+        If the events do not directly follow the stream's last number, return no batches and force a reconciliation.
+        This happens when a relay that was paused in mid-step resets a stream that another relay has advanced.
         """
         unread_max = UNREAD_EVENTS_MAX // len(self._groups_by_stream)
         uptos = [
@@ -340,7 +365,7 @@ class Relay:
         return batches
 
     async def _publish(self, batches: Mapping[str, tuple[int, Sequence[OutgoingEvent]]]) -> Mapping[str, int]:
-        """Add the events to their streams, each with its producer span. Return the broker's response."""
+        """Publish the batches with a producer span for each event, and return each stream's last number."""
         started = {stream: [start_publish_span(event) for event in events] for stream, (_, events) in batches.items()}
         traced = {stream: (after, [event for event, _ in started[stream]]) for stream, (after, _) in batches.items()}
         spans = [span for pairs in started.values() for _, span in pairs]
@@ -356,7 +381,7 @@ class Relay:
                 span.end()
 
     async def _wait(self) -> None:
-        """Until something was committed here, or it is time to look."""
+        """Sleep until the relay is woken or the next reconciliation is due."""
         try:
             async with asyncio.timeout(
                 max(self._next_reconcile_at - self._clock.monotonic(), RECONCILE_RETRY_DELAY_SECONDS)

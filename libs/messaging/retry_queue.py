@@ -1,7 +1,7 @@
-"""Messages that could not be applied with the others: set aside with all that follows on their subjects, tried again by
-themselves, and parked if it is their own fault.
+"""The database-backed retry queue and dead letter queue for messages that a consumer failed to apply.
 
-So a message that waits for somebody's lock, or that no code can digest, blocks its own subject and nothing else.
+A failed message is deferred together with all later messages that have the same subject (ordering key). A poison
+message, or one that waits for a lock, therefore blocks only its own subject. See docs/patterns.md.
 """
 
 from collections.abc import Collection, Sequence
@@ -16,7 +16,7 @@ _GROUP = bindparam("consumer_group", type_=Text)
 _ROW_ID = bindparam("message_id", type_=BigInteger)
 _COLUMNS = "event_id, type, source, subject, time, traceparent, data, stream, number"
 
-# In the order given: that is the order in which the messages of a subject will be applied.
+# Inserts in the given order, which is the order in which each subject's messages are applied.
 INSERT_MESSAGES = text(
     f"""
     INSERT INTO deferred_messages (consumer_group, error, parked, {_COLUMNS})
@@ -37,7 +37,7 @@ SELECT_BLOCKED_SUBJECTS = text(
     "SELECT DISTINCT subject FROM deferred_messages WHERE consumer_group = :consumer_group AND subject = ANY(:subjects)"
 ).bindparams(_GROUP, *text_arrays("subjects"))
 
-# The first message of each subject, the longest waiting first; what is parked waits for an operator.
+# Selects the first message of each subject, oldest first. Dead letters are left for an operator.
 SELECT_DUE = text(
     """
     SELECT message_id FROM deferred_messages AS one
@@ -49,8 +49,7 @@ SELECT_DUE = text(
     """
 ).bindparams(_GROUP, bindparam("limit", type_=Integer), *bigint_arrays("later"))
 
-# Takes messages out, but those that somebody else is at. If what the transaction does with them fails, they stay where
-# they were.
+# Deletes and returns messages, skipping those locked by another replica. A rollback puts them back in the queue.
 DEQUEUE = text(
     """
     DELETE FROM deferred_messages
@@ -78,18 +77,19 @@ ERROR_LENGTH_MAX = 1000
 
 
 class RetryQueue:
-    """One group's, on the caller's connection."""
+    """The deferred messages and dead letters of one consumer group, accessed on the caller's connection."""
 
     def __init__(self, connection: Connection, group: str) -> None:
         self._connection = connection
         self._group = group
 
     async def find_blocked_subjects(self, subjects: Collection[str]) -> set[str]:
-        """Return the subjects that have a waiting message."""
+        """Return those of the given subjects (ordering keys) that have a deferred message or a dead letter."""
         params = {"consumer_group": self._group, "subjects": sorted(subjects)}
         return set((await self._connection.execute(SELECT_BLOCKED_SUBJECTS, params)).column())
 
     async def add(self, deliveries: Sequence[Delivery], error: str, *, dead_lettered: bool = False) -> None:
+        """Append deliveries to the retry queue with their error, optionally as dead letters."""
         if deliveries:
             await self._connection.execute(
                 INSERT_MESSAGES,
@@ -110,24 +110,30 @@ class RetryQueue:
             )
 
     async def find_due(self, exclude: Collection[int], limit: int) -> Sequence[int]:
-        """Places of messages that nothing comes before, but those in `later`."""
+        """Return the row IDs of the deferred messages that are first in line for their subject, oldest first.
+
+        Dead letters and the IDs in `exclude` are omitted.
+        """
         params = {"consumer_group": self._group, "later": sorted(exclude), "limit": limit}
         return (await self._connection.execute(SELECT_DUE, params)).column()
 
     async def count(self) -> tuple[int, int, float]:
-        """How many are parked, how many others there are, and for how many seconds the oldest of these has waited."""
+        """Return the dead letter count, the deferred message count and the oldest deferred age in seconds."""
         dead_lettered, deferred, oldest_age_seconds = (
             await self._connection.execute(COUNT, {"consumer_group": self._group})
         ).one()
         return dead_lettered, deferred, oldest_age_seconds
 
     async def dequeue(self, row_ids: Sequence[int], lock_timeout_ms: int) -> list[Delivery]:
-        """Takes messages out, in order; those that somebody else has are missing."""
+        """Remove messages from the retry queue and return them in order, skipping those that are locked.
+
+        Also sets the lock timeout for the rest of the transaction.
+        """
         params = {"places": list(row_ids), "patience_ms": str(lock_timeout_ms)}
         rows = await self._connection.execute(DEQUEUE, params)
         return [Delivery(*row[2:]) for row in sorted(rows, key=lambda row: row.message_id)]
 
     async def record_failure(self, row_id: int, error: str, failures_max: int) -> bool:
-        """Counts a failure that was the message's own fault; whether it is parked now."""
+        """Record a non-transient failure of a deferred message, and return whether it is now a dead letter."""
         params = {"message_id": row_id, "error": error[:ERROR_LENGTH_MAX], "failures_max": failures_max}
         return bool(await self._connection.scalar(RECORD_FAILURE, params))

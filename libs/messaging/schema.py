@@ -1,10 +1,10 @@
-"""The tables of the transactional outbox and the inbox.
+"""The PostgreSQL schema of the transactional outbox, the inbox and the dead letter queue.
 
-A sender has `outbox` and `outbox_streams`, a reader `inbox`, `deferred_messages` and `message_actions`.
+A publisher has `outbox` and `outbox_streams`. A consumer has `inbox`, `deferred_messages` and `message_actions`.
 """
 
 OUTBOX_DDL = (
-    # `number` is the event's place in its stream, given by the relay once the row is committed.
+    # `number` is the event's position in its stream. The relay assigns it after the row is committed.
     """
     CREATE TABLE outbox (
         sequence bigint GENERATED ALWAYS AS IDENTITY PRIMARY KEY,
@@ -23,8 +23,8 @@ OUTBOX_DDL = (
     """,
     "CREATE INDEX outbox_unnumbered ON outbox (sequence) WHERE number IS NULL",
     "CREATE UNIQUE INDEX outbox_by_stream_number ON outbox (stream, number) WHERE number IS NOT NULL",
-    # The last number given in each stream, and up to which every reader has read. `writer` tells this table from
-    # another one that wrote streams of the same names to the same broker before.
+    # Per stream: the last number assigned, and the offset that every consumer group has reached. `writer` distinguishes
+    # this outbox from an earlier one that published streams of the same names to the same broker.
     """
     CREATE TABLE outbox_streams (
         stream text COLLATE "C" PRIMARY KEY,
@@ -33,10 +33,10 @@ OUTBOX_DDL = (
         writer text COLLATE "C" NOT NULL DEFAULT gen_random_uuid()::text
     ) WITH (fillfactor = 50)
     """,
-    # Numbers what is committed and has no number yet, the oldest first, so many at most; how many that were.
+    # Numbers up to `rows_max` committed events, oldest first, and returns their count.
     #
-    # VOLATILE is part of the promise: each statement sees what was committed before it began. So what is numbered here
-    # was read after the streams were locked, and nobody else gives the same numbers.
+    # VOLATILE is required: it gives each statement a new snapshot. The events are thus read after the streams are
+    # locked, so concurrent relays never assign the same number twice.
     """
     CREATE FUNCTION assign_outbox_numbers(rows_max int) RETURNS bigint LANGUAGE plpgsql VOLATILE AS $$
     DECLARE
@@ -65,7 +65,7 @@ OUTBOX_DDL = (
     END
     $$
     """,
-    # Numbers, then answers what comes next in each stream, behind one number and up to another: one question a round.
+    # Numbers new events, then returns each stream's events in the range (after, upto], in a single round trip.
     """
     CREATE FUNCTION next_outbox_batch(rows_max int, streams text[], afters bigint[], uptos bigint[])
     RETURNS SETOF outbox LANGUAGE plpgsql VOLATILE AS $$
@@ -81,7 +81,7 @@ OUTBOX_DDL = (
 )
 
 INBOX_DDL = (
-    # How far each group has read each stream: moved in the transaction of the effects, so each is had once.
+    # Each group's offset in each stream. It is updated in the handler's transaction, so an event takes effect once.
     """
     CREATE TABLE inbox (
         consumer_group text COLLATE "C" NOT NULL,
@@ -90,8 +90,8 @@ INBOX_DDL = (
         PRIMARY KEY (consumer_group, stream)
     ) WITH (fillfactor = 50)
     """,
-    # Messages that could not be applied with the others, and those behind them on the same subject, in order of
-    # `message_id`. They are tried again one by one; a parked one waits for an operator.
+    # Messages that failed, and later messages with the same subject, ordered by `message_id`. They are retried in the
+    # background. `parked` marks a dead letter, which waits for an operator.
     """
     CREATE TABLE deferred_messages (
         message_id bigint GENERATED ALWAYS AS IDENTITY PRIMARY KEY,
@@ -112,7 +112,7 @@ INBOX_DDL = (
     )
     """,
     "CREATE INDEX deferred_messages_by_subject ON deferred_messages (consumer_group, subject, message_id)",
-    # What operators did to parked messages. A message that was skipped is kept here.
+    # The audit log of operator actions on dead letters. It keeps a copy of the message, including a skipped one.
     """
     CREATE TABLE message_actions (
         action_id bigint GENERATED ALWAYS AS IDENTITY PRIMARY KEY,

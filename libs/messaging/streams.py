@@ -1,18 +1,22 @@
-"""Streams: each has one writer, and carries in order what it says on one topic about some of the subjects."""
+"""The partitioning of topics into broker streams named `<topic>:<service>:<partition>`.
+
+Each stream has a single publishing service. An event's subject (ordering key) selects the partition, so a service's
+events with the same topic and subject stay in order.
+"""
 
 import zlib
 from collections.abc import Mapping, Sequence
 
 from libs.messaging.topics import TOPICS, published_topics, subscribed_topics
 
-# Streams of one writer and topic. They are counted and read each by itself, so what is lost of one holds up no other.
+# Streams per topic and publisher. Each is numbered and read independently, so a gap in one does not block the others.
 PARTITIONS = 4
 
 
 def stream_for(topic: str, source: str, subject: str) -> str:
-    """The stream that carries everything this source says on the topic about this subject.
+    """Return the name of the broker stream for an event, chosen by its topic, its source and a subject hash.
 
-    `source` is a service, or the path that its events name as theirs.
+    `source` is a service name, or a CloudEvents source path that ends in one.
     """
     service = source.rpartition("/")[2]
     assert service in TOPICS[topic].sources, f"{service} does not publish {topic}: see libs/messaging/topics.py"
@@ -20,11 +24,12 @@ def stream_for(topic: str, source: str, subject: str) -> str:
 
 
 def topic_of(stream: str) -> str:
+    """Return the topic part of a broker stream name."""
     return stream.partition(":")[0]
 
 
 def published_streams(source: str) -> Mapping[str, Sequence[str]]:
-    """Every stream that this service writes, with the groups that must have read it."""
+    """Map each stream that a service publishes to the consumer groups that subscribe to it."""
     streams = {
         stream: TOPICS[topic].consumer_groups
         for topic in published_topics(source)
@@ -35,7 +40,7 @@ def published_streams(source: str) -> Mapping[str, Sequence[str]]:
 
 
 def subscribed_streams(group: str) -> Sequence[str]:
-    """Every stream that this group reads."""
+    """Return the names of all broker streams that a consumer group reads."""
     streams = [
         stream
         for topic in subscribed_topics(group)

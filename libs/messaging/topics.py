@@ -1,7 +1,6 @@
-"""Who tells whom: each topic, the services that publish it, and the groups that read it.
+"""The registry of messaging topics, with the services that publish each and the groups that consume it.
 
-The one list of both. What a service publishes is kept until every group named here has read it, whether or not a
-process of that group has ever been seen.
+An event is retained until every consumer group listed here has read it, even if that group has never run.
 """
 
 from collections.abc import Mapping, Sequence
@@ -12,6 +11,8 @@ from libs.topology import MESSAGING_SERVICES
 
 @dataclass(frozen=True, slots=True)
 class Topic:
+    """The declaration of a messaging topic: its publishing services and its consumer groups."""
+
     sources: tuple[str, ...]
     consumer_groups: tuple[str, ...]
 
@@ -28,10 +29,10 @@ TOPICS: Mapping[str, Topic] = {
 
 
 def published_topics(source: str) -> Sequence[str]:
-    """The topics on which this service speaks."""
+    """Return the names of the topics that a service publishes to."""
     return [name for name, topic in TOPICS.items() if source in topic.sources]
 
 
 def subscribed_topics(group: str) -> Sequence[str]:
-    """The topics to which this group listens."""
+    """Return the names of the topics that a consumer group subscribes to."""
     return [name for name, topic in TOPICS.items() if group in topic.consumer_groups]

@@ -24,14 +24,17 @@ from libs.telemetry.tracing import (
 
 
 def start_publish_span(event: OutgoingEvent) -> tuple[OutgoingEvent, Span]:
-    """Start the span `publish <type>`. Return the event to send, and the span, which the caller ends."""
+    """Start an event's `publish <type>` span, and return the event with its new trace context and the span.
+
+    The caller must end the span.
+    """
     span = _start_span("publish", "send", SpanKind.PRODUCER, event)
     return (replace(event, traceparent=format_traceparent(span)) if span.is_recording() else event), span
 
 
 @contextmanager
 def process_spans(group: str, deliveries: Sequence[Delivery]) -> Iterator[Sequence[Delivery]]:
-    """Open a span `process <type>` for each delivery, and yield the deliveries to hand to the handler.
+    """Open a `process <type>` span for each delivery, and yield the deliveries with their spans attached.
 
     If the block raises `AlreadyConsumedError`, the spans are not exported.
     """
@@ -44,7 +47,7 @@ def process_spans(group: str, deliveries: Sequence[Delivery]) -> Iterator[Sequen
         spans.clear()
         raise
     except Exception as error:
-        # The failure of a batch does not say which event caused it. Each is then retried alone.
+        # A batch's error cannot be attributed to one event. Each event is then retried alone.
         if len(spans) == 1:
             record_error(spans[0], error)
         raise

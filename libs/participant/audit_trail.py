@@ -1,4 +1,7 @@
-"""What a participant did for one transaction, read from its barrier: every effect left a row there, with its time."""
+"""The audit trail of one transaction at a participant, built from the rows of the idempotency barrier.
+
+Every action, confirm and compensation leaves a timestamped barrier row, so no separate history table is needed.
+"""
 
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
@@ -13,7 +16,7 @@ from libs.runtime.connection import Connection
 
 ROWS_MAX = 100
 
-# The effects of one transaction in the order in which they were claimed; a do that its undo ruled out never happened.
+# The barrier rows of one transaction in claim order. It omits the rows that only block an action that never ran.
 SELECT_EFFECTS = text(
     """
     SELECT step, operation, mode, created_at, result FROM barrier
@@ -22,13 +25,13 @@ SELECT_EFFECTS = text(
     """
 )
 SELECT_MAY_BE_PURGED = text(f"SELECT {may_be_purged_sql(':transaction_id')}")
-# What is prepared cannot be seen, but that it is can.
+# The rows of a prepared transaction are invisible until it commits, but `pg_prepared_xacts` shows that it exists.
 SELECT_PREPARED_AT = text("SELECT prepared FROM pg_prepared_xacts WHERE gid = :gid AND database = current_database()")
 
 
 @dataclass(frozen=True, slots=True)
 class TrailEvent:
-    """`description` in words: "stock held", "card authorised"."""
+    """One event in a participant's audit trail, with a description such as "stock held"."""
 
     at: datetime
     description: str
@@ -38,7 +41,7 @@ class TrailEvent:
 
 @dataclass(frozen=True, slots=True)
 class HoldInterval:
-    """How long something was kept from others; `until` is None while it still is."""
+    """The period in which a transaction held or locked a resource. `until` is None while it still does."""
 
     description: str
     since: datetime
@@ -47,7 +50,10 @@ class HoldInterval:
 
 @dataclass(frozen=True, slots=True)
 class ActiveEffect:
-    """What was done, or may have been, and was not taken back; until it is final it is only held, or prepared."""
+    """An action that was applied, or may have been, and has not been compensated.
+
+    `final` is false while the action is only held or prepared, or has no result yet.
+    """
 
     description: str
     step: str
@@ -56,7 +62,15 @@ class ActiveEffect:
 
 @dataclass(frozen=True, slots=True)
 class AuditTrail:
-    """`purged`: what was done, if anything was, is not kept any more; what ended it may be."""
+    """The history of one transaction at one participant.
+
+    Attributes:
+        events: The actions, confirms and compensations, oldest first.
+        holds: The periods in which resources were held or locked.
+        active_effects: The actions that have not been compensated.
+        purged: True if no action is recorded, but its record may have been purged. A later confirm or compensation may
+            still be listed.
+    """
 
     events: Sequence[TrailEvent]
     holds: Sequence[HoldInterval]
@@ -66,14 +80,19 @@ class AuditTrail:
 
 @dataclass(frozen=True, slots=True)
 class TrailLabels:
-    """How a service speaks of an effect, by operation and mode; and of what it keeps from others meanwhile."""
+    """The human-readable descriptions that a service uses for one step in audit trails.
+
+    Attributes:
+        effects: The description of each (operation, mode). A missing mode falls back to `IMMEDIATE`.
+        holds: The description of the held resource, for each mode that holds one.
+    """
 
     effects: Mapping[tuple[Operation, ExecutionMode], str]
     holds: Mapping[ExecutionMode, str]
 
 
 class _ResultSummary(msgspec.Struct):
-    """As much of a kept answer as is told."""
+    """The fields of a stored result that an audit trail shows. Both are empty unless it is a rejection."""
 
     code: str = ""
     message: str = ""
@@ -92,7 +111,15 @@ class _RecordedEffect:
 async def read_trail(
     connection: Connection, transaction_id: str, labels: Mapping[str, TrailLabels], gid: str = ""
 ) -> AuditTrail:
-    """The trail of one transaction, by the words of each step; `gid` is its name while it is prepared."""
+    """Read the audit trail of one transaction from the idempotency barrier.
+
+    Args:
+        connection: A connection to the participant's database.
+        transaction_id: The distributed transaction.
+        labels: The descriptions, by step name. Other steps are omitted. A prepared transaction is attributed to the
+            first step.
+        gid: PostgreSQL's name for the transaction while it is prepared. If empty, prepared transactions are ignored.
+    """
     rows = await connection.execute(SELECT_EFFECTS, {"transaction_id": transaction_id, "limit": ROWS_MAX})
     effects = [_parse_effect(*row) for row in rows if row[0] in labels]
     events = [_to_event(effect, labels[effect.step]) for effect in effects]
@@ -126,14 +153,19 @@ def _label(effect: _RecordedEffect, labels: TrailLabels) -> str:
 def _to_event(effect: _RecordedEffect, labels: TrailLabels) -> TrailEvent:
     label = _label(effect, labels)
     if effect.rejection is not None:
-        return TrailEvent(effect.at, f"{label}: refused {effect.rejection.code}", effect.step, effect.rejection.message)
-    return TrailEvent(effect.at, label if effect.has_result else f"{label}: not answered yet", effect.step)
+        return TrailEvent(
+            effect.at, f"{label}: rejected ({effect.rejection.code})", effect.step, effect.rejection.message
+        )
+    return TrailEvent(effect.at, label if effect.has_result else f"{label}: in progress", effect.step)
 
 
 def _to_active_effect(
     effect: _RecordedEffect, effects: Sequence[_RecordedEffect], labels: TrailLabels
 ) -> ActiveEffect | None:
-    """An undo that was begun and not answered has taken nothing back yet."""
+    """Return the active effect of a barrier row, or None if it is not an action that is still in effect.
+
+    A compensation that has started but has no result yet leaves the action in effect.
+    """
     if effect.operation is not Operation.DO or effect.rejection is not None:
         return None
     completed = {
@@ -150,7 +182,7 @@ def _to_active_effect(
 def _to_hold_interval(
     effect: _RecordedEffect, effects: Sequence[_RecordedEffect], labels: TrailLabels
 ) -> HoldInterval | None:
-    """From the do until whatever ended it came."""
+    """Return the period from a held or prepared action to its confirm or compensation, or None if no hold."""
     if effect.operation is not Operation.DO or effect.mode is ExecutionMode.IMMEDIATE or effect.rejection is not None:
         return None
     end_times = [other.at for other in effects if other.step == effect.step and other.operation is not Operation.DO]

@@ -1,4 +1,4 @@
-"""A trail as participants tell it: over gRPC as a message, over REST as a model."""
+"""The gRPC and REST representations of a participant's audit trail."""
 
 from datetime import datetime
 
@@ -8,6 +8,7 @@ from libs.participant.audit_trail import AuditTrail
 
 
 def trail_to_proto(trail: AuditTrail) -> participant_pb2.Trail:
+    """Convert an audit trail to its protobuf message. An open hold gets `until_unix_ms` 0."""
     return participant_pb2.Trail(
         events=[
             participant_pb2.TrailEvent(
@@ -36,6 +37,8 @@ def _unix_ms(at: datetime) -> int:
 
 
 class TrailEventOut(ResponseBody):
+    """One action, confirm or compensation in a transaction's audit trail."""
+
     at: datetime
     description: str
     step: str
@@ -43,7 +46,7 @@ class TrailEventOut(ResponseBody):
 
 
 class HoldIntervalOut(ResponseBody):
-    """How long something was kept from others; `until` is null while it still is."""
+    """The period in which a transaction held or locked a resource. `until` is null while it still does."""
 
     description: str
     since: datetime
@@ -51,7 +54,10 @@ class HoldIntervalOut(ResponseBody):
 
 
 class ActiveEffectOut(ResponseBody):
-    """What was not taken back; until it is final it is only held, authorised or prepared."""
+    """An action that has not been compensated.
+
+    `final` is false while the action is only held, authorised or prepared, or is still in progress.
+    """
 
     description: str
     step: str
@@ -59,7 +65,10 @@ class ActiveEffectOut(ResponseBody):
 
 
 class AuditTrailOut(ResponseBody):
-    """What was done for a transaction; `forgotten` when that is not kept any more because it ended long ago."""
+    """The history of one transaction at this service.
+
+    `purged` is true if the transaction is so old that its records may have been deleted.
+    """
 
     transaction_id: str
     events: list[TrailEventOut]
@@ -69,7 +78,7 @@ class AuditTrailOut(ResponseBody):
 
 
 def trail_to_response(transaction_id: str, trail: AuditTrail) -> AuditTrailOut:
-    """Convert a trail to its REST model."""
+    """Convert an audit trail to its REST response model."""
     return AuditTrailOut(
         transaction_id=transaction_id,
         events=TrailEventOut.from_objects(trail.events),

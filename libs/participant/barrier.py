@@ -7,8 +7,8 @@ compensation) and is rejected if it arrives later (suspension). A confirm finali
 and has a row of its own. The design follows the sub-transaction barrier of DTM and Seata, and Stripe's idempotency
 keys.
 
-Rows of transactions that ended long ago are purged. No new action starts for a transaction that old, and a
-compensation for it relies on the service's own records.
+Rows of transactions that ended long ago are purged. No new action starts for a transaction that old, and a compensation
+for it relies on the service's own records. See docs/patterns.md and docs/guarantees.md.
 """
 
 from collections.abc import Sequence
@@ -19,13 +19,21 @@ import msgspec
 
 
 class Operation(StrEnum):
+    """The operation of a participant command: apply an action (do), compensate it (undo) or confirm it."""
+
     DO = "do"
     UNDO = "undo"
     CONFIRM = "confirm"
 
 
 class ExecutionMode(StrEnum):
-    """How an effect is had; kept with its row, for whoever tells later what happened."""
+    """The way in which a participant applies an action. The barrier stores it for the audit trail.
+
+    Attributes:
+        IMMEDIATE: The action takes effect at once, as in a saga.
+        RESERVE: The action creates a hold that is later confirmed or cancelled (TCC).
+        PREPARE: The action stays in a prepared transaction until commit or rollback (two-phase commit).
+    """
 
     IMMEDIATE = "immediate"
     RESERVE = "reserve"
@@ -33,7 +41,7 @@ class ExecutionMode(StrEnum):
 
 
 class BarrierKey(msgspec.Struct, frozen=True, order=True):
-    """The identity of one effect, whoever asks for it and however often."""
+    """The idempotency key of a command: all duplicates share its transaction id, step and operation."""
 
     transaction_id: str
     step: str
@@ -41,9 +49,13 @@ class BarrierKey(msgspec.Struct, frozen=True, order=True):
 
 
 class ClaimRequest(msgspec.Struct, frozen=True):
-    """A request to have the effect; the fingerprint tells a repeat from another request under the same key.
+    """A request to claim a key in the idempotency barrier before a command is applied.
 
-    An `answer` that is known beforehand is kept with the claim and need not be given later.
+    Attributes:
+        key: The key to claim.
+        fingerprint: A hash of the payload. It distinguishes a duplicate from a different request with the same key.
+        result: The encoded result, if it is known in advance. It is then stored with the claim.
+        mode: The execution mode, stored for the audit trail.
     """
 
     key: BarrierKey
@@ -53,40 +65,51 @@ class ClaimRequest(msgspec.Struct, frozen=True):
 
 
 class FirstAttempt(msgspec.Struct, frozen=True):
-    """Nobody had this effect yet: have it now. For an undo, `do_result` is what the do answered."""
+    """The barrier's result for a new command, which the caller must now apply.
+
+    For a compensation, `do_result` is the stored result of its action.
+    """
 
     do_result: bytes | None = None
 
 
 class Replay(msgspec.Struct, frozen=True):
-    """Done before: answer this again."""
+    """The barrier's result for a duplicate command, with the stored result that the caller must return."""
 
     result: bytes
 
 
 class InProgress(msgspec.Struct, frozen=True):
-    """Claimed by an earlier transaction that committed without an answer: carry that work on.
+    """The barrier's result for a command whose earlier work may be unfinished, which the caller must resume.
 
-    For an undo, `do_result` is what the do answered, if it did. So is an undo whose do may have been forgotten.
+    An earlier database transaction committed the claim without a result. A compensation also gets this if its action
+    has no result yet, or if the action's row may have been purged. For a compensation, `do_result` is the stored result
+    of its action, if there is one.
     """
 
     do_result: bytes | None = None
 
 
 class SuspendedAction(msgspec.Struct, frozen=True):
-    """A do whose undo came first: it must not run any more."""
+    """The barrier's result for an action that arrived after its compensation, and so must not be applied."""
 
 
 class ExpiredAction(msgspec.Struct, frozen=True):
-    """An action of a transaction behind the purge horizon. It must not run now, but it may have run before."""
+    """The barrier's result for an action of a transaction so old that its records may have been purged.
+
+    The action must not be applied now, but it may have been applied before.
+    """
 
 
 class EmptyCompensation(msgspec.Struct, frozen=True):
-    """An undo whose do never ran, and now never will: there is nothing to undo."""
+    """The barrier's result for a compensation whose action never ran, so there is nothing to compensate.
+
+    The action is now blocked, and is rejected if it arrives later.
+    """
 
 
 class FingerprintMismatch(msgspec.Struct, frozen=True):
-    """The key belongs to a different request."""
+    """The barrier's result for an idempotency key that was already used with a different payload."""
 
 
 ClaimResult = (
@@ -95,7 +118,14 @@ ClaimResult = (
 
 
 class BarrierRow(msgspec.Struct, frozen=True):
-    """What the table holds of one effect; of an old transaction it may have held more."""
+    """A stored row of the idempotency barrier.
+
+    Attributes:
+        fingerprint: The hash of the payload that claimed the key.
+        result: The encoded result, or None if none is stored yet.
+        inserted_by: The operation that created the row. `UNDO` on an action's row means that the action is blocked.
+        may_be_purged: True if other rows of the same transaction may have been purged.
+    """
 
     fingerprint: bytes
     result: bytes | None
@@ -104,26 +134,27 @@ class BarrierRow(msgspec.Struct, frozen=True):
 
 
 class Barrier(Protocol):
-    """Claims and answers inside the caller's transaction.
+    """The interface of the idempotency barrier, which claims keys and stores results in the caller's transaction.
 
-    A batch holds at most one entry for each (transaction, step): a do, its confirm and its undo never share a batch.
+    A batch contains at most one request for each (transaction, step), so an action, its confirm and its compensation
+    never share a batch.
     """
 
     async def claim(self, requests: Sequence[ClaimRequest]) -> Sequence[ClaimResult]:
-        """One claim for each entry, in order."""
+        """Claim the idempotency keys of a batch of commands, and return one result per request, in order."""
         ...
 
     async def store_results(self, results: Sequence[tuple[BarrierKey, bytes]]) -> None:
-        """Keeps the answers of effects claimed in this or an earlier transaction."""
+        """Store the encoded results of commands that were claimed in this or an earlier database transaction."""
         ...
 
     async def release(self, keys: Sequence[BarrierKey]) -> None:
-        """Lets go of claims that this transaction was the First to make: nothing was done under them after all."""
+        """Delete claims that this database transaction made first but did not apply, so that a retry can run."""
         ...
 
 
 def do_key(key: BarrierKey) -> BarrierKey:
-    """The do that belongs to an undo."""
+    """Return the barrier key of the action that has the same transaction and step as `key`."""
     return BarrierKey(key.transaction_id, key.step, Operation.DO)
 
 
@@ -136,9 +167,15 @@ def evaluate_claim(
     *,
     may_be_purged: bool = False,
 ) -> ClaimResult:
-    """What the rows say: whether this transaction inserted them, and what stood there before.
+    """Classify a command as new, duplicate, blocked or mismatched from its rows in the idempotency barrier.
 
-    `is_old` is for an inserted one: there may have been others, which are forgotten.
+    Args:
+        request: The claim to classify.
+        inserted: True if this database transaction inserted the request's row.
+        do_inserted: For a compensation, true if this database transaction inserted the row of its action.
+        own_row: The request's row, if it already existed.
+        do_row: For a compensation, the row of its action, if it already existed.
+        may_be_purged: For an inserted row, true if earlier rows of its transaction may have been purged.
     """
     if request.key.operation is Operation.UNDO:
         return _evaluate_undo(request, inserted, do_inserted, own_row, do_row, may_be_purged=may_be_purged)
@@ -150,9 +187,9 @@ def _evaluate_do(
 ) -> ClaimResult:
     if inserted:
         return ExpiredAction() if may_be_purged and request.key.operation is Operation.DO else FirstAttempt()
-    assert own_row is not None, f"{request.key} is neither new nor there"
+    assert own_row is not None, f"the barrier row of {request.key} was neither inserted nor found"
     if own_row.inserted_by is Operation.UNDO:
-        # Behind the horizon this row may have replaced the purged row of an action that did run.
+        # Below the purge watermark, this row may have replaced the purged row of an action that did run.
         return ExpiredAction() if own_row.may_be_purged else SuspendedAction()
     if own_row.fingerprint != request.fingerprint:
         return FingerprintMismatch()
@@ -169,7 +206,7 @@ def _evaluate_undo(
     may_be_purged: bool,
 ) -> ClaimResult:
     if not inserted:
-        assert own_row is not None, f"{request.key} is neither new nor there"
+        assert own_row is not None, f"the barrier row of {request.key} was neither inserted nor found"
         if own_row.fingerprint != request.fingerprint:
             return FingerprintMismatch()
         if own_row.result is not None:
@@ -177,11 +214,14 @@ def _evaluate_undo(
         may_be_purged = own_row.may_be_purged
     if do_inserted or (do_row is not None and do_row.inserted_by is Operation.UNDO):
         return InProgress() if may_be_purged else EmptyCompensation()
-    assert do_row is not None, f"the do of {request.key} is neither new nor there"
+    assert do_row is not None, f"the barrier row of the action of {request.key} was neither inserted nor found"
     return FirstAttempt(do_row.result) if inserted and do_row.result is not None else InProgress(do_row.result)
 
 
 def check_batch(requests: Sequence[ClaimRequest]) -> None:
-    """A batch with two entries of one step is a bug: the batcher's key keeps them apart."""
+    """Assert that a batch has at most one claim request for each (transaction, step).
+
+    The batcher's key keeps such requests apart, so a violation is a bug.
+    """
     steps = {(request.key.transaction_id, request.key.step) for request in requests}
-    assert len(steps) == len(requests), "a do and its undo, or two repeats, share a batch"
+    assert len(steps) == len(requests), "commands for the same transaction and step must not share a batch"

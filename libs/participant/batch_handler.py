@@ -1,4 +1,7 @@
-"""Load many, decide each, record many: one transaction for however many commands arrived together."""
+"""Idempotent execution of a batch of commands in one database transaction (group commit).
+
+The handler claims all keys in the barrier, applies the new commands, and stores their results. See ADR 7.
+"""
 
 from collections.abc import Awaitable, Callable, Sequence
 from typing import Generic, TypeVar
@@ -16,12 +19,21 @@ U = TypeVar("U", bound=PostgresUnitOfWork)
 C = TypeVar("C", bound=IdempotentCommand)
 D = TypeVar("D")
 
-# Has the effects of commands that were not had before: one answer for each, in order.
+# Applies the commands that have no stored result, and returns one result for each, in order.
 ApplyCommands = Callable[[U, Sequence[C]], Awaitable[Sequence[StoredResult[D] | DockyardError]]]
 
 
 class IdempotentBatchHandler(Generic[U, C, D]):
-    """Has each effect at most once and answers each command on its own; `nothing` answers where nothing is undone."""
+    """A handler that applies each command of a batch at most once, and returns stored results to duplicates.
+
+    A command's error is returned as its outcome, and does not affect the other commands.
+
+    Args:
+        units: Opens the database transactions.
+        work: Applies the commands that have no stored result.
+        result_type: The type to decode stored results into.
+        empty_result: The result of a compensation that has nothing to compensate.
+    """
 
     def __init__(
         self,
@@ -36,26 +48,33 @@ class IdempotentBatchHandler(Generic[U, C, D]):
         self._empty_result = StoredResult(empty_result)
 
     async def execute(self, commands: Sequence[C]) -> Sequence[D | DockyardError]:
-        """One outcome for each command, in order."""
+        """Execute a batch of commands in a new transaction, and return a result or error for each, in order."""
         async with self.units.open() as unit:
             return await self.execute_in_unit(unit, commands)
 
     async def execute_no_wait(self, commands: Sequence[C]) -> Sequence[D | DockyardError]:
-        """The same without waiting: what needs a row that somebody else keeps is Locked, and nothing happened."""
+        """Execute a batch of commands in a new transaction without waiting for row locks.
+
+        A command that needs a locked row has no effect, and its outcome is `LockTimeoutError`.
+        """
         async with self.units.open_no_wait() as unit:
             return await self.execute_in_unit(unit, commands)
 
     async def execute_in_transaction(
         self, connection: Connection, commands: Sequence[C]
     ) -> Sequence[D | DockyardError]:
-        """The same inside somebody else's transaction."""
+        """Execute a batch of commands in the caller's transaction, and return a result or error for each."""
         return await self.execute_in_unit(self.units.from_connection(connection), commands)
 
     async def execute_in_unit(self, unit: U, commands: Sequence[C]) -> list[D | DockyardError]:
+        """Execute a batch of commands in an open unit of work, and return a result or error for each."""
         return [to_outcome(result) for _, result in await self._claim_and_apply(unit, commands)]
 
     async def vote(self, unit: U, command: C) -> tuple[D | DockyardError, bool]:
-        """The outcome of one command, and whether there is now something to prepare: had just now, and not refused."""
+        """Execute one command for two-phase commit, and return its outcome and whether to prepare the transaction.
+
+        The transaction must be prepared only if the command was applied by this call and was not rejected.
+        """
         ((claim, result),) = await self._claim_and_apply(unit, [command])
         command_outcome = to_outcome(result)
         return command_outcome, isinstance(claim, FirstAttempt) and not isinstance(command_outcome, DockyardError)

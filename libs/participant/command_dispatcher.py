@@ -1,7 +1,7 @@
-"""What a service does in somebody else's transaction: it has an effect, confirms it or takes it back, in any mode.
+"""Routing of a participant's actions, confirms and compensations by execution mode.
 
-What releases never waits behind what may wait: a batch waits for no row; whatever needs one that somebody else keeps is
-set aside, as is a prepare.
+A command that releases a lock never queues behind one that waits for a lock. Ordinary batches do not wait for rows.
+Prepares, and commands that need a locked row, run in separate queues.
 """
 
 from collections.abc import Callable, Coroutine
@@ -17,22 +17,36 @@ C_contra = TypeVar("C_contra", contravariant=True)
 R = TypeVar("R")
 R_co = TypeVar("R_co", covariant=True)
 
-# Makes the command that confirms a transaction's effect, or undoes it.
+# Builds the command that confirms or compensates a transaction's action, from (transaction id, operation, mode).
 CompletionFactory = Callable[[str, Operation, ExecutionMode], C]
-# Does what a command says; it may raise.
+# Executes one command, and returns its result or raises its error.
 CommandHandler = Callable[[C, CommandOptions], Coroutine[Any, Any, R]]
 
 
 class TwoPhaseResource(Protocol[C_contra, R_co]):
-    """See `Preparations`."""
+    """The interface of a two-phase commit participant. `PrepareManager` implements it."""
 
-    async def prepare(self, command: C_contra, deadline_at: float) -> R_co: ...
-    async def commit(self, transaction_id: str) -> bool: ...
-    async def roll_back(self, transaction_id: str, *, wait_for_locks: bool) -> bool: ...
+    async def prepare(self, command: C_contra, deadline_at: float) -> R_co:
+        """Apply a command in a prepared transaction before the deadline, and return its result as a yes vote."""
+        ...
+
+    async def commit(self, transaction_id: str) -> bool:
+        """Commit a prepared transaction. Return False if none is prepared under this id."""
+        ...
+
+    async def roll_back(self, transaction_id: str, *, wait_for_locks: bool) -> bool:
+        """Roll back a prepared transaction. Return False if none is prepared under this id."""
+        ...
 
 
 class CommandDispatcher(Generic[C, R]):
-    """`have` does what a command says; around it stands what its mode asks for. `ending` is for `settle`."""
+    """The entry point for a participant's commands, which adds two-phase commit to an idempotent handler.
+
+    Args:
+        handler: Executes every command except a prepare.
+        prepare_manager: Prepares, commits and rolls back the commands in mode `PREPARE`.
+        make_completion: Builds the confirm or compensation that `apply_outcome` executes.
+    """
 
     def __init__(
         self,
@@ -44,23 +58,32 @@ class CommandDispatcher(Generic[C, R]):
         self._prepare_manager = prepare_manager
         self._make_completion = make_completion
 
-    # No coroutine of its own: every command passes here.
+    # Not `async`: every command passes through here, so this saves a coroutine per command.
     def execute(self, command: C, options: CommandOptions = DEFAULT_OPTIONS) -> Coroutine[Any, Any, R]:
-        """The command's own answer, the same however often it is repeated.
+        """Execute a participant command in its execution mode. A duplicate returns the same result.
 
-        Raises Refused, and Unavailable or InDoubt when the same may be asked again.
+        Raises:
+            RejectedError: If the command is rejected.
+            UnavailableError: If the command had no effect and can be retried.
+            InDoubtError: If the command may have taken effect. It is safe to retry.
         """
         if command.claim_request.mode is ExecutionMode.PREPARE:
             return self._execute_prepared(command, options)
         return self._handler(command, options)
 
     async def apply_outcome(self, transaction_id: str, outcome: Outcome) -> None:
-        """What the coordinator's own command would do, prepared or held; when that comes, it is answered the same."""
+        """Confirm or cancel a held or prepared transaction according to the coordinator's decision.
+
+        If the coordinator's own command arrives later, it is treated as a duplicate.
+        """
         operation = Operation.CONFIRM if outcome is Outcome.CONFIRM else Operation.UNDO
         await self.execute(self._make_completion(transaction_id, operation, ExecutionMode.PREPARE))
 
     async def _execute_prepared(self, command: C, options: CommandOptions) -> R:
-        """An end of what was prepared is an end of what was held as well: its barrier has to know of it."""
+        """Execute a prepare, commit or rollback command of two-phase commit.
+
+        A commit or rollback then also runs the ordinary handler, which records it in the barrier and finishes any hold.
+        """
         match command.claim_request.key.operation:
             case Operation.DO:
                 return await self._prepare_manager.prepare(command, options.deadline_at)

@@ -1,4 +1,4 @@
-"""How a coordinator wants an effect: what a command says besides what it is about, the same in every service."""
+"""The options that a coordinator sends with every participant command: mode, lease, deadline and locking."""
 
 import math
 
@@ -9,11 +9,14 @@ from libs.resilience.deadline import Deadline
 
 
 class CommandOptions(msgspec.Struct, frozen=True):
-    """By default at once, for somebody who waits as long as it takes.
+    """The execution options of a participant command. By default it applies at once, with no deadline.
 
-    What is held, or prepared, asks after `lease_ms` what became of its transaction; 0 leaves that to the participant.
-    After the `deadline` nobody waits for the effect: it is not begun any more. `waits`: it may wait for rows that
-    another transaction keeps; otherwise it is told that they are Locked.
+    Attributes:
+        mode: Determines if the action is applied at once, held or prepared.
+        lease_ms: How long the participant keeps a hold before it asks the coordinator for the outcome. 0 selects the
+            participant's default.
+        deadline: The command is not started after this time, because its caller no longer waits.
+        wait_for_locks: If false, a command that needs a locked row fails with `LockTimeoutError` instead of waiting.
     """
 
     mode: ExecutionMode = ExecutionMode.IMMEDIATE
@@ -23,7 +26,7 @@ class CommandOptions(msgspec.Struct, frozen=True):
 
     @property
     def deadline_at(self) -> float:
-        """The deadline as a batcher wants it."""
+        """The command's deadline in seconds on the monotonic clock, or infinity if it has none."""
         return math.inf if self.deadline is None else self.deadline.at
 
 

@@ -1,4 +1,7 @@
-"""The participant's side of a stream of commands: each of them is answered as soon as it has a result."""
+"""The participant's side of the gRPC command stream, which sends each result as soon as it is ready.
+
+See ADR 32.
+"""
 
 import asyncio
 import math
@@ -12,12 +15,12 @@ from libs.participant.grpc_commands import COMMANDS_MAX, CommandExecutor, execut
 from libs.runtime.clock import Clock
 from libs.telemetry import metrics
 
-# Of one stream: commands without a result, or whose result its caller has not taken. More of them wait at their caller.
+# Commands of one stream whose result has not been written yet. At this limit the stream stops reading (backpressure).
 IN_FLIGHT_MAX = 8192
-# In one message: a hundred commands of a hundred lines each are about half a megabyte.
+# Bounds the size of a response: 100 commands with 100 order lines each take about 0.5 MB.
 RESULTS_PER_MESSAGE_MAX = 128
 SEQUENCE_MAX = 2**62
-# A command is slow that takes so many times as long as others do, but not before it has taken so long.
+# A command is reported as slow after this multiple of the median latency, but not before `SLOW_SECONDS_MIN`.
 SLOW_LATENCY_FACTOR = 2.0
 SLOW_SECONDS_MIN = 0.02
 LATENCY_WINDOW_SIZE = 50
@@ -26,10 +29,17 @@ R = TypeVar("R")
 
 
 class CommandStreamHandler(Generic[R]):
-    """Executes the commands of each message together, as `execute_batch` does.
+    """The server of a bidirectional gRPC command stream, which executes commands concurrently.
 
-    `result` is the participant's own message, and `response` the one that carries several of them. Where a command may
-    have to wait for somebody outside, its caller is told so after `slow_seconds_max` or earlier.
+    Results can be out of order, and carry the sequence number of their command.
+
+    Args:
+        execute: Executes one command.
+        result_type: The participant's protobuf message for one result.
+        response_type: The protobuf message that carries several results.
+        clock: The source of the response timestamps.
+        slow_seconds_max: The time after which, at the latest, the client is notified that a command is still pending.
+            Set it if commands can wait for an external system. By default there are no notifications.
     """
 
     def __init__(
@@ -48,11 +58,15 @@ class CommandStreamHandler(Generic[R]):
         self._duration_metric = metrics.GRPC_DURATION_SECONDS.labels(method)
         self._calls_metric = metrics.GRPC_CALLS.labels(method, "OK")
         self._slow_seconds_max = slow_seconds_max
-        # How long the last commands took.
+        # The latencies of the most recent commands, in seconds.
         self._latencies: deque[float] = deque([slow_seconds_max], maxlen=LATENCY_WINDOW_SIZE)
 
     async def serve(self, requests: AsyncIterable[Any], context: Any) -> None:
-        """Returns when the caller has ended the stream and everything is answered. Raises Invalid."""
+        """Serve one command stream until the client has closed it and every result is written.
+
+        Raises:
+            InvalidRequestError: If a message has too many commands or an invalid sequence number.
+        """
         writer = _ResponseWriter(context.write, self._response_type, self._clock)
         async with asyncio.TaskGroup() as writer_group:
             writer_group.create_task(writer.write_all())
@@ -60,10 +74,12 @@ class CommandStreamHandler(Generic[R]):
                 async for request in requests:
                     if len(request.commands) > COMMANDS_MAX:
                         raise InvalidRequestError(
-                            f"a message has at most {COMMANDS_MAX} commands, not {len(request.commands)}"
+                            f"a message may contain at most {COMMANDS_MAX} commands, not {len(request.commands)}"
                         )
                     if not 0 <= request.first_sequence <= SEQUENCE_MAX:
-                        raise InvalidRequestError(f"a command's number is at most {SEQUENCE_MAX}")
+                        raise InvalidRequestError(
+                            f"first_sequence must be 0 to {SEQUENCE_MAX}, not {request.first_sequence}"
+                        )
                     await writer.reserve(len(request.commands))
                     command_group.create_task(self._serve(request, writer))
             writer.close()
@@ -98,7 +114,7 @@ class CommandStreamHandler(Generic[R]):
 
 
 class _ResponseWriter:
-    """Those of one stream that are not written yet: what is ready together goes together."""
+    """The buffer of one stream's unsent results, which combines the ready ones into one response message."""
 
     def __init__(
         self, write: Callable[[Any], Awaitable[None]], response_type: Callable[..., Any], clock: Clock
@@ -115,7 +131,7 @@ class _ResponseWriter:
         self._is_closed = False
 
     async def reserve(self, count: int) -> None:
-        """Returns when there is room for the results of so many more."""
+        """Wait until the stream is below its limit of commands in flight, then count `count` more."""
         while self._in_flight >= IN_FLIGHT_MAX:
             self._has_capacity.clear()
             await self._has_capacity.wait()
@@ -159,7 +175,7 @@ class _ResponseWriter:
 
 
 def _find_method_name(descriptor: Any) -> str:
-    """The method whose answers are such messages."""
+    """Return the full name of the gRPC method whose response is the given message type."""
     services = descriptor.file.services_by_name.values()
     return next(
         f"{service.full_name}/{method.name}"

@@ -1,4 +1,4 @@
-"""A command: one effect, under the key that lets it happen once."""
+"""Participant commands, and the barrier claims that make them idempotent."""
 
 import hashlib
 from typing import Generic, Protocol, TypeVar
@@ -11,45 +11,53 @@ from libs.participant.barrier import BarrierKey, ClaimRequest, ExecutionMode, Op
 
 E_co = TypeVar("E_co", covariant=True)
 
-# A prepared transaction is named after its own: PostgreSQL takes 199 bytes, and ours has a prefix.
+# The name of a prepared transaction is a prefix plus the transaction id, and PostgreSQL allows 199 bytes.
 PREPARED_ID_LENGTH_MAX = 180
 
 
 class IdempotentCommand(Protocol):
-    """Whatever an effect is to its service, the barrier knows it by its entry."""
+    """The interface of a command that the idempotency barrier can deduplicate."""
 
     @property
-    def claim_request(self) -> ClaimRequest: ...
+    def claim_request(self) -> ClaimRequest:
+        """The command's idempotency key and payload fingerprint, as a request to the barrier."""
+        ...
 
 
 class Command(msgspec.Struct, Generic[E_co], frozen=True):
+    """A participant command: a claim for the idempotency barrier, and the service-specific effect to apply."""
+
     claim_request: ClaimRequest
     effect: E_co
 
 
 def build_claim_request(key: BarrierKey, payload: bytes, mode: ExecutionMode = ExecutionMode.IMMEDIATE) -> ClaimRequest:
-    """The claim of an effect; `asked` tells a repeat from another request under the same key.
+    """Build the barrier claim for a command, with the SHA-256 hash of `payload` as its fingerprint.
 
-    Raises Invalid for a key that no effect can have.
+    The fingerprint distinguishes a duplicate from a different request with the same key.
+
+    Raises:
+        InvalidRequestError: If the transaction id or the step is malformed, or the id is too long for a prepare.
     """
     validate_field("transaction_id", key.transaction_id)
     validate_field("step", key.step)
-    # What could never be prepared can be taken back all the same.
+    # Only the prepare is checked: the rollback of a transaction that could not be prepared must still succeed.
     if (
         key.operation is Operation.DO
         and mode is ExecutionMode.PREPARE
         and len(key.transaction_id) > PREPARED_ID_LENGTH_MAX
     ):
         raise InvalidRequestError(
-            f"the transaction_id of what is prepared has at most {PREPARED_ID_LENGTH_MAX} characters"
+            f"the transaction_id of a prepare may have at most {PREPARED_ID_LENGTH_MAX} characters"
         )
     return ClaimRequest(key, hashlib.sha256(payload).digest(), mode=mode)
 
 
 def get_transaction_id(command: IdempotentCommand) -> str:
+    """Return the id of the distributed transaction that a command belongs to."""
     return command.claim_request.key.transaction_id
 
 
 def batch_key(command: IdempotentCommand) -> tuple[str, str]:
-    """Commands about one effect never share a batch."""
+    """Return the (transaction id, step) of a command. Commands with the same key never share a batch."""
     return command.claim_request.key.transaction_id, command.claim_request.key.step

@@ -1,4 +1,4 @@
-"""The coordinator as a participant in another process sees it."""
+"""The gRPC client with which a participant queries the transaction coordinator."""
 
 from collections.abc import Collection, Mapping, Sequence
 
@@ -18,26 +18,36 @@ OUTCOMES: Mapping[int, Outcome] = {
 
 
 class CoordinatorClient:
-    """Raises Unavailable or InDoubt when it does not answer."""
+    """A gRPC client that queries the coordinator for the outcomes of transactions.
+
+    Its methods raise `UnavailableError` or `InDoubtError` if the coordinator does not respond.
+    """
 
     def __init__(self, peer: ServiceClient) -> None:
         self._peer = peer
         self._stub = peer.stub(coordination_pb2_grpc.CoordinatorServiceStub)
 
     async def resolve(self, transaction_ids: Sequence[str]) -> Sequence[Outcome]:
-        """It ends what others wait for: no breaker refuses it, and who asks takes his time by himself."""
+        """Request the coordinator's final outcome of each transaction, in order.
+
+        The call bypasses the circuit breaker, because its result releases locks and holds. The caller does its own
+        backoff.
+        """
         request = coordination_pb2.ResolveRequest(transaction_ids=transaction_ids)
         response = await self._peer.send(self._stub.Resolve, request, RESOLVE_TIMEOUT_SECONDS)
         if len(response.outcomes) != len(transaction_ids):
-            raise InDoubtError(f"asked about {len(transaction_ids)} transactions, heard of {len(response.outcomes)}")
+            raise InDoubtError(
+                f"the coordinator returned {len(response.outcomes)} outcomes for {len(transaction_ids)} transactions"
+            )
         return [parse_outcome(value) for value in response.outcomes]
 
     async def list_ended(self, transaction_ids: Sequence[str]) -> Collection[str]:
+        """Return the given transaction ids that the coordinator reports as finished."""
         request = coordination_pb2.ListEndedRequest(transaction_ids=transaction_ids)
         response = await self._peer.read(self._stub.ListEnded, request, LIST_ENDED_TIMEOUT_SECONDS)
         return tuple(response.transaction_ids)
 
 
 def parse_outcome(value: int) -> Outcome:
-    """An answer that is not known here, as one of a newer coordinator, means: not decided."""
+    """Convert a protobuf outcome to `Outcome`. An unknown value, as from a newer coordinator, is `UNDECIDED`."""
     return OUTCOMES.get(value, Outcome.UNDECIDED)

@@ -1,4 +1,7 @@
-"""The coordinator's side of the termination protocol: a decision is committed before a participant learns it."""
+"""The coordinator's side of the termination protocol, which resolves expired holds and prepares.
+
+A decision is always committed before a participant learns it. See docs/coordination.md.
+"""
 
 import asyncio
 from collections.abc import Awaitable, Callable, Mapping, Sequence

@@ -1,4 +1,7 @@
-"""The participant's side of a batch of commands: each keeps its own key, deadline, trace and outcome."""
+"""Execution of gRPC commands at a participant: validation, deadlines, tracing and error mapping.
+
+Each command in a batch has its own idempotency key, deadline, trace and outcome.
+"""
 
 import asyncio
 from collections.abc import Awaitable, Callable, Mapping, Sequence
@@ -27,11 +30,11 @@ from libs.telemetry import names
 from libs.telemetry.logs import get_logger
 from libs.telemetry.tracing import child_span, restore_context, use_context
 
-# Coordinators send at most 128 at a time; people may try more.
+# The maximum number of commands in one request. Coordinators send at most 128, but other clients may send more.
 COMMANDS_MAX = 500
 MONOTONIC = SystemClock().monotonic
 ID_LENGTH_MAX = 128
-# A hold that would not ask for longer than a day has been forgotten.
+# One day. A hold with a longer lease would in effect be abandoned.
 LEASE_MS_MAX = 24 * 3600 * 1000
 
 OPERATIONS_FROM_PROTO: Mapping[participant_pb2.Operation.ValueType, Operation] = {
@@ -60,25 +63,28 @@ log = get_logger(__name__)
 
 R = TypeVar("R")
 
-# Executes one command on its terms; it may raise.
+# Executes one protobuf command with its options, and returns its result or raises its error.
 CommandExecutor = Callable[[Any, CommandOptions], Awaitable[R]]
 
 
 async def execute_batch(commands: Sequence[Any], execute: CommandExecutor[R], result_type: Callable[..., R]) -> list[R]:
-    """Executes the commands together and answers each by itself, in order. Raises Invalid when there are too many.
+    """Execute a batch of gRPC commands concurrently, and return one result message for each, in order.
 
-    `result` is the participant's own message: it has a field `refused` and a field `fault`.
+    `result_type` is the participant's protobuf result message. It must have the fields `rejected` and `fault`.
+
+    Raises:
+        InvalidRequestError: If there are more than `COMMANDS_MAX` commands.
     """
     if len(commands) > COMMANDS_MAX:
-        raise InvalidRequestError(f"a batch has at most {COMMANDS_MAX} commands, not {len(commands)}")
+        raise InvalidRequestError(f"a batch may contain at most {COMMANDS_MAX} commands, not {len(commands)}")
     return await asyncio.gather(*(execute_command(command, execute, result_type) for command in commands))
 
 
 async def execute_command(command: Any, execute: CommandExecutor[R], result_type: Callable[..., R]) -> R:
-    """What the command's caller is told; also when it fails."""
+    """Execute one gRPC command and return its result message. An error becomes a rejection or a fault."""
     try:
         return await _execute_traced(command, execute)
-    except Exception as error:  # noqa: BLE001  (the outermost loop of a command: its neighbours are not concerned)
+    except Exception as error:  # noqa: BLE001  # One command's error must not fail the rest of its batch.
         failure_message = error_to_proto(error)
         return (
             result_type(rejected=failure_message)
@@ -88,7 +94,10 @@ async def execute_command(command: Any, execute: CommandExecutor[R], result_type
 
 
 def parse_options(context: participant_pb2.CommandContext, now: float) -> CommandOptions:
-    """The terms of a command that arrived `now`, by our own monotonic clock. Only a do has a deadline."""
+    """Convert a protobuf command context to `CommandOptions`.
+
+    `now` is the arrival time on this process's monotonic clock. Only an action gets a deadline.
+    """
     has_deadline = context.operation == participant_pb2.OPERATION_DO and context.time_left_ms > 0
     deadline = Deadline.after(context.time_left_ms / 1000, now) if has_deadline else None
     return CommandOptions(MODES_FROM_PROTO[context.mode], context.lease_ms, deadline, context.wait_for_locks)
@@ -121,7 +130,10 @@ def _trace_context(context: participant_pb2.CommandContext) -> Context:
 
 
 def _request_context(context: participant_pb2.CommandContext, options: CommandOptions) -> RequestContext:
-    """Each command's own: what ends an effect is done however late it is."""
+    """Build the request context of one command.
+
+    Confirms and compensations have critical priority and no deadline, because they must run however late they are.
+    """
     attempt = max(context.attempt, 1)
     if context.operation != participant_pb2.OPERATION_DO:
         return RequestContext(priority=Priority.CRITICAL, attempt=attempt)
@@ -129,22 +141,30 @@ def _request_context(context: participant_pb2.CommandContext, options: CommandOp
 
 
 def check_context(context: participant_pb2.CommandContext) -> None:
-    """Raises Invalid when a command does not say which effect it is about."""
+    """Validate the ids, operation, mode, lease and remaining time in a command's context.
+
+    Raises:
+        InvalidRequestError: If a field is missing or out of range.
+    """
     for name, value in (("transaction_id", context.transaction_id), ("step", context.step)):
         if not 1 <= len(value) <= ID_LENGTH_MAX:
-            raise InvalidRequestError(f"a command's {name} has 1 to {ID_LENGTH_MAX} characters")
+            raise InvalidRequestError(f"a command's {name} must have 1 to {ID_LENGTH_MAX} characters")
     if context.operation not in OPERATIONS_FROM_PROTO:
-        raise InvalidRequestError("a command's operation is do, undo or confirm")
+        raise InvalidRequestError("a command's operation must be do, undo or confirm")
     if context.mode not in MODES_FROM_PROTO:
-        raise InvalidRequestError("a command's mode is at once, hold or prepare")
+        raise InvalidRequestError("a command's mode must be unspecified (immediate), reserve or prepare")
     if not 0 <= context.lease_ms <= LEASE_MS_MAX:
-        raise InvalidRequestError(f"a command's lease_ms is 0 to {LEASE_MS_MAX}")
+        raise InvalidRequestError(f"a command's lease_ms must be 0 to {LEASE_MS_MAX}")
     if context.time_left_ms < 0:
-        raise InvalidRequestError("a command's time_left_ms is not negative")
+        raise InvalidRequestError("a command's time_left_ms must not be negative")
 
 
 def error_to_proto(error: Exception) -> participant_pb2.Rejection | participant_pb2.Fault:
-    """An error as the coordinator hears of it: only Unavailable promises that nothing happened."""
+    """Convert a command's exception to the protobuf rejection or fault that the coordinator receives.
+
+    A rejection is final, and a fault can be retried. Only an unavailable fault guarantees that the attempt had no
+    effect. An unexpected exception is logged and reported as in doubt.
+    """
     match error:
         case UnavailableError():
             return _to_fault(participant_pb2.FAULT_KIND_UNAVAILABLE, error)
@@ -153,10 +173,10 @@ def error_to_proto(error: Exception) -> participant_pb2.Rejection | participant_
         case RejectedError():
             return _to_rejection(error)
         case DockyardError():
-            # Malformed, mismatched, not found: nothing happened and never will under this key.
+            # Invalid, mismatched or not found: the command had no effect, and a retry would fail too.
             return _to_rejection(error)
         case _:
-            log.error("command failed", exc_info=error)
+            log.error("participant command raised an unexpected error", exc_info=error)
             return participant_pb2.Fault(
                 kind=participant_pb2.FAULT_KIND_IN_DOUBT, code="internal", message="the participant failed; see its log"
             )

@@ -1,7 +1,8 @@
-"""A participant that held something long enough asks what became of it; it never decides by itself.
+"""The participant's side of the termination protocol: ask the coordinator about expired holds and prepares.
 
-Letting go of a hold on one side while a confirmation may still come is the mistake; keeping it for ever because the
-coordinator is gone is the other one. So the hold stays until the coordinator, or whoever took over its log, answers.
+A participant never decides alone. Releasing a hold is unsafe while a confirm may still arrive, and keeping it forever
+after a coordinator crash blocks the resource. The hold therefore stays until any replica of the coordinator returns the
+outcome. See docs/coordination.md.
 """
 
 import asyncio
@@ -12,26 +13,26 @@ from libs.participant.outcomes import Coordinator, Outcome
 from libs.runtime.clock import Clock
 from libs.telemetry.logs import get_logger
 
-# Transactions asked about in one call.
+# The number of transactions in one request to the coordinator.
 BATCH_SIZE_MAX = 100
 POLL_INTERVAL_SECONDS = 1.0
-# A coordinator that does not answer is not asked more often than this.
+# The upper limit of the exponential backoff after failed polls.
 BACKOFF_SECONDS_MAX = 10.0
 
 log = get_logger(__name__)
 
 
-# Finds the transactions that are overdue, longest ago first; at most so many.
+# Returns the ids of expired transactions, oldest first, up to the given limit.
 FindExpired = Callable[[int], Awaitable[Sequence[str]]]
-# Makes an effect final, or takes it back; once, whoever else says the same.
+# Confirms or cancels a transaction. It must be idempotent, because the coordinator may send the same decision.
 ApplyOutcome = Callable[[str, Outcome], Awaitable[None]]
 
 
 class HoldResolver:
-    """Asks again and again about what is overdue; `run` until cancelled.
+    """A background task that asks the coordinator for the outcome of expired holds, and applies it.
 
-    What is held and what is prepared have an inquiry each: a hold that is to be ended may wait for a row that something
-    prepared keeps, and must not keep that from being ended.
+    Use one resolver for holds and another for prepared transactions. Finishing a hold may wait for a row that a
+    prepared transaction has locked, and must not delay the resolution of that transaction.
     """
 
     def __init__(
@@ -49,6 +50,7 @@ class HoldResolver:
         self._interval_seconds = interval_seconds
 
     async def run(self) -> None:
+        """Poll for expired holds until cancelled, with exponential backoff after a failure."""
         failures = 0
         while True:
             try:
@@ -56,14 +58,19 @@ class HoldResolver:
             except (UnavailableError, InDoubtError) as error:
                 failures += 1
                 if failures == 1:
-                    log.warning("holds wait for their coordinator", extra={"error": error.message})
+                    log.warning("hold resolver poll failed; retrying with backoff", extra={"error": error.message})
             else:
                 failures = 0
             delay_seconds = min(self._interval_seconds * 2 ** min(failures, 10), BACKOFF_SECONDS_MAX)
             await self._clock.sleep(delay_seconds)
 
     async def poll(self) -> int:
-        """Asks about what is overdue; returns how many were settled. Raises Unavailable or InDoubt."""
+        """Resolve one batch of expired holds, and return the number that the coordinator has decided.
+
+        Raises:
+            UnavailableError: If the database or the coordinator is unavailable.
+            InDoubtError: If the coordinator's response is lost.
+        """
         transaction_ids = await self._find_expired(BATCH_SIZE_MAX)
         if not transaction_ids:
             return 0
@@ -73,20 +80,21 @@ class HoldResolver:
             for transaction_id, outcome in zip(transaction_ids, outcomes, strict=True)
             if outcome is not Outcome.UNDECIDED
         ]
-        # Together: one may wait for rows that another keeps, and what is asked together is done in one batch.
+        # Apply concurrently: one transaction may wait for rows that another has locked, and concurrent commands share a
+        # batch.
         async with asyncio.TaskGroup() as group:
             for transaction_id, outcome in decided:
                 group.create_task(self._resolve_one(transaction_id, outcome))
         return len(decided)
 
     async def _resolve_one(self, transaction_id: str, outcome: Outcome) -> None:
-        """One that cannot be settled now does not keep the others."""
+        """Apply the coordinator's outcome to one transaction, and log an error so that the others continue."""
         extra = {"transaction_id": transaction_id, "outcome": outcome.value}
         try:
             await self._apply_outcome(transaction_id, outcome)
         except DockyardError as error:
-            log.warning("a hold could not be settled", extra={**extra, "error": error.message})
-        except Exception:  # the outermost loop of one settlement: a bug in it is not the others'
-            log.exception("a hold cannot be settled", extra=extra)
+            log.warning("hold resolver could not apply an outcome", extra={**extra, "error": error.message})
+        except Exception:  # A bug that affects one transaction must not stop the others.
+            log.exception("hold resolver failed unexpectedly to apply an outcome", extra=extra)
         else:
-            log.info("an overdue hold was settled", extra=extra)
+            log.info("expired hold resolved", extra=extra)

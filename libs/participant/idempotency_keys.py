@@ -1,6 +1,7 @@
-"""Idempotency-Keys of requests whose body names a transaction: the transaction makes them safe to repeat.
+"""Detection of `Idempotency-Key` reuse for HTTP requests whose body contains a transaction id.
 
-The key belongs to its request all the same, and to no other from then on.
+The transaction id already makes such a request idempotent. The key is still bound to the request, so that using it for
+a different request fails. See docs/patterns.md.
 """
 
 from typing import Any
@@ -15,13 +16,17 @@ from libs.participant.unit_of_work import UnitOfWorkFactory
 
 
 class IdempotencyKeyStore:
-    """Remembers which request a key belongs to; of what was asked, only a hash."""
+    """A store that binds each idempotency key to the hash of the first request that used it."""
 
     def __init__(self, units: UnitOfWorkFactory[Any]) -> None:
         self._units = units
 
     async def bind(self, key: str, operation: str, request: Any) -> None:
-        """Ties the key to this request. Raises Mismatch when it is another's."""
+        """Bind an idempotency key to a request, within the scope of one operation.
+
+        Raises:
+            IdempotencyKeyReusedError: If the key is already bound to a different request.
+        """
         claim_request = build_claim_request(
             BarrierKey(f"key:{key}", operation, Operation.DO), msgspec.json.encode(request)
         )

@@ -1,4 +1,4 @@
-"""What became of a transaction, and who knows: the question a participant asks when its patience has ended."""
+"""The outcome of a distributed transaction, and the interfaces for querying it from the coordinator."""
 
 from collections.abc import Collection, Sequence
 from enum import StrEnum
@@ -6,25 +6,38 @@ from typing import Protocol
 
 
 class Outcome(StrEnum):
+    """The coordinator's decision about a distributed transaction: confirm, cancel or not yet decided."""
+
     CONFIRM = "confirm"
     CANCEL = "cancel"
     UNDECIDED = "undecided"
 
 
 class Coordinator(Protocol):
-    async def resolve(self, transaction_ids: Sequence[str]) -> Sequence[Outcome]:
-        """One outcome for each transaction, in order. Asking fixes it.
+    """The interface through which a participant gets the final outcome of an expired hold or prepare."""
 
-        A transaction that nobody decided yet is decided against, durably, before the answer is given; UNDECIDED means
-        that this could not be done right now. Raises Unavailable or InDoubt when there is no answer.
+    async def resolve(self, transaction_ids: Sequence[str]) -> Sequence[Outcome]:
+        """Return the outcome of each transaction in order, cancelling those that are still undecided.
+
+        The decision to cancel is durable before it is returned. `UNDECIDED` means that no decision could be made now.
+
+        Raises:
+            UnavailableError: If the coordinator is unavailable.
+            InDoubtError: If the response is lost.
         """
         ...
 
 
 class FinishedTransactions(Protocol):
-    async def list_ended(self, transaction_ids: Sequence[str]) -> Collection[str]:
-        """Those of these transactions that are over: nobody goes on with them or takes them back.
+    """The interface for checking that transactions have finished before their records are purged."""
 
-        Asking changes nothing. Raises Unavailable or InDoubt when there is no answer.
+    async def list_ended(self, transaction_ids: Sequence[str]) -> Collection[str]:
+        """Return the given transactions that have finished and will send no more actions or compensations.
+
+        The query has no side effects.
+
+        Raises:
+            UnavailableError: If the coordinator is unavailable.
+            InDoubtError: If the response is lost.
         """
         ...

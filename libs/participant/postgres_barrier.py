@@ -1,4 +1,7 @@
-"""The barrier as one table of the participant's own database."""
+"""The PostgreSQL idempotency barrier: the table `barrier` in the participant's own database.
+
+`libs.participant.barrier` describes the algorithm.
+"""
 
 from collections.abc import Sequence
 from typing import Any
@@ -33,7 +36,7 @@ BARRIER_DDL = (
         PRIMARY KEY (transaction_id, step, operation)
     ) WITH (fillfactor = 70)
     """,
-    # Clients' idempotency keys are purged by age; transactions by the time that their ids begin with.
+    # Clients' idempotency keys are purged by age. Transactions are purged by the timestamp in their ids.
     "CREATE INDEX barrier_keys_by_age ON barrier (created_at) WHERE transaction_id LIKE 'key:%'",
     # The rows of transactions whose id is in the range (after, upto] may have been purged.
     """
@@ -46,47 +49,49 @@ BARRIER_DDL = (
 
 
 def may_be_purged_sql(transaction_id: str) -> str:
-    """Whether the barrier may have forgotten rows of the transaction in this column: a condition."""
+    """Return an SQL condition that is true if barrier rows of a transaction may have been purged.
+
+    `transaction_id` is a column or a bind parameter. It is inserted without escaping.
+    """
     return f"EXISTS (SELECT FROM barrier_purge_watermark WHERE {transaction_id} > after AND {transaction_id} <= upto)"
 
 
-# Claims each row that nobody has; in key order, so two batches never wait for each other in a circle. A do of an old
-# transaction is ruled out, as by its undo.
+# Inserts the rows that do not exist yet, in key order, so that two batches cannot deadlock. An action below the purge
+# watermark is marked as blocked, as if its compensation had arrived first.
 INSERT_CLAIMS = text(
     f"""
     INSERT INTO barrier (transaction_id, step, operation, fingerprint, result, inserted_by, mode)
     SELECT transaction_id, step, operation, fingerprint, result,
            CASE WHEN operation = 'do' AND {may_be_purged_sql("transaction_id")} THEN 'undo' ELSE inserted_by END, mode
-      FROM unnest(:transaction_ids, :steps, :operations, :fingerprints, :answers, :inserted_by, :manners)
+      FROM unnest(:transaction_ids, :steps, :operations, :fingerprints, :results, :inserted_by, :modes)
            AS new (transaction_id, step, operation, fingerprint, result, inserted_by, mode)
     ORDER BY transaction_id COLLATE "C", step COLLATE "C", operation COLLATE "C"
     ON CONFLICT DO NOTHING
     RETURNING transaction_id, step, operation, {may_be_purged_sql("barrier.transaction_id")}
-    """  # noqa: S608  (constants)
+    """  # noqa: S608  # Only constants are interpolated.
 ).bindparams(
-    *text_arrays("transaction_ids", "steps", "operations", "inserted_by", "manners"),
-    *bytea_arrays("fingerprints", "answers"),
+    *text_arrays("transaction_ids", "steps", "operations", "inserted_by", "modes"),
+    *bytea_arrays("fingerprints", "results"),
 )
 
-# The rows that were there before.
+# Loads the rows that the insert skipped because they already existed.
 SELECT_EXISTING = text(
     f"""
     SELECT transaction_id, step, operation, fingerprint, result, inserted_by, {may_be_purged_sql("transaction_id")}
-      FROM barrier JOIN unnest(:transaction_ids, :steps, :operations) AS asked (transaction_id, step, operation)
+      FROM barrier JOIN unnest(:transaction_ids, :steps, :operations) AS requested (transaction_id, step, operation)
            USING (transaction_id, step, operation)
-    """  # noqa: S608  (constants)
+    """  # noqa: S608  # Only constants are interpolated.
 ).bindparams(*text_arrays("transaction_ids", "steps", "operations"))
 
-# Keeps what each effect answered.
 STORE_RESULTS = text(
     """
     UPDATE barrier SET result = given.result
-      FROM unnest(:transaction_ids, :steps, :operations, :answers)
+      FROM unnest(:transaction_ids, :steps, :operations, :results)
            AS given (transaction_id, step, operation, result)
      WHERE (barrier.transaction_id, barrier.step, barrier.operation)
          = (given.transaction_id, given.step, given.operation)
     """
-).bindparams(*text_arrays("transaction_ids", "steps", "operations"), *bytea_arrays("answers"))
+).bindparams(*text_arrays("transaction_ids", "steps", "operations"), *bytea_arrays("results"))
 
 DELETE_CLAIMS = text(
     """
@@ -98,12 +103,17 @@ DELETE_CLAIMS = text(
 
 
 class PostgresBarrier:
-    """The barrier inside the caller's transaction."""
+    """An idempotency barrier that reads and writes its rows in the caller's PostgreSQL transaction."""
 
     def __init__(self, connection: Connection) -> None:
         self._connection = connection
 
     async def claim(self, requests: Sequence[ClaimRequest]) -> Sequence[ClaimResult]:
+        """Claim the idempotency keys of a batch of commands, and return one result per request, in order.
+
+        Raises:
+            UnavailableError: If a purge deleted a row between the insert and the read. The caller can retry.
+        """
         if not requests:
             return []
         check_batch(requests)
@@ -132,16 +142,18 @@ class PostgresBarrier:
         ]
 
     async def store_results(self, results: Sequence[tuple[BarrierKey, bytes]]) -> None:
+        """Store the encoded results of claimed commands in their barrier rows."""
         if results:
             columns = _key_columns([key for key, _ in results])
-            await self._connection.execute(STORE_RESULTS, {**columns, "answers": [result for _, result in results]})
+            await self._connection.execute(STORE_RESULTS, {**columns, "results": [result for _, result in results]})
 
     async def release(self, keys: Sequence[BarrierKey]) -> None:
+        """Delete the barrier rows of commands that were claimed but not applied."""
         if keys:
             await self._connection.execute(DELETE_CLAIMS, _key_columns(keys))
 
     async def _insert(self, new_rows: Sequence[tuple[ClaimRequest, Operation]]) -> dict[BarrierKey, bool]:
-        """The rows that are new, and whether their transaction is old."""
+        """Insert barrier rows, and map each new key to whether its transaction may have been purged."""
         rows = await self._connection.execute(INSERT_CLAIMS, _columns(new_rows))
         return {
             BarrierKey(transaction_id, step, Operation(operation)): may_be_purged
@@ -164,9 +176,9 @@ def _columns(rows: Sequence[tuple[ClaimRequest, Operation]]) -> dict[str, list[A
     return {
         **_key_columns([request.key for request, _ in rows]),
         "fingerprints": [request.fingerprint for request, _ in rows],
-        "answers": [request.result for request, _ in rows],
+        "results": [request.result for request, _ in rows],
         "inserted_by": [operation.value for _, operation in rows],
-        "manners": [request.mode.value for request, _ in rows],
+        "modes": [request.mode.value for request, _ in rows],
     }
 
 

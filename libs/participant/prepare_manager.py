@@ -1,4 +1,4 @@
-"""The prepares of one service: transactions of their own that wait for their coordinator's decision."""
+"""Scheduling of a participant's two-phase commit prepares, each in a database transaction of its own."""
 
 import asyncio
 import math
@@ -16,30 +16,39 @@ from libs.runtime.database import LOCK_TIMEOUT_MS, SHORT_LOCK_TIMEOUT_MS
 C = TypeVar("C")
 R = TypeVar("R")
 
-# Prepares waiting for a connection; beyond it their coordinator is told to come back later.
+# Prepares that may wait for a connection. Further prepares fail with `OverloadedError`, and the coordinator retries.
 QUEUE_SIZE_MAX = 1024
 
-# The command's effect on this connection; True beside its answer votes yes. Who `waits` not is Locked.
+# Applies a command on a connection, and returns its outcome and its vote (True means yes). The last argument is
+# `wait_for_locks`: if it is false, a locked row gives `LockTimeoutError`.
 PrepareWork = Callable[[Connection, C, bool], Awaitable[tuple[R | DockyardError, bool]]]
 
 
 @dataclass(frozen=True, slots=True)
 class _PrepareRequest(Generic[C]):
-    """After `until` nobody hears the vote."""
+    """A queued prepare command, with the time after which the coordinator no longer waits for its vote."""
 
     command: C
     deadline_at: float
 
 
 class PrepareManager(Generic[C, R]):
-    """Prepares one command in each transaction, at most `in_flight_max` at once. `again` answers for a command that an
-    earlier try has prepared; `get_transaction_id` names its transaction.
+    """A scheduler that runs two-phase commit prepares with bounded concurrency, and commits or rolls them back.
 
-    A prepare that needs a row which another one keeps is set aside. One of all who want the same row waits for it in
-    the database, the others wait here with nothing locked: so nobody who keeps a row queues behind them, and neither do
-    those who want another one. The oldest goes first, by the name of its transaction, which begins with the time:
-    whoever has come in vain before does not wait behind those who came since. Half of `in_flight_max` rows are waited
-    for at once.
+    A prepare that finds a row locked moves to a separate queue. For each contended row, only one prepare waits in the
+    database, and the others wait in memory without holding locks. They therefore block neither the lock's holder nor
+    prepares that need other rows. The oldest transaction goes first (ids sort by time), so a retried prepare does not
+    wait behind newer ones.
+
+    Args:
+        prepared: The service's prepared transactions.
+        name: The service's name, used in metrics.
+        work: Applies a command and returns its vote.
+        replay_result: Builds the result of a command that an earlier attempt has already prepared.
+        get_transaction_id: Returns a command's transaction id.
+        in_flight_max: The maximum number of concurrent prepares that do not wait for locks. Half as many more may wait
+            for locks.
+        monotonic: The clock that deadlines refer to.
     """
 
     def __init__(
@@ -72,24 +81,34 @@ class PrepareManager(Generic[C, R]):
         )
 
     async def prepare(self, command: C, deadline_at: float = math.inf) -> R:
-        """Votes yes with an answer; after `until` it does not, and keeps nothing.
+        """Apply a command in a prepared transaction, and return its result as a yes vote.
 
-        Raises Refused, and Unavailable or InDoubt when the same may be asked again.
+        Raises:
+            RejectedError: If the vote is no.
+            UnavailableError: If this attempt prepared nothing, for example because `deadline_at` has passed.
+            InDoubtError: If the transaction may have been prepared. It is safe to retry.
         """
         return await self._batcher.submit(_PrepareRequest(command, deadline_at), deadline=deadline_at)
 
     async def require_support(self) -> None:
-        """Raise Refused if the server does not allow prepared transactions."""
+        """Raise `RejectedError` if the PostgreSQL server does not allow prepared transactions."""
         await self._prepared.require_support()
 
     async def commit(self, transaction_id: str) -> bool:
-        """Makes it final; False when nothing is prepared. Raises Unavailable or InDoubt."""
+        """Commit a prepared transaction. Return False if none is prepared under this id.
+
+        After `UnavailableError` or `InDoubtError` it is safe to retry.
+        """
         return await self._prepared.commit(transaction_id)
 
     async def roll_back(self, transaction_id: str, *, wait_for_locks: bool = True) -> bool:
-        """Forgets it; False when nothing is prepared. Raises Unavailable or InDoubt.
+        """Roll back a prepared transaction. Return False if none is prepared under this id.
 
-        What is just being prepared, and may be waiting for a row, is Locked for who does not wait.
+        If this process is still preparing the transaction, the rollback waits for that first. After `UnavailableError`
+        or `InDoubtError` it is safe to retry.
+
+        Raises:
+            LockTimeoutError: If the prepare is still running and `wait_for_locks` is false.
         """
         running = self._running.get(transaction_id)
         if running is not None:
@@ -99,6 +118,7 @@ class PrepareManager(Generic[C, R]):
         return await self._prepared.roll_back(transaction_id)
 
     async def drain(self) -> None:
+        """Stop accepting prepares, and wait for those that are queued or running."""
         await self._batcher.drain()
 
     async def _prepare_each(
@@ -123,17 +143,18 @@ class PrepareManager(Generic[C, R]):
     async def _vote(
         self, connection: Connection, request: _PrepareRequest[C], wait_for_locks: bool
     ) -> tuple[R | DockyardError, bool]:
-        """Raises Unavailable instead of a vote that nobody would hear: it would keep its rows until it is asked again.
+        """Apply a prepare's command and return its vote, or raise `UnavailableError` if the deadline has passed.
 
-        Only before it is prepared: afterwards another process may have been asked, and have said yes for us.
+        A yes vote that the coordinator never receives would keep its rows locked. The deadline is checked only before
+        PREPARE TRANSACTION: after that, another replica may already have answered a retry with yes.
         """
         result, votes_yes = await self._work(connection, request.command, wait_for_locks)
         if isinstance(result, LockTimeoutError):
             raise result
         if self._monotonic() >= request.deadline_at:
-            raise UnavailableError("its time was over before it could be prepared", code="deadline-exceeded")
+            raise UnavailableError("the deadline passed before the transaction was prepared", code="deadline-exceeded")
         return result, votes_yes
 
     def _lock_timeout_ms(self, request: _PrepareRequest[C]) -> int:
-        """No longer than somebody listens; 0 would be for ever."""
+        """Return a lock timeout that ends by the prepare's deadline. It is at least 1 ms, because 0 disables it."""
         return max(1, round(min(LOCK_TIMEOUT_MS, 1000 * (request.deadline_at - self._monotonic()))))

@@ -1,9 +1,9 @@
 """The participant's side of two-phase commit (2PC), built on PostgreSQL's PREPARE TRANSACTION.
 
-A prepared transaction is a vote to commit. It survives disconnects and server crashes, and keeps its locks until
-COMMIT PREPARED or ROLLBACK PREPARED (Gray, "Notes on Data Base Operating Systems", 1978). The protocol uses presumed
-abort: a transaction without a recorded commit decision is rolled back (Mohan, Lindsay and Obermarck, "Transaction
-Management in the R* Distributed Database Management System", 1986).
+A prepared transaction is a vote to commit. It survives disconnects and server crashes, and holds its locks until COMMIT
+PREPARED or ROLLBACK PREPARED (Gray, "Notes on Data Base Operating Systems", 1978). The protocol uses presumed abort: a
+transaction without a recorded commit decision is rolled back (Mohan, Lindsay and Obermarck, "Transaction Management in
+the R* Distributed Database Management System", 1986). See docs/coordination.md and ADR 10.
 """
 
 from collections.abc import Awaitable, Callable, Sequence
@@ -22,7 +22,7 @@ R = TypeVar("R")
 
 UNDEFINED_OBJECT = "42704"
 TOO_MANY_PREPARED = "53200"
-PREPARED_TRANSACTION_BUSY = "55000"  # somebody else is committing or rolling it back this moment
+PREPARED_TRANSACTION_BUSY = "55000"  # Another session is committing or rolling back the transaction.
 
 BEFORE_PREPARE, AFTER_PREPARE = "twophase.before-prepare", "twophase.after-prepare"
 BEFORE_COMMIT, AFTER_COMMIT = "twophase.before-commit", "twophase.after-commit"
@@ -36,7 +36,7 @@ BEGIN_PREPARE = text(
            set_config('lock_timeout', :lock_timeout_ms, true)
     """
 )
-# This database's own, oldest first, and whether each is older than that.
+# Lists this service's prepared transactions, oldest first, and whether each is older than `seconds`.
 SELECT_OLDEST = text(
     """
     SELECT gid, prepared < now() - make_interval(secs => :seconds) FROM pg_prepared_xacts
@@ -47,10 +47,13 @@ SELECT_OLDEST = text(
 
 
 class PreparedTransactions:
-    """Prepares, commits and rolls back by transaction id; `name` keeps services that share a server apart.
+    """A service's PostgreSQL prepared transactions, which are prepared, committed and rolled back by id.
 
-    Commits and roll-backs use the connections of `prompt`: those that wait for a lock can never take the last one from
-    whoever releases it.
+    Args:
+        database: The connection pool for prepares.
+        name: The service's name. It is part of each prepared transaction's name, so services can share a server.
+        short_lock_database: A separate pool for commits and rollbacks, so that prepares that wait for a lock cannot
+            take the connection needed to release it. Defaults to `database`.
     """
 
     def __init__(self, database: Database, name: str, short_lock_database: Database | None = None) -> None:
@@ -59,7 +62,7 @@ class PreparedTransactions:
         self._prefix = f"dockyard/{name}/"
 
     async def require_support(self) -> None:
-        """Raise Refused if the server does not allow prepared transactions, which is PostgreSQL's default."""
+        """Raise `RejectedError` if the server does not allow prepared transactions, as is PostgreSQL's default."""
         async with self._database.read() as connection:
             if not await connection.scalar(SELECT_MAX_PREPARED):
                 raise RejectedError(
@@ -74,20 +77,22 @@ class PreparedTransactions:
         work: Callable[[Connection], Awaitable[tuple[R, bool]]],
         lock_timeout_ms: int = LOCK_TIMEOUT_MS,
     ) -> R | None:
-        """Run `work` in a transaction, and prepare that if `work` votes yes. A no is committed at once.
+        """Run `work` in a database transaction, and prepare the transaction if `work` votes yes.
+
+        After a no vote the transaction commits at once, which stores the rejection.
 
         Args:
-            transaction_id: The distributed transaction.
+            transaction_id: The id of the distributed transaction.
             work: Returns its result and its vote.
-            lock_timeout_ms: How long to wait for a lock before raising `Locked`.
+            lock_timeout_ms: How long to wait for a lock before raising `LockTimeoutError`.
 
         Returns:
-            The result, or None if an earlier attempt has prepared the transaction.
+            The result of `work`, or None if an earlier attempt has already prepared the transaction.
 
         Raises:
-            Refused: The server does not allow prepared transactions.
-            Unavailable: Nothing was prepared.
-            InDoubt: The connection was lost while the transaction was being prepared.
+            RejectedError: If the server does not allow prepared transactions.
+            UnavailableError: If nothing was prepared.
+            InDoubtError: If the connection was lost while the transaction was being prepared.
         """
         gid = self.gid(transaction_id)
         try:
@@ -110,18 +115,24 @@ class PreparedTransactions:
         return result
 
     async def commit(self, transaction_id: str) -> bool:
-        """Makes it final; False when there is nothing prepared under this id. Raises Unavailable or InDoubt."""
+        """Run COMMIT PREPARED for a transaction. Return False if none is prepared under this id.
+
+        After `UnavailableError` or `InDoubtError` it is safe to retry.
+        """
         failpoint(BEFORE_COMMIT)
         existed = await self._finish("COMMIT PREPARED", transaction_id)
         failpoint(AFTER_COMMIT)
         return existed
 
     async def roll_back(self, transaction_id: str) -> bool:
-        """Forgets it; False when there is nothing prepared under this id. Raises Unavailable or InDoubt."""
+        """Run ROLLBACK PREPARED for a transaction. Return False if none is prepared under this id.
+
+        After `UnavailableError` or `InDoubtError` it is safe to retry.
+        """
         return await self._finish("ROLLBACK PREPARED", transaction_id)
 
     async def list_overdue(self, older_than_seconds: float, limit: int) -> Sequence[str]:
-        """Transactions prepared longer ago than this, oldest first."""
+        """Return the ids of transactions that were prepared more than `older_than_seconds` ago, oldest first."""
         params = {"prefix": self._prefix, "seconds": older_than_seconds, "limit": limit}
         async with self._database.read() as connection:
             prepared = await connection.execute(SELECT_OLDEST, params)
@@ -135,10 +146,12 @@ class PreparedTransactions:
             if sqlstate(error) == UNDEFINED_OBJECT:
                 return False
             if sqlstate(error) == PREPARED_TRANSACTION_BUSY:
-                raise UnavailableError("somebody else is ending this transaction", code="database-busy") from error
+                raise UnavailableError(
+                    "another session is finishing this prepared transaction; retry", code="database-busy"
+                ) from error
             raise
         return True
 
     def gid(self, transaction_id: str) -> str:
-        """The server's name for this transaction while it is prepared."""
+        """Return the global identifier (GID) under which PostgreSQL stores a prepared transaction."""
         return self._prefix + transaction_id

@@ -1,4 +1,4 @@
-"""What is read of any participant outside of its transactions: trails, and what is held for longer than was agreed."""
+"""The read-only queries that every participant has: audit trails and expired holds."""
 
 from collections.abc import Mapping, Sequence
 
@@ -10,36 +10,47 @@ from libs.runtime.database import Database
 
 
 class HoldQueries:
-    """What a service holds for transactions, in `table`: each row has a `lease_until`, by the database's clock.
+    """The SQL statements that find a service's holds (TCC reservations) in one of its tables.
 
-    `held` tells them from the other rows. Whoever took those that are not `ours` decides about them.
+    Args:
+        table: A table with the columns `transaction_id` and `lease_until`, the latter on the database's clock.
+        held_condition: An SQL condition that is true for rows that are currently held.
+        coordinated_condition: An SQL condition that is true for holds that the coordinator decides. Other holds are
+            left to the client that created them.
     """
 
     def __init__(
         self, table: str, held_condition: str = "lease_until IS NOT NULL", coordinated_condition: str = "true"
     ) -> None:
-        # Of what the barrier remembers: whether nothing in the books came of it.
+        # True for a barrier row whose transaction has no row in the service's table.
         self.no_effect_condition = (
             f"NOT EXISTS (SELECT FROM {table} WHERE {table}.transaction_id = barrier.transaction_id)"
         )
-        # And whether its lease has ended.
+        # Lists the coordinated holds by the end of their lease, and whether each lease has expired.
         self.oldest = text(
             f"""
             SELECT transaction_id, lease_until < now() FROM {table} WHERE {held_condition} AND {coordinated_condition}
              ORDER BY lease_until, transaction_id LIMIT :limit
-            """  # noqa: S608  (constants of the services)
+            """  # noqa: S608  # Only constants are interpolated.
         )
-        # Those of which nobody has decided yet: since when the oldest is overdue, and how many there are.
+        # For the backlog monitor: the seconds since the earliest lease expired, and the number of open holds.
         self.backlog = text(
             f"""
             SELECT 'holds', coalesce(extract(epoch FROM now() - min(lease_until)), 0)::float8, count(*), 0
               FROM {table} WHERE {held_condition}
-            """  # noqa: S608  (constants of the services)
+            """  # noqa: S608  # Only constants are interpolated.
         )
 
 
 class ParticipantQueries:
-    """A service adds what only it can be asked. Where what is prepared has no words of its own, `prepared` is None."""
+    """The base class of a participant's read-only queries, which reads audit trails and expired holds.
+
+    Args:
+        database: The service's database.
+        labels: The audit trail descriptions, by step name.
+        holds: The statements that find the service's holds.
+        prepared: The service's prepared transactions, or None to omit them from audit trails.
+    """
 
     def __init__(
         self,
@@ -55,13 +66,13 @@ class ParticipantQueries:
         self._prepared = prepared
 
     async def get_trail(self, transaction_id: str) -> AuditTrail:
-        """What was done for a transaction; nothing for one that is not known."""
+        """Return the audit trail of a transaction. The trail of an unknown transaction is empty."""
         gid = "" if self._prepared is None else self._prepared.gid(transaction_id)
         async with self._database.read() as connection:
             return await read_trail(connection, transaction_id, self._labels, gid)
 
     async def list_expired_holds(self, limit: int) -> Sequence[str]:
-        """Transactions whose hold's lease has ended, longest ago first."""
+        """Return the ids of up to `limit` transactions whose hold has expired, longest expired first."""
         async with self._database.read() as connection:
             rows = await connection.execute(self._holds.oldest, {"limit": limit})
         return [transaction_id for transaction_id, is_overdue in rows if is_overdue]

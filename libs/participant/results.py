@@ -1,4 +1,4 @@
-"""What a participant keeps of a command, and what a claim says without any work: the same in every service."""
+"""The command results that the idempotency barrier stores, and the rules for storing and replaying them."""
 
 from collections.abc import Callable
 from typing import Any, Generic, TypeVar
@@ -22,7 +22,10 @@ D_co = TypeVar("D_co", covariant=True)
 
 
 class StoredResult(msgspec.Struct, Generic[D_co], frozen=True):
-    """What was done, or why it was refused."""
+    """A command's result as the idempotency barrier stores it: a success or a rejection.
+
+    `done` holds the value of a success. If it is None, the other fields describe the rejection.
+    """
 
     done: D_co | None = None
     code: str = ""
@@ -31,12 +34,12 @@ class StoredResult(msgspec.Struct, Generic[D_co], frozen=True):
 
 
 def rejection_result(error: RejectedError) -> StoredResult[Any]:
-    """A refusal as the barrier keeps it."""
+    """Convert a `RejectedError` to a result that the idempotency barrier can store."""
     return StoredResult(None, error.code, error.message, dict(error.details))
 
 
 def to_outcome(result: StoredResult[D] | DockyardError) -> D | DockyardError:
-    """An answer as its caller hears of it."""
+    """Convert a stored result to the command's success value or a `RejectedError`. Errors pass through."""
     if isinstance(result, DockyardError):
         return result
     return (
@@ -47,31 +50,35 @@ def to_outcome(result: StoredResult[D] | DockyardError) -> D | DockyardError:
 
 
 def should_store(claim: ClaimResult, result: object) -> bool:
-    """Whether this answer belongs into the barrier: it is one, and it is new."""
+    """Return whether the barrier must store a command's result: it is new, and a success or a rejection."""
     return isinstance(claim, FirstAttempt | EmptyCompensation | InProgress) and isinstance(result, StoredResult)
 
 
 def should_release_claim(claim: ClaimResult, result: object) -> bool:
-    """Whether a claim was made for nothing: an error is no answer, and the same may be asked again.
+    """Return whether a new barrier claim must be deleted because its command failed without a result.
 
-    Were the claim kept without one, two processes that are asked again at once would both have the effect.
+    If the claim stayed, two concurrent retries would both find it in progress, and both would apply the command.
     """
     return isinstance(claim, FirstAttempt) and isinstance(result, DockyardError)
 
 
 def key_reused_error() -> IdempotencyKeyReusedError:
+    """Return the error for an idempotency key that was already used with a different request."""
     return IdempotencyKeyReusedError("this key was used with a different request; use a new key")
 
 
 def result_from_claim(
     claim: ClaimResult, decode: Callable[[bytes], StoredResult[D]], empty_result: StoredResult[D]
 ) -> StoredResult[D] | DockyardError | None:
-    """The answer that needs no work; None where there is work to do. `nothing` answers an undo with nothing to undo."""
+    """Return the response that a barrier claim already determines, or None if the command must be applied.
+
+    `empty_result` is the response to a compensation whose action never ran or was rejected.
+    """
     match claim:
         case Replay(result=stored):
             return decode(stored)
         case SuspendedAction():
-            return RejectedError("it was undone before it was done", code="already-compensated")
+            return RejectedError("the compensation arrived before this action", code="already-compensated")
         case ExpiredAction():
             return TransactionExpiredError(
                 "the transaction is older than TRANSACTION_HISTORY_RETENTION_DAYS; start a new one"
@@ -81,6 +88,6 @@ def result_from_claim(
         case FingerprintMismatch():
             return key_reused_error()
         case FirstAttempt(do_result=stored) if stored is not None and decode(stored).done is None:
-            return empty_result  # the do was refused: there is nothing to undo
+            return empty_result  # The action was rejected, so there is nothing to compensate.
         case FirstAttempt() | InProgress():
             return None

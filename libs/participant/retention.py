@@ -1,7 +1,8 @@
-"""What a barrier need not remember any more: callers' keys after some days, and what was done for orders long over.
+"""Retention of the idempotency barrier: purging old idempotency keys and the rows of finished orders.
 
-An order is over when its coordinator says so, however old it is. Nothing is begun for who comes even later, as a
-coordinator that slept for months or a message out of a backup: the barrier knows up to when it may have forgotten.
+An order's rows are purged only after the coordinator confirms that it has finished, however old it is. A watermark
+records the range of ids that may have been purged. The barrier rejects a late action in that range, such as one from a
+coordinator that was down for months or a message restored from a backup. See docs/data-retention.md and ADR 26.
 """
 
 from collections.abc import AsyncGenerator
@@ -17,18 +18,19 @@ from libs.runtime.database import Database
 from libs.runtime.purge import BATCH_SIZE_MAX, SECONDS_PER_DAY, PurgeSteps
 from libs.runtime.sql import text_arrays
 
-# Ids of orders begin with it and the time; what other ids stand for nobody can be asked about, and it is kept.
+# Order ids start with this prefix and a timestamp. Transactions with other ids have no coordinator to ask, so
+# their rows are never purged.
 ORDER_ID_PREFIX = "ord"
 EPOCH = datetime.fromtimestamp(0, UTC)
 
-# Whoever finds nothing from now on knows that there may have been something. It never goes back.
+# Extends the range of ids in which a missing row may have been purged. The watermark never moves back.
 ADVANCE_WATERMARK = text(
     """
     INSERT INTO barrier_purge_watermark (after, upto) VALUES (:after, :upto)
     ON CONFLICT (after) DO UPDATE SET upto = greatest(barrier_purge_watermark.upto, excluded.upto)
     """
 )
-# Transactions that began between these, and that nobody asked about lately.
+# Lists the transactions in an id range that have no barrier row newer than the retention period.
 SELECT_OLD_TRANSACTIONS = text(
     """
     SELECT transaction_id FROM barrier WHERE transaction_id > :after AND transaction_id < :before
@@ -36,7 +38,7 @@ SELECT_OLD_TRANSACTIONS = text(
      ORDER BY transaction_id LIMIT :limit
     """
 )
-# What is asked about again at this moment is left alone.
+# Skips rows that are recent, or that another database transaction has locked.
 DELETE_BARRIER_ROWS = text(
     """
     DELETE FROM barrier
@@ -51,28 +53,33 @@ DELETE_BARRIER_ROWS = text(
 def idempotency_key_purge(
     database: Database, retention_days: float, purgeable_condition: str, *, scan_once: bool = False
 ) -> PurgeSteps:
-    """Forgets callers' keys after so many days; `ended` says of which requests, in SQL.
+    """Create the purge job that deletes clients' idempotency keys after the retention period.
 
-    Where the others are `scan_once` each is looked at once, and not again every time.
+    Args:
+        database: The database with the `barrier` table.
+        retention_days: The minimum age of a key to delete.
+        purgeable_condition: An SQL condition on a `barrier` row. Only matching keys are deleted.
+        scan_once: If true, each run continues where the last one stopped, and does not check retained keys again. Use
+            it if a key that fails the condition will always fail it.
     """
     purge_query = text(
         f"""
-        WITH looked AS (
+        WITH scanned AS (
             SELECT transaction_id, step, operation, created_at FROM barrier
              WHERE transaction_id LIKE 'key:%' AND created_at > :after
                AND created_at < now() - make_interval(secs => :seconds)
              ORDER BY created_at FETCH FIRST (:limit) ROWS WITH TIES
         ), old AS (
-            SELECT transaction_id, step, operation FROM looked JOIN barrier USING (transaction_id, step, operation)
+            SELECT transaction_id, step, operation FROM scanned JOIN barrier USING (transaction_id, step, operation)
              WHERE {purgeable_condition}
                FOR UPDATE OF barrier SKIP LOCKED
-        ), forgotten AS (
+        ), deleted AS (
             DELETE FROM barrier USING old
              WHERE (barrier.transaction_id, barrier.step, barrier.operation)
                  = (old.transaction_id, old.step, old.operation)
         )
-        SELECT (SELECT count(*) FROM old), (SELECT max(created_at) FROM looked)
-        """  # noqa: S608  (a constant of the service)
+        SELECT (SELECT count(*) FROM old), (SELECT max(created_at) FROM scanned)
+        """  # noqa: S608  # Only a constant of the service is interpolated.
     )
     params: dict[str, Any] = {"seconds": retention_days * SECONDS_PER_DAY, "limit": BATCH_SIZE_MAX}
     resume_from = EPOCH
@@ -92,7 +99,7 @@ def idempotency_key_purge(
 def barrier_purge(
     database: Database, coordinator: FinishedTransactions, retention_days: float, clock: Clock
 ) -> PurgeSteps:
-    """Forgets what was done for orders that began so many days ago, and are over."""
+    """Create the purge job that deletes the barrier rows of finished orders after the retention period."""
     seconds = retention_days * SECONDS_PER_DAY
 
     async def steps() -> AsyncGenerator[int, None]:
@@ -108,7 +115,7 @@ def barrier_purge(
             row_count, after = len(old_ids), max(old_ids, default=after)
             ended_ids = await coordinator.list_ended(old_ids) if old_ids else ()
             if ended_ids:
-                # In a commit of its own, before anything is missing.
+                # Commit the watermark first, so that no command can see a missing row without the watermark.
                 async with database.transaction() as connection:
                     await connection.execute(ADVANCE_WATERMARK, {"after": first, "upto": max(ended_ids)})
                 async with database.transaction() as connection:

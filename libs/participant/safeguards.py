@@ -1,4 +1,4 @@
-"""The safeguards that a service's composition root wires in."""
+"""The replaceable safeguards of a service, such as its idempotency barrier, inbox and circuit breakers."""
 
 from collections.abc import Callable
 from dataclasses import dataclass

@@ -1,4 +1,8 @@
-"""Builds a participant: what every one of them has, around what is a service's own."""
+"""Assembly of a participant service from its own components and the infrastructure that all share.
+
+The shared part consists of database pools, the outbox relay, consumers, hold resolvers, purge tasks and the HTTP and
+gRPC servers. See docs/add-a-participant.md and ADR 23.
+"""
 
 from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine, Mapping, Sequence
 from contextlib import AsyncExitStack, asynccontextmanager
@@ -53,16 +57,27 @@ C = TypeVar("C", bound=IdempotentCommand)
 R = TypeVar("R")
 
 DrainHook = Callable[[], Awaitable[None]]
-# Has a command's effect: its answer, and whether there is now something to prepare.
+# Applies a command in a unit of work, and returns its outcome and whether the transaction must be prepared.
 Vote = Callable[[U, C], Awaitable[tuple[R | DockyardError, bool]]]
 
 
 @dataclass(frozen=True, slots=True)
 class ParticipantResources(Generic[S]):
-    """What a participant's own parts stand on.
+    """The shared infrastructure from which a participant service builds its own components.
 
-    `publish` is called when something was committed that is to be published. What is put on `closing` is closed with
-    the process, and before that everything in `drain` finishes what it has begun; `loops` run until then.
+    Attributes:
+        name: The service's name.
+        settings: The service's settings.
+        database: The main connection pool.
+        short_lock_database: A separate pool with a short lock timeout, for work that must not wait for locks.
+        prepared: The service's prepared transactions.
+        clock: The source of time.
+        ids: The generator of ids.
+        wake_relay: Call this after committing events to the outbox, so that the relay publishes them at once.
+        exit_stack: Closes resources at shutdown.
+        safeguards: The implementations of the barrier, the inbox and the other safeguards.
+        drain_hooks: Awaited at shutdown to finish work in flight, before `exit_stack` closes.
+        background_tasks: Run until shutdown.
     """
 
     name: str
@@ -80,10 +95,11 @@ class ParticipantResources(Generic[S]):
 
     @property
     def lease_ms(self) -> int:
-        """How long something is held before we ask, unless a command says otherwise."""
+        """The default lease of a hold in milliseconds, after which the participant queries the coordinator."""
         return int(self.settings.hold_lease_seconds * 1000)
 
     def create_unit_factory(self, build_unit: UnitOfWorkBuilder[U]) -> UnitOfWorkFactory[U]:
+        """Create a unit of work factory that uses the service's connection pools, barrier and outbox relay."""
         return UnitOfWorkFactory(
             self.name, self.database, self.short_lock_database, build_unit, self.wake_relay, self.safeguards.barrier
         )
@@ -91,8 +107,10 @@ class ParticipantResources(Generic[S]):
     def create_prepare_manager(
         self, units: UnitOfWorkFactory[U], vote: Vote[U, C, R], replay_result: Callable[[C], R]
     ) -> PrepareManager[C, R]:
-        """Of the database's connections a quarter may wait for rows in prepares. `again` answers for a command that an
-        earlier try has prepared.
+        """Create the service's scheduler of two-phase commit prepares, and register it to drain at shutdown.
+
+        At most a quarter of the pool's connections wait for row locks in prepares. `replay_result` builds the result of
+        a command that an earlier attempt has already prepared.
         """
 
         async def work(connection: Connection, command: C, wait_for_locks: bool) -> tuple[R | DockyardError, bool]:
@@ -111,8 +129,10 @@ class ParticipantResources(Generic[S]):
         make_completion: CompletionFactory[C],
         replay_result: Callable[[C], R],
     ) -> CommandDispatcher[C, R]:
-        """The role of a service whose effects are a transaction each. Every command goes through one batcher: no two
-        batches of ours want one row. Another quarter of the connections may wait for rows that others keep.
+        """Create the command dispatcher for a service that applies each command in one database transaction.
+
+        Commands other than prepares go through one batcher, so that this process's ordinary batches never compete for a
+        row. A quarter of the pool's connections may wait for locked rows, in addition to those used by prepares.
         """
         prepare_manager = self.create_prepare_manager(handler.units, handler.vote, replay_result)
         batcher: Batcher[C, R] = Batcher(
@@ -136,7 +156,7 @@ class ParticipantResources(Generic[S]):
         execute: Callable[[Connection, Sequence[C]], Awaitable[Sequence[R | DockyardError]]],
         event_fields: Callable[[R], Mapping[str, Any]] = lambda _: {},
     ) -> ChoreographyHandler[C, R]:
-        """The service's part in choreographed checkouts."""
+        """Create the event handler that executes the service's steps of a choreographed checkout."""
         return ChoreographyHandler(
             service_rules,
             command_builders,
@@ -148,42 +168,57 @@ class ParticipantResources(Generic[S]):
 
 
 class EventHandler(Protocol):
-    """What a service does about the events of others, under the name of its consumer group."""
+    """The interface of a participant's handler for the events that other services publish."""
 
     @property
-    def group(self) -> str: ...
+    def group(self) -> str:
+        """The name of the consumer group in which the handler receives events."""
+        ...
 
     def should_handle(self, delivery: Delivery) -> bool:
-        """Whether this event calls for anything."""
+        """Return whether a delivered event is relevant to this handler."""
         ...
 
     async def apply(self, connection: Connection, deliveries: Sequence[Delivery]) -> AfterCommit | None:
-        """Has their effects in the caller's transaction; answers what is to be done once that is committed."""
+        """Apply a batch of events in the caller's transaction, and return any callback to run after the commit."""
         ...
 
 
 class MaintenanceQueries(Protocol):
+    """The queries that a participant provides for the background tasks that purge keys and resolve holds."""
+
     @property
     def no_effect_condition(self) -> str:
-        """In SQL, of a row of the barrier: whether it stands for nothing in the books."""
+        """An SQL condition that is true for a `barrier` row whose transaction left no business record."""
         ...
 
     async def list_expired_holds(self, limit: int) -> Sequence[str]:
-        """Transactions whose hold's lease has ended, longest ago first."""
+        """Return the ids of up to `limit` transactions whose hold has expired, longest expired first."""
         ...
 
 
 class ParticipantService(Protocol):
-    """What is a service's own, behind its entrances."""
+    """The service-specific components of a participant, which the shared servers and background tasks call."""
 
     @property
-    def application(self) -> Any: ...
+    def application(self) -> Any:
+        """The application service that the participant's HTTP routes call."""
+        ...
+
     @property
-    def dispatcher(self) -> CommandDispatcher[Any, Any]: ...
+    def dispatcher(self) -> CommandDispatcher[Any, Any]:
+        """The dispatcher that executes the participant's actions, confirms and compensations."""
+        ...
+
     @property
-    def queries(self) -> MaintenanceQueries: ...
+    def queries(self) -> MaintenanceQueries:
+        """The queries for purging idempotency keys and finding expired holds."""
+        ...
+
     @property
-    def event_handlers(self) -> Sequence[EventHandler]: ...
+    def event_handlers(self) -> Sequence[EventHandler]:
+        """The participant's event handlers, each of which gets its own consumer."""
+        ...
 
 
 P = TypeVar("P", bound=ParticipantService)
@@ -191,10 +226,19 @@ P = TypeVar("P", bound=ParticipantService)
 
 @dataclass(frozen=True, slots=True)
 class ParticipantDefinition(Generic[S, P]):
-    """A service that takes part in others' transactions, as its `main` describes it.
+    """The declaration of a service that takes part in distributed transactions, from which its process is built.
 
-    `router` makes its routes and `servicer` its gRPC service, which `add_servicer` adds to a server under the name
-    `grpc_service`; `backlog` is for the `BacklogMonitor`.
+    Attributes:
+        name: The service's name.
+        description: The description in the OpenAPI document.
+        settings: The settings class.
+        migrations: The directory of the database migrations.
+        assemble: Builds the service's own components from the shared resources.
+        router: Builds the HTTP routes from the application service.
+        servicer: Builds the gRPC servicer.
+        add_servicer: The generated function that adds the servicer to a gRPC server.
+        grpc_service: The full name of the gRPC service.
+        backlog: The queries for the `BacklogMonitor`.
     """
 
     name: str
@@ -213,11 +257,12 @@ class ParticipantDefinition(Generic[S, P]):
 
     @property
     def process(self) -> ServiceDefinition[S]:
+        """The `ServiceDefinition` that runs this participant as a process."""
         return ServiceDefinition(self.name, self.settings, self.migrations, self.build)
 
     @asynccontextmanager
     async def build(self, settings: S, safeguards: Safeguards = ALL_SAFEGUARDS) -> AsyncIterator[ServiceComponents]:
-        """Opens what the service needs, wires it, and closes it again."""
+        """Open the participant's connections, yield its servers and background tasks, and close them on exit."""
         async with AsyncExitStack() as exit_stack:
             database, short_lock_database = await self._open_databases(settings, exit_stack)
             clock = SystemClock()
@@ -238,7 +283,8 @@ class ParticipantDefinition(Generic[S, P]):
                 safeguards,
             )
             service = self.assemble(resources)
-            # A request that named no transaction gave its key to what was done, which can be taken back under it.
+            # A request without a transaction id uses its idempotency key as one. If it left a business record, the key
+            # is retained, because the action can still be compensated under that id.
             key_purge = idempotency_key_purge(
                 database, settings.idempotency_key_retention_days, service.queries.no_effect_condition, scan_once=True
             )
@@ -303,7 +349,7 @@ async def _open_broker(settings: ParticipantSettings, exit_stack: AsyncExitStack
 def _consumer_tasks(
     resources: ParticipantResources[S], broker: RedisStreamsBroker, handlers: Sequence[EventHandler]
 ) -> list[BackgroundTask]:
-    """Hear what happened elsewhere."""
+    """Create one consumer task for each of the participant's event handlers."""
     database, clock, inbox = resources.database, resources.clock, resources.safeguards.inbox
     return [
         Consumer(
@@ -316,7 +362,7 @@ def _consumer_tasks(
 def _coordinator_tasks(
     resources: ParticipantResources[S], service: ParticipantService, order_client: ServiceClient
 ) -> list[BackgroundTask]:
-    """Ask the coordinator about what was kept for too long, and about what may be forgotten."""
+    """Create the tasks that query the coordinator: resolvers for prepares and holds, and the barrier purge."""
     settings, coordinator = resources.settings, CoordinatorClient(order_client)
     purge_steps = barrier_purge(
         resources.database, coordinator, settings.transaction_history_retention_days, resources.clock

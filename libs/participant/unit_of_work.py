@@ -1,4 +1,7 @@
-"""One transaction of a service's own database, for however many commands arrived together."""
+"""A participant's unit of work: one database transaction for a batch of commands and their events.
+
+Business state, barrier rows and outbox events commit together (transactional outbox). See docs/patterns.md.
+"""
 
 from collections.abc import AsyncIterator, Callable
 from contextlib import AbstractAsyncContextManager, asynccontextmanager
@@ -12,9 +15,10 @@ from libs.runtime.failpoints import failpoint
 
 
 class PostgresUnitOfWork:
-    """Everything done through it commits together or not at all. Each service adds its own tables.
+    """A database transaction with an outbox and an idempotency barrier, whose writes commit atomically.
 
-    One that does not wait for rows which another transaction keeps says which those are.
+    Each service subclasses it to add its own tables. If it is opened without waiting for locks, the subclass reports
+    which rows are locked.
     """
 
     def __init__(self, connection: Connection, barrier: Barrier) -> None:
@@ -24,19 +28,19 @@ class PostgresUnitOfWork:
 
 U = TypeVar("U", bound=PostgresUnitOfWork)
 
-# Makes a service's unit of work on a connection; the last argument says whether it waits for rows.
+# Builds a service's unit of work on a connection. The last argument is `wait_for_locks`.
 UnitOfWorkBuilder = Callable[[Connection, Barrier, bool], U]
 
 
 def commit_failpoints(name: str) -> tuple[str, str]:
-    """Where a service can be made to die around its commits."""
+    """Return the names of the failpoints before and after a service's database commits."""
     return f"{name}.commit.before", f"{name}.commit.after"
 
 
 class UnitOfWorkFactory(Generic[U]):
-    """Opens units of work, and calls `publish` when one has committed that wrote into the outbox.
+    """A factory that opens units of work, and wakes the outbox relay after one with events has committed.
 
-    Those that wait for nobody use `prompt`'s connections.
+    Units that do not wait for locks use the connections of `short_lock_database`.
     """
 
     def __init__(
@@ -56,15 +60,15 @@ class UnitOfWorkFactory(Generic[U]):
         self._before_commit, self._after_commit = commit_failpoints(name)
 
     def open(self) -> AbstractAsyncContextManager[U]:
-        """Begins a transaction; leaving without an error commits it."""
+        """Open a unit of work in a new transaction, which commits if the `with` block raises no exception."""
         return self._open(self._database.transaction(), wait_for_locks=True)
 
     def open_no_wait(self) -> AbstractAsyncContextManager[U]:
-        """Begin a transaction that does not wait for rows which other transactions have locked."""
+        """Open a unit of work that does not wait for rows that other transactions have locked."""
         return self._open(self._short_lock_database.transaction(), wait_for_locks=False)
 
     def from_connection(self, connection: Connection, *, wait_for_locks: bool = True) -> U:
-        """A unit of work inside somebody else's transaction, who decides when it commits."""
+        """Create a unit of work in the caller's transaction. The caller commits it and wakes the outbox relay."""
         return self._build_unit(connection, self._barrier(connection), wait_for_locks)
 
     @asynccontextmanager

@@ -1,6 +1,7 @@
-"""Admission control: backpressure from lag, then an adaptive concurrency limit with one bounded FIFO queue.
+"""Admission control (load shedding): backpressure from lag, then an adaptive concurrency limit with a queue.
 
-`libs.resilience.admission_http` applies it, and per-client rate limits, to FastAPI routes. See ADR 37.
+The queue is bounded and first in, first out. `libs.resilience.admission_http` applies admission control and per-client
+rate limits to FastAPI routes. See docs/patterns.md and ADR 37.
 """
 
 import asyncio
@@ -23,9 +24,9 @@ POLL_INTERVAL_SECONDS = 0.05
 
 
 class AdmissionController:
-    """Decides whether new work starts, waits for a slot, or is rejected.
+    """An admission controller that decides whether new work starts, queues for a concurrency slot, or is rejected.
 
-    Work holds its slot from `acquire` to `release`, which may be after its request has been answered.
+    Work holds its slot from `acquire` to `release`, which may be after the response to its request has been sent.
 
     Args:
         name: The kind of work, for error messages and metrics: ``"orders"``.
@@ -60,19 +61,19 @@ class AdmissionController:
 
     @property
     def in_flight(self) -> Collection[Hashable]:
-        """The keys of the work that holds a slot."""
+        """The keys of the admitted work that currently holds a concurrency slot."""
         return self._limit.in_flight
 
     @property
     def is_overloaded(self) -> bool:
-        """Whether work was rejected for lack of capacity in the last `OVERLOAD_WINDOW_SECONDS`."""
+        """True if work was rejected for lack of capacity in the last `OVERLOAD_WINDOW_SECONDS`."""
         return self._clock.monotonic() < self._overloaded_until
 
     def check(self) -> None:
-        """Reject work that `acquire` would reject now, before the caller spends time on it. Reserves nothing.
+        """Reject new work early if the service has no capacity for it, without reserving a concurrency slot.
 
         Raises:
-            Overloaded: Accepted work lags too far, or the queue is full.
+            OverloadedError: If accepted work lags too far, or the queue is full.
         """
         if self._backpressure is not None:
             self._backpressure.check()
@@ -81,10 +82,10 @@ class AdmissionController:
             raise self._record_rejection()
 
     async def acquire(self, key: Hashable) -> None:
-        """Take a slot for the work with this unique key, waiting in the queue if none is free.
+        """Acquire a concurrency slot for the work with this unique key, waiting in the queue if none is free.
 
         Raises:
-            Overloaded: As in `check`, or no slot became free in time.
+            OverloadedError: If accepted work lags too far, the queue is full, or no slot became free in time.
         """
         self.check()
         if not self._queue and self._limit.has_free_slot():
@@ -93,7 +94,10 @@ class AdmissionController:
             await self._wait_in_queue(key)
 
     def release(self, key: Hashable, *, sample: bool = False) -> None:
-        """Free the work's slot, if it has one. Set `sample` if the work ran in full, so that its latency is typical."""
+        """Release the concurrency slot held under `key`, if any, and admit queued work.
+
+        Set `sample` if the work ran in full, so that its latency is typical and can adjust the limit.
+        """
         self._limit.finish(key, sample=sample)
         self._admit_queued()
 
@@ -110,7 +114,7 @@ class AdmissionController:
                 await admitted
         except (TimeoutError, asyncio.CancelledError) as error:
             self._queue.pop(key, None)
-            self.release(key)  # The slot may have been granted in the same turn of the event loop.
+            self.release(key)  # The slot may have been granted in the same iteration of the event loop.
             if isinstance(error, TimeoutError):
                 raise self._record_rejection() from None
             raise

@@ -1,4 +1,6 @@
-"""Admission control for FastAPI routes. A rejected request gets 429 and `Retry-After`.
+"""Rate limits and load shedding for FastAPI routes. A rejected request gets 429 and `Retry-After`.
+
+See docs/patterns.md and ADR 37.
 
 Example:
     add_admission_control(app, rate_limiter, controller, reject_early=["POST /trips"])
@@ -36,12 +38,12 @@ def add_admission_control(
     *,
     reject_early: Collection[str] = (),
 ) -> None:
-    """Set up an application for the `rate_limit` and `priority` dependencies.
+    """Set up a FastAPI application for load shedding and for the `rate_limit` and `priority` dependencies.
 
     Args:
         app: The application, before it serves requests.
-        rate_limiter: Keeps the quotas for `rate_limit`.
-        controller: Tells whether the service is overloaded. Without one, no request is shed.
+        rate_limiter: Stores the quotas for `rate_limit`.
+        controller: Reports whether the service is overloaded. Without one, no request is shed.
         reject_early: The operations that take a slot from the controller, such as ``"POST /trips"``, without path
             parameters. If the controller would reject them, they are rejected before routing and parsing.
     """
@@ -52,7 +54,7 @@ def add_admission_control(
 
 
 class _EarlyRejectionMiddleware:
-    """ASGI middleware that makes a rejection cheap, because under overload most requests are rejected."""
+    """ASGI middleware that sheds requests before routing and parsing, so that rejections are cheap under overload."""
 
     def __init__(self, app: ASGIApp, controller: AdmissionController, operations: Collection[str]) -> None:
         self._app = app
@@ -113,7 +115,7 @@ def priority(level: Priority) -> Dependency:
     (RFC 9218), but cannot raise it.
 
     Raises:
-        Overloaded: At request time, if the request is sheddable and the application's controller is overloaded.
+        OverloadedError: At request time, if the request is sheddable and the application's controller is overloaded.
     """
 
     async def set_priority(request: Request) -> None:

@@ -1,7 +1,7 @@
 """Backpressure: a check that rejects new requests while accepted work is too far behind.
 
 The signal is the age of a backlog, not its length. The suggested retry delay equals that age, within bounds: a problem
-that has lasted for a minute is likely to last about one more (Lindy's law; Eliazar, 2017).
+that has lasted for a minute is likely to last about one more (Lindy's law; Eliazar, 2017). See docs/patterns.md.
 """
 
 from collections.abc import Mapping
@@ -14,7 +14,7 @@ RETRY_AFTER_SECONDS_MAX = 60.0
 
 
 class Backpressure:
-    """A check of the backlogs that new work would add to.
+    """A backpressure check that rejects new work while any backlog lags by more than its limit.
 
     Args:
         name: The kind of work, for error messages and metrics: ``"orders"``.

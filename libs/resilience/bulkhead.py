@@ -1,4 +1,7 @@
-"""A bulkhead (Nygard, "Release It!"): a limit on concurrent calls, so that a hung dependency cannot stall a process."""
+"""A bulkhead: a limit on concurrent calls to one dependency, so that it cannot stall the process if it hangs.
+
+See Nygard, "Release It!", and docs/patterns.md.
+"""
 
 import asyncio
 
@@ -10,10 +13,11 @@ WAITING_MAX = 4096
 
 
 class Bulkhead:
-    """A context manager that admits `calls_max` calls at a time and queues up to `waiting_max` more.
+    """An async context manager that admits `calls_max` concurrent calls and queues up to `waiting_max` more.
 
-    Entering raises `OverloadedError` if the queue is full or a sheddable request would have to wait. It raises `UnavailableError`
-    if the request expired while it waited.
+    Raises:
+        OverloadedError: On entry, if the queue is full or a sheddable request would have to wait.
+        UnavailableError: On entry, if the request expired while it waited.
     """
 
     def __init__(self, peer: str, calls_max: int, waiting_max: int = WAITING_MAX) -> None:

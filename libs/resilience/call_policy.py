@@ -1,4 +1,7 @@
-"""The policy for calls to one dependency, over HTTP or gRPC: deadline, retries, circuit breaker and bulkhead."""
+"""The policy for calls to one dependency, over HTTP or gRPC: deadline, retries, circuit breaker and bulkhead.
+
+See docs/patterns.md and ADR 21.
+"""
 
 from collections.abc import Awaitable, Callable, Hashable
 from typing import TypeVar
@@ -13,7 +16,7 @@ from libs.runtime.request_context import Priority, current_request
 
 CONCURRENT_CALLS_MAX = 128
 READ_ATTEMPTS_MAX = 3
-# A command without a response after this long is hedged. Most take some ten milliseconds.
+# A command without a response after this long is hedged. Most take tens of milliseconds.
 COMMAND_HEDGE_DELAY_SECONDS = 1.0
 
 R = TypeVar("R")
@@ -22,7 +25,7 @@ R = TypeVar("R")
 class CallPolicy:
     """The circuit breaker, bulkhead, retry budget and hedging that all of a process's calls to one dependency share.
 
-    `ResilientClient` applies a policy to HTTP requests, and `Peer` to gRPC calls.
+    `ResilientClient` applies a policy to HTTP requests, and `ServiceClient` to gRPC calls.
 
     Args:
         peer: The dependency's name in errors and metrics.
@@ -54,7 +57,7 @@ class CallPolicy:
         """Run `work` once, through the bulkhead and the circuit breaker. A critical request bypasses both.
 
         Raises:
-            Unavailable: The breaker is open or the bulkhead is full, and `work` did not run.
+            UnavailableError: If the breaker is open or the bulkhead is full. `work` did not run.
         """
         if current_request().priority is Priority.CRITICAL:
             return await work()
@@ -71,14 +74,15 @@ class CallPolicy:
         timeout_seconds: float,
         breaker_key: Hashable = None,
     ) -> R:
-        """Run `work` as in `attempt`, with retries. The current request's deadline applies if it is earlier.
+        """Run `work` through the bulkhead and the circuit breaker, with retries.
 
-        See `retrying` for the arguments and errors, and `CircuitBreaker.call` for `breaker_key`.
+        The current request's deadline applies if it is earlier than the timeout. See `call_with_retries` for the
+        arguments and errors, and `CircuitBreaker.call` for `breaker_key`.
         """
         return await self._retry(lambda: self.attempt(work, breaker_key), idempotent, attempts_max, timeout_seconds)
 
     async def read(self, work: Callable[[], Awaitable[R]], timeout_seconds: float) -> R:
-        """Run a call without side effects as in `call`, and hedge it if it is slow.
+        """Run a read-only call through the bulkhead and the circuit breaker, with retries, and hedge it if it is slow.
 
         If the current request is itself a retry, there is one attempt, so that retries do not multiply along a chain.
         """

@@ -7,6 +7,8 @@ reopens it. This module adds what pybreaker lacks:
 - It admits one trial call at a time. pybreaker relies on its lock for that, which `calling()` releases before the block
   runs, so all concurrent tasks would be trials.
 - It times the open state with the monotonic clock. pybreaker reads the wall clock, which can jump.
+
+See docs/patterns.md.
 """
 
 import asyncio
@@ -56,13 +58,14 @@ class BreakerConfig:
 
 
 class _SlowCallError(Exception):
-    """Reports a call that succeeded too slowly to pybreaker, which only counts exceptions as failures."""
+    """A marker error for a call that succeeded too slowly, because pybreaker counts only exceptions as failures."""
 
 
 class CircuitBreaker:
-    """The circuit breaker for one dependency.
+    """A circuit breaker that fails calls to one dependency fast after too many of them have failed.
 
-    Failures are those of `as_failure`, and slow calls. Rejections, including "too many requests", are successes.
+    Transient errors (see `as_failure`) and slow calls count as failures. Rejections, including "too many requests",
+    count as successes.
 
     Args:
         peer: The dependency's name in errors and metrics.
@@ -88,26 +91,26 @@ class CircuitBreaker:
 
     @property
     def state(self) -> str:
-        """The current state: "closed", "open" or "half-open"."""
+        """The circuit breaker's current state: "closed", "open" or "half-open"."""
         if self._circuit.current_state == STATE_OPEN and self._open_seconds_left() <= 0:
             self._circuit.half_open()
         return self._circuit.current_state
 
     def check(self) -> None:
-        """Raise `UnavailableError` if a call would be rejected now."""
+        """Raise `UnavailableError` if the circuit breaker is open or its trial call is in flight."""
         if self.state == STATE_OPEN or self._trial_running:
             raise self._open_error()
 
     async def call(self, work: Callable[[], Awaitable[R]], key: Hashable = None) -> R:
-        """Run `work`, record its outcome and return its result.
+        """Run `work` through the circuit breaker, record its outcome and return its result.
 
         Args:
             work: Makes one call to the dependency.
-            key: Calls with the same key take one place in the window, so that one customer's failing card cannot open
-                the breaker for all customers. By default every call counts.
+            key: Calls with the same key count once in the window, so that one customer's failing card cannot open the
+                breaker for all customers. By default every call counts.
 
         Raises:
-            Unavailable: The breaker is open, and `work` did not run.
+            UnavailableError: If the breaker is open. `work` did not run.
         """
         if self._trial_running:
             raise self._open_error()
@@ -135,7 +138,7 @@ class CircuitBreaker:
     def _end_trial(self, healthy: bool | None) -> None:
         self._trial_running = False
         if healthy is None:
-            self._circuit.half_open()  # pybreaker took it for a failure. Let the next call be the trial.
+            self._circuit.half_open()  # pybreaker counted a failure. Let the next call be the trial.
 
     def _record(self, key: Hashable, healthy: bool) -> None:
         if self._circuit.current_state != STATE_CLOSED:
@@ -157,7 +160,7 @@ class CircuitBreaker:
 
 
 class _SlidingWindow:
-    """The time and outcome of the latest call for each key, oldest first."""
+    """The circuit breaker's window of recent calls: the time and outcome of the latest call for each key."""
 
     def __init__(self, config: BreakerConfig) -> None:
         self._config = config
@@ -182,7 +185,7 @@ class _SlidingWindow:
 
 
 class _StateListener(pybreaker.CircuitBreakerListener):
-    """A listener that updates the gauge and, when the breaker opens, notes the time and clears the window."""
+    """A circuit breaker listener that updates the gauge and, on opening, records the time and clears the window."""
 
     def __init__(self, peer: str, clock: Clock, window: _SlidingWindow) -> None:
         self._gauge = metrics.BREAKER_OPEN.labels(peer)
@@ -199,7 +202,7 @@ class _StateListener(pybreaker.CircuitBreakerListener):
 
 
 def _is_rejection(error: BaseException) -> bool:
-    """Return whether the error is the response of a working dependency."""
+    """Return whether an error is a rejection by a healthy dependency, which the circuit breaker must not count."""
     failure = as_failure(error)
     if failure is None:
         return isinstance(error, DockyardError | httpx.HTTPStatusError)

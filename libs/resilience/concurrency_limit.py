@@ -3,7 +3,7 @@
 The algorithm follows Gradient2 (Netflix concurrency-limits, 2018). If a window's latency exceeds the target, the limit
 shrinks in proportion. If latency is on target and the limit is in use, it grows. The target is a multiple of the
 no-load latency, which cannot be observed under load. So when requests are being rejected and the estimate is stale,
-the limit drops briefly to measure it again, as BBR does (Cardwell et al., 2016).
+the limit drops briefly to measure it again, as BBR does (Cardwell et al., 2016). See docs/patterns.md.
 """
 
 import math
@@ -33,7 +33,7 @@ NO_LOAD_SAMPLES_MIN = 3
 
 @dataclass(slots=True)
 class _SampleWindow:
-    """The observations since the limit was last adjusted."""
+    """The latency and concurrency samples collected since the concurrency limit was last adjusted."""
 
     started_at: float
     latencies: list[float] = field(default_factory=list)
@@ -42,7 +42,7 @@ class _SampleWindow:
 
 
 class AdaptiveConcurrencyLimit:
-    """The work in flight, and a limit for it that keeps its latency on target.
+    """A concurrency limit that tracks the work in flight and adapts to keep its latency on target.
 
     Args:
         limit_max: The highest limit.
@@ -65,23 +65,23 @@ class AdaptiveConcurrencyLimit:
 
     @property
     def limit(self) -> int:
-        """The number of slots now."""
+        """The current number of concurrency slots, which is lowered while the no-load latency is being measured."""
         probing = self._clock.monotonic() < self._probe_until
         return int(min(self._limit, NO_LOAD_IN_FLIGHT_MAX) if probing else self._limit)
 
     @property
     def in_flight(self) -> Collection[Hashable]:
-        """The keys of the work that holds a slot."""
+        """The keys of the work that currently holds a concurrency slot."""
         return self._started_at.keys()
 
     def has_free_slot(self) -> bool:
-        """Return whether more work may start. If not, the limit counts as in use, which lets it grow."""
+        """Return whether the concurrency limit allows more work to start. Reaching the limit lets it grow later."""
         self._expire_slots()
         self._window.limit_reached |= len(self._started_at) >= int(self._limit)
         return len(self._started_at) < self.limit
 
     def start(self, key: Hashable) -> None:
-        """Take a slot. The caller checks `has_free_slot` first."""
+        """Occupy a concurrency slot under `key`. The caller must check `has_free_slot` first."""
         now = self._clock.monotonic()
         self._started_at[key] = now
         self._window.in_flight_peak = max(self._window.in_flight_peak, len(self._started_at))
@@ -89,7 +89,7 @@ class AdaptiveConcurrencyLimit:
             self._probe_until = min(self._probe_until, now + PROBE_SECONDS_MAX)
 
     def finish(self, key: Hashable, *, sample: bool) -> None:
-        """Free the work's slot, if it still has one. With `sample`, its latency is used to adjust the limit."""
+        """Free the concurrency slot held under `key`, if any. With `sample`, its latency adjusts the limit."""
         now = self._clock.monotonic()
         if len(self._started_at) > NO_LOAD_IN_FLIGHT_MAX:
             self._last_loaded_at = now
@@ -100,7 +100,7 @@ class AdaptiveConcurrencyLimit:
             self._sample(now - started_at, now)
 
     def probe_if_stale(self) -> None:
-        """Lower the limit briefly to measure the no-load latency, unless the estimate is recent."""
+        """Lower the concurrency limit briefly to measure the no-load latency, unless the estimate is recent."""
         now = self._clock.monotonic()
         if now >= self._next_probe_at:
             self._next_probe_at = now + PROBE_INTERVAL_SECONDS

@@ -4,12 +4,13 @@ import msgspec
 
 
 class Deadline(msgspec.Struct, frozen=True, order=True):
-    """A time on this process's monotonic clock, in seconds. Other processes are sent the remaining time instead."""
+    """A deadline on this process's monotonic clock, in seconds. Other processes are sent the remaining time."""
 
     at: float
 
     @classmethod
     def after(cls, seconds: float, now: float) -> "Deadline":
+        """Create a deadline that is `seconds` after the monotonic time `now`."""
         return cls(now + seconds)
 
     def remaining_seconds(self, now: float) -> float:

@@ -12,10 +12,10 @@ NOT_PROCESSED_STATUSES = {408: UnavailableError, 425: UnavailableError, 429: Ove
 
 
 def as_failure(error: BaseException | None) -> UnavailableError | InDoubtError | None:
-    """Return the transient failure that an error stands for, or None if a retry would not help.
+    """Convert an error to the transient failure that it represents, or return None if a retry would not help.
 
-    Failures are `UnavailableError`, `InDoubtError`, httpx's transport errors, and the error that `raise_for_status()` raises for
-    408, 425, 429 and 5xx.
+    Transient failures are `UnavailableError`, `InDoubtError`, httpx's transport errors, and the error that
+    `raise_for_status()` raises for 408, 425, 429 and 5xx.
     """
     match error:
         case UnavailableError() | InDoubtError():
@@ -31,7 +31,7 @@ def as_failure(error: BaseException | None) -> UnavailableError | InDoubtError |
 
 
 def response_failure(response: httpx.Response) -> UnavailableError | InDoubtError | None:
-    """Return the transient failure that a response's status reports, or None."""
+    """Return the transient failure for an HTTP response with status 408, 425, 429 or 5xx, or None for any other."""
     error_type = NOT_PROCESSED_STATUSES.get(response.status_code, InDoubtError if response.is_server_error else None)
     if error_type is None:
         return None

@@ -1,4 +1,4 @@
-"""The generic cell rate algorithm (GCRA, ITU-T I.371): a leaky bucket whose state is one number per client.
+"""The generic cell rate algorithm (GCRA, ITU-T I.371): a rate limit whose state is one number per client.
 
 That number is the theoretical arrival time: the time by which a client that keeps to the rate would have sent all its
 requests so far. It may be at most one window ahead of the clock, so a client can use its whole quota at once.
@@ -18,7 +18,7 @@ _UNIT_SECONDS = {"s": 1, "m": 60, "h": 3600}
 
 @dataclass(frozen=True, slots=True)
 class RateLimitPolicy:
-    """A limit of `quota` requests per client in `window_seconds`. Requests under one `name` share the quota."""
+    """A rate limit of `quota` requests per client in `window_seconds`. Policies with one `name` share the quota."""
 
     name: str
     quota: int
@@ -26,7 +26,7 @@ class RateLimitPolicy:
 
     @classmethod
     def parse(cls, text: str) -> "RateLimitPolicy":
-        """Parse a policy such as ``"100/10s"``, ``"5/m"`` or ``"1000/24h"``. The text becomes its name.
+        """Parse a rate limit such as ``"100/10s"``, ``"5/m"`` or ``"1000/24h"``. The text becomes its name.
 
         Raises:
             ValueError: The text has another form.
@@ -38,7 +38,7 @@ class RateLimitPolicy:
 
     @property
     def window_us(self) -> int:
-        """The window in microseconds."""
+        """The length of the rate limit window in microseconds."""
         return self.window_seconds * MICROSECONDS_PER_SECOND
 
     @property
@@ -49,19 +49,24 @@ class RateLimitPolicy:
 
 @dataclass(frozen=True, slots=True)
 class RateLimitDecision:
-    """The decision on one request. `ahead_us` is how far the client's arrival time was ahead of the clock before it."""
+    """A rate limiter's decision on one request, with the client's remaining quota.
+
+    Attributes:
+        policy: The rate limit that was applied.
+        ahead_us: The lead of the client's theoretical arrival time over the clock before this request, in microseconds.
+    """
 
     policy: RateLimitPolicy
     ahead_us: int
 
     @property
     def retry_after_seconds(self) -> float:
-        """The time until a request is allowed; 0 if this one is."""
+        """The time until the rate limit allows the client's next request, or 0 if this request is allowed."""
         return max(self.ahead_us + self.policy.interval_us - self.policy.window_us, 0) / MICROSECONDS_PER_SECOND
 
     @property
     def allowed(self) -> bool:
-        """Whether the request is within the quota."""
+        """True if the request is within the client's rate limit."""
         return self.retry_after_seconds == 0
 
     @property
@@ -71,12 +76,12 @@ class RateLimitDecision:
 
     @property
     def remaining(self) -> int:
-        """The number of further requests that are allowed now."""
+        """The number of further requests that the rate limit allows the client now."""
         return (self.policy.window_us - self.reset_us) // self.policy.interval_us
 
     @property
     def headers(self) -> Mapping[str, str]:
-        """The response headers of draft-ietf-httpapi-ratelimit-headers."""
+        """The `RateLimit` and `RateLimit-Policy` response headers (draft-ietf-httpapi-ratelimit-headers)."""
         policy = self.policy
         return {
             "RateLimit": f'"{policy.name}";r={self.remaining};t={math.ceil(self.reset_us / MICROSECONDS_PER_SECOND)}',
@@ -94,6 +99,9 @@ class RateLimitDecision:
 
 
 def decide(policy: RateLimitPolicy, arrival_us: int, now_us: int) -> RateLimitDecision:
-    """Decide on a request. The client's new arrival time is `now_us` plus the decision's `reset_us`."""
+    """Decide whether a request is within its rate limit, given the client's theoretical arrival time (GCRA).
+
+    The caller stores the client's new arrival time, which is `now_us` plus the decision's `reset_us`.
+    """
     # An arrival time is more than one window ahead only if the clock was set back.
     return RateLimitDecision(policy, min(max(arrival_us - now_us, 0), policy.window_us))

@@ -1,6 +1,7 @@
 """Hedged requests (Dean and Barroso, "The Tail at Scale", CACM 2013): a slow call is sent a second time.
 
-A call is slow after the 95th percentile of recent latencies. One slow replica then does not set the tail latency.
+A call is slow once it exceeds the 95th percentile of recent latencies. One slow replica then does not determine the
+tail latency. See docs/patterns.md.
 """
 
 import asyncio
@@ -14,14 +15,14 @@ from libs.runtime.clock import Clock
 
 QUANTILE = 0.95
 SAMPLES_MAX = 100
-# The delay is recomputed after every so many calls.
+# The hedge delay is recomputed after this many calls.
 SAMPLES_MIN = 20
 
 R = TypeVar("R")
 
 
 class RequestHedger:
-    """Hedging for one kind of call to one dependency.
+    """A runner for one kind of call to one dependency that sends a second (hedged) call if the first is slow.
 
     Args:
         clock: Measures latencies.
@@ -38,7 +39,7 @@ class RequestHedger:
         self._delay_seconds = delay_seconds_min or None
 
     async def run(self, work: Callable[[], Awaitable[R]]) -> R:
-        """Run `work`, twice if it is slow, and return the first result. Raise an error if there is none."""
+        """Run `work`, start it a second time if it is slow, and return the first result or raise if both fail."""
         started_at = self._clock.monotonic()
         result = await (work() if self._delay_seconds is None else self._run_hedged(work, self._delay_seconds))
         self._record(self._clock.monotonic() - started_at)
@@ -75,7 +76,10 @@ async def _capture_outcome(work: Callable[[], Awaitable[R]]) -> R | DockyardErro
 
 
 async def _first_response(calls: Collection["asyncio.Task[R | DockyardError]"]) -> R | DockyardError:
-    """Return the first result or rejection. If all calls fail, `InDoubtError` takes precedence over `UnavailableError`."""
+    """Return the first result or rejection among hedged calls, or their error if all of them fail.
+
+    `InDoubtError` takes precedence over `UnavailableError`.
+    """
     errors: list[UnavailableError | InDoubtError] = []
     while calls:
         done, calls = await asyncio.wait(calls, return_when=asyncio.FIRST_COMPLETED)

@@ -29,11 +29,11 @@ RESPONSE_BYTES_MAX = 16 * 1024 * 1024
 
 
 class HttpUnavailableError(UnavailableError, httpx.TransportError):
-    """There is no response, and the server did not process the request."""
+    """An HTTP request failed without a response, and the server did not process it."""
 
 
 class HttpInDoubtError(InDoubtError, httpx.TransportError):
-    """There is no complete response, and the server may have processed the request."""
+    """An HTTP request got no complete response, and the server may have processed it."""
 
 
 class ResilientClient(httpx.AsyncClient):
@@ -76,7 +76,8 @@ class ResilientClient(httpx.AsyncClient):
         super().__init__(base_url=base_url, transport=transport, **options)
 
     async def send(self, request: httpx.Request, *, stream: bool = False, **options: Any) -> httpx.Response:
-        request.extensions[_STREAM] = stream  # httpx does not tell a transport.
+        """Send an HTTP request under the call policy, with its retries, circuit breaker and bulkhead."""
+        request.extensions[_STREAM] = stream  # httpx does not pass `stream` to the transport.
         return await super().send(request, stream=stream, **options)
 
 
@@ -127,14 +128,14 @@ class _PolicyTransport(httpx.AsyncBaseTransport):
                 breaker_key=request.extensions.get(BREAKER_KEY),
             )
         except (httpx.HTTPStatusError, UnavailableError, InDoubtError):
-            # The last attempt's response also stands if the policy rejected the retry after it.
+            # Return the last attempt's response even if the policy rejected the retry after it.
             if response is None:
                 raise
             return response
 
 
 def _is_streamed(request: httpx.Request, response: httpx.Response) -> bool:
-    """Return whether the caller reads the body. A failed response is always read here, to release its connection."""
+    """Return whether to stream a response body. A failed response is read in full, to release its connection."""
     return bool(request.extensions.get(_STREAM)) and response_failure(response) is None
 
 

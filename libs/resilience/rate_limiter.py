@@ -1,7 +1,7 @@
 """Distributed rate limiting: GCRA in one Redis script, so all replicas of a service share each client's quota.
 
 While Redis is unavailable, each process enforces the full quota on its own. Clients may then get one quota per replica,
-but no request within the quota is rejected.
+but no request within the quota is rejected. See docs/patterns.md.
 """
 
 import asyncio
@@ -26,7 +26,7 @@ FALLBACK_DURATION_SECONDS = 1.0
 LOCAL_CLIENTS_MAX = 100_000
 
 # `libs.resilience.gcra.decide` for a batch of requests. KEYS: the arrival time of each request's client. ARGV: the
-# window and the interval of each request's policy, in microseconds. Returns `RateLimitDecision.ahead_us` for each request.
+# window and the interval of each request's policy, in microseconds. Returns `RateLimitDecision.ahead_us` for each.
 GCRA_SCRIPT = """
 local time = redis.call('TIME')
 local now, results = time[1] * 1000000 + time[2], {}
@@ -45,7 +45,7 @@ log = get_logger(__name__)
 
 
 class RateLimiter(Protocol):
-    """A store of the quota that each client has used."""
+    """The interface of a rate limiter, which tracks how much of its quota each client has used."""
 
     async def acquire(self, policy: RateLimitPolicy, client: str) -> RateLimitDecision:
         """Count one request against the client's quota. A denied request uses no quota."""
@@ -53,13 +53,14 @@ class RateLimiter(Protocol):
 
 
 class LocalRateLimiter:
-    """A rate limiter for one process. It remembers the most recent `LOCAL_CLIENTS_MAX` clients."""
+    """An in-memory rate limiter for one process that tracks the most recent `LOCAL_CLIENTS_MAX` clients."""
 
     def __init__(self, clock: Clock) -> None:
         self._clock = clock
         self._arrivals_us: OrderedDict[tuple[str, str], int] = OrderedDict()
 
     async def acquire(self, policy: RateLimitPolicy, client: str) -> RateLimitDecision:
+        """Count one request against the client's quota in this process."""
         now_us, key = round(self._clock.monotonic() * MICROSECONDS_PER_SECOND), (policy.name, client)
         decision = decide(policy, self._arrivals_us.pop(key, now_us), now_us)
         self._arrivals_us[key] = now_us + decision.reset_us
@@ -70,7 +71,7 @@ class LocalRateLimiter:
 
 @asynccontextmanager
 async def open_rate_limiter(url: str, namespace: str, name: str, clock: Clock) -> AsyncIterator["RedisRateLimiter"]:
-    """Create a limiter whose keys start with the installation's namespace. It connects on first use."""
+    """Open a Redis rate limiter whose keys start with the installation's namespace. It connects on first use."""
     async with open_redis(url) as redis:
         limiter = RedisRateLimiter(redis, f"{namespace}:rate:{name}", clock)
         yield limiter
@@ -92,6 +93,7 @@ class RedisRateLimiter:
         )
 
     async def acquire(self, policy: RateLimitPolicy, client: str) -> RateLimitDecision:
+        """Count one request against the client's quota in Redis, or in this process while Redis is unavailable."""
         if self._clock.monotonic() >= self._fallback_until:
             try:
                 return await self._batcher.submit((policy, client))
@@ -100,7 +102,7 @@ class RedisRateLimiter:
         return await self._fallback.acquire(policy, client)
 
     async def drain(self) -> None:
-        """Wait for the calls in flight."""
+        """Wait for the rate limiter's Redis calls in flight to finish."""
         await self._batcher.drain()
 
     async def _acquire_batch(self, requests: Sequence[tuple[RateLimitPolicy, str]]) -> Sequence[RateLimitDecision]:

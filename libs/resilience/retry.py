@@ -1,6 +1,6 @@
 """Retry with exponential backoff and full jitter, limited by attempts, a deadline and a retry budget.
 
-See Brooker, "Exponential Backoff and Jitter", AWS, 2015.
+See Brooker, "Exponential Backoff and Jitter", AWS, 2015, and docs/patterns.md.
 """
 
 import asyncio
@@ -41,15 +41,15 @@ async def call_with_retries(
         idempotent: If true, every failure of `as_failure` is retried. Otherwise only `UnavailableError` is. An open
             circuit breaker is never retried.
         attempts_max: The number of attempts, including the first.
-        seconds_max: The deadline for all attempts and delays together.
+        timeout_seconds: The time limit for all attempts and delays together.
         first_delay_seconds: The upper bound of the first random delay. It doubles with each retry.
         delay_seconds_max: The limit of that bound. A failure's `Retry-After` can make a delay longer.
         budget: The budget that pays for the retries. Unlimited by default.
         clock: Defaults to the system clock.
 
     Raises:
-        Unavailable: No attempt had an effect.
-        InDoubt: The deadline passed, or an attempt may have had an effect, even if a later one was `UnavailableError`.
+        UnavailableError: If no attempt had an effect.
+        InDoubtError: If the deadline passed, or any attempt may have had an effect.
     """
     if timeout_seconds <= 0:
         raise UnavailableError("the deadline passed before the first attempt", code="deadline-exceeded")

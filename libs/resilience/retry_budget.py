@@ -1,6 +1,7 @@
 """A retry budget (Finagle, 2014): a limit on the retries of all calls to one dependency together.
 
 Without it, four attempts per call put four times the load on a failing dependency, which can keep it from recovering.
+See docs/patterns.md.
 """
 
 from libs.runtime.clock import Clock
@@ -12,7 +13,10 @@ BALANCE_MAX = 10.0
 
 
 class RetryBudget:
-    """A token bucket that calls fill and retries drain. It starts full."""
+    """A token bucket that limits retries: calls and elapsed time add tokens, and each retry takes one.
+
+    The bucket starts full.
+    """
 
     def __init__(self, clock: Clock) -> None:
         self._clock = clock
@@ -21,11 +25,11 @@ class RetryBudget:
         self._updated_at = clock.monotonic()
 
     def deposit(self) -> None:
-        """Record a call's first attempt."""
+        """Add a fraction of a retry to the budget, for a call's first attempt."""
         self._deposited += RETRIES_PER_CALL
 
     def try_withdraw(self) -> bool:
-        """Pay for one retry. Return False if the budget is exhausted."""
+        """Take one retry from the budget, and return False if the budget is exhausted."""
         now = self._clock.monotonic()
         earned = max(self._deposited, (now - self._updated_at) * RETRIES_PER_SECOND)
         self._balance = min(self._balance + earned, BALANCE_MAX)

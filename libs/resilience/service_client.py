@@ -19,7 +19,7 @@ class ServiceClient:
 
     Args:
         name: The service's name in errors and metrics.
-        opened: The channel.
+        grpc_channel: The channel to the service.
         policy: Defaults to a `CallPolicy` with the default settings.
     """
 
@@ -32,7 +32,7 @@ class ServiceClient:
     def open(
         cls, name: str, address: str, certificates: CertificateStore | None, policy: CallPolicy | None = None
     ) -> Self:
-        """Create a peer whose channel connects on first use and reconnects after a failure."""
+        """Create a gRPC service client whose channel connects on first use and reconnects after a failure."""
         return cls(name, create_channel(address, certificates), policy)
 
     async def __aenter__(self) -> Self:
@@ -42,16 +42,16 @@ class ServiceClient:
         await self._channel.close()
 
     def stub(self, stub_class: Callable[[Any], Any]) -> Any:
-        """Create a stub of the given class, whose methods `read` and `send` take."""
+        """Create a gRPC stub on this client's channel. Pass the stub's methods to `read` or `send`."""
         return stub_class(self._channel)
 
     async def read(self, method: Callable[..., Awaitable[R]], request: Any, timeout_seconds: float) -> R:
-        """Make a unary call without side effects under the policy, with retries and hedging, within `seconds`."""
+        """Make a read-only unary gRPC call with retries and hedging, all within `timeout_seconds`."""
         deadline = Deadline.after(timeout_seconds, _monotonic())
         return await self.policy.read(
             lambda: call_unary(method, request, deadline.remaining_seconds(_monotonic())), timeout_seconds
         )
 
     async def send(self, method: Callable[..., Awaitable[R]], request: Any, timeout_seconds: float) -> R:
-        """Make one unary call that bypasses the policy, such as a call that releases a hold."""
+        """Make one unary gRPC call without retries, circuit breaker or bulkhead, for example to release a hold."""
         return await call_unary(method, request, timeout_seconds)

@@ -1,0 +1,1 @@
+"""Infrastructure that every service process needs: settings, database, Redis, batching, background tasks."""

@@ -1,8 +1,8 @@
-"""Runs fixed SQL statements directly on the asyncpg connection under a SQLAlchemy connection.
+"""Fast execution of fixed SQL statements, directly on the asyncpg connection under SQLAlchemy.
 
-A fixed statement is a module-level `text()` constant. It is compiled once per process and prepared once per
-connection, which costs about half as much CPU as SQLAlchemy's execution layer (ADR 34). Only `libs.runtime.database`
-imports this module.
+A fixed statement is a module-level `text()` constant. It is compiled once per process and prepared once per connection,
+which costs about half as much CPU as SQLAlchemy's execution layer (ADR 34). Use this module through
+`libs.runtime.connection`.
 """
 
 from collections.abc import Mapping
@@ -35,7 +35,7 @@ RESTORE_PLANNER = "SELECT " + ", ".join(f"set_config('{name}', NULL, true)" for 
 
 
 class Row(asyncpg.Record):  # type: ignore[misc]  # asyncpg has no type hints
-    """A tuple whose columns are also attributes."""
+    """A database row whose columns can be read by index, by key or as attributes."""
 
     def __getattr__(self, name: str) -> Any:
         try:
@@ -45,19 +45,19 @@ class Row(asyncpg.Record):  # type: ignore[misc]  # asyncpg has no type hints
 
 
 class Rows(list[Any]):
-    """The rows that a statement returned."""
+    """The list of rows that a SQL statement returned."""
 
     def one(self) -> Any:
-        """Return the only row."""
+        """Return the only row of a query result. Raises `ValueError` unless there is exactly one."""
         (row,) = self
         return row
 
     def one_or_none(self) -> Any:
-        """Return the only row, or None if there are no rows."""
+        """Return the only row of a query result, or None if the result is empty."""
         return self.one() if self else None
 
     def column(self) -> list[Any]:
-        """Return the first value of each row."""
+        """Return the first column of a query result as a list."""
         return [row[0] for row in self]
 
 
@@ -68,7 +68,7 @@ class _CompiledStatement(NamedTuple):
 
 
 async def fetch(driver: "asyncpg.Connection[Any]", statement: TextClause, values: Values) -> Rows:
-    """Run the statement and return its rows."""
+    """Run a SQL statement on an asyncpg connection and return its rows."""
     return Rows(await driver.fetch(*_bind(statement, values), record_class=Row))
 
 

@@ -1,7 +1,7 @@
-"""The loops of a process: each is started again whenever it ends, and the process goes on.
+"""Supervision of a process's background tasks: a task that stops is restarted with exponential backoff.
 
-What a peer, a disk or a bug does to one loop is that loop's own delay. It ends the process only where the same process
-could try for ever in vain: whoever keeps the loops names these errors.
+A failure in one task only delays that task. The process exits only on errors that the caller declares fatal, because
+restarting the task in the same process could never fix them. See ADR 13.
 """
 
 import asyncio
@@ -23,13 +23,18 @@ log = get_logger(__name__)
 
 
 class TaskExitedError(Exception):
-    """A loop returned, or was cancelled by nobody: as bad as an error, and silent."""
+    """The failure recorded when a background task returns or is cancelled unexpectedly."""
 
 
 class SupervisedTask:
-    """One loop, started again with a growing delay whenever it ends; `run` until cancelled, or until it ends `final`ly.
+    """A long-running background task that is restarted with exponential backoff whenever it stops.
 
-    An error of a `final` class is raised, also from within a group of errors.
+    Args:
+        name: The task's name in logs and metrics.
+        target: The coroutine function to run. It is expected to run until cancelled.
+        clock: Measures run times and waits between restarts.
+        fatal_errors: Exception types that are raised instead of causing a restart, even from inside an exception group.
+        policy: Computes the delay before each restart.
     """
 
     def __init__(
@@ -51,6 +56,7 @@ class SupervisedTask:
         self._error_counts: Counter[str] = Counter()
 
     async def run(self) -> None:
+        """Run the background task and restart it whenever it stops, until cancellation or a fatal error."""
         lag_registry.register(f"task {self._name}", self.failing_seconds)
         metrics.BACKGROUND_TASK_RESTARTS.labels(self._name)
         while True:
@@ -59,27 +65,27 @@ class SupervisedTask:
             await self._clock.sleep(self._policy.delay_seconds(self._consecutive_failures, random_fraction()))
 
     def failing_seconds(self) -> float:
-        """For how long it has been failing again and again; 0 once it has run for a while."""
+        """Return the seconds for which the background task has been failing repeatedly, or 0 if it is stable."""
         now = self._clock.monotonic()
         is_failing = self._consecutive_failures > 0 and now - self._failed_at < 2 * self._policy.stable_seconds
         return now - self._failing_since if is_failing else 0.0
 
     async def _run_once(self) -> Exception:
-        """What ended the loop this time."""
+        """Run the background task once and return the error that stopped it. Fatal errors are raised."""
         try:
             await self._target()
         except asyncio.CancelledError as error:
             task = asyncio.current_task()
             if task is None or task.cancelling():
                 raise
-            # A client cancelled what we waited for. Let through, it would end this task without a word to anybody.
-            return TaskExitedError(f"cancelled by a client ({error})")
-        except Exception as error:  # noqa: BLE001  (the outermost handler of a loop: what it returns is logged)
+            # A library cancelled a future that the target awaited. Re-raising would end this task silently.
+            return TaskExitedError(f"the background task was cancelled unexpectedly ({error})")
+        except Exception as error:  # noqa: BLE001  (the task's outermost handler; the caller logs the error)
             fatal_error = _find_error(error, self._fatal_errors)
             if fatal_error is not None:
                 raise fatal_error from None
             return error
-        return TaskExitedError("it returned")
+        return TaskExitedError("the background task returned unexpectedly")
 
     def _record_failure(self, error: Exception, started_at: float) -> None:
         self._failed_at = self._clock.monotonic()
@@ -93,14 +99,18 @@ class SupervisedTask:
         metrics.BACKGROUND_TASK_RESTARTS.labels(self._name).inc()
         self._error_counts[kind] += 1
         count = self._error_counts[kind]
-        # The first of its kind, then ever fewer: a peer may be away all night.
+        # Log only the 1st, 2nd, 4th, 8th... error of each type, because an outage can last for hours.
         if count & (count - 1) == 0:
             extra = {"task": self._name, "error": kind, "count": count}
-            log.error("a loop ended and is started again", extra=extra, exc_info=error)
+            log.error("background task failed; restarting", extra=extra, exc_info=error)
 
 
 def assign_task_names(tasks: Sequence[BackgroundTask]) -> Mapping[str, BackgroundTask]:
-    """The loops by whose they are: by its `called`, or its class; of several of a kind the later ones are numbered."""
+    """Give each background task a unique name for logs and metrics, and return the tasks by name.
+
+    A bound method is named after its object's `task_name` attribute or class, and a function after itself. Duplicate
+    names get a number: "Relay", "Relay 2".
+    """
     tasks_by_name: dict[str, BackgroundTask] = {}
     counts: Counter[str] = Counter()
     for target in tasks:
@@ -117,7 +127,7 @@ def assign_task_names(tasks: Sequence[BackgroundTask]) -> Mapping[str, Backgroun
 
 
 def _find_error(error: BaseException, error_types: tuple[type[Exception], ...]) -> BaseException | None:
-    """The error itself if it is of one of these kinds, or the first such one in its group."""
+    """Return the first exception of the given types, searching nested exception groups, or None."""
     if isinstance(error, error_types):
         return error
     if isinstance(error, BaseExceptionGroup):

@@ -1,4 +1,7 @@
-"""Looks every few seconds at what a service has begun and not ended: how old the oldest is, and how much is parked."""
+"""Periodic measurement of a service's unfinished work, exported as lag, backlog and parked-item metrics.
+
+See docs/observability.md.
+"""
 
 from collections.abc import Sequence
 from contextlib import suppress
@@ -13,8 +16,8 @@ from libs.telemetry import metrics
 
 POLL_INTERVAL_SECONDS = 5.0
 
-# Each look answers rows of: what it is, for how many seconds the oldest has been due, how many are under way, and how
-# many wait for an operator.
+# A backlog query returns rows of: component name, seconds since the oldest item was due, number of unfinished items,
+# and number of parked items.
 PREPARED_TRANSACTIONS_BACKLOG = text(
     """
     SELECT 'prepared transactions', coalesce(extract(epoch FROM now() - min(prepared)), 0)::float8, count(*), 0
@@ -24,7 +27,16 @@ PREPARED_TRANSACTIONS_BACKLOG = text(
 
 
 class BacklogMonitor:
-    """Tells metrics what it sees; `run` until cancelled. While the database is away every age grows by itself."""
+    """A background task that runs backlog queries periodically and exports the results as metrics.
+
+    While the database is unavailable, the reported lags keep growing.
+
+    Args:
+        database: The database to query.
+        queries: Queries with the same columns as `PREPARED_TRANSACTIONS_BACKLOG`.
+        clock: Times the polls.
+        interval_seconds: The poll interval while there is unfinished work. Otherwise it is `POLL_INTERVAL_SECONDS`.
+    """
 
     def __init__(
         self,
@@ -39,17 +51,22 @@ class BacklogMonitor:
         self._interval_seconds = interval_seconds
 
     async def run(self) -> None:
+        """Poll the backlog and update its metrics at regular intervals, until cancelled."""
         while True:
-            # Whoever needs the database says that it is away.
+            # An outage is not logged here: the components that need the database already report it.
             is_busy = True
             with suppress(UnavailableError):
                 is_busy = await self.poll()
-            # What begins from now on is not old by then.
+            # With no backlog the default interval is enough: new work cannot be older than that at the next poll.
             seconds = self._interval_seconds if is_busy else POLL_INTERVAL_SECONDS
             await self._clock.sleep(seconds)
 
     async def poll(self) -> bool:
-        """Whether anything is under way. Raises Unavailable."""
+        """Run the backlog queries once, update the metrics, and return True if any work is unfinished.
+
+        Raises:
+            UnavailableError: If the database is unavailable.
+        """
         async with self._database.read() as connection:
             rows = await connection.execute(self._query)
         for component, seconds, unfinished, parked in rows:

@@ -1,8 +1,8 @@
-"""Natural batching: what arrives while one batch is in flight becomes the next one.
+"""Natural batching (group commit): items that arrive while one batch is in flight form the next batch.
 
-An idle service answers at once, a loaded one commits a hundred requests together. By itself that has no timer and adds
-no wait (`gather` may): the size of a batch follows the load, as in a database's group commit (DeWitt et al.,
-"Implementation Techniques for Main Memory Database Systems", SIGMOD 1984).
+An idle service processes a request immediately, and a loaded one commits a hundred requests together. There is no timer
+and no added latency unless a `linger` policy is given; the batch size follows the load (DeWitt et al., "Implementation
+Techniques for Main Memory Database Systems", SIGMOD 1984). See docs/patterns.md and ADR 7.
 """
 
 import asyncio
@@ -26,27 +26,35 @@ C = TypeVar("C")
 R = TypeVar("R")
 
 BatchHandler = Callable[[Sequence[C]], Awaitable[Sequence[R | DockyardError]]]
-# Is told how many items wait and for how many seconds their batch has; answers how many more it is to wait at most.
+# Takes the number of queued items and the seconds waited so far. Returns the maximum further wait in seconds.
 LingerPolicy = Callable[[int, float], float]
 
 MONOTONIC = SystemClock().monotonic
-# The event loop counts in milliseconds: a shorter wait would be none, again and again.
+# The event loop's timers have millisecond resolution, so a shorter wait would become a busy loop.
 TIMER_SECONDS_MIN = 0.001
 
 
 class ResultPendingError(InDoubtError):
-    """Nobody knows yet; `outcome` will be what came of it."""
+    """A placeholder that a batch handler returns for an item whose result will arrive after the batch.
+
+    Attributes:
+        outcome: A future that resolves to the item's result or error.
+    """
 
     default_code = "request-in-progress"
 
     def __init__(self, outcome: "asyncio.Future[Any]") -> None:
-        super().__init__("it takes longer than others")
+        super().__init__("the request is still in progress; its result will follow")
         self.outcome = outcome
 
 
 class _QueueEntry(Generic[C, R]):
-    """`key`: what it shares with no other item of a batch. `until`: nobody waits for the answer after it. `row`: what a
-    batch of its own waits for.
+    """An item in a batcher's queue, with its result future and its scheduling state.
+
+    Attributes:
+        key: Items with the same key never run in the same batch or concurrently.
+        deadline: The monotonic time after which the item is not started.
+        locked_row: The row whose lock the item waits for. Only items with the same row share a batch.
     """
 
     __slots__ = (
@@ -70,32 +78,42 @@ class _QueueEntry(Generic[C, R]):
         self.deadline = deadline
         self.wait_for_locks = wait_for_locks
         self.locked_row: Hashable = None
-        # Its outcome comes when its batch is over.
+        # True if the result arrives after the batch has finished.
         self.is_pending = False
-        # What is offered is done in any case.
+        # An offered item has no waiting caller, so it does not expire with the current request.
         self.request = BACKGROUND_CONTEXT if future is None else current_request()
         self.trace_context = otel_context.get_current()
 
 
 class Batcher(Generic[C, R]):
-    """Gives `handle` the waiting items, many at a time, and each submitter its own outcome.
+    """A queue that processes submitted items in batches and returns each item's result to its own caller.
 
-    `handle` returns one outcome for each item, in order; a DockyardError outcome fails its item alone. What `handle`
-    raises is everybody's only when it says what the world did to the batch (Unavailable, InDoubt); anything else is
-    some item's own, and the batch is halved until that one stands alone. So a `handle` that raises has kept nothing.
-    Items of one `key` never share a batch nor overlap: the later one waits for the next batch, and order is kept
-    within the key. What is Coming is settled when it is there: the batch is over without it, its key is not.
+    If the handler raises `UnavailableError` or `InDoubtError`, the whole batch fails with that error. Any other
+    exception is attributed to one item: the batch is split in half and retried until that item is isolated. A handler
+    that raises must therefore have committed nothing.
 
-    With `aside`, `handle` waits for nobody: an item that it finds Locked is set aside, and `aside` waits for the row,
-    together with all who want the same one. So a row that is kept for long holds up those who want it, and no others;
-    `blocked_in_flight_max` rows are waited for at once.
+    Args:
+        name: The batcher's name in metrics and error messages.
+        handler: Processes a batch and returns one outcome per item, in order. A `DockyardError` outcome fails only that
+            item. A `ResultPendingError` lets the batch finish, but the item's key stays busy until the result arrives.
+        batch_size_max: The maximum number of items in a batch.
+        queue_size_max: The maximum number of queued items.
+        in_flight_max: The maximum number of batches that run concurrently.
+        key: Returns an item's key. Items with the same key run in order, never in one batch or concurrently.
+        on_error: Called when an item from `offer` fails.
+        blocked_handler: Reruns the items for which `handler` returned `LockTimeoutError`, grouped by row, and waits for
+            the lock. `handler` then never has to wait, so a lock delays only the items that need it.
+        blocked_in_flight_max: The maximum number of rows that `blocked_handler` waits for concurrently.
+        rank: Returns an item's sort key; the lowest runs first. The default is arrival order.
+        linger: Delays a batch to collect more items. It is evaluated again on each new item and on `recheck_linger`. It
+            does not apply to full batches, to blocked items, or during `drain`.
+        monotonic: Returns the monotonic time in seconds.
 
-    Items have their turn in the order in which they came, or of their `rank`, the lowest first. A batch that could
-    begin waits for what is about to come, for as long as `gather` says; that is asked anew when an item arrives, and by
-    `recheck_linger`. Neither a full batch waits, nor what is set aside, nor anything while it is drained.
+    Attributes:
+        on_dropped: Called for each item that was never started because its caller was cancelled.
     """
 
-    def __init__(  # noqa: PLR0913  (one for each thing that is bounded or told apart)
+    def __init__(  # noqa: PLR0913  (independent keyword-only options)
         self,
         name: str,
         handler: BatchHandler[C, R],
@@ -129,7 +147,6 @@ class Batcher(Generic[C, R]):
         self._rank = rank
         self._linger = linger
         self._wakeup = asyncio.Event()
-        # Hears of each item that was not begun, because its submitter had been cancelled.
         self.on_dropped: Callable[[C], None] = lambda item: None
         self._on_key_released: Callable[[Hashable], None] = lambda key: None
         self._blocked_batcher: Batcher[C, R] | None = None
@@ -152,11 +169,18 @@ class Batcher(Generic[C, R]):
     async def submit(
         self, item: C, *, lazy: bool = False, deadline: float = math.inf, wait_for_locks: bool = True
     ) -> R:
-        """The item's own answer. Raises its own error, Overloaded when the queue is full, Unavailable when draining.
+        """Queue an item for the next batch, wait for that batch, and return the item's result.
 
-        A `patient` item goes along with the next batch that somebody else causes: its caller sees to it that one comes.
-        One whose turn comes after `until`, or when nobody waits for its request any more, is not begun: Unavailable.
-        One that `waits` not is told that it is Locked.
+        Args:
+            item: The item to pass to the handler.
+            lazy: If true, the item does not trigger a batch. The caller must ensure that another item does.
+            deadline: The monotonic time after which the item is not started.
+            wait_for_locks: If false, a `LockTimeoutError` is raised instead of passing the item to `blocked_handler`.
+
+        Raises:
+            OverloadedError: If the queue is full.
+            UnavailableError: If the batcher is draining, or the item or its request expired in the queue.
+            Exception: The error that the handler returned or raised for this item.
         """
         future: asyncio.Future[R] = asyncio.get_running_loop().create_future()
         self._enqueue(_QueueEntry(item, future, deadline=deadline, wait_for_locks=wait_for_locks), lazy)
@@ -166,15 +190,19 @@ class Batcher(Generic[C, R]):
             del future  # Breaks the cycle future -> error -> traceback -> this frame, which keeps the item in memory.
 
     def offer(self, item: C) -> None:
-        """Takes the item, in order with the others, without an answer; `on_error` hears of one that failed."""
+        """Queue an item for the next batch without waiting for its result. A failure is passed to `on_error`.
+
+        Raises:
+            UnavailableError: If the batcher is draining or its queue is full.
+        """
         self._enqueue(_QueueEntry(item, None), lazy=False)
 
     def recheck_linger(self) -> None:
-        """Has `gather` asked again for a batch that waits: what its answer depends on has changed."""
+        """Make a batch that is waiting for more items evaluate its `linger` policy again."""
         self._wakeup.set()
 
     async def drain(self) -> None:
-        """Takes nothing new and returns when everything taken has been answered."""
+        """Stop accepting items and wait until every item already in the batcher has its result."""
         self._closed = True
         self.recheck_linger()
         while self._queue or self._workers or self._pending_results:
@@ -194,7 +222,10 @@ class Batcher(Generic[C, R]):
         if self._key is not None:
             entry.key = self._key(entry.item)
         if len(self._queue) >= self._queue_size_max:
-            raise OverloadedError(f"{self.name} has {self._queue_size_max} requests waiting", retry_after_seconds=1.0)
+            raise OverloadedError(
+                f"the queue of {self.name} is full ({self._queue_size_max} requests); retry later",
+                retry_after_seconds=1.0,
+            )
         if (rank := self._rank) is None:
             self._queue.append(entry)
         else:
@@ -206,8 +237,8 @@ class Batcher(Generic[C, R]):
 
     def _ensure_worker(self) -> None:
         if len(self._workers) < self._in_flight_max:
-            # The worker takes its batch when it first runs: everything submitted in this turn of the loop is in it. It
-            # works for all of them, so it does not run in the trace of whoever came first.
+            # The worker takes its batch when it first runs, so it includes everything submitted in this event loop
+            # iteration. It serves many requests, so it does not inherit the first caller's context.
             worker = asyncio.get_running_loop().create_task(self._run_worker(), context=Context())
             self._workers.add(worker)
             worker.add_done_callback(self._workers.discard)
@@ -220,7 +251,7 @@ class Batcher(Generic[C, R]):
             if not batch:
                 break
             await self._process_batch(batch)
-        # Here and not when its task is reported done: who submits in between would count on a worker that has left.
+        # The done callback runs later. Until then, a new item would rely on a worker that has already exited.
         self._workers.discard(cast(asyncio.Task[None], asyncio.current_task()))
 
     async def _wait_for_more_items(self, linger: LingerPolicy) -> None:
@@ -253,7 +284,10 @@ class Batcher(Generic[C, R]):
             self._on_key_released(key)
 
     def _take_batch(self) -> list[_QueueEntry[C, R]]:
-        """The next batch; what shares a key with running work, or with an earlier item, keeps its place for later."""
+        """Remove the next batch from the queue, leaving items whose key or locked row is busy for later.
+
+        Cancelled items are dropped, and expired items fail with `UnavailableError`.
+        """
         batch: list[_QueueEntry[C, R]] = []
         skipped: list[_QueueEntry[C, R]] = []
         skipped_keys: set[Hashable] = set()
@@ -262,12 +296,10 @@ class Batcher(Generic[C, R]):
             entry = self._queue.popleft()
             if entry.future is not None and entry.future.done():
                 if entry.future.cancelled():
-                    self.on_dropped(entry.item)  # its submitter has left, and nothing will come of it
+                    self.on_dropped(entry.item)
                 continue
             if entry.deadline <= now or entry.request.is_expired(now):
-                self._resolve(
-                    entry, UnavailableError("its time was over before its turn came", code="deadline-exceeded")
-                )
+                self._resolve(entry, UnavailableError("the deadline expired in the queue", code="deadline-exceeded"))
                 continue
             if entry.locked_row in self._busy_rows or (batch and entry.locked_row != batch[0].locked_row):
                 skipped.append(entry)
@@ -279,7 +311,7 @@ class Batcher(Generic[C, R]):
                     skipped.append(entry)
                     continue
                 self._busy_keys.add(key)
-            # It may have been that where it was before it was set aside.
+            # The flag may still be set from the batcher that passed this entry on to wait for a lock.
             entry.is_pending = False
             batch.append(entry)
         self._queue.extendleft(reversed(skipped))
@@ -300,16 +332,16 @@ class Batcher(Generic[C, R]):
                         self._resolve_all(part, outcomes)
         except asyncio.CancelledError:
             for part in parts:
-                self._resolve_all(part, [InDoubtError(f"{self.name} was stopped")] * len(part))
+                self._resolve_all(part, [InDoubtError(f"{self.name} was stopped during a batch")] * len(part))
             raise
 
     async def _try_batch(self, batch: Sequence[_QueueEntry[C, R]]) -> Sequence[R | BaseException] | None:
-        """One outcome for each item; None when one of several, nobody knows which, made the batch fail."""
+        """Run a batch and return one outcome per item, or None if it must be split to find the failing item."""
         try:
             return await self._call_handler(batch)
         except (UnavailableError, InDoubtError) as error:
             return [error] * len(batch)
-        except Exception as error:  # noqa: BLE001  (the outermost loop of a batch: poison is kept from its neighbours)
+        except Exception as error:  # noqa: BLE001  (one poison item must not fail the rest of its batch)
             return [error] if len(batch) == 1 else None
 
     async def _call_handler(self, batch: Sequence[_QueueEntry[C, R]]) -> Sequence[R | DockyardError]:
@@ -318,7 +350,7 @@ class Batcher(Generic[C, R]):
         # Baggage belongs to one request, so only an item that runs alone keeps it.
         with use_context(batch[0].trace_context if len(batch) == 1 else shared_context):
             outcomes = await self._handler(items)
-        assert len(outcomes) == len(items), f"{self.name} answered {len(outcomes)} of {len(items)} items"
+        assert len(outcomes) == len(items), f"{self.name} returned {len(outcomes)} outcomes for {len(items)} items"
         return outcomes
 
     def _resolve_all(self, batch: Sequence[_QueueEntry[C, R]], outcomes: Sequence[R | BaseException]) -> None:
@@ -329,7 +361,7 @@ class Batcher(Generic[C, R]):
                 self._resolve(entry, outcome)
 
     def _resolve_when_done(self, entry: _QueueEntry[C, R], outcome: "asyncio.Future[R | DockyardError]") -> None:
-        """Settles it when it is there."""
+        """Deliver an item's result to its caller when the `outcome` future completes, then release its key."""
         entry.is_pending = True
         self._pending_results.add(outcome)
 
@@ -358,8 +390,11 @@ class Batcher(Generic[C, R]):
     def _move_to_blocked(
         self, entry: _QueueEntry[C, R], lock_error: LockTimeoutError, blocked_batcher: "Batcher[C, R]"
     ) -> None:
-        """Until that has ended, what shares its key waits as well. Who wants a row without a name waits alone."""
-        assert entry.future is not None, "nobody waits for an offer"
+        """Move an item that hit a locked row to the batcher that waits for locks.
+
+        Later items with the same key are delayed until it finishes. If the row is unknown, the item gets its own batch.
+        """
+        assert entry.future is not None, "an offered item cannot wait for a lock"
         if entry.future.done():
             return
         entry.locked_row = lock_error.row or entry
@@ -372,9 +407,9 @@ class Batcher(Generic[C, R]):
             entry.future.set_exception(error)
 
     def _unblock_key(self, key: Hashable) -> None:
-        assert self._blocked_batcher is not None, "nothing is set aside"
+        assert self._blocked_batcher is not None, "only a batcher with a blocked_handler blocks keys"
         if key in self._blocked_batcher._busy_keys:
-            return  # its caller left, and would wait for itself if it came back now
+            return  # The caller was cancelled but its item still runs. A retry would wait for that item's locks.
         self._blocked_keys.discard(key)
         if self._queue:
             self._ensure_worker()

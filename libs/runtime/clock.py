@@ -1,4 +1,4 @@
-"""Time and randomness: the only module that asks the machine for either."""
+"""Clocks, id generation and random numbers. Other modules get time and randomness only from this one."""
 
 import asyncio
 import os
@@ -10,36 +10,51 @@ from libs.kernel.ids import RANDOM_BYTES, sortable_id
 
 
 class Clock(Protocol):
-    """What time it is. `monotonic` is in seconds and never goes back; `now` is in UTC and may."""
+    """A source of time that tests can replace with a fake."""
 
-    def now(self) -> datetime: ...
-    def unix_ms(self) -> int: ...
-    def monotonic(self) -> float: ...
-    async def sleep(self, seconds: float) -> None: ...
+    def now(self) -> datetime:
+        """Return the current time in UTC. It can jump backwards when the system clock is adjusted."""
+        ...
+
+    def unix_ms(self) -> int:
+        """Return the current time in milliseconds since the Unix epoch."""
+        ...
+
+    def monotonic(self) -> float:
+        """Return a time in seconds that never decreases, for measuring durations."""
+        ...
+
+    async def sleep(self, seconds: float) -> None:
+        """Suspend the current task for the given number of seconds."""
+        ...
 
 
 class SystemClock:
-    """The machine's clock."""
+    """The `Clock` implementation that reads the operating system's clocks."""
 
     def now(self) -> datetime:
+        """Return the current time in UTC."""
         return datetime.now(UTC)
 
     def unix_ms(self) -> int:
+        """Return the current time in milliseconds since the Unix epoch."""
         return time.time_ns() // 1_000_000
 
     def monotonic(self) -> float:
+        """Return the operating system's monotonic time in seconds."""
         return time.monotonic()
 
     async def sleep(self, seconds: float) -> None:
+        """Sleep for the given number of seconds, or raise `CancelledError` if the task was already cancelled."""
         raise_if_cancelled()
         await asyncio.sleep(seconds)
 
 
 def raise_if_cancelled() -> None:
-    """Raises CancelledError in a task that was cancelled and goes on.
+    """Raise `CancelledError` if the current task was cancelled but is still running.
 
-    Clients clean up after a cancellation, and what fails there takes its place: who only heard that error would try
-    again for ever, and whoever cancelled would wait as long.
+    A client library cleans up after a cancellation, and an error in that cleanup replaces the `CancelledError`. A retry
+    loop would then continue forever, and the code that cancelled it would wait forever.
     """
     task = asyncio.current_task()
     if task is not None and task.cancelling():
@@ -47,15 +62,16 @@ def raise_if_cancelled() -> None:
 
 
 class IdGenerator:
-    """Makes identifiers that sort by the time they were made."""
+    """A generator of unique ids that sort by creation time."""
 
     def __init__(self, clock: Clock) -> None:
         self._clock = clock
 
     def new(self, prefix: str) -> str:
+        """Return a new unique id that starts with `prefix` and sorts by creation time."""
         return sortable_id(prefix, self._clock.unix_ms(), os.urandom(RANDOM_BYTES))
 
 
 def random_fraction() -> float:
-    """A number from 0 up to 1, any as likely as any other."""
+    """Return a uniformly distributed random number in the range [0, 1)."""
     return int.from_bytes(os.urandom(4)) / 2**32

@@ -1,53 +1,64 @@
-"""Work that passes through several batchers sets out in waves, and each wave stays together by itself.
+"""Cohort scheduling: delay new work briefly so that it passes through several batchers as one group.
 
-A batch costs much the same whatever is in it, and a batcher takes what is there when it is free. So sixteen orders that
-pass five batchers fall apart into five groups, one at each. Here new work waits once, before the first batcher, until
-it is a fair part of all that there is. Behind that gate nobody waits: a batch is answered together, so it asks for its
-next step together (cohort scheduling: Larus and Parkes, USENIX ATC 2002).
+A batch costs about the same regardless of its size, and a batcher starts as soon as it is free. Sixteen orders that
+pass through five batchers therefore split into five small groups, one at each batcher. To prevent that, new work waits
+once, before the first batcher, until it is a large enough share of all current work. No later wait is needed: the items
+of a batch finish together, so they reach the next batcher together (Larus and Parkes, USENIX ATC 2002). See ADR 30.
 """
 
 from collections import OrderedDict, deque
 from collections.abc import Callable, Hashable, Iterable
 from statistics import median
 
-# A wave is at least this part of all that waits or is under way. So there are two, and one of them has work for this
-# process while the other one is at a peer. Somewhat less than half: some of each wave take longer than the rest.
+# A cohort's minimum share of all queued and in-flight work. This gives two cohorts, so the process can work on one
+# while the other waits for a peer. It is below one half because some items of each cohort are slower than the rest.
 COHORT_SHARE = 0.4
-# Where there are several processes, the second wave is another one's.
+# With several replicas, the second cohort runs on another replica.
 COHORT_SHARE_WITH_REPLICAS = 0.75
-# With less than this waiting and under way here nobody waits: there is time to do each by itself.
+# With fewer items queued or in flight, the process has spare capacity and nothing is delayed.
 CONCURRENCY_MIN = 3
-# So many have little to gain by more company.
+# A cohort of this size gains little from more items.
 COHORT_SIZE_TARGET = 32
-# Waits are multiples of what the first batch of a wave mostly takes. That follows the machine and its load, and no
-# peer: a slow card processor does not raise the bound. For work under way to end, which takes a dozen such batches:
+# The longest wait is this multiple of the median duration of a cohort's first batch. That duration depends on the
+# machine and its load but not on peers, so a slow payment provider does not raise the limit. In-flight work needs about
+# a dozen such durations to finish.
 LINGER_BATCH_DURATIONS = 20
 LINGER_SECONDS_MAX = 0.5
-# And of that, for the successors of work that has just ended: its callers' next requests, or whoever gets its places.
+# The share of that limit to wait for the requests that follow finished work: from the same clients, or from the
+# admission queue.
 SUCCESSOR_LINGER_SHARE = 0.25
 DURATION_SAMPLES_MAX = 15
 
 
 class CohortScheduler:
-    """Says how long new work waits for company: the `gather` of the first batcher. All times are seconds.
+    """A batching policy that delays new work until enough items are queued to run together as a cohort.
 
-    `processes` is how many processes share the work, this one included.
+    Pass `linger_seconds` as the `linger` policy of the first `Batcher` in the pipeline.
+
+    Args:
+        monotonic: Returns the monotonic time in seconds.
+        replica_count: Returns the number of replicas that share the work, including this one.
     """
 
     def __init__(self, monotonic: Callable[[], float], replica_count: Callable[[], int] = lambda: 1) -> None:
         self._monotonic = monotonic
         self._replica_count = replica_count
-        # When each piece of work began, the oldest first.
+        # The start time of each in-flight item, oldest first.
         self._in_flight: OrderedDict[Hashable, float] = OrderedDict()
         self._queued = 0
-        # How much work there was before some of it ended, and until when as much is expected again.
+        # The amount of work before some of it finished, and the time until which that amount is expected to return.
         self._expected = 0
         self._expected_until = 0.0
         self._batch_durations: deque[float] = deque(maxlen=DURATION_SAMPLES_MAX)
         self._linger_seconds_max = 0.0
 
     def linger_seconds(self, queued: int, waited_seconds: float) -> float:
-        """How much longer so many wait at most that have `waited` already; 0 when they set out now."""
+        """Return the maximum further seconds that a batch should wait for more items, or 0 to start it now.
+
+        Args:
+            queued: The number of items in the queue.
+            waited_seconds: How long the batch has already waited.
+        """
         now = self._monotonic()
         self._evict_stale(now)
         share = COHORT_SHARE if self._replica_count() == 1 else COHORT_SHARE_WITH_REPLICAS
@@ -62,18 +73,18 @@ class CohortScheduler:
         return max(seconds, 0.0)
 
     def record_batch_duration(self, seconds: float) -> None:
-        """Notes how long the first batch of a wave took."""
+        """Record the duration of a cohort's first batch. The maximum wait is a multiple of the recent median."""
         self._batch_durations.append(seconds)
         self._linger_seconds_max = min(LINGER_BATCH_DURATIONS * median(self._batch_durations), LINGER_SECONDS_MAX)
 
     def record_started(self, keys: Iterable[Hashable]) -> None:
-        """Notes work that is under way from now on."""
+        """Record that the work items with these keys are now in flight."""
         now = self._monotonic()
         self._evict_stale(now)
         self._in_flight.update(dict.fromkeys(keys, now))
 
     def record_finished(self, keys: Iterable[Hashable]) -> None:
-        """Notes the end of this work; keys that are not under way here are passed over."""
+        """Record that the work items with these keys have finished. Unknown keys are ignored."""
         now, before = self._monotonic(), len(self._in_flight)
         for key in keys:
             self._in_flight.pop(key, None)
@@ -82,6 +93,9 @@ class CohortScheduler:
             self._expected_until = now + SUCCESSOR_LINGER_SHARE * self._linger_seconds_max
 
     def _evict_stale(self, now: float) -> None:
-        """Work that outlasts two waits is held up by somebody else, or has ended in another process."""
+        """Stop tracking work items that have been in flight for more than twice the maximum wait.
+
+        Such an item is blocked by a peer or was finished by another replica, so new work should not wait for it.
+        """
         while self._in_flight and now - next(iter(self._in_flight.values())) > 2 * self._linger_seconds_max:
             self._in_flight.popitem(last=False)

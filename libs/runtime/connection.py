@@ -24,7 +24,7 @@ LISTEN_PING_INTERVAL_SECONDS = 30.0
 
 
 class Connection:
-    """A connection for the duration of a `Database.transaction` or `Database.read` block.
+    """A pooled database connection, valid for one `Database.transaction` or `Database.read` block.
 
     Application code uses `session`, an ordinary `AsyncSession`. `execute`, `scalar` and `count` run fixed statements:
     module-level `text()` constants that find their rows by index. In a transaction both see each other's writes and
@@ -59,13 +59,13 @@ class Connection:
         return self._session
 
     async def execute(self, statement: TextClause, values: Values = NO_VALUES) -> Rows:
-        """Run a fixed statement and return its rows."""
+        """Run a fixed SQL statement (a module-level `text()` constant) and return its rows."""
         await self._before_fixed_statement()
         with self._using_driver():
             return await fixed.fetch(self._driver, statement, values)
 
     async def scalar(self, statement: TextClause, values: Values = NO_VALUES) -> Any:
-        """Run a fixed statement and return the first value of its first row, or None."""
+        """Run a fixed SQL statement and return the first value of its first row, or None if there are no rows."""
         rows = await self.execute(statement, values)
         return rows[0][0] if rows else None
 
@@ -83,7 +83,7 @@ class Connection:
 
     @asynccontextmanager
     async def savepoint(self) -> AsyncIterator[None]:
-        """Undo the block's work if it raises, and keep the transaction usable."""
+        """Run the block in a SQL savepoint, so that an exception rolls back only the block's own work."""
         async with self.session.begin_nested():
             await self.session.connection()  # The session would otherwise send SAVEPOINT only with its first query.
             yield
@@ -93,7 +93,11 @@ class Connection:
         self._prepare_as = gid
 
     async def listen(self, channel: str, on_payload: Callable[[str], None]) -> NoReturn:
-        """Call `on_payload` for each NOTIFY on the channel. Raises ConnectionResetError when the connection ends."""
+        """Call `on_payload` for each PostgreSQL NOTIFY on the channel, until the connection is lost.
+
+        Raises:
+            ConnectionResetError: When the connection closes.
+        """
         closed = asyncio.Event()
         self._driver.add_termination_listener(lambda _: closed.set())
         with self._using_driver():
@@ -109,15 +113,15 @@ class Connection:
         self._transaction = await self._pooled.begin()
 
     async def commit(self) -> None:
-        """Commit or prepare the transaction. Called by `Database.transaction`.
+        """Commit the transaction, or prepare it if `prepare_as` was called. Called by `Database.transaction`.
 
         Raises:
-            InDoubt: The connection was lost after the commit may have been sent.
+            InDoubtError: If the connection was lost after the commit may have been sent.
         """
         assert self._transaction is not None
         if self._session is not None or self._has_failed:
             await self._flush()
-            # PostgreSQL answers COMMIT with a silent rollback if the caller has swallowed an error. This fails instead.
+            # After a swallowed error, PostgreSQL silently turns COMMIT into a rollback. This query fails instead.
             with self._using_driver():
                 await self._driver.execute("SELECT")
         try:
@@ -133,7 +137,10 @@ class Connection:
         metrics.DATABASE_COMMITS.inc()
 
     async def abort(self, error: BaseException) -> None:
-        """Roll back after `error`, without hiding it. A cancelled task does not wait: it closes the connection."""
+        """Roll back the transaction after `error`, suppressing database errors from the rollback itself.
+
+        If the task was cancelled, the connection is closed instead, so that the task does not wait for the server.
+        """
         if not isinstance(error, Exception):
             self._driver.terminate()
         if not self._driver.is_closed():
@@ -144,7 +151,7 @@ class Connection:
 
     @contextmanager
     def _using_driver(self) -> Iterator[None]:
-        """Close the connection after a failure that leaves it unusable."""
+        """Wrap a call to the database driver, and close the connection if a failure leaves it unusable."""
         try:
             try:
                 yield
@@ -175,16 +182,16 @@ class Connection:
             self._is_planner_tuned = True
 
     def _restore_planner(self, connection: Any, *_: object) -> None:
-        """Give the session's statements the server's own planner settings."""
+        """Restore the server's default query planner settings before the ORM session runs a statement."""
         if self._is_planner_tuned:
             self._is_planner_tuned = False
             connection.exec_driver_sql(fixed.RESTORE_PLANNER)
 
     def _note_planner_restored(self, *_: object) -> None:
-        """Rolling back to a savepoint restores the settings that its SAVEPOINT statement ran with."""
+        """Record that rolling back to a savepoint has restored the default query planner settings."""
         self._is_planner_tuned = False
 
 
 def quote_literal(text: str) -> str:
-    """Quote a string for a command that takes no parameters."""
+    """Quote a string as a SQL literal, for commands that do not accept bind parameters."""
     return "'" + text.replace("'", "''") + "'"

@@ -1,4 +1,7 @@
-"""A service's PostgreSQL database: a SQLAlchemy engine, its transactions, and what their failures mean."""
+"""Access to a service's PostgreSQL database: the connection pool, transactions and timeouts.
+
+See docs/postgresql.md.
+"""
 
 from collections.abc import AsyncIterator, Mapping
 from contextlib import asynccontextmanager
@@ -94,13 +97,13 @@ class Database:
         pool: str = "ordinary",
         first_schema: str = "",
     ) -> "Database":
-        """Create the pool. It connects on first use.
+        """Create a database connection pool that connects on first use.
 
         Args:
             url: A libpq URL.
             pool_size: Maximum number of connections.
             application_name: Shown in `pg_stat_activity`.
-            lock_timeout_ms: How long a statement waits for a lock before it raises `Locked`.
+            lock_timeout_ms: How long a statement waits for a lock before it raises `LockTimeoutError`.
             pool: The pool's label in metrics.
             first_schema: A schema to search before `public`.
         """
@@ -114,18 +117,21 @@ class Database:
 
     @classmethod
     def open_short_lock_pool(cls, url: str, application_name: str) -> "Database":
-        """Create a pool for work that does not wait for locks, so that work which releases locks can always run."""
+        """Create a small, separate connection pool with a short lock timeout.
+
+        Its connections are never tied up waiting for locks, so work that releases locks can always get one.
+        """
         return cls.open(
             url, SHORT_LOCK_POOL_SIZE, application_name, lock_timeout_ms=SHORT_LOCK_TIMEOUT_MS, pool="short_lock"
         )
 
     @asynccontextmanager
     async def transaction(self) -> AsyncIterator[Connection]:
-        """Run the block in one transaction: commit when it ends, roll back when it raises.
+        """Run the block in one database transaction: commit when it ends, roll back if it raises.
 
         Raises:
-            Unavailable: Nothing was committed. Retry.
-            InDoubt: The connection was lost during the commit. Retry with the same idempotency key.
+            UnavailableError: If nothing was committed. Retry.
+            InDoubtError: If the connection was lost during the commit. Retry with the same idempotency key.
         """
         async with self.read() as connection:
             await connection.begin()
@@ -134,7 +140,11 @@ class Database:
 
     @asynccontextmanager
     async def read(self) -> AsyncIterator[Connection]:
-        """Yield a connection on which each fixed statement commits by itself. Raises Unavailable."""
+        """Yield a pooled database connection in autocommit mode, without opening a transaction.
+
+        Raises:
+            UnavailableError: If the database is unavailable or the current request has expired.
+        """
         with translate_errors(self.name):
             async with self.engine.connect() as pooled:
                 driver = (await pooled.get_raw_connection()).driver_connection
@@ -147,7 +157,12 @@ class Database:
                     raise
 
     async def execute_write(self, statement: TextClause, values: Values) -> Rows:
-        """Run one fixed statement as its own transaction and return its rows. Raises as `transaction` does."""
+        """Run one fixed SQL statement in its own transaction and return its rows.
+
+        Raises:
+            UnavailableError: If nothing was committed. Retry.
+            InDoubtError: If the connection was lost during the statement. Retry with the same idempotency key.
+        """
         async with self.read() as connection:
             try:
                 rows = await connection.execute(statement, values)
@@ -159,18 +174,18 @@ class Database:
         return rows
 
     async def ping(self) -> None:
-        """Check that the database accepts writes. Raises Unavailable."""
+        """Check that the database is reachable and accepts writes, and raise `UnavailableError` if not."""
         async with self.read() as connection:
             if await connection.scalar(IS_READ_ONLY):
                 self._mark_stale()
                 raise UnavailableError(f"database {self.name} is read-only")
 
     async def check_server(self) -> None:
-        """Check at start-up that the server is usable. Raises CannotStart."""
+        """Check at start-up that the PostgreSQL server is usable, and raise `StartupError` if not."""
         await postgres.check_server(self._url)
 
     async def close(self) -> None:
-        """Close the idle connections."""
+        """Close the idle connections of the database pool."""
         await self.engine.dispose()
 
     async def _connect(self) -> "asyncpg.Connection[Any]":

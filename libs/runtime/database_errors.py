@@ -1,4 +1,4 @@
-"""Maps errors of asyncpg and SQLAlchemy to errors that tell the caller what it may do next."""
+"""Translation of asyncpg and SQLAlchemy errors into Dockyard's retryable errors."""
 
 from collections.abc import Iterator
 from contextlib import contextmanager
@@ -22,7 +22,10 @@ EXHAUSTED_STATES = ("53",)
 
 @contextmanager
 def translate_errors(name: str) -> Iterator[None]:
-    """Raise Unavailable, or a subclass, for a transient failure of database `name`. Other errors pass unchanged."""
+    """Convert transient database errors in the block to `UnavailableError` or one of its subclasses.
+
+    Other errors pass through unchanged. `name` is the database's name, for the message.
+    """
     try:
         yield
     except exc.TimeoutError as error:
@@ -51,7 +54,10 @@ def _translate(name: str, error: BaseException) -> DockyardError | None:
 
 
 def is_connection_lost(error: BaseException) -> bool:
-    """Return whether the connection broke or timed out. A commit that fails this way is in doubt."""
+    """Return True if the error means that the database connection broke or timed out.
+
+    A commit that fails this way is in doubt.
+    """
     if isinstance(error, exc.DBAPIError) and error.connection_invalidated:
         return True
     return isinstance(_driver_error(error), OSError | InternalClientError) or sqlstate(error).startswith(
@@ -65,7 +71,7 @@ def is_stale(error: BaseException) -> bool:
 
 
 def sqlstate(error: BaseException | None) -> str:
-    """Return the server's error code, or "" if the error did not come from the server."""
+    """Return the PostgreSQL error code (SQLSTATE), or "" if the error did not come from the server."""
     return getattr(error and _driver_error(error), "sqlstate", None) or ""
 
 

@@ -1,8 +1,11 @@
-"""A text sealed for one reader: nobody else can read it, and it opens only with what it was sealed for.
+"""Envelope encryption of short strings, such as card tokens, for the holder of a private key.
 
-It reads `1~KEY~BYTES`: the version of this form, the key that opens it, and in base64url a data key sealed with HPKE
-(RFC 9180: X25519, HKDF-SHA256, AES-128-GCM), then a nonce and the text in AES-128-GCM. Elliptic curves cost each side
-half a millisecond, AES some microseconds: a data key serves its process for an hour, and its readers remember it.
+A ciphertext has the form `1~KEY~BYTES`: the format version, the id of the recipient's key, and a base64url payload. The
+payload is a data key encrypted with HPKE (RFC 9180: X25519, HKDF-SHA256, AES-128-GCM), a nonce, and the text encrypted
+with AES-128-GCM. Decryption needs the same associated data as encryption.
+
+HPKE costs each side half a millisecond and AES a few microseconds, so a process reuses its data key for an hour and
+recipients cache it. See ADR 15.
 """
 
 import hashlib
@@ -15,15 +18,15 @@ from cryptography.hazmat.primitives.asymmetric.x25519 import X25519PrivateKey, X
 from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 from cryptography.hazmat.primitives.hpke import AEAD, KDF, KEM, Suite
 
-# A key as a setting: 32 bytes in base64url.
+# A key in a setting: 32 bytes in base64url.
 KEY_PATTERN = "[A-Za-z0-9_-]{43}"
 VERSION, SEPARATOR = "1", "~"
-# How long a process seals with one data key.
+# How long a process encrypts with one data key.
 DATA_KEY_LIFETIME_SECONDS = 3600.0
-# Data keys that a reader remembers, some 200 bytes each: one an hour for each process that seals.
+# A cached data key takes about 200 bytes. Each encrypting process adds one per hour.
 DATA_KEY_CACHE_SIZE = 1024
 DATA_KEY_BITS, NONCE_BYTES = 128, 12
-# The data key, with HPKE's own public key and tag.
+# HPKE's ephemeral public key, the data key, and the authentication tag.
 WRAPPED_KEY_BYTES = 32 + DATA_KEY_BITS // 8 + 16
 
 _HPKE = Suite(KEM.X25519, KDF.HKDF_SHA256, AEAD.AES_128_GCM)
@@ -31,17 +34,22 @@ _HPKE_INFO = b"dockyard sealed text 1"
 
 
 class DecryptionError(Exception):
-    """It was sealed for another reader or with something else, or is no sealed text."""
+    """A ciphertext that is malformed, was modified, or needs a different key or associated data."""
 
 
 def generate_key_pair() -> tuple[str, str]:
-    """A private key, and its public one."""
+    """Generate an X25519 key pair and return the private and the public key, each in base64url."""
     private = X25519PrivateKey.generate()
     return _b64encode(private.private_bytes_raw()), _b64encode(private.public_key().public_bytes_raw())
 
 
 class Encryptor:
-    """Seals for whoever has the private key of `public_key`; `monotonic` tells seconds."""
+    """An encryptor of strings that only the holder of the matching private key can decrypt.
+
+    Args:
+        public_key: The recipient's X25519 public key in base64url.
+        monotonic: Returns the monotonic time in seconds, to rotate the data key.
+    """
 
     def __init__(self, public_key: str, monotonic: Callable[[], float]) -> None:
         self._public_key = X25519PublicKey.from_public_bytes(_b64decode(public_key))
@@ -50,10 +58,10 @@ class Encryptor:
         self._rotate_data_key()
 
     def encrypt(self, plaintext: str, associated_data: str) -> str:
-        """The text as only its reader can read it, who has to know what it belongs to."""
+        """Encrypt a string and bind it to `associated_data`, which the recipient must supply to decrypt it."""
         if self._monotonic() >= self._expires_at:
             self._rotate_data_key()
-        # Counted: no nonce comes twice under one data key, which no other process has.
+        # A counter is a safe nonce: it never repeats under one data key, and no other process encrypts with that key.
         self._nonce_counter += 1
         nonce = self._nonce_counter.to_bytes(NONCE_BYTES)
         return self._prefix + _b64encode(
@@ -69,7 +77,7 @@ class Encryptor:
 
 
 class Decryptor:
-    """Opens what was sealed for any of these private keys."""
+    """A decryptor of strings that were encrypted for any of several private keys, which allows key rotation."""
 
     def __init__(self, private_keys: Sequence[str]) -> None:
         keys = [X25519PrivateKey.from_private_bytes(_b64decode(key)) for key in private_keys]
@@ -77,31 +85,35 @@ class Decryptor:
         self._cipher = lru_cache(DATA_KEY_CACHE_SIZE)(self._unwrap_data_key)
 
     def decrypt(self, ciphertext: str, associated_data: str) -> str:
-        """The text. Raises CannotOpen."""
+        """Decrypt a string produced by `Encryptor.encrypt` and return the plaintext.
+
+        Raises:
+            DecryptionError: If the key is unknown, the ciphertext is invalid, or `associated_data` does not match.
+        """
         try:
             version, key_id, body = ciphertext.split(SEPARATOR)
             if version != VERSION:
-                raise DecryptionError(f"version {version} is not known here")
+                raise DecryptionError(f"unsupported ciphertext version {version}")
             data = _b64decode(body)
             nonce_offset, text_offset = WRAPPED_KEY_BYTES, WRAPPED_KEY_BYTES + NONCE_BYTES
             cipher = self._cipher(key_id, data[:nonce_offset])
             return cipher.decrypt(data[nonce_offset:text_offset], data[text_offset:], associated_data.encode()).decode()
         except KeyError:
-            raise DecryptionError("the key that it was sealed for is not here") from None
+            raise DecryptionError("the private key for this ciphertext is not configured") from None
         except (InvalidTag, ValueError):
-            raise DecryptionError("it was changed, or sealed for something else") from None
+            raise DecryptionError("the ciphertext is invalid or the associated data does not match") from None
 
     def _unwrap_data_key(self, key_id: str, wrapped_key: bytes) -> AESGCM:
         return AESGCM(_HPKE.decrypt(wrapped_key, self._keys[key_id], info=_HPKE_INFO))
 
 
 def is_encrypted(text: str) -> bool:
-    """Whether it is sealed, or a name as services give them."""
+    """Return True if the string is a ciphertext and not a plain token, judging only by its separator."""
     return SEPARATOR in text
 
 
 def _key_id(key: X25519PublicKey) -> str:
-    """Tells keys apart."""
+    """Return a short fingerprint that identifies a public key."""
     return hashlib.sha256(key.public_bytes_raw()).hexdigest()[:8]
 
 
@@ -110,5 +122,5 @@ def _b64encode(data: bytes) -> str:
 
 
 def _b64decode(text: str) -> bytes:
-    """Raises ValueError."""
+    """Decode unpadded base64url text. Raises `ValueError` if it is malformed."""
     return urlsafe_b64decode(text + "=" * (-len(text) % 4))

@@ -1,31 +1,37 @@
-"""How long callers may stay connected over gRPC, and who else may listen where they connect."""
+"""Connection options of a gRPC server: the maximum connection age and port sharing."""
 
 from dataclasses import dataclass
 
-# A connection ends then, whatever a caller does or leaves undone with it. Calls under way have their time, and the next
-# ones come over a new connection: the peer's name is looked up again, and processes that came since are found. (To end
-# only idle ones costs a call now and then that comes at that moment.)
+# The server closes every connection at this age. Calls in flight can finish, and later calls use a new connection, so
+# the client resolves the name again and finds new replicas. Closing only idle connections would sometimes fail a call
+# that arrives at that moment.
 CONNECTION_AGE_SECONDS_MAX = 60.0
-# Who leaves sooner than that ends calls; connections that live shorter cost more than these.
+# Below this age, reconnecting costs more than the calls that a quick shutdown cancels.
 CONNECTION_AGE_SECONDS_MIN = 1.0
-# gRPC draws each connection's time from a tenth around the one it is told.
+# gRPC varies each connection's maximum age randomly by up to 10%.
 JITTER_FACTOR = 1.1
-# For the last connection to say that it ends, and for its caller to hear that.
+# Time for the last connection's GOAWAY frame to reach its client.
 GOAWAY_MARGIN_SECONDS = 0.25
 
 
 @dataclass(frozen=True, slots=True)
 class GrpcConnectionOptions:
-    """`seconds_max` bounds the age of a connection; with `reuse_port` another process may listen on the same port."""
+    """The connection options of a gRPC server.
+
+    Attributes:
+        max_age_seconds: The age at which the server gracefully closes a connection.
+        reuse_port: If true, another process may listen on the same port (`SO_REUSEPORT`).
+    """
 
     max_age_seconds: float = CONNECTION_AGE_SECONDS_MAX
     reuse_port: bool = False
 
     @classmethod
     def from_shutdown_delay(cls, shutdown_delay_seconds: float, *, reuse_port: bool) -> "GrpcConnectionOptions":
-        """Such that all have ended of themselves when a process that accepts no more has been leaving for so long.
+        """Choose a maximum connection age at which all gRPC connections close within the shutdown delay.
 
-        A server that is stopped while a call arrives answers CANCELLED, which no caller repeats (grpc/grpc#41785).
+        A server that stops while a call arrives returns CANCELLED, which clients do not retry (grpc/grpc#41785). If the
+        delay is too short for the minimum age, the default age is used.
         """
         seconds = (shutdown_delay_seconds - GOAWAY_MARGIN_SECONDS) / JITTER_FACTOR
         return cls(

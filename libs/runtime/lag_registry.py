@@ -1,6 +1,7 @@
-"""How far behind each follower is: an outbox, a view, a consumer, a hold that nobody ends. One gauge, one look.
+"""A per-process registry of the lag of asynchronous components, such as outboxes and projections.
 
-An age goes on growing until its follower tells a new one, so what hangs is seen as well as what fails.
+All lags are exported through one gauge. A reported lag keeps growing until the next report, so a component that hangs
+is as visible as one that fails. See docs/observability.md.
 """
 
 from collections.abc import Callable, Mapping
@@ -8,7 +9,7 @@ from collections.abc import Callable, Mapping
 from libs.runtime.clock import Clock
 from libs.telemetry import metrics
 
-# Of what is told every few seconds; whatever is older than this stands still rather than follows.
+# Components report every few seconds, so a component with this much lag is considered stalled.
 STALL_THRESHOLD_SECONDS = 30.0
 
 LagFunction = Callable[[], float]
@@ -18,24 +19,30 @@ _reported_lags: dict[str, float] = {}
 
 
 def report_lag(component: str, seconds: float, clock: Clock) -> None:
-    """`what` is `seconds` behind now, 0 when it has caught up. To be told at each look, every few seconds."""
+    """Record a component's current lag in seconds, or 0 if it has caught up.
+
+    Call this on every poll: the exported value keeps growing until the next report.
+    """
     _reported_lags[component] = seconds
     reported_at = clock.monotonic()
     register(component, lambda: seconds + clock.monotonic() - reported_at)
 
 
 def register(component: str, get_lag: LagFunction) -> None:
-    """`age` is asked how many seconds `what` is behind whenever somebody wants to know."""
+    """Register a function that returns a component's lag in seconds whenever the lag metric is read."""
     _lag_functions[component] = get_lag
     metrics.LAG_SECONDS.labels(component).set_function(get_lag)
 
 
 def reported_lags() -> Mapping[str, float]:
-    """How many seconds each was behind at the last look: for decisions that must not depend on a look that is late."""
+    """Return a live mapping of each component to the lag in seconds that it last reported.
+
+    Unlike the metric, these values do not grow between reports, so a late poll cannot trigger backpressure.
+    """
     return _reported_lags
 
 
 def stalled_components() -> Mapping[str, float]:
-    """What is so far behind that it does not look like following any more, with its seconds."""
+    """Return the components whose lag has reached the stall threshold, each with its lag in seconds."""
     lags = {component: round(get_lag(), 1) for component, get_lag in sorted(_lag_functions.items())}
     return {component: seconds for component, seconds in lags.items() if seconds >= STALL_THRESHOLD_SECONDS}

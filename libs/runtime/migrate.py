@@ -23,8 +23,8 @@ from libs.runtime.database_errors import DEADLOCK, LOCK_TIMEOUT, sqlstate
 
 # Serialises the migrations of one database.
 ADVISORY_LOCK = 0x0D0C_5CA1E
-# A statement that waits for a table lock blocks all later queries on that table, so a migration gives up early and
-# retries: for half a minute in total.
+# A statement that waits for a table lock blocks all later queries on that table, so a migration times out early and
+# retries, for half a minute in total.
 LOCK_TIMEOUT_MS = 2000
 LOCK_ATTEMPTS = 10
 LOCK_RETRY_DELAY_SECONDS = 1.0
@@ -37,11 +37,11 @@ _PREPARED = text("SELECT string_agg(gid, ', ') FROM pg_prepared_xacts WHERE data
 
 
 class SchemaMismatchError(StartupError):
-    """This version of the service cannot run on the database's schema."""
+    """A database schema that this version of the service cannot run on."""
 
 
 class PreReleaseSchemaError(SchemaMismatchError):
-    """The database was created before the first release. No migration leads from its schema to the current one."""
+    """A database schema from before the first release, which cannot be migrated to the current one."""
 
 
 async def check_schema(database: Database, directory: Path) -> None:
@@ -52,8 +52,8 @@ async def check_schema(database: Database, directory: Path) -> None:
         directory: The service's `migrations` directory.
 
     Raises:
-        SchemaMismatchError: The schema is older than the code, or newer and incompatible with it.
-        CannotStart: The server is not usable.
+        SchemaMismatchError: If the schema is older than the code, or newer and incompatible with it.
+        StartupError: If the server is not usable.
     """
     await database.check_server()
     revisions = [script.revision for script in ScriptDirectory(directory).walk_revisions()]
@@ -81,11 +81,11 @@ async def migrate(url: str, directory: Path) -> bool:
         directory: The service's `migrations` directory.
 
     Returns:
-        Whether the schema was changed.
+        True if the schema was changed.
 
     Raises:
-        PreReleaseSchemaError: The schema cannot be migrated.
-        CannotStart: The server is not usable, or other transactions held the necessary locks during every attempt.
+        PreReleaseSchemaError: If the schema cannot be migrated.
+        StartupError: If the server is not usable, or other transactions held the locks during every attempt.
     """
     await postgres.check_server(url)
     engine = create_async_engine(
@@ -132,7 +132,10 @@ def _alembic_config(connection: Connection, directory: Path) -> Config:
 
 
 def _reject_pre_release(database: str, current: str, comment: str, revisions: list[str]) -> None:
-    """Recognise a pre-release schema: its revision is a number that this code lacks, and it has no `oldest_code=`."""
+    """Raise `PreReleaseSchemaError` if the database schema predates the first release.
+
+    Such a schema has a numeric revision that this code does not have, and no `oldest_code=` comment.
+    """
     if current.isdigit() and current not in revisions and not comment.startswith(_OLDEST_CODE):
         raise PreReleaseSchemaError(
             f"database {database} has the pre-release schema revision {current}, which cannot be migrated:"

@@ -1,7 +1,7 @@
-"""What the processes of one service tell each other through their database: hints, which may be lost.
+"""Best-effort notifications between the replicas of a service, over PostgreSQL LISTEN/NOTIFY.
 
-Whoever is told looks for himself: what is true stands in the tables. PostgreSQL's NOTIFY locks out every other one for
-the length of a commit, so it has transactions of its own, and one carries many words.
+A notification is only a hint and may be lost; the receiver reads the actual state from the database. NOTIFY holds a
+global lock during its commit, so notifications are sent in separate transactions, with many tokens in each.
 """
 
 import asyncio
@@ -20,7 +20,7 @@ NOTIFY = text("SELECT pg_notify(:channel, words) FROM unnest(:messages) AS messa
 )
 # PostgreSQL's payloads are shorter than 8,000 bytes.
 PAYLOAD_LENGTH_MAX = 7_000
-# More are not kept while the database is away: a hint that is late is none.
+# Older tokens beyond this number are dropped, because a late hint is useless.
 PENDING_TOKENS_MAX = 10_000
 RECONNECT_DELAY_SECONDS = 1.0
 
@@ -28,28 +28,35 @@ log = get_logger(__name__)
 
 
 class NotificationChannel:
-    """Words without spaces, such as ids; `run` until cancelled. Each process hears all others."""
+    """A best-effort broadcast of short tokens, such as ids, to the other replicas of a service.
+
+    Args:
+        database: A pool of at least two connections, because one is always listening.
+        channel: The name of the PostgreSQL channel.
+        on_tokens: Called with the tokens that another replica sent.
+        clock: Used for the sender id and the reconnect delay.
+    """
 
     def __init__(
         self, database: Database, channel: str, on_tokens: Callable[[Collection[str]], None], clock: Clock
     ) -> None:
-        """`database` needs two connections: one hears all the time."""
         self._database = database
         self._channel = channel
         self._on_tokens = on_tokens
         self._clock = clock
-        # What is said begins with who says it.
+        # Each payload starts with this id, so that a replica can ignore its own notifications.
         self._sender_id = IdGenerator(clock).new("by")
         self._pending_tokens: dict[str, None] = {}
         self._wakeup = asyncio.Event()
 
     def notify(self, tokens: Iterable[str]) -> None:
-        """Soon, and together with what others say meanwhile."""
+        """Queue tokens to be sent to the other replicas in the background. Tokens must not contain whitespace."""
         self._pending_tokens.update(dict.fromkeys(tokens))
         if self._pending_tokens:
             self._wakeup.set()
 
     async def run(self) -> None:
+        """Send queued notifications and listen for those of other replicas, until cancelled."""
         async with asyncio.TaskGroup() as group:
             group.create_task(self._listen_forever())
             group.create_task(self._send_forever())
@@ -60,7 +67,10 @@ class NotificationChannel:
                 async with self._database.read() as connection:
                     await connection.listen(self._channel, self._on_payload)
             except UnavailableError as error:
-                log.info("other processes are not heard", extra={"channel": self._channel, "error": error.message})
+                log.info(
+                    "notification channel: LISTEN failed; reconnecting",
+                    extra={"channel": self._channel, "error": error.message},
+                )
             await self._clock.sleep(RECONNECT_DELAY_SECONDS)
 
     def _on_payload(self, payload: str) -> None:
@@ -80,11 +90,14 @@ class NotificationChannel:
                 async with self._database.read() as connection:
                     await connection.execute(NOTIFY, {"channel": self._channel, "messages": payloads})
             except UnavailableError as error:
-                log.info("other processes are not told", extra={"channel": self._channel, "error": error.message})
+                log.info(
+                    "notification channel: NOTIFY failed; tokens dropped",
+                    extra={"channel": self._channel, "error": error.message},
+                )
 
 
 def pack_payloads(sender_id: str, tokens: Iterable[str]) -> list[str]:
-    """As few as hold them all, each beginning with the name."""
+    """Pack tokens into space-separated NOTIFY payloads of limited size, each starting with the sender's id."""
     payloads: list[str] = []
     for token in tokens:
         if payloads and len(payloads[-1]) + len(token) < PAYLOAD_LENGTH_MAX:

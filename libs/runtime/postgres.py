@@ -1,4 +1,4 @@
-"""Opens asyncpg connections from libpq URLs, as `psql` and hosting providers write them."""
+"""PostgreSQL connections through asyncpg, from the libpq URLs that `psql` and hosting providers use."""
 
 from functools import partial
 from typing import Any
@@ -28,12 +28,12 @@ IGNORED_OPTIONS = frozenset(
 # asyncpg does not implement these, so a URL can prefer them but not require them.
 UNSUPPORTED_PROTECTIONS = ("channel_binding", "gssencmode")
 
-# What `connect` raises. An invalid URL is a ValueError.
+# The errors that `connect` raises. An invalid URL is a ValueError.
 CONNECT_ERRORS = (asyncpg.PostgresError, asyncpg.InterfaceError, asyncpg.InternalClientError, OSError, ValueError)
 
 
 async def connect(url: str, **arguments: Any) -> "asyncpg.Connection[Any]":
-    """Open one connection.
+    """Open one PostgreSQL connection from a libpq URL.
 
     Args:
         url: A `postgresql://` or `postgres://` URL. It may list several hosts.
@@ -53,22 +53,22 @@ async def connect(url: str, **arguments: Any) -> "asyncpg.Connection[Any]":
 
 
 def describe_connect_error(error: BaseException) -> str:
-    """Return the reason for a failed `connect` as one line."""
+    """Return a one-line explanation of why a PostgreSQL connection attempt failed."""
     if isinstance(error, asyncpg.TargetServerAttributeNotMatched):
         return "the server is read-only"
     return " ".join(str(error).split()) or type(error).__name__
 
 
 def database_name(url: str) -> str:
-    """Return the name of the URL's database."""
+    """Return the database name in a PostgreSQL URL."""
     return unquote(urlsplit(url).path[1:])
 
 
 async def check_server(url: str) -> None:
-    """Check that the URL leads to a writable server on which each client keeps its own session.
+    """Check that the URL leads to a writable PostgreSQL server that gives each client its own session.
 
     Raises:
-        CannotStart: It does not. The message includes the server's own.
+        StartupError: If the server is unreachable, read-only, or behind a pooler in transaction mode.
     """
     try:
         has_own_session = await _has_own_session(url)

@@ -1,4 +1,4 @@
-"""Other processes of this machine by pid and birth: a pid that was given to somebody else since is not who we knew."""
+"""Liveness checks for local processes, identified by pid and start time because pids are reused."""
 
 import os
 import subprocess
@@ -15,37 +15,44 @@ _STOPPED_STATES = frozenset("Tt")
 
 @dataclass(frozen=True, slots=True)
 class ProcessIdentity:
-    """A process for certain: `birth` is its start time in the boot it lived in."""
+    """A process's pid and start time, which together identify it even after the pid is reused."""
 
     pid: int
     start_time: str
 
 
 def identify_process(pid: int) -> ProcessIdentity | None:
-    """Who has the pid now; None when nobody does or the process has ended and waits to be reaped."""
+    """Return the identity of the process with this pid, or None if there is none or it is a zombie."""
     start_time = _read_start_time(pid)
     return None if start_time is None else ProcessIdentity(pid, start_time)
 
 
 def is_alive(process: ProcessIdentity) -> bool:
+    """Return True if the process still exists and its pid has not been reused by another process."""
     return _read_start_time(process.pid) == process.start_time
 
 
 def is_stopped(process: ProcessIdentity) -> bool:
-    """Whether it lives and may not run: by a signal, or by a debugger. Elsewhere than on Linux nobody can tell."""
+    """Return True if the process is suspended by a signal or a debugger. Always False outside Linux."""
     fields = read_proc_stat(process.pid) if sys.platform == "linux" and is_alive(process) else None
     return fields is not None and fields[_STATE] in _STOPPED_STATES
 
 
 def current_process_name() -> str:
-    """By this name others can see whether we live, if they can see us; "" where nobody can."""
+    """Return a string that identifies this process, so that others can check it with `has_exited`.
+
+    It contains the pid namespace, the pid and the start time. Outside Linux it is empty.
+    """
     if sys.platform != "linux":
         return ""
     return f"{_pid_namespace()} {os.getpid()} {_read_start_time(os.getpid())}"
 
 
 def has_exited(process: str) -> bool:
-    """Whether a process with this name has certainly ended: it is known of those that share our view of processes."""
+    """Return True if the process identified by a `current_process_name` string has certainly exited.
+
+    The result is False for a process on another machine or in another pid namespace, which cannot be checked.
+    """
     if sys.platform != "linux" or not process.startswith(f"{_pid_namespace()} "):
         return False
     _, pid, start_time = process.split(" ")
@@ -53,7 +60,7 @@ def has_exited(process: str) -> bool:
 
 
 def read_proc_stat(pid: int) -> list[str] | None:
-    """What Linux tells of a process, from its state on; None when there is none."""
+    """Return the fields of `/proc/PID/stat` after the command name, or None if the process does not exist."""
     try:
         content = Path(f"/proc/{pid}/stat").read_text()
     except (FileNotFoundError, ProcessLookupError):
@@ -64,7 +71,7 @@ def read_proc_stat(pid: int) -> list[str] | None:
 
 @cache
 def _pid_namespace() -> str:
-    """Which boot of which kernel, and who sees each other in it: containers do not."""
+    """Return an id of the current boot and pid namespace. Processes with the same id can see each other."""
     return f"{_boot_id()}-{Path('/proc/self/ns/pid').stat().st_ino}"
 
 
@@ -81,8 +88,8 @@ def _read_start_time(pid: int) -> str | None:
 
 
 def _read_start_time_with_ps(pid: int) -> str | None:
-    result = subprocess.run(  # noqa: S603  (a number is all that it is given)
-        ["ps", "-o", "stat=,lstart=", "-p", str(pid)],  # noqa: S607  (where it is differs from system to system)
+    result = subprocess.run(  # noqa: S603  (the only variable argument is an integer)
+        ["ps", "-o", "stat=,lstart=", "-p", str(pid)],  # noqa: S607  (the path of ps differs between systems)
         capture_output=True,
         text=True,
         check=False,

@@ -1,4 +1,4 @@
-"""Messages of a contract, filled from objects whose attributes have the names of the fields."""
+"""Conversion of Python objects to protobuf messages, by matching attribute names to field names."""
 
 from collections.abc import Callable, Mapping
 from datetime import datetime
@@ -16,10 +16,11 @@ Converter = Callable[[Any], Any]
 
 
 def to_message(message_type: type[M], source: object = None, **overrides: Any) -> M:
-    """The message with what is `given`, and each other field from the attribute of the `source` that has its name.
+    """Build a protobuf message from the attributes of `source` that have the same names as its fields.
 
-    None is left out. What is no message yet becomes one in the same way. An enum's values are named as buf wants it:
-    "pending" is `ORDER_STATUS_PENDING` where an `OrderStatus` is wanted.
+    Keyword arguments take precedence over attributes, and None leaves a field unset. Nested objects are converted
+    recursively. Enum values follow buf's naming convention: for an `OrderStatus` field, "pending" becomes
+    `ORDER_STATUS_PENDING`.
     """
     converters = _field_converters(message_type.DESCRIPTOR)
     if source is not None:
@@ -28,6 +29,7 @@ def to_message(message_type: type[M], source: object = None, **overrides: Any) -
 
 
 def to_timestamp(at: datetime) -> Timestamp:
+    """Convert a `datetime` to a protobuf `Timestamp`."""
     result = Timestamp()
     result.FromDatetime(at)
     return result
@@ -56,6 +58,6 @@ def _value_converter(field: Any) -> Converter:
 
 
 def _enum_numbers(enum: EnumDescriptor) -> Mapping[str, int]:
-    """What each value is to those who leave the enum's name out."""
+    """Map the lower-case value names of a protobuf enum, without the enum's prefix, to their numbers."""
     prefix = "".join(f"_{letter}" if letter.isupper() else letter for letter in enum.name).lstrip("_").upper()
     return {value.name.removeprefix(f"{prefix}_").lower(): value.number for value in enum.values}

@@ -1,8 +1,8 @@
-"""Deletes what nobody needs any more, a little at a time: the one way in which every service does it.
+"""Data retention: background deletion of expired records in small batches.
 
-What that is the statements say. Each deletes a bounded number of records in a transaction of its own, finds them by an
-index and waits for no row that somebody keeps. So any number of processes may purge at once, and one that dies in the
-middle leaves each record whole or gone.
+Each service supplies its own DELETE statements. A statement deletes a bounded number of records in its own transaction,
+finds them by index and skips locked rows. Several replicas can therefore purge concurrently, and a crash never leaves a
+record partly deleted. See docs/data-retention.md.
 """
 
 from collections.abc import AsyncGenerator, Callable
@@ -17,19 +17,25 @@ from libs.runtime.database import Database
 from libs.runtime.retry_loop import retry_forever
 from libs.telemetry import metrics
 
-# Records of one transaction: some ten milliseconds of the server's time.
+# Records per transaction, which takes the server about ten milliseconds.
 BATCH_SIZE_MAX = 1000
 SECONDS_PER_DAY = 86_400
 
-# Deletes all that is old, and says after each step how many records that was.
+# Deletes all expired records in batches, and yields the number deleted by each batch.
 PurgeSteps = Callable[[], AsyncGenerator[int, None]]
 
 
 class PurgeTask:
-    """Deletes old records of one `kind`, every so often; `run` until cancelled.
+    """A background task that periodically deletes one kind of record after its retention period.
 
-    It takes at most half of the time of one connection. When it has come no further for longer than it should, it says
-    for how long.
+    After each batch it pauses for as long as the batch took, so it uses at most half of one connection's time. The time
+    by which it is overdue is reported as lag.
+
+    Args:
+        kind: The name of the records in logs and metrics.
+        steps: Deletes the expired records in batches, and yields the size of each batch.
+        clock: Times the pauses and the lag.
+        interval_seconds: The delay between purges.
     """
 
     def __init__(self, kind: str, steps: PurgeSteps, clock: Clock, interval_seconds: float) -> None:
@@ -41,10 +47,12 @@ class PurgeTask:
         self._due_at = clock.monotonic()
 
     async def run(self) -> None:
+        """Purge expired records at regular intervals until cancelled, retrying after database outages."""
         lag_registry.register(self.task_name, self.lag_seconds)
         await retry_forever(self._purge_and_sleep, self._clock, "purging", {"purge": self.task_name})
 
     def lag_seconds(self) -> float:
+        """Return the seconds by which the purge's next batch is overdue, or 0 if it is on schedule."""
         return max(0.0, self._clock.monotonic() - self._due_at)
 
     async def _purge_and_sleep(self) -> None:
@@ -53,7 +61,12 @@ class PurgeTask:
         await self._clock.sleep(self._interval_seconds)
 
     async def run_once(self) -> int:
-        """Deletes all that is old now; how many records that was. Raises Unavailable or InDoubt."""
+        """Delete all records that have expired by now, and return how many were deleted.
+
+        Raises:
+            UnavailableError: If the database is unavailable.
+            InDoubtError: If the connection was lost during a commit.
+        """
         purged = 0
         started_at = self._clock.monotonic()
         async with aclosing(self._steps()) as steps:
@@ -67,10 +80,15 @@ class PurgeTask:
 
 
 def purge_by_id_range(database: Database, delete: TextClause, prefix: str, days: float, clock: Clock) -> PurgeSteps:
-    """Deletes, in steps, records whose ids begin with this prefix and the time: those that are so many days old.
+    """Build the steps of a `PurgeTask` for records whose ids sort by creation time.
 
-    The statement deletes `limit` of them at most, in their order, between `after` and `before`, that have ended since
-    `seconds`; it answers how many those were, and the last one's id.
+    Args:
+        database: The database that stores the records.
+        delete: Deletes, in id order, at most `:limit` records with ids between `:after` and `:before` that finished
+            more than `:seconds` ago. It returns one row with the count and the last deleted id.
+        prefix: The prefix of the ids.
+        days: The retention period.
+        clock: Provides the current time.
     """
     seconds = days * SECONDS_PER_DAY
 

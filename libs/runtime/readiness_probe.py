@@ -1,6 +1,7 @@
-"""`python -IS ready.py PORT`: exit code 0 when the service there is ready, for platforms without HTTP probes.
+"""A command-line readiness probe for container platforms that have no HTTP probes.
 
-It runs every few seconds in each container, so it imports next to nothing.
+`python -IS readiness_probe.py PORT` exits with 0 if the local service on that port is ready. It runs every few seconds
+in each container, so it imports as little as possible.
 """
 
 import sys
@@ -10,6 +11,7 @@ TIMEOUT_SECONDS = 4.0
 
 
 def main(port: str) -> int:
+    """Request `/readyz` on a local port, print the response, and return exit code 0 if ready or 1 if not."""
     connection = HTTPConnection("127.0.0.1", int(port), timeout=TIMEOUT_SECONDS)
     try:
         connection.request("GET", "/readyz")
@@ -17,7 +19,7 @@ def main(port: str) -> int:
         sys.stdout.write(response.read().decode())
         return int(response.status != 200)
     except (OSError, HTTPException) as error:
-        sys.stdout.write(f"no answer: {error}")
+        sys.stdout.write(f"no response from /readyz: {error}")
         return 1
 
 

@@ -1,8 +1,8 @@
-"""Redis clients: how every component opens one, and the start-up check of the server.
+"""Creation of Redis clients, and the start-up check of the Redis server's configuration.
 
 A pooled connection is replaced after a timeout, after a network error, after a `READONLY` error, and when it is older
-than `CONNECTION_AGE_SECONDS_MAX`. The age limit covers what no error reveals: a reader left on a former primary, or an
-idle connection that a firewall has dropped.
+than `CONNECTION_AGE_SECONDS_MAX`. The age limit covers problems that cause no error: a consumer left on a former
+primary, or an idle connection that a firewall has dropped.
 """
 
 import re
@@ -67,7 +67,7 @@ def open_redis(url: str, *, timeout_seconds: float = TIMEOUT_SECONDS, clock: Clo
         clock: Measures the age of connections. Defaults to the system clock.
 
     Raises:
-        CannotStart: If the URL is malformed or has an unsupported option. The message never contains the password.
+        StartupError: If the URL is malformed or has an unsupported option. The message never contains the password.
     """
     try:
         _check_url(url)
@@ -109,7 +109,7 @@ async def check_server(redis: Redis, namespace: str) -> None:
     """Check that the server is a writable, unclustered Redis that runs scripts and does not evict streams.
 
     Raises:
-        CannotStart: If `INFO` shows an unsupported configuration. Servers that deny `INFO` are not checked for that.
+        StartupError: If `INFO` shows an unsupported configuration. Servers that deny `INFO` skip this check.
         redis.exceptions.RedisError: If a command fails; see `is_misconfiguration`.
     """
     try:
@@ -122,7 +122,7 @@ async def check_server(redis: Redis, namespace: str) -> None:
 
 
 def unsupported_configuration(info: Mapping[str, Any]) -> str:
-    """Return what is wrong with a server that gave this `INFO` response, or an empty string."""
+    """Describe the first unsupported setting in a Redis `INFO` response, or return "" if there is none."""
     version, policy = str(info.get("redis_version", "")), str(info.get("maxmemory_policy", ""))
     if version and tuple(map(int, re.findall(r"\d+", version))) < VERSION_MIN:
         return f"has version {version}: upgrade it to {'.'.join(map(str, VERSION_MIN))} or newer"
@@ -135,7 +135,7 @@ def unsupported_configuration(info: Mapping[str, Any]) -> str:
 
 
 def is_misconfiguration(error: BaseException | None) -> bool:
-    """Return whether an error of the client will persist until the URL or the server's configuration changes."""
+    """Return True if a Redis error will persist until the URL or the server's configuration is changed."""
     if isinstance(error, exceptions.ResponseError):
         return not isinstance(error, exceptions.MasterDownError) and not _TEMPORARY_REPLY.search(str(error))
     if isinstance(error, exceptions.ConnectionError) and not isinstance(error, exceptions.AuthenticationError):
@@ -144,6 +144,6 @@ def is_misconfiguration(error: BaseException | None) -> bool:
 
 
 def describe_server(redis: Redis) -> str:
-    """Name the client's server for a message, without credentials."""
+    """Return a description of a client's Redis server for error messages, without credentials."""
     options = redis.connection_pool.connection_kwargs
     return f"Redis at {options.get('path') or '{}:{}'.format(options.get('host'), options.get('port', 6379))}"

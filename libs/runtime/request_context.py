@@ -1,10 +1,11 @@
-"""What travels with a request from hop to hop: until when anybody waits for it, how much it matters, which try it is.
+"""The request context that is propagated between services: deadline, priority and attempt number.
 
-Time travels as time left: over gRPC in its own timeout, over HTTP in `Prefer: wait` (RFC 7240 §4.3). How much a request
-matters travels as an urgency (RFC 9218), over both. Each hop refuses what nobody waits for any more before it begins.
+The deadline is sent as the remaining time: as the call's timeout in gRPC, and in `Prefer: wait` (RFC 7240 §4.3) in
+HTTP. The priority is sent as an RFC 9218 urgency in both. Each service rejects an expired request before it starts the
+work.
 
-What outlives the request that caused it (a saga, a batch of many callers, a loop) has the context of nobody: so no undo
-inherits how late its do was.
+Work that outlives its request (a saga, a batch, a background task) runs with `BACKGROUND_CONTEXT`, so a compensation
+never inherits the deadline of its action. See docs/patterns.md and ADR 21.
 """
 
 import math
@@ -18,7 +19,7 @@ import msgspec
 from libs.kernel.errors import UnavailableError
 from libs.runtime.clock import SystemClock
 
-# Under this name an HTTP application finds the context of an ordinary request over its connection (an ASGI extension).
+# The ASGI extension through which the HTTP server passes a connection's default context to the application.
 REQUEST_CONTEXT_EXTENSION = "dockyard.request"
 PRIORITY_HEADER = "priority"
 ATTEMPT_HEADER = "dockyard-attempt"
@@ -28,17 +29,17 @@ _monotonic = SystemClock().monotonic
 
 
 class Priority(IntEnum):
-    """By its urgency (RFC 9218 §4.1), of which the least is the most urgent."""
+    """A request's priority for load shedding, as an RFC 9218 §4.1 urgency: lower values are more urgent."""
 
-    # Operators' verbs, health, and what ends an effect: nobody spares himself the work.
+    # Admin actions, health checks, confirmations and compensations. These are never shed.
     CRITICAL = 0
     NORMAL = 3
-    # Lists, exports, timelines: the first to be refused.
+    # Lists, exports and timelines. These are shed first.
     SHEDDABLE = 6
 
 
 class ClientConnectionState:
-    """Whether the one who asked still listens; the same object for all that comes over one connection."""
+    """A flag that records a client's disconnection, shared by all requests on that connection."""
 
     __slots__ = ("is_disconnected",)
 
@@ -50,7 +51,14 @@ _ALWAYS_CONNECTED = ClientConnectionState()
 
 
 class RequestContext(msgspec.Struct, frozen=True):
-    """`until`: nobody waits after it, by this process's monotonic clock. `attempt` counts from 1."""
+    """The deadline, priority and attempt number of the request that is being handled.
+
+    Attributes:
+        deadline: The time, on this process's monotonic clock, at which the client stops waiting.
+        priority: Determines which requests are shed first under overload.
+        attempt: 1 for the first attempt, and higher for retries.
+        client: The state of the client's connection.
+    """
 
     deadline: float = math.inf
     priority: Priority = Priority.NORMAL
@@ -59,21 +67,23 @@ class RequestContext(msgspec.Struct, frozen=True):
 
     @property
     def remaining_seconds(self) -> float:
-        """Until nobody waits any more."""
+        """The seconds left until the request's deadline: 0 if it has passed, infinity if there is none."""
         return max(self.deadline - _monotonic(), 0.0)
 
     def is_expired(self, now: float) -> bool:
-        """Whether nobody waits for the answer any more."""
+        """Return True if the client has disconnected or the request's deadline has passed at monotonic `now`."""
         return self.client.is_disconnected or self.deadline <= now
 
     def raise_if_expired(self) -> None:
-        """Raises Unavailable when nobody waits for the answer any more: what was not begun is not begun."""
+        """Raise `UnavailableError` if the client has disconnected or the request's deadline has passed."""
         if self.client.is_disconnected or (self.deadline != math.inf and self.deadline <= _monotonic()):
-            raise UnavailableError("nobody waits for this any more", code="deadline-exceeded")
+            raise UnavailableError(
+                "the request's deadline expired or its client disconnected", code="deadline-exceeded"
+            )
 
     @property
     def headers(self) -> tuple[tuple[str, str], ...]:
-        """What to send along besides the time that is left; nothing for a first and ordinary request."""
+        """The headers that pass the request's priority and attempt number on; default values are omitted."""
         headers = []
         if self.priority is not Priority.NORMAL:
             headers.append((PRIORITY_HEADER, f"u={self.priority.value}"))
@@ -87,8 +97,8 @@ _current: ContextVar[RequestContext] = ContextVar("request", default=BACKGROUND_
 current_request = _current.get
 
 
-class use_request_context:  # noqa: N801  (a block, like `suppress`; as a generator it would cost every request a microsecond)
-    """Everything in the block is done for this request."""
+class use_request_context:  # noqa: N801  (named like `suppress`; a generator would cost each request a microsecond)
+    """A context manager that sets the current request context for the duration of a block."""
 
     __slots__ = ("_context", "_token")
 
@@ -103,12 +113,12 @@ class use_request_context:  # noqa: N801  (a block, like `suppress`; as a genera
 
 
 def set_request_context(context: RequestContext) -> None:
-    """Everything that this task does from now on is done for this request, or for NOBODY."""
+    """Set the request context for the rest of the current asyncio task."""
     _current.set(context)
 
 
 def parse_priority(urgency: str) -> Priority:
-    """The nearest that we tell apart; what cannot be read says nothing."""
+    """Parse an RFC 9218 `Priority` header into the nearest `Priority`, or `NORMAL` if it is malformed."""
     match = _URGENCY_PATTERN.search(urgency)
     if match is None:
         return Priority.NORMAL
@@ -118,7 +128,10 @@ def parse_priority(urgency: str) -> Priority:
 def parse_request_context(
     headers: Iterable[tuple[str, str | bytes]], deadline: float, priority: Priority
 ) -> RequestContext:
-    """The context that came with a call of one of our services, which has this `priority` if it does not say one."""
+    """Build the request context from the headers of a call from another service.
+
+    `priority` is the default for calls that have no priority header.
+    """
     attempt = 1
     for name, value in headers:
         if name == PRIORITY_HEADER:

@@ -1,28 +1,29 @@
-"""How long something that ended is left down: longer each time it ends early, never for long."""
+"""Exponential backoff with jitter for restarting crashed processes and background tasks."""
 
 from dataclasses import dataclass
 
 
 @dataclass(frozen=True, slots=True)
 class RestartPolicy:
-    """Delays double from the first to the longest while crashes follow each other; a stable run starts afresh."""
+    """A restart policy whose delay doubles with each consecutive crash and resets after a stable run."""
 
-    # Short: who ran well and was killed is wanted back at once.
+    # Short, so that a healthy process that was killed restarts almost immediately.
     initial_delay_seconds: float = 0.1
     delay_seconds_max: float = 5.0
-    # Who ran this long did not crash because of how it was started.
+    # A crash after this much uptime is not a start-up failure, so it resets the backoff.
     stable_seconds: float = 10.0
 
     def count_consecutive_crashes(self, previous_count: int, uptime_seconds: float) -> int:
-        """How many crashes now count as one series."""
+        """Return the number of consecutive crashes including the latest one, which is 1 after a stable run."""
         return 1 if uptime_seconds >= self.stable_seconds else previous_count + 1
 
     def delay_seconds(self, consecutive_crashes: int, jitter: float = 1.0) -> float:
-        """How long to wait before the next start: half by rule and half by `chance`, a number from 0 to 1.
+        """Return the backoff delay in seconds before the next restart.
 
-        Whoever crashed for the same reason at the same time had better not come back at the same time.
+        `jitter` is a random number from 0 to 1 that scales the delay to between 50% and 100%, so that processes that
+        crashed together do not restart together.
         """
         assert consecutive_crashes >= 1, consecutive_crashes
-        # The exponent is bounded as well: a process may crash all night.
+        # Cap the exponent too, or it would overflow after hours of crashes.
         delay = self.initial_delay_seconds * 2.0 ** min(consecutive_crashes - 1, 30)
         return min(delay, self.delay_seconds_max) * (1 + jitter) / 2

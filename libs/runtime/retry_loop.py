@@ -1,4 +1,4 @@
-"""Loops that outlive what they depend on: the database and the broker go away, and come back."""
+"""A retry loop with exponential backoff, for background work that must survive database or broker outages."""
 
 from collections.abc import Awaitable, Callable, Mapping
 
@@ -15,7 +15,11 @@ log = get_logger(__name__)
 async def retry_forever(
     step: Callable[[], Awaitable[None]], clock: Clock, operation: str, log_fields: Mapping[str, str]
 ) -> None:
-    """Takes step after step until cancelled. One that fails because a peer is away is taken again, later and later."""
+    """Call `step` repeatedly until cancelled, with exponential backoff after each transient failure.
+
+    `UnavailableError` and `InDoubtError` are retried, and other errors propagate. The first failure and the recovery
+    are logged with `operation` and `log_fields`.
+    """
     failures = 0
     while True:
         raise_if_cancelled()
@@ -24,9 +28,14 @@ async def retry_forever(
         except (UnavailableError, InDoubtError) as error:
             failures += 1
             if failures == 1:
-                log.warning("held up", extra={"operation": operation, **log_fields, "error": error.message})
+                log.warning(
+                    "background operation failed; retrying",
+                    extra={"operation": operation, **log_fields, "error": error.message},
+                )
             await clock.sleep(min(INITIAL_BACKOFF_SECONDS * 2 ** min(failures - 1, 10), BACKOFF_SECONDS_MAX))
             continue
         if failures:
-            log.info("goes on", extra={"operation": operation, **log_fields, "failures": failures})
+            log.info(
+                "background operation recovered", extra={"operation": operation, **log_fields, "failures": failures}
+            )
         failures = 0

@@ -24,18 +24,18 @@ S = TypeVar("S", bound="Settings")
 
 
 class InvalidSettingsError(Exception):
-    """Lists every problem with the settings, one per line. Contains no values, because they may be secrets."""
+    """An error that lists all invalid settings, one per line, without their values, which may be secrets."""
 
 
 @dataclass(frozen=True, slots=True)
 class _UnusableFile:
-    """Placeholder for a value that could not be read. Validation reports it together with all other problems."""
+    """A placeholder for a setting whose `_FILE` variable is unusable, reported later by validation."""
 
     reason: str
 
 
 class _FileAndUnknownVariableSource(PydanticBaseSettingsSource):
-    """Source for the prefixed variables that are not fields: `_FILE` variables, and unknown ones to be rejected."""
+    """A settings source that reads `_FILE` variables and passes unknown variables on to be rejected."""
 
     def get_field_value(self, field: FieldInfo, field_name: str) -> tuple[Any, str, bool]:
         variable = f"{self.config['env_prefix']}{field_name.upper()}"
@@ -73,6 +73,7 @@ class Settings(BaseSettings):
         dotenv_settings: PydanticBaseSettingsSource,
         file_secret_settings: PydanticBaseSettingsSource,
     ) -> tuple[PydanticBaseSettingsSource, ...]:
+        """Add the source for `_FILE` and unknown variables to the default sources of pydantic-settings."""
         return (
             init_settings,
             _FileAndUnknownVariableSource(settings_cls),
@@ -90,7 +91,7 @@ class Settings(BaseSettings):
 
 
 class DatabaseSettings(Settings):
-    """The settings that a migration needs."""
+    """The database connection settings, which are all that a schema migration needs."""
 
     database_url: str = Field(
         pattern=r"^postgres(ql)?://",
@@ -107,7 +108,7 @@ class DatabaseSettings(Settings):
 
 
 class ServiceSettings(DatabaseSettings):
-    """The settings of every service."""
+    """The settings that all services share: ports, database, Redis, TLS, logging and shutdown."""
 
     redis_url: str = Field(
         default="",
@@ -119,7 +120,7 @@ class ServiceSettings(DatabaseSettings):
         default="",
         pattern=r"^[A-Za-z0-9._-]{0,64}$",
         validate_default=True,
-        description="Prefix of all Redis keys, required with `REDIS_URL_ENV`. Must be the same in all services of one"
+        description="Prefix of all Redis keys, required with `REDIS_URL`. Must be the same in all services of one"
         " installation, and differ from that of any other installation on the same Redis.",
     )
     host: str = Field(default="127.0.0.1", description="Address to listen on. `::` listens on all interfaces.")
@@ -154,7 +155,8 @@ class ServiceSettings(DatabaseSettings):
     )
     tls_directory: str = Field(
         default="",
-        description="Directory with `tls.crt`, `tls.key` and `ca.crt`. Enables mutual TLS on the gRPC and admin ports.",
+        description="Directory with `tls.crt`, `tls.key` and `ca.crt`. Enables mutual TLS (mTLS) on the gRPC and admin"
+        " ports.",
     )
     log_level: str = Field(
         default="INFO", pattern="^(DEBUG|INFO|WARNING|ERROR)$", description="`DEBUG`, `INFO`, `WARNING` or `ERROR`."
@@ -175,7 +177,7 @@ class ServiceSettings(DatabaseSettings):
         description="Let a new process bind the same ports before this one stops, for restarts without downtime.",
     )
     failpoint: str = Field(
-        default="", description="For tests only: the named point in the code at which the process kills itself."
+        default="", description="For tests only: the failpoint at which the process kills itself with SIGKILL."
     )
 
     @field_validator("redis_namespace")
@@ -188,7 +190,7 @@ class ServiceSettings(DatabaseSettings):
 
     @property
     def grpc_connection_options(self) -> GrpcConnectionOptions:
-        """Those of callers over gRPC."""
+        """The gRPC server's connection options, derived from `shutdown_delay_seconds` and `reuse_port`."""
         return GrpcConnectionOptions.from_shutdown_delay(self.shutdown_delay_seconds, reuse_port=self.reuse_port)
 
 
@@ -199,7 +201,7 @@ class RetentionSettings(ServiceSettings):
         default=7,
         gt=0,
         le=3650,
-        description="How long an `Idempotency-Key` is stored. Until then, repeating the request has no effect.",
+        description="How long an `Idempotency-Key` is stored. During this time, a duplicate request has no effect.",
     )
     transaction_history_retention_days: float = Field(
         default=90,
@@ -241,10 +243,10 @@ class ParticipantSettings(RetentionSettings):
 
 
 def load_settings(cls: type[S]) -> S:
-    """Read the settings from the environment.
+    """Read and validate a settings class from environment variables.
 
     Raises:
-        InvalidSettingsError: A setting is missing, unknown or invalid.
+        InvalidSettingsError: If a setting is missing, unknown or invalid.
     """
     try:
         return cls()
@@ -258,10 +260,10 @@ def load_settings(cls: type[S]) -> S:
 
 
 def load_database_url(cls: type[ServiceSettings]) -> str:
-    """Read only a service's database URL, which is all that a migration needs.
+    """Read only a service's database URL from the environment, which is all that a migration needs.
 
     Raises:
-        InvalidSettingsError: The URL is missing or invalid.
+        InvalidSettingsError: If the URL is missing or invalid.
     """
 
     class MigrationSettings(DatabaseSettings):

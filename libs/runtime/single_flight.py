@@ -1,6 +1,6 @@
-"""One run of a piece of work at a time for each key; whoever asks meanwhile gets the same outcome.
+"""Single flight: concurrent calls with the same key share one execution and its result.
 
-The work outlives its callers: one that gives up, or is cancelled, leaves it running for the next who asks.
+The work outlives its callers. If a caller times out or is cancelled, the work continues, and a retry joins it.
 """
 
 import asyncio
@@ -12,23 +12,35 @@ from libs.runtime.request_context import RequestContext, current_request, set_re
 
 R = TypeVar("R")
 
-# Bounds the memory of work that nobody waits for any more.
+# Bounds the memory used by work whose callers have gone.
 IN_FLIGHT_MAX = 4096
 
 
 class SingleFlight(Generic[R]):
+    """A deduplicator of concurrent calls: callers with the same key share one task and its result.
+
+    Args:
+        name: Used in error messages.
+        in_flight_max: The maximum number of keys that run at the same time.
+    """
+
     def __init__(self, name: str, in_flight_max: int = IN_FLIGHT_MAX) -> None:
         self._name = name
         self._in_flight_max = in_flight_max
         self._in_flight: dict[Hashable, asyncio.Task[R]] = {}
 
     async def run(self, key: Hashable, work: Callable[[], Awaitable[R]]) -> R:
-        """The outcome of the running work under this key, or of `work` if none runs. Raises what it raises."""
+        """Return the result of the task in flight for this key, starting `work` as that task if there is none.
+
+        Raises:
+            OverloadedError: If a new task would exceed `in_flight_max`.
+            Exception: The error that the task raised.
+        """
         task = self._in_flight.get(key)
         if task is None:
             if len(self._in_flight) >= self._in_flight_max:
                 raise OverloadedError(
-                    f"{self._name} has {self._in_flight_max} pieces of work under way", retry_after_seconds=1.0
+                    f"{self._name} has {self._in_flight_max} calls in flight; retry later", retry_after_seconds=1.0
                 )
             task = asyncio.get_running_loop().create_task(_run_detached(work))
             self._in_flight[key] = task
@@ -38,15 +50,15 @@ class SingleFlight(Generic[R]):
     def _on_done(self, key: Hashable, task: "asyncio.Task[R]") -> None:
         del self._in_flight[key]
         if not task.cancelled():
-            task.exception()  # fetched, so that work nobody waits for does not complain at exit
+            task.exception()  # Prevents asyncio's "exception was never retrieved" log if no caller is left.
 
     async def drain(self) -> None:
-        """Returns when nothing runs any more."""
+        """Wait until all single-flight tasks have finished."""
         while self._in_flight:
             await asyncio.wait(list(self._in_flight.values()))
 
 
 async def _run_detached(work: Callable[[], Awaitable[R]]) -> R:
-    # It is nobody's request any more, and matters as much as the one that it was begun for.
+    # The task is shared, so it keeps the first caller's priority but not its deadline.
     set_request_context(RequestContext(priority=current_request().priority))
     return await work()

@@ -1,4 +1,7 @@
-"""Typed array parameters for set-based statements: each column of a batch travels as one array and is unnested."""
+"""Building blocks for set-based SQL statements: typed array parameters and row-locking queries.
+
+Each column of a batch is sent as one array, which the statement expands with `unnest`.
+"""
 
 from collections.abc import Callable, Mapping, Sequence
 from operator import itemgetter
@@ -13,35 +16,49 @@ Parameters = list[BindParameter[Any]]
 
 
 def text_arrays(*names: str) -> Parameters:
+    """Return a SQL bind parameter of type `text[]` for each name."""
     return [bindparam(name, type_=ARRAY(Text)) for name in names]
 
 
 def integer_arrays(*names: str) -> Parameters:
+    """Return a SQL bind parameter of type `integer[]` for each name."""
     return [bindparam(name, type_=ARRAY(Integer)) for name in names]
 
 
 def bigint_arrays(*names: str) -> Parameters:
+    """Return a SQL bind parameter of type `bigint[]` for each name."""
     return [bindparam(name, type_=ARRAY(BigInteger)) for name in names]
 
 
 def bytea_arrays(*names: str) -> Parameters:
+    """Return a SQL bind parameter of type `bytea[]` for each name."""
     return [bindparam(name, type_=ARRAY(LargeBinary)) for name in names]
 
 
 def boolean_arrays(*names: str) -> Parameters:
+    """Return a SQL bind parameter of type `boolean[]` for each name."""
     return [bindparam(name, type_=ARRAY(Boolean)) for name in names]
 
 
 def timestamp_arrays(*names: str) -> Parameters:
+    """Return a SQL bind parameter of type `timestamptz[]` for each name."""
     return [bindparam(name, type_=ARRAY(TIMESTAMP(timezone=True))) for name in names]
 
 
 def date_arrays(*names: str) -> Parameters:
+    """Return a SQL bind parameter of type `date[]` for each name."""
     return [bindparam(name, type_=ARRAY(Date)) for name in names]
 
 
 class LockingQuery:
-    """A query that locks its rows until the transaction ends. It must order them, to prevent deadlocks."""
+    """A SELECT that locks its rows until the transaction ends, either waiting for or skipping locked rows.
+
+    Args:
+        query: The SELECT without a locking clause. It must order its rows, to prevent deadlocks.
+        parameters: The query's array parameters.
+        of: The table or alias to lock, for `FOR UPDATE OF`.
+        key: Returns a row's key. Defaults to the first column.
+    """
 
     def __init__(
         self, query: str, parameters: Parameters, *, of: str, key: Callable[[Any], Any] = itemgetter(0)
@@ -54,7 +71,11 @@ class LockingQuery:
     async def lock_rows(
         self, connection: Connection, values: Mapping[str, Sequence[Any]], *, wait_for_locks: bool
     ) -> tuple[Sequence[Any], set[Any]]:
-        """Return the locked rows and, unless the caller `waits`, the keys of rows that other transactions hold."""
+        """Lock the selected rows, and return them with the keys of rows skipped because they were already locked.
+
+        With `wait_for_locks`, the query waits for other transactions and no row is skipped. The first array in `values`
+        must have one element for each requested row.
+        """
         rows = await connection.execute(self._select_for_update if wait_for_locks else self._select_skip_locked, values)
         if wait_for_locks or len(rows) == len(next(iter(values.values()))):
             return rows, set()

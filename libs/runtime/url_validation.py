@@ -1,10 +1,14 @@
-"""URLs of servers, looked at before a client sees them: clients show pieces of what they cannot take apart."""
+"""Validation of server URLs and addresses before they reach a client library.
+
+A client's error for a malformed URL can quote parts of it, including the password.
+"""
 
 import re
 from urllib.parse import urlsplit
 
 MALFORMED_URL_MESSAGE = (
-    "is not SCHEME://USER:PASSWORD@HOST:PORT/NAME, where a password's / ? # @ [ ] are %2F %3F %23 %40 %5B %5D"
+    "must have the form SCHEME://USER:PASSWORD@HOST:PORT/NAME;"
+    " in the password, write / ? # @ [ ] as %2F %3F %23 %40 %5B %5D"
 )
 _HOST = re.compile(r"(\[.*\]|[^:]*)(:[0-9]{1,5})?")
 
@@ -13,17 +17,17 @@ PORT_MAX = 65_535
 
 
 def is_host_port(text: str) -> bool:
-    """Whether it is the HOST:PORT of one server."""
+    """Return True if the string is a single `HOST:PORT` address with a valid port number."""
     match = _ADDRESS.fullmatch(text)
     return match is not None and 1 <= int(match[2]) <= PORT_MAX
 
 
 def is_parseable_url(url: str) -> bool:
-    """Whether every part is where it belongs; there may be several hosts, with commas between them."""
+    """Return True if a server URL splits cleanly into its parts. It may list several comma-separated hosts."""
     try:
         parts = urlsplit(url)
     except ValueError:
         return False
     hosts = parts.netloc.rpartition("@")[2].split(",")
-    # An @ further on means that the password ended the host's part early.
+    # An @ after the host means that an unescaped password ended the host part early.
     return "@" not in parts.path + parts.query + parts.fragment and all(_HOST.fullmatch(host) for host in hosts)

@@ -1,7 +1,7 @@
-"""A saga is data: steps with what they do, what undoes them, and how long to insist. Checked when it is made.
+"""Declarative saga definitions: steps with their actions, compensations, retry policies and timeouts.
 
-Kinds follow the literature (Garcia-Molina and Salem, "Sagas", SIGMOD 1987; Richardson, "Microservices Patterns",
-ch. 4): compensatable steps can be undone, the pivot decides, retriable steps after it must succeed in the end.
+A definition is validated when it is created. The step kinds follow Garcia-Molina and Salem, "Sagas", SIGMOD 1987, and
+Richardson, "Microservices Patterns", ch. 4. See docs/coordination.md and ADR 5.
 """
 
 import math
@@ -20,6 +20,14 @@ DURATION_SECONDS_MAX = 3600.0
 
 
 class StepKind(StrEnum):
+    """The role of a step in a saga, which determines what happens when the step fails.
+
+    Attributes:
+        COMPENSATABLE: Runs before the pivot, and is compensated if the saga aborts.
+        PIVOT: The point of no return. Once it has succeeded, the saga is never compensated.
+        RETRIABLE: Runs after the pivot, and must succeed eventually.
+    """
+
     COMPENSATABLE = "compensatable"
     PIVOT = "pivot"
     RETRIABLE = "retriable"
@@ -29,18 +37,24 @@ class _NoCompensation(Enum):
     TO_UNDO = auto()
 
 
-# Says that a compensatable step leaves nothing behind (a question, a check): nothing is sent when the saga goes back.
+# The `Step.undo` of a compensatable step without side effects, such as a check. No compensation is sent for it.
 NOTHING_TO_UNDO: Final = _NoCompensation.TO_UNDO
 
 
 class InvalidSagaError(ValueError):
-    """The definition could leave something half-done, or never end; raised where the saga is defined."""
+    """Error raised when a saga is defined in a way that could leave work half done or never finish."""
 
 
 class Command(msgspec.Struct, frozen=True):
-    """What a participant is asked: which effect of its own it is to have, confirm or undo, and in what mode.
+    """A request from a saga to a participant to apply, confirm or compensate one action.
 
-    The `body` says what is to be had; what ends an effect needs none.
+    Attributes:
+        participant: The name of the participant that receives the command.
+        name: The participant's name for the action.
+        transaction_id: Together with `name` and `operation`, the key that makes the command idempotent.
+        body: The arguments of the action. A confirm or a compensation needs none.
+        operation: Do, confirm or undo.
+        mode: Determines if the action is applied at once, held (TCC) or prepared (two-phase commit).
     """
 
     participant: str
@@ -54,16 +68,16 @@ class Command(msgspec.Struct, frozen=True):
         return f"{self.operation} {self.name}"
 
 
-# Made from the saga's input and the results of the steps done so far, by step name.
+# Builds a command from the saga's input and the results of the completed steps, keyed by step name.
 CommandFactory = Callable[[Any, Mapping[str, Any]], Command]
 
 
 @dataclass(frozen=True, slots=True)
 class RetryPolicy:
-    """Retry policy of a step: exponential backoff from `first_delay_seconds` up to `delay_seconds_max`.
+    """The retry policy of a saga step: exponential backoff from `first_delay_seconds` to `delay_seconds_max`.
 
-    `attempts_max` limits the attempts that a reachable participant fails. Before the pivot it also limits, with a
-    separate count, the attempts that find the participant absent.
+    `attempts_max` limits the attempts that fail at a reachable participant. Before the pivot it also limits, with a
+    separate count, the attempts that find the participant unreachable.
     """
 
     attempts_max: int = 10
@@ -71,7 +85,7 @@ class RetryPolicy:
     delay_seconds_max: float = 5.0
 
     def delay_seconds(self, attempt: int) -> float:
-        """The wait before this attempt; none before the first."""
+        """Return the backoff delay before the given attempt. Attempt 1 has no delay."""
         if attempt <= 1:
             return 0.0
         return min(self.first_delay_seconds * 2.0 ** min(attempt - 2, 30), self.delay_seconds_max)
@@ -79,10 +93,21 @@ class RetryPolicy:
 
 @dataclass(frozen=True, slots=True)
 class Step:
-    """One step. Neighbouring steps with the same non-empty `group` run in parallel.
+    """One step of a saga: an action, its compensation, and their retry policies and timeout.
 
-    Giving a do up is cheap, giving an undo up costs an operator's attention: undos are tried for longer.
-    `do_verb` and `undo_verb` precede the name in traces, as in `compensate charge`.
+    Attributes:
+        name: Unique within the saga, without colons or dots.
+        do: Builds the command of the action.
+        undo: Builds the command of the compensation. A compensatable step must set this, if only to `NOTHING_TO_UNDO`.
+            Other steps must not.
+        kind: Compensatable, pivot or retriable.
+        retry: The retry policy of the action.
+        undo_retry: The retry policy of the compensation. The default allows more attempts than that of `retry`, because
+            an exhausted compensation parks the saga and needs an operator.
+        timeout_seconds: The timeout of each attempt.
+        group: Adjacent steps with the same non-empty group run in parallel.
+        do_verb: The prefix of the action's span name.
+        undo_verb: The prefix of the compensation's span name, as in `compensate charge`.
     """
 
     name: str
@@ -98,7 +123,7 @@ class Step:
 
     @property
     def compensation(self) -> CommandFactory | None:
-        """What undoes it, if anything is to be sent at all."""
+        """The factory of the step's compensation command, or None if the step sends no compensation."""
         return None if self.undo is NOTHING_TO_UNDO else self.undo
 
 
@@ -107,10 +132,20 @@ StepGroup = tuple[Step, ...]
 
 @dataclass(frozen=True, slots=True)
 class Saga:
-    """Steps in order: compensatable ones, then at most one pivot, then retriable ones. Raises BadSaga.
+    """A saga definition: compensatable steps, then at most one pivot, then retriable steps.
 
-    Of one with `concurrency_max` no more run at once; the others wait their turn with nothing begun. For `patience_seconds`
-    it waits for a participant that is away, also before the pivot: for sagas whose steps keep nothing from others.
+    Attributes:
+        name: The name under which instances are stored.
+        steps: The steps in execution order.
+        version: Stored with each instance, which always runs on the version that it started with.
+        concurrency_max: The maximum number of instances that run at once in one process. The others wait before their
+            first step.
+        outage_wait_seconds: How long after the start of a run the saga keeps waiting for an unreachable participant
+            before the pivot, beyond the step's retry limit. Use it only if the steps hold nothing that other
+            transactions need.
+
+    Raises:
+        InvalidSagaError: If the definition is invalid. The message lists every problem.
     """
 
     name: str
@@ -123,7 +158,7 @@ class Saga:
 
     def __post_init__(self) -> None:
         grouped = groupby(self.steps, key=_group_key)
-        # Asked at every step of every saga: worked out once.
+        # Computed once, because every step of every saga instance reads them.
         object.__setattr__(self, "_groups", tuple(tuple(steps) for _, steps in grouped))
         object.__setattr__(self, "_by_name", {step.name: step for step in self.steps})
         problems = _find_problems(self)
@@ -131,15 +166,16 @@ class Saga:
             raise InvalidSagaError(f"saga {self.name}: {'; '.join(problems)}")
 
     def groups(self) -> tuple[StepGroup, ...]:
-        """The steps as they run: one after another, those of one group together."""
+        """Return the saga's step groups in execution order. The steps within a group run in parallel."""
         return self._groups
 
     def step(self, name: str) -> Step:
+        """Return the saga step with the given name, or raise `KeyError`."""
         return self._by_name[name]
 
 
 def _group_key(step: Step) -> tuple[str, str]:
-    """What a step shares with those it runs together with: a group's name, or nothing but its own."""
+    """Return a key that is equal for steps of the same parallel group, and unique for an ungrouped step."""
     return (step.group, "") if step.group else ("", step.name)
 
 
@@ -154,38 +190,38 @@ def _find_structure_problems(saga: Saga) -> list[str]:
     keys = [_group_key(group[0]) for group in groups]
     problems = []
     if not saga.steps:
-        problems.append("it has no step")
+        problems.append("at least one step is required")
     if saga.concurrency_max is not None and saga.concurrency_max < 1:
-        problems.append("none of it may run")
+        problems.append(f"concurrency_max must be at least 1, not {saga.concurrency_max}")
     if not (math.isfinite(saga.outage_wait_seconds) and 0 <= saga.outage_wait_seconds <= DURATION_SECONDS_MAX):
-        problems.append("its patience has no limit")
+        problems.append(f"outage_wait_seconds must be 0 to {DURATION_SECONDS_MAX:g}, not {saga.outage_wait_seconds}")
     if len(set(names)) != len(names):
-        problems.append("two steps have one name")
+        problems.append("step names must be unique")
     if order != sorted(order):
-        problems.append("its steps are not in the order compensatable, pivot, retriable")
+        problems.append("steps must be in the order compensatable, pivot, retriable")
     if sum(step.kind is StepKind.PIVOT for step in saga.steps) > 1:
-        problems.append("it has two pivots, but only one step can decide")
+        problems.append("at most one step may be the pivot")
     if len(set(keys)) != len(keys):
-        problems.append("the steps of a group do not stand together")
+        problems.append("the steps of a group must be adjacent")
     if any(len({step.kind for step in group}) > 1 for group in groups):
-        problems.append("a group mixes kinds")
+        problems.append("the steps of a group must have the same kind")
     return problems
 
 
 def _find_step_problems(step: Step) -> list[str]:
     problems = []
     if not step.name or ":" in step.name or "." in step.name:
-        problems.append(f"step name {step.name!r} is empty or holds a colon or dot")
+        problems.append(f"step name {step.name!r} must not be empty or contain a colon or dot")
     if step.kind is StepKind.COMPENSATABLE and step.undo is None:
-        problems.append(f"step {step.name} is compensatable and has no undo")
+        problems.append(f"step {step.name} is compensatable and needs an undo (or NOTHING_TO_UNDO)")
     if step.kind is not StepKind.COMPENSATABLE and step.undo is not None:
-        problems.append(f"step {step.name} is {step.kind} and is never undone, yet has an undo")
+        problems.append(f"step {step.name} is {step.kind} and must not have an undo")
     for retry in (step.retry, step.undo_retry):
         if not 1 <= retry.attempts_max <= ATTEMPTS_MAX:
-            problems.append(f"step {step.name} has no limit of attempts between 1 and {ATTEMPTS_MAX}")
+            problems.append(f"step {step.name}: attempts_max must be 1 to {ATTEMPTS_MAX}, not {retry.attempts_max}")
         delays = (retry.first_delay_seconds, retry.delay_seconds_max)
         if not all(math.isfinite(delay) and 0 <= delay <= DURATION_SECONDS_MAX for delay in delays):
-            problems.append(f"step {step.name} has a delay without limit")
+            problems.append(f"step {step.name}: retry delays must be 0 to {DURATION_SECONDS_MAX:g} seconds")
     if not (math.isfinite(step.timeout_seconds) and 0 < step.timeout_seconds <= DURATION_SECONDS_MAX):
-        problems.append(f"step {step.name} has no time limit")
+        problems.append(f"step {step.name}: timeout_seconds must be above 0 and at most {DURATION_SECONDS_MAX:g}")
     return problems

@@ -1,4 +1,7 @@
-"""The lines of a saga's log: what happened, in the past tense; their names and fields are stored, so they stay."""
+"""The entry types of the saga log, from which a saga's state is rebuilt.
+
+Tags and field names are stored in the database. Changing them makes existing logs unreadable.
+"""
 
 from enum import StrEnum
 from typing import Any
@@ -9,10 +12,13 @@ CANCEL_REQUESTED = "cancel-requested"
 
 
 class FaultKind(StrEnum):
-    """What a failed try leaves: whether it may have had its effect, and whether time alone may heal it.
+    """The classification of a failed attempt: if it may have taken effect, and if waiting may fix it.
 
-    UNAVAILABLE: nothing happened, it may be asked again. NO_RESPONSE: it may have happened, nobody was there to say so,
-    or it is still being worked on. IN_DOUBT: it may have happened, and who was asked fails this transaction.
+    Attributes:
+        UNAVAILABLE: The command had no effect, and can be retried.
+        NO_RESPONSE: The command may have taken effect. The participant is unreachable or still working on it.
+        IN_DOUBT: The command may have taken effect. The participant is reachable but fails for this transaction, so the
+            attempt always counts towards the retry limit.
     """
 
     UNAVAILABLE = "unavailable"
@@ -21,42 +27,52 @@ class FaultKind(StrEnum):
 
 
 class BaseEntry(msgspec.Struct, frozen=True, tag_field="type"):
-    """Base class of saga log entries. Each subclass sets an explicit `tag`, which is stored as the entry's `type`."""
+    """The base class of saga log entries.
+
+    Each subclass sets an explicit `tag`, which is stored as the entry's `type`.
+    """
 
     @property
     def wire_name(self) -> str:
-        """The name under which this entry is stored."""
+        """The stable type name under which this log entry is stored."""
         return str(self.__struct_config__.tag)
 
 
 class Started(BaseEntry, frozen=True, tag="Started"):
-    pass
+    """The first entry of every saga log."""
 
 
 class TakenOver(BaseEntry, frozen=True, tag="TakenOver"):
-    """Another process carries on here: what was done after the line before is not known. Durable before it does.
+    """A saga log entry recording that a process has taken over the saga.
 
-    The name makes this line differ from a rival's in the same place, so that only one of them can write on.
+    The previous owner may have sent commands that the log does not show. This entry is durable before the new owner
+    sends anything. `replica` makes it differ from a competing takeover with the same sequence number, so only one of
+    the two can be written.
     """
 
     replica: str
 
 
 class StepDone(BaseEntry, frozen=True, tag="StepDone"):
+    """A saga log entry recording that a step's action succeeded, with the participant's result."""
+
     step: str
     result: Any = None
 
 
 class StepRejected(BaseEntry, frozen=True, tag="StepRejected"):
+    """A saga log entry recording that the participant rejected a step's action, so it had no effect."""
+
     step: str
     code: str
     message: str
 
 
 class StepFailed(BaseEntry, frozen=True, tag="StepFailed"):
-    """A try of a do that got no answer; it may be tried again.
+    """A saga log entry recording that an attempt of a step's action failed and may be retried.
 
-    `awaits_recovery`: if nobody was there, the saga has time to wait for them, and this does not count as a try.
+    `awaits_recovery` is true while the saga waits out an outage before the pivot (`Saga.outage_wait_seconds`). The
+    attempt then does not count towards the retry limit, unless `kind` is `IN_DOUBT`.
     """
 
     step: str
@@ -67,13 +83,19 @@ class StepFailed(BaseEntry, frozen=True, tag="StepFailed"):
 
 
 class PivotDecided(BaseEntry, frozen=True, tag="PivotDecided"):
-    """From here on the pivot may have been sent. Durable before it is."""
+    """A saga log entry recording the decision to run the pivot step.
+
+    It is durable before the pivot is sent, so a log without it proves that the pivot was never sent.
+    """
 
     step: str
 
 
 class UndoDecided(BaseEntry, frozen=True, tag="UndoDecided"):
-    """From here on nothing is done any more, only undone. Durable before the first undo is sent."""
+    """A saga log entry recording the decision to compensate, with the step and the error that caused it.
+
+    No further action is sent after this entry. It is durable before the first compensation is sent.
+    """
 
     step: str
     code: str
@@ -81,11 +103,15 @@ class UndoDecided(BaseEntry, frozen=True, tag="UndoDecided"):
 
 
 class UndoDone(BaseEntry, frozen=True, tag="UndoDone"):
+    """A saga log entry recording that a step's compensation succeeded."""
+
     step: str
     result: Any = None
 
 
 class UndoFailed(BaseEntry, frozen=True, tag="UndoFailed"):
+    """A saga log entry recording that an attempt of a step's compensation failed and may be retried."""
+
     step: str
     attempt: int
     message: str
@@ -93,29 +119,36 @@ class UndoFailed(BaseEntry, frozen=True, tag="UndoFailed"):
 
 
 class CancelRequested(BaseEntry, frozen=True, tag="CancelRequested"):
-    """Somebody wants the saga to go back; the code says who: its customer, or an operator."""
+    """A saga log entry recording a request to cancel the saga.
+
+    `code` distinguishes a customer's request from an operator's.
+    """
 
     reason: str
     code: str = CANCEL_REQUESTED
 
 
 class Parked(BaseEntry, frozen=True, tag="Parked"):
-    """Nobody goes on by himself: the reason says which step needs an operator."""
+    """A saga log entry recording that the saga has stopped retrying and waits for an operator.
+
+    `reason` names the step that is stuck.
+    """
 
     reason: str
 
 
 class Resumed(BaseEntry, frozen=True, tag="Resumed"):
-    """An operator lets a parked saga try again."""
+    """A saga log entry recording that an operator resumed a parked saga, which resets its retry counts."""
 
     operator: str
     justification: str
 
 
 class Skipped(BaseEntry, frozen=True, tag="Skipped"):
-    """An operator proves that a step of a parked saga was done, or undone if it goes back: it counts as that.
+    """A saga log entry recording that an operator marked a step of a parked saga as finished, with evidence.
 
-    Nothing is sent for it any more, and the saga goes on.
+    The step counts as done, or as compensated if the saga is compensating. That command is not sent again, and the saga
+    continues.
     """
 
     step: str
@@ -125,13 +158,18 @@ class Skipped(BaseEntry, frozen=True, tag="Skipped"):
 
 
 class ForceClosed(BaseEntry, frozen=True, tag="ForceClosed"):
-    """An operator ends a parked saga as it stands: nothing more is done, nothing is undone."""
+    """A saga log entry recording that an operator closed a parked saga without running any further step.
+
+    Nothing is compensated either.
+    """
 
     operator: str
     justification: str
 
 
 class Ended(BaseEntry, frozen=True, tag="Ended"):
+    """A saga log entry recording that the saga finished, with the outcome `completed` or `undone`."""
+
     outcome: str
 
 

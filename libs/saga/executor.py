@@ -1,16 +1,17 @@
-"""The orchestrated saga's executor: it runs steps, records their results and resumes sagas after a crash.
+"""The saga executor, which runs steps, records their results and resumes sagas after a crash.
 
-The pure state machine in `libs.saga.state_machine` decides what to do next from the saga's log; this module does the I/O.
-TCC and two-phase commit run on the same executor.
+The pure state machine in `libs.saga.state_machine` decides from the saga's log what to do next. This module does the
+I/O. Orchestrated sagas, TCC and two-phase commit all run on it.
 
 A saga waits for a durable log write at four points: its start (in the caller's transaction), the decision to run the
 pivot, the decision to compensate or to park, and its end. Step results are written lazily, because a participant
 returns its stored result when a command is repeated. A pivot or last compensation whose effect is in the log's own
-database commits together with its log entries (`libs.saga.local_commit`). Each saga has a single writer: a run stops if
-another run has appended to its log.
+database commits together with its log entries (`libs.saga.local_commit`). The writes of many sagas share one
+transaction (group commit).
 
-The process that starts a saga runs it under its lease. When the process stops or its lease expires, the remaining
-replicas share its sagas.
+Each saga has a single writer. The process that starts a saga runs it under its lease, and the log checks the lease's
+fencing token on every write. When the process stops or its lease expires, the remaining replicas take over its sagas.
+See docs/coordination.md and docs/replicas.md.
 """
 
 import asyncio
@@ -65,17 +66,18 @@ from libs.telemetry import metrics
 from libs.telemetry.logs import get_logger
 from libs.telemetry.tracing import current_traceparent
 
-# Sagas run at once; the rest waits in the log. Bounds memory at about 10 KiB each.
+# The number of sagas that one process runs at once, at about 10 KiB of memory each. The rest wait in the saga log.
 IN_FLIGHT_MAX = 2000
-# How often the log is searched for sagas nobody runs, and how many are taken up at a time. When somebody comes or goes
-# it is searched at once.
+# A sweep searches the saga log, page by page, for unfinished sagas that no live replica runs. It also runs at once when
+# a replica joins or leaves.
 SWEEP_INTERVAL_SECONDS = 2.0
 SWEEP_PAGE_SIZE = 500
-# What falls to another process and is not taken up by it is anybody's then: it may not have room, or the definition.
+# After this time any replica may take over an orphaned saga. The replica that the hash ring assigns it to may lack the
+# capacity or the saga's definition.
 ORPHAN_GRACE_SECONDS = 3 * SWEEP_INTERVAL_SECONDS
 REJOIN_DELAY_SECONDS = 1.0
-# What a step answered is written down together with what follows it, and at the latest after twice this long: a saga
-# that takes less than this writes its log for the pivot and at its end only.
+# Step results are written with the next durable entry, or after at most twice this interval. A saga that finishes
+# within one interval writes its log only at the pivot and at its end.
 FLUSH_INTERVAL_SECONDS = 0.5
 LOG_BATCH_SIZE_MAX = 256
 
@@ -84,12 +86,19 @@ log = get_logger(__name__)
 
 @dataclass(slots=True)
 class _SagaRun:
-    """A saga being run: its state, and the lines that are not durable yet.
+    """The in-memory state of one running saga, including the log entries that are not durable yet.
 
-    `runner` is the token under which it is: when this process has another one, or none, the run is not to go on.
-    `taken_up`: somebody else may have run it before. `began` is by the monotonic clock. `seq` is the last
-    line's. `stale`: the log is not this run's to write any more. `closing` is to be done in one commit with its lines,
-    `closed` says that it was; `local_commit_tried`: that was tried.
+    Attributes:
+        owner_token: The fencing token at the start of the run. The run must stop if the process's token changes.
+        is_takeover: True if another run of this saga may have sent commands before.
+        started_at: The start of this run, on the monotonic clock.
+        seq: The sequence number of the last entry, durable or not.
+        unsaved: The entries that are not durable yet.
+        queued: True while a background flush waits in the writer's queue.
+        stale: True once this run must not write to the log any more.
+        local_commit: A command to commit in one transaction with its log entries.
+        locally_committed: True from the success of `local_commit` until its entries are applied to `state`.
+        local_commit_tried: True once a local commit was attempted. Each run attempts at most one.
     """
 
     instance: SagaInstance
@@ -108,26 +117,35 @@ class _SagaRun:
     local_commit_tried: bool = False
 
 
-# What is written while the saga waits for it; "entries" is every batch of lines, whatever is in it.
+# The log writes that have failpoints. "entries" matches every batch, regardless of its entry types.
 DURABLE_WRITES = ("entries", "TakenOver", "PivotDecided", "UndoDecided", "Parked", "Ended")
 
-# Why a write was refused: the process noticed by itself, or the log did.
+# The reasons for a fenced write: the process noticed that its lease had expired, or the log rejected the write.
 LEASE_EXPIRED, TAKEN_OVER = "lease-expired", "taken-over"
 
 SagaStopHook = Callable[[SagaInstance, SagaState], None]
 
 
 def saga_failpoints(saga: Saga) -> tuple[str, ...]:
-    """Every place where a run of this saga can be killed: around each call and each durable write."""
+    """Return the failpoint names of a saga: before and after each participant call and each durable write."""
     writes = tuple(f"saga.{when}-write:{write}" for write in DURABLE_WRITES for when in ("before", "after"))
     return (*call_failpoints(saga), *writes)
 
 
 class SagaExecutor:
-    """Runs sagas of one log; `run` until cancelled, in as many processes as you like.
+    """The executor that runs sagas to completion and takes over those of failed replicas.
 
-    `sagas` holds every definition, older versions too while sagas of them may be unfinished; `on_stop` hears of each
-    saga that ended or was parked, when that is durable.
+    Run `run` as a background task. Any number of processes may share one saga log.
+
+    Args:
+        sagas: Every saga definition, including older versions that may still have unfinished instances.
+        participants: The participants, by the name that commands use.
+        saga_log: The durable store of sagas and their entries.
+        membership: Provides this process's lease and fencing token, and the list of live replicas.
+        clock: The source of time and delays.
+        in_flight_max: The maximum number of sagas that this process runs at once.
+        on_stop: Called when a saga has ended or is parked, after that entry is durable.
+        committer: Commits a step together with its log entries, if both are in the same database.
     """
 
     def __init__(
@@ -166,7 +184,7 @@ class SagaExecutor:
         self._ending_count = 0
         self._group: asyncio.TaskGroup | None = None
         self._unknown_definitions: set[tuple[str, int]] = set()
-        # Sagas that fall to others and that nobody runs, and since when; found by one sweep and the next.
+        # When each orphaned saga that is left to another replica was first seen. Each sweep rebuilds this.
         self._orphaned_since: dict[str, float] = {}
         self._sweep_lock = asyncio.Lock()
         self._writer: Batcher[_SagaRun, None] = Batcher(
@@ -178,7 +196,11 @@ class SagaExecutor:
         )
 
     def start(self, instances: Sequence[SagaInstance]) -> None:
-        """Runs sagas whose start is durable; those there is no room for are found by a sweep, here or elsewhere."""
+        """Start running new sagas after the transaction that created them has committed.
+
+        A saga is skipped if this process is at capacity or no longer holds the saga's fencing token. A later sweep,
+        here or on another replica, starts it.
+        """
         token = self._membership.token
         for instance in instances:
             if instance.owner_token == token:
@@ -186,12 +208,12 @@ class SagaExecutor:
 
     @property
     def saga_ids(self) -> Collection[str]:
-        """Those that this process runs."""
+        """The ids of the sagas that this process is running."""
         return self._runs.keys()
 
     @property
     def cancellable_saga_ids(self) -> Collection[str]:
-        """Those of them that nobody has cancelled, and that could still go back."""
+        """The ids of this process's sagas that are before their pivot and neither compensating nor cancelled."""
         return [
             saga_id
             for saga_id, run in self._runs.items()
@@ -199,35 +221,40 @@ class SagaExecutor:
         ]
 
     def request_cancel(self, saga_id: str, reason: str, code: str = CANCEL_REQUESTED) -> None:
-        """Tells a running saga that it is not wanted any more; it goes back unless the pivot may be done.
+        """Request the cancellation of a saga that this process is running.
 
-        Once is enough.
+        The saga compensates unless its pivot may have been applied. The request is ignored if the saga does not run
+        here, has ended or is already cancelled.
         """
         run = self._runs.get(saga_id)
         if run is not None and run.state.outcome is None and run.state.cancel is None:
             self._append(run, CancelRequested(reason, code))
 
     async def resume(self, saga_id: str) -> None:
-        """Carries on with a saga that an operator resumed, without waiting for the sweep, if this process may."""
+        """Take over a saga that an operator has resumed, without waiting for the next sweep.
+
+        Does nothing if this process has no lease or no free capacity.
+        """
         if self._group is not None:
             await self._take_over([saga_id])
 
     async def run(self) -> None:
+        """Join the cluster and run sagas until cancelled, joining again whenever the lease is lost."""
         while True:
             try:
                 await self._membership.join()
                 await self._run_as_member()
             except* (UnavailableError, InDoubtError) as errors:
-                log.warning("sagas wait", extra={"error": str(errors.exceptions[0])})
+                log.warning("saga executor paused; rejoining the cluster", extra={"error": str(errors.exceptions[0])})
             await self._clock.sleep(REJOIN_DELAY_SECONDS)
 
     async def drain(self) -> None:
-        """Writes down what is noted, and leaves the rest to the others: it is durable enough to be carried on."""
+        """Flush the queued saga log writes and release the lease, so that other replicas take over the sagas."""
         await self._writer.drain()
         await self._membership.leave()
 
     async def _run_as_member(self) -> None:
-        """Runs sagas for as long as the lease is held; then raises Unavailable."""
+        """Run sagas while this process holds its lease, and raise `UnavailableError` when the lease is lost."""
         try:
             async with asyncio.TaskGroup() as group:
                 self._group = group
@@ -238,7 +265,7 @@ class SagaExecutor:
                 try:
                     await self._membership.keep_alive()
                 finally:
-                    # What is committed while the others are stopped is left to who finds it.
+                    # Start no new run while the tasks are being cancelled. A sweep finds sagas created meanwhile.
                     self._group = None
         finally:
             self._runs.clear()
@@ -249,14 +276,14 @@ class SagaExecutor:
             await self._clock.sleep(SWEEP_INTERVAL_SECONDS)
 
     async def _sweep_on_membership_change(self) -> None:
-        """Whoever has gone left something."""
+        """Sweep whenever the set of replicas changes, because a replica that left may have unfinished sagas."""
         while True:
             await self._membership.changed.wait()
             self._membership.changed.clear()
             await self._sweep()
 
     async def _flush_periodically(self) -> None:
-        """Keeps the log fresh for its readers while steps take their time."""
+        """Write buffered saga log entries in the background, so that timelines show the progress of slow sagas."""
         while True:
             await self._clock.sleep(FLUSH_INTERVAL_SECONDS)
             cutoff = self._clock.monotonic() - FLUSH_INTERVAL_SECONDS
@@ -265,7 +292,7 @@ class SagaExecutor:
                     self._queue_flush(run)
 
     async def _sweep(self) -> None:
-        """Takes up unfinished sagas that nobody runs: left by a lost process, or for lack of room."""
+        """Take over unfinished sagas that no replica runs, because their owner failed or had no capacity."""
         async with self._sweep_lock:
             orphaned_since, self._orphaned_since = self._orphaned_since, {}
             after: str | None = ""
@@ -273,11 +300,15 @@ class SagaExecutor:
                 while after is not None and len(self._runs) < self._in_flight_max:
                     after = await self._sweep_page(after, orphaned_since)
             except (UnavailableError, InDoubtError) as error:
-                log.warning("sagas that nobody runs are not looked for", extra={"error": error.message})
+                log.warning("sweep for orphaned sagas failed", extra={"error": error.message})
 
     async def _sweep_page(self, after: str, orphaned_since: Mapping[str, float]) -> str | None:
-        """Takes up to a page of them after this id; the id to go on from, None when there are no more."""
-        # Before it is asked who runs what: who joins meanwhile is not known here, whatever is known afterwards.
+        """Take over the eligible sagas in one page of unfinished sagas, and return the next page's cursor.
+
+        Returns None after the last page.
+        """
+        # Read before the query. A replica that joins during the query is missing from the excluded owners, and must
+        # count as new even if the membership is updated meanwhile.
         highest_token = self._membership.highest_token
         owners = await self._log.list_unfinished(after, SWEEP_PAGE_SIZE, self._membership.peer_tokens)
         token = self._membership.token
@@ -291,9 +322,10 @@ class SagaExecutor:
         return max(owners) if len(owners) == SWEEP_PAGE_SIZE else None
 
     def _should_take_over(self, saga_id: str, orphaned_since: Mapping[str, float], *, has_just_joined: bool) -> bool:
-        """Whether this process is the one to take up what nobody runs, or the others have had their time.
+        """Return whether an orphaned saga is assigned to this process, or its grace period has passed.
 
-        Who has just joined runs it, as long as nothing else is known of him.
+        `has_just_joined` means that the saga's owner joined after this process last read the membership. That owner is
+        presumed alive, so the grace period applies.
         """
         if self._membership.is_owner(saga_id) and not has_just_joined:
             return True
@@ -305,7 +337,7 @@ class SagaExecutor:
         idle = [saga_id for saga_id in saga_ids if saga_id not in self._runs]
         stored_sagas = await self._log.load(idle) if idle else {}
         for stored in stored_sagas.values():
-            # It may have come to rest since: then this is old, which the log tells who tries to take it over.
+            # The saga may be parked or ended after this load. The takeover's write then conflicts, and the run stops.
             if stored.status not in {PARKED, ENDED}:
                 self._start_run(stored.instance, stored.records, is_takeover=True)
 
@@ -324,15 +356,24 @@ class SagaExecutor:
         self._group.create_task(self._drive(run, records))
 
     def _find_definition(self, instance: SagaInstance) -> Saga | None:
-        """The definition the saga began with; without it the saga waits for a process that has it."""
+        """Return the definition that a saga instance started with, or None if this process does not have it.
+
+        The saga then waits for a replica that has the definition.
+        """
         key = (instance.saga, instance.version)
         if key not in self._sagas and key not in self._unknown_definitions:
             self._unknown_definitions.add(key)
-            log.error("sagas of an unknown definition wait", extra={"saga": instance.saga, "version": instance.version})
+            log.error(
+                "saga definition is unknown; leaving its sagas to other replicas",
+                extra={"saga": instance.saga, "version": instance.version},
+            )
         return self._sagas.get(key)
 
     async def _drive(self, run: _SagaRun, records: Sequence[LogRecord]) -> None:
-        """Takes one saga to its rest. What goes wrong is this saga's alone: the next sweep starts from its log."""
+        """Run one saga until it ends or is parked.
+
+        An error stops only this saga. The next sweep recovers it from its log.
+        """
         set_request_context(BACKGROUND_CONTEXT)
         extra = {"saga_id": run.instance.saga_id, "saga": run.saga.name}
         try:
@@ -346,28 +387,35 @@ class SagaExecutor:
             raise
         except DockyardError as error:
             run.stale = True
-            log.warning("saga left to the next sweep", extra={**extra, "error": error.message})
-        except Exception:  # the outermost loop of one saga: its neighbours go on
+            log.warning("saga run stopped; the next sweep recovers it", extra={**extra, "error": error.message})
+        except Exception:  # The outermost loop of one saga: a bug here must not stop the other sagas.
             run.stale = True
-            log.exception("saga failed", extra=extra)
+            log.exception("saga run failed unexpectedly; the next sweep recovers it", extra=extra)
         finally:
             self._runs.pop(run.instance.saga_id, None)
             metrics.SAGAS_RUNNING.set(len(self._runs))
 
     def _concurrency_slot(self, run: _SagaRun) -> AbstractAsyncContextManager[None]:
-        """Waits for room for one more of its kind; one that has begun may keep others waiting, and goes on at once."""
+        """Return a context manager that enforces the concurrency limit of the saga's definition.
+
+        A recovered saga that has already attempted a step bypasses the limit, because it may hold locks that the
+        running sagas wait for.
+        """
         semaphore = self._semaphores.get(run.saga.name)
         return nullcontext() if semaphore is None or run.state.steps else semaphore
 
     async def _begin_or_recover(self, run: _SagaRun, records: Sequence[LogRecord]) -> None:
-        """Begins a new saga, or carries on from its log: then whoever wrote it must not write any more."""
+        """Start a new saga's log, or rebuild the saga's state from its existing log.
+
+        A takeover is then recorded durably, which fences off the previous owner.
+        """
         if records:
             run.state = fold(record.entry for record in records)
             run.seq = records[-1].seq
         else:
             self._append(run, Started())
         if run.is_takeover:
-            log.info("saga taken up", extra={"saga_id": run.instance.saga_id, "entries": len(records)})
+            log.info("saga taken over", extra={"saga_id": run.instance.saga_id, "entries": len(records)})
             await self._append_durably(run, TakenOver(self._name))
 
     async def _perform(self, run: _SagaRun, actions: Sequence[SagaAction]) -> None:
@@ -386,9 +434,10 @@ class SagaExecutor:
     def _plan_local_commit(
         self, run: _SagaRun, actions: Sequence[SagaAction]
     ) -> tuple[Step, Operation, list[AnyEntry]] | None:
-        """The step that can be done, or undone, in one commit with all that the log says of it, and these lines.
+        """Return the step, operation and log entries that can commit in one local transaction, or None.
 
-        That is the pivot with its decision, or the last undo. Nothing if that was tried already.
+        Only the pivot (with its decision) and the last compensation qualify, and only if their effect is in the saga
+        log's database. A run attempts at most one local commit.
         """
         if self._committer is None or run.local_commit_tried or len(actions) > 1:
             return None
@@ -414,24 +463,27 @@ class SagaExecutor:
             return False
         try:
             return self._build_command(run, step, operation).participant == self._committer.participant
-        except Exception:  # noqa: BLE001  (the attempt builds the command again, and reports the error)
+        except Exception:  # noqa: BLE001  # The attempt builds the command again and reports the error.
             return False
 
     def _build_command(self, run: _SagaRun, step: Step, operation: Operation) -> Command:
         make_command = step.do if operation is Operation.DO else step.compensation
-        assert make_command is not None, f"{step.name} has no undo to send"
+        assert make_command is not None, f"step {step.name} has no compensation"
         return make_command(run.instance.input, run.state.results)
 
     async def _commit_locally(
         self, run: _SagaRun, step: Step, operation: Operation, entries: Sequence[AnyEntry]
     ) -> None:
-        """Has the effect and writes these lines at once, or leaves it to be done step by step."""
+        """Apply a step and write its log entries in one transaction.
+
+        If the step is not committed, the saga's state is unchanged and the step runs as an ordinary command.
+        """
         state_before, last_seq = run.state, run.seq
         now = self._clock.now()
         records = [LogRecord(seq, now, entry) for seq, entry in enumerate(entries, start=last_seq + 1)]
         context = self._invoker.build_context(run.instance, state_before, step, operation, 1)
         log_append = LogAppend(run.instance.saga_id, records, run.owner_token)
-        run.local_commit_tried = True  # whatever comes of it, this was the try
+        run.local_commit_tried = True  # Set first: there is no second local attempt, whatever the outcome.
         failpoint_names = [
             f"write:{entry.wire_name}" for entry in entries if not isinstance(entry, StepDone | UndoDone)
         ]
@@ -450,7 +502,8 @@ class SagaExecutor:
             failpoint(f"saga.after-{failpoint_name}")
         for entry in entries:
             run.trace.record(entry)
-        # What was noted meanwhile has the numbers of these lines: it follows them, if it still can.
+        # Entries appended during the commit reused the sequence numbers of the committed entries. Append them again
+        # with new numbers, unless the saga has ended.
         concurrent_entries = [record.entry for record in run.unsaved if record.seq > last_seq]
         run.state, run.seq, run.unsaved, run.locally_committed = (
             reduce(apply, entries, state_before),
@@ -465,7 +518,7 @@ class SagaExecutor:
             self._append(run, entry)
 
     async def _append_durably(self, run: _SagaRun, entry: AnyEntry) -> None:
-        """Notes the line and returns when it is durable, and all lines before it."""
+        """Append an entry to the saga's log, and wait until it and all earlier entries are durable."""
         entry_type = entry.wire_name
         self._append(run, entry)
         failpoint(f"saga.before-write:{entry_type}")
@@ -478,7 +531,10 @@ class SagaExecutor:
             self._report_stop(run)
 
     async def _write_final_entry(self, run: _SagaRun) -> None:
-        """Nobody waits for the end of a saga: it goes along with the lines of those that are still under way."""
+        """Write a saga's last entry lazily, in the next batch that another running saga causes.
+
+        No client waits for this entry. If all running sagas are ending, it is written at once.
+        """
         self._ending_count += 1
         try:
             await self._writer.submit(run, lazy=self._ending_count < len(self._runs))
@@ -498,9 +554,10 @@ class SagaExecutor:
         self._on_stop(run.instance, state)
 
     async def _attempt(self, run: _SagaRun, action: SagaAction) -> None:
-        """Notes what came of it at once: who reads the log sees whom a group waits for.
+        """Make one attempt of an action or compensation after its backoff delay, and append the outcome.
 
-        That a participant is still away is no news.
+        The outcome is appended at once, so the log shows which steps of a parallel group are still pending. A failure
+        that does not change the state is dropped, so the log does not grow during an outage.
         """
         assert isinstance(action, DoAction | UndoAction)
         if run.state.step_state(action.step).unreachable:
@@ -520,7 +577,10 @@ class SagaExecutor:
         self._append(run, entry)
 
     def _should_wait_for_outage(self, run: _SagaRun, step: str) -> bool:
-        """Whether this was the last try of a step before the pivot, and there is time to wait for who is away."""
+        """Return whether a saga should keep waiting for an unreachable participant instead of compensating.
+
+        This applies to a step's last attempt before the pivot, within the saga's `outage_wait_seconds`.
+        """
         is_last = run.state.step_state(step).unreachable_attempts + 1 >= run.saga.step(step).retry.attempts_max
         is_within_outage_wait = self._clock.monotonic() < run.started_at + run.saga.outage_wait_seconds
         return is_last and run.state.phase is SagaPhase.RUNNING and is_within_outage_wait
@@ -532,17 +592,23 @@ class SagaExecutor:
         run.unsaved.append(LogRecord(run.seq, self._clock.now(), entry))
 
     def _queue_flush(self, run: _SagaRun) -> None:
-        """Queues the run once: whatever it noted by the time its batch goes is written together."""
+        """Queue a background write of a saga's buffered log entries, unless one is already queued.
+
+        The write includes every entry that is appended before its batch starts.
+        """
         if run.queued or run.stale:
             return
         run.queued = True
         try:
             self._writer.offer(run)
         except (OverloadedError, UnavailableError):
-            run.queued = False  # the next durable write takes these lines along
+            run.queued = False  # The next durable write includes these entries.
 
     async def _write(self, runs: Sequence[_SagaRun]) -> Sequence[DockyardError | None]:
-        """All lines are written here: none of a saga's are under way beside another one."""
+        """Write the buffered log entries and local commits of a batch of sagas, and return an error or None each.
+
+        Every log write of the executor goes through here, so two writes of one saga never overlap.
+        """
         appends, commits = {}, {}
         for run in runs:
             run.queued = False
@@ -556,12 +622,12 @@ class SagaExecutor:
                 appends[saga_id] = LogAppend(saga_id, tuple(run.unsaved), run.owner_token)
         failpoint("saga.before-write:entries")
         failure, committed_ids = await self._try_local_commits(list(commits.values()), list(appends.values()))
-        # What the one transaction did not keep has another one, without those who may have been the reason.
+        # If the local commits did not write the plain appends, write those in a separate transaction.
         conflicts = await self._log.write(list(appends.values())) if appends and committed_ids is None else ()
         failpoint("saga.after-write:entries")
         for run in runs:
             if run.instance.saga_id in commits:
-                # That was the try: who was queued again meanwhile must not have another one.
+                # Clear it here, so that a flush that was queued meanwhile does not repeat the local commit.
                 run.local_commit = None
                 run.locally_committed = committed_ids is not None and run.instance.saga_id in committed_ids
         return [
@@ -572,7 +638,7 @@ class SagaExecutor:
         ]
 
     def _is_fenced_off(self, run: _SagaRun) -> bool:
-        """Whether the lease under which it runs is over: others may have taken it up."""
+        """Return whether the lease of a saga run has expired, so that another replica may own the saga now."""
         if run.owner_token == self._membership.token:
             return False
         if run.unsaved:
@@ -582,17 +648,22 @@ class SagaExecutor:
     async def _try_local_commits(
         self, commits: Sequence[LocalCommit], appends: Sequence[LogAppend]
     ) -> tuple[DockyardError | None, Collection[str] | None]:
-        """What went wrong, or which sagas were closed; None if nothing was kept."""
+        """Attempt a batch of local commits, and return the error and the ids of the committed sagas.
+
+        The error is None unless the database was unavailable or the commit is in doubt. The ids are None if no
+        transaction is known to have committed.
+        """
         if not commits:
             return None, None
-        assert self._committer is not None, "nobody closes"
+        assert self._committer is not None, "a local commit requires a committer"
         try:
             return None, await self._committer.commit(commits, appends)
         except (UnavailableError, InDoubtError) as error:
             return error, None
-        except Exception:  # a bug: step by step the tries are bounded, and somebody hears of it
+        except Exception:  # A bug. Fall back to ordinary commands, whose retries are bounded and reported.
             log.exception(
-                "sagas could not be closed", extra={"sagas": [commit.log_append.saga_id for commit in commits]}
+                "local commit failed; running the saga steps separately",
+                extra={"sagas": [commit.log_append.saga_id for commit in commits]},
             )
             return None, None
 
@@ -605,9 +676,7 @@ class SagaExecutor:
         if log_append is not None:
             metrics.SAGA_WRITES_FENCED.labels(TAKEN_OVER).inc()
         run.stale = run.stale or log_append is not None
-        return (
-            ConflictError("another process writes this saga's log", code="saga-ownership-lost") if run.stale else None
-        )
+        return ConflictError("this process no longer owns the saga", code="saga-ownership-lost") if run.stale else None
 
 
 def _with_earlier_records(local_commit: LocalCommit, unsaved: Sequence[LogRecord]) -> LocalCommit:
@@ -617,5 +686,8 @@ def _with_earlier_records(local_commit: LocalCommit, unsaved: Sequence[LogRecord
 
 
 def _jitter_factor(saga_id: str) -> float:
-    """Half to all of a delay, the same for a saga each time: those that wait for one participant come back apart."""
+    """Return a factor from 0.5 to 1 for a saga's retry delay, derived from the saga's id.
+
+    This spreads out the retries of sagas that wait for the same participant.
+    """
     return 0.5 + zlib.crc32(saga_id.encode()) / 2**33

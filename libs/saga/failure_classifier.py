@@ -1,36 +1,39 @@
-"""Tells a participant that is away from one that fails this transaction alone.
+"""Classification of failed saga calls: a participant outage, or a failure specific to one transaction.
 
-Silence tells nothing by itself: others may have been answered meanwhile. So a try without an answer is held against its
-transaction only when the same step of another one was answered since it began.
+A missing response alone does not distinguish the two. It therefore counts as a failure of the transaction only if the
+same step of another transaction got a response after the attempt began.
 """
 
 from libs.kernel.errors import DockyardError, RejectedError, UnavailableError
 from libs.saga.entries import FaultKind
 
-# What an error is called when no word of the participant's own came back.
+# The error codes that mean that no response came from the participant itself.
 NO_RESPONSE_CODES = frozenset(
     {"timeout", "grpc-deadline-exceeded", "grpc-unavailable", "grpc-cancelled", "stream-lost"}
 )
 
 
 class FailureClassifier:
-    """When each call was last answered, by anybody and for whichever transaction."""
+    """A classifier that distinguishes a participant outage from a failure of a single transaction.
+
+    It tracks when each call, such as `charge.do`, last got a response for any transaction.
+    """
 
     def __init__(self) -> None:
         self._last_response_at: dict[str, float] = {}
 
     def record_response(self, call: str, now: float) -> None:
-        """`now` is of a clock that never goes back."""
+        """Record that a participant responded to a call at `now`, in seconds on the monotonic clock."""
         self._last_response_at[call] = now
 
     def classify(self, call: str, error: DockyardError, started_at: float) -> FaultKind:
-        """What a try of this call leaves that began then and ended in this error."""
+        """Return the fault kind of a failed attempt of a call that began at `started_at` (monotonic seconds)."""
         if isinstance(error, UnavailableError):
             return FaultKind.UNAVAILABLE
         if error.code in NO_RESPONSE_CODES:
             responded_to_others = self._last_response_at.get(call, started_at) > started_at
             return FaultKind.IN_DOUBT if responded_to_others else FaultKind.NO_RESPONSE
-        # Whoever says when to come back is still at it, or waits for somebody else.
+        # A retry-after hint means that the participant is still working or is waiting for a dependency.
         return (
             FaultKind.NO_RESPONSE
             if error.retry_after_seconds and not isinstance(error, RejectedError)

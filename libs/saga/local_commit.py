@@ -1,8 +1,8 @@
-"""A step and the lines that tell of it in one transaction, where the effect is in the log's own database.
+"""Atomic commit of a saga step with its log entries, for steps that write to the saga log's database.
 
-What cannot be undone is decided, done and written down one after the other, for a crash in between must not undo it. In
-one commit there is no between: the log says all three, or none of them. The last undo of a saga that goes back is
-written down together with its end in the same way.
+A pivot normally needs three commits (the decision, the effect and the result), so that recovery never compensates a
+saga whose pivot was applied. In a single transaction a crash leaves all three or none. A saga's last compensation
+commits together with the saga's end in the same way.
 """
 
 from collections.abc import Collection, Sequence
@@ -16,9 +16,9 @@ from libs.saga.step_invoker import CommandContext
 
 
 class LocalCommit(msgspec.Struct, frozen=True):
-    """The command of a step, and the end of its saga's log as it is if that is done.
+    """A step's command, and the saga log entries to write in the same transaction if the command succeeds.
 
-    Many are done together, each in the trace of its own saga.
+    Local commits run in batches, so each carries the `traceparent` of its own saga.
     """
 
     command: Command
@@ -28,15 +28,27 @@ class LocalCommit(msgspec.Struct, frozen=True):
 
 
 class LocalCommitter(Protocol):
+    """The interface that executes saga steps in the same database transaction as their log entries."""
+
     @property
     def participant(self) -> str:
-        """Whose commands it has."""
+        """The name of the participant whose commands can be committed together with the saga log."""
         ...
 
     async def commit(self, commits: Sequence[LocalCommit], appends: Sequence[LogAppend]) -> Collection[str] | None:
-        """The sagas for which both was done, in one transaction. For the others nothing was: they go step by step.
+        """Execute commands and write their saga log entries in one database transaction.
 
-        The `tails` of other sagas are written in the same transaction. None if there was none: nothing was kept, of
-        them either. Raises Unavailable, or InDoubt when the commit was lost.
+        Args:
+            commits: The commands, each with the entries to write if it succeeds.
+            appends: Entries of other sagas, which are written in the same transaction.
+
+        Returns:
+            The ids of the sagas whose command and entries were committed. Nothing was committed for the other
+                `commits`, and the executor runs them as ordinary commands. None if no transaction committed, so
+                `appends` were not written either.
+
+        Raises:
+            UnavailableError: If the database is unavailable. Nothing was committed.
+            InDoubtError: If the outcome of the commit is unknown.
         """
         ...

@@ -1,4 +1,7 @@
-"""Where sagas are remembered."""
+"""The saga log interface: durable, append-only storage of sagas, with fencing against stale writers.
+
+See docs/coordination.md and docs/replicas.md.
+"""
 
 from collections.abc import Collection, Mapping, Sequence
 from datetime import datetime
@@ -14,16 +17,23 @@ RUNNING = "running"
 COMPENSATING = "compensating"
 PARKED = "parked"
 ENDED = "ended"
-# Not a status: an operator let it go on, and whether it goes on or back the whole log says.
+# A marker that is never stored. A resumed saga is running or compensating, depending on its earlier entries.
 RESUMED = "resumed"
 
 
 class SagaInstance(msgspec.Struct, frozen=True):
-    """A saga to run: its definition's name and version, what it is about, and the trace it belongs to.
+    """One execution of a saga definition, with its input, its trace context and its owner.
 
-    `runner` is the fencing token of the process that may write its log (`libs.cluster`); with 0, any
-    process may take it over. `trace_context` adds the request's tracestate and baggage; the log stores only
-    `traceparent`.
+    Attributes:
+        saga_id: The unique id of the instance.
+        saga: The name of the definition.
+        version: The version of the definition.
+        input: The value that the steps build their commands from.
+        traceparent: The W3C trace context of the request that started the saga.
+        started_at: When the saga was created.
+        trace_context: The request's full context, with tracestate and baggage. It is not stored.
+        owner_token: The fencing token of the process that may write the saga's log (`libs.cluster`). With 0, any
+            process may take the saga over.
     """
 
     saga_id: str
@@ -37,7 +47,7 @@ class SagaInstance(msgspec.Struct, frozen=True):
 
 
 class LogRecord(msgspec.Struct, frozen=True):
-    """A log entry with its place in the log and its time."""
+    """A saga log entry with its sequence number and timestamp."""
 
     seq: int
     at: datetime
@@ -45,7 +55,7 @@ class LogRecord(msgspec.Struct, frozen=True):
 
 
 class StoredSaga(msgspec.Struct, frozen=True):
-    """An instance with its whole log, oldest line first."""
+    """A saga instance as loaded from storage, with its status and its whole log, oldest entry first."""
 
     instance: SagaInstance
     status: str
@@ -53,10 +63,10 @@ class StoredSaga(msgspec.Struct, frozen=True):
 
 
 class LogAppend(msgspec.Struct, frozen=True):
-    """Lines to add to one saga's log.
+    """A list of records to append to one saga's log, with the writer's fencing token.
 
-    They are refused unless the `runner` may write there. TakenOver among them makes it so. Without a runner they are an
-    operator's, and the saga is nobody's afterwards.
+    The log rejects the append unless `owner_token` owns the saga. A `TakenOver` entry transfers the ownership to that
+    token. Admin actions use token 0, which skips the check and leaves the saga without an owner.
     """
 
     saga_id: str
@@ -65,13 +75,15 @@ class LogAppend(msgspec.Struct, frozen=True):
 
     @property
     def is_takeover(self) -> bool:
+        """True if the records include a `TakenOver` entry, which transfers the ownership of the saga."""
         return any(isinstance(record.entry, TakenOver) for record in self.records)
 
 
 def status_after(records: Sequence[LogRecord]) -> tuple[str, str, str] | None:
-    """The status these lines lead to, with outcome and parked reason; None when they do not change it.
+    """Return a saga's (status, outcome, parked reason) after the given records, or None if unchanged.
 
-    RESUMED stands for compensating in a log that holds UndoDecided, and for running in any other.
+    The caller must resolve the status `RESUMED`: it means compensating if the whole log contains `UndoDecided`, and
+    running otherwise.
     """
     for record in reversed(records):
         match record.entry:
@@ -89,7 +101,10 @@ def status_after(records: Sequence[LogRecord]) -> tuple[str, str, str] | None:
 
 
 class LogConflictError(Exception):
-    """Another coordinator runs these sagas now, or has written other lines in the same places."""
+    """Error raised when a saga log write loses to another writer.
+
+    Another process owns the sagas in `saga_ids`, or has written different entries with the same sequence numbers.
+    """
 
     def __init__(self, saga_ids: Collection[str]) -> None:
         super().__init__(*saga_ids)
@@ -97,23 +112,30 @@ class LogConflictError(Exception):
 
 
 class SagaLog(Protocol):
-    """The promise: what `write` took survives, and of two writers of one saga one finds out."""
+    """The interface of the durable, append-only log that sagas are recovered from.
+
+    A successful write survives a crash. If two processes write to the same saga, one of them gets a conflict.
+    """
 
     async def write(self, appends: Sequence[LogAppend]) -> Collection[str]:
-        """Adds the lines of many sagas in one transaction.
+        """Append records to the logs of many sagas in one transaction, and return the ids that conflicted.
 
-        Writing the same lines again changes nothing. A saga that another process runs by now, or that has another line
-        in the place of one of these, keeps its log as it is, and is in the answer: somebody else went on with it.
+        Writing the same records again changes nothing. A saga conflicts if another process owns it, or if its log has a
+        different entry with one of the sequence numbers. Its log is then unchanged, and the other sagas are still
+        written.
         """
         ...
 
     async def list_unfinished(self, after: str, limit: int, excluded_owners: Collection[int] = ()) -> Mapping[str, int]:
-        """The ids, in order, of sagas that are neither ended nor parked, after this id, and who runs each.
+        """Return one page of the sagas that are neither ended nor parked, as owner tokens by saga id.
 
-        Without those that any of the `others` runs.
+        The page is in id order and starts after the id `after`. Sagas owned by `excluded_owners` are omitted.
         """
         ...
 
     async def load(self, saga_ids: Sequence[str]) -> Mapping[str, StoredSaga]:
-        """The sagas that exist among these, without those that this process cannot read: a newer one wrote them."""
+        """Load sagas with their whole logs, keyed by saga id.
+
+        Unknown ids are omitted, and so are sagas that this process cannot decode, such as those of a newer release.
+        """
         ...

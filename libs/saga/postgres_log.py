@@ -1,4 +1,7 @@
-"""The saga log as two tables of the coordinating service's own database."""
+"""The PostgreSQL saga log: the tables `sagas` and `saga_log` in the coordinating service's database.
+
+Fencing tokens and unique sequence numbers ensure a single writer for each saga. See docs/replicas.md.
+"""
 
 from collections.abc import Collection, Mapping, Sequence
 from typing import Any
@@ -29,7 +32,8 @@ SAGA_DDL = (
         saga_id text COLLATE "C" PRIMARY KEY,
         saga text COLLATE "C" NOT NULL,
         version int NOT NULL,
-        status text COLLATE "C" NOT NULL DEFAULT 'running' CHECK (status IN ('running', 'compensating', 'parked', 'ended')),
+        status text COLLATE "C" NOT NULL DEFAULT 'running'
+            CHECK (status IN ('running', 'compensating', 'parked', 'ended')),
         input jsonb NOT NULL,
         traceparent text COLLATE "C" NOT NULL,
         started_at timestamptz NOT NULL,
@@ -52,12 +56,12 @@ SAGA_DDL = (
     """,
 )
 
-# New sagas, in the transaction that decided on them; one that exists stays as it is.
+# Inserts new sagas in the transaction that starts them. An existing saga is left unchanged.
 INSERT_SAGAS = text(
     """
     INSERT INTO sagas (saga_id, saga, version, input, traceparent, started_at, updated_at, owner_token)
     SELECT saga_id, saga, version, input::jsonb, traceparent, started_at, started_at, owner_token
-      FROM unnest(:saga_ids, :sagas, :versions, :inputs, :traceparents, :started_at, :runners)
+      FROM unnest(:saga_ids, :sagas, :versions, :inputs, :traceparents, :started_at, :owner_tokens)
            AS new (saga_id, saga, version, input, traceparent, started_at, owner_token)
     ON CONFLICT (saga_id) DO NOTHING
     """
@@ -65,10 +69,10 @@ INSERT_SAGAS = text(
     *text_arrays("saga_ids", "sagas", "inputs", "traceparents"),
     *integer_arrays("versions"),
     *timestamp_arrays("started_at"),
-    *bigint_arrays("runners"),
+    *bigint_arrays("owner_tokens"),
 )
 
-# Lines of many logs; a line that is there already stays as it is, and is missing from the count.
+# Appends entries to many logs. An existing entry is left unchanged and is missing from the row count.
 INSERT_RECORDS = text(
     """
     INSERT INTO saga_log (saga_id, seq, at, entry)
@@ -82,54 +86,55 @@ INSERT_RECORDS = text(
     *timestamp_arrays("times"),
 )
 
-# The fence: returns the sagas that their writer no longer runs. A concurrent takeover adds a line with the same number
-# as the writer's, so only one of the two can commit.
+# The fencing check: returns the sagas that the writer no longer owns. A concurrent takeover inserts an entry with the
+# same sequence number as the writer's, so only one of the two can commit.
 SELECT_FENCED_OFF = text(
     """
-    SELECT saga_id FROM unnest(:saga_ids, :runners) AS ours (saga_id, owner_token) LEFT JOIN sagas USING (saga_id)
+    SELECT saga_id FROM unnest(:saga_ids, :owner_tokens) AS ours (saga_id, owner_token) LEFT JOIN sagas USING (saga_id)
      WHERE sagas.owner_token IS DISTINCT FROM ours.owner_token
     """
-).bindparams(*text_arrays("saga_ids"), *bigint_arrays("runners"))
+).bindparams(*text_arrays("saga_ids"), *bigint_arrays("owner_tokens"))
 
-# The sagas whose status or runner these lines changed. With one that has ended nobody pays any more: its card is
-# forgotten.
+# Updates the status and the owner. An ended saga makes no more payments, so the card is removed from its input.
 SET_STATUS = text(
     """
     UPDATE sagas SET status = coalesce(new.status, sagas.status), outcome = new.outcome,
                      parked_reason = new.parked_reason, owner_token = new.owner_token,
                      updated_at = CASE WHEN new.status IS NULL THEN sagas.updated_at ELSE new.at END,
                      input = CASE new.status WHEN 'ended' THEN input - 'card' ELSE input END
-      FROM unnest(:saga_ids, :statuses, :outcomes, :reasons, :times, :runners)
+      FROM unnest(:saga_ids, :statuses, :outcomes, :reasons, :times, :owner_tokens)
            AS new (saga_id, status, outcome, parked_reason, at, owner_token)
      WHERE sagas.saga_id = new.saga_id
     """
 ).bindparams(
-    *text_arrays("saga_ids", "statuses", "outcomes", "reasons"), *timestamp_arrays("times"), *bigint_arrays("runners")
+    *text_arrays("saga_ids", "statuses", "outcomes", "reasons"),
+    *timestamp_arrays("times"),
+    *bigint_arrays("owner_tokens"),
 )
 
-# Those of these lines in whose place another one stands.
+# Returns the sagas whose log already has a different entry with one of these sequence numbers.
 SELECT_CONFLICTS = text(
     """
     SELECT DISTINCT saga_id
       FROM unnest(:saga_ids, :seqs, :times, :entries) AS new (saga_id, seq, at, entry)
-      JOIN saga_log AS kept USING (saga_id, seq)
-     WHERE kept.entry <> new.entry::jsonb OR kept.at <> new.at
+      JOIN saga_log AS existing USING (saga_id, seq)
+     WHERE existing.entry <> new.entry::jsonb OR existing.at <> new.at
     """
 ).bindparams(*text_arrays("saga_ids", "entries"), *integer_arrays("seqs"), *timestamp_arrays("times"))
 
-# Those of these sagas that had begun to go back.
+# Returns the given sagas that have decided to compensate.
 SELECT_COMPENSATING = text(
     "SELECT DISTINCT saga_id FROM saga_log WHERE saga_id = ANY(:saga_ids) AND entry->>'type' = 'UndoDecided'"
 ).bindparams(*text_arrays("saga_ids"))
 
-# By the partial index of those that are under way.
+# Uses the partial index `sagas_unfinished`.
 SELECT_UNFINISHED = text(
     """
     SELECT saga_id, owner_token FROM sagas
-     WHERE status IN ('running', 'compensating') AND saga_id > :after AND owner_token <> ALL(:others)
+     WHERE status IN ('running', 'compensating') AND saga_id > :after AND owner_token <> ALL(:excluded_owners)
      ORDER BY saga_id LIMIT :limit
     """
-).bindparams(*bigint_arrays("others"))
+).bindparams(*bigint_arrays("excluded_owners"))
 SELECT_BY_ID = text(
     """
     SELECT saga_id, saga, version, status, input::text, traceparent, started_at, owner_token FROM sagas
@@ -141,14 +146,17 @@ SELECT_RECORDS = text(
 ).bindparams(*text_arrays("saga_ids"))
 
 _decode_entry = msgspec.json.Decoder(AnyEntry).decode
-# What is raised of a saga that this process does not know: a newer one may have written it.
+# Raised when decoding a saga or entry type that this process does not know. A newer release may have written it.
 DECODE_ERRORS = (LookupError, msgspec.MsgspecError)
 
 log = get_logger(__name__)
 
 
 async def insert_sagas(connection: Connection, instances: Sequence[SagaInstance]) -> None:
-    """Records new sagas inside the caller's transaction; run them when it has committed."""
+    """Insert new sagas in the caller's transaction, ignoring those that already exist.
+
+    Pass them to `SagaExecutor.start` after the transaction has committed.
+    """
     if instances:
         await connection.execute(
             INSERT_SAGAS,
@@ -159,21 +167,21 @@ async def insert_sagas(connection: Connection, instances: Sequence[SagaInstance]
                 "inputs": [msgspec.json.encode(instance.input).decode() for instance in instances],
                 "traceparents": [instance.traceparent for instance in instances],
                 "started_at": [instance.started_at for instance in instances],
-                "runners": [instance.owner_token for instance in instances],
+                "owner_tokens": [instance.owner_token for instance in instances],
             },
         )
 
 
 async def append_records(connection: Connection, appends: Sequence[LogAppend]) -> None:
-    """Add the lines and update each saga's status, inside the caller's transaction.
+    """Append records to saga logs and update each saga's status, in the caller's transaction.
 
     Raises:
-        LogConflictError: The caller must roll back.
+        LogConflictError: If another writer owns a saga or has used a sequence number. The caller must roll back.
     """
     # Sorted, so that two coordinators that write at the same time cannot deadlock.
     columns = _record_columns(sorted(appends, key=lambda log_append: log_append.saga_id))
     if await connection.count(INSERT_RECORDS, columns) < len(columns["seqs"]):
-        # Rare: a retry after a commit in doubt, or a second coordinator.
+        # Rare: this is a retry after an in-doubt commit, or another replica has written to the log.
         conflicts = (await connection.execute(SELECT_CONFLICTS, columns)).column()
         if conflicts:
             raise LogConflictError(conflicts)
@@ -185,12 +193,15 @@ async def append_records(connection: Connection, appends: Sequence[LogAppend]) -
 
 
 def _fence_params(appends: Sequence[LogAppend]) -> dict[str, list[Any]]:
-    """Who must still run each of these sagas; nothing where that does not matter."""
+    """Return the query parameters of the fencing check, or an empty dict if no append needs the check.
+
+    Takeovers and admin actions are not checked.
+    """
     owned = [log_append for log_append in appends if log_append.owner_token and not log_append.is_takeover]
     return (
         {
             "saga_ids": [log_append.saga_id for log_append in owned],
-            "runners": [log_append.owner_token for log_append in owned],
+            "owner_tokens": [log_append.owner_token for log_append in owned],
         }
         if owned
         else {}
@@ -225,7 +236,7 @@ async def _set_status(connection: Connection, appends: Sequence[LogAppend]) -> N
                 "outcomes": outcomes,
                 "reasons": reasons,
                 "times": times,
-                "runners": owner_tokens,
+                "owner_tokens": owner_tokens,
             },
         )
 
@@ -233,7 +244,7 @@ async def _set_status(connection: Connection, appends: Sequence[LogAppend]) -> N
 async def _resolve_resumed_statuses(
     connection: Connection, saga_ids: list[str], statuses: list[str | None]
 ) -> list[str | None]:
-    """What was resumed is where it had been before it was parked."""
+    """Replace each `RESUMED` marker with the status that the saga had before it was parked."""
     resumed = [saga_id for saga_id, status in zip(saga_ids, statuses, strict=True) if status == RESUMED]
     compensating = set((await connection.execute(SELECT_COMPENSATING, {"saga_ids": resumed})).column())
     return [
@@ -243,7 +254,12 @@ async def _resolve_resumed_statuses(
 
 
 class PostgresSagaLog:
-    """`inputs` says which type each saga's input is read back as."""
+    """A saga log stored in PostgreSQL.
+
+    Args:
+        database: The database with the tables of `SAGA_DDL`.
+        input_types: The type to decode each saga's input into, by the name of the saga's definition.
+    """
 
     def __init__(self, database: Database, input_types: Mapping[str, type]) -> None:
         self._database = database
@@ -251,6 +267,7 @@ class PostgresSagaLog:
         self._unreadable: set[tuple[str, int]] = set()
 
     async def write(self, appends: Sequence[LogAppend]) -> Collection[str]:
+        """Append records to many saga logs in one transaction, and return the ids of the sagas that conflicted."""
         rejected: set[str] = set()
         while remaining := [log_append for log_append in appends if log_append.saga_id not in rejected]:
             try:
@@ -262,11 +279,13 @@ class PostgresSagaLog:
         return rejected
 
     async def list_unfinished(self, after: str, limit: int, excluded_owners: Collection[int] = ()) -> Mapping[str, int]:
+        """Return one page of the sagas that are neither ended nor parked, as owner tokens by saga id."""
         async with self._database.read() as connection:
-            params = {"after": after, "limit": limit, "others": list(excluded_owners)}
+            params = {"after": after, "limit": limit, "excluded_owners": list(excluded_owners)}
             return dict(map(tuple, await connection.execute(SELECT_UNFINISHED, params)))
 
     async def load(self, saga_ids: Sequence[str]) -> Mapping[str, StoredSaga]:
+        """Load sagas with their whole logs, omitting those that do not exist or cannot be decoded."""
         async with self._database.read() as connection:
             rows = await connection.execute(SELECT_BY_ID, {"saga_ids": list(saga_ids)})
             return {stored.instance.saga_id: stored for stored in await self._load_records(connection, rows)}
@@ -278,14 +297,14 @@ class PostgresSagaLog:
         return [stored for row in rows if (stored := self._decode_saga(row, records[row.saga_id])) is not None]
 
     def _decode_saga(self, row: Any, records: Sequence[Any]) -> StoredSaga | None:
-        """None for what this process cannot read, which it says once of each definition."""
+        """Decode a stored saga, or return None if that fails. The failure is logged once for each definition."""
         try:
             decoded = [LogRecord(seq, at, _decode_entry(entry)) for seq, at, entry in records]
             return StoredSaga(self._decode_instance(*row), row.status, decoded)
         except DECODE_ERRORS:
             if (row.saga, row.version) not in self._unreadable:
                 self._unreadable.add((row.saga, row.version))
-                log.exception("a saga cannot be read here", extra={"saga_id": row.saga_id, "saga": row.saga})
+                log.exception("saga log cannot decode a saga", extra={"saga_id": row.saga_id, "saga": row.saga})
             return None
 
     def _decode_instance(

@@ -1,4 +1,4 @@
-"""An effect that sagas want of another service: named once, however it is had."""
+"""Declaration of a participant's action, shared by the saga, TCC and two-phase commit definitions."""
 
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass
@@ -10,9 +10,14 @@ from libs.saga.definition import Command, CommandFactory
 
 @dataclass(frozen=True, slots=True)
 class RemoteAction:
-    """`name` is what the participant calls it, `subject` what it is about, for the names of steps.
+    """An action of another service, from which saga steps build their do, confirm and undo commands.
 
-    Of a saga's input `wanted` makes what is to be had, and `get_transaction_id` the name under which that happens once.
+    Attributes:
+        name: The participant's name for the action.
+        resource: The noun used in generated step names, such as `stock` in `hold-stock`.
+        participant: The name of the participant.
+        build_body: Builds the action's arguments from the saga's input.
+        get_transaction_id: Returns, from the saga's input, the id under which the action is applied at most once.
     """
 
     name: str
@@ -22,6 +27,8 @@ class RemoteAction:
     get_transaction_id: Callable[[Any], str]
 
     def do(self, mode: ExecutionMode = ExecutionMode.IMMEDIATE) -> CommandFactory:
+        """Return a factory for the command that applies, holds or prepares the action, depending on `mode`."""
+
         def make_command(saga_input: Any, _: Mapping[str, Any]) -> Command:
             return Command(
                 self.participant, self.name, self.get_transaction_id(saga_input), self.build_body(saga_input), mode=mode
@@ -30,9 +37,11 @@ class RemoteAction:
         return make_command
 
     def confirm(self, mode: ExecutionMode) -> CommandFactory:
+        """Return a factory for the command that makes the held or prepared action final."""
         return self._finalise(Operation.CONFIRM, mode)
 
     def undo(self, mode: ExecutionMode = ExecutionMode.IMMEDIATE) -> CommandFactory:
+        """Return a factory for the command that compensates the action, or cancels its hold or prepare."""
         return self._finalise(Operation.UNDO, mode)
 
     def _finalise(self, operation: Operation, mode: ExecutionMode) -> CommandFactory:

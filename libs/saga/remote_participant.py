@@ -1,4 +1,7 @@
-"""A participant in another process: while it works on some commands, the next ones collect."""
+"""The coordinator's gRPC client for a saga participant, which sends commands in batches over streams.
+
+Commands that arrive while a call is in flight form the next batch. See ADR 32.
+"""
 
 import asyncio
 from collections.abc import Awaitable, Callable, Hashable, Mapping, Sequence
@@ -22,17 +25,17 @@ from libs.saga.step_invoker import CommandContext
 from libs.telemetry import metrics
 from libs.telemetry.tracing import save_context
 
-# A call never outlives this, whatever its commands' deadlines say.
+# The upper limit of a call's timeout, whatever the deadlines of its commands.
 CALL_TIMEOUT_SECONDS_MAX = 10.0
-# Bounds one message to well below the server's size limit, and how long its neighbours wait for one answer.
+# Keeps a message well below the server's size limit, and bounds how long a command waits for the rest of its batch.
 COMMANDS_PER_CALL_MAX = 128
-# Commands waiting for a call; beyond it the saga is told to come back later.
+# Commands that may wait for a call. Further commands fail with `OverloadedError`, and their sagas retry.
 QUEUED_COMMANDS_MAX = 8192
 
-# Calls that wait for rows: one for each prepare, one for all who want the same row.
+# Concurrent calls that may wait for row locks: one for each prepare, and one for all commands that need the same row.
 LOCK_WAIT_CALLS_MAX = 64
-# The share of a prepare's time in which it may be voted yes; the rest is for the answer's way. A yes that nobody hears
-# keeps its rows from everybody until it is asked for again.
+# The fraction of a prepare's remaining time in which the participant may vote yes. The rest is left for the response. A
+# yes vote that arrives too late keeps its rows locked until the coordinator retries or aborts.
 VOTE_DEADLINE_FRACTION = 0.9
 
 OPERATIONS_TO_PROTO = {operation: proto_value for proto_value, operation in OPERATIONS_FROM_PROTO.items()}
@@ -41,9 +44,15 @@ MODES_TO_PROTO = {mode: proto_value for proto_value, mode in MODES_FROM_PROTO.it
 
 @dataclass(frozen=True, slots=True)
 class ParticipantContract:
-    """How one participant is spoken to: its service's stub, its messages, and what each operation puts into them.
+    """The generated gRPC types of one participant, and the functions that fill its command messages.
 
-    `says` answers the fields of a command besides its context; `trail` asks what was done for a transaction.
+    Attributes:
+        stub: The stub class of the participant's service.
+        request: The request message of the unary batch call.
+        stream_request: The request message of the command stream.
+        command: The message of a single command.
+        trail: The request message for a transaction's audit trail.
+        field_builders: For each operation, a function from a command's body to the message's fields, except `context`.
     """
 
     stub: Callable[..., Any]
@@ -55,25 +64,34 @@ class ParticipantContract:
 
 
 CommandOutcome = dict[str, str] | DockyardError
-"""What the saga's log keeps of an answer, or why there is none."""
+"""The summary of a result that the saga log stores, or the command's error."""
 SendCommands = Callable[[Sequence[Any], float], Awaitable[Sequence[Any]]]
 
 
 class _PendingCommand(msgspec.Struct, frozen=True):
-    """A command on its way, and until when its caller listens."""
+    """A protobuf command that is queued or in flight, with the deadline of its caller."""
 
     message: Any
     deadline: Deadline
 
 
 class RemoteParticipant:
-    """A participant behind its stream of commands. Raises Refused, Unavailable or InDoubt for each command on its own.
+    """A saga participant in another process, which receives batched commands over gRPC streams.
 
-    What takes something and what ends something (confirms, undoes) have streams of their own: who waits for a lock must
-    not keep back who releases it, nor may a breaker. In both, a command that would have to wait is told so, and is
-    asked again apart from the others, together with those who wait for the same row.
+    Each command succeeds or fails independently of its batch.
 
-    What is prepared keeps rows from everybody: its commit, or its roll-back, waits for no call that is under way.
+    Actions and completions (confirms and compensations) use separate queues and streams, and completions bypass the
+    circuit breaker. A command that waits for a lock therefore never delays the command that releases it. A command that
+    finds a row locked fails at once, and is sent again in a separate call, with the other commands that need that row.
+
+    A prepared transaction holds locks, so commits and rollbacks have their own queue and do not wait for other calls.
+
+    Args:
+        policy: The circuit breaker and the hedging policy for this participant.
+        contract: The participant's message types.
+        call: Sends a batch of command messages with a timeout in seconds, and returns their results in order.
+        clock: The source of time for deadlines.
+        calls_in_flight_max: The maximum number of concurrent calls for actions, and separately for completions.
     """
 
     def __init__(
@@ -96,7 +114,8 @@ class RemoteParticipant:
         self._decision_batcher = self._create_batcher(
             f"call {name} to decide", self._execute_with_retries, LOCK_WAIT_CALLS_MAX
         )
-        # A prepare may wait for locks that another order keeps until its own commit: it must not hold that up.
+        # A prepare may wait for locks that another transaction holds until its commit, so it must not delay that
+        # commit.
         self._prepare_batcher: Batcher[_PendingCommand, dict[str, str]] = Batcher(
             f"call {name} to prepare",
             self._prepare,
@@ -123,10 +142,18 @@ class RemoteParticipant:
         )
 
     async def drain(self) -> None:
+        """Stop accepting commands for the participant, and wait for those that are queued or in flight."""
         for batcher in (self._action_batcher, self._prepare_batcher, self._completion_batcher, self._decision_batcher):
             await batcher.drain()
 
     async def execute(self, command: Command, context: CommandContext) -> dict[str, str]:
+        """Send a command to the participant in the next batch, and return the string fields of its result.
+
+        Raises:
+            RejectedError: If the participant rejects the command.
+            UnavailableError: If the command had no effect and can be retried.
+            InDoubtError: If the command may have taken effect.
+        """
         trace_context = save_context()
         message = self._contract.command(
             context=participant_pb2.CommandContext(
@@ -154,7 +181,10 @@ class RemoteParticipant:
         return await self._policy.attempt(lambda: self._execute_with_retries(commands))
 
     async def _execute_with_retries(self, commands: Sequence[_PendingCommand]) -> Sequence[CommandOutcome]:
-        """One of the participant's processes may stand still: the others have the same barrier."""
+        """Send a batch of commands, and hedge a slow call, because another replica may respond sooner.
+
+        This is safe because all replicas share one idempotency barrier.
+        """
         attempts = 0
 
         def execute() -> Awaitable[Sequence[CommandOutcome]]:
@@ -163,10 +193,17 @@ class RemoteParticipant:
             return self._execute(commands)
 
         outcomes = await self._policy.command(execute)
-        return outcomes if attempts == 1 else _mark_in_doubt(outcomes, InDoubtError("another process may have had it"))
+        return (
+            outcomes
+            if attempts == 1
+            else _mark_in_doubt(outcomes, InDoubtError("an earlier attempt may have been applied"))
+        )
 
     async def _execute_waiting_for_locks(self, commands: Sequence[_PendingCommand]) -> Sequence[CommandOutcome]:
-        """Without the breaker: that others keep a lock for long does not mean that the participant fails."""
+        """Send commands again that found a row locked, and let them wait for the lock this time.
+
+        The call bypasses the circuit breaker, because lock contention does not mean that the participant is failing.
+        """
         for command in commands:
             command.message.context.wait_for_locks = True
         return await self._execute(commands)
@@ -177,13 +214,15 @@ class RemoteParticipant:
     async def _execute(
         self, commands: Sequence[_PendingCommand], deadline_fraction: float = 1.0
     ) -> Sequence[CommandOutcome]:
-        """A call lasts as long as the last of its commands; each of them says how long its own caller listens, or the
-        share of it in which it may be had.
+        """Send a batch of commands to the participant, and send it once more if the stream breaks.
+
+        The call's timeout follows the latest deadline in the batch. Each command also carries its own remaining time,
+        multiplied by `deadline_fraction`.
         """
         try:
             return await self._send(commands, deadline_fraction)
         except StreamLostError as stream_error:
-            # Another process may have them: who had them already answers the same again.
+            # Another replica may be reachable. The barrier returns the stored result of commands that were applied.
             try:
                 return _mark_in_doubt(await self._send(commands, deadline_fraction), stream_error)
             except UnavailableError as error:
@@ -208,7 +247,10 @@ def _batch_key(command: _PendingCommand) -> Hashable:
 
 
 def _mark_in_doubt(outcomes: Sequence[CommandOutcome], in_doubt_error: InDoubtError) -> Sequence[CommandOutcome]:
-    """What comes of commands that somebody else may have had before: who did nothing now speaks for himself alone."""
+    """Replace each `UnavailableError` in the outcomes of a repeated call with an `InDoubtError`.
+
+    "Unavailable" proves only that the last attempt had no effect. An earlier attempt may have been applied.
+    """
 
     def convert(outcome: CommandOutcome) -> CommandOutcome:
         return in_doubt_error if isinstance(outcome, UnavailableError) else outcome
@@ -220,12 +262,12 @@ def _mark_in_doubt(outcomes: Sequence[CommandOutcome], in_doubt_error: InDoubtEr
 
 
 def _to_pending_result(result: "asyncio.Future[Any]") -> ResultPendingError:
-    """The outcome of a command that is answered later."""
+    """Wrap the future of a slow command in a `ResultPendingError` that delivers the parsed outcome later."""
     outcome: asyncio.Future[CommandOutcome] = asyncio.get_running_loop().create_future()
 
     def on_done(_: object) -> None:
         error = result.exception()
-        assert error is None or isinstance(error, DockyardError), "an exchange raises no others"
+        assert error is None or isinstance(error, DockyardError), "the stream multiplexer raises only DockyardError"
         outcome.set_result(error or _parse_result(result.result()))
 
     result.add_done_callback(on_done)
@@ -255,9 +297,9 @@ def _parse_result(result: Any) -> CommandOutcome:
 
 
 def _summarise_result(result: Any) -> dict[str, str]:
-    """What the saga's log keeps of an answer, for its timeline and for people: the names in it."""
+    """Return the string fields of a result message, such as ids, for the saga log and the timeline."""
     if not result.ByteSize():
-        return {"nothing": "was there"}
+        return {"result": "empty"}
     return {field.name: value for field, value in result.ListFields() if isinstance(value, str)}
 
 
@@ -271,12 +313,12 @@ def _parse_fault(fault: participant_pb2.Fault) -> DockyardError:
 def create_remote_participant(
     peer: ServiceClient, contract: ParticipantContract, clock: Clock, calls_in_flight_max: int
 ) -> RemoteParticipant:
-    """The participant behind this peer."""
+    """Create a saga participant that sends its commands over gRPC streams to the given service."""
     return RemoteParticipant(peer.policy, contract, _StreamPair(peer, contract, clock).send, clock, calls_in_flight_max)
 
 
 class _StreamPair:
-    """To a participant: a stream for what takes something, and one for what ends something."""
+    """Two gRPC streams to one participant: one for actions, and one for confirms and compensations."""
 
     def __init__(self, peer: ServiceClient, contract: ParticipantContract, clock: Clock) -> None:
         stub = peer.stub(contract.stub)

@@ -1,8 +1,8 @@
-"""What a saga's log need not keep any more."""
+"""Retention of the saga log: the query that purges ended sagas. See docs/data-retention.md."""
 
 from sqlalchemy import text
 
-# Ended sagas with their lines, oldest first.
+# Deletes one batch of ended sagas with their log entries, oldest first. Returns the count and the last id.
 PURGE_ENDED_SAGAS = text(
     """
     WITH old AS (
@@ -11,9 +11,9 @@ PURGE_ENDED_SAGAS = text(
            AND updated_at < now() - make_interval(secs => :seconds)
          ORDER BY saga_id LIMIT :limit
            FOR UPDATE SKIP LOCKED
-    ), lines AS (
+    ), deleted_entries AS (
         DELETE FROM saga_log USING old WHERE saga_log.saga_id = old.saga_id
-    ), forgotten AS (
+    ), deleted_sagas AS (
         DELETE FROM sagas USING old WHERE sagas.saga_id = old.saga_id
     )
     SELECT count(*), max(saga_id) FROM old

@@ -1,20 +1,27 @@
-"""What a saga does next, from its definition and its log alone: pure, so recovery is the ordinary path.
+"""The pure saga state machine, which derives the next action from a saga's definition and its log.
 
-running ──all compensatable steps done──▶ committing ──every step done──▶ ended(completed)
-   │ refused, given up, or cancelled          │ the pivot was refused, or certainly not done
-   └────────────────▶ compensating ◀───────────────┘
-                         └──every done step undone──▶ ended(undone)
-committing, compensating ──a step that must succeed was given up──▶ parked ──an operator──▶ back to where it was
-                                                                     └──an operator──▶ ended(forced)
+It does no I/O and keeps no other state, so recovery after a crash uses the same code as normal execution.
 
-The log may lag behind: what was sent and answered since its last line is lost with the process that ran the saga.
-Two lines keep that harmless. `TakenOver` marks where another run carries on from a log that may lag; going back from
-there undoes every step that could have been sent. `PivotDecided` is durable before the pivot is sent; without it the
-pivot was never sent, with it nobody turns back before its answer is known.
+    running       -> committing     all compensatable steps are done
+    running       -> compensating   a step is rejected or out of attempts, or the saga is cancelled
+    committing    -> ended          all steps are done (outcome: completed)
+    committing    -> compensating   the pivot is rejected, or the saga is cancelled and the pivot had no effect
+    committing    -> parked         a step is out of attempts, or a retriable step is rejected
+    compensating  -> ended          all compensations are done (outcome: undone)
+    compensating  -> parked         a compensation is out of attempts
+    parked        -> (as before)    an operator resumes the saga or skips a step
+    parked        -> ended          an operator closes the saga (outcome: forced)
 
-An attempt that finds the participant absent never counts as a failure, so an outage does not use up the retries that
-are needed after it. Before the pivot a client is waiting, so such attempts have their own limit, which
-`Saga.patience_seconds` extends. After the pivot, and while compensating, the saga waits until the outage ends.
+The log may lag: commands and responses since the last durable entry are lost if the process crashes. Two entries make
+this safe. `TakenOver` marks where a run continues from a log that may lag, and compensating from there covers every
+step that could have been sent. `PivotDecided` is durable before the pivot is sent. Without it the pivot was never sent.
+With it the saga does not compensate while the pivot's outcome is unknown.
+
+An attempt that finds the participant unreachable never counts as a failure, so an outage does not use up the retries
+that are needed after it. Before the pivot a client is waiting, so such attempts have their own limit, which
+`Saga.outage_wait_seconds` extends. After the pivot, and while compensating, the saga waits until the outage ends.
+
+See docs/coordination.md and ADR 9.
 """
 
 from collections.abc import Iterable, Mapping
@@ -52,6 +59,8 @@ FORCED = "forced"
 
 
 class SagaPhase(StrEnum):
+    """The phase of a saga's state machine. A saga is running before `PivotDecided`, and committing after it."""
+
     RUNNING = "running"
     COMMITTING = "committing"
     COMPENSATING = "compensating"
@@ -106,10 +115,21 @@ AttemptEntry = StepDone | StepRejected | StepFailed | UndoDone | UndoFailed
 
 
 class StepState(msgspec.Struct, frozen=True):
-    """How far one step is. `failures` counts tries of the do, `undo_failures` of the undo, since the last resume.
+    """The progress of one saga step, derived from the saga's log.
 
-    `absences` counts the attempts before the pivot that found the participant absent; they are not `failures`.
-    `away`: the last try was none, for nobody was there; it is made again until somebody is.
+    Attributes:
+        done: The action succeeded, or an operator skipped it.
+        rejected: The participant rejected the action.
+        undone: The compensation succeeded, or an operator skipped it.
+        in_doubt: At least one failed attempt of the action may have taken effect.
+        failures: Attempts of the action that failed at a reachable participant, since the last resume.
+        unreachable_attempts: Attempts before the pivot that found the participant unreachable. These are not
+            `failures`.
+        undo_failures: Attempts of the compensation that failed at a reachable participant, since the last resume.
+        unreachable: The last attempt found the participant unreachable and was not counted. The step is retried at its
+            maximum delay until the participant responds.
+        code: The error code of the action's rejection or failure.
+        message: The message of the last rejection or failure. During an outage, the first message is kept.
     """
 
     done: bool = False
@@ -128,9 +148,17 @@ _NOT_STARTED = StepState()
 
 
 class SagaState(msgspec.Struct, frozen=True):
-    """What the log so far adds up to.
+    """The state of a saga, derived by applying its log entries in order.
 
-    `lagging`: steps may have been sent of which the log knows nothing.
+    Attributes:
+        phase: The phase of the state machine.
+        steps: The state of each step that has a log entry, by name.
+        results: The result of each completed action, by step name.
+        log_may_lag: True after a takeover: the previous owner may have sent commands that the log does not show.
+        undo: The decision to compensate, if there is one.
+        cancel: The request to cancel, if there is one.
+        parked: The reason why the saga is parked, or None.
+        outcome: `completed`, `undone` or `forced`, or None while the saga is unfinished.
     """
 
     phase: SagaPhase = SagaPhase.RUNNING
@@ -143,23 +171,28 @@ class SagaState(msgspec.Struct, frozen=True):
     outcome: str | None = None
 
     def step_state(self, step: str) -> StepState:
+        """Return the state of the named step, or the initial state if the log has no entry for it."""
         return self.steps.get(step, _NOT_STARTED)
 
 
 class DoAction(msgspec.Struct, frozen=True):
+    """An instruction to the saga executor to attempt a step's action after a delay."""
+
     step: str
     attempt: int
     delay_seconds: float
 
 
 class UndoAction(msgspec.Struct, frozen=True):
+    """An instruction to the saga executor to attempt a step's compensation after a delay."""
+
     step: str
     attempt: int
     delay_seconds: float
 
 
 class LogAction(msgspec.Struct, frozen=True):
-    """Write this down durably before going on."""
+    """An instruction to the saga executor to write a log entry durably before it continues."""
 
     entry: PivotDecided | UndoDecided | Parked | Ended
 
@@ -168,7 +201,7 @@ SagaAction = DoAction | UndoAction | LogAction
 
 
 def fold(entries: Iterable[AnyEntry]) -> SagaState:
-    """The state a log adds up to."""
+    """Rebuild a saga's state by applying its log entries in order."""
     state = SagaState()
     for entry in entries:
         state = apply(state, entry)
@@ -176,9 +209,13 @@ def fold(entries: Iterable[AnyEntry]) -> SagaState:
 
 
 def apply(state: SagaState, entry: AnyEntry) -> SagaState:
-    """The state after one more line; a line that cannot follow is a bug."""
+    """Return a saga's state after one more log entry.
+
+    Raises:
+        AssertionError: If `TRANSITIONS` does not allow the entry in the current phase, which is a bug.
+    """
     phase = TRANSITIONS[state.phase].get(type(entry))
-    assert phase is not None, f"{type(entry).__name__} cannot follow while {state.phase}"
+    assert phase is not None, f"{type(entry).__name__} is not allowed in phase {state.phase}"
     match entry:
         case StepDone(step=step, result=result):
             steps = {**state.steps, step: _next_step_state(state.step_state(step), entry)}
@@ -202,7 +239,7 @@ def apply(state: SagaState, entry: AnyEntry) -> SagaState:
         case Ended(outcome=outcome):
             return replace(state, phase=phase, outcome=outcome)
         case TakenOver():
-            # What led to going back was durable with the decision: of that nothing lags.
+            # No action is sent after `UndoDecided`, and all earlier entries are durable with it, so none is missing.
             return state if phase is SagaPhase.COMPENSATING else replace(state, log_may_lag=True)
         case Started():
             return state
@@ -218,7 +255,7 @@ def _apply_attempt(state: SagaState, entry: AttemptEntry) -> SagaState:
             undo_failures=before.undo_failures,
             unreachable=True,
         )
-        # Still away: what was said first stands, so that waiting on changes nothing.
+        # Keep the first error of an outage, so that further attempts leave the state unchanged and are not logged.
         after = replace(waiting, code=before.code, message=before.message) if before.unreachable else waiting
     return replace(state, steps={**state.steps, entry.step: after})
 
@@ -250,25 +287,29 @@ def _next_step_state(before: StepState, entry: AttemptEntry) -> StepState:
 
 
 def _reset_attempts(steps: Mapping[str, StepState], phase: SagaPhase) -> Mapping[str, StepState]:
-    """The operator's new chance: tries count from the start, and what must succeed may be asked again after a no."""
+    """Reset the failure counts of all steps when an operator resumes a parked saga.
+
+    Unless the saga is compensating, rejections are cleared too, so that a rejected retriable step is sent again.
+    """
     if phase is SagaPhase.COMPENSATING:
         return {name: replace(step_state, undo_failures=0) for name, step_state in steps.items()}
     return {name: replace(step_state, failures=0, rejected=False) for name, step_state in steps.items()}
 
 
 def _apply_skip(state: SagaState, step: str, phase: SagaPhase) -> Mapping[str, StepState]:
-    """The operator's proof stands for the answer that never came; the others' tries count from the start."""
+    """Mark a step that an operator skipped as done or compensated, and reset the failure counts of all steps."""
     changes = {"undone": True} if phase is SagaPhase.COMPENSATING else {"done": True}
     before = state.step_state(step)
-    assert not (before.undone if phase is SagaPhase.COMPENSATING else before.done), f"{step} needs no proof any more"
+    assert not (before.undone if phase is SagaPhase.COMPENSATING else before.done), f"step {step} is already finished"
     steps = _reset_attempts(state.steps, phase)
     return {**steps, step: replace(steps.get(step, _NOT_STARTED), **changes)}
 
 
 def skippable_steps(saga: Saga, state: SagaState) -> tuple[str, ...]:
-    """The steps of a parked saga that an operator may prove to be done or undone, the one it is stuck at first.
+    """Return the names of the steps of a parked saga that an operator may skip, stuck steps first.
 
-    Never the pivot, and nothing after it while its answer is not known: whoever decides must be asked.
+    The pivot can never be skipped, nor can a later step until the pivot is done. Only the pivot's participant can
+    determine the outcome of the saga.
     """
     match state.phase:
         case SagaPhase.PARKED_COMPENSATING:
@@ -288,7 +329,10 @@ def skippable_steps(saga: Saga, state: SagaState) -> tuple[str, ...]:
 
 
 def current_step(saga: Saga, state: SagaState) -> str:
-    """The step that an unfinished saga is at, the one it is stuck at first; empty when only its log is left."""
+    """Return the name of the step that a saga is executing or compensating, preferring a stuck step.
+
+    Returns an empty string if the saga has ended or only has to write its last log entry.
+    """
     if state.outcome is not None:
         return ""
     if state.undo is None:
@@ -304,7 +348,10 @@ def current_step(saga: Saga, state: SagaState) -> str:
 
 
 def next_actions(saga: Saga, state: SagaState) -> tuple[SagaAction, ...]:
-    """What to do now: tries to make together, or one line to write; nothing when the saga rests."""
+    """Return a saga's next actions: attempts to run in parallel, or a single log entry to write.
+
+    The result is empty if the saga is parked or has ended.
+    """
     match state.phase:
         case SagaPhase.RUNNING | SagaPhase.COMMITTING:
             return _forward_actions(saga, state)
@@ -331,7 +378,7 @@ def _forward_actions(saga: Saga, state: SagaState) -> tuple[SagaAction, ...]:
 
 
 def _current_group(saga: Saga, state: SagaState) -> StepGroup | None:
-    """The first group in which something is left to do."""
+    """Return the first step group with an action that is not done, or None if all are done."""
     for group in saga.groups():
         for step in group:
             if not state.step_state(step.name).done:
@@ -340,12 +387,16 @@ def _current_group(saga: Saga, state: SagaState) -> StepGroup | None:
 
 
 def _has_begun(group: StepGroup, state: SagaState) -> bool:
-    """Whether there is something to go back over: what opens a saga is done first, for its undo closes it."""
+    """Return whether a saga has progressed far enough to act on a cancellation.
+
+    The first step is attempted even if the saga is already cancelled, because its compensation closes the record that
+    the saga was started for, such as the order.
+    """
     return bool(state.steps) or state.log_may_lag or group[0].kind is not StepKind.COMPENSATABLE
 
 
 def _can_compensate(group: StepGroup, state: SagaState) -> bool:
-    """Whether nothing that cannot be undone was done: the pivot was not sent, or each try of it certainly failed."""
+    """Return whether a saga can still compensate: its pivot was never sent, or certainly had no effect."""
     if state.phase is SagaPhase.RUNNING:
         return True
     in_doubt = state.log_may_lag or any(state.step_state(step.name).in_doubt for step in group)
@@ -358,12 +409,12 @@ def _is_stuck(step: Step, step_state: StepState) -> bool:
 
 
 def _give_up(step: Step, state: SagaState) -> UndoDecided | Parked:
-    """Giving up means going back while that is possible, and waiting for an operator when it is not."""
+    """Return the log entry for a stuck step: compensate if that is still safe, otherwise park the saga."""
     step_state = state.step_state(step.name)
     is_pivot_rejected = step.kind is StepKind.PIVOT and step_state.rejected
     if is_pivot_rejected or state.phase is SagaPhase.RUNNING:
         return UndoDecided(step.name, step_state.code, step_state.message)
-    failure = "was refused" if step_state.rejected else f"failed {step_state.failures} times"
+    failure = "was rejected" if step_state.rejected else f"failed {step_state.failures} times"
     return Parked(f"step {step.name} {failure}: {step_state.message or step_state.code}")
 
 
@@ -385,7 +436,7 @@ def _compensating_actions(saga: Saga, state: SagaState) -> tuple[SagaAction, ...
         )
         if exhausted is not None:
             step_state = state.step_state(exhausted.name)
-            reason = f"undo of {exhausted.name} failed {step_state.undo_failures} times: {step_state.message}"
+            reason = f"compensation of {exhausted.name} failed {step_state.undo_failures} times: {step_state.message}"
             return (LogAction(Parked(reason)),)
         if remaining:
             return tuple(_undo_action(step, state.step_state(step.name)) for step in remaining)
@@ -393,12 +444,13 @@ def _compensating_actions(saga: Saga, state: SagaState) -> tuple[SagaAction, ...
 
 
 def _reached_groups(saga: Saga, state: SagaState) -> tuple[StepGroup, ...]:
-    """The groups of which something may have been sent.
+    """Return the step groups of a compensating saga from which a command may have been sent.
 
-    Behind a step that was refused as well: what was prepared, and rolled back when its participant asked, is refused
-    when it is asked for again, and by then the steps behind it had been sent.
+    If the log may lag, these are all groups, even those after a rejected step. A prepare may have succeeded, been
+    rolled back when its participant asked for the outcome, and be rejected when the new owner repeats it. The previous
+    owner may have sent the later steps by then.
     """
-    assert state.undo is not None, "going back was decided somewhere"
+    assert state.undo is not None, "a compensating saga must have an UndoDecided entry"
     if state.log_may_lag:
         return saga.groups()
     last = next(index for index, group in enumerate(saga.groups()) if saga.step(state.undo.step) in group)
@@ -406,10 +458,12 @@ def _reached_groups(saga: Saga, state: SagaState) -> tuple[StepGroup, ...]:
 
 
 def _needs_undo(saga: Saga, step: Step, state: SagaState) -> bool:
-    """Done, or perhaps done: the barrier makes compensating what never happened safe. Refused means not done.
+    """Return whether a step's action may have been applied and still has to be compensated.
 
-    What was only ever unavailable did not happen, and its participant may be away for long. What opens a saga was there
-    before it was asked: its undo closes it.
+    An in-doubt action is compensated, because the idempotency barrier makes an empty compensation safe. A rejected
+    action is not. Neither is an action whose attempts were all unavailable: it had no effect, and its participant may
+    be down for long. The first group counts as applied, because its compensation closes a record that existed before
+    the saga ran, such as the order.
     """
     step_state = state.step_state(step.name)
     may_be_applied = step_state.done or step_state.in_doubt or state.log_may_lag or step in saga.groups()[0]

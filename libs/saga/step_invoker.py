@@ -1,4 +1,4 @@
-"""One try of one step: ask the participant, within its time, and say what came of it as a line of the log."""
+"""Execution of a single attempt of a saga step, with a timeout and with the outcome as a log entry."""
 
 import asyncio
 from collections.abc import Mapping
@@ -23,7 +23,10 @@ log = get_logger(__name__)
 
 
 class CommandContext(msgspec.Struct, frozen=True):
-    """The circumstances of one try. `undo_code` and `undo_message` say why an undo happens."""
+    """The metadata of one attempt of a saga command, such as the attempt number and the deadline.
+
+    For a compensation, `undo_code` and `undo_message` give the reason why the saga compensates.
+    """
 
     saga_id: str
     step: str
@@ -35,23 +38,32 @@ class CommandContext(msgspec.Struct, frozen=True):
 
 
 class SagaParticipant(Protocol):
-    async def execute(self, command: Command, context: CommandContext) -> Any:
-        """Has the effect at most once, whatever is repeated, and answers something JSON can hold.
+    """The interface through which a saga sends commands to a local or remote service."""
 
-        Raises Refused (the answer is no), Unavailable (nothing happened), InDoubt (it may have happened). An answer
-        and a refusal are remembered: a repeat gets the same. An undo that comes first wins over its do.
+    async def execute(self, command: Command, context: CommandContext) -> Any:
+        """Execute a saga command idempotently, and return a JSON-serialisable result.
+
+        Results and rejections are stored, so a duplicate gets the same response. If a compensation arrives before its
+        action, the action must not be applied.
+
+        Raises:
+            RejectedError: If the participant rejects the command.
+            UnavailableError: If the command had no effect and can be retried.
+            InDoubtError: If the command may have taken effect.
         """
         ...
 
 
 def call_failpoints(saga: Saga) -> tuple[str, ...]:
-    """The places before and after each call that this saga may make."""
+    """Return the names of the failpoints before and after each participant call of a saga."""
     calls = [f"{step.name}.do" for step in saga.steps]
     calls += [f"{step.name}.undo" for step in saga.steps if step.compensation]
     return tuple(f"saga.{when}-call:{call}" for call in calls for when in ("before", "after"))
 
 
 class StepInvoker:
+    """The caller of saga participants, which makes one attempt of a step and returns a log entry for it."""
+
     def __init__(self, participants: Mapping[str, SagaParticipant], clock: Clock) -> None:
         self._participants = participants
         self._clock = clock
@@ -60,7 +72,10 @@ class StepInvoker:
     async def attempt(
         self, instance: SagaInstance, saga: Saga, state: SagaState, action: DoAction | UndoAction
     ) -> AnyEntry:
-        """Make one attempt and return its outcome as a log entry. A failure is an entry too, not an exception."""
+        """Make one attempt of a step's action or compensation, and return the outcome as a saga log entry.
+
+        A failure is returned as an entry too, not raised.
+        """
         step = saga.step(action.step)
         if isinstance(action, DoAction):
             return await self._do(instance, state, step, action.attempt)
@@ -75,14 +90,14 @@ class StepInvoker:
             self._classifier.record_response(f"{step.name}.do", self._clock.monotonic())
             return StepRejected(step.name, rejection.code, rejection.message)
         except DockyardError as error:
-            # Whatever else a participant says leaves open what it did.
+            # Only a rejection is final. Any other error is retried.
             kind = self._classifier.classify(f"{step.name}.do", error, started_at)
             message = error.message if kind is FaultKind.UNAVAILABLE else f"{error.code}: {error.message}"
             return StepFailed(step.name, attempt, kind, message)
         return StepDone(step.name, result)
 
     async def _undo(self, instance: SagaInstance, state: SagaState, step: Step, attempt: int) -> AnyEntry:
-        assert step.compensation is not None, f"{step.name} has no undo to send"
+        assert step.compensation is not None, f"step {step.name} has no compensation"
         context = self.build_context(instance, state, step, "undo", attempt)
         started_at = self._clock.monotonic()
         try:
@@ -120,24 +135,33 @@ class StepInvoker:
         timeout_seconds: float,
         context: CommandContext,
     ) -> Any:
-        """The participant's answer as the log will read it back: dicts, lists, texts, numbers."""
+        """Build a command, send it with a timeout, and return the result as built-in types.
+
+        The conversion makes the result look the same as when it is read back from the saga log. A timeout or an
+        unexpected exception raises `InDoubtError`.
+        """
         try:
             async with asyncio.timeout(timeout_seconds):
                 command = make_command(body, results)
                 result = await self._participants[command.participant].execute(command, context)
             return msgspec.to_builtins(result)
         except TimeoutError:
-            raise InDoubtError(f"no answer within {timeout_seconds} s", code="timeout") from None
+            raise InDoubtError(f"no response within {timeout_seconds} s", code="timeout") from None
         except DockyardError:
             raise
-        except Exception as error:  # the outermost loop of one call: tries are bounded, then somebody hears of it
-            log.exception("a participant broke its promise", extra={"saga_id": context.saga_id, "step": context.step})
+        except Exception as error:  # A bug. The saga retries up to its limit, then compensates or is parked.
+            log.exception(
+                "saga step raised an unexpected error", extra={"saga_id": context.saga_id, "step": context.step}
+            )
             raise InDoubtError(f"{type(error).__name__}: {error}", code="internal") from error
 
     def build_context(
         self, instance: SagaInstance, state: SagaState, step: Step, operation: str, attempt: int
     ) -> CommandContext:
-        """Each try has its own deadline; an undo has nothing to do with how late the do already was."""
+        """Build the context for one attempt of a saga step, with a new deadline from the step's timeout.
+
+        A compensation therefore has its full timeout, however late the action was.
+        """
         deadline = Deadline.after(step.timeout_seconds, self._clock.monotonic())
         code, message = (state.undo.code, state.undo.message) if state.undo else ("", "")
         return CommandContext(instance.saga_id, step.name, operation, attempt, deadline, code, message)

@@ -1,10 +1,10 @@
-"""Try-confirm-cancel (TCC): reserve at all participants in parallel, decide, then confirm or cancel every reservation.
+"""Try-confirm-cancel (TCC): reserve at all participants in parallel, then confirm or cancel them all.
 
 TCC is defined as a saga and runs on the saga executor: the tries are one group of compensatable steps, the decision is
 the pivot, and the confirms are retriable steps. Participants implement the reservations, called holds. When a hold
 expires, its participant asks the coordinator for the outcome (`libs.participant.hold_resolver`).
 
-See Pardon and Pautasso, "Atomic Distributed Transactions: a RESTful Design", 2014.
+See docs/coordination.md, and Pardon and Pautasso, "Atomic Distributed Transactions: a RESTful Design", 2014.
 """
 
 from collections.abc import Sequence
@@ -23,10 +23,19 @@ def build_tcc_saga(
     try_retry: RetryPolicy,
     completion_retry: RetryPolicy,
 ) -> Saga:
-    """The transaction over these effects; `opening` goes first and is undone last.
+    """Build the saga definition that runs the given actions as a try-confirm-cancel (TCC) transaction.
 
-    A try is repeated as often as `patience` allows before everything is cancelled; confirms and cancels as often as
-    `outcome` allows before an operator is asked. Raises BadSaga.
+    Args:
+        name: The name of the saga.
+        first_step: Runs before the tries, and is compensated last.
+        actions: The actions to hold in parallel, and then to confirm or cancel.
+        decision: Builds the pivot command, which records the decision to confirm.
+        try_retry: The retry policy of each try. When it is exhausted, all holds are cancelled.
+        completion_retry: The retry policy of the decision, confirms and cancels. When it is exhausted, the saga is
+            parked.
+
+    Raises:
+        InvalidSagaError: If the resulting definition is invalid.
     """
     mode = ExecutionMode.RESERVE
     tries = [

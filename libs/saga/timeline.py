@@ -1,4 +1,4 @@
-"""A saga's log in words, for people: what was tried, what came of it, and what it waits for."""
+"""Human-readable descriptions of a saga's log, its status and the step that it is waiting for."""
 
 from collections.abc import Sequence
 from dataclasses import dataclass
@@ -30,7 +30,10 @@ from libs.saga.state_machine import DoAction, LogAction, SagaAction, UndoAction,
 
 @dataclass(frozen=True, slots=True)
 class TimelineEvent:
-    """One line of a timeline; `step` and `attempt` are empty and 0 where it is about the whole saga."""
+    """One human-readable event in a saga's timeline.
+
+    `step` is empty for an event of the whole saga. `attempt` is 0 unless the event is a failed attempt.
+    """
 
     at: datetime
     description: str
@@ -40,12 +43,12 @@ class TimelineEvent:
 
 
 def to_events(records: Sequence[LogRecord]) -> list[TimelineEvent]:
-    """The log in words, oldest first."""
+    """Convert a saga's log records to human-readable timeline events, in the same order."""
     return [TimelineEvent(record.at, *_describe_entry(record.entry)) for record in records]
 
 
 def describe_state(records: Sequence[LogRecord]) -> str:
-    """running, compensating, parked, completed, undone or forced."""
+    """Return a saga's status as one word: running, compensating, parked, completed, undone or forced."""
     state = fold(record.entry for record in records)
     if state.outcome is not None:
         return state.outcome
@@ -55,19 +58,22 @@ def describe_state(records: Sequence[LogRecord]) -> str:
 
 
 def describe_wait_since(saga: Saga, records: Sequence[LogRecord]) -> str:
-    """What an unfinished saga waits for since when; "" when it has ended."""
+    """Describe what a saga is waiting for and since when, or return an empty string if it has ended."""
     blocker, colon, reason = describe_wait(saga, records).partition(": ")
     since = f" since {last_progress_at(records).isoformat(timespec='milliseconds')}" if blocker and records else ""
     return f"{blocker}{since}{colon}{reason}"
 
 
 def last_progress_at(records: Sequence[LogRecord]) -> datetime:
-    """When something last happened to it; that another process carries on changes nothing."""
+    """Return the time of a saga's last log entry, ignoring takeovers, which are not progress."""
     return next((record.at for record in reversed(records) if not isinstance(record.entry, TakenOver)), records[0].at)
 
 
 def describe_wait(saga: Saga, records: Sequence[LogRecord]) -> str:
-    """What an unfinished saga waits for since its last line; "" when it has ended."""
+    """Describe what a saga is waiting for, such as "charge (attempt 2)".
+
+    Returns an empty string if the saga has ended.
+    """
     state = fold(record.entry for record in records)
     if state.outcome is not None:
         return ""
@@ -82,39 +88,34 @@ def describe_wait(saga: Saga, records: Sequence[LogRecord]) -> str:
 def _describe_action(action: SagaAction) -> str:
     match action:
         case DoAction(step=step, attempt=attempt):
-            return f"{step} (try {attempt})"
+            return f"{step} (attempt {attempt})"
         case UndoAction(step=step, attempt=attempt):
-            return f"the undo of {step} (try {attempt})"
+            return f"the compensation of {step} (attempt {attempt})"
         case LogAction():
-            return "its log"
+            return "a saga log write"
 
 
 def _describe_entry(entry: AnyEntry) -> tuple[str, str, int, str]:
-    """What happened, at which step, at which try, and what more there is to say."""
+    """Return the (description, step, attempt, detail) of the timeline event for a saga log entry."""
     match entry:
         case Started():
             return "saga started", "", 0, ""
         case TakenOver(replica=replica):
-            return (
-                "carried on by another process",
-                "",
-                0,
-                f"{replica}; what was answered since the line before is asked again",
-            )
+            return "taken over by another process", "", 0, f"{replica}; steps without a logged result are retried"
         case StepDone(step=step, result=result):
             return f"{step} done", step, 0, _format_result(result)
         case StepRejected(step=step, code=code, message=message):
-            return f"{step} refused: {code}", step, 0, message
+            return f"{step} rejected: {code}", step, 0, message
         case StepFailed(step=step, attempt=attempt, kind=kind, message=message):
-            return f"{step} {kind}", step, attempt, message
+            return f"{step} failed: {kind}", step, attempt, message
         case PivotDecided(step=step):
-            return f"pivot decided: {step}", step, 0, "nothing is undone before its answer is known"
+            return f"pivot decided: {step}", step, 0, "no step is compensated while the pivot's outcome is unknown"
         case UndoDecided(step=step, code=code, message=message):
-            return f"undo decided: {code}", step, 0, message
+            return f"compensation started: {code}", step, 0, message
         case UndoDone(step=step, result=result):
-            return f"{step} undone", step, 0, _format_result(result)
+            return f"{step} compensated", step, 0, _format_result(result)
         case UndoFailed(step=step, attempt=attempt, message=message):
-            return f"undo of {step} failed", step, attempt, message
+            return f"compensation of {step} failed", step, attempt, message
         case CancelRequested(reason=reason, code=code):
             return code.replace("-", " "), "", 0, reason
         case Parked(reason=reason):
@@ -122,9 +123,9 @@ def _describe_entry(entry: AnyEntry) -> tuple[str, str, int, str]:
         case Resumed(operator=operator, justification=justification):
             return f"resumed by {operator}", "", 0, justification
         case Skipped(step=step, operator=operator, justification=justification, evidence=evidence):
-            return f"{step} skipped by {operator}", step, 0, f"{justification}; proof: {evidence}"
+            return f"{step} skipped by {operator}", step, 0, f"{justification}; evidence: {evidence}"
         case ForceClosed(operator=operator, justification=justification):
-            return f"ended by {operator}", "", 0, justification
+            return f"closed by {operator}", "", 0, justification
         case Ended(outcome=outcome):
             return f"saga ended: {outcome}", "", 0, ""
 

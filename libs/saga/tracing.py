@@ -1,11 +1,11 @@
-"""The spans of one saga run: one for the saga, and a child for each step and each compensation.
+"""Tracing of a saga run: one span for the saga, and a child span for each action and each compensation.
 
 A step's span covers all its attempts, and retries are events on it. The saga's log entries end the spans, so a span is
-marked as failed only when the saga has given the step up.
+marked as failed only when the saga stops retrying the step.
 
-A span is exported when it ends, so a process that is killed loses the saga's span, and the finished steps would have
-no parent. Therefore a run exports the saga's span only if the saga ends or is parked. Otherwise the process that takes
-over exports it, with the same id, as `saga <name> (interrupted)`.
+A span is exported when it ends, so a process that is killed loses the saga's span, and the finished steps would have no
+parent. Therefore a run exports the saga's span only if the saga ends or is parked. Otherwise the process that takes
+over exports it, with the same id, as `saga <name> (interrupted)`. See docs/observability.md.
 """
 
 from collections.abc import Iterator, Sequence
@@ -33,7 +33,7 @@ from libs.telemetry.tracing import (
 
 
 class SagaTrace:
-    """Records one process's run of a saga in the trace of the request that started it."""
+    """The spans of one process's run of a saga, recorded in the trace of the request that started the saga."""
 
     def __init__(self, instance: SagaInstance) -> None:
         self._instance = instance
@@ -43,11 +43,13 @@ class SagaTrace:
 
     @contextmanager
     def run_span(self, owner_token: int, records: Sequence[LogRecord]) -> Iterator[None]:
-        """Open the saga's span for a block.
+        """Start the span of a saga run, and make it current for the `with` block.
+
+        After a takeover, this first exports the span of the interrupted run.
 
         Args:
-            runner: The fencing token of this process.
-            lines: The saga's log so far. It is empty for a new saga.
+            owner_token: The fencing token of this process.
+            records: The saga's log so far. It is empty for a new saga.
         """
         instance = self._instance
         name = f"saga {instance.saga}"
@@ -82,7 +84,7 @@ class SagaTrace:
 
     @contextmanager
     def attempt_span(self, step: Step, operation: Operation, attempt: int, *, is_remote: bool) -> Iterator[None]:
-        """Make the step's span current for one attempt. The first attempt starts the span."""
+        """Make a saga step's span current for one attempt. The first attempt starts the span."""
         if step.name in self._step_spans:
             if attempt > 1:
                 self._step_spans[step.name].add_event(names.RETRY, {names.ATTEMPT: attempt})

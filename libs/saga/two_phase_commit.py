@@ -1,11 +1,12 @@
-"""The two-phase commit (2PC) coordinator: prepare each participant in turn, decide, then commit or roll back all.
+"""The two-phase commit (2PC) coordinator: prepare each participant, decide, then commit or roll back all.
 
 2PC is defined as a saga, so the saga executor runs it, recovers it after a crash and applies its timeouts. The
-`PivotDecided` entry and the pivot's commit are the decision log; a transaction without them is presumed aborted.
-The participant's side is in `libs.participant.prepared_transactions`.
+`PivotDecided` entry and the pivot's commit are the decision log. A transaction without them is presumed aborted. The
+participant's side is in `libs.participant.prepared_transactions`.
 
-Prepares run one at a time and always in the same order. Each keeps its locks until the decision, so two transactions
-that prepared in different orders could deadlock across databases, where PostgreSQL cannot detect it.
+Prepares run one at a time and always in the same order. Each holds its locks until the decision, so two transactions
+that prepared in different orders could deadlock across databases, where PostgreSQL cannot detect it. See
+docs/coordination.md and ADR 10.
 """
 
 from collections.abc import Sequence
@@ -14,9 +15,9 @@ from libs.participant.barrier import ExecutionMode
 from libs.saga.definition import CommandFactory, RetryPolicy, Saga, Step, StepKind
 from libs.saga.remote_action import RemoteAction
 
-# Each keeps locks for as long as it runs: beyond what the databases can work on at once, more of them only wait for
-# each other, and whoever waits for a lock keeps others (the thrashing of Gray and Reuter, "Transaction Processing",
-# 1993). Those behind wait with nothing locked.
+# The number of 2PC transactions that one process runs at once. Each holds locks while it runs, even while it waits for
+# another lock, so more of them only block each other (thrashing: Gray and Reuter, "Transaction Processing", 1993).
+# Further transactions wait without holding locks.
 CONCURRENCY_MAX = 12
 
 
@@ -29,10 +30,21 @@ def build_two_phase_saga(
     prepare_retry: RetryPolicy,
     completion_retry: RetryPolicy,
 ) -> Saga:
-    """The transaction over these effects, whose rows are locked in this order; `opening` goes first and is undone last.
+    """Build the saga definition that runs the given actions as a two-phase commit transaction.
 
-    A prepare is tried as often as `vote` allows before the answer is taken to be no; the outcome is repeated as often
-    as `outcome` allows before an operator is asked. `CONCURRENCY_MAX` run at once. Raises BadSaga.
+    At most `CONCURRENCY_MAX` instances run at once in a process.
+
+    Args:
+        name: The name of the saga.
+        first_step: Runs before the prepares, and is compensated last.
+        actions: The actions to prepare, in lock order.
+        decision: Builds the pivot command, which records the decision to commit.
+        prepare_retry: The retry policy of each prepare. When it is exhausted, the vote counts as no.
+        completion_retry: The retry policy of the decision, commits and rollbacks. When it is exhausted, the saga is
+            parked.
+
+    Raises:
+        InvalidSagaError: If the resulting definition is invalid.
     """
     mode = ExecutionMode.PREPARE
     prepares = [

@@ -1,0 +1,1 @@
+"""Observability: structured logs, Prometheus metrics and OpenTelemetry traces. See docs/observability.md."""

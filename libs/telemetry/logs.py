@@ -1,4 +1,7 @@
-"""Logs as one JSON object a line, with the ids that tie a line to its trace, order and saga."""
+"""Structured logging: one JSON object per line, with the current trace and span ids.
+
+See docs/observability.md.
+"""
 
 import json
 import logging
@@ -10,7 +13,7 @@ import msgspec
 
 from libs.telemetry.tracing import current_ids
 
-# What logging itself puts on a record; everything else came from `extra` and belongs in the line.
+# Attributes that `logging` sets itself. All others come from `extra` and become fields of the log line.
 _STANDARD_RECORD_ATTRIBUTES = frozenset(vars(logging.makeLogRecord({}))) | {"message", "asctime", "taskName"}
 
 
@@ -38,18 +41,18 @@ class _JsonFormatter(logging.Formatter):
         try:
             return msgspec.json.encode(line, enc_hook=str).decode()
         except UnicodeEncodeError:
-            # Text that is not Unicode, as file names may be, is no reason to lose a line.
+            # Lone surrogates, which file names can contain, must not cause the log line to be lost.
             return json.dumps(line, default=str)
 
 
 def configure_logging(service: str, level: str, stream: TextIO = sys.stderr) -> None:
-    """Sends every log line of this process to `stream` as JSON."""
+    """Write all logs of this process to `stream` as JSON lines, replacing the existing log handlers."""
     handler = logging.StreamHandler(stream)
     handler.setFormatter(_JsonFormatter(service))
     root = logging.getLogger()
     root.handlers[:] = [handler]
     root.setLevel(level)
-    # Their info lines say what ours say already.
+    # The INFO logs of these libraries duplicate Dockyard's own.
     for name in ("uvicorn", "uvicorn.error", "uvicorn.access", "httpx", "httpcore", "alembic", "grpc"):
         logging.getLogger(name).handlers[:] = []
         logging.getLogger(name).propagate = True
@@ -60,4 +63,5 @@ def configure_logging(service: str, level: str, stream: TextIO = sys.stderr) -> 
 
 
 def get_logger(name: str) -> logging.Logger:
+    """Return the standard library logger with this name. Fields passed in `extra` appear in the JSON line."""
     return logging.getLogger(name)

@@ -28,14 +28,15 @@ class TracingConfigError(Exception):
 
 
 class SpanIdGenerator(RandomIdGenerator):
-    """Random ids, except for a span that starts inside `span_id_from`."""
+    """A generator of trace and span ids that are random, except for spans started inside `span_id_from`."""
 
     def generate_span_id(self) -> int:
+        """Return the span id derived from the current `span_id_from` key, or a random one if there is no key."""
         return derived_span_id() or super().generate_span_id()
 
 
 def create_tracer_provider(service: str) -> TracerProvider:
-    """Create the tracer provider that the environment describes.
+    """Create an OpenTelemetry tracer provider from the `OTEL_*` environment variables.
 
     Without an OTLP endpoint or `OTEL_TRACES_EXPORTER`, new traces are not sampled and nothing is exported. Requests
     still get a trace id, so the logs of all services can be correlated.
@@ -97,5 +98,5 @@ def _build_otlp_exporter() -> SpanExporter:
 
 
 def _getenv_first(*variables: str) -> str:
-    """Return the first non-empty value of the variables, or an empty string."""
+    """Return the value of the first of these environment variables that is not empty, or an empty string."""
     return next(filter(None, (os.environ.get(name, "").strip() for name in variables)), "")

@@ -29,7 +29,7 @@ from libs.telemetry import names
 
 # Keeps an export of 512 spans below gRPC's 4 MB message limit.
 ERROR_MESSAGE_CHARS_MAX = 1_000
-# The size that W3C Trace Context (§3.3.1.5) asks for. It bounds a message that carries many commands.
+# The size that W3C Trace Context (§3.3.1.5) recommends. It bounds a message that carries many commands.
 TRACESTATE_CHARS_MAX = 512
 
 tracer = trace.get_tracer("dockyard")
@@ -71,7 +71,7 @@ def span_id_from(key: str) -> Iterator[None]:
 
 
 def derived_span_id() -> int | None:
-    """Return the span id that `span_id_from` asks for, or None outside such a block."""
+    """Return the span id computed from the key of the enclosing `span_id_from` block, or None outside one."""
     key = _span_id_key.get()
     return int.from_bytes(blake2b(key.encode(), digest_size=8).digest()) if key else None
 
@@ -92,7 +92,7 @@ def current_traceparent() -> str:
 
 
 def save_context() -> dict[str, str]:
-    """Return the current `traceparent`, `tracestate` and `baggage`, as far as they are set, to send with a command."""
+    """Return the current `traceparent`, `tracestate` and `baggage`, if set, to send with a command."""
     carrier: dict[str, str] = {}
     _W3C.inject(carrier)
     if len(carrier.get("tracestate", "")) > TRACESTATE_CHARS_MAX:
@@ -101,7 +101,7 @@ def save_context() -> dict[str, str]:
 
 
 def restore_context(traceparent: str, tracestate: str = "", baggage: str = "") -> Context:
-    """Return the context that these W3C fields describe. Without a valid `traceparent` it is untraced."""
+    """Rebuild an OpenTelemetry context from saved W3C fields. An invalid `traceparent` gives `UNTRACED`."""
     fields = {"traceparent": traceparent, "tracestate": tracestate, "baggage": baggage}
     return _W3C.extract({name: value for name, value in fields.items() if value}, UNTRACED)
 
@@ -127,9 +127,10 @@ def start_child_span(
     attributes: Attributes = None,
     start_time: datetime | None = None,
 ) -> Span:
-    """Start a span under `parent` (default: the current context). The caller ends it.
+    """Start a span under `parent` (default: the current context). The caller must end the span.
 
-    This never starts a trace. If the parent is missing or not sampled, the span records nothing and keeps its ids.
+    This never starts a trace. If the parent is missing or not sampled, the span records nothing and has the parent's
+    ids.
     """
     ids = trace.get_current_span(parent).get_span_context()
     if not ids.trace_flags.sampled:
@@ -158,10 +159,10 @@ def child_span(name: str, *, kind: SpanKind = SpanKind.INTERNAL, attributes: Att
 
 
 def batch_context(spans: Sequence[Span]) -> Context:
-    """Return the context for work that is done once for several spans, such as a group commit.
+    """Return the trace context for work that is done once for several spans, such as a group commit.
 
-    A span has one parent, so the work belongs to the first span that is recorded. The others get a link to that one,
-    and all of them get the batch size as an attribute.
+    A span has only one parent, so the work belongs to the first recording span. Spans of other traces get a link to
+    that span, and all spans get the batch size as an attribute.
     """
     recorded = [span for span in spans if span.is_recording()]
     if not recorded:
@@ -176,9 +177,9 @@ def batch_context(spans: Sequence[Span]) -> Context:
 
 
 def record_error(span: Span, error: Exception) -> None:
-    """Record an error on a span.
+    """Record an exception on a tracing span.
 
-    An error that the caller can retry (`UnavailableError`, `InDoubtError`) is only an event: the operation may still succeed.
+    A retryable error (`UnavailableError`, `InDoubtError`) only adds an event, because the operation may still succeed.
     A rejection or an unexpected exception marks the span as failed.
     """
     if isinstance(error, UnavailableError | InDoubtError):
@@ -192,7 +193,7 @@ def record_error(span: Span, error: Exception) -> None:
 
 
 def add_error_event(span: Span, event: str, code: str, message: str) -> None:
-    """Add an event with an error's code and message. The span's status does not change."""
+    """Add an event with an error's code and message to a span, without changing the span's status."""
     span.add_event(event, {names.ERROR_TYPE: code, names.ERROR_MESSAGE: _sanitise_message(message)})
 
 

@@ -1,4 +1,4 @@
-"""What inventory can be asked for, over whichever protocol: the list of its use cases."""
+"""Application layer of the inventory service: the use cases shared by the REST and gRPC APIs."""
 
 from collections.abc import Sequence
 from typing import Any
@@ -25,14 +25,15 @@ from services.inventory.handlers import (
 )
 from services.inventory.ports import Queries
 
-# Products asked for by name in one request.
+# The maximum number of SKUs that one request can look up.
 LOOKUP_SKUS_MAX = 5000
 
 
 class InventoryApplicationService:
-    """Everything that is asked is checked here first: what could never succeed does not reach a batch.
+    """Use cases of the inventory service: manage products, and deduct, confirm or return stock.
 
-    `lease_ms` is how long stock is held before we ask, unless the command says otherwise.
+    Requests are validated here, before they join a batch. `lease_ms` is the default lease of a hold. When a lease
+    expires, the service queries the coordinator for the transaction's outcome. A command can set its own lease.
     """
 
     def __init__(
@@ -50,50 +51,59 @@ class InventoryApplicationService:
     async def deduct(
         self, transaction_id: str, lines: Sequence[Line], options: CommandOptions = DEFAULT_OPTIONS
     ) -> InventoryResult:
+        """Deduct, hold or prepare stock for a transaction, depending on `options.mode`: all lines or none."""
         deduct_command = build_deduct_command(transaction_id, lines, options.mode, options.lease_ms or self._lease_ms)
         return await self._dispatcher.execute(deduct_command, options)
 
     async def confirm(self, transaction_id: str, options: CommandOptions = DEFAULT_OPTIONS) -> InventoryResult:
-        """Makes final what is held or, in that mode, prepared; once."""
+        """Confirm a transaction's held stock as sold. A prepared deduction must be confirmed in prepare mode."""
         return await self._dispatcher.execute(
             build_completion_command(transaction_id, Operation.CONFIRM, options.mode), options
         )
 
     async def restock(self, transaction_id: str, options: CommandOptions = DEFAULT_OPTIONS) -> InventoryResult:
-        """Puts back what is there, however it was taken; what is prepared only in that mode."""
+        """Return a transaction's deducted or held units to stock. A prepared deduction needs prepare mode."""
         return await self._dispatcher.execute(
             build_completion_command(transaction_id, Operation.UNDO, options.mode), options
         )
 
     async def get_trail(self, transaction_id: str) -> AuditTrail:
-        """What was done for a transaction."""
+        """Return the audit trail of the inventory service for a transaction."""
         return await self._queries.get_trail(validate_field("transaction_id", transaction_id))
 
     async def create_products(self, key: str, products: Sequence[Product]) -> list[Product]:
-        """The products as they are then. Raises Invalid for one that is named twice."""
+        """Create products, or update the name and price of existing ones, and return their current state.
+
+        Raises:
+            InvalidRequestError: If a SKU appears twice.
+        """
         if len({product.sku for product in products}) != len(products):
-            raise InvalidRequestError("each product is named once")
+            raise InvalidRequestError("each SKU may appear only once in products")
         effect = CreateProducts(tuple(products), current_traceparent())
         result = await self._submit(key, "create-products", products, effect)
         return await self._queries.get_products(result.skus)
 
     async def receive_stock(self, key: str, sku: str, quantity: int) -> Product:
-        """The product as it is then."""
+        """Add a delivery to a product's stock, once per idempotency key, and return the product."""
         await self._submit(key, "receive-stock", (sku, quantity), ReceiveStock(validate_field("sku", sku), quantity))
         return await self._queries.get_product(sku)
 
     async def get_product(self, sku: str) -> Product:
-        """Raises NotFound."""
+        """Return the product with this SKU, or raise `NotFoundError`."""
         return await self._queries.get_product(validate_field("sku", sku))
 
     async def get_products(self, skus: Sequence[str]) -> list[Product]:
-        """Those of these products that exist. Raises Invalid for too many."""
+        """Return the products with these SKUs, omitting unknown ones.
+
+        Raises:
+            InvalidRequestError: If there are more than `LOOKUP_SKUS_MAX` SKUs.
+        """
         if len(skus) > LOOKUP_SKUS_MAX:
-            raise InvalidRequestError(f"at most {LOOKUP_SKUS_MAX} products can be asked for by name, not {len(skus)}")
+            raise InvalidRequestError(f"a request can look up at most {LOOKUP_SKUS_MAX} SKUs, not {len(skus)}")
         return await self._queries.get_products(skus)
 
     async def list_products(self, page_token: str, limit: int) -> tuple[list[Product], str]:
-        """Products by sku, and the token of the next page."""
+        """Return one page of products, ordered by SKU, and the next page token."""
         after = decode_page_token(page_token, "products", is_key=FIELD_CONSTRAINTS["sku"].is_valid)
         products, next_cursor = await self._queries.list_products(after, limit)
         return products, encode_page_token(next_cursor, "products")

@@ -1,4 +1,4 @@
-"""Inventory's part of the choreographed checkout."""
+"""Choreography rules of the inventory service: the checkout events that it consumes and publishes."""
 
 from libs.choreography.rules import ChoreographyRule, ServiceRules
 

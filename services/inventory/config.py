@@ -6,6 +6,6 @@ from libs.runtime.settings import ParticipantSettings
 
 
 class InventorySettings(ParticipantSettings):
-    """Read once, when the process starts."""
+    """Settings of the inventory service, read from the environment at startup."""
 
     model_config = SettingsConfigDict(env_prefix="DOCKYARD_INVENTORY_")

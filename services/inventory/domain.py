@@ -1,4 +1,4 @@
-"""Stock: what is on hand, what is sold, and that both always add up to what was received."""
+"""Domain model of the inventory service: products and the movements of their stock."""
 
 from collections.abc import Callable, Mapping, Sequence
 from enum import StrEnum
@@ -11,26 +11,26 @@ from libs.kernel.field_constraints import validate_field
 from libs.kernel.money import Money
 from libs.participant.barrier import ExecutionMode, Operation
 
-LINES_MAX = 100  # bounds the rows one command locks
+LINES_MAX = 100  # Bounds the number of rows that one command locks.
 QUANTITY_MAX = 10_000
-ON_HAND_MAX = 10**12  # keeps every sum inside 64 bits
+ON_HAND_MAX = 10**12  # Keeps every sum within 64 bits.
 
 
 class DeductionStatus(StrEnum):
-    """Where the pieces of a deduction are counted: reserved, sold, or on hand again."""
+    """Status of a stock deduction, which determines if its units count as reserved, sold or on hand."""
 
     HELD = "held"
     DEDUCTED = "deducted"
     RESTOCKED = "restocked"
 
 
-# What a deduction is at first: one that is prepared is seen only when its order is confirmed, and needs no hold then.
+# A prepared deduction starts as deducted: it is invisible until its transaction commits, so it needs no hold.
 INITIAL_STATUS: Mapping[ExecutionMode, DeductionStatus] = {
     ExecutionMode.IMMEDIATE: DeductionStatus.DEDUCTED,
     ExecutionMode.RESERVE: DeductionStatus.HELD,
     ExecutionMode.PREPARE: DeductionStatus.DEDUCTED,
 }
-# What confirming makes of a deduction; one that was put back meanwhile stays so.
+# A deduction that has already been restocked stays restocked.
 STATUS_AFTER_CONFIRM: Mapping[DeductionStatus, DeductionStatus] = {
     DeductionStatus.HELD: DeductionStatus.DEDUCTED,
     DeductionStatus.DEDUCTED: DeductionStatus.DEDUCTED,
@@ -44,7 +44,10 @@ class Line(msgspec.Struct, frozen=True):
 
 
 class Product(msgspec.Struct, frozen=True):
-    """`on_hand + reserved + sold == received`, none of them below zero; what is held is reserved, and not on hand."""
+    """A product with its price and stock counters.
+
+    No counter is negative, and `on_hand + reserved + sold == received`. Held units count as reserved, not as on hand.
+    """
 
     sku: str
     name: str
@@ -64,29 +67,29 @@ Stock = Mapping[str, Product]
 
 
 def new_product(sku: str, name: str, price: Money, on_hand: int) -> Product:
-    """A product with its first stock. Raises Invalid."""
+    """Create a product with its initial stock. Raise `InvalidRequestError` if a field is invalid."""
     validate_field("sku", sku)
     validate_field("name", name)
     if price.minor_units <= 0:
-        raise InvalidRequestError(f"the price of {sku} is more than nothing")
+        raise InvalidRequestError(f"price of {sku} must be positive, not {price.minor_units}")
     if not 0 <= on_hand <= ON_HAND_MAX:
-        raise InvalidRequestError(f"the stock of {sku} is 0 to {ON_HAND_MAX}")
+        raise InvalidRequestError(f"stock of {sku} must be 0 to {ON_HAND_MAX}, not {on_hand}")
     return Product(sku, name, price, on_hand, received=on_hand)
 
 
 def update_listing(product: Product, requested: Product) -> Product:
-    """The product under the wanted name and price, a revision later if that is a change; its stock stays."""
+    """Return the product with the requested name and price, incrementing its revision if either changed."""
     if (product.name, product.price) == (requested.name, requested.price):
         return product
     return replace(product, name=requested.name, price=requested.price, revision=product.revision + 1)
 
 
 def validate_lines(lines: Sequence[Line]) -> tuple[Line, ...]:
-    """The lines, if they could ever be taken. Raises Invalid."""
+    """Validate the number, SKUs and quantities of a deduction's lines, or raise `InvalidRequestError`."""
     if not 1 <= len(lines) <= LINES_MAX:
-        raise InvalidRequestError(f"1 to {LINES_MAX} lines at a time, not {len(lines)}")
+        raise InvalidRequestError(f"a deduction must have 1 to {LINES_MAX} lines, not {len(lines)}")
     if len({line.sku for line in lines}) != len(lines):
-        raise InvalidRequestError("each product appears in one line only")
+        raise InvalidRequestError("each SKU may appear in only one line; add up the quantities")
     for line in lines:
         validate_field("sku", line.sku)
         if not 1 <= line.quantity <= QUANTITY_MAX:
@@ -95,7 +98,11 @@ def validate_lines(lines: Sequence[Line]) -> tuple[Line, ...]:
 
 
 def deduct(stock: Stock, lines: Sequence[Line]) -> list[Product]:
-    """The products as they are when every line was sold; all lines or none. Raises Refused."""
+    """Return the products with each line's quantity moved from on hand to sold.
+
+    Raises:
+        RejectedError: If any product is unknown or has too little stock.
+    """
     return [
         replace(product, on_hand=product.on_hand - line.quantity, sold=product.sold + line.quantity)
         for product, line in _require_stock(stock, lines)
@@ -103,7 +110,11 @@ def deduct(stock: Stock, lines: Sequence[Line]) -> list[Product]:
 
 
 def hold(stock: Stock, lines: Sequence[Line]) -> list[Product]:
-    """The products as they are when every line was reserved; all lines or none. Raises Refused."""
+    """Return the products with each line's quantity moved from on hand to reserved.
+
+    Raises:
+        RejectedError: If any product is unknown or has too little stock.
+    """
     return [
         replace(product, on_hand=product.on_hand - line.quantity, reserved=product.reserved + line.quantity)
         for product, line in _require_stock(stock, lines)
@@ -111,7 +122,7 @@ def hold(stock: Stock, lines: Sequence[Line]) -> list[Product]:
 
 
 def _require_stock(stock: Stock, lines: Sequence[Line]) -> list[tuple[Product, Line]]:
-    """Each line with its product. Raises Refused for the first of which there is not enough."""
+    """Pair each line with its product, or raise `RejectedError` for the first line that cannot be filled."""
     return [(_require_available(stock.get(line.sku), line), line) for line in lines]
 
 
@@ -121,13 +132,13 @@ def _require_available(product: Product | None, line: Line) -> Product:
     if product.on_hand < line.quantity:
         details = {"sku": line.sku, "wanted": str(line.quantity), "on_hand": str(product.on_hand)}
         raise RejectedError(
-            f"{line.sku}: {product.on_hand} on hand, {line.quantity} wanted", code="out-of-stock", details=details
+            f"{line.sku}: {product.on_hand} on hand, {line.quantity} requested", code="out-of-stock", details=details
         )
     return product
 
 
 def sell(stock: Stock, lines: Sequence[Line]) -> list[Product]:
-    """The products as they are when everything held was sold."""
+    """Return the products with each line's quantity moved from reserved to sold."""
     return [
         replace(product, reserved=product.reserved - line.quantity, sold=product.sold + line.quantity)
         for product, line in _pair_with_products(stock, lines)
@@ -135,7 +146,7 @@ def sell(stock: Stock, lines: Sequence[Line]) -> list[Product]:
 
 
 def release(stock: Stock, lines: Sequence[Line]) -> list[Product]:
-    """The products as they are when everything held was let go."""
+    """Return the products with each line's quantity moved from reserved back to on hand."""
     return [
         replace(product, reserved=product.reserved - line.quantity, on_hand=product.on_hand + line.quantity)
         for product, line in _pair_with_products(stock, lines)
@@ -143,7 +154,7 @@ def release(stock: Stock, lines: Sequence[Line]) -> list[Product]:
 
 
 def restock(stock: Stock, lines: Sequence[Line]) -> list[Product]:
-    """The products as they are when everything sold was put back."""
+    """Return the products with each line's quantity moved from sold back to on hand."""
     return [
         replace(product, on_hand=product.on_hand + line.quantity, sold=product.sold - line.quantity)
         for product, line in _pair_with_products(stock, lines)
@@ -155,7 +166,7 @@ def _pair_with_products(stock: Stock, lines: Sequence[Line]) -> list[tuple[Produ
 
 
 StockMovement = Callable[[Stock, Sequence[Line]], list[Product]]
-# What a deduction does to the stock when it begins, and when it goes from one status to another.
+# The stock movement for a new deduction, and for each change of a deduction's status.
 INITIAL_MOVEMENTS: Mapping[DeductionStatus, StockMovement] = {
     DeductionStatus.HELD: hold,
     DeductionStatus.DEDUCTED: deduct,
@@ -168,24 +179,33 @@ TRANSITION_MOVEMENTS: Mapping[tuple[DeductionStatus, DeductionStatus], StockMove
 
 
 def status_after_confirm(status: DeductionStatus | None) -> DeductionStatus:
-    """What confirming makes of a deduction; one that was put back meanwhile stays so. Raises Refused for none."""
+    """Return a deduction's status after a confirm. Raise `RejectedError` if there is no deduction."""
     if status is None:
-        raise RejectedError("there is nothing held or prepared to confirm", code="hold-not-found")
+        raise RejectedError("the transaction has no held or prepared stock to confirm", code="hold-not-found")
     return STATUS_AFTER_CONFIRM[status]
 
 
 def status_after(status: DeductionStatus | None, operation: Operation) -> DeductionStatus:
-    """What confirming, or putting back, makes of a deduction. Raises Refused where there is none to confirm."""
+    """Return a deduction's status after a confirm or a compensation.
+
+    Raises:
+        RejectedError: If there is no deduction to confirm.
+    """
     return DeductionStatus.RESTOCKED if operation is Operation.UNDO else status_after_confirm(status)
 
 
 def receive(product: Product, quantity: int) -> Product:
-    """The product after a delivery. Raises Invalid, and Refused for more than can ever be received."""
+    """Return the product with a delivery added to its stock.
+
+    Raises:
+        InvalidRequestError: If the quantity is out of range.
+        RejectedError: If the total received would exceed `ON_HAND_MAX`.
+    """
     if not 1 <= quantity <= ON_HAND_MAX:
-        raise InvalidRequestError(f"1 to {ON_HAND_MAX} pieces can be received, not {quantity}")
+        raise InvalidRequestError(f"quantity must be 1 to {ON_HAND_MAX}, not {quantity}")
     if quantity > ON_HAND_MAX - product.received:
         remaining = ON_HAND_MAX - product.received
         raise RejectedError(
-            f"{remaining} more pieces of {product.sku} can be received, not {quantity}", code="stock-overflow"
+            f"at most {remaining} more units of {product.sku} can be received, not {quantity}", code="stock-overflow"
         )
     return replace(product, on_hand=product.on_hand + quantity, received=product.received + quantity)

@@ -1,4 +1,4 @@
-"""What inventory's commands do to its stock: load many, decide each, record many."""
+"""Inventory commands and their batch handler, which locks rows, decides each command and writes in bulk."""
 
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass, field
@@ -29,14 +29,17 @@ DEDUCT_STOCK = "deduct-stock"
 
 
 class DeductStock(msgspec.Struct, frozen=True):
-    """Stock that is only held asks after `lease_ms` what became of its transaction."""
+    """Action that deducts or holds stock for a transaction.
+
+    `lease_ms` is how long stock is held before the service queries the transaction's outcome.
+    """
 
     lines: tuple[Line, ...]
     lease_ms: int = 0
 
 
 class ConfirmOrUndo(msgspec.Struct, frozen=True):
-    """Makes a deduction final, or puts it back: its key's operation says which."""
+    """Action that confirms or compensates a stock deduction, depending on the operation in its barrier key."""
 
 
 class CreateProducts(msgspec.Struct, frozen=True):
@@ -53,7 +56,7 @@ InventoryAction = DeductStock | ConfirmOrUndo | CreateProducts | ReceiveStock
 
 
 class InventoryResult(msgspec.Struct, frozen=True):
-    """The answer: the lines taken, confirmed or put back, or the skus created or stocked."""
+    """Result of an inventory command: the lines deducted, confirmed or restocked, or the SKUs written."""
 
     lines: tuple[Line, ...] = ()
     skus: tuple[str, ...] = ()
@@ -65,7 +68,7 @@ CommandOutcome = StoredResult[InventoryResult] | DockyardError
 def build_deduct_command(
     transaction_id: str, lines: Sequence[Line], mode: ExecutionMode = ExecutionMode.IMMEDIATE, lease_ms: int = 0
 ) -> Command[InventoryAction]:
-    """The command to take stock: all lines or none. Raises Invalid."""
+    """Build the command to deduct stock. Raise `InvalidRequestError` if the lines are invalid."""
     validated = validate_lines(lines)
     return build_command(
         BarrierKey(transaction_id, DEDUCT_STOCK, Operation.DO), validated, DeductStock(validated, lease_ms), mode
@@ -75,28 +78,31 @@ def build_deduct_command(
 def build_completion_command(
     transaction_id: str, operation: Operation, mode: ExecutionMode = ExecutionMode.IMMEDIATE
 ) -> Command[InventoryAction]:
-    """The command to make final what is held or prepared, or to put stock back, however it was taken."""
+    """Build the command that confirms or compensates a transaction's stock deduction."""
     return build_command(BarrierKey(transaction_id, DEDUCT_STOCK, operation), None, ConfirmOrUndo(), mode)
 
 
 def build_command(
     key: BarrierKey, payload: Any, effect: InventoryAction, mode: ExecutionMode = ExecutionMode.IMMEDIATE
 ) -> Command[InventoryAction]:
-    """The effect under its key; `asked` is what tells a repeat from another request."""
+    """Build an idempotent inventory command for an action.
+
+    The fingerprint of `payload` distinguishes a retry from a different request with the same key.
+    """
     return Command(build_claim_request(key, msgspec.json.encode(payload), mode), effect)
 
 
 def build_prepared_result(command: Command[InventoryAction]) -> InventoryResult:
-    """The answer to a deduction that an earlier try has prepared."""
+    """Build the result for a retry of a deduction that an earlier attempt has already prepared."""
     assert isinstance(command.effect, DeductStock), "only deductions are prepared"
     return InventoryResult(lines=command.effect.lines)
 
 
 @dataclass(slots=True)
 class _BatchState:
-    """The stock as the commands so far left it, what was taken before, and what is to be recorded of them.
+    """In-memory state of an inventory batch: the stock after the commands so far, and the changes to write.
 
-    `kept`: skus, and transactions, whose rows somebody else keeps.
+    `contended` holds the SKUs and transaction ids whose rows another transaction has locked.
     """
 
     stock: dict[str, Product]
@@ -111,9 +117,9 @@ class _BatchState:
 
 
 async def handle_batch(unit: UnitOfWork, commands: Sequence[Command[InventoryAction]]) -> list[CommandOutcome]:
-    """Decides each command on the stock that the ones before it left, then records all of it.
+    """Apply a batch of inventory commands to the stock in order, then write all changes in bulk.
 
-    In this order everybody locks: deductions, then products.
+    To prevent deadlocks, every transaction locks deductions first and products second.
     """
     deductions, contended = await unit.deductions.lock(
         [get_transaction_id(command) for command in commands if isinstance(command.effect, ConfirmOrUndo)]
@@ -148,7 +154,7 @@ def _handle_command(batch: _BatchState, command: Command[InventoryAction]) -> Co
 
 
 def _apply_action(batch: _BatchState, claim_request: ClaimRequest, effect: InventoryAction) -> InventoryResult:
-    """Has the effect; one that raises has changed nothing."""
+    """Apply one action to the batch's in-memory state. An action that raises leaves the state unchanged."""
     match effect:
         case DeductStock():
             return _deduct(batch, claim_request, effect)
@@ -174,7 +180,7 @@ def _deduct(batch: _BatchState, claim_request: ClaimRequest, effect: DeductStock
 
 
 def _confirm_or_undo(batch: _BatchState, deduction: Deduction | None, operation: Operation) -> InventoryResult:
-    """Makes final, or puts back, what was taken; the lines are empty where nothing is left to do that with."""
+    """Confirm or restock a deduction. The result has no lines if it is missing or already restocked."""
     status = status_after(deduction.status if deduction else None, operation)
     if deduction is None or deduction.status is DeductionStatus.RESTOCKED:
         return InventoryResult()
@@ -185,7 +191,7 @@ def _confirm_or_undo(batch: _BatchState, deduction: Deduction | None, operation:
 
 
 def _upsert_product(batch: _BatchState, requested: Product, traceparent: str) -> None:
-    """Adds the product, or gives the one that exists its new name and price."""
+    """Add a product to the batch, or update the name and price of an existing one."""
     existing = batch.stock.get(requested.sku)
     product = requested if existing is None else update_listing(existing, requested)
     if product is not existing:
@@ -194,7 +200,7 @@ def _upsert_product(batch: _BatchState, requested: Product, traceparent: str) ->
 
 
 def _affected_skus(command: Command[InventoryAction], deductions: Mapping[str, Deduction]) -> Sequence[str]:
-    """The products a command may change; an end that changes nothing waits for no product."""
+    """Return the SKUs that a command must lock. A confirm or compensation that moves no stock locks none."""
     match command.effect:
         case DeductStock(lines=lines):
             return [line.sku for line in lines]

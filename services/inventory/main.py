@@ -1,4 +1,4 @@
-"""The inventory service's process: the only file that knows all of it."""
+"""Composition root of the inventory service, which wires its adapters, handlers and APIs together."""
 
 from functools import partial
 from pathlib import Path
@@ -22,7 +22,7 @@ MIGRATIONS = Path(__file__).parent / "migrations"
 
 
 class InventoryService:
-    """The service without its entrances and loops."""
+    """The wired components of the inventory service, without its HTTP and gRPC servers."""
 
     def __init__(self, resources: ParticipantResources[InventorySettings]) -> None:
         units = resources.create_unit_factory(partial(InventoryUnitOfWork, clock=resources.clock, ids=resources.ids))

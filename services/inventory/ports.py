@@ -1,7 +1,6 @@
-"""What inventory's handlers and readers need from the world, in their own words.
+"""Ports of the inventory service: the interfaces to its database.
 
-Each has one adapter, on PostgreSQL. They are here so that rules can be read without SQL, and SQL without
-the rules.
+Each port has one PostgreSQL adapter. The ports separate the business rules from SQL.
 """
 
 from collections.abc import Collection, Mapping, Sequence
@@ -14,7 +13,7 @@ from services.inventory.domain import DeductionStatus, Line, Product
 
 
 class Deduction(msgspec.Struct, frozen=True):
-    """What one transaction took, and what became of it."""
+    """The stock that one transaction deducted or holds, and its current status."""
 
     transaction_id: str
     lines: tuple[Line, ...]
@@ -22,14 +21,17 @@ class Deduction(msgspec.Struct, frozen=True):
 
 
 class NewDeduction(msgspec.Struct, frozen=True):
-    """One that is held asks what became of its transaction after `lease_ms`; every other has none."""
+    """A stock deduction to insert, with the duration of its lease if it is a hold.
+
+    When the lease expires, the service queries the coordinator for the transaction's outcome.
+    """
 
     deduction: Deduction
     lease_ms: int | None = None
 
 
 class ProductListing(msgspec.Struct, frozen=True):
-    """A product as it is offered from now on, and the trace in which that was asked for."""
+    """A new or changed product to publish to the catalogue, with the trace context of the request."""
 
     product: Product
     traceparent: str
@@ -37,28 +39,30 @@ class ProductListing(msgspec.Struct, frozen=True):
 
 class ProductRepository(Protocol):
     async def lock(self, skus: Collection[str]) -> tuple[Mapping[str, Product], Collection[str]]:
-        """Those of these products that exist, held until the transaction ends; in order: nobody waits in a circle.
+        """Lock the products with these SKUs until the unit of work ends, in SKU order to prevent deadlocks.
 
-        And those that somebody else keeps, in a unit of work that does not wait for them.
+        Returns:
+            The existing products by SKU, and the SKUs that were skipped because another transaction has locked them.
+                Only a no-wait unit of work skips rows.
         """
         ...
 
     async def save_stock(self, products: Sequence[Product]) -> None:
-        """Keeps the stock of products that were locked."""
+        """Store the stock counters of locked products."""
         ...
 
     async def save_listings(self, products: Sequence[Product]) -> None:
-        """Keeps the name, price and revision of products that were locked."""
+        """Store the name, price and revision of locked products."""
         ...
 
     async def add(self, products: Sequence[Product]) -> None:
-        """Adds new products. Raises Unavailable when somebody else added one of them meanwhile."""
+        """Insert new products. Raise `UnavailableError` if a concurrent transaction has inserted one of them."""
         ...
 
 
 class CataloguePublisher(Protocol):
     async def publish(self, listings: Sequence[ProductListing]) -> None:
-        """Tells the world, if the transaction commits."""
+        """Publish a catalogue event for each product listing when the transaction commits."""
         ...
 
 
@@ -66,19 +70,21 @@ class DeductionRepository(Protocol):
     async def add(self, new_deductions: Sequence[NewDeduction]) -> None: ...
 
     async def lock(self, transaction_ids: Collection[str]) -> tuple[Mapping[str, Deduction], Collection[str]]:
-        """The deductions of those of these transactions that have one, held until the transaction ends; in order.
+        """Lock the deductions of these transactions until the unit of work ends, in key order.
 
-        And the transactions whose deduction somebody else keeps, in a unit of work that does not wait for them.
+        Returns:
+            The existing deductions by transaction id, and the ids that were skipped because another database
+                transaction has locked them. Only a no-wait unit of work skips rows.
         """
         ...
 
     async def save_statuses(self, deductions: Sequence[Deduction]) -> None:
-        """Keeps the status of deductions that were locked; none of them is held any more."""
+        """Store the status of locked deductions and clear their leases."""
         ...
 
 
 class UnitOfWork(Protocol):
-    """The tables of one transaction."""
+    """The inventory repositories and catalogue publisher that share one database transaction."""
 
     @property
     def products(self) -> ProductRepository: ...
@@ -90,17 +96,17 @@ class UnitOfWork(Protocol):
 
 class Queries(Protocol):
     async def get_product(self, sku: str) -> Product:
-        """Raises NotFound."""
+        """Return the product with this SKU, or raise `NotFoundError`."""
         ...
 
     async def get_products(self, skus: Sequence[str]) -> list[Product]:
-        """Those of these products that exist, in this order."""
+        """Return the products with these SKUs in the given order, omitting unknown ones."""
         ...
 
     async def list_products(self, after: str, limit: int) -> tuple[list[Product], str]:
-        """Products by sku, and the key of the next page; "" at the end."""
+        """Return one page of products, ordered by SKU, and the next cursor ("" on the last page)."""
         ...
 
     async def get_trail(self, transaction_id: str) -> AuditTrail:
-        """What inventory did for a transaction; nothing for one it does not know."""
+        """Return the inventory audit trail of a transaction, which is empty if the transaction is unknown."""
         ...

@@ -1,4 +1,4 @@
-"""What operators see of transactions that have not ended, and what they may want done with them."""
+"""Types and ports of the admin API, with which operators inspect and repair unfinished transactions."""
 
 import hashlib
 from collections.abc import Sequence
@@ -15,11 +15,11 @@ from libs.saga.state_machine import SagaPhase, SagaState, skippable_steps
 from services.order.saga import CANCELLATION, REMOTE_ACTIONS
 
 REJECTED = "rejected"
-# The participant whose records are here: nobody has to prove what it did.
+# The order service itself. Its steps need no evidence, because their state is in this database.
 LOCAL_PARTICIPANT = "order"
-# Those whose records show what an order has elsewhere.
+# The participants whose records are used to check evidence.
 REMOTE_PARTICIPANTS = frozenset(effect.participant for effect in REMOTE_ACTIONS)
-# What a listing may be narrowed to; "" is everything that has not ended.
+# Allowed values of the `state` filter. "" selects all unfinished transactions.
 STATE_FILTERS = ("", "running", "compensating", "parked")
 
 
@@ -30,13 +30,13 @@ class ActionType(StrEnum):
     CLOSE = "close"
 
 
-# What the record says of each verb; of a forced end it says what became of the order.
+# The outcome written to the audit log. For `close` it is `order-<status>` instead.
 OUTCOME_BY_ACTION = {ActionType.RETRY: "resumed", ActionType.SKIP: "skipped", ActionType.COMPENSATE: "aborted"}
 
 
 @dataclass(frozen=True, slots=True)
 class AdminActionRequest:
-    """What an operator wants done with one transaction, and why. `key` makes a repeat the same request."""
+    """An operator's request to retry, skip, compensate or close a transaction. `key` is its idempotency key."""
 
     key: str
     action_type: ActionType
@@ -49,7 +49,7 @@ class AdminActionRequest:
 
     @property
     def fingerprint(self) -> bytes:
-        """Tells a repeat from another request under the same key, whichever entrance it comes through."""
+        """A hash of the request's content, used to detect reuse of an idempotency key. Equal for REST and gRPC."""
         parts = (
             self.action_type,
             self.transaction_id,
@@ -64,9 +64,12 @@ class AdminActionRequest:
 
 @dataclass(frozen=True, slots=True)
 class AdminActionRecord:
-    """What an operator did, or tried to: then the outcome says that it was refused, and by which code.
+    """An entry in the audit log of admin actions, for an executed or a rejected action.
 
-    `records` is what the services' own records said when a proof was checked; `forced`: it was done whatever they said.
+    Attributes:
+        outcome: The result of the action, or "rejected: <error code>".
+        forced: True if the operator used `force` to bypass the safety checks.
+        records: The participants' states that were fetched to check the evidence.
     """
 
     action_id: str
@@ -84,13 +87,17 @@ class AdminActionRecord:
 
 @dataclass(frozen=True, slots=True)
 class TransactionSummary:
-    """One transaction as operators see it.
+    """The state of one checkout or cancellation, as the admin API shows it.
 
-    `status` is running, compensating, parked or ended; `reason` says why it is parked, or how it ended. `since` is when
-    something last happened to it. `skippable` are the steps that may be proven, the one it is stuck at first. `step` is
-    the one it is at, where a coordinator knows.
+    A naive checkout has no coordinator. It counts as running while its calls could still be in flight, and then as
+    parked.
 
-    A naive checkout is pending with no coordinator: it runs while its calls may, and is parked once they are over.
+    Attributes:
+        status: "running", "compensating", "parked" or "ended".
+        reason: The reason for parking the transaction, or its outcome if it has ended.
+        since: The time of the last progress.
+        skippable: The steps that an operator may skip with evidence, starting with the stuck one.
+        step: The current step of a saga. Empty for transactions without a coordinator.
     """
 
     transaction_id: str
@@ -110,7 +117,7 @@ class TransactionSummary:
 
 @dataclass(frozen=True, slots=True)
 class SagaTransaction:
-    """A transaction that a coordinator runs, by its definition and its log."""
+    """A saga as the target of an admin action: its definition, its stored log and its current state."""
 
     saga: Saga
     stored: StoredSaga
@@ -130,15 +137,15 @@ class SagaTransaction:
 
     @property
     def skippable_steps(self) -> tuple[str, ...]:
-        """The steps that may be skipped on a proof, the one it is stuck at first: only what other services do."""
+        """The names of the remote steps that an operator may skip with evidence, starting with the stuck one."""
         return tuple(name for name in skippable_steps(self.saga, self.state) if not self.is_local(self.saga.step(name)))
 
     def is_local(self, step: Step) -> bool:
-        """Whether what is left of the step is between the saga and its own order."""
+        """Return True if the step's outstanding command runs in the order service itself."""
         return self.get_participant(step) == LOCAL_PARTICIPANT
 
     def get_participant(self, step: Step) -> str:
-        """The one to whom what is left of the step is up."""
+        """Return the participant that executes the step's outstanding action or compensation."""
         make_command = (
             step.compensation if self.state.phase is SagaPhase.PARKED_COMPENSATING and step.compensation else step.do
         )
@@ -147,9 +154,9 @@ class SagaTransaction:
 
 @dataclass(frozen=True, slots=True)
 class UncoordinatedTransaction:
-    """A checkout without a coordinator, by its order and by what was last heard of it.
+    """A checkout without a saga log, usually choreographed or naive, as the target of an admin action.
 
-    `is_abandoned`: nobody will move it any more, as far as one can tell from outside.
+    `is_abandoned` is True if the checkout is parked or has made no progress for so long that none is expected.
     """
 
     order_id: str
@@ -167,7 +174,7 @@ AdminActionTarget = SagaTransaction | UncoordinatedTransaction
 
 @dataclass(frozen=True, slots=True)
 class TransactionPage:
-    """One page, and the key to ask for the next one with; empty at the end."""
+    """A page of transaction summaries. `next_after` is the cursor of the next page, or "" on the last page."""
 
     transactions: Sequence[TransactionSummary]
     next_after: str
@@ -181,7 +188,7 @@ class AdminActionPage:
 
 @dataclass(frozen=True, slots=True)
 class AdminActionResult:
-    """The record of it, and the transaction as it is now."""
+    """The result of an admin action: its audit log entry and the transaction's state afterwards."""
 
     action: AdminActionRecord
     transaction: TransactionSummary
@@ -189,9 +196,12 @@ class AdminActionResult:
 
 @dataclass(frozen=True, slots=True)
 class ParticipantState:
-    """What one service's own record says of a transaction: what stands there, in words, and whether for good.
+    """One participant's report of the effects that it still has for an order.
 
-    `unknown` says why it cannot say.
+    Attributes:
+        active_effects: Descriptions of the effects that are applied and not compensated.
+        is_final: True if there are active effects and all of them are final.
+        unavailable_reason: The reason why the state is unknown, or "" if it is known.
     """
 
     service: str
@@ -201,13 +211,16 @@ class ParticipantState:
 
     def __str__(self) -> str:
         if self.unavailable_reason:
-            return f"{self.service} cannot say: {self.unavailable_reason}"
+            return f"{self.service} could not be checked: {self.unavailable_reason}"
         return f"{self.service} has {', '.join(self.active_effects) or 'nothing'}"
 
 
 @dataclass(frozen=True, slots=True)
 class EvidenceClaim:
-    """What an operator's proof says: that the effect of these services stands for good, or that nothing does."""
+    """The condition that participants' records must meet for an operator's evidence to be accepted.
+
+    If `is_applied`, each of `services` must have a final effect. Otherwise none of them may have an active effect.
+    """
 
     is_applied: bool
     services: frozenset[str] = REMOTE_PARTICIPANTS
@@ -220,37 +233,49 @@ class EvidenceClaim:
 
 class ParticipantStateReader(Protocol):
     async def fetch(self, order_id: str) -> Sequence[ParticipantState]:
-        """What each service has of the order; one that does not answer soon says so."""
+        """Fetch each participant's state for an order. A failure or timeout sets its `unavailable_reason`."""
         ...
 
 
 class AdminQueries(Protocol):
-    """Operators' view of every transaction, whatever its style."""
+    """Read-only queries of the admin API, covering transactions of all coordination modes."""
 
     async def list_unfinished(self, state: str, limit: int, after: str) -> TransactionPage:
-        """Transactions that have not ended, in the order of their ids: oldest first. Raises Invalid."""
+        """Return a page of unfinished transactions with ids greater than `after`, oldest first.
+
+        Raises:
+            InvalidRequestError: If `state` is not in `STATE_FILTERS` or `after` is malformed.
+        """
         ...
 
     async def get(self, transaction_id: str) -> TransactionSummary:
-        """One transaction, ended or not. Raises NotFound."""
+        """Return the summary of one finished or unfinished transaction, or raise `NotFoundError`."""
         ...
 
     async def list_actions(self, transaction_id: str, limit: int, before: str) -> AdminActionPage:
-        """What operators did, to one transaction or to any, newest first."""
+        """Return a page of admin actions, newest first. An empty `transaction_id` selects all transactions."""
         ...
 
 
 class AdminActionService(Protocol):
     async def execute(self, request: AdminActionRequest) -> AdminActionResult:
-        """Does it and keeps who and why, in one transaction; a repeat under the same key changes nothing.
+        """Execute an admin action and write its audit log entry in one database transaction.
 
-        Raises Conflict when the transaction is not where this may be done, or somebody else was faster. Who was refused
-        what is kept as well; under the same key it may be asked again.
+        A retry with the same idempotency key changes nothing. A rejected action is audited too, and does not use up its
+        key.
+
+        Raises:
+            InvalidRequestError: If a field is missing or malformed.
+            NotFoundError: If the transaction does not exist.
+            IdempotencyKeyReusedError: If the key was used with a different request.
+            ConflictError: If the transaction's state does not allow the action, or has changed concurrently.
         """
         ...
 
 
 def validate_state_filter(state: str) -> str:
     if state not in STATE_FILTERS:
-        raise InvalidRequestError(f"state is one of {', '.join(STATE_FILTERS[1:])}, or empty for all, not {state!r}")
+        raise InvalidRequestError(
+            f"state must be one of {', '.join(STATE_FILTERS[1:])}, or empty for all, not {state!r}"
+        )
     return state

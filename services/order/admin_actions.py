@@ -1,15 +1,15 @@
-"""What an operator's intervention leads to: a line of the saga's log, an event of the order, or a refusal.
+"""Pure rules that turn an admin action into a saga log entry, an order event or a rejection.
 
-No verb has an effect of its own: retry asks again under the same keys, skip and end send nothing, and compensate only
-makes sure that the order cannot be confirmed any more. So none of them can make anything happen twice.
+No action can apply an effect twice: `retry` resends commands with the same idempotency keys, `skip` and `close` send no
+command, and `compensate` only prevents the order from being confirmed.
 
-None can leave money without goods or goods without money either, unless it is forced. Skip takes the word of a proof
-for what another service did, never for what this one knows by itself: the pivot and the order's own steps. End is
-refused while anything may still be owed elsewhere; what it says is owed can be retried, or proven with skip. A
-checkout without a coordinator has no record of what is owed, so there end needs the proof that nothing is.
+Unless it is forced, no action can leave a payment without goods or goods without a payment. `skip` accepts evidence
+only for remote steps, never for the pivot or the order's own steps. `close` is rejected while a remote step may be
+outstanding; the operator must retry or skip that step first. A checkout without a coordinator has no record of
+outstanding steps, so closing it requires evidence that there are none.
 
-A proof is checked: each service is asked for its own record, and what that contradicts is refused. So is what cannot be
-checked, because a service does not answer.
+Evidence is checked against each participant's records. The action is rejected if they contradict it or cannot be
+fetched. See ADR 12.
 """
 
 from collections.abc import Sequence
@@ -40,7 +40,11 @@ AdminLogEntry = Resumed | Skipped | ForceClosed
 
 
 def validate_request(request: AdminActionRequest) -> AdminActionRequest:
-    """The intervention, if it says on what, who, why, and on what proof. Raises Invalid."""
+    """Validate the fields of an admin action request and return it. `skip` requires evidence.
+
+    Raises:
+        InvalidRequestError: If a field is missing or malformed.
+    """
     for name in ("transaction_id", "operator", "justification"):
         validate_field(name, getattr(request, name))
     for name, is_required in (("evidence", request.action_type is ActionType.SKIP), ("step", False)):
@@ -50,9 +54,10 @@ def validate_request(request: AdminActionRequest) -> AdminActionRequest:
 
 
 def decide_log_entry(request: AdminActionRequest, target: SagaTransaction, order: Order) -> AdminLogEntry | None:
-    """What the intervention writes into a saga's log; nothing when the order's withdrawal is all it takes.
+    """Return the saga log entry for an admin action, or None if aborting the order is sufficient.
 
-    Raises Conflict where the saga's table has no place for it, or it could leave something half done.
+    Raises:
+        ConflictError: If the saga's state does not allow the action, or the action could leave a step outstanding.
     """
     state, operator, justification = target.state, request.operator, request.justification
     if state.phase is SagaPhase.ENDED:
@@ -60,7 +65,7 @@ def decide_log_entry(request: AdminActionRequest, target: SagaTransaction, order
     if request.action_type is ActionType.COMPENSATE:
         return _decide_compensate_entry(request, target)
     if state.parked is None:
-        raise ConflictError(f"the transaction is not parked, it waits for {target.waits_for}", code="not-parked")
+        raise ConflictError(f"the transaction is not parked; it is waiting for {target.waits_for}", code="not-parked")
     match request.action_type:
         case ActionType.RETRY:
             return Resumed(operator, justification)
@@ -73,12 +78,15 @@ def decide_log_entry(request: AdminActionRequest, target: SagaTransaction, order
 
 
 def _decide_compensate_entry(request: AdminActionRequest, target: SagaTransaction) -> Resumed | None:
-    """A pivot that is tried again is refused by the withdrawn order, and so the machine goes back by itself."""
+    """Return the saga log entry for `compensate`: `Resumed` if the saga is parked, otherwise None.
+
+    The resumed saga retries its pivot. The aborted order rejects the pivot, which starts the compensation.
+    """
     state = target.state
     if not target.is_checkout:
-        raise ConflictError("a cancellation takes an order back already: retry, skip or end it", code="not-a-checkout")
+        raise ConflictError("a cancellation cannot be compensated; retry, skip or close it", code="not-a-checkout")
     if state.phase in {SagaPhase.COMPENSATING, SagaPhase.PARKED_COMPENSATING}:
-        advice = "retry it, or skip the step it is stuck at" if state.parked is not None else "wait for it"
+        advice = "retry it, or skip the stuck step" if state.parked is not None else "wait for it to finish"
         raise _already_compensating_error(advice)
     return Resumed(request.operator, request.justification) if state.parked is not None else None
 
@@ -89,15 +97,16 @@ def _choose_step_to_skip(request: AdminActionRequest, target: SagaTransaction) -
         return request.step
     if not skippable_steps(target.saga, target.state):
         raise ConflictError(
-            "it waits for the step that decides, which nobody can prove: retry it", code="pivot-not-skippable"
+            "the transaction is stuck at its pivot step, which cannot be skipped; retry it", code="pivot-not-skippable"
         )
     if not candidates:
         raise ConflictError(
-            "what is left is the order's own, which needs no proof: retry or end it", code="local-step-not-skippable"
+            "only the order service's own steps remain, and they cannot be skipped; retry or close the transaction",
+            code="local-step-not-skippable",
         )
     if request.step:
         raise ConflictError(
-            f"{request.step} cannot be skipped; what can: {', '.join(candidates)}", code="not-skippable"
+            f"step {request.step} cannot be skipped; skippable steps: {', '.join(candidates)}", code="not-skippable"
         )
     return candidates[0]
 
@@ -106,33 +115,37 @@ def _require_no_outstanding_steps(target: SagaTransaction, order: Order) -> None
     outstanding = list_outstanding_steps(target, order)
     if outstanding:
         raise ConflictError(
-            f"this may still be owed: {', '.join(outstanding)}; retry it, or skip each with a proof",
+            f"steps may be outstanding: {', '.join(outstanding)}; retry the transaction, or skip each with evidence",
             code="steps-outstanding",
             details={"owed": ", ".join(outstanding)},
         )
 
 
 def list_outstanding_steps(target: SagaTransaction, order: Order) -> tuple[str, ...]:
-    """What may still have to be done or undone elsewhere before a parked saga can be left as it is.
+    """Return the remote actions or compensations that may have to run before a parked saga can be closed.
 
-    Of a step that decides, and has not answered, the order says how it went if it is the order's own.
+    If the pivot is a local step without a logged result, the order's status shows whether it succeeded.
     """
     saga, state = target.saga, target.state
     if state.phase is SagaPhase.PARKED_COMPENSATING:
-        return tuple(f"undo of {name}" for name in target.skippable_steps)
+        return tuple(f"compensation of {name}" for name in target.skippable_steps)
     remote_steps = [step for step in saga.steps if not target.is_local(step)]
     outstanding = tuple(step.name for step in remote_steps if not state.step_state(step.name).done)
     pivot = next((step for step in saga.steps if step.kind is StepKind.PIVOT), None)
     is_pivot_pending = pivot is not None and target.is_local(pivot) and not state.step_state(pivot.name).done
     if is_pivot_pending and order.status not in {OrderStatus.CONFIRMED, OrderStatus.SHIPPED}:
-        return tuple(f"undo of {step.name}" for step in remote_steps if step.compensation is not None)
+        return tuple(f"compensation of {step.name}" for step in remote_steps if step.compensation is not None)
     return outstanding
 
 
 def decide_saga_event(
     request: AdminActionRequest, target: SagaTransaction, order: Order, at: datetime
 ) -> domain.OrderChangeEvent | None:
-    """What the intervention means for the order of a saga. Raises Conflict."""
+    """Return the order event, if any, that results from an admin action on a saga.
+
+    Raises:
+        ConflictError: If the action is `compensate` and the order is already decided.
+    """
     match request.action_type:
         case ActionType.RETRY | ActionType.SKIP:
             return None
@@ -146,7 +159,10 @@ def decide_saga_event(
 
 
 def _close_cancellation(target: SagaTransaction, order: Order, at: datetime) -> domain.OrderChangeEvent | None:
-    """Nothing is owed: either everything was taken back, or nothing is and the order stays."""
+    """Return the order event, if any, for closing a cancellation saga that has no outstanding steps.
+
+    If the saga was compensating, the cancellation is rejected. Otherwise the order is cancelled.
+    """
     if target.state.undo is not None:
         return domain.reject_cancel(order, target.state.undo.code, at)
     return domain.cancel(order, at) if order.status is OrderStatus.CONFIRMED else None
@@ -155,20 +171,24 @@ def _close_cancellation(target: SagaTransaction, order: Order, at: datetime) -> 
 def decide_uncoordinated_event(
     request: AdminActionRequest, order: Order, target: UncoordinatedTransaction, at: datetime
 ) -> domain.OrderChangeEvent | None:
-    """What the intervention means for an order whose checkout nobody coordinates. Raises Conflict."""
+    """Return the order event, if any, that results from an admin action on a checkout without a coordinator.
+
+    Raises:
+        ConflictError: If the checkout's state or coordination mode does not allow the action.
+    """
     if target.status == ENDED:
         raise ConflictError(f"the transaction has ended: {target.reason}", code="already-ended")
     if request.action_type is ActionType.CLOSE:
         if not target.is_abandoned:
             raise ConflictError(
-                f"the transaction still moves, it waits for {target.waits_for}", code="transaction-active"
+                f"the transaction is still active; it is waiting for {target.waits_for}", code="transaction-active"
             )
         _require_evidence_to_close(request, order, target)
         return _close_pending_order(order, FORCED_CLOSE, request.justification, at)
     if target.coordination != CHOREOGRAPHED or request.action_type is ActionType.SKIP:
-        advice = "retry or compensate it" if target.coordination == CHOREOGRAPHED else "end it"
+        advice = "retry or compensate it" if target.coordination == CHOREOGRAPHED else "close it"
         raise ConflictError(
-            f"nobody coordinates this checkout: {request.action_type} cannot be done, {advice}",
+            f"{request.action_type} is not possible because this checkout has no coordinator; {advice}",
             code="no-coordinator",
         )
     if request.action_type is ActionType.RETRY:
@@ -179,43 +199,61 @@ def decide_uncoordinated_event(
 
 
 def _require_evidence_to_close(request: AdminActionRequest, order: Order, target: UncoordinatedTransaction) -> None:
-    """Whoever hears of the checkout after its end must take it back: so it is withdrawn first where anybody listens."""
+    """Raise `ConflictError` unless a checkout without a coordinator may be closed.
+
+    Closing requires evidence. A choreographed checkout must also be aborted first, so that a participant that processes
+    its events late compensates them.
+    """
     if target.coordination == CHOREOGRAPHED and not (order.withdrawn or order.cancel_requested or order.is_decided):
-        raise ConflictError("its services may still go on with it: compensate it first", code="checkout-not-aborted")
+        raise ConflictError(
+            "participants may still continue this checkout; compensate it first", code="checkout-not-aborted"
+        )
     if not request.evidence:
         raise ConflictError(
-            "anything it did may still be owed, and nobody here knows: say what shows that nothing is (proof)",
+            "this checkout has no record of its steps; provide evidence that nothing is left to compensate",
             code="steps-outstanding",
-            details={"owed": "whatever stock, charge and booking it has"},
+            details={"owed": "any stock deduction, charge or booking of the order"},
         )
 
 
 def _repeat_abort(order: Order, target: UncoordinatedTransaction, at: datetime) -> domain.CheckoutAborted:
-    """Says once more that the checkout is given up: each service answers what it answered before, if it can."""
+    """Return a new `CheckoutAborted` event for a parked choreography, so that participants retry compensation.
+
+    A participant that has already compensated publishes its earlier result again.
+    """
     if target.status != PARKED:
-        raise ConflictError(f"the transaction is not parked, it waits for {target.waits_for}", code="not-parked")
+        raise ConflictError(f"the transaction is not parked; it is waiting for {target.waits_for}", code="not-parked")
     code = order.withdrawn or order.cancel_requested
     if not code or order.is_decided:
-        raise ConflictError("the checkout was not given up, there is nothing to say again", code="checkout-not-aborted")
-    return domain.CheckoutAborted(code, "said again", at)
+        raise ConflictError(
+            "the checkout was not aborted, so there is no compensation to retry", code="checkout-not-aborted"
+        )
+    return domain.CheckoutAborted(code, "republished by an operator", at)
 
 
 def _abort_checkout(order: Order, justification: str, at: datetime) -> domain.CheckoutAborted | None:
-    """Keeps a pending order from ever being confirmed; nothing when that is so already. Raises Conflict."""
+    """Return the event that aborts a pending order's checkout for an operator, or None if already aborted.
+
+    Raises:
+        ConflictError: If the order is already decided.
+    """
     if order.status in {OrderStatus.CONFIRMED, OrderStatus.SHIPPED}:
         raise ConflictError(f"the order is {order.status}: cancel it instead", code=f"order-{order.status}")
     return domain.abort_checkout(order, COMPENSATED_BY_OPERATOR, justification, at)
 
 
 def _close_pending_order(order: Order, code: str, justification: str, at: datetime) -> domain.OrderChangeEvent | None:
-    """Ends a pending order of whose checkout nothing is left; one that is decided stays as it is."""
+    """Return the event that rejects or cancels a pending order, or None if the order is already decided."""
     return None if order.is_decided else domain.close_unconfirmed(order, code, justification, at)
 
 
 def build_evidence_claim(
     request: AdminActionRequest, target: AdminActionTarget, step: str, order: Order
 ) -> EvidenceClaim | None:
-    """What must be true elsewhere, if the intervention is to leave nothing half done; `after` is the order then."""
+    """Return the condition that participants' records must meet for a `skip` or `close`, otherwise None.
+
+    `order` is the order after the action has been applied.
+    """
     match request.action_type:
         case ActionType.SKIP:
             assert isinstance(target, SagaTransaction), "only a saga has steps to skip"
@@ -228,16 +266,16 @@ def build_evidence_claim(
 
 
 def verify_evidence(claim: EvidenceClaim, states: Sequence[ParticipantState]) -> None:
-    """Raises Conflict that says which service's record is another one."""
+    """Raise `ConflictError`, naming the participants, if any participant's state contradicts the evidence."""
     contradicting = [state for state in states if claim.is_contradicted_by(state)]
     if contradicting:
-        expectation = "what was done must stand" if claim.is_applied else "nothing may stand"
+        expectation = "the effects must be applied and final" if claim.is_applied else "no effect may remain"
         raise ConflictError(
-            f"{expectation}, but {'; '.join(map(str, contradicting))}; with `force` it is done all the same, and the audit tells",
+            f"{expectation}, but {'; '.join(map(str, contradicting))}; use `force` to override, which is audited",
             code="evidence-contradicted",
             details={state.service: str(state) for state in contradicting},
         )
 
 
 def _already_compensating_error(advice: str) -> ConflictError:
-    return ConflictError(f"the transaction is going back already: {advice}", code="already-compensating")
+    return ConflictError(f"the transaction is already compensating; {advice}", code="already-compensating")

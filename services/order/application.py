@@ -1,4 +1,4 @@
-"""What REST and gRPC do alike: take a request in, wait for it as long as its caller wants to, answer."""
+"""The application service for placing and cancelling orders, shared by the REST and gRPC APIs."""
 
 import asyncio
 from collections.abc import Awaitable, Callable, Sequence
@@ -32,12 +32,15 @@ from services.order.read_model import (
     OrderSubscriptions,
 )
 
-# A caller whose wait is over gets what is known where the database stands still.
+# Limits the final read after a wait. If the database is slower, the client gets the last known state of the order.
 RELOAD_TIMEOUT_SECONDS = 1.0
 
 
 class RequestOptions(msgspec.Struct, frozen=True):
-    """Who asks: the idempotency key, a digest of everything asked, and how long its caller waits, from its arrival."""
+    """The idempotency key, content hash and wait time of a write request.
+
+    `wait_seconds` is how long the client wants to wait for the final result, counted from the request's arrival.
+    """
 
     key: str
     fingerprint: bytes
@@ -53,12 +56,13 @@ class PlaceOrderInput(msgspec.Struct, frozen=True):
 
 
 class OrderApplicationService:
-    """Takes orders and requests to cancel them; orders that nobody would finish only where that is allowed.
+    """Application service that places and cancels orders, and optionally waits for the result.
 
-    A card's token ends here: behind the application it is sealed, and payment alone can read it.
+    The card token is encrypted here, and only the payment service can decrypt it. Naive orders are rejected unless
+    `allow_naive` is set.
     """
 
-    def __init__(  # noqa: PLR0913, PLR0917  (one for each part of the service)
+    def __init__(  # noqa: PLR0913, PLR0917  (one argument per dependency)
         self,
         place_batcher: Batcher[PlaceOrderRequest, OrderWriteResult],
         command_batcher: Batcher[OrderCommand, OrderWriteResult],
@@ -83,14 +87,14 @@ class OrderApplicationService:
         self._encryptor = encryptor
         self._admission = admission
         self._allow_naive = allow_naive
-        # What is being worked on, by operation and key, with the digest of what was asked.
+        # Fingerprints of the requests in flight, by operation and idempotency key.
         self._in_progress: dict[tuple[str, str], bytes] = {}
 
     async def place(self, order_input: PlaceOrderInput, options: RequestOptions) -> OrderWriteResult:
-        """Accept an order durably, and return it as it is when the request's wait is over.
+        """Store a new order, wait up to `options.wait_seconds` for its decision, and return its latest state.
 
         Raises:
-            Overloaded: Admission control rejected the request. Nothing was stored.
+            OverloadedError: If admission control rejects the request. Nothing was stored.
         """
         self._admission.check()
         order_id = self._ids.new("ord")
@@ -117,7 +121,7 @@ class OrderApplicationService:
         with self._subscriptions.subscribe(command.order_id, is_new=True) as subscription:
             result = await self._run_exclusive("place", options, lambda: self._admit_and_store(request))
             if result.order.status is OrderStatus.REJECTED and not result.replayed:
-                # No checkout starts, so there is no step to mark.
+                # No checkout starts, so no step span would show the rejection.
                 record_error(trace.get_current_span(), RejectedError(result.order.reason, code=result.order.reason))
             if options.wait_seconds:
                 result = await self._wait_for_result(result, deadline, subscription, _is_decided)
@@ -125,7 +129,10 @@ class OrderApplicationService:
         return result
 
     async def _admit_and_store(self, request: PlaceOrderRequest) -> OrderWriteResult:
-        """Store the order under a slot, which it holds until it is decided. A retry or a failure frees it at once."""
+        """Acquire an admission slot and store the order.
+
+        The order holds the slot until it is decided. A duplicate request or a failure releases the slot at once.
+        """
         order_id, holds_slot = request.command.order_id, False
         await self._admission.acquire(order_id)
         try:
@@ -141,7 +148,7 @@ class OrderApplicationService:
                 self._admission.release(order_id)
 
     async def cancel(self, order_id: str, reason: str, options: RequestOptions) -> OrderWriteResult:
-        """Notes that the customer wants the order taken back; waits until it is, or until that was refused."""
+        """Record a request to cancel an order, and wait up to `options.wait_seconds` for its outcome."""
         deadline = self._clock.monotonic() + options.wait_seconds
         now = self._clock.now()
         command = RequestCancel(
@@ -157,14 +164,17 @@ class OrderApplicationService:
     async def _run_exclusive(
         self, operation: str, options: RequestOptions, work: Callable[[], Awaitable[OrderWriteResult]]
     ) -> OrderWriteResult:
-        """Refuses a second request under a key whose first is still being worked on, and says if it is another one."""
+        """Run `work` unless a request with the same idempotency key is in flight on this replica.
+
+        Raises:
+            RequestInProgressError: If the same request is in flight.
+            IdempotencyKeyReusedError: If a different request with this key is in flight.
+        """
         scoped_key = (operation, options.key)
         if (fingerprint := self._in_progress.get(scoped_key)) is not None:
             if fingerprint != options.fingerprint:
                 raise IdempotencyKeyReusedError("this Idempotency-Key is in use for another request")
-            raise RequestInProgressError(
-                "the first request with this Idempotency-Key is still being worked on; ask again"
-            )
+            raise RequestInProgressError("a request with this Idempotency-Key is still in progress; retry later")
         self._in_progress[scoped_key] = options.fingerprint
         try:
             return await work()
@@ -178,7 +188,7 @@ class OrderApplicationService:
             return result
         if not result.replayed:
             return await self._wait_or_reload(result, subscription, predicate, deadline)
-        # The order is an earlier request's: follow that one, after looking whether it got there already.
+        # A replay returns the order of the original request. Subscribe to it, then reload so that no update is missed.
         with self._subscriptions.subscribe(result.order.order_id) as original_subscription:
             current = await self._reload(result)
             return (
@@ -190,7 +200,7 @@ class OrderApplicationService:
     async def _wait_or_reload(
         self, result: OrderWriteResult, subscription: OrderSubscription, predicate: OrderPredicate, deadline: float
     ) -> OrderWriteResult:
-        """The order as soon as it has got there; else as it is when the wait is over."""
+        """Wait until the order satisfies `predicate`, or return its current state when the deadline passes."""
         try:
             async with asyncio.timeout(deadline - self._clock.monotonic()):
                 return replace(result, order=await subscription.wait_until(predicate, result.order.version))
@@ -198,7 +208,7 @@ class OrderApplicationService:
             return await self._reload(result)
 
     async def _reload(self, result: OrderWriteResult) -> OrderWriteResult:
-        """The order as it is now, for another process may have taken it on; or as known already if that takes long."""
+        """Reload the order, which another replica may have changed. Keep the known state if the read fails."""
         try:
             async with asyncio.timeout(RELOAD_TIMEOUT_SECONDS):
                 order = await self._queries.load(result.order.order_id)

@@ -1,4 +1,8 @@
-"""The order's part of the choreographed checkout: it begins it, notes what it hears of it, and hears how it ends."""
+"""The order service's rules, events and stages in the choreographed checkout.
+
+The order service starts the checkout, tracks the participants' events, and confirms or rejects the order at the end.
+See docs/coordination.md.
+"""
 
 from enum import StrEnum
 
@@ -8,15 +12,15 @@ from services.order.domain import Order
 RULES = ServiceRules(
     "order",
     (
-        # Refused when the checkout was withdrawn meanwhile: that has been said already, and goes back the whole way.
+        # An aborted order rejects the confirmation. The `CheckoutAborted` event already triggers all compensations.
         ChoreographyRule(on="ShipmentBooked", effect="confirm-order"),
         ChoreographyRule(on="StockRejected", effect="reject-order"),
         ChoreographyRule(on="StockReturned", effect="reject-order"),
     ),
 )
-# Said by the order itself: when it is placed; when its customer, its deadline or an operator takes it back.
+# `CheckoutAborted` is published when the customer cancels, the deadline passes or an operator compensates.
 PUBLISHED_EVENTS = ("OrderPlaced", "CheckoutAborted")
-# All that the others say. What calls for nothing here still shows that the checkout moves, and where to.
+# All participant events are consumed. Those without a rule still show the checkout's progress and direction.
 FORWARD_EVENTS = ("StockDeducted", "PaymentCharged", "ShipmentBooked")
 COMPENSATION_EVENTS = (
     "StockRejected",
@@ -28,16 +32,16 @@ COMPENSATION_EVENTS = (
 )
 CONSUMED_EVENTS = (*FORWARD_EVENTS, *COMPENSATION_EVENTS)
 
-# What the deadline's withdrawal says.
+# The error code of a checkout that is aborted at its deadline.
 CHECKOUT_TIMED_OUT = "checkout-timed-out"
-# How long a checkout may stand still before it is withdrawn; and how many times as long before it is parked, for then
-# nobody waits for it any more, and a service that was away takes it back when it returns.
+# A checkout is aborted after `DEADLINE_SECONDS` without progress, and parked if its compensation then stalls for
+# `COMPENSATION_DEADLINE_FACTOR` times as long. No client waits for that, and participants get time to recover.
 DEADLINE_SECONDS = 30.0
 COMPENSATION_DEADLINE_FACTOR = 10
 
 
 class ChoreographyStage(StrEnum):
-    """Where a checkout that nobody coordinates is, as far as its order has heard."""
+    """The stage of a choreographed checkout, as tracked by the order service."""
 
     RUNNING = "running"
     ABORTED = "aborted"
@@ -46,7 +50,7 @@ class ChoreographyStage(StrEnum):
 
 
 def get_stage(order: Order) -> ChoreographyStage:
-    """The stage that the order's own events say."""
+    """Derive the stage of a choreographed checkout from its order. Never returns `PARKED`."""
     if order.is_decided:
         return ChoreographyStage.ENDED
     return ChoreographyStage.ABORTED if order.withdrawn or order.cancel_requested else ChoreographyStage.RUNNING

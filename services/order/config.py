@@ -12,7 +12,7 @@ from services.order.choreography import DEADLINE_SECONDS
 
 
 class OrderSettings(RetentionSettings):
-    """Read once, when the process starts."""
+    """The order service's settings, read from `DOCKYARD_ORDER_*` environment variables at startup."""
 
     model_config = SettingsConfigDict(env_prefix="DOCKYARD_ORDER_")
 
@@ -59,8 +59,8 @@ class OrderSettings(RetentionSettings):
         le=100_000,
         description="Rate limit: orders per customer in ten seconds.",
     )
-    # Commands that arrive while a batch is under way share the next one. With one at a time the batches are largest:
-    # measured 20 % less CPU per order than with three, and lower latency.
+    # Commands that arrive while a batch is in flight share the next batch, so a limit of one gives the largest batches.
+    # Measured: 20 % less CPU per order than with three, and lower latency.
     participant_batches_in_flight_max: int = Field(
         default=1,
         ge=1,
@@ -90,7 +90,7 @@ class OrderSettings(RetentionSettings):
 
     @property
     def addresses(self) -> Mapping[str, str]:
-        """Each participant's gRPC entrance."""
+        """The `host:port` of each participant's gRPC API, by service name."""
         return {
             "inventory": self.inventory_address,
             "payment": self.payment_address,

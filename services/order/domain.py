@@ -1,8 +1,10 @@
-"""An order's life, decided: commands in, events out, nothing else.
+"""The event-sourced order aggregate: pure functions that turn commands into events and events into state.
 
 pending ──confirm──▶ confirmed ──ship──▶ shipped
    ├──reject──▶ rejected(reason)  │
    └──cancel──▶ cancelled ◀───────┘
+
+See event sourcing in docs/patterns.md.
 """
 
 import re
@@ -16,18 +18,18 @@ from msgspec.structs import replace
 from libs.kernel.errors import ConflictError, InvalidRequestError, RejectedError
 from libs.kernel.money import MINOR_UNITS_MAX, Money, total
 
-LINES_MAX = 100  # bounds one order's rows in every service
-QUANTITY_MAX = 10_000  # with MINOR_UNITS_MAX it keeps a total inside 64 bits
+LINES_MAX = 100  # Bounds the rows that one order creates in each service.
+QUANTITY_MAX = 10_000  # With MINOR_UNITS_MAX, keeps a total within 64 bits.
 ORCHESTRATED, CHOREOGRAPHED, TCC, TWO_PHASE, NAIVE = "orchestrated", "choreographed", "tcc", "twophase", "naive"
 COORDINATIONS = (ORCHESTRATED, CHOREOGRAPHED, TCC, TWO_PHASE, NAIVE)
 UNKNOWN_PRODUCT = "unknown-product"
 MIXED_CURRENCIES = "mixed-currencies"
 TOTAL_TOO_LARGE = "total-too-large"
 CANCEL_REQUESTED = "cancel-requested"
-# A checkout that nobody coordinates is taken for abandoned when nothing happened to it for so long. A naive one is
-# over, one way or the other, within its calls' deadlines.
+# A checkout without a coordinator counts as abandoned after this long without progress. By then, all calls of a naive
+# checkout have completed or timed out.
 ABANDONED_AFTER_SECONDS = 60.0
-# Customers and products are known to other services by names of this kind.
+# The format of customer ids and SKUs, which other services also use.
 IDENTIFIER_PATTERN = re.compile(r"[A-Za-z0-9._:-]{1,64}")
 
 
@@ -45,7 +47,7 @@ class OrderLine(msgspec.Struct, frozen=True):
 
 
 class PricedLine(msgspec.Struct, frozen=True):
-    """A line at the price of the moment it was ordered; no price when the product was unknown."""
+    """An order line with the unit price at the time of ordering, which is None for an unknown product."""
 
     sku: str
     quantity: int
@@ -61,7 +63,7 @@ class Address(msgspec.Struct, frozen=True):
 
 
 class PlaceOrder(msgspec.Struct, frozen=True):
-    """`card` is the card's token as only payment can read it, and only for this order."""
+    """The command to place an order. `card` is the card token, encrypted for payment and bound to this order."""
 
     order_id: str
     customer_id: str
@@ -98,7 +100,7 @@ class CancelRequested(msgspec.Struct, frozen=True):
 
 
 class CheckoutAborted(msgspec.Struct, frozen=True):
-    """The checkout is given up before it was confirmed: nothing can confirm the order any more."""
+    """Event that marks a pending order's checkout as aborted, so that the order can no longer be confirmed."""
 
     code: str
     message: str
@@ -159,10 +161,15 @@ TRANSITIONS: Mapping[OrderStatus, Mapping[type[OrderChangeEvent], OrderStatus]] 
 
 
 class Order(msgspec.Struct, frozen=True):
-    """What the events so far add up to. `version` counts them.
+    """The state of an order, rebuilt from its events.
 
-    `position` is the newest one's place among the events of all orders, once it is stored: whoever has read up to there
-    knows the order like this, or newer. `card` is known while the order is being placed: no event keeps it.
+    Attributes:
+        version: The number of events applied.
+        cancel_requested: The reason of the customer's cancellation request, or "".
+        withdrawn: The error code with which the checkout was aborted, or "".
+        position: The global event store position of the last event, or 0 until that event is stored. A reader that has
+            reached this position sees this version or a newer one.
+        card: The encrypted card token. Set only while the order is being placed; the event store does not contain it.
     """
 
     order_id: str
@@ -183,12 +190,12 @@ class Order(msgspec.Struct, frozen=True):
 
     @property
     def is_decided(self) -> bool:
-        """The checkout is over, one way or the other."""
+        """True if the order's checkout has finished, so that the order is no longer pending."""
         return self.status is not OrderStatus.PENDING
 
 
 def create_order(event: OrderPlaced) -> Order:
-    """The order its first event makes."""
+    """Create the initial state of an order from its `OrderPlaced` event."""
     return Order(
         order_id=event.order_id,
         customer_id=event.customer_id,
@@ -205,7 +212,7 @@ def create_order(event: OrderPlaced) -> Order:
 
 
 def evolve(order: Order, event: OrderChangeEvent) -> Order:
-    """The order after one more event; a pair missing from the table is a bug."""
+    """Apply one event to an order and return the new state. A transition not in `TRANSITIONS` is a bug."""
     target = TRANSITIONS[order.status].get(type(event))
     assert target is not None, f"{type(event).__name__} cannot follow {order.status} in {order.order_id}"
     changed = replace(order, status=target, updated_at=event.at, version=order.version + 1, position=0)
@@ -223,10 +230,10 @@ def evolve(order: Order, event: OrderChangeEvent) -> Order:
 
 
 def fold(events: Iterable[OrderEvent]) -> Order:
-    """The order these events, all of one order and oldest first, add up to."""
+    """Rebuild an order by applying all of its events, oldest first."""
     stream = iter(events)
     first = next(stream)
-    assert isinstance(first, OrderPlaced), f"an order opens with OrderPlaced, not {type(first).__name__}"
+    assert isinstance(first, OrderPlaced), f"an order's first event must be OrderPlaced, not {type(first).__name__}"
     order = create_order(first)
     for event in stream:
         assert not isinstance(event, OrderPlaced), f"{order.order_id} was placed twice"
@@ -235,19 +242,23 @@ def fold(events: Iterable[OrderEvent]) -> Order:
 
 
 def validate_place_order(command: PlaceOrder) -> PlaceOrder:
-    """The command, if it is one a shop could ever fulfil; raises Invalid otherwise."""
+    """Validate the lines, identifiers and coordination mode of a new order, and return the command.
+
+    Raises:
+        InvalidRequestError: If any of them is invalid.
+    """
     if not command.lines:
-        raise InvalidRequestError("an order has at least one line")
+        raise InvalidRequestError("an order must have at least one line")
     if len(command.lines) > LINES_MAX:
-        raise InvalidRequestError(f"an order has at most {LINES_MAX} lines, not {len(command.lines)}")
+        raise InvalidRequestError(f"an order must have at most {LINES_MAX} lines, not {len(command.lines)}")
     for field, name in (("customer_id", command.customer_id), *(("sku", line.sku) for line in command.lines)):
         if not IDENTIFIER_PATTERN.fullmatch(name):
-            raise InvalidRequestError(f"{field} has 1 to 64 letters, digits or ._:- and is not {name[:64]!r}")
+            raise InvalidRequestError(f"{field} must be 1 to 64 characters from A-Z a-z 0-9 . _ : -, not {name[:64]!r}")
     for line in command.lines:
         if not 1 <= line.quantity <= QUANTITY_MAX:
             raise InvalidRequestError(f"quantity of {line.sku} must be 1 to {QUANTITY_MAX}, not {line.quantity}")
     if len({line.sku for line in command.lines}) != len(command.lines):
-        raise InvalidRequestError("each product appears in one line only; add the quantities up")
+        raise InvalidRequestError("each product may appear in one line only; combine the quantities")
     if command.coordination not in COORDINATIONS:
         raise InvalidRequestError(
             f"coordination must be one of {', '.join(COORDINATIONS)}, not {command.coordination!r}"
@@ -256,7 +267,7 @@ def validate_place_order(command: PlaceOrder) -> PlaceOrder:
 
 
 def place(command: PlaceOrder, prices: Mapping[str, Money]) -> tuple[OrderPlaced] | tuple[OrderPlaced, OrderRejected]:
-    """Accepts the order at today's prices, or accepts and rejects it in one breath when it cannot be priced."""
+    """Price a new order and return `OrderPlaced`, followed by `OrderRejected` if it cannot be priced."""
     lines = tuple(PricedLine(line.sku, line.quantity, prices.get(line.sku)) for line in command.lines)
     currencies = sorted({line.unit_price.currency for line in lines if line.unit_price})
     currency = currencies[0] if currencies else "EUR"
@@ -274,14 +285,14 @@ def place(command: PlaceOrder, prices: Mapping[str, Money]) -> tuple[OrderPlaced
 
 
 def _find_pricing_error(lines: Sequence[PricedLine], currencies: Sequence[str]) -> tuple[str, str] | None:
-    """The reason and a sentence about it, where the lines have no total."""
+    """Return an error code and message if the order lines have no valid total, otherwise None."""
     unknown = [line.sku for line in lines if line.unit_price is None]
     if unknown:
         return UNKNOWN_PRODUCT, f"not in the catalogue: {', '.join(unknown)}"
     if len(currencies) > 1:
-        return MIXED_CURRENCIES, f"prices in {', '.join(currencies)}"
+        return MIXED_CURRENCIES, f"the products are priced in different currencies: {', '.join(currencies)}"
     if sum(line.unit_price.minor_units * line.quantity for line in lines if line.unit_price) > MINOR_UNITS_MAX:
-        return TOTAL_TOO_LARGE, f"it costs more than {MINOR_UNITS_MAX} minor units"
+        return TOTAL_TOO_LARGE, f"the total exceeds {MINOR_UNITS_MAX} minor units"
     return None
 
 
@@ -290,51 +301,63 @@ def _compute_total(lines: Sequence[PricedLine], currency: str) -> Money:
 
 
 def confirm(order: Order, at: datetime) -> OrderConfirmed | None:
-    """Confirms a pending order; nothing when it already is. Refuses one whose checkout was given up."""
+    """Return the event that confirms a pending order, or None if the order is already confirmed.
+
+    Raises:
+        RejectedError: If the checkout was aborted, or the order is rejected, cancelled or being cancelled.
+    """
     if order.status in {OrderStatus.CONFIRMED, OrderStatus.SHIPPED}:
         return None
     if order.cancel_requested:
-        raise RejectedError("the customer asked to cancel first", code=CANCEL_REQUESTED)
+        raise RejectedError("the customer requested cancellation before the order was confirmed", code=CANCEL_REQUESTED)
     if order.withdrawn:
-        raise RejectedError("the checkout was given up before", code=order.withdrawn)
+        raise RejectedError("the checkout was aborted before the order was confirmed", code=order.withdrawn)
     if order.status is not OrderStatus.PENDING:
         raise RejectedError(f"the order is {order.status}", code=f"order-{order.status}")
     return OrderConfirmed(at)
 
 
 def abort_checkout(order: Order, code: str, message: str, at: datetime) -> CheckoutAborted | None:
-    """Gives up the checkout of a pending order; nothing when that was done before. Raises Conflict if it has ended."""
+    """Return the event that aborts a pending order's checkout, or None if it is already aborted.
+
+    Raises:
+        ConflictError: If the order is already decided.
+    """
     if order.is_decided:
         raise ConflictError(f"the order is {order.status}", code=f"order-{order.status}")
     return None if order.withdrawn or order.cancel_requested else CheckoutAborted(code, message, at)
 
 
 def close_unconfirmed(order: Order, reason: str, message: str, at: datetime) -> OrderRejected | OrderCancelled | None:
-    """Ends a pending order whose effects were all undone: cancelled if its customer asked for it, else rejected."""
+    """Return the final event of a pending order whose checkout has been compensated.
+
+    The order is cancelled if the customer requested that, and otherwise rejected. Returns None if it already is either.
+    """
     if order.status in {OrderStatus.REJECTED, OrderStatus.CANCELLED}:
         return None
-    assert order.status is OrderStatus.PENDING, f"{order.order_id} is {order.status}: its effects must not be undone"
+    assert order.status is OrderStatus.PENDING, f"{order.order_id} is {order.status} and must not be compensated"
     if order.cancel_requested:
         return OrderCancelled(order.cancel_requested, at)
     return OrderRejected(reason, message, at)
 
 
 def request_cancel(order: Order, reason: str, at: datetime) -> CancelRequested | None:
-    """Asks for the order to be taken back; nothing when that was asked before or already happened.
+    """Return the event that requests an order's cancellation, or None if it is already requested or done.
 
-    Raises Conflict where nobody would do it.
+    Raises:
+        ConflictError: If the order is shipped or rejected, or its naive checkout is abandoned.
     """
     if _is_abandoned(order, at):
         raise ConflictError(
-            "its calls ended without a decision and nobody takes them back: an operator ends it, `dockyard tx close`",
+            "this naive checkout was abandoned and cannot be cancelled; an operator must run `dockyard tx close`",
             code="abandoned",
         )
     if order.status is OrderStatus.CANCELLED or order.cancel_requested:
         return None
     if order.status is OrderStatus.SHIPPED:
-        raise ConflictError("the parcel has left", code="already-shipped")
+        raise ConflictError("the order has already been shipped and cannot be cancelled", code="already-shipped")
     if order.status is OrderStatus.REJECTED:
-        raise ConflictError("the order was rejected, there is nothing to cancel", code="already-rejected")
+        raise ConflictError("the order was rejected, so there is nothing to cancel", code="already-rejected")
     return CancelRequested(reason, at)
 
 
@@ -347,7 +370,7 @@ def _is_abandoned(order: Order, at: datetime) -> bool:
 
 
 def cancel(order: Order, at: datetime) -> OrderCancelled | None:
-    """Ends a confirmed order whose effects were all taken back."""
+    """Return the event that cancels a confirmed order after compensation, or None if already cancelled."""
     if order.status is OrderStatus.CANCELLED:
         return None
     assert order.status is OrderStatus.CONFIRMED, f"{order.order_id} is {order.status}"
@@ -355,14 +378,19 @@ def cancel(order: Order, at: datetime) -> OrderCancelled | None:
 
 
 def reject_cancel(order: Order, reason: str, at: datetime) -> CancelRejected | None:
-    """The order stays: the parcel had left before the cancellation reached it."""
+    """Return the event that rejects a decided order's cancellation request, or None if there is no request.
+
+    A cancellation is rejected if the parcel was dispatched before the booking could be cancelled.
+    """
     return CancelRejected(reason, at) if order.cancel_requested and order.is_decided else None
 
 
 def ship(order: Order, shipment_id: str, at: datetime) -> OrderShipped | None:
-    """Notes that the parcel left; nothing when it was noted before."""
+    """Return the event that marks a confirmed order as shipped, or None if it is already shipped."""
     if order.status is OrderStatus.SHIPPED:
         return None
     if order.status is not OrderStatus.CONFIRMED:
-        raise RejectedError(f"a parcel left for an order that is {order.status}", code=f"order-{order.status}")
+        raise RejectedError(
+            f"a shipment was dispatched for an order that is {order.status}", code=f"order-{order.status}"
+        )
     return OrderShipped(shipment_id, at)

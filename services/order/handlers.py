@@ -1,4 +1,8 @@
-"""Load many, decide each, record many: one transaction for however many requests arrived together."""
+"""Command handlers for orders (the CQRS write side).
+
+Each handler loads, decides and stores a batch of requests in one database transaction (group commit). See
+docs/patterns.md.
+"""
 
 from collections.abc import Collection, Mapping, Sequence
 from datetime import datetime
@@ -40,7 +44,7 @@ from services.order.saga import (
 
 
 class PlaceOrderRequest(msgspec.Struct, frozen=True):
-    """A request to place an order. `key` is the caller's idempotency key, `fingerprint` a digest of what it asked."""
+    """A request to place an order, with the client's idempotency key and a hash of the request's content."""
 
     command: PlaceOrder
     key: str
@@ -94,7 +98,7 @@ class MarkShipped(msgspec.Struct, frozen=True):
 
 
 class AbortCheckout(msgspec.Struct, frozen=True):
-    """The checkout of a pending order is given up."""
+    """The command to abort the checkout of a pending order."""
 
     order_id: str
     code: str
@@ -103,7 +107,7 @@ class AbortCheckout(msgspec.Struct, frozen=True):
     traceparent: str = ""
 
 
-# A request whose first try was refused left its claim without an answer: it is decided again.
+# A rejected request leaves its claim without a stored result (`InProgress`), so its retry is evaluated again.
 UNPROCESSED_CLAIMS = (FirstAttempt, InProgress)
 
 OrderCommand = (
@@ -112,7 +116,13 @@ OrderCommand = (
 
 
 class OrderWriteResult(msgspec.Struct, frozen=True):
-    """The order after the request, whether the request changed it, and whether an earlier one did the work."""
+    """The result of an order command.
+
+    Attributes:
+        order: The order after the command.
+        changed: True if the command appended an event.
+        replayed: True if an earlier request with the same idempotency key was already processed.
+    """
 
     order: Order
     changed: bool = True
@@ -123,7 +133,7 @@ ResultOrError = OrderWriteResult | DockyardError
 
 
 class OrderHandlers:
-    """The write side: each method takes a batch and answers each request on its own."""
+    """Batch handlers that run order commands in one transaction and return a result or an error for each."""
 
     def __init__(self, uow_factory: UnitOfWorkFactory) -> None:
         self._uow_factory = uow_factory
@@ -138,7 +148,7 @@ class OrderHandlers:
 
 
 async def place_orders(uow: UnitOfWork, requests: Sequence[PlaceOrderRequest]) -> list[ResultOrError]:
-    """Appends each new order and starts its checkout; repeats get the order they made before."""
+    """Store a batch of new orders and start their checkouts. A duplicate request gets its original order."""
     claims = await uow.barrier.claim(
         [
             ClaimRequest(place_barrier_key(request.key), request.fingerprint, request.command.order_id.encode())
@@ -177,12 +187,12 @@ async def place_orders(uow: UnitOfWork, requests: Sequence[PlaceOrderRequest]) -
 
 
 def _build_placed_order(events: Sequence[domain.OrderEvent], command: PlaceOrder) -> Order:
-    """The order with the card for those whom this transaction tells to charge it."""
+    """Build a new order from its events and attach the encrypted card, which its checkout needs."""
     return replace(domain.fold(events), card=command.card)
 
 
 async def execute_commands(uow: UnitOfWork, commands: Sequence[OrderCommand]) -> list[ResultOrError]:
-    """Apply each change to its order. A repeated change has no effect and returns the same result."""
+    """Apply each command to its order, and return one result or error per command. Duplicates have no effect."""
     cancel_requests = [command for command in commands if isinstance(command, RequestCancel)]
     claims = dict(
         zip(
@@ -213,9 +223,9 @@ async def execute_commands(uow: UnitOfWork, commands: Sequence[OrderCommand]) ->
 
 
 async def _load_and_lock(uow: UnitOfWork, order_ids: Collection[str]) -> Mapping[str, Order]:
-    """The orders; those whose checkout nobody coordinates as they are while nobody else changes them.
+    """Load orders by id, locking those that have a pending choreographed checkout.
 
-    Their changes come from other services' events, from deadlines and from customers at once: they wait for each other.
+    Participant events, deadlines and customers change such orders concurrently, so their writers are serialised.
     """
     orders = await uow.orders.load(order_ids)
     contended = {order_id for order_id, order in orders.items() if _is_pending_choreography(order)}
@@ -230,7 +240,7 @@ def _is_pending_choreography(order: Order) -> bool:
 
 
 def _build_transitions(orders: Mapping[str, Order], results: Sequence[ResultOrError]) -> list[ChoreographyTransition]:
-    """Where the choreographed checkouts of changed orders are now."""
+    """Return the new stage of each choreographed checkout whose order was changed by the commands."""
     changed_orders = [result.order for result in results if isinstance(result, OrderWriteResult) and result.changed]
     return [
         ChoreographyTransition(order.order_id, stage, "CheckoutAborted" if stage is ChoreographyStage.ABORTED else "")
@@ -243,9 +253,9 @@ def _build_transitions(orders: Mapping[str, Order], results: Sequence[ResultOrEr
 def _evaluate_command(
     command: OrderCommand, order: Order | None, claims: dict[str, ClaimResult]
 ) -> OrderAppend | OrderWriteResult | DockyardError:
-    """The events the change makes, or the order as it is when it makes none."""
+    """Evaluate a command and return the event to append, the unchanged order, or an error."""
     if order is None:
-        return NotFoundError(f"there is no order {command.order_id}")
+        return NotFoundError(f"order {command.order_id} not found")
     if isinstance(command, RequestCancel) and not isinstance(claims[command.key], UNPROCESSED_CLAIMS):
         return _replay_cancel(claims[command.key], order)
     try:
@@ -276,7 +286,7 @@ def _decide(command: OrderCommand, order: Order) -> domain.OrderChangeEvent | No
 
 
 def _replay_cancel(claim: ClaimResult, order: Order) -> OrderWriteResult | IdempotencyKeyReusedError:
-    """The order as it is, if it is the one that the key was used for."""
+    """Return the current order for a duplicate cancel request, or an error if the idempotency key was reused."""
     if isinstance(claim, Replay) and claim.result.decode() == order.order_id:
         return OrderWriteResult(order, changed=False, replayed=True)
     return _key_reused_error()
@@ -284,7 +294,9 @@ def _replay_cancel(claim: ClaimResult, order: Order) -> OrderWriteResult | Idemp
 
 def _to_result(stored: Order | None) -> OrderWriteResult | UnavailableError:
     return (
-        OrderWriteResult(stored) if stored else UnavailableError("the order changed meanwhile", code="version-conflict")
+        OrderWriteResult(stored)
+        if stored
+        else UnavailableError("the order was modified concurrently; retry", code="version-conflict")
     )
 
 
@@ -302,7 +314,10 @@ def _build_checkout_start(order: Order, request: PlaceOrderRequest) -> SagaStart
 def _build_cancellation_starts(
     commands: Sequence[OrderCommand], outcomes: Sequence[object], results: Sequence[ResultOrError]
 ) -> list[SagaStart]:
-    """A confirmed order is taken back by a saga of its own; a pending one by its checkout, which undoes itself."""
+    """Return a cancellation saga to start for each confirmed order whose cancellation was just requested.
+
+    A pending order needs none, because its checkout compensates itself.
+    """
     return [
         SagaStart(
             cancellation_saga_id(command.order_id, result.order.version),
@@ -320,7 +335,7 @@ def _build_cancellation_starts(
 
 
 async def _load_replayed_orders(uow: UnitOfWork, claims: Sequence[ClaimResult]) -> dict[bytes, OrderWriteResult]:
-    """The orders that earlier requests under the same keys made, by what the barrier kept: their ids."""
+    """Load the orders that duplicate requests originally created, keyed by the encoded order id."""
     order_ids = {claim.result.decode() for claim in claims if isinstance(claim, Replay)}
     if not order_ids:
         return {}
@@ -337,7 +352,7 @@ def _resolve_duplicate(claim: ClaimResult, replays: dict[bytes, OrderWriteResult
         case FingerprintMismatch():
             return _key_reused_error()
         case _:
-            # Claim and answer share one commit here, so no other claim can be seen.
+            # A claim and its result commit together here, so no other claim state is possible.
             raise AssertionError(f"unexpected claim {claim}")
 
 

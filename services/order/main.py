@@ -1,4 +1,4 @@
-"""The order service's process: the only file that knows all of it."""
+"""The composition root of the order service, which creates and connects all of its components."""
 
 from collections.abc import AsyncIterator, Awaitable, Callable, Mapping, Sequence
 from contextlib import AsyncExitStack, asynccontextmanager
@@ -86,13 +86,13 @@ ADMIN_GRPC_SERVICES = (
 
 @asynccontextmanager
 async def build(settings: OrderSettings, safeguards: Safeguards = ALL_SAFEGUARDS) -> AsyncIterator[ServiceComponents]:
-    """Opens what the order service needs, wires it, and closes it again."""
+    """Open the order service's connections, yield its components, and close the connections on exit."""
     async with AsyncExitStack() as stack:
         database = Database.open(settings.database_url, settings.database_pool_size, "dockyard-order")
         stack.push_async_callback(database.close)
         await check_schema(database, MIGRATIONS_DIR)
 
-        # One connection listens to the other processes. Another renews the lease, whatever else there is to do.
+        # A separate pool, so that load cannot delay them: one connection for notifications, one for lease renewal.
         cluster_database = Database.open(settings.database_url, 2, "dockyard-order-cluster", pool="cluster")
         stack.push_async_callback(cluster_database.close)
         certificates = get_certificate_store(settings.tls_directory)
@@ -147,7 +147,7 @@ async def build(settings: OrderSettings, safeguards: Safeguards = ALL_SAFEGUARDS
 
 
 class OrderApiBuilder:
-    """What can be asked for, by callers and by operators, and the entrances at which they ask."""
+    """Builder of the order service's public and admin APIs, for both REST and gRPC."""
 
     def __init__(
         self,
@@ -189,7 +189,7 @@ class OrderApiBuilder:
         self._rebuild = ProjectionRebuilder(settings.database_url, PROJECTION_NAME, apply_events, clock)
 
     def build_components(self, tasks: Sequence[BackgroundTask]) -> ServiceComponents:
-        """The entrances, and how what they began is ended."""
+        """Return the order service's HTTP apps, gRPC servers, background tasks and shutdown hooks."""
         connection_options, readiness_checks = self._settings.grpc_connection_options, [self._core.database.ping]
         admin_routes = [
             http_admin.create_router(self._admin_queries, self._admin_actions),
@@ -222,7 +222,7 @@ class OrderApiBuilder:
             http.create_router(self._application, self._core.queries, self._timelines, self._order_rate)
         )
         routes.include_router(http_products.create_router(self._availability))
-        app = create_app("order", "Takes orders and owns their life.", routes, readiness_checks)
+        app = create_app("order", "Place, track and cancel orders.", routes, readiness_checks)
         add_admission_control(app, self._rate_limiter, self._listeners.admission, reject_early=["POST /v1/orders"])
         return app
 

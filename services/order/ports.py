@@ -1,7 +1,6 @@
-"""What the order service's handlers need from the world, in their own words.
+"""Ports of the order service's write side: the repositories and the unit of work.
 
-Each has one adapter, on PostgreSQL. They are here so that rules can be read without SQL, and SQL without
-the rules.
+Each port has one adapter, for PostgreSQL. The ports keep the business rules and the SQL in separate modules.
 """
 
 from collections.abc import Collection, Mapping, Sequence
@@ -21,7 +20,7 @@ from services.order.saga import CancellationInput, CheckoutInput
 
 
 class OrderAppend(msgspec.Struct, frozen=True):
-    """Events that follow `version` events already in the order's stream, and the order they make."""
+    """Events to append to an order's stream, with the expected stream `version` and the order `after` them."""
 
     after: Order
     version: int
@@ -30,7 +29,7 @@ class OrderAppend(msgspec.Struct, frozen=True):
 
 
 class SagaStart(msgspec.Struct, frozen=True):
-    """A saga to run once the transaction that decided on it has committed."""
+    """A saga to store in the current database transaction and to run after the commit."""
 
     saga_id: str
     saga: str
@@ -40,7 +39,7 @@ class SagaStart(msgspec.Struct, frozen=True):
 
 
 class ChoreographyStart(msgspec.Struct, frozen=True):
-    """A choreographed checkout that begins with this transaction; nobody runs it, somebody watches its deadline."""
+    """A new choreographed checkout to register, so that its deadline is monitored."""
 
     order_id: str
     traceparent: str
@@ -48,7 +47,7 @@ class ChoreographyStart(msgspec.Struct, frozen=True):
 
 
 class ChoreographyTransition(msgspec.Struct, frozen=True):
-    """Where its order's own event took a choreographed checkout; an `event` that the others are told of, or none."""
+    """A stage change of a choreographed checkout. `event` names the checkout event that it publishes, if any."""
 
     order_id: str
     stage: ChoreographyStage
@@ -56,7 +55,7 @@ class ChoreographyTransition(msgspec.Struct, frozen=True):
 
 
 class ObservedEvent(msgspec.Struct, frozen=True):
-    """An event that shows that a choreographed checkout moves, and what it says in a word."""
+    """A consumed event of a choreographed checkout, with a short detail such as an error code or payment id."""
 
     order_id: str
     event: str
@@ -64,7 +63,7 @@ class ObservedEvent(msgspec.Struct, frozen=True):
 
 
 class StalledCheckout(msgspec.Struct, frozen=True):
-    """A choreographed checkout that stood still for too long."""
+    """A choreographed checkout that made no progress before its deadline."""
 
     order_id: str
     stage: ChoreographyStage
@@ -80,7 +79,7 @@ class Price(Protocol):
 
 
 class ListedProduct(Protocol):
-    """A product as inventory tells of it. `revision` counts its changes."""
+    """A product as published by the inventory service. `revision` increases with each change."""
 
     @property
     def sku(self) -> str: ...
@@ -93,71 +92,74 @@ class ListedProduct(Protocol):
 
 
 class OrderRepository(Protocol):
-    """The event streams of orders."""
+    """Repository that stores each order as a stream of events."""
 
     async def load(self, order_ids: Collection[str]) -> Mapping[str, Order]:
-        """Each existing order as its events add up to now."""
+        """Rebuild orders from their events and return them by id. Unknown ids are omitted."""
         ...
 
     async def find_unreadable(self, order_ids: Collection[str]) -> Collection[str]:
-        """Those of these orders whose events this process does not know."""
+        """Return the ids of the given orders whose events this version cannot decode."""
         ...
 
     async def append(self, appends: Sequence[OrderAppend]) -> Sequence[Order | None]:
-        """Adds events, and tells the world through the outbox: the orders as stored, None where another was faster."""
+        """Append events to the orders' streams and add their integration events to the outbox.
+
+        Returns the stored order for each append, or None if it had a version conflict.
+        """
         ...
 
 
 class CatalogueRepository(Protocol):
-    """The local copy of inventory's products."""
+    """Repository for the local copy of inventory's product catalogue."""
 
     async def get_prices(self, skus: Collection[str]) -> Mapping[str, Money]:
-        """The price of each product that is known."""
+        """Return product prices by SKU. Unknown SKUs are omitted."""
         ...
 
     async def upsert(self, products: Collection[ListedProduct]) -> None:
-        """Writes down products, each at most once; of each the newest revision stays."""
+        """Insert or update products, keeping the newest revision of each. Each SKU may appear only once."""
         ...
 
 
 class SagaRepository(Protocol):
     async def append_log(self, log_appends: Sequence[LogAppend]) -> None:
-        """Add lines to the saga log. Raises LogConflictError if another coordinator has taken over a saga."""
+        """Append entries to saga logs. Raises `LogConflictError` if another replica has taken over a saga."""
         ...
 
     async def start(self, starts: Sequence[SagaStart]) -> None:
-        """Records the sagas in this transaction and runs them after its commit."""
+        """Store new sagas in the current transaction. They start running after the commit."""
         ...
 
 
 class ChoreographyRepository(Protocol):
     async def start(self, starts: Sequence[ChoreographyStart]) -> None:
-        """Notes them, so that one that stalls is found."""
+        """Register new choreographed checkouts with a deadline, so that a stall is detected."""
         ...
 
     async def lock(self, order_ids: Collection[str]) -> None:
-        """From here on nobody else changes these orders, until this transaction has ended."""
+        """Lock the choreographed checkouts of the given orders until the current transaction ends."""
         ...
 
     async def update_stages(self, transitions: Sequence[ChoreographyTransition]) -> None:
-        """Notes where they are now, with a new deadline."""
+        """Store the new stages of choreographed checkouts and reset their deadlines."""
         ...
 
     async def record_events(self, events: Sequence[ObservedEvent]) -> None:
-        """Notes what was heard, one event of an order at most; locks what it is about."""
+        """Lock the checkouts, log their consumed events (at most one per order) and reset their deadlines."""
         ...
 
     async def lock_stalled(self, limit: int) -> Sequence[StalledCheckout]:
-        """Locks those whose deadline has passed, longest ago first."""
+        """Lock and return up to `limit` checkouts whose deadline has passed, earliest deadline first."""
         ...
 
     async def park(self, reasons: Sequence[tuple[str, str]]) -> None:
-        """Leaves each of these orders' checkouts to an operator, for this reason."""
+        """Park checkouts for an operator, given as (order id, reason) pairs."""
         ...
 
 
 class UnitOfWork(Protocol):
-    """One transaction: everything done through it commits together or not at all."""
+    """The repositories of one database transaction, whose writes commit or roll back together."""
 
     @property
     def orders(self) -> OrderRepository: ...
@@ -173,17 +175,17 @@ class UnitOfWork(Protocol):
 
 class UnitOfWorkFactory(Protocol):
     def open(self) -> AbstractAsyncContextManager[UnitOfWork]:
-        """Begins a transaction; leaving without an error commits it, and tells whoever acts on what it did."""
+        """Begin a unit of work that commits and notifies the commit listeners if the block exits without an error."""
         ...
 
     def join(self, connection: Any) -> UnitOfWork:
-        """The tables of a transaction that somebody else began and commits; then `tell` is to be called."""
+        """Create a unit of work in the caller's transaction. Call `notify_committed` after the commit."""
         ...
 
     def notify_committed(self, uow: Any) -> None:
-        """Tells whoever acts on it what a transaction that was joined has done; to be called once it is committed."""
+        """Pass the changes of a unit of work from `join` to the commit listeners. Call this after the commit."""
         ...
 
     async def has_stalled_checkouts(self) -> bool:
-        """Whether the deadline of a choreographed checkout has passed. Raises Unavailable."""
+        """Return True if the deadline of any choreographed checkout has passed."""
         ...

@@ -1,6 +1,7 @@
-"""What readers of orders get, and what they may ask: ports of the read side, in the readers' words.
+"""Types and ports of the order service's read side (CQRS).
 
-Each has one adapter. They are here so that the application and the entrances know neither stores nor peers.
+Each port has one adapter. The ports keep the application service and the APIs independent of the database and of other
+services. See docs/patterns.md.
 """
 
 from collections.abc import Callable, Collection, Mapping, Sequence
@@ -20,7 +21,7 @@ OrderPredicate = Callable[[Order], bool]
 
 
 class OrderView(msgspec.Struct, frozen=True):
-    """An order as its readers see it: everything but the card."""
+    """An order as the API returns it, without the card token."""
 
     order_id: str
     customer_id: str
@@ -37,7 +38,7 @@ class OrderView(msgspec.Struct, frozen=True):
 
 
 def to_order_view(order: Order, parked_reason: str = "") -> OrderView:
-    """What readers see of an order that was just folded from its events."""
+    """Convert an order aggregate to the representation that the API returns."""
     return OrderView(
         order_id=order.order_id,
         customer_id=order.customer_id,
@@ -55,16 +56,19 @@ def to_order_view(order: Order, parked_reason: str = "") -> OrderView:
 
 
 class OrderPage(msgspec.Struct, frozen=True):
-    """One page of orders, and the key to ask for the next one with; empty at the end."""
+    """A page of orders. `next_before` is the cursor of the next page, or "" on the last page."""
 
     orders: Sequence[OrderView]
     next_before: str
 
 
 class ProductView(msgspec.Struct, frozen=True):
-    """A product as it is shown to who may order it. `available` None: that is not known.
+    """A product with its price and available stock, as shown to customers.
 
-    A stale one is as inventory said last, `age_seconds` ago, or never.
+    Attributes:
+        available: The number of units that can be ordered, or None if unknown.
+        is_stale: True if the data comes from the cache because inventory is unavailable.
+        age_seconds: The age of the cached stock level. None if the data is fresh or no stock level is cached.
     """
 
     sku: str
@@ -76,18 +80,18 @@ class ProductView(msgspec.Struct, frozen=True):
 
 
 class TimelineEntryKind(StrEnum):
-    """Where a line of a timeline is known from."""
+    """The source of an entry in an order's timeline."""
 
-    EVENT = "event"  # the order's own events
-    LOG = "log"  # its coordinator's log: what was tried, and what came of it
-    MESSAGE = "message"  # what the order said and heard of a choreographed checkout
-    EFFECT = "effect"  # the service's own record
-    UNAVAILABLE = "unavailable"  # the service could not be asked: its part is missing
-    PURGED = "purged"  # it was so long ago that this part is not kept any more
+    EVENT = "event"  # The order's event stream.
+    LOG = "log"  # The saga log: attempts and their results.
+    MESSAGE = "message"  # An event published or consumed in a choreographed checkout.
+    EFFECT = "effect"  # A participant's audit trail.
+    UNAVAILABLE = "unavailable"  # Placeholder: the participant's audit trail could not be fetched.
+    PURGED = "purged"  # Placeholder: the records were deleted after their retention period.
 
 
 class TimelineEntry(msgspec.Struct, frozen=True):
-    """`attempt` is 0 where nothing was tried."""
+    """One entry in an order's timeline. `attempt` is 0 unless the entry describes an attempt at a saga step."""
 
     at: datetime
     service: str
@@ -99,7 +103,7 @@ class TimelineEntry(msgspec.Struct, frozen=True):
 
 
 class HoldInterval(msgspec.Struct, frozen=True):
-    """What a service kept from others for the order; `until` is None while it still does."""
+    """A period in which a participant held a resource for an order. Its end is None while it is still held."""
 
     description: str
     service: str
@@ -108,16 +112,19 @@ class HoldInterval(msgspec.Struct, frozen=True):
 
 
 class ParticipantHistory(msgspec.Struct, frozen=True):
-    """One service's part of a timeline: what it did, or that it could not be asked."""
+    """One participant's part of an order's timeline: its entries, or a placeholder, and its holds."""
 
     entries: Sequence[TimelineEntry]
     holds: Sequence[HoldInterval] = ()
 
 
 class OrderTimeline(msgspec.Struct, frozen=True):
-    """`state` is that of the newest saga, else of the choreography, else the order's; an unfinished one waits.
+    """The chronological record of an order across all services, with its current progress.
 
-    `trace_id` names the trace of the request that placed the order.
+    Attributes:
+        trace_id: The trace of the request that placed the order.
+        state: The state of the newest saga, or of the choreography. Derived from the order if there is neither.
+        waits_for: A description of what an unfinished transaction is waiting for, or "".
     """
 
     order_id: str
@@ -131,77 +138,100 @@ class OrderTimeline(msgspec.Struct, frozen=True):
 
 
 class OrderQueries(Protocol):
-    """Reads orders: from the view, or folded from their events when that is what was asked."""
+    """Queries that read orders from the read model or rebuild them from the event store."""
 
     async def get(self, order_id: str, after: int = START_POSITION) -> tuple[OrderView, int]:
-        """The order, at least as new as `after`, and the position that it covers. Raises NotFound, Invalid."""
+        """Return an order that reflects at least position `after`, and the position that it reflects.
+
+        Raises:
+            NotFoundError: If the order does not exist.
+            InvalidRequestError: If `after` is not a valid position.
+        """
         ...
 
     async def list_orders(
         self, customer_id: str, limit: int, before: str, after: int = START_POSITION
     ) -> tuple[OrderPage, int]:
-        """Orders below `before`, newest first. Raises Invalid, and Unavailable if it cannot catch up with `after`."""
+        """Return a page of orders with ids less than `before`, newest first, and the read model's position.
+
+        An empty `customer_id` selects all customers, and an empty `before` selects the first page.
+
+        Raises:
+            InvalidRequestError: If `after` is not a valid position.
+            UnavailableError: If the read model does not reach position `after` in time.
+        """
         ...
 
     async def get_events(self, order_id: str) -> Sequence[RecordedEvent]:
-        """Every event of the order, oldest first. Raises NotFound."""
+        """Return all stored events of an order, oldest first, or raise `NotFoundError`."""
         ...
 
     async def load(self, order_id: str) -> Order | None:
-        """The order as its events add up to now."""
+        """Rebuild an order from its events, or return None if it does not exist."""
         ...
 
     async def load_many(self, order_ids: Sequence[str]) -> Mapping[str, Order | None]:
-        """Those of these orders that exist, each as its events add up to now; None where they cannot be read here."""
+        """Rebuild orders from their events, by id. Unknown ids are omitted and unreadable orders map to None."""
         ...
 
     async def get_as_of(
         self, order_id: str, *, version: int | None = None, time: datetime | None = None
     ) -> tuple[OrderView, int]:
-        """The order as it was, after its first `version` events or at an instant, and the position that it covers.
+        """Return an order as it was at a past version or time, and the position of the last event applied.
 
-        Raises NotFound before its time.
+        Raises:
+            NotFoundError: If the order did not exist at that point.
         """
         ...
 
 
 class TimelineReader(Protocol):
     async def get(self, order_id: str) -> tuple[OrderTimeline, int]:
-        """One order's story, oldest first, and the position that it covers. Raises NotFound."""
+        """Return an order's timeline and the position of its last event, or raise `NotFoundError`."""
         ...
 
 
 class AuditTrailReader(Protocol):
     async def fetch(self, order_id: str) -> Sequence[ParticipantHistory]:
-        """What every participant did for the order; one that does not answer soon is an entry, not an error."""
+        """Fetch each participant's history for an order. A failure or timeout yields a placeholder entry."""
         ...
 
 
 class CatalogueLoader(Protocol):
     async def ensure_loaded(self, skus: Collection[str]) -> None:
-        """Returns when each of these is in the catalogue or does not exist. Raises Unavailable when nobody can tell."""
+        """Ensure that the local catalogue contains each of the given products that exists.
+
+        Raises:
+            UnavailableError: If a product is missing and inventory does not respond.
+        """
         ...
 
 
 class ProductAvailability(Protocol):
     async def get(self, sku: str) -> ProductView:
-        """The product, stale while inventory is away. Raises NotFound, and Unavailable when nothing is known of it."""
+        """Return a product with its available stock, from the cache if inventory is unavailable.
+
+        Raises:
+            NotFoundError: If inventory has no such product.
+            UnavailableError: If inventory is unavailable and the product is not cached.
+        """
         ...
 
 
 class OrderSubscription(Protocol):
     async def wait_until(self, predicate: OrderPredicate, version: int) -> Order:
-        """The order once `reached` holds for this version of it or a later one.
+        """Wait until the order has at least `version` and satisfies `predicate`, and return it.
 
-        Raises TimeoutError when this process waits for nothing any more.
+        Raises:
+            TimeoutError: If the replica is shutting down.
         """
         ...
 
 
 class OrderSubscriptions(Protocol):
     def subscribe(self, order_id: str, *, is_new: bool = False) -> AbstractContextManager[OrderSubscription]:
-        """What becomes of an order; enter before the request whose outcome is waited for.
+        """Subscribe to an order's updates. Enter the context before submitting the command, to miss none.
 
-        `is_new`: that request places it, so no other process can know of it yet.
+        Set `is_new` if the command places the order, so that no other replica can have updates for it yet.
         """
         ...

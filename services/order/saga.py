@@ -1,7 +1,7 @@
 """The order service's saga definitions: checkout (orchestrated saga, TCC, two-phase commit) and cancellation.
 
 All definitions use the same effect names. A participant deduplicates commands by order id and effect name, so a failed
-checkout and a cancellation cannot both refund the same order.
+checkout and a cancellation cannot both refund the same order. See docs/coordination.md.
 """
 
 from collections.abc import Mapping
@@ -15,17 +15,18 @@ from libs.saga.tcc import build_tcc_saga
 from libs.saga.two_phase_commit import build_two_phase_saga
 from services.order.domain import ORCHESTRATED, TCC, TWO_PHASE, Address, Order, OrderLine
 
-# Tries that a participant who is there may fail before an operator is asked: they span more than a minute.
+# For steps that must succeed. A reachable participant may fail for more than a minute before the saga is parked.
 LONG_RETRY = RetryPolicy(attempts_max=60, first_delay_seconds=0.1, delay_seconds_max=2.0)
-# Before the pivot giving up is cheap, and others may wait for what is held: about 20 seconds when a participant is
-# gone, 100 when every attempt times out, and at most 190 when an outage and failures follow each other.
+# Before the pivot, aborting is cheap and other orders may be waiting for the held resources. The attempts last about 20
+# seconds if a participant is down, 100 if each times out, and at most 190 if failures follow an outage.
 SHORT_RETRY = RetryPolicy(attempts_max=14, first_delay_seconds=0.1, delay_seconds_max=2.0)
-# A saga keeps nothing locked, so it can wait for who is away. Meanwhile few new orders are taken (`lookout.py`).
+# An orchestrated saga holds no locks, so it can wait this long for an unavailable participant. Backpressure limits new
+# orders in the meantime (see `adapters/backlog_queries.py`).
 OUTAGE_TOLERANCE_SECONDS = 600.0
 
 
 class CheckoutInput(msgspec.Struct, frozen=True):
-    """All a checkout needs to know about its order. `card` is sealed for payment, and forgotten when the saga ends."""
+    """The input of a checkout saga. `card` is the encrypted card token, which is erased when the saga ends."""
 
     order_id: str
     customer_id: str
@@ -54,7 +55,7 @@ class BookShipment(msgspec.Struct, frozen=True):
 
 
 def to_checkout_input(order: Order) -> CheckoutInput:
-    """What the checkout of an order starts with that is being placed."""
+    """Build the checkout input from an order that is being placed and so still has its card token."""
     return CheckoutInput(
         order_id=order.order_id,
         customer_id=order.customer_id,
@@ -66,7 +67,7 @@ def to_checkout_input(order: Order) -> CheckoutInput:
 
 
 def _local_command(command: str) -> CommandFactory:
-    """A step of the order itself, which needs no mode."""
+    """Return a factory for a saga command that the order service executes itself, without an execution mode."""
     return lambda saga_input, _: Command("order", command, saga_input.order_id)
 
 
@@ -87,15 +88,15 @@ CHARGE = RemoteAction(
 BOOK_SHIPMENT = RemoteAction(
     "book-shipment", "shipment", "shipping", lambda checkout: BookShipment(checkout.ship_to), _get_order_id
 )
-# In this order they are had one after another: the rows everybody wants, the carriers' days, last and so for the
+# Execution order. Shipping comes last so that its most contended rows, the carriers' daily capacity, are held for the
 # shortest time.
 REMOTE_ACTIONS = (DEDUCT_STOCK, CHARGE, BOOK_SHIPMENT)
 
-# Placing the order already happened, in the commit that started the checkout; its undo closes the order.
+# The action is a no-op, because the commit that starts the saga stores the order. The compensation closes the order.
 PLACE_ORDER = Step(
     "place-order", do=_local_command("accept-order"), undo=_local_command("reject-order"), retry=LONG_RETRY
 )
-# Refused only when the customer asked to cancel first; once it is done nothing is ever undone.
+# The pivot. It is rejected if the checkout was aborted or cancelled first. After it, the checkout never compensates.
 CONFIRM_ORDER = _local_command("confirm-order")
 
 CHECKOUT = Saga(
@@ -107,7 +108,7 @@ CHECKOUT = Saga(
     ),
     outage_wait_seconds=OUTAGE_TOLERANCE_SECONDS,
 )
-# Everything is held at once; what the customer sees happens after the decision, or never.
+# Reserves at all participants concurrently. The effects that a customer sees happen only after the decision.
 CHECKOUT_TCC = build_tcc_saga(
     "checkout-tcc", PLACE_ORDER, REMOTE_ACTIONS, CONFIRM_ORDER, try_retry=SHORT_RETRY, completion_retry=LONG_RETRY
 )
@@ -126,7 +127,7 @@ CANCELLATION = Saga(
         Step(
             "request-cancel", do=_local_command("accept-order"), undo=_local_command("reject-cancel"), retry=LONG_RETRY
         ),
-        # Refused when the parcel has left: then the order stays and its customer is told.
+        # Rejected if the parcel has been dispatched. The cancellation then fails and the order is kept.
         Step("cancel-booking", do=BOOK_SHIPMENT.undo(), kind=StepKind.PIVOT, retry=LONG_RETRY),
         Step("refund", do=CHARGE.undo(), kind=StepKind.RETRIABLE, retry=LONG_RETRY),
         Step("restock", do=DEDUCT_STOCK.undo(), kind=StepKind.RETRIABLE, retry=LONG_RETRY),
@@ -134,10 +135,10 @@ CANCELLATION = Saga(
     ),
 )
 
-# The styles that a coordinator runs; the other two have none.
+# The coordination modes that run as sagas. Choreographed and naive checkouts have no coordinator.
 CHECKOUT_SAGAS = {ORCHESTRATED: CHECKOUT, TCC: CHECKOUT_TCC, TWO_PHASE: CHECKOUT_TWO_PHASE}
 SAGAS = {saga.name: saga for saga in (*CHECKOUT_SAGAS.values(), CANCELLATION)}
-# What each saga starts with, as its log reads it back.
+# The type into which the saga log decodes each saga's input.
 INPUT_TYPES: Mapping[str, type] = {
     **{saga.name: CheckoutInput for saga in CHECKOUT_SAGAS.values()},
     CANCELLATION.name: CancellationInput,
@@ -145,10 +146,13 @@ INPUT_TYPES: Mapping[str, type] = {
 
 
 def checkout_saga_id(order_id: str) -> str:
-    """The checkout of an order is known by the order's own id."""
+    """Return the id of an order's checkout saga, which is the order id itself."""
     return order_id
 
 
 def cancellation_saga_id(order_id: str, version: int) -> str:
-    """An order may be asked to be cancelled again after a refusal: each request is its own saga."""
+    """Return the id of a cancellation saga, which includes the order's version.
+
+    A customer may request cancellation again after a rejection, and each request gets its own saga.
+    """
     return f"{order_id}/cancel/{version}"

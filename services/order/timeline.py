@@ -1,5 +1,4 @@
-"""What happened to an order, in one line of time: its events, its coordinator's log or messages, and what each service
-did by its own record."""
+"""Assembly of an order's timeline from its events, its saga or choreography log, and audit trails."""
 
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
@@ -28,13 +27,13 @@ from services.order.read_model import OrderTimeline, ParticipantHistory, Timelin
 from services.order.saga import SAGAS
 
 FULFILLED_STATUSES = frozenset({OrderStatus.CONFIRMED, OrderStatus.SHIPPED})
-# They have the time at which they were asked for.
+# These entries carry the time of the query, not the time of an event.
 PLACEHOLDER_KINDS = frozenset({TimelineEntryKind.UNAVAILABLE, TimelineEntryKind.PURGED})
 
 
 @dataclass(frozen=True, slots=True)
 class TimedEvent:
-    """An event of the order, and when it was written down."""
+    """An order event with the time at which it was recorded."""
 
     at: datetime
     event: OrderEvent
@@ -42,7 +41,7 @@ class TimedEvent:
 
 @dataclass(frozen=True, slots=True)
 class ChoreographyLogEntry:
-    """An event of a choreographed checkout that the order heard, or that it was parked."""
+    """A log entry of a choreographed checkout: a consumed event, or the parking of the checkout."""
 
     at: datetime
     event: str
@@ -51,7 +50,7 @@ class ChoreographyLogEntry:
 
 @dataclass(frozen=True, slots=True)
 class ChoreographyState:
-    """What the order knows of a checkout that nobody coordinates."""
+    """The stored stage, last progress and log of a choreographed checkout."""
 
     stage: ChoreographyStage
     last_event: str
@@ -62,7 +61,7 @@ class ChoreographyState:
 
 @dataclass(frozen=True, slots=True)
 class OrderFacts:
-    """What the order service itself knows of an order. `trace_id` is that of the request that placed it."""
+    """The order service's own data for a timeline. `trace_id` identifies the request that placed the order."""
 
     order: Order
     trace_id: str
@@ -73,7 +72,7 @@ class OrderFacts:
 
 @dataclass(frozen=True, slots=True)
 class CheckoutProgress:
-    """How far it is: a state, and for an unfinished one what it waits for since when."""
+    """The state of a checkout or cancellation and, if it is unfinished, what it is waiting for and since when."""
 
     state: str
     waits_for: str = ""
@@ -81,7 +80,7 @@ class CheckoutProgress:
 
 
 def build_timeline(facts: OrderFacts, trails: Sequence[ParticipantHistory], now: datetime) -> OrderTimeline:
-    """The whole story, oldest first: what was said, tried and done, and what is or was kept from others."""
+    """Merge an order's events, coordination log and participant histories into one timeline, oldest first."""
     entries = [_event_entry(event) for event in facts.events]
     entries += [entry for saga in facts.sagas for entry in _saga_log_entries(saga)]
     if facts.choreography is not None:
@@ -108,12 +107,12 @@ def build_timeline(facts: OrderFacts, trails: Sequence[ParticipantHistory], now:
 
 
 def purged_placeholder(now: datetime, service: str) -> TimelineEntry:
-    """In the place of what a service had to tell of an order that ended long ago."""
-    return TimelineEntry(now, service, "not kept any more", kind=TimelineEntryKind.PURGED)
+    """Return the timeline entry that replaces a service's purged records."""
+    return TimelineEntry(now, service, "records purged", kind=TimelineEntryKind.PURGED)
 
 
 def _is_purged(facts: OrderFacts) -> bool:
-    """Whether there was a checkout, and nothing is left of it but the order's events."""
+    """Return True if the order had a checkout saga or choreography whose records have been purged."""
     placed, *later = facts.events
     was_rejected_immediately = bool(later) and isinstance(later[0].event, OrderRejected) and later[0].at == placed.at
     has_record = facts.choreography is not None or any(
@@ -125,7 +124,7 @@ def _is_purged(facts: OrderFacts) -> bool:
 
 
 def _get_progress(facts: OrderFacts, entries: Sequence[TimelineEntry], now: datetime) -> CheckoutProgress:
-    """The newest saga's: a cancellation is one whatever the checkout was; else the checkout's own."""
+    """Return the progress of the order's newest saga, which may be a cancellation, or else of its checkout."""
     if facts.sagas:
         return _saga_progress(facts.sagas[-1])
     if facts.choreography is not None:
@@ -133,7 +132,7 @@ def _get_progress(facts: OrderFacts, entries: Sequence[TimelineEntry], now: date
     if facts.order.coordination == NAIVE:
         last_progress_at = max(entry.at for entry in entries if entry.kind not in PLACEHOLDER_KINDS)
         return _naive_progress(facts.order, last_progress_at, now)
-    # It was rejected as it was placed, or ended long ago.
+    # The order was rejected when it was placed, or its checkout records have been purged.
     return CheckoutProgress(
         "ended" if _is_purged(facts) and facts.order.status not in FULFILLED_STATUSES else "completed"
     )
@@ -158,18 +157,18 @@ def _choreography_progress(choreography: ChoreographyState, order: Order) -> Che
             return CheckoutProgress("parked", f"an operator: {choreography.parked_reason}", since)
         case stage:
             is_compensating = stage is ChoreographyStage.ABORTED or last_event in COMPENSATION_EVENTS
-            waits_for = f"what follows {last_event}" if last_event else "its first reaction"
+            waits_for = f"the next event after {last_event}" if last_event else "the first participant event"
             return CheckoutProgress("compensating" if is_compensating else "running", waits_for, since)
 
 
 def _naive_progress(order: Order, last_progress_at: datetime, now: datetime) -> CheckoutProgress:
-    """Nobody knows how far a row of calls is; when nothing has moved for long, nobody makes the next one."""
+    """Infer the progress of a naive checkout, which has no log. After a long inactivity it counts as parked."""
     if order.is_decided:
         return CheckoutProgress("completed" if order.status in FULFILLED_STATUSES else "ended")
     if now - last_progress_at < timedelta(seconds=ABANDONED_AFTER_SECONDS):
-        return CheckoutProgress("running", "the answer to its next call", last_progress_at)
+        return CheckoutProgress("running", "a participant's response", last_progress_at)
     return CheckoutProgress(
-        "parked", "an operator: its calls ended without a decision, nobody goes on with it", last_progress_at
+        "parked", "an operator: the naive checkout stopped without a decision and will not resume", last_progress_at
     )
 
 
@@ -212,19 +211,19 @@ def _saga_log_entries(saga: StoredSaga) -> list[TimelineEntry]:
 
 
 def _participants_by_step(saga: StoredSaga) -> dict[str, str]:
-    """Which service each step is about: the definition says it, given the saga's own input."""
+    """Map each step name of a saga to the participant that executes the step."""
     steps = SAGAS[saga.instance.saga].steps
     return {step.name: step.do(saga.instance.input, {}).participant for step in steps}
 
 
 def _consumed_entry(message: ChoreographyLogEntry) -> TimelineEntry:
-    """What is no event is what the order did about its checkout: "parked"."""
+    """Convert a choreography log entry to a timeline entry, described as "received <event>" or "parked"."""
     description = f"received {message.event}" if message.event in CONSUMED_EVENTS else message.event.lower()
     return TimelineEntry(message.at, "order", description, detail=message.detail, kind=TimelineEntryKind.MESSAGE)
 
 
 def _published_entries(events: Sequence[TimedEvent]) -> Iterator[TimelineEntry]:
-    """What the others were told of a checkout that nobody coordinates, up to its end."""
+    """Yield a timeline entry for each event that the order published during its choreographed checkout."""
     for timed in events:
         event = timed.event
         if isinstance(event, OrderConfirmed | OrderRejected | OrderCancelled):

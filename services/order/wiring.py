@@ -1,4 +1,4 @@
-"""The order service's parts without entrances: what keeps orders, who takes them to their end, and who follows them."""
+"""Wiring of the order service's internals: storage, coordinators, commit listeners and event consumers."""
 
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass
@@ -51,7 +51,7 @@ CommitListener = Callable[[CommittedChanges], None]
 
 @dataclass(frozen=True, slots=True)
 class OrderCore:
-    """The write side and the read side, without peers, entrances and loops."""
+    """The order service's write-side and read-side components, without its APIs and gRPC clients."""
 
     database: Database
     clock: SystemClock
@@ -115,7 +115,7 @@ class OrderCore:
         )
 
     def on_commit(self, committed: CommittedChanges) -> None:
-        """Has the view fed, and lets the next wave of orders set out when it is time (ADR 30)."""
+        """Wake the projector after a commit, and update the scheduler that releases cohorts of orders (ADR 30)."""
         self.projector.wake()
         self.cohorts.record_started(order.order_id for order in committed.orders if _is_new(order, CHECKOUT_SAGAS))
         self.cohorts.record_finished(order.order_id for order in committed.orders if order.is_decided)
@@ -124,7 +124,7 @@ class OrderCore:
 
 @dataclass(frozen=True, slots=True)
 class CheckoutCoordinators:
-    """Who takes orders to their end: the coordinator of most styles, and the one that must fail."""
+    """The components that run checkouts: the saga executor, its remote participants and the naive runner."""
 
     remote_participants: Sequence[RemoteParticipant]
     executor: SagaExecutor
@@ -161,7 +161,7 @@ class CheckoutCoordinators:
         )
 
     def on_commit(self, committed: CommittedChanges) -> None:
-        """Begins what was placed, and stops what is not wanted any more."""
+        """Start newly committed sagas and naive checkouts, and cancel the sagas of aborted orders."""
         self.executor.start(committed.sagas)
         for change in committed.changes:
             if _is_new(change.after, [NAIVE]):
@@ -170,12 +170,12 @@ class CheckoutCoordinators:
         self.cancel_aborted(committed.orders)
 
     def cancel_aborted(self, orders: Iterable[Order]) -> None:
-        """Stops what is not wanted any more, whichever process was told so."""
+        """Request compensation of the sagas on this replica whose pending orders were aborted or cancelled."""
         for order in orders:
             if not order.is_decided and order.cancel_requested:
                 self.executor.request_cancel(order.order_id, order.cancel_requested)
             elif not order.is_decided and order.withdrawn:
-                self.executor.request_cancel(order.order_id, "the checkout was given up", order.withdrawn)
+                self.executor.request_cancel(order.order_id, "the checkout was aborted", order.withdrawn)
 
 
 def _is_new(order: Order, coordinations: Collection[str]) -> bool:
@@ -212,7 +212,7 @@ class OrderListeners:
     def create_replica_notifier(
         self, core: OrderCore, coordinators: CheckoutCoordinators, database: Database
     ) -> ReplicaNotifier:
-        """Those that decide on orders that were taken here, or run those that are cancelled here, and the other way."""
+        """Create the notifier that exchanges order decisions and cancellations with the other replicas."""
 
         def is_tracked(order_id: str) -> bool:
             return any(
@@ -249,8 +249,10 @@ class OrderListeners:
 
 
 def build_relay_listener(relay: Relay) -> CommitListener:
-    """Who has a step of a choreographed checkout to do hears of it at once; of all else, when the process that leads
-    publishes next.
+    """Build the commit listener that wakes the outbox relay.
+
+    Choreographed checkouts advance through events, so theirs are published immediately. Other events wait for the
+    leader's next batch.
     """
 
     def on_commit(committed: CommittedChanges) -> None:
@@ -268,10 +270,10 @@ def build_commit_listener(
     notifier: ReplicaNotifier,
     extra_listeners: Sequence[CommitListener],
 ) -> CommitListener:
-    """Tells everybody in this process who acts on what was committed."""
+    """Build the callback that passes committed changes to all listeners on this replica."""
 
     def on_commit(committed: CommittedChanges) -> None:
-        # First: what is decided does not matter here any more.
+        # Must run first: the listeners below stop tracking decided orders.
         notifier.notify(committed.orders)
         listeners.on_commit(committed.orders)
         record_order_metrics(committed.changes)
@@ -283,7 +285,7 @@ def build_commit_listener(
 
 
 def build_consumers(core: OrderCore, broker: RedisStreamsBroker) -> list[BackgroundTask]:
-    """Hear what happened elsewhere."""
+    """Build the background tasks that consume catalogue, shipment and checkout events."""
     database, clock, uow_factory, inbox = core.database, core.clock, core.uow_factory, core.safeguards.inbox
     catalogue = Consumer(
         database, broker, "order-catalogue", ProductEventHandler(uow_factory).apply, clock, inbox_factory=inbox

@@ -1,4 +1,4 @@
-"""What payment can be asked for, over whichever protocol: the list of its use cases."""
+"""Application layer of the payment service: the use cases shared by the REST and gRPC APIs."""
 
 from libs.edge.page_tokens import decode_page_token, encode_page_token
 from libs.kernel.field_constraints import validate_field
@@ -22,7 +22,11 @@ from services.payment.ports import Account, Posting, Queries
 
 
 class PaymentApplicationService:
-    """`lease_ms` is how long money is set aside before we ask, unless the command says otherwise."""
+    """Use cases of the payment service: charge, capture, refund and account management.
+
+    `lease_ms` is the default lease of an authorisation. When a lease expires, the service queries the coordinator for
+    the transaction's outcome. A command can set its own lease.
+    """
 
     def __init__(
         self,
@@ -47,10 +51,15 @@ class PaymentApplicationService:
         step: str = CHARGE,
         options: CommandOptions = DEFAULT_OPTIONS,
     ) -> PaymentResult:
-        """By the `terms`, what is only held, or prepared, is authorised.
+        """Charge a card, or only authorise the amount if `options.mode` is reserve or prepare.
 
-        `card` is the card processor's token, or seals it for this transaction. Raises Invalid, Refused, Unavailable or
-        InDoubt, as the cashier does.
+        `card` is the provider's card token, either plain or encrypted for this transaction.
+
+        Raises:
+            InvalidRequestError: If the amount, account id or card is invalid.
+            RejectedError: If the card is declined or the transaction is already compensated.
+            UnavailableError: If nothing was charged. The caller may retry.
+            InDoubtError: If the card may have been charged. Retry with the same transaction id.
         """
         status = PaymentStatus.CHARGING if options.mode is ExecutionMode.IMMEDIATE else PaymentStatus.AUTHORISING
         payment = new_payment(transaction_id, account_id, amount, card, self._clock.now(), step=step, status=status)
@@ -61,36 +70,40 @@ class PaymentApplicationService:
     async def confirm(
         self, transaction_id: str, step: str = CHARGE, options: CommandOptions = DEFAULT_OPTIONS
     ) -> PaymentResult:
-        """Captures what is authorised; what is prepared only in that mode."""
+        """Capture a transaction's authorised payment. A prepared charge must be confirmed in prepare mode."""
         return await self._dispatcher.execute(build_capture_command(transaction_id, step, options.mode), options)
 
     async def refund(
         self, transaction_id: str, step: str = CHARGE, options: CommandOptions = DEFAULT_OPTIONS
     ) -> PaymentResult:
-        """Takes back what is there, however it was made; what is prepared only in that mode."""
+        """Refund a transaction's charge or void its authorisation. A prepared charge needs prepare mode."""
         return await self._dispatcher.execute(build_refund_command(transaction_id, step, options.mode), options)
 
     async def get_trail(self, transaction_id: str) -> AuditTrail:
-        """What was done for a transaction."""
+        """Return the audit trail of the payment service for a transaction."""
         return await self._queries.get_trail(validate_field("transaction_id", transaction_id))
 
     async def get_payment(self, payment_id: str) -> Payment:
-        """Raises NotFound."""
+        """Return the payment with this id, or raise `NotFoundError`."""
         return await self._queries.get_payment(validate_field("payment_id", payment_id))
 
     async def open_account(self, key: str, account_id: str, name: str) -> Account:
-        """The account under its name. Raises Invalid."""
+        """Create or rename a customer account, once per idempotency key, and return it."""
         validate_field("account_id", account_id)
         validate_field("name", name)
         await self._dispatcher.execute(build_open_account_command(key, account_id, name))
         return await self._queries.get_account(account_id)
 
     async def get_account(self, account_id: str) -> Account:
-        """Raises NotFound."""
+        """Return a customer account with its balance, or raise `NotFoundError`."""
         return await self._queries.get_account(validate_field("account_id", account_id))
 
     async def list_postings(self, account_id: str, page_token: str, limit: int) -> tuple[list[Posting], str]:
-        """The account's statement, newest first, and the token of the next page. Raises NotFound."""
+        """Return one page of an account's ledger postings, newest first, and the next page token.
+
+        Raises:
+            NotFoundError: If the account does not exist.
+        """
         validate_field("account_id", account_id)
         before = decode_page_token(page_token, "postings", account_id)
         postings, next_cursor = await self._queries.list_postings(account_id, before, limit)

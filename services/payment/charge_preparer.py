@@ -1,4 +1,7 @@
-"""Charges that are prepared: authorised by the card processor first, then on their way to be captured."""
+"""Two-phase commit for card charges: authorise with the provider, then prepare the capture locally.
+
+See docs/coordination.md.
+"""
 
 from libs.kernel.errors import InDoubtError, UnavailableError
 from libs.participant.command_options import CommandOptions
@@ -10,7 +13,10 @@ from services.payment.payment_flow import PaymentFlow
 
 
 class ChargePreparer:
-    """The processor is never asked inside the transaction that is prepared."""
+    """Two-phase commit resource that authorises a card and then prepares the database transaction to capture it.
+
+    The payment provider is never called inside the prepared transaction.
+    """
 
     def __init__(self, flow: PaymentFlow, prepare_manager: PrepareManager[BeginCommand, PaymentResult]) -> None:
         self._flow = flow
@@ -19,12 +25,18 @@ class ChargePreparer:
         self.roll_back = prepare_manager.roll_back
 
     async def prepare(self, command: BeginCommand, deadline_at: float) -> PaymentResult:
-        """Votes yes with an answer. Raises Refused, and Unavailable or InDoubt when the same may be asked again."""
+        """Authorise the card and prepare the capture. Returning a result is a yes vote in two-phase commit.
+
+        Raises:
+            RejectedError: To vote no, for example if the card is declined.
+            UnavailableError: If nothing happened. The caller may retry.
+            InDoubtError: If the card may have been authorised. Retry the same command.
+        """
         # A rejected step is not compensated, so it must be rejected before the card is authorised.
         await self._prepare_manager.require_support()
         await self._flow.execute(command, CommandOptions(deadline=Deadline(deadline_at)))
         try:
             return await self._prepare_manager.prepare(command, deadline_at)
         except UnavailableError as error:
-            # The money is set aside by now: it is not true that nothing happened.
+            # The card is already authorised, and UnavailableError would mean that nothing happened.
             raise InDoubtError(error.message, code=error.code, retry_after_seconds=error.retry_after_seconds) from error

@@ -1,4 +1,4 @@
-"""What payment can be told to do: begin an effect, and write down what the card processor said of it."""
+"""Commands of the payment service: begin an operation, and settle it with the provider's result."""
 
 import msgspec
 
@@ -9,7 +9,10 @@ from services.payment.domain import CHARGE, Payment, ProviderVerdict, validate_p
 
 
 class BeginCharge(msgspec.Struct, frozen=True):
-    """To be charged, or authorised, as the payment's status says; then it asks after `lease_ms` what became of it."""
+    """Command to start charging or authorising a card, depending on the payment's status.
+
+    `lease_ms` is how long an authorisation is held before the service queries the transaction's outcome.
+    """
 
     claim_request: ClaimRequest
     payment: Payment
@@ -17,17 +20,24 @@ class BeginCharge(msgspec.Struct, frozen=True):
 
 
 class BeginCapture(msgspec.Struct, frozen=True):
+    """Command to start capturing an authorised payment."""
+
     claim_request: ClaimRequest
 
 
 class BeginRefund(msgspec.Struct, frozen=True):
-    """Takes back what there is: a charge is refunded, an authorisation given up. `publish_result`: somebody waits for it."""
+    """Command to start compensating a payment: a charge is refunded and an authorisation is voided.
+
+    If `publish_result` is true, the outcome is published as a checkout event.
+    """
 
     claim_request: ClaimRequest
     publish_result: bool = False
 
 
 class OpenAccount(msgspec.Struct, frozen=True):
+    """Command to create or rename a customer account."""
+
     claim_request: ClaimRequest
     account_id: str
     name: str
@@ -36,7 +46,7 @@ class OpenAccount(msgspec.Struct, frozen=True):
 BeginCommand = BeginCharge | BeginCapture | BeginRefund | OpenAccount
 
 
-# Each with the payment as it was when the processor was asked.
+# A settle command records the provider's result. Its `payment` is the state at the time of the provider call.
 class SettleCharge(msgspec.Struct, frozen=True):
     key: BarrierKey
     payment: Payment
@@ -64,7 +74,7 @@ SettleCommand = SettleCharge | SettleCapture | SettleVoid | SettleRefund
 def build_charge_command(
     payment: Payment, mode: ExecutionMode = ExecutionMode.IMMEDIATE, lease_ms: int = 0
 ) -> BeginCharge:
-    """The command to charge, or to authorise. Raises Invalid."""
+    """Build the command to charge or authorise a payment. Raise `InvalidRequestError` if the payment is invalid."""
     validate_payment(payment)
     payload = f"{payment.account_id}\0{payment.amount}\0{payment.card}"
     key = BarrierKey(payment.transaction_id, payment.step, Operation.DO)
@@ -74,7 +84,7 @@ def build_charge_command(
 def build_capture_command(
     transaction_id: str, step: str = CHARGE, mode: ExecutionMode = ExecutionMode.IMMEDIATE
 ) -> BeginCapture:
-    """The command to take what was authorised. Raises Invalid."""
+    """Build the command to capture a transaction's authorised payment."""
     return BeginCapture(_build_claim_request(BarrierKey(transaction_id, step, Operation.CONFIRM), "", mode))
 
 
@@ -85,20 +95,20 @@ def build_refund_command(
     *,
     publish_result: bool = False,
 ) -> BeginRefund:
-    """The command to take a charge back, however it was made. Raises Invalid."""
+    """Build the command to refund a transaction's charge or void its authorisation."""
     return BeginRefund(_build_claim_request(BarrierKey(transaction_id, step, Operation.UNDO), "", mode), publish_result)
 
 
 def build_completion_command(
     transaction_id: str, operation: Operation, mode: ExecutionMode
 ) -> BeginCapture | BeginRefund:
-    """The command to take what is authorised, or prepared, for good, or to take it back."""
+    """Build the command that completes a held or prepared payment: capture to confirm, refund to undo."""
     build = build_capture_command if operation is Operation.CONFIRM else build_refund_command
     return build(transaction_id, mode=mode)
 
 
 def build_open_account_command(key: str, account_id: str, name: str) -> OpenAccount:
-    """The command to open an account, or to rename it."""
+    """Build the command to create or rename an account under an idempotency key."""
     claim_request = _build_claim_request(
         BarrierKey(f"key:{key}", "open-account", Operation.DO), f"{account_id}\0{name}", ExecutionMode.IMMEDIATE
     )
@@ -106,11 +116,12 @@ def build_open_account_command(key: str, account_id: str, name: str) -> OpenAcco
 
 
 def _build_claim_request(key: BarrierKey, payload: str, mode: ExecutionMode) -> ClaimRequest:
-    """Raises Invalid."""
+    """Build a command's barrier claim. Raise `InvalidRequestError` if a hold or prepare has the wrong step."""
     if mode is not ExecutionMode.IMMEDIATE and key.step != CHARGE:
-        raise InvalidRequestError(f"the step of what is held or prepared is {CHARGE}")
+        raise InvalidRequestError(f"step must be {CHARGE} in reserve or prepare mode")
     return build_claim_request(key, payload.encode(), mode)
 
 
 def settle_key(command: SettleCommand) -> tuple[str, str]:
+    """Return the (transaction id, step) pair that identifies the payment of a settle command."""
     return command.key.transaction_id, command.key.step

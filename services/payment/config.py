@@ -8,7 +8,7 @@ from libs.runtime.settings import ParticipantSettings
 
 
 class PaymentSettings(ParticipantSettings):
-    """Read once, when the process starts."""
+    """Settings of the payment service, read from the environment at startup."""
 
     model_config = SettingsConfigDict(env_prefix="DOCKYARD_PAYMENT_")
 
@@ -31,8 +31,7 @@ class PaymentSettings(ParticipantSettings):
         default=0.25,
         gt=0,
         le=10,
-        description="How long a batch of commands waits for a slow charge before the other results are returned"
-        " without it.",
+        description="How long a batch of commands waits for a slow charge before it returns the other results.",
     )
     recovery_min_age_seconds: float = Field(
         default=10.0,

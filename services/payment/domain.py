@@ -1,4 +1,4 @@
-"""Payments and the ledger behind them: what a card processor's verdict does to each."""
+"""Domain model of the payment service: the payment state machine and its double-entry ledger entries."""
 
 import hashlib
 from collections.abc import Mapping
@@ -15,11 +15,13 @@ from libs.participant.barrier import Operation
 
 MERCHANT_ACCOUNT = "merchant"
 CHARGE = "charge"
-# Why there is no charge where the processor itself gave an authorisation up.
+# The decline code of an authorisation that the provider reports as already voided.
 AUTHORISATION_VOIDED = "authorisation-voided"
 
 
 class PaymentStatus(StrEnum):
+    """Status of a payment. A status that ends in "-ing" means that a call to the payment provider is pending."""
+
     CHARGING = "charging"
     AUTHORISING = "authorising"
     AUTHORISED = "authorised"
@@ -33,9 +35,9 @@ class PaymentStatus(StrEnum):
 
 
 TRANSITIONS: Mapping[PaymentStatus, frozenset[PaymentStatus]] = {
-    # Straight to refunding when the money was wanted back before it was known to be there.
+    # Directly to refunding if a refund was requested while the charge was in flight.
     PaymentStatus.CHARGING: frozenset({PaymentStatus.CHARGED, PaymentStatus.DECLINED, PaymentStatus.REFUNDING}),
-    # To voided when the processor itself gave it up.
+    # Directly to voided if the provider reports that the authorisation is already voided.
     PaymentStatus.AUTHORISING: frozenset(
         {PaymentStatus.AUTHORISED, PaymentStatus.DECLINED, PaymentStatus.VOIDING, PaymentStatus.VOIDED}
     ),
@@ -51,11 +53,14 @@ TRANSITIONS: Mapping[PaymentStatus, frozenset[PaymentStatus]] = {
 
 
 class Payment(msgspec.Struct, frozen=True):
-    """`card` is the card processor's token, or seals it for this transaction; it is kept until it was asked for.
+    """A card payment for one step of a transaction.
 
-    `refund_requested`: somebody asked for the money back while it was not known whether it had been taken.
-
-    `publish_result`: what becomes of it is to be said to those who wait for it.
+    Attributes:
+        card: The provider's card token, plain or encrypted for this transaction. It is erased once the charge request
+            no longer has to be sent.
+        provider_reference: The provider's id for the charge. Empty until the provider approves it.
+        refund_requested: True if a refund was requested while the charge or capture was in flight.
+        publish_result: True if the outcome must be published as a checkout event.
     """
 
     payment_id: str
@@ -73,42 +78,44 @@ class Payment(msgspec.Struct, frozen=True):
 
 
 class ChargeApproval(msgspec.Struct, frozen=True):
-    """The processor has the money, or has set it aside; `reference` is its name for the charge."""
+    """The provider's approval of a charge or authorisation. `reference` is the provider's charge id."""
 
     reference: str
 
 
 class ChargeDecline(msgspec.Struct, frozen=True):
+    """The provider's final rejection of a charge or authorisation, with an error code and message."""
+
     code: str
     message: str
 
 
 class VoidedBeforeAuthorisation(msgspec.Struct, frozen=True):
-    """The authorisation was voided before it arrived: it never will be one."""
+    """The provider's verdict that an authorisation was voided before it arrived, and can never succeed."""
 
 
 ProviderVerdict = ChargeApproval | ChargeDecline | VoidedBeforeAuthorisation
 
 
 class DecisionOutcome(Enum):
-    """What can be answered without asking the processor."""
+    """Outcome of a payment command that is known without calling the payment provider."""
 
     DONE = auto()
-    # There is nothing left to take, or to give back.
+    # There is nothing left to capture or refund.
     NO_OP = auto()
-    # It was taken back before it was done, and never will be.
+    # The compensation arrived before the action finished, so the action never takes effect.
     ALREADY_COMPENSATED = auto()
 
 
 class PaymentDecision(msgspec.Struct, frozen=True):
-    """The payment from here on, and what to answer; None while the processor has to be asked."""
+    """A payment's next state and the command's outcome, which is None if the provider must be called."""
 
     payment: Payment
     outcome: DecisionOutcome | None = None
 
 
 class LedgerEntry(msgspec.Struct, frozen=True):
-    """A ledger entry: the amount moves from one account to another, so it always sums to zero."""
+    """A double-entry ledger entry that moves an amount between two accounts, so its postings sum to zero."""
 
     entry_id: str
     payment_id: str
@@ -119,7 +126,10 @@ class LedgerEntry(msgspec.Struct, frozen=True):
 
 
 def derive_payment_id(transaction_id: str, step: str) -> str:
-    """Always the same for the same effect: a restarted process asks the processor under the same key."""
+    """Derive a deterministic payment id from the transaction id and step.
+
+    The id is the idempotency key at the provider, so a restarted process retries with the same key.
+    """
     return "pay_" + hashlib.sha256(f"{transaction_id}\0{step}".encode()).hexdigest()[:32]
 
 
@@ -134,7 +144,7 @@ def new_payment(
     status: PaymentStatus = PaymentStatus.CHARGING,
     publish_result: bool = False,
 ) -> Payment:
-    """What is about to be charged or, as its status says, authorised."""
+    """Create a payment that is about to be charged or authorised, depending on `status`."""
     payment_id = derive_payment_id(transaction_id, step)
     return Payment(
         payment_id, transaction_id, step, account_id, amount, card, status, created_at, publish_result=publish_result
@@ -142,22 +152,22 @@ def new_payment(
 
 
 def validate_payment(payment: Payment) -> Payment:
-    """The payment, if it could ever be charged. Raises Invalid."""
+    """Return the payment if its amount, account id and card are valid, or raise `InvalidRequestError`."""
     if payment.amount.minor_units <= 0:
-        raise InvalidRequestError("the amount is more than nothing")
+        raise InvalidRequestError(f"amount must be positive, not {payment.amount.minor_units}")
     for name in ("account_id", "card"):
         validate_field(name, getattr(payment, name))
     return payment
 
 
 def transition(payment: Payment, status: PaymentStatus) -> Payment:
-    """The payment in its next status; a pair missing from the table is a bug."""
+    """Return a copy of the payment with a new status, asserting that `TRANSITIONS` allows the change."""
     assert status in TRANSITIONS[payment.status], f"{payment.payment_id}: {payment.status} cannot become {status}"
     return replace(payment, status=status)
 
 
 def retry_charge(payment: Payment) -> PaymentDecision:
-    """Of a charge that was begun and is not answered; it may have been taken back meanwhile."""
+    """Decide how to handle a retry of an unfinished charge: call the provider again unless it was voided."""
     return PaymentDecision(
         payment,
         DecisionOutcome.ALREADY_COMPENSATED
@@ -167,9 +177,13 @@ def retry_charge(payment: Payment) -> PaymentDecision:
 
 
 def confirm(payment: Payment | None) -> PaymentDecision:
-    """Wants what was authorised for good. Raises Refused where there is none."""
+    """Decide how to confirm a payment: start capturing it if it is authorised.
+
+    Raises:
+        RejectedError: If there is no payment or it was declined.
+    """
     if payment is None or payment.status is PaymentStatus.DECLINED:
-        raise RejectedError("there is nothing held or prepared to confirm", code="hold-not-found")
+        raise RejectedError("the transaction has no authorised payment to confirm", code="hold-not-found")
     match payment.status:
         case PaymentStatus.AUTHORISED:
             return PaymentDecision(transition(payment, PaymentStatus.CAPTURING))
@@ -182,7 +196,10 @@ def confirm(payment: Payment | None) -> PaymentDecision:
 
 
 def reverse(payment: Payment) -> PaymentDecision:
-    """Wants back what there is: a charge is refunded, an authorisation given up."""
+    """Decide how to compensate a payment: refund a charge, or void an authorisation.
+
+    If a charge or capture is in flight, the refund is only marked as requested.
+    """
     match payment.status:
         case PaymentStatus.DECLINED:
             return PaymentDecision(payment, DecisionOutcome.NO_OP)
@@ -199,7 +216,10 @@ def reverse(payment: Payment) -> PaymentDecision:
 
 
 def prepare(payment: Payment) -> PaymentDecision:
-    """Of one whose authorisation was answered: from here on it can be captured whatever happens."""
+    """Decide the prepare phase of two-phase commit for a payment whose authorisation has finished.
+
+    An authorised payment moves to capturing, so that recovery captures it once the transaction commits.
+    """
     if payment.status is PaymentStatus.AUTHORISED:
         return PaymentDecision(transition(payment, PaymentStatus.CAPTURING), DecisionOutcome.DONE)
     return PaymentDecision(
@@ -211,7 +231,10 @@ def prepare(payment: Payment) -> PaymentDecision:
 
 
 def apply_verdict(payment: Payment, verdict: ProviderVerdict) -> tuple[Payment, LedgerEntry | None]:
-    """What the processor's verdict makes of the payment and adds to the ledger; heard again it does neither."""
+    """Apply the provider's verdict on a charge or authorisation, and return the payment and any ledger entry.
+
+    A duplicate verdict changes nothing.
+    """
     if payment.status not in {PaymentStatus.CHARGING, PaymentStatus.AUTHORISING}:
         return payment, None
     match verdict:
@@ -227,7 +250,10 @@ def apply_verdict(payment: Payment, verdict: ProviderVerdict) -> tuple[Payment, 
 
 
 def apply_capture(payment: Payment) -> tuple[Payment, LedgerEntry | None]:
-    """The payment after the processor took the money, and its ledger entry; heard again it changes nothing."""
+    """Return the payment and its ledger entry after the provider has captured the money.
+
+    A duplicate changes nothing and has no entry.
+    """
     if payment.status in {PaymentStatus.CHARGED, PaymentStatus.REFUNDING, PaymentStatus.REFUNDED}:
         return payment, None
     updated = transition(payment, PaymentStatus.REFUNDING if payment.refund_requested else PaymentStatus.CHARGED)
@@ -235,12 +261,15 @@ def apply_capture(payment: Payment) -> tuple[Payment, LedgerEntry | None]:
 
 
 def apply_void(payment: Payment) -> Payment:
-    """The payment after the processor let the money go: nothing was ever taken."""
+    """Return the payment marked as voided. No money has moved, so there is no ledger entry."""
     return payment if payment.status is PaymentStatus.VOIDED else transition(payment, PaymentStatus.VOIDED)
 
 
 def apply_refund(payment: Payment) -> tuple[Payment, LedgerEntry | None]:
-    """The payment after the processor gave the money back, and its ledger entry; heard again it changes nothing."""
+    """Return the payment and its ledger entry after the provider has refunded the money.
+
+    A duplicate changes nothing and has no entry.
+    """
     if payment.status is PaymentStatus.REFUNDED:
         return payment, None
     return transition(payment, PaymentStatus.REFUNDED), _build_ledger_entry(
@@ -249,12 +278,12 @@ def apply_refund(payment: Payment) -> tuple[Payment, LedgerEntry | None]:
 
 
 def was_never_authorised(payment: Payment) -> bool:
-    """Whether it was given up before the processor said that the money is set aside."""
+    """Return True if voiding of the payment began before the provider's approval was recorded."""
     return payment.status in {PaymentStatus.VOIDING, PaymentStatus.VOIDED} and not payment.provider_reference
 
 
 def pending_operation(payment: Payment) -> Operation:
-    """Which of the effects on it an unfinished payment is in the middle of."""
+    """Return the operation (do, confirm or undo) that an unfinished payment must resume with."""
     if payment.refund_requested or payment.status in {PaymentStatus.REFUNDING, PaymentStatus.VOIDING}:
         return Operation.UNDO
     return Operation.CONFIRM if payment.status is PaymentStatus.CAPTURING else Operation.DO

@@ -1,9 +1,9 @@
-"""The two transactions around a call to the card processor, each in batches: begin it, and settle what it said.
+"""Batch handlers for the two database transactions around a payment provider call: begin and settle.
 
-The processor is never called inside a transaction. What was begun and not settled, because a process died or the
-answer was lost, is carried on by whoever asks again: the payment's id is the key the processor knows it by.
+The provider is never called inside a transaction. If a process crashes or a response is lost between the two, a retry
+or the recovery task resumes the payment. That is safe because the payment id is the idempotency key at the provider.
 
-In either, what is answered is kept, and said to those it is owed to.
+Both transactions store final results in the barrier and publish the deferred events for them.
 """
 
 from collections.abc import Sequence
@@ -37,14 +37,14 @@ from services.payment.ports import NewPayment, UnitOfWork
 
 
 class PaymentResult(msgspec.Struct, frozen=True):
-    """The answer; empty where there was nothing to take back, or nothing left to confirm."""
+    """Result of a payment command. The fields are empty if there was nothing to refund or capture."""
 
     payment_id: str = ""
     amount: Money | None = None
 
 
 class ProviderCallRequired(msgspec.Struct, frozen=True):
-    """The processor has to be asked about this payment before there is an answer."""
+    """Outcome of a payment command that has no result yet because the payment provider must be called."""
 
     payment: Payment
 
@@ -53,7 +53,10 @@ BeginOutcome = PaymentResult | ProviderCallRequired | DockyardError
 
 
 class _BeginPlan(msgspec.Struct, frozen=True):
-    """What becomes of one command: `payment` and `account` are to be written down, the first as `new` or changed."""
+    """The outcome of one begin command and the rows to write for it.
+
+    `payment` is updated, `new_payment` is inserted, and `account` is created or renamed.
+    """
 
     outcome: StoredResult[PaymentResult] | ProviderCallRequired | DockyardError
     payment: Payment | None = None
@@ -64,38 +67,45 @@ class _BeginPlan(msgspec.Struct, frozen=True):
 
 _decode_result = msgspec.json.Decoder(StoredResult[PaymentResult]).decode
 EMPTY_RESULT = StoredResult(PaymentResult())
-NOT_A_CHARGE = StoredResult[Any](code="not-a-charge", message="what was done under this key charged nobody")
-ALREADY_COMPENSATED = StoredResult[Any](code="already-compensated", message="it was undone before it was done")
-# What else a decision may say than that it is done.
+NOT_A_CHARGE = StoredResult[Any](code="not-a-charge", message="this transaction and step have no charge to refund")
+ALREADY_COMPENSATED = StoredResult[Any](code="already-compensated", message="the charge was already compensated")
+# Results for the decision outcomes other than DONE.
 RESULT_BY_OUTCOME = {DecisionOutcome.NO_OP: EMPTY_RESULT, DecisionOutcome.ALREADY_COMPENSATED: ALREADY_COMPENSATED}
 
 
 class PaymentHandlers:
+    """Handlers that begin or settle a batch of payment commands in one database transaction."""
+
     def __init__(self, units: UnitOfWorkFactory[Any]) -> None:
         self._units = units
 
     async def begin(self, commands: Sequence[BeginCommand]) -> Sequence[BeginOutcome]:
-        """Claims each effect and writes down what is about to be asked of the processor."""
+        """Begin a batch of payment commands in one transaction, waiting for row locks."""
         async with self._units.open() as unit:
             return await begin(unit, commands)
 
     async def begin_no_wait(self, commands: Sequence[BeginCommand]) -> Sequence[BeginOutcome]:
-        """The same; Locked where it would have to wait for somebody else."""
+        """Begin a batch of payment commands, raising `LockTimeoutError` instead of waiting for a locked row."""
         async with self._units.open_no_wait() as unit:
             return await begin(unit, commands)
 
     async def settle(self, commands: Sequence[SettleCommand]) -> Sequence[PaymentResult | DockyardError]:
-        """Writes down what the processor said, moves the money in the ledger, and keeps the answer."""
+        """Settle a batch of payments with the provider's results in one transaction, waiting for row locks."""
         async with self._units.open() as unit:
             return await settle(unit, commands)
 
     async def settle_no_wait(self, commands: Sequence[SettleCommand]) -> Sequence[PaymentResult | DockyardError]:
-        """The same; Locked where it would have to wait for somebody else."""
+        """Settle a batch of payments, raising `LockTimeoutError` instead of waiting for a locked row."""
         async with self._units.open_no_wait() as unit:
             return await settle(unit, commands)
 
 
 async def begin(unit: UnitOfWork, commands: Sequence[BeginCommand]) -> list[BeginOutcome]:
+    """Claim each command in the barrier and record its payment as pending before the provider is called.
+
+    Returns:
+        For each command: its result, an error, or `ProviderCallRequired`.
+    """
     claims = await unit.barrier.claim([command.claim_request for command in commands])
     claimed = [
         (command, claim, result_from_claim(claim, _decode_result, EMPTY_RESULT))
@@ -109,7 +119,7 @@ async def begin(unit: UnitOfWork, commands: Sequence[BeginCommand]) -> list[Begi
     ]
     await unit.payments.add([plan.new_payment for plan in plans if plan.new_payment])
     await unit.payments.save([plan.payment for plan in plans if plan.payment])
-    # The last of a batch names the account, as if they had come one by one.
+    # If a batch renames an account twice, the last name wins, as it would without batching.
     await unit.payments.upsert_accounts({plan.account.account_id: plan.account.name for plan in plans if plan.account})
     await _record_results(
         unit,
@@ -125,7 +135,7 @@ async def begin(unit: UnitOfWork, commands: Sequence[BeginCommand]) -> list[Begi
 
 
 def _has_payment(command: BeginCommand, claim: ClaimResult) -> bool:
-    """Whether an earlier transaction may have written a payment for this effect; a first charge has none."""
+    """Return True if a payment row may already exist for the command. A first charge attempt has none."""
     match command:
         case BeginCharge():
             return isinstance(claim, InProgress)
@@ -152,7 +162,7 @@ def _plan_command(command: BeginCommand, claim: ClaimResult, existing: Payment |
                 return _BeginPlan(rejection_result(error))
             return _plan_from_decision(existing, decision)
         case BeginRefund() if existing is None:
-            # What may have been done long ago and left no payment charged nobody either.
+            # The action left no payment, or its record may have been purged. Either way there is nothing to refund.
             return _BeginPlan(NOT_A_CHARGE if isinstance(claim, FirstAttempt) else EMPTY_RESULT)
         case BeginRefund(publish_result=publish_result):
             assert existing is not None
@@ -162,7 +172,10 @@ def _plan_command(command: BeginCommand, claim: ClaimResult, existing: Payment |
 def _plan_from_decision(
     existing: Payment | None, decision: PaymentDecision, *, publish_result: bool = False
 ) -> _BeginPlan:
-    """The answer, or whom to ask about; `publish_result`: from now on somebody waits to be told."""
+    """Convert a domain decision to a plan that has either a final result or a required provider call.
+
+    `publish_result` marks a pending payment so that its outcome is published as an event.
+    """
     if decision.outcome is not None:
         return _BeginPlan(
             RESULT_BY_OUTCOME.get(decision.outcome) or _success_result(decision.payment),
@@ -173,10 +186,11 @@ def _plan_from_decision(
 
 
 async def settle(unit: UnitOfWork, commands: Sequence[SettleCommand]) -> list[PaymentResult | DockyardError]:
+    """Apply the provider's results to the payments, post the ledger entries, and store each command's result."""
     payments = await unit.payments.lock({settle_key(command) for command in commands})
     originals = [payments[settle_key(command)] for command in commands]
     changes = [_apply_settlement(command, payment) for command, payment in zip(commands, originals, strict=True)]
-    # One that is further on already only answers.
+    # A payment that is already settled is unchanged and is not written again.
     await unit.payments.save(
         [updated for original, (updated, _) in zip(originals, changes, strict=True) if updated != original]
     )
@@ -193,7 +207,7 @@ async def settle(unit: UnitOfWork, commands: Sequence[SettleCommand]) -> list[Pa
 
 
 def _apply_settlement(command: SettleCommand, payment: Payment) -> tuple[Payment, LedgerEntry | None]:
-    """What the processor said makes of the payment, and adds to the ledger."""
+    """Apply the provider's result to a payment, and return the updated payment and any ledger entry."""
     match command:
         case SettleCharge(verdict=verdict):
             return domain.apply_verdict(payment, verdict)
@@ -217,7 +231,7 @@ def _settlement_result(command: SettleCommand, payment: Payment) -> StoredResult
 async def _record_results(
     unit: UnitOfWork, results: Sequence[tuple[BarrierKey, StoredResult[PaymentResult], bool]]
 ) -> None:
-    """Keeps each answer, and says it where somebody waits for it."""
+    """Store command results in the barrier, and publish the deferred events of those flagged for publishing."""
     await unit.barrier.store_results([(key, msgspec.json.encode(result)) for key, result, _ in results])
     await unit.publisher.publish_deferred(
         [(key, _to_event_outcome(result)) for key, result, publish_result in results if publish_result]
@@ -225,7 +239,7 @@ async def _record_results(
 
 
 def _to_event_outcome(result: StoredResult[PaymentResult]) -> str | RejectedError:
-    """The payment's id, or why there is none."""
+    """Return the payment id of a successful result, or the rejection of a failed one."""
     return result.done.payment_id if result.done else RejectedError(result.message, code=result.code)
 
 
@@ -234,9 +248,13 @@ def _success_result(payment: Payment) -> StoredResult[PaymentResult]:
 
 
 async def prepare(unit: UnitOfWork, command: BeginCommand) -> tuple[PaymentResult | DockyardError, bool]:
-    """Goes from authorised to capturing; the outcome, and whether there is now something to prepare."""
+    """Move an authorised payment to capturing, inside a database transaction that is about to be prepared.
+
+    Returns:
+        The command's outcome, and True if the payment changed, so that there is something to prepare.
+    """
     payment = (await unit.payments.lock([batch_key(command)])).get(batch_key(command))
-    assert payment is not None, f"{command.claim_request.key} was answered and has no payment"
+    assert payment is not None, f"{command.claim_request.key} has a result but no payment"
     decision = domain.prepare(payment)
     is_new = decision.payment != payment
     await unit.payments.save([decision.payment] if is_new else [])
@@ -246,6 +264,6 @@ async def prepare(unit: UnitOfWork, command: BeginCommand) -> tuple[PaymentResul
 
 
 def build_prepared_result(command: BeginCommand) -> PaymentResult:
-    """The answer to a charge that an earlier try has prepared."""
+    """Build the result for a retry of a charge that an earlier attempt has already prepared."""
     assert isinstance(command, BeginCharge), "only charges are prepared"
     return PaymentResult(command.payment.payment_id, command.payment.amount)

@@ -1,4 +1,4 @@
-"""The payment service's process: the only file that knows all of it."""
+"""Composition root of the payment service, which wires its adapters, handlers and APIs together."""
 
 from functools import partial
 from pathlib import Path
@@ -26,7 +26,7 @@ MIGRATIONS = Path(__file__).parent / "migrations"
 
 
 class PaymentService:
-    """The service without its entrances and loops."""
+    """The wired components of the payment service, without its HTTP and gRPC servers."""
 
     def __init__(self, resources: ParticipantResources[PaymentSettings], provider: PaymentProvider) -> None:
         clock, settings = resources.clock, resources.settings
@@ -41,7 +41,7 @@ class PaymentService:
         self.application = PaymentApplicationService(
             self.dispatcher, self.queries, IdempotencyKeyStore(units), clock, resources.lease_ms
         )
-        # Payments were written down a little earlier than they are taken on here.
+        # A payment is created shortly before it is queued, so half the recovery age leaves a safety margin.
         self.workers = PaymentWorkerPool(self.flow.resume, clock, settings.recovery_min_age_seconds / 2)
         self.checkout_handler = CheckoutEventHandler(
             units, create_command_builders(clock), self.workers.enqueue, resources.wake_relay
@@ -55,9 +55,10 @@ class PaymentService:
 
 
 def build_service(resources: ParticipantResources[PaymentSettings]) -> PaymentService:
+    """Build the payment service with an HTTP client for the payment provider."""
     settings = resources.settings
     policy = resources.safeguards.call_policy(
-        "card processor", resources.clock, BREAKER_CONFIG, settings.psp_calls_in_flight_max
+        "payment provider", resources.clock, BREAKER_CONFIG, settings.psp_calls_in_flight_max
     )
     provider = HttpPaymentProvider(settings.psp_url, settings.card_private_keys, settings.psp_timeout_seconds, policy)
     resources.exit_stack.push_async_callback(provider.close)

@@ -1,4 +1,4 @@
-"""Charging and refunding from beginning to end: begin in one transaction, ask the processor, settle in another."""
+"""End-to-end payment flow: begin in one transaction, call the payment provider, and settle in another."""
 
 import asyncio
 import math
@@ -44,19 +44,19 @@ from services.payment.ports import ManualActionRequiredError, PaymentProvider, U
 
 # The deadline for one call to the provider, with its retries. A repeated command joins the call in flight.
 PROVIDER_CALL_TIMEOUT_SECONDS = 8.0
-# Payments that a dead process left behind are carried on so many at a time.
+# The number of unfinished payments that recovery resumes concurrently.
 RECOVERY_PAGE_SIZE = 32
 
 BEFORE_PROVIDER_CALL, AFTER_PROVIDER_CALL = "payment.call.before", "payment.call.after"
 declare(BEFORE_PROVIDER_CALL, AFTER_PROVIDER_CALL)
 
-# When to ask again about a payment whose processor, or our own database, is away.
+# The retry delay for a payment when the provider or the database is unavailable and gives no delay itself.
 DEFAULT_RETRY_AFTER_SECONDS = 1.0
-# What the processor refused although it is owed is asked again after so long, and after twice as long each time.
+# Exponential backoff for recovery after the provider rejects a request that must succeed: first and longest delay.
 REJECTION_BACKOFF_SECONDS, REJECTION_BACKOFF_SECONDS_MAX = 30.0, 3600.0
 
-# Payments that were begun together are answered one after the other. While there are any, an answer waits for the next
-# ones, so long at most, and all are written down at once.
+# Provider responses arrive one by one. While other calls are in flight, a settle batch waits up to this long for more
+# results, so that they share one commit.
 SETTLE_LINGER_SECONDS = 0.008
 
 log = get_logger(__name__)
@@ -65,7 +65,7 @@ R = TypeVar("R")
 
 
 class PaymentFlow:
-    """Every charge, capture and refund happens at most once, however often and from wherever it is asked for."""
+    """Executor of charges, captures and refunds that applies each at most once, despite retries and crashes."""
 
     def __init__(self, handlers: PaymentHandlers, provider: PaymentProvider, clock: Clock) -> None:
         self._begin_batcher: Batcher[BeginCommand, PaymentResult | ProviderCallRequired] = Batcher(
@@ -82,19 +82,23 @@ class PaymentFlow:
             blocked_handler=handlers.settle,
             linger=lambda _, waited_seconds: SETTLE_LINGER_SECONDS - waited_seconds if self._calls_in_flight else 0.0,
         )
-        # Questions that the processor has not answered.
+        # Calls to the provider that have not returned yet.
         self._calls_in_flight = 0
         self._provider = provider
         self._clock = clock
-        self._single_flight: SingleFlight[PaymentResult] = SingleFlight("card processor")
-        # How long each refused payment waits before it is carried on, and until when.
+        self._single_flight: SingleFlight[PaymentResult] = SingleFlight("payment provider")
+        # Backoff of rejected payments, by payment id: (delay in seconds, monotonic time of the next attempt).
         self._backoffs: dict[str, tuple[float, float]] = {}
 
     async def execute(self, command: BeginCommand, options: CommandOptions = DEFAULT_OPTIONS) -> PaymentResult:
-        """Has the effect, a charge only in its time; what is to be captured or taken back is so however late it is.
+        """Execute a payment command, calling the payment provider if necessary, and return its result.
 
-        Raises Refused with the processor's code when it declines, or where there is nothing to capture; InDoubt while
-        it does not answer. Unavailable promises that the card will not be charged unless somebody asks again.
+        The deadline in `options` applies only to charges. Captures and refunds run however late they are.
+
+        Raises:
+            RejectedError: If the provider declines the card (with the provider's code), or there is nothing to capture.
+            InDoubtError: If the command has begun and its result is not known yet.
+            UnavailableError: If the command has not begun. The card is not charged unless the caller retries.
         """
         match command:
             case BeginCharge():
@@ -108,27 +112,27 @@ class PaymentFlow:
                 return await self._run_single_flight(command, lambda: self._refund_or_void(command))
             case OpenAccount():
                 result = await self._begin_batcher.submit(command)
-                assert isinstance(result, PaymentResult), "nobody has to be asked about an account"
+                assert isinstance(result, PaymentResult), "opening an account needs no provider call"
                 return result
 
     async def drain(self) -> None:
-        """Finishes what was begun."""
+        """Wait for the provider calls and database batches in flight to finish."""
         for component in (self._single_flight, self._begin_batcher, self._settle_batcher):
             await component.drain()
 
     async def run_recovery(
         self, queries: UnfinishedPaymentQueries, min_age_seconds: float, interval_seconds: float
     ) -> None:
-        """Carries on, again and again, what a dead process left behind; until cancelled."""
+        """Periodically resume unfinished payments, such as those of a crashed process, until cancelled."""
         while True:
             try:
                 await self.recover_once(queries, min_age_seconds)
             except (UnavailableError, InDoubtError) as error:
-                log.warning("unfinished payments wait", extra={"error": error.message})
+                log.warning("payment recovery failed; will retry", extra={"error": error.message})
             await self._clock.sleep(interval_seconds)
 
     async def recover_once(self, queries: UnfinishedPaymentQueries, min_age_seconds: float) -> None:
-        """Carries on every payment unfinished for so long, whether or not anybody asks for it again."""
+        """Resume every unfinished payment older than `min_age_seconds`, except those that are in backoff."""
         before = self._clock.now() - timedelta(seconds=min_age_seconds)
         page = await queries.list_unfinished(before, None, RECOVERY_PAGE_SIZE)
         while page:
@@ -139,9 +143,9 @@ class PaymentFlow:
             page = await queries.list_unfinished(before, page[-1], RECOVERY_PAGE_SIZE)
 
     async def resume(self, payment: Payment, *, is_retry: bool = False) -> None:
-        """Goes on with a payment from where it is; what came of it is written down, and nobody waits for it here.
+        """Resume an unfinished payment in the background, logging errors instead of raising them.
 
-        `is_retry`: somebody may have asked the processor about it already.
+        Set `is_retry` if the charge may already have been sent to the provider.
         """
         try:
             await self._resume_operation(payment, pending_operation(payment), is_retry=is_retry)
@@ -152,13 +156,16 @@ class PaymentFlow:
                 REJECTION_BACKOFF_SECONDS_MAX,
             )
             self._backoffs[payment.payment_id] = delay_seconds, self._clock.monotonic() + delay_seconds
-            log.warning("payment refused and owed", extra={"payment_id": payment.payment_id, "error": error.message})
+            log.warning(
+                "payment rejected by the provider; manual action required",
+                extra={"payment_id": payment.payment_id, "error": error.message},
+            )
         except RejectedError:
             log.info("payment declined", extra={"payment_id": payment.payment_id})
         except DockyardError as error:
             log.warning("payment still in doubt", extra={"payment_id": payment.payment_id, "error": error.message})
-        except Exception:  # the outermost loop of work nobody waits for: one broken payment does not keep the others
-            log.exception("payment cannot be carried on", extra={"payment_id": payment.payment_id})
+        except Exception:  # Outermost handler of background work: one broken payment must not stop the others.
+            log.exception("payment could not be resumed", extra={"payment_id": payment.payment_id})
 
     async def _resume_operation(self, payment: Payment, operation: Operation, *, is_retry: bool) -> PaymentResult:
         match operation:
@@ -173,10 +180,10 @@ class PaymentFlow:
     async def _run_single_flight(
         self, command: BeginCommand, work: Callable[[], Awaitable[PaymentResult]]
     ) -> PaymentResult:
-        """The outcome of the work under way for the same request, or of this.
+        """Run the work for a payment command, or join an identical command that is already in flight.
 
-        All of it is one piece, from the first look at the payment to its last word: whoever looked before and asked the
-        processor later would ask about what is settled.
+        The single flight covers begin, the provider call and settle. Otherwise a duplicate could read the payment as
+        pending and call the provider after it has been settled.
         """
         return await self._single_flight.run((command.claim_request.key, command.claim_request.fingerprint), work)
 
@@ -192,7 +199,7 @@ class PaymentFlow:
         if isinstance(result, PaymentResult):
             return result
         payment = result.payment
-        # A payment that was there is another object than the one that was to be written down.
+        # `begin` returns a different object if the payment already existed, so the provider may have been called.
         in_doubt = is_retry if is_retry is not None else payment is not command.payment
         operation = "authorise" if payment.status is PaymentStatus.AUTHORISING else "charge"
         with _unavailable_as_in_doubt(), _provider_span(operation, payment):
@@ -200,7 +207,10 @@ class PaymentFlow:
             return await self._settle_batcher.submit(SettleCharge(command.claim_request.key, payment, verdict))
 
     async def _request_verdict(self, payment: Payment, timeout_seconds: float, *, in_doubt: bool) -> ProviderVerdict:
-        """Return the provider's verdict. A rejection is a decline only if no earlier call may have charged."""
+        """Send a charge or authorisation to the provider and return its verdict.
+
+        A rejected request counts as a decline only if no earlier call may have charged the card.
+        """
         call = self._provider.authorise if payment.status is PaymentStatus.AUTHORISING else self._provider.charge
         try:
             return await self._call_provider(payment, call, timeout_seconds)
@@ -241,20 +251,25 @@ class PaymentFlow:
             )
 
     async def _resolve_in_doubt(self, payment: Payment) -> None:
-        """An answer may still be on its way: only asking again under its own key tells what happened.
+        """Find out the result of an unfinished charge or capture by repeating it with the same idempotency key.
 
-        A capture is not claimed for it: whoever confirms after this finds nothing left to confirm.
+        A repeated capture is not claimed in the barrier, so a confirm that arrives after the refund has begun finds
+        nothing left to confirm.
         """
         if payment.status is PaymentStatus.CAPTURING:
             command = build_capture_command(payment.transaction_id, payment.step)
             await self._run_single_flight(command, lambda: self._capture_and_settle(command, payment))
             return
-        # Declined is fine: then the second look finds nothing to take or to give back.
+        # A decline also resolves the doubt: the caller then finds nothing to capture or refund.
         with suppress(RejectedError):
             await self._resume_operation(payment, Operation.DO, is_retry=True)
 
     async def _call_required(self, payment: Payment, call: Callable[[Payment], Awaitable[None]]) -> None:
-        """Has done what the processor may not refuse: a no leaves it owed."""
+        """Make a provider call that must succeed (capture, void or refund).
+
+        Raises:
+            ManualActionRequiredError: If the provider rejects the call. The payment stays unfinished.
+        """
         try:
             await self._call_provider(payment, call, PROVIDER_CALL_TIMEOUT_SECONDS)
         except RejectedError as rejection:
@@ -274,10 +289,10 @@ class PaymentFlow:
         return result
 
     def _remaining_seconds(self, deadline_at: float) -> float:
-        """How long a round may take. Raises Unavailable when nobody waits for it any more."""
+        """Return the timeout for a provider call in seconds. Raise `UnavailableError` if the deadline has passed."""
         seconds = deadline_at - self._clock.monotonic()
         if seconds <= 0:
-            raise UnavailableError("the deadline passed before anything was done", code="deadline-exceeded")
+            raise UnavailableError("the deadline passed before the charge started", code="deadline-exceeded")
         return min(seconds, PROVIDER_CALL_TIMEOUT_SECONDS)
 
 
@@ -290,11 +305,14 @@ def _provider_span(operation: str, payment: Payment) -> AbstractContextManager[S
 
 @contextmanager
 def _unavailable_as_in_doubt() -> Iterator[None]:
-    """What was begun will be carried on: "nothing happened" would not stay true. Raises InDoubt instead."""
+    """Convert `UnavailableError` to `InDoubtError` for a payment that has already begun.
+
+    `UnavailableError` means that nothing happened, but recovery will complete the payment later.
+    """
     try:
         yield
     except UnavailableError as error:
-        # Says when to come back in any case: whoever is away, it is not this payment that fails.
+        # Always set a retry delay: it shows the caller that a dependency is failing, not this payment.
         seconds = error.retry_after_seconds or DEFAULT_RETRY_AFTER_SECONDS
         raise InDoubtError(error.message, code=error.code, retry_after_seconds=seconds) from error
 

@@ -1,4 +1,7 @@
-"""What events began goes on as soon as it is committed: the card processor is never called inside their transaction."""
+"""Background workers that call the payment provider for payments started by checkout events.
+
+The call happens after the event's transaction has committed, never inside it.
+"""
 
 import asyncio
 from collections.abc import Awaitable, Callable, Sequence
@@ -9,9 +12,9 @@ from libs.telemetry.logs import get_logger
 from libs.telemetry.tracing import restore_context, use_context
 from services.payment.domain import Payment
 
-# Payments that wait to be carried on, about 500 bytes each; what does not fit is found by the loop that resumes.
+# A queued payment takes about 500 bytes. Payments that do not fit are left to the recovery task.
 QUEUE_SIZE_MAX = 4096
-# Carried on at once; as many as calls to the processor may be under way.
+# The number of queued payments that are processed concurrently.
 WORKER_COUNT = 64
 
 log = get_logger(__name__)
@@ -19,17 +22,18 @@ log = get_logger(__name__)
 
 @dataclass(frozen=True, slots=True)
 class PendingPayment:
-    """A payment the processor has to be asked about, in the trace of who wanted it."""
+    """A payment that needs a provider call, with the trace context of the event that started it."""
 
     payment: Payment
     traceparent: str
 
 
 class PaymentWorkerPool:
-    """A bounded queue and its workers; `run` until cancelled. Nothing is lost with it: it is all written down.
+    """A bounded in-memory queue of pending payments and the workers that resume them.
 
-    What waited for longer than `seconds_max` is left to the loop that resumes, which may have asked the processor
-    about it: a refusal means something else then.
+    The payments are already in the database, so losing the queue loses nothing. A payment that has been queued for
+    longer than `queue_timeout_seconds` is left to the recovery task. That task may already have called the provider,
+    and a worker would then mistake a rejection for a decline.
     """
 
     def __init__(
@@ -42,19 +46,20 @@ class PaymentWorkerPool:
         self._resume = resume
         self._clock = clock
         self._queue_timeout_seconds = queue_timeout_seconds
-        # Each with the moment until which it is ours.
+        # Items are (monotonic expiry time, payment).
         self._queue: asyncio.Queue[tuple[float, PendingPayment]] = asyncio.Queue(queue_size_max)
 
     def enqueue(self, payments: Sequence[PendingPayment]) -> None:
-        """Takes what was begun and committed, as far as there is room."""
+        """Queue committed payments for the workers. Those that do not fit are left to the recovery task."""
         free_slots = self._queue.maxsize - self._queue.qsize()
         expires_at = self._clock.monotonic() + self._queue_timeout_seconds
         for pending in payments[:free_slots]:
             self._queue.put_nowait((expires_at, pending))
         if len(payments) > free_slots:
-            log.warning("payments wait to be resumed", extra={"payments": len(payments) - free_slots})
+            log.warning("payment queue is full; deferring to recovery", extra={"payments": len(payments) - free_slots})
 
     async def run(self) -> None:
+        """Run the payment workers until cancelled."""
         async with asyncio.TaskGroup() as group:
             for _ in range(WORKER_COUNT):
                 group.create_task(self._run_worker())

@@ -1,7 +1,6 @@
-"""What payment's handlers and readers need from the world, in their own words.
+"""Ports of the payment service: the interfaces to its database and to the payment provider.
 
-Each has one adapter: on PostgreSQL, and over HTTP to the card processor. They are here so that rules can be read
-without SQL, and SQL without the rules.
+Each port has one adapter. The ports separate the business rules from SQL and HTTP.
 """
 
 from collections.abc import Collection, Mapping, Sequence
@@ -19,80 +18,98 @@ from services.payment.domain import LedgerEntry, Payment, ProviderVerdict
 
 
 class ManualActionRequiredError(InDoubtError):
-    """The provider rejected a request that must succeed or that may have moved money. An operator has to check."""
+    """Error for a provider rejection that an operator must check.
+
+    The rejected request either must succeed or may already have moved money.
+    """
 
 
 class PaymentProvider(Protocol):
-    """The payment provider. Every call is idempotent under the payment's id.
+    """Interface to the payment provider. Every call is idempotent for a given payment id.
 
-    A call retries transient failures until the current request's deadline. It then raises `Unavailable` if no attempt
-    had an effect, and `InDoubtError` if one may have. A rejection is `RejectedError`, or `ManualActionRequiredError` after an attempt in doubt.
+    A call retries transient failures until the current request's deadline. It then raises `UnavailableError` if no
+    attempt had an effect, and `InDoubtError` if one may have. A rejection raises `RejectedError`, or
+    `ManualActionRequiredError` after an attempt in doubt.
     """
 
     async def charge(self, payment: Payment) -> ProviderVerdict:
-        """Takes the payment's amount from its card, once; every repeat gives the same verdict."""
+        """Charge the payment's amount to its card. A retry returns the same verdict."""
         ...
 
     async def authorise(self, payment: Payment) -> ProviderVerdict:
-        """Sets the payment's amount aside on its card, once; after a void the verdict is GivenUp."""
+        """Authorise the payment's amount on its card. After a void, return `VoidedBeforeAuthorisation`."""
         ...
 
     async def capture(self, payment: Payment) -> None:
-        """Takes what was authorised, once; returns when the processor has done so."""
+        """Capture an authorised payment, and return once the provider has confirmed it."""
         ...
 
     async def void(self, payment: Payment) -> None:
-        """Gives up an authorisation, also one that has not arrived and may arrive later; returns when that is sure."""
+        """Void an authorisation, even one that has not reached the provider yet."""
         ...
 
     async def refund(self, payment: Payment) -> None:
-        """Gives back all of a charge, once; returns when the processor has done so."""
+        """Refund a charge in full, and return once the provider has confirmed it."""
         ...
 
 
 class NewPayment(msgspec.Struct, frozen=True):
-    """One that is to be authorised asks what became of its transaction after `lease_ms`; every other has none."""
+    """A payment to insert, with the duration of its lease if it is an authorisation.
+
+    When the lease expires, the service queries the coordinator for the transaction's outcome.
+    """
 
     payment: Payment
     lease_ms: int | None = None
 
 
 class PaymentRepository(Protocol):
+    """Storage of payments, accounts and ledger entries within one database transaction."""
+
     async def lock(self, transactions: Collection[tuple[str, str]]) -> Mapping[tuple[str, str], Payment]:
-        """The payments of these (transaction, step) pairs, held until the transaction ends."""
+        """Lock and return the payments of these (transaction id, step) pairs until the unit of work ends."""
         ...
 
     async def add(self, new_payments: Sequence[NewPayment]) -> None:
-        """Adds new payments, opening the accounts that do not exist yet."""
+        """Insert new payments, creating any accounts that do not exist yet."""
         ...
 
     async def save(self, payments: Sequence[Payment]) -> None: ...
 
     async def post_entries(self, entries: Sequence[LedgerEntry]) -> None:
-        """Adds ledger entries; an entry that exists stays as it is."""
+        """Insert ledger entries, ignoring those that already exist."""
         ...
 
     async def upsert_accounts(self, names: Mapping[str, str]) -> None:
-        """Gives accounts their names, opening those that do not exist yet."""
+        """Create or rename accounts, given a mapping from account id to name."""
         ...
 
 
 class EventPublisher(Protocol):
+    """Publisher of the payment service's checkout events, either immediately or after settlement."""
+
     async def publish_deferred(self, results: Sequence[tuple[BarrierKey, str | RejectedError]]) -> None:
-        """Says what is owed of these effects, if anything is: the payment's id, or why there is none."""
+        """Publish and delete the deferred events of the given commands, if there are any.
+
+        Each result is a payment id or a rejection.
+        """
         ...
 
     async def defer_events(self, deferred: Sequence[tuple[BarrierKey, RuleMatch]]) -> None:
-        """Remembers what is to be said of each effect when it has ended."""
+        """Store the triggering event of each command, so that its result event can be published after settlement."""
         ...
 
     async def publish(self, outcomes: Sequence[tuple[RuleMatch, str | RejectedError]]) -> None:
-        """Says what came of each event: a payment's id, or a refusal. Raises UndoRefused."""
+        """Publish the result event for each consumed event, given its payment id or rejection.
+
+        Raises:
+            CompensationRejectedError: If a refund was rejected.
+        """
         ...
 
 
 class UnitOfWork(Protocol):
-    """The tables of one transaction."""
+    """The payment repository, barrier and event publisher that share one database transaction."""
 
     @property
     def payments(self) -> PaymentRepository: ...
@@ -104,12 +121,12 @@ class UnitOfWork(Protocol):
 
 class UnfinishedPaymentQueries(Protocol):
     async def list_unfinished(self, before: datetime, after: Payment | None, limit: int) -> Sequence[Payment]:
-        """Payments made `before` whose processor has not been heard of yet, oldest first, from the one `after` on."""
+        """Return unfinished payments created before `before`, oldest first, starting after the payment `after`."""
         ...
 
 
 class Account(msgspec.Struct, frozen=True):
-    """`charged`: what the customer has been charged on balance, in the currency of the first charge."""
+    """A customer account. `charged` is its charges minus refunds, in the currency of its first charge."""
 
     account_id: str
     name: str
@@ -117,6 +134,8 @@ class Account(msgspec.Struct, frozen=True):
 
 
 class Posting(msgspec.Struct, frozen=True):
+    """One side of a ledger entry. The amount is positive for a debit and negative for a credit."""
+
     posting_id: int
     entry_id: str
     account: str
@@ -128,17 +147,21 @@ class Posting(msgspec.Struct, frozen=True):
 
 class Queries(Protocol):
     async def get_account(self, account_id: str) -> Account:
-        """Raises NotFound."""
+        """Return a customer account with its balance, or raise `NotFoundError`."""
         ...
 
     async def list_postings(self, account_id: str, before: str, limit: int) -> tuple[list[Posting], str]:
-        """The account's statement, newest first, and the key of the next page; "" at the end. Raises NotFound."""
+        """Return one page of an account's postings, newest first, and the next cursor ("" on the last page).
+
+        Raises:
+            NotFoundError: If the account does not exist.
+        """
         ...
 
     async def get_payment(self, payment_id: str) -> Payment:
-        """Raises NotFound."""
+        """Return the payment with this id, or raise `NotFoundError`."""
         ...
 
     async def get_trail(self, transaction_id: str) -> AuditTrail:
-        """What payment did for a transaction; nothing for one it does not know."""
+        """Return the payment audit trail of a transaction, which is empty if the transaction is unknown."""
         ...

@@ -7,7 +7,7 @@ from libs.runtime.settings import ServiceSettings
 
 
 class PspSettings(ServiceSettings):
-    """Read once, when the process starts."""
+    """Settings of the simulated payment provider, read from the environment at startup."""
 
     model_config = SettingsConfigDict(env_prefix="DOCKYARD_PSP_")
 

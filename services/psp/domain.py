@@ -1,4 +1,4 @@
-"""How the simulated card processor misbehaves: by card token, the way the real ones' test cards do."""
+"""Domain model of the simulated payment provider, in which test card tokens select failure scenarios."""
 
 import zlib
 from collections.abc import Mapping
@@ -14,12 +14,12 @@ from libs.kernel.errors import (
     RejectedError,
 )
 
-# How many tries of one key fail before tok_flaky and tok_rate_limited give in.
+# The number of attempts per idempotency key that fail for `tok_flaky` and `tok_rate_limited`.
 FAILING_ATTEMPTS = 2
 
 
 class SimulatedBehaviour(StrEnum):
-    """What happens to a try."""
+    """The simulated provider's reaction to one charge attempt."""
 
     CHARGE = "charge"
     CHARGE_SLOWLY = "charge-slowly"
@@ -32,13 +32,13 @@ class SimulatedBehaviour(StrEnum):
 
 DECLINES: Mapping[str, tuple[str, str]] = {
     "tok_declined": ("card-declined", "the issuer declined the card"),
-    "tok_insufficient": ("insufficient-funds", "there is not enough money on the card"),
+    "tok_insufficient": ("insufficient-funds", "the card has insufficient funds"),
 }
 UNKNOWN_CARD = "unknown-card"
 
 
 class ChargeStatus(StrEnum):
-    """What became of the money: set aside, taken, or let go."""
+    """Status of a charge: authorised (money reserved), captured (money taken) or voided (reservation released)."""
 
     AUTHORISED = "authorised"
     CAPTURED = "captured"
@@ -46,7 +46,7 @@ class ChargeStatus(StrEnum):
 
 
 class ChargeRequest(msgspec.Struct, frozen=True):
-    """Without `capture` the money is only set aside: authorised."""
+    """A request to charge a card, or only to authorise the amount if `capture` is false."""
 
     key: str
     reference: str
@@ -57,7 +57,7 @@ class ChargeRequest(msgspec.Struct, frozen=True):
 
 
 class Charge(msgspec.Struct, frozen=True):
-    """Money that was taken, and how much of it was given back; or money that was only set aside."""
+    """A charge or authorisation stored by the simulated provider, with the amount refunded so far."""
 
     charge_id: str
     key: str
@@ -70,16 +70,16 @@ class Charge(msgspec.Struct, frozen=True):
 
 
 class CaptureOrVoid(msgspec.Struct, frozen=True):
-    """An authorisation is to be captured, or voided."""
+    """A request to move an authorised charge to the captured or voided status."""
 
     charge_id: str
     status: ChargeStatus
 
 
 class ReversalRequest(msgspec.Struct, frozen=True):
-    """Whatever was authorised under `key` is to be voided, also when it arrives later.
+    """A request to void the authorisation with the idempotency key `key`, even if it arrives later.
 
-    It repeats what it takes back, as a reversal of ISO 8583 does, because that may never have arrived.
+    Like an ISO 8583 reversal, it repeats the details of the original request, which may never have arrived.
     """
 
     key: str
@@ -101,12 +101,16 @@ class Refund(msgspec.Struct, frozen=True):
 
 
 def parse_card_kind(token: str) -> str:
-    """By what a card misbehaves. What follows a colon tells cards of one kind apart: `tok_ok:ada`."""
+    """Return the part of a test card token that selects its behaviour, such as `tok_ok` for `tok_ok:ada`."""
     return token.partition(":")[0]
 
 
 def choose_behaviour(token: str, key: str, previous_attempts: int) -> SimulatedBehaviour:
-    """What happens to a try of `key` after `tries` earlier ones. Raises Invalid for a card that does not exist."""
+    """Choose the simulated behaviour for a charge attempt from the card token and the attempts so far.
+
+    Raises:
+        InvalidRequestError: If the token is not a known test card.
+    """
     kind = parse_card_kind(token)
     if kind in DECLINES:
         return SimulatedBehaviour.DECLINE
@@ -115,7 +119,7 @@ def choose_behaviour(token: str, key: str, previous_attempts: int) -> SimulatedB
         case "tok_ok":
             return SimulatedBehaviour.CHARGE
         case "tok_slow":
-            # Only the first: a repeat asks for an answer that is there by then.
+            # Only the first attempt is slow, so a retry succeeds immediately.
             return SimulatedBehaviour.CHARGE_SLOWLY if is_first else SimulatedBehaviour.CHARGE
         case "tok_lost_response":
             return SimulatedBehaviour.CHARGE_AND_HANG_UP if is_first else SimulatedBehaviour.CHARGE
@@ -128,27 +132,27 @@ def choose_behaviour(token: str, key: str, previous_attempts: int) -> SimulatedB
 
 
 def _choose_failure(key: str, previous_attempts: int) -> SimulatedBehaviour:
-    """An honest 503 or a dropped connection; the same key always fares the same."""
+    """Choose between a 503 response and a dropped connection, deterministically for each key and attempt."""
     return (
         SimulatedBehaviour.FAIL if zlib.crc32(f"{key}/{previous_attempts}".encode()) % 2 else SimulatedBehaviour.HANG_UP
     )
 
 
 def charge_outcome(request: ChargeRequest, stored: Charge) -> Charge | DockyardError:
-    """What a key's charge answers to this request under the same key; one that was voided never charges again."""
+    """Return the charge stored under a request's idempotency key, or an error if it differs or was voided."""
     if not _matches_charge(request, stored):
-        return IdempotencyKeyReusedError("this Idempotency-Key charged something else before")
+        return IdempotencyKeyReusedError("this Idempotency-Key was used for a different charge; use a new key")
     if stored.status is ChargeStatus.VOIDED:
         return RejectedError("this charge was voided", code="charge-voided")
     if stored.capture is not request.capture:
-        return IdempotencyKeyReusedError("this Idempotency-Key charged in another way before")
+        return IdempotencyKeyReusedError("this Idempotency-Key was used with a different capture flag; use a new key")
     return stored
 
 
 def reversal_outcome(request: ReversalRequest, stored: Charge) -> Charge | DockyardError:
-    """What a key's charge answers to its reversal."""
+    """Return the voided charge for a reversal, or an error if the stored charge differs or was captured."""
     if not _matches_charge(request, stored):
-        return IdempotencyKeyReusedError("this key charged something else")
+        return IdempotencyKeyReusedError("this key belongs to a charge with a different reference, amount or currency")
     return capture_or_void_outcome(CaptureOrVoid(stored.charge_id, ChargeStatus.VOIDED), stored)
 
 
@@ -158,7 +162,7 @@ def _matches_charge(request: ChargeRequest | ReversalRequest, stored: Charge) ->
 
 
 def capture_or_void_outcome(request: CaptureOrVoid, stored: Charge | None) -> Charge | DockyardError:
-    """What a charge that was to be captured or voided answers; it ends once, in one way."""
+    """Return the charge if it has the requested status (captured or voided), and otherwise an error."""
     if stored is None:
         return NotFoundError(f"there is no charge {request.charge_id}")
     if stored.status is not request.status:
@@ -167,11 +171,13 @@ def capture_or_void_outcome(request: CaptureOrVoid, stored: Charge | None) -> Ch
 
 
 def refund_outcome(request: RefundRequest, stored: Refund | None, charge_exists: bool) -> Refund | DockyardError:
-    """What a key's refund, if there is one, answers to this request under the same key."""
+    """Return the refund stored under a request's idempotency key, or an error if it is missing or differs."""
     if stored is None:
         if not charge_exists:
             return NotFoundError(f"there is no charge {request.charge_id}")
-        return RejectedError("there is not that much left to refund", code="refund-too-large")
+        return RejectedError(
+            f"the refund of {request.amount_minor} exceeds the charge's refundable amount", code="refund-too-large"
+        )
     if (stored.charge_id, stored.amount_minor) != (request.charge_id, request.amount_minor):
-        return IdempotencyKeyReusedError("this Idempotency-Key refunded something else before")
+        return IdempotencyKeyReusedError("this Idempotency-Key was used for a different refund; use a new key")
     return stored

@@ -1,4 +1,4 @@
-"""The simulated card processor's process: the only file that knows all of it."""
+"""Composition root of the simulated payment provider, which wires its storage and REST API together."""
 
 import logging
 from collections.abc import AsyncIterator
@@ -16,13 +16,13 @@ from services.psp.config import PspSettings
 from services.psp.entrypoints.http import ChargeBatchers, SimulatedProvider, create_router
 
 MIGRATIONS = Path(__file__).parent / "migrations"
-# What the HTTP server says of an answer that is never given: here that is no mistake.
+# Uvicorn logs this error when a connection is dropped without a response. The simulator does that on purpose.
 INCOMPLETE_RESPONSE_MESSAGE = "ASGI callable returned without completing response."
 
 
 @asynccontextmanager
 async def build(settings: PspSettings) -> AsyncIterator[ServiceComponents]:
-    """Opens what the card processor needs, wires it, and closes it again."""
+    """Open the database and yield the simulated provider's components, closing the database on exit."""
     clock = SystemClock()
     logging.getLogger("uvicorn.error").addFilter(lambda record: record.msg != INCOMPLETE_RESPONSE_MESSAGE)
     async with AsyncExitStack() as stack:
@@ -39,7 +39,7 @@ async def build(settings: PspSettings) -> AsyncIterator[ServiceComponents]:
         provider = SimulatedProvider(batchers, store, clock, settings.slow_card_delay_seconds)
         yield ServiceComponents(
             app=create_app(
-                "psp", "A card processor that misbehaves on demand.", create_router(provider), [database.ping]
+                "psp", "A simulated payment provider that fails on demand.", create_router(provider), [database.ping]
             ),
             admin_app=create_admin_app("psp", [database.ping]),
             drain=[

@@ -1,4 +1,4 @@
-"""What the card processor's readers need from its store: one adapter has it, and entrances know no store."""
+"""Query port of the simulated payment provider, which keeps its REST API independent of the database."""
 
 from typing import Protocol
 
@@ -7,9 +7,12 @@ from services.psp.domain import Charge
 
 class Queries(Protocol):
     async def list_charges(self, reference: str, after: str, limit: int) -> tuple[list[Charge], str]:
-        """Charges by id, all or those under a merchant's reference, and the key of the next page; "" at the end."""
+        """Return one page of charges, ordered by id, and the next cursor ("" on the last page).
+
+        A non-empty `reference` selects only the charges with that merchant reference.
+        """
         ...
 
     async def find_by_key(self, key: str) -> list[Charge]:
-        """The charge under this Idempotency-Key, if there is one."""
+        """Return a list with the charge that has this idempotency key, or an empty list."""
         ...

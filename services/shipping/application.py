@@ -1,4 +1,4 @@
-"""What shipping can be asked for, over whichever protocol: the list of its use cases."""
+"""Application layer of the shipping service: the use cases shared by the REST and gRPC APIs."""
 
 from collections.abc import Sequence
 
@@ -31,9 +31,10 @@ ZONES_MAX = 300
 
 
 class ShippingApplicationService:
-    """Everything that is asked is checked here first: what could never succeed does not reach a batch.
+    """Use cases of the shipping service: manage carriers, and book, confirm, cancel or dispatch shipments.
 
-    `lease_ms` is how long a place is held before we ask, unless the command says otherwise.
+    Requests are validated here, before they join a batch. `lease_ms` is the default lease of a hold. When a lease
+    expires, the service queries the coordinator for the transaction's outcome. A command can set its own lease.
     """
 
     def __init__(
@@ -53,50 +54,51 @@ class ShippingApplicationService:
     async def book(
         self, transaction_id: str, address: Address, parcels: int, options: CommandOptions = DEFAULT_OPTIONS
     ) -> ShippingResult:
+        """Book, hold or prepare a shipment for a transaction, depending on `options.mode`."""
         action = BookShipment(address, parcels, self._clock.now(), options.lease_ms or self._lease_ms)
         return await self._dispatcher.execute(build_booking_command(transaction_id, action, options.mode), options)
 
     async def confirm(self, transaction_id: str, options: CommandOptions = DEFAULT_OPTIONS) -> ShippingResult:
-        """Makes final what is held or, in that mode, prepared; once."""
+        """Confirm a transaction's held shipment. A prepared booking must be confirmed in prepare mode."""
         return await self._dispatcher.execute(
             build_completion_command(transaction_id, Operation.CONFIRM, options.mode), options
         )
 
     async def cancel(self, transaction_id: str, options: CommandOptions = DEFAULT_OPTIONS) -> ShippingResult:
-        """Takes back what is there, however it was booked; what is prepared only in that mode."""
+        """Cancel a transaction's booked or held shipment. A prepared booking needs prepare mode."""
         return await self._dispatcher.execute(
             build_completion_command(transaction_id, Operation.UNDO, options.mode), options
         )
 
     async def get_trail(self, transaction_id: str) -> AuditTrail:
-        """What was done for a transaction."""
+        """Return the audit trail of the shipping service for a transaction."""
         return await self._queries.get_trail(validate_field("transaction_id", transaction_id))
 
     async def get_shipment(self, shipment_id: str) -> Shipment:
-        """Raises NotFound."""
+        """Return the shipment with this id, or raise `NotFoundError`."""
         return await self._queries.get_shipment(validate_field("shipment_id", shipment_id))
 
     async def dispatch(self, key: str, shipment_id: str) -> Shipment:
-        """The shipment as it is then."""
+        """Dispatch a released shipment, once per idempotency key, and return its current state."""
         effect = DispatchShipment(validate_field("shipment_id", shipment_id), self._clock.now(), current_traceparent())
         await self._submit(key, "dispatch", shipment_id.encode(), effect)
         return await self._queries.get_shipment(shipment_id)
 
     async def create_carrier(self, key: str, carrier_id: str, name: str, carrier_zones: Sequence[CarrierZone]) -> None:
-        """Raises Invalid."""
+        """Create a carrier, or update its name and daily capacity. Raise `InvalidRequestError` for invalid input."""
         validate_field("carrier_id", carrier_id)
         validate_field("name", name)
         for item in carrier_zones:
             validate_field("zone", item.zone)
         if not 1 <= len(carrier_zones) <= ZONES_MAX or len({item.zone for item in carrier_zones}) != len(carrier_zones):
-            raise InvalidRequestError(f"a carrier serves 1 to {ZONES_MAX} zones, each named once")
+            raise InvalidRequestError(f"a carrier must have 1 to {ZONES_MAX} zones, without duplicates")
         if any(not 0 <= item.parcels_per_day <= PARCELS_PER_DAY_MAX for item in carrier_zones):
-            raise InvalidRequestError(f"a carrier takes 0 to {PARCELS_PER_DAY_MAX} parcels a day")
+            raise InvalidRequestError(f"parcels_per_day must be 0 to {PARCELS_PER_DAY_MAX}")
         payload = msgspec.json.encode((carrier_id, name, carrier_zones))
         await self._submit(key, "create-carrier", payload, CreateCarrier(carrier_id, name, tuple(carrier_zones)))
 
     async def list_carriers(self, page_token: str, limit: int) -> tuple[list[tuple[str, str, list[CarrierZone]]], str]:
-        """Carriers (id, name, what they promise) by id, and the token of the next page."""
+        """Return one page of carriers as (id, name, zones) tuples, ordered by id, and the next page token."""
         carriers, next_cursor = await self._queries.list_carriers(decode_page_token(page_token, "carriers"), limit)
         return carriers, encode_page_token(next_cursor, "carriers")
 

@@ -1,4 +1,4 @@
-"""Shipping's part of the choreographed checkout."""
+"""Choreography rules of the shipping service: the checkout events that it consumes and publishes."""
 
 from libs.choreography.rules import ChoreographyRule, ServiceRules
 

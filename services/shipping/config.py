@@ -7,7 +7,7 @@ from libs.runtime.settings import ParticipantSettings
 
 
 class ShippingSettings(ParticipantSettings):
-    """Read once, when the process starts."""
+    """Settings of the shipping service, read from the environment at startup."""
 
     model_config = SettingsConfigDict(env_prefix="DOCKYARD_SHIPPING_")
 

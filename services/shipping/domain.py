@@ -1,4 +1,4 @@
-"""Which carrier takes a parcel on which day, and what becomes of a shipment."""
+"""Domain model of the shipping service: the choice of carrier and date, and shipment status transitions."""
 
 import hashlib
 from collections.abc import Iterable, Mapping, Sequence
@@ -16,6 +16,8 @@ PARCELS_PER_DAY_MAX = 10**9
 
 
 class ShipmentStatus(StrEnum):
+    """Status of a shipment. `released` means that its order is confirmed and it can be dispatched."""
+
     HELD = "held"
     BOOKED = "booked"
     RELEASED = "released"
@@ -23,13 +25,13 @@ class ShipmentStatus(StrEnum):
     CANCELLED = "cancelled"
 
 
-# What a shipment is at first: one that is prepared is seen only when its order is confirmed, and may leave then.
+# A prepared shipment starts as released: it is invisible until its transaction commits, which confirms the order.
 INITIAL_STATUS: Mapping[ExecutionMode, ShipmentStatus] = {
     ExecutionMode.IMMEDIATE: ShipmentStatus.BOOKED,
     ExecutionMode.RESERVE: ShipmentStatus.HELD,
     ExecutionMode.PREPARE: ShipmentStatus.RELEASED,
 }
-# What confirming and cancelling make of a shipment; what has left cannot be cancelled.
+# The status after a confirm and after a cancellation. A dispatched shipment cannot be cancelled.
 STATUS_AFTER_CONFIRM: Mapping[ShipmentStatus, ShipmentStatus] = {
     ShipmentStatus.HELD: ShipmentStatus.RELEASED,
     ShipmentStatus.BOOKED: ShipmentStatus.BOOKED,
@@ -54,7 +56,7 @@ class Address(msgspec.Struct, frozen=True):
 
 
 class CarrierZone(msgspec.Struct, frozen=True):
-    """A carrier's promise for one zone."""
+    """A carrier's daily parcel capacity for one destination zone."""
 
     carrier_id: str
     zone: str
@@ -62,11 +64,11 @@ class CarrierZone(msgspec.Struct, frozen=True):
 
 
 CapacityKey = tuple[str, str, date]
-"""A carrier, a zone, a day: what capacity is counted for."""
+"""The (carrier id, zone, ship date) for which shipping capacity is counted."""
 
 
 class Slot(msgspec.Struct, frozen=True):
-    """Where a parcel was booked."""
+    """The carrier capacity that a shipment occupies: a number of parcels for one zone on one date."""
 
     carrier_id: str
     zone: str
@@ -79,31 +81,34 @@ class Slot(msgspec.Struct, frozen=True):
 
 
 def validate_address(address: Address) -> Address:
-    """Raises Invalid."""
+    """Return the address if all its fields are valid, or raise `InvalidRequestError`."""
     for name in ("name", "street", "city", "postcode", "zone"):
         validate_field(name, getattr(address, name))
     return address
 
 
 def validate_parcels(parcels: int) -> int:
-    """Raises Invalid."""
+    """Return the number of parcels if it is in range, or raise `InvalidRequestError`."""
     if not 1 <= parcels <= PARCELS_MAX:
-        raise InvalidRequestError(f"1 to {PARCELS_MAX} parcels at a time, not {parcels}")
+        raise InvalidRequestError(f"a shipment must have 1 to {PARCELS_MAX} parcels, not {parcels}")
     return parcels
 
 
 def derive_shipment_id(transaction_id: str) -> str:
-    """A transaction has one shipment, and its name is known before anybody can see it."""
+    """Derive a deterministic shipment id from the transaction id.
+
+    A transaction has one shipment, so the id is known even while the row is only prepared and cannot be read.
+    """
     return f"shp_{hashlib.sha256(transaction_id.encode()).hexdigest()[:32]}"
 
 
 def bookable_dates(today: date, booking_window_days: int) -> list[date]:
-    """The days a parcel may leave on: tomorrow first."""
+    """Return the dates on which a shipment can be booked, starting tomorrow."""
     return [today + timedelta(days=offset) for offset in range(1, booking_window_days + 1)]
 
 
 def capacity_keys(carrier_zones: Iterable[CarrierZone], days: Iterable[date]) -> set[CapacityKey]:
-    """What these services are counted for on these days."""
+    """Return the capacity key for every combination of carrier zone and day."""
     days = list(days)
     return {(carrier_zone.carrier_id, carrier_zone.zone, day) for carrier_zone in carrier_zones for day in days}
 
@@ -115,20 +120,26 @@ def choose_slot(
     remaining: Mapping[CapacityKey, int],
     days: Sequence[date],
 ) -> Slot:
-    """The earliest day with places left, and of the carriers that have them the first by id. Raises Refused."""
+    """Choose the shipping slot on the earliest day with enough capacity, preferring the lowest carrier id.
+
+    Raises:
+        RejectedError: If no carrier serves the zone, or none has enough capacity on any of the days.
+    """
     if all(carrier_zone.zone != zone for carrier_zone in carrier_zones):
         raise RejectedError(f"no carrier serves {zone}", code="zone-not-served", details={"zone": zone})
     for day in days:
         slot = find_slot_on_day(zone, parcels, carrier_zones, remaining, day)
         if slot is not None:
             return slot
-    raise RejectedError(f"no carrier has room for {zone} until {days[-1]}", code="no-capacity", details={"zone": zone})
+    raise RejectedError(
+        f"no carrier has capacity for {zone} up to {days[-1]}", code="no-capacity", details={"zone": zone}
+    )
 
 
 def find_slot_on_day(
     zone: str, parcels: int, carrier_zones: Sequence[CarrierZone], remaining: Mapping[CapacityKey, int], day: date
 ) -> Slot | None:
-    """The first carrier by id with room on this day; None when all are full."""
+    """Return a slot with the first carrier, by id, that has enough capacity on the day, or None."""
     for carrier_zone in sorted((item for item in carrier_zones if item.zone == zone), key=lambda item: item.carrier_id):
         if remaining[carrier_zone.carrier_id, zone, day] >= parcels:
             return Slot(carrier_zone.carrier_id, zone, day, parcels)
@@ -136,16 +147,19 @@ def find_slot_on_day(
 
 
 def status_after(status: ShipmentStatus | None, operation: Operation) -> ShipmentStatus:
-    """What confirming, or cancelling, makes of a shipment; one that never was is as good as cancelled.
+    """Return a shipment's status after a confirm or a cancellation.
 
-    Raises Refused.
+    Cancelling a shipment that does not exist succeeds.
+
+    Raises:
+        RejectedError: If there is no shipment to confirm, or the shipment to cancel is already dispatched.
     """
     if operation is Operation.CONFIRM:
         if status is None:
-            raise RejectedError("there is nothing held or prepared to confirm", code="hold-not-found")
+            raise RejectedError("the transaction has no held or prepared shipment to confirm", code="hold-not-found")
         return STATUS_AFTER_CONFIRM[status]
     if status is None:
         return ShipmentStatus.CANCELLED
     if status not in STATUS_AFTER_CANCEL:
-        raise RejectedError("the parcel has left", code="already-dispatched")
+        raise RejectedError("the shipment is already dispatched and cannot be cancelled", code="already-dispatched")
     return STATUS_AFTER_CANCEL[status]

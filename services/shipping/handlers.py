@@ -1,4 +1,4 @@
-"""What shipping's commands do: whatever arrived together is decided together, and each is answered on its own."""
+"""Shipping commands and their batch handler, which runs them in one transaction with separate results."""
 
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass, field
@@ -34,7 +34,10 @@ BOOK_SHIPMENT = "book-shipment"
 
 
 class BookShipment(msgspec.Struct, frozen=True):
-    """A place that is only held asks after `lease_ms` what became of its transaction."""
+    """Action that books or holds carrier capacity for a shipment.
+
+    `lease_ms` is how long a slot is held before the service queries the transaction's outcome.
+    """
 
     address: Address
     parcels: int
@@ -43,7 +46,7 @@ class BookShipment(msgspec.Struct, frozen=True):
 
 
 class ConfirmOrUndo(msgspec.Struct, frozen=True):
-    """Makes a booking final, or takes it back: its key's operation says which."""
+    """Action that confirms or cancels a shipment booking, depending on the operation in its barrier key."""
 
 
 class DispatchShipment(msgspec.Struct, frozen=True):
@@ -62,7 +65,7 @@ ShippingAction = BookShipment | ConfirmOrUndo | DispatchShipment | CreateCarrier
 
 
 class ShippingResult(msgspec.Struct, frozen=True):
-    """The answer; everything is empty where there was nothing to cancel, or nothing left to confirm."""
+    """Result of a shipping command. The fields are empty if there was nothing to cancel or confirm."""
 
     shipment_id: str = ""
     carrier_id: str = ""
@@ -79,7 +82,7 @@ EMPTY_RESULT = StoredResult(ShippingResult())
 def build_booking_command(
     transaction_id: str, booking: BookShipment, mode: ExecutionMode = ExecutionMode.IMMEDIATE
 ) -> Command[ShippingAction]:
-    """The command to book. Raises Invalid."""
+    """Build the command to book a shipment. Raise `InvalidRequestError` for a bad address or parcel count."""
     payload = msgspec.json.encode((validate_address(booking.address), validate_parcels(booking.parcels)))
     return Command(build_claim_request(BarrierKey(transaction_id, BOOK_SHIPMENT, Operation.DO), payload, mode), booking)
 
@@ -87,21 +90,27 @@ def build_booking_command(
 def build_completion_command(
     transaction_id: str, operation: Operation, mode: ExecutionMode = ExecutionMode.IMMEDIATE
 ) -> Command[ShippingAction]:
-    """The command to make final what is held or prepared, or to take a booking back, however it was made."""
+    """Build the command that confirms or cancels a transaction's shipment booking."""
     return Command(
         build_claim_request(BarrierKey(transaction_id, BOOK_SHIPMENT, operation), b"", mode), ConfirmOrUndo()
     )
 
 
 def build_prepared_result(command: Command[ShippingAction]) -> ShippingResult:
-    """The answer to a booking that an earlier try has prepared: its shipment alone is known."""
+    """Build the result for a retry of a booking that an earlier attempt has already prepared.
+
+    The prepared row cannot be read, so the result has only the shipment id.
+    """
     return ShippingResult(derive_shipment_id(get_transaction_id(command)))
 
 
 async def handle_batch(
     unit: UnitOfWork, commands: Sequence[Command[ShippingAction]], booking_window_days: int
 ) -> list[CommandOutcome]:
-    """In this order everybody locks: shipments, then days."""
+    """Apply a batch of shipping commands in one unit of work, and return their outcomes in order.
+
+    To prevent deadlocks, every transaction locks shipments first and capacity rows second.
+    """
     created = await _create_carriers(unit, _select_commands(commands, CreateCarrier))
     dispatched = await _dispatch_shipments(unit, _select_commands(commands, DispatchShipment))
     completions = await _plan_completions(unit, _select_commands(commands, ConfirmOrUndo))
@@ -121,7 +130,7 @@ async def handle_batch(
 def _select_commands(
     commands: Sequence[Command[ShippingAction]], action_type: type[E]
 ) -> dict[int, tuple[ClaimRequest, E]]:
-    """The commands of this kind, by their places."""
+    """Return the commands that have the given action type, keyed by their index in the batch."""
     return {
         index: (command.claim_request, command.effect)
         for index, command in enumerate(commands)
@@ -130,7 +139,7 @@ def _select_commands(
 
 
 class _CompletionPlan(msgspec.Struct, frozen=True):
-    """What becomes of one shipment: `changed` is to be saved, and the place it `freed_slot` is free again."""
+    """The planned outcome of confirming or cancelling one shipment. `changed` is the shipment to save, if any."""
 
     index: int
     outcome: CommandOutcome
@@ -144,7 +153,7 @@ class _CompletionPlan(msgspec.Struct, frozen=True):
 async def _plan_completions(
     unit: UnitOfWork, requests: Mapping[int, tuple[ClaimRequest, ConfirmOrUndo]]
 ) -> list[_CompletionPlan]:
-    """Decides what to make final, and what to take back, of what is there."""
+    """Lock the shipments to confirm or cancel, and plan the change for each without writing it."""
     shipments, contended = await unit.shipping.lock_shipments(
         {claim_request.key.transaction_id for claim_request, _ in requests.values()}
     )
@@ -171,7 +180,10 @@ def _plan_completion(index: int, operation: Operation, shipment: Shipment | None
 async def _apply_completions(
     unit: UnitOfWork, completions: Sequence[_CompletionPlan], capacity: "_Capacity"
 ) -> OutcomesByIndex:
-    """Saves what was decided, and frees the places; those on a day that somebody else keeps stay as they are."""
+    """Save planned confirmations and cancellations, and free the capacity of cancelled shipments.
+
+    A cancellation whose capacity row another transaction has locked is not applied, and gets a `LockTimeoutError`.
+    """
     outcomes: OutcomesByIndex = {}
     changed: list[Shipment] = []
     for completion in completions:
@@ -189,7 +201,14 @@ async def _apply_completions(
 
 @dataclass(slots=True)
 class _Capacity:
-    """Who serves, on which days, and the places left there; what this batch took; and the days somebody else keeps."""
+    """In-memory view of the carrier capacity that a shipping batch has locked.
+
+    Attributes:
+        days: The dates that can be booked.
+        remaining: The free capacity, in parcels.
+        contended: The capacity rows that another transaction has locked.
+        booked_delta: The net number of parcels that this batch has booked.
+    """
 
     carrier_zones: Sequence[CarrierZone] = ()
     days: Sequence[date] = ()
@@ -205,7 +224,7 @@ class _Capacity:
 async def _book_shipments(
     unit: UnitOfWork, requests: Mapping[int, tuple[ClaimRequest, BookShipment]], capacity: _Capacity
 ) -> OutcomesByIndex:
-    """Gives each parcel the earliest place, one after another, counting those before it."""
+    """Assign the earliest free slot to each booking in order, and insert the new shipments."""
     contended_zones = {zone for _, zone, _ in capacity.contended}
     outcomes: OutcomesByIndex = {}
     new_shipments: list[NewShipment] = []
@@ -251,8 +270,9 @@ async def _lock_capacity(
 async def _lock_until_free_slot(
     unit: UnitOfWork, booking: BookShipment, carrier_zones: Sequence[CarrierZone], days: Sequence[date]
 ) -> tuple[dict[CapacityKey, int], Collection[CapacityKey]]:
-    """Locks day after day, none behind the first with room or that somebody else keeps: what a prepared transaction
-    locks stays locked.
+    """Lock capacity one day at a time, stopping at the first day that has a free slot or a contended row.
+
+    A prepared transaction holds its locks until the coordinator decides, so it should lock as few days as possible.
     """
     remaining: dict[CapacityKey, int] = {}
     for day in days:
@@ -282,7 +302,7 @@ def _success_result(shipment: Shipment) -> StoredResult[ShippingResult]:
 async def _dispatch_shipments(
     unit: UnitOfWork, requests: Mapping[int, tuple[ClaimRequest, DispatchShipment]]
 ) -> OutcomesByIndex:
-    """Hands each released shipment to its carrier, and tells the world."""
+    """Mark each released shipment as dispatched and publish a `ShipmentDispatched` event for it."""
     return {index: await _dispatch_shipment(unit, effect) for index, (_, effect) in requests.items()}
 
 

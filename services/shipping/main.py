@@ -1,4 +1,4 @@
-"""The shipping service's process: the only file that knows all of it."""
+"""Composition root of the shipping service, which wires its adapters, handlers and APIs together."""
 
 from collections.abc import Sequence
 from functools import partial
@@ -24,7 +24,7 @@ MIGRATIONS = Path(__file__).parent / "migrations"
 
 
 class ShippingService:
-    """The service without its entrances and loops."""
+    """The wired components of the shipping service, without its HTTP and gRPC servers."""
 
     def __init__(self, resources: ParticipantResources[ShippingSettings]) -> None:
         units = resources.create_unit_factory(partial(ShippingUnitOfWork, ids=resources.ids))

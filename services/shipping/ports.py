@@ -1,7 +1,6 @@
-"""What shipping's handlers and readers need from the world, in their own words.
+"""Ports of the shipping service: the interfaces to its database.
 
-Each has one adapter, on PostgreSQL. They are here so that rules can be read without SQL, and SQL without
-the rules.
+Each port has one PostgreSQL adapter. The ports separate the business rules from SQL.
 """
 
 from collections.abc import Collection, Mapping, Sequence
@@ -15,7 +14,7 @@ from services.shipping.domain import CapacityKey, CarrierZone, ShipmentStatus, S
 
 
 class Shipment(msgspec.Struct, frozen=True):
-    """`address` is JSON."""
+    """The shipment of one transaction. `address` is the delivery address as JSON."""
 
     shipment_id: str
     transaction_id: str
@@ -27,7 +26,10 @@ class Shipment(msgspec.Struct, frozen=True):
 
 
 class NewShipment(msgspec.Struct, frozen=True):
-    """One that is held asks what became of its transaction after `lease_ms`; every other has none."""
+    """A shipment to insert, with the duration of its lease if it is a hold.
+
+    When the lease expires, the service queries the coordinator for the transaction's outcome.
+    """
 
     shipment: Shipment
     lease_ms: int | None = None
@@ -35,48 +37,54 @@ class NewShipment(msgspec.Struct, frozen=True):
 
 class ShippingRepository(Protocol):
     async def get_carrier_zones(self, zones: Collection[str]) -> Sequence[CarrierZone]:
-        """Every carrier's promise for these zones."""
+        """Return the daily capacity of every carrier that serves one of these zones."""
         ...
 
     async def lock_capacity(
         self, keys: Collection[CapacityKey]
     ) -> tuple[Mapping[CapacityKey, int], Collection[CapacityKey]]:
-        """The places left on these days, held until the transaction ends; in order, so nobody waits in a circle.
+        """Lock daily carrier capacity rows until the unit of work ends, in a fixed order to prevent deadlocks.
 
-        And the days that somebody else keeps, in a unit of work that does not wait for them.
+        Missing rows are created.
+
+        Returns:
+            The remaining capacity in parcels by key, and the keys that were skipped because another transaction has
+                locked them. Only a no-wait unit of work skips rows.
         """
         ...
 
     async def adjust_booked(self, parcels: Mapping[CapacityKey, int]) -> None:
-        """Adds parcels to (or, below zero, takes them off) the counters of days that were locked."""
+        """Add parcels to the booked count of locked capacity rows. A negative number frees capacity."""
         ...
 
     async def add_shipments(self, new_shipments: Sequence[NewShipment]) -> None: ...
 
     async def lock_shipments(self, transaction_ids: Collection[str]) -> tuple[Mapping[str, Shipment], Collection[str]]:
-        """The shipments of those of these transactions that have one, held until the transaction ends; in order.
+        """Lock the shipments of these transactions until the unit of work ends, in key order.
 
-        And the transactions whose shipment somebody else keeps, in a unit of work that does not wait for them.
+        Returns:
+            The existing shipments by transaction id, and the ids that were skipped because another database transaction
+                has locked them. Only a no-wait unit of work skips rows.
         """
         ...
 
     async def save_statuses(self, shipments: Sequence[Shipment]) -> None:
-        """Keeps the status of shipments that were locked; none of them is held any more."""
+        """Store the status of locked shipments and clear their leases."""
         ...
 
     async def lock_shipment(self, shipment_id: str) -> Shipment | None: ...
 
     async def dispatch(self, shipment: Shipment, at: datetime, traceparent: str) -> None:
-        """Marks it as gone and announces it, in the trace of who asked."""
+        """Mark a shipment as dispatched and publish `ShipmentDispatched` with the given trace context."""
         ...
 
     async def create_carrier(self, carrier_id: str, name: str, carrier_zones: Sequence[CarrierZone]) -> None:
-        """Adds a carrier, or changes what it promises; a place that was given stays given."""
+        """Create a carrier, or update its name and daily capacity. Existing bookings stay valid."""
         ...
 
 
 class UnitOfWork(Protocol):
-    """The tables of one transaction."""
+    """Access to the shipping repository within one database transaction."""
 
     @property
     def shipping(self) -> ShippingRepository: ...
@@ -84,13 +92,13 @@ class UnitOfWork(Protocol):
 
 class Queries(Protocol):
     async def get_shipment(self, shipment_id: str) -> Shipment:
-        """Raises NotFound."""
+        """Return the shipment with this id, or raise `NotFoundError`."""
         ...
 
     async def list_carriers(self, after: str, limit: int) -> tuple[list[tuple[str, str, list[CarrierZone]]], str]:
-        """Carriers (id, name, what they promise) by id, and the key of the next page; "" at the end."""
+        """Return one page of carriers as (id, name, zones) tuples, and the next cursor ("" on the last page)."""
         ...
 
     async def get_trail(self, transaction_id: str) -> AuditTrail:
-        """What shipping did for a transaction; nothing for one it does not know."""
+        """Return the shipping audit trail of a transaction, which is empty if the transaction is unknown."""
         ...

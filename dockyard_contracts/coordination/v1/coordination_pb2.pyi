@@ -27,21 +27,22 @@ class _OutcomeEnumTypeWrapper(_enum_type_wrapper._EnumTypeWrapper[_Outcome.Value
     DESCRIPTOR: _descriptor.EnumDescriptor
     OUTCOME_UNSPECIFIED: _Outcome.ValueType  # 0
     OUTCOME_CONFIRM: _Outcome.ValueType  # 1
-    """Make it final."""
+    """Make the held or prepared effect final."""
     OUTCOME_CANCEL: _Outcome.ValueType  # 2
-    """Take it back."""
+    """Release the hold, or roll back the prepared effect."""
     OUTCOME_UNDECIDED: _Outcome.ValueType  # 3
-    """Not decided yet and not to be decided by asking right now: keep it, ask again."""
+    """No decision is available yet. Keep the effect and retry later."""
 
-class Outcome(_Outcome, metaclass=_OutcomeEnumTypeWrapper): ...
+class Outcome(_Outcome, metaclass=_OutcomeEnumTypeWrapper):
+    """The coordinator's decision on a transaction."""
 
 OUTCOME_UNSPECIFIED: Outcome.ValueType  # 0
 OUTCOME_CONFIRM: Outcome.ValueType  # 1
-"""Make it final."""
+"""Make the held or prepared effect final."""
 OUTCOME_CANCEL: Outcome.ValueType  # 2
-"""Take it back."""
+"""Release the hold, or roll back the prepared effect."""
 OUTCOME_UNDECIDED: Outcome.ValueType  # 3
-"""Not decided yet and not to be decided by asking right now: keep it, ask again."""
+"""No decision is available yet. Keep the effect and retry later."""
 Global___Outcome: _TypeAlias = Outcome  # noqa: Y015
 
 @_typing.final

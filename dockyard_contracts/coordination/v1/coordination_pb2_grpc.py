@@ -26,7 +26,7 @@ if _version_not_supported:
 
 
 class CoordinatorServiceStub:
-    """Where participants learn what became of a transaction whose effects they hold or have prepared.
+    """The coordinator's API for participants that need the outcome of a held (TCC) or prepared (2PC) transaction.
     """
 
     def __init__(self, channel):
@@ -48,20 +48,20 @@ class CoordinatorServiceStub:
 
 
 class CoordinatorServiceServicer:
-    """Where participants learn what became of a transaction whose effects they hold or have prepared.
+    """The coordinator's API for participants that need the outcome of a held (TCC) or prepared (2PC) transaction.
     """
 
     def Resolve(self, request, context):
-        """The outcomes, one for each transaction, in the same order. Asking fixes them: a transaction that was still open when
-        its participant lost patience is decided now, and durably, against it.
+        """Returns the outcome of each transaction, in request order. A transaction that is still undecided is durably
+        cancelled by this call, so call it only after the hold or prepared transaction has timed out.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def ListEnded(self, request, context):
-        """Those of these transactions that are over: nobody goes on with them or takes them back, and what is remembered of them
-        may be forgotten. Asking changes nothing.
+        """Returns those of the given transactions that have finished. They will not be resumed or compensated, so the
+        participant may purge their records. This call has no side effects.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -89,7 +89,7 @@ def add_CoordinatorServiceServicer_to_server(servicer, server):
 
  # This class is part of an EXPERIMENTAL API.
 class CoordinatorService:
-    """Where participants learn what became of a transaction whose effects they hold or have prepared.
+    """The coordinator's API for participants that need the outcome of a held (TCC) or prepared (2PC) transaction.
     """
 
     @staticmethod

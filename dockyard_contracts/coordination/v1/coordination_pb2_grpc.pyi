@@ -27,37 +27,37 @@ GRPC_GENERATED_VERSION: str
 GRPC_VERSION: str
 
 class CoordinatorServiceStub:
-    """Where participants learn what became of a transaction whose effects they hold or have prepared."""
+    """The coordinator's API for participants that need the outcome of a held (TCC) or prepared (2PC) transaction."""
 
     @_typing.overload
     def __new__(cls, channel: _grpc.Channel) -> _Self: ...
     @_typing.overload
     def __new__(cls, channel: _aio.Channel) -> CoordinatorServiceAsyncStub: ...
     Resolve: _grpc.UnaryUnaryMultiCallable[_coordination_pb2.ResolveRequest, _coordination_pb2.ResolveResponse]
-    """The outcomes, one for each transaction, in the same order. Asking fixes them: a transaction that was still open when
-    its participant lost patience is decided now, and durably, against it.
+    """Returns the outcome of each transaction, in request order. A transaction that is still undecided is durably
+    cancelled by this call, so call it only after the hold or prepared transaction has timed out.
     """
     ListEnded: _grpc.UnaryUnaryMultiCallable[_coordination_pb2.ListEndedRequest, _coordination_pb2.ListEndedResponse]
-    """Those of these transactions that are over: nobody goes on with them or takes them back, and what is remembered of them
-    may be forgotten. Asking changes nothing.
+    """Returns those of the given transactions that have finished. They will not be resumed or compensated, so the
+    participant may purge their records. This call has no side effects.
     """
 
 @_typing.type_check_only
 class CoordinatorServiceAsyncStub(CoordinatorServiceStub):
-    """Where participants learn what became of a transaction whose effects they hold or have prepared."""
+    """The coordinator's API for participants that need the outcome of a held (TCC) or prepared (2PC) transaction."""
 
     def __init__(self, channel: _aio.Channel) -> None: ...
     Resolve: _aio.UnaryUnaryMultiCallable[_coordination_pb2.ResolveRequest, _coordination_pb2.ResolveResponse]  # type: ignore[assignment]
-    """The outcomes, one for each transaction, in the same order. Asking fixes them: a transaction that was still open when
-    its participant lost patience is decided now, and durably, against it.
+    """Returns the outcome of each transaction, in request order. A transaction that is still undecided is durably
+    cancelled by this call, so call it only after the hold or prepared transaction has timed out.
     """
     ListEnded: _aio.UnaryUnaryMultiCallable[_coordination_pb2.ListEndedRequest, _coordination_pb2.ListEndedResponse]  # type: ignore[assignment]
-    """Those of these transactions that are over: nobody goes on with them or takes them back, and what is remembered of them
-    may be forgotten. Asking changes nothing.
+    """Returns those of the given transactions that have finished. They will not be resumed or compensated, so the
+    participant may purge their records. This call has no side effects.
     """
 
 class CoordinatorServiceServicer(metaclass=_abc_1.ABCMeta):
-    """Where participants learn what became of a transaction whose effects they hold or have prepared."""
+    """The coordinator's API for participants that need the outcome of a held (TCC) or prepared (2PC) transaction."""
 
     @_abc_1.abstractmethod
     def Resolve(
@@ -65,8 +65,8 @@ class CoordinatorServiceServicer(metaclass=_abc_1.ABCMeta):
         request: _coordination_pb2.ResolveRequest,
         context: _ServicerContext,
     ) -> _typing.Union[_coordination_pb2.ResolveResponse, _abc.Awaitable[_coordination_pb2.ResolveResponse]]:
-        """The outcomes, one for each transaction, in the same order. Asking fixes them: a transaction that was still open when
-        its participant lost patience is decided now, and durably, against it.
+        """Returns the outcome of each transaction, in request order. A transaction that is still undecided is durably
+        cancelled by this call, so call it only after the hold or prepared transaction has timed out.
         """
 
     @_abc_1.abstractmethod
@@ -75,8 +75,8 @@ class CoordinatorServiceServicer(metaclass=_abc_1.ABCMeta):
         request: _coordination_pb2.ListEndedRequest,
         context: _ServicerContext,
     ) -> _typing.Union[_coordination_pb2.ListEndedResponse, _abc.Awaitable[_coordination_pb2.ListEndedResponse]]:
-        """Those of these transactions that are over: nobody goes on with them or takes them back, and what is remembered of them
-        may be forgotten. Asking changes nothing.
+        """Returns those of the given transactions that have finished. They will not be resumed or compensated, so the
+        participant may purge their records. This call has no side effects.
         """
 
 def add_CoordinatorServiceServicer_to_server(servicer: CoordinatorServiceServicer, server: _typing.Union[_grpc.Server, _aio.Server]) -> None: ...

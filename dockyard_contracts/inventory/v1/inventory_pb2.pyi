@@ -39,7 +39,7 @@ class Product(_message.Message):
     sold: _builtins.int
     received: _builtins.int
     revision: _builtins.int
-    """Rises with every change of name or price."""
+    """Increases with every change of name or price."""
     @_builtins.property
     def price(self) -> _kernel_pb2.Money: ...
     def __init__(
@@ -184,7 +184,7 @@ class ListProductsRequest(_message.Message):
     page_token: _builtins.str
     @_builtins.property
     def skus(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
-        """Only these, on one page; those that do not exist are left out."""
+        """If set, returns only these products, on a single page. Unknown SKUs are omitted."""
 
     def __init__(
         self,
@@ -388,7 +388,7 @@ Global___RestockDeducted: _TypeAlias = RestockDeducted  # noqa: Y015
 
 @_typing.final
 class ConfirmDeduction(_message.Message):
-    """Makes a held or prepared deduction final."""
+    """Makes a held or prepared stock deduction final."""
 
     DESCRIPTOR: _descriptor.Descriptor
 
@@ -459,7 +459,7 @@ Global___StockDeducted: _TypeAlias = StockDeducted  # noqa: Y015
 
 @_typing.final
 class Restocked(_message.Message):
-    """Lines are empty when there was nothing to put back."""
+    """The result of a restock. `lines` is empty if there was no deduction to compensate."""
 
     DESCRIPTOR: _descriptor.Descriptor
 
@@ -481,7 +481,7 @@ Global___Restocked: _TypeAlias = Restocked  # noqa: Y015
 
 @_typing.final
 class DeductionConfirmed(_message.Message):
-    """Lines are empty when the deduction had been taken back before."""
+    """The result of a confirmation. `lines` is empty if the deduction had already been compensated."""
 
     DESCRIPTOR: _descriptor.Descriptor
 
@@ -547,7 +547,7 @@ class ExecuteRequest(_message.Message):
     FIRST_SEQUENCE_FIELD_NUMBER: _builtins.int
     TRACEPARENT_FIELD_NUMBER: _builtins.int
     first_sequence: _builtins.int
-    """Of the first command; the others have the numbers behind it. In one stream no two commands have the same."""
+    """The sequence number of the first command; the others follow consecutively. Numbers are unique within a stream."""
     traceparent: _builtins.str
     """Ignored: each command carries its own trace context."""
     @_builtins.property
@@ -576,19 +576,19 @@ class ExecuteResponse(_message.Message):
     RESPONDED_AT_UNIX_MS_FIELD_NUMBER: _builtins.int
     PENDING_SEQUENCES_FIELD_NUMBER: _builtins.int
     responded_at_unix_ms: _builtins.int
-    """The participant's clock when it answered: for measuring how far clocks are apart, and for nothing else."""
+    """The participant's clock at the time of the response. Used only to measure clock skew."""
     @_builtins.property
     def results(self) -> _containers.RepeatedCompositeFieldContainer[Global___Result]:
-        """In any order."""
+        """The results, in any order."""
 
     @_builtins.property
     def sequences(self) -> _containers.RepeatedScalarFieldContainer[_builtins.int]:
-        """To which command each of them belongs."""
+        """The sequence number of the command that each result belongs to."""
 
     @_builtins.property
     def pending_sequences(self) -> _containers.RepeatedScalarFieldContainer[_builtins.int]:
-        """Commands that take longer than others, as with a slow card: their results come later, and nobody has to wait with
-        what is next until then.
+        """Commands that are unusually slow. Their results follow later, and the caller need not wait for them before it sends
+        more commands.
         """
 
     def __init__(
@@ -634,7 +634,7 @@ class ExecuteBatchResponse(_message.Message):
     RESULTS_FIELD_NUMBER: _builtins.int
     RESPONDED_AT_UNIX_MS_FIELD_NUMBER: _builtins.int
     responded_at_unix_ms: _builtins.int
-    """The participant's clock when it answered: for measuring how far clocks are apart, and for nothing else."""
+    """The participant's clock at the time of the response. Used only to measure clock skew."""
     @_builtins.property
     def results(self) -> _containers.RepeatedCompositeFieldContainer[Global___Result]: ...
     def __init__(

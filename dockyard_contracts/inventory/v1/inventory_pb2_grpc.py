@@ -26,7 +26,7 @@ if _version_not_supported:
 
 
 class InventoryServiceStub:
-    """Products, their prices and their stock.
+    """Manages products, their prices and their stock.
     """
 
     def __init__(self, channel):
@@ -83,63 +83,67 @@ class InventoryServiceStub:
 
 
 class InventoryServiceServicer:
-    """Products, their prices and their stock.
+    """Manages products, their prices and their stock.
     """
 
     def CreateProducts(self, request, context):
-        """Missing associated documentation comment in .proto file."""
+        """Creates products with their initial stock.
+        """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def GetProduct(self, request, context):
-        """Missing associated documentation comment in .proto file."""
+        """Returns one product with its stock levels.
+        """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def ListProducts(self, request, context):
-        """Missing associated documentation comment in .proto file."""
+        """Returns a page of products.
+        """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def ReceiveStock(self, request, context):
-        """Missing associated documentation comment in .proto file."""
+        """Adds received units to a product's stock.
+        """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def DeductStock(self, request, context):
-        """Takes stock for a transaction: all lines or none.
+        """Deducts stock for a transaction atomically: either all lines or none.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def Restock(self, request, context):
-        """Puts back what a transaction took. A transaction that took nothing can take nothing afterwards.
+        """Returns the stock that a transaction deducted. If it has deducted none, a later deduction is rejected.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def GetTrail(self, request, context):
-        """What inventory did for a transaction.
+        """Returns the inventory service's audit trail for a transaction.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def ExecuteBatch(self, request, context):
-        """For coordinators: many commands in one call, one result for each, in the same order.
+        """Executes a coordinator's batch of commands and returns one result for each, in order.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def Execute(self, request_iterator, context):
-        """The same over a stream that stays open: commands as they come, and each one's result as soon as there is one.
+        """Executes commands over a long-lived stream and returns each result as soon as it is ready.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -202,7 +206,7 @@ def add_InventoryServiceServicer_to_server(servicer, server):
 
  # This class is part of an EXPERIMENTAL API.
 class InventoryService:
-    """Products, their prices and their stock.
+    """Manages products, their prices and their stock.
     """
 
     @staticmethod

@@ -27,77 +27,89 @@ GRPC_GENERATED_VERSION: str
 GRPC_VERSION: str
 
 class InventoryServiceStub:
-    """Products, their prices and their stock."""
+    """Manages products, their prices and their stock."""
 
     @_typing.overload
     def __new__(cls, channel: _grpc.Channel) -> _Self: ...
     @_typing.overload
     def __new__(cls, channel: _aio.Channel) -> InventoryServiceAsyncStub: ...
     CreateProducts: _grpc.UnaryUnaryMultiCallable[_inventory_pb2.CreateProductsRequest, _inventory_pb2.CreateProductsResponse]
+    """Creates products with their initial stock."""
     GetProduct: _grpc.UnaryUnaryMultiCallable[_inventory_pb2.GetProductRequest, _inventory_pb2.GetProductResponse]
+    """Returns one product with its stock levels."""
     ListProducts: _grpc.UnaryUnaryMultiCallable[_inventory_pb2.ListProductsRequest, _inventory_pb2.ListProductsResponse]
+    """Returns a page of products."""
     ReceiveStock: _grpc.UnaryUnaryMultiCallable[_inventory_pb2.ReceiveStockRequest, _inventory_pb2.ReceiveStockResponse]
+    """Adds received units to a product's stock."""
     DeductStock: _grpc.UnaryUnaryMultiCallable[_inventory_pb2.DeductStockRequest, _inventory_pb2.DeductStockResponse]
-    """Takes stock for a transaction: all lines or none."""
+    """Deducts stock for a transaction atomically: either all lines or none."""
     Restock: _grpc.UnaryUnaryMultiCallable[_inventory_pb2.RestockRequest, _inventory_pb2.RestockResponse]
-    """Puts back what a transaction took. A transaction that took nothing can take nothing afterwards."""
+    """Returns the stock that a transaction deducted. If it has deducted none, a later deduction is rejected."""
     GetTrail: _grpc.UnaryUnaryMultiCallable[_inventory_pb2.GetTrailRequest, _inventory_pb2.GetTrailResponse]
-    """What inventory did for a transaction."""
+    """Returns the inventory service's audit trail for a transaction."""
     ExecuteBatch: _grpc.UnaryUnaryMultiCallable[_inventory_pb2.ExecuteBatchRequest, _inventory_pb2.ExecuteBatchResponse]
-    """For coordinators: many commands in one call, one result for each, in the same order."""
+    """Executes a coordinator's batch of commands and returns one result for each, in order."""
     Execute: _grpc.StreamStreamMultiCallable[_inventory_pb2.ExecuteRequest, _inventory_pb2.ExecuteResponse]
-    """The same over a stream that stays open: commands as they come, and each one's result as soon as there is one."""
+    """Executes commands over a long-lived stream and returns each result as soon as it is ready."""
 
 @_typing.type_check_only
 class InventoryServiceAsyncStub(InventoryServiceStub):
-    """Products, their prices and their stock."""
+    """Manages products, their prices and their stock."""
 
     def __init__(self, channel: _aio.Channel) -> None: ...
     CreateProducts: _aio.UnaryUnaryMultiCallable[_inventory_pb2.CreateProductsRequest, _inventory_pb2.CreateProductsResponse]  # type: ignore[assignment]
+    """Creates products with their initial stock."""
     GetProduct: _aio.UnaryUnaryMultiCallable[_inventory_pb2.GetProductRequest, _inventory_pb2.GetProductResponse]  # type: ignore[assignment]
+    """Returns one product with its stock levels."""
     ListProducts: _aio.UnaryUnaryMultiCallable[_inventory_pb2.ListProductsRequest, _inventory_pb2.ListProductsResponse]  # type: ignore[assignment]
+    """Returns a page of products."""
     ReceiveStock: _aio.UnaryUnaryMultiCallable[_inventory_pb2.ReceiveStockRequest, _inventory_pb2.ReceiveStockResponse]  # type: ignore[assignment]
+    """Adds received units to a product's stock."""
     DeductStock: _aio.UnaryUnaryMultiCallable[_inventory_pb2.DeductStockRequest, _inventory_pb2.DeductStockResponse]  # type: ignore[assignment]
-    """Takes stock for a transaction: all lines or none."""
+    """Deducts stock for a transaction atomically: either all lines or none."""
     Restock: _aio.UnaryUnaryMultiCallable[_inventory_pb2.RestockRequest, _inventory_pb2.RestockResponse]  # type: ignore[assignment]
-    """Puts back what a transaction took. A transaction that took nothing can take nothing afterwards."""
+    """Returns the stock that a transaction deducted. If it has deducted none, a later deduction is rejected."""
     GetTrail: _aio.UnaryUnaryMultiCallable[_inventory_pb2.GetTrailRequest, _inventory_pb2.GetTrailResponse]  # type: ignore[assignment]
-    """What inventory did for a transaction."""
+    """Returns the inventory service's audit trail for a transaction."""
     ExecuteBatch: _aio.UnaryUnaryMultiCallable[_inventory_pb2.ExecuteBatchRequest, _inventory_pb2.ExecuteBatchResponse]  # type: ignore[assignment]
-    """For coordinators: many commands in one call, one result for each, in the same order."""
+    """Executes a coordinator's batch of commands and returns one result for each, in order."""
     Execute: _aio.StreamStreamMultiCallable[_inventory_pb2.ExecuteRequest, _inventory_pb2.ExecuteResponse]  # type: ignore[assignment]
-    """The same over a stream that stays open: commands as they come, and each one's result as soon as there is one."""
+    """Executes commands over a long-lived stream and returns each result as soon as it is ready."""
 
 class InventoryServiceServicer(metaclass=_abc_1.ABCMeta):
-    """Products, their prices and their stock."""
+    """Manages products, their prices and their stock."""
 
     @_abc_1.abstractmethod
     def CreateProducts(
         self,
         request: _inventory_pb2.CreateProductsRequest,
         context: _ServicerContext,
-    ) -> _typing.Union[_inventory_pb2.CreateProductsResponse, _abc.Awaitable[_inventory_pb2.CreateProductsResponse]]: ...
+    ) -> _typing.Union[_inventory_pb2.CreateProductsResponse, _abc.Awaitable[_inventory_pb2.CreateProductsResponse]]:
+        """Creates products with their initial stock."""
 
     @_abc_1.abstractmethod
     def GetProduct(
         self,
         request: _inventory_pb2.GetProductRequest,
         context: _ServicerContext,
-    ) -> _typing.Union[_inventory_pb2.GetProductResponse, _abc.Awaitable[_inventory_pb2.GetProductResponse]]: ...
+    ) -> _typing.Union[_inventory_pb2.GetProductResponse, _abc.Awaitable[_inventory_pb2.GetProductResponse]]:
+        """Returns one product with its stock levels."""
 
     @_abc_1.abstractmethod
     def ListProducts(
         self,
         request: _inventory_pb2.ListProductsRequest,
         context: _ServicerContext,
-    ) -> _typing.Union[_inventory_pb2.ListProductsResponse, _abc.Awaitable[_inventory_pb2.ListProductsResponse]]: ...
+    ) -> _typing.Union[_inventory_pb2.ListProductsResponse, _abc.Awaitable[_inventory_pb2.ListProductsResponse]]:
+        """Returns a page of products."""
 
     @_abc_1.abstractmethod
     def ReceiveStock(
         self,
         request: _inventory_pb2.ReceiveStockRequest,
         context: _ServicerContext,
-    ) -> _typing.Union[_inventory_pb2.ReceiveStockResponse, _abc.Awaitable[_inventory_pb2.ReceiveStockResponse]]: ...
+    ) -> _typing.Union[_inventory_pb2.ReceiveStockResponse, _abc.Awaitable[_inventory_pb2.ReceiveStockResponse]]:
+        """Adds received units to a product's stock."""
 
     @_abc_1.abstractmethod
     def DeductStock(
@@ -105,7 +117,7 @@ class InventoryServiceServicer(metaclass=_abc_1.ABCMeta):
         request: _inventory_pb2.DeductStockRequest,
         context: _ServicerContext,
     ) -> _typing.Union[_inventory_pb2.DeductStockResponse, _abc.Awaitable[_inventory_pb2.DeductStockResponse]]:
-        """Takes stock for a transaction: all lines or none."""
+        """Deducts stock for a transaction atomically: either all lines or none."""
 
     @_abc_1.abstractmethod
     def Restock(
@@ -113,7 +125,7 @@ class InventoryServiceServicer(metaclass=_abc_1.ABCMeta):
         request: _inventory_pb2.RestockRequest,
         context: _ServicerContext,
     ) -> _typing.Union[_inventory_pb2.RestockResponse, _abc.Awaitable[_inventory_pb2.RestockResponse]]:
-        """Puts back what a transaction took. A transaction that took nothing can take nothing afterwards."""
+        """Returns the stock that a transaction deducted. If it has deducted none, a later deduction is rejected."""
 
     @_abc_1.abstractmethod
     def GetTrail(
@@ -121,7 +133,7 @@ class InventoryServiceServicer(metaclass=_abc_1.ABCMeta):
         request: _inventory_pb2.GetTrailRequest,
         context: _ServicerContext,
     ) -> _typing.Union[_inventory_pb2.GetTrailResponse, _abc.Awaitable[_inventory_pb2.GetTrailResponse]]:
-        """What inventory did for a transaction."""
+        """Returns the inventory service's audit trail for a transaction."""
 
     @_abc_1.abstractmethod
     def ExecuteBatch(
@@ -129,7 +141,7 @@ class InventoryServiceServicer(metaclass=_abc_1.ABCMeta):
         request: _inventory_pb2.ExecuteBatchRequest,
         context: _ServicerContext,
     ) -> _typing.Union[_inventory_pb2.ExecuteBatchResponse, _abc.Awaitable[_inventory_pb2.ExecuteBatchResponse]]:
-        """For coordinators: many commands in one call, one result for each, in the same order."""
+        """Executes a coordinator's batch of commands and returns one result for each, in order."""
 
     @_abc_1.abstractmethod
     def Execute(
@@ -137,6 +149,6 @@ class InventoryServiceServicer(metaclass=_abc_1.ABCMeta):
         request_iterator: _MaybeAsyncIterator[_inventory_pb2.ExecuteRequest],
         context: _ServicerContext,
     ) -> _typing.Union[_abc.Iterator[_inventory_pb2.ExecuteResponse], _abc.AsyncIterator[_inventory_pb2.ExecuteResponse]]:
-        """The same over a stream that stays open: commands as they come, and each one's result as soon as there is one."""
+        """Executes commands over a long-lived stream and returns each result as soon as it is ready."""
 
 def add_InventoryServiceServicer_to_server(servicer: InventoryServiceServicer, server: _typing.Union[_grpc.Server, _aio.Server]) -> None: ...

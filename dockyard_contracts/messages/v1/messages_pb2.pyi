@@ -21,6 +21,8 @@ DESCRIPTOR: _descriptor.FileDescriptor
 
 @_typing.final
 class DeferredMessage(_message.Message):
+    """A message that a consumer has received but not yet applied."""
+
     DESCRIPTOR: _descriptor.Descriptor
 
     MESSAGE_ID_FIELD_NUMBER: _builtins.int
@@ -35,13 +37,13 @@ class DeferredMessage(_message.Message):
     AGE_SECONDS_FIELD_NUMBER: _builtins.int
     message_id: _builtins.str
     consumer_group: _builtins.str
-    """Who was to apply it."""
+    """The consumer group that has to apply the message."""
     subject: _builtins.str
-    """What it is about: nothing else about that is applied before it."""
+    """The ordering key. Later messages with the same subject are blocked until this one is applied or skipped."""
     type: _builtins.str
     event_id: _builtins.str
     state: _builtins.str
-    """dead-lettered: it waits for an operator. deferred: it is tried again, or waits behind another one of its subject."""
+    """"dead-lettered": needs an operator. "deferred": is retried automatically, or is blocked by an earlier message."""
     error: _builtins.str
     failures: _builtins.int
     age_seconds: _builtins.float
@@ -71,6 +73,8 @@ Global___DeferredMessage: _TypeAlias = DeferredMessage  # noqa: Y015
 
 @_typing.final
 class MessageAction(_message.Message):
+    """The audit record of an operator's action on a dead letter."""
+
     DESCRIPTOR: _descriptor.Descriptor
 
     ACTION_ID_FIELD_NUMBER: _builtins.int
@@ -85,7 +89,7 @@ class MessageAction(_message.Message):
     AT_FIELD_NUMBER: _builtins.int
     action_id: _builtins.str
     action_type: _builtins.str
-    """retry or skip."""
+    """"retry" or "skip"."""
     message_id: _builtins.str
     consumer_group: _builtins.str
     subject: _builtins.str
@@ -125,7 +129,7 @@ class ListMessagesRequest(_message.Message):
     PAGE_SIZE_FIELD_NUMBER: _builtins.int
     PAGE_TOKEN_FIELD_NUMBER: _builtins.int
     state: _builtins.str
-    """dead-lettered or deferred; empty means both."""
+    """Filter: "dead-lettered" or "deferred". Empty means both."""
     page_size: _builtins.int
     page_token: _builtins.str
     def __init__(
@@ -223,7 +227,7 @@ class SkipMessageRequest(_message.Message):
     operator: _builtins.str
     justification: _builtins.str
     evidence: _builtins.str
-    """What shows that nothing is lost with it."""
+    """Evidence that skipping the message loses no data. Required."""
     def __init__(
         self,
         *,

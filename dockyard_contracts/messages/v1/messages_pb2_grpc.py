@@ -26,7 +26,7 @@ if _version_not_supported:
 
 
 class MessageServiceStub:
-    """For operators: messages that a service has read and not applied yet. Every service that reads messages has it.
+    """The admin API for deferred messages and dead letters. Every service that consumes events provides it.
     """
 
     def __init__(self, channel):
@@ -58,32 +58,32 @@ class MessageServiceStub:
 
 
 class MessageServiceServicer:
-    """For operators: messages that a service has read and not applied yet. Every service that reads messages has it.
+    """The admin API for deferred messages and dead letters. Every service that consumes events provides it.
     """
 
     def ListMessages(self, request, context):
-        """In the order in which they were set aside, by keyset pagination.
+        """Lists deferred messages and dead letters, oldest first, with keyset pagination.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def RetryMessage(self, request, context):
-        """Lets a parked message try again; what waits behind it follows once it is applied.
+        """Requeues a dead letter. Later messages with the same subject follow once it has been applied.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def SkipMessage(self, request, context):
-        """Gives a parked message up for good, on a proof that nothing is lost with it. It is kept with the action.
+        """Discards a dead letter permanently. Requires evidence that no data is lost. The audit log keeps a copy.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def ListMessageActions(self, request, context):
-        """What operators did, newest first.
+        """Lists the actions that operators have taken on dead letters, newest first.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -121,7 +121,7 @@ def add_MessageServiceServicer_to_server(servicer, server):
 
  # This class is part of an EXPERIMENTAL API.
 class MessageService:
-    """For operators: messages that a service has read and not applied yet. Every service that reads messages has it.
+    """The admin API for deferred messages and dead letters. Every service that consumes events provides it.
     """
 
     @staticmethod

@@ -27,37 +27,37 @@ GRPC_GENERATED_VERSION: str
 GRPC_VERSION: str
 
 class MessageServiceStub:
-    """For operators: messages that a service has read and not applied yet. Every service that reads messages has it."""
+    """The admin API for deferred messages and dead letters. Every service that consumes events provides it."""
 
     @_typing.overload
     def __new__(cls, channel: _grpc.Channel) -> _Self: ...
     @_typing.overload
     def __new__(cls, channel: _aio.Channel) -> MessageServiceAsyncStub: ...
     ListMessages: _grpc.UnaryUnaryMultiCallable[_messages_pb2.ListMessagesRequest, _messages_pb2.ListMessagesResponse]
-    """In the order in which they were set aside, by keyset pagination."""
+    """Lists deferred messages and dead letters, oldest first, with keyset pagination."""
     RetryMessage: _grpc.UnaryUnaryMultiCallable[_messages_pb2.RetryMessageRequest, _messages_pb2.RetryMessageResponse]
-    """Lets a parked message try again; what waits behind it follows once it is applied."""
+    """Requeues a dead letter. Later messages with the same subject follow once it has been applied."""
     SkipMessage: _grpc.UnaryUnaryMultiCallable[_messages_pb2.SkipMessageRequest, _messages_pb2.SkipMessageResponse]
-    """Gives a parked message up for good, on a proof that nothing is lost with it. It is kept with the action."""
+    """Discards a dead letter permanently. Requires evidence that no data is lost. The audit log keeps a copy."""
     ListMessageActions: _grpc.UnaryUnaryMultiCallable[_messages_pb2.ListMessageActionsRequest, _messages_pb2.ListMessageActionsResponse]
-    """What operators did, newest first."""
+    """Lists the actions that operators have taken on dead letters, newest first."""
 
 @_typing.type_check_only
 class MessageServiceAsyncStub(MessageServiceStub):
-    """For operators: messages that a service has read and not applied yet. Every service that reads messages has it."""
+    """The admin API for deferred messages and dead letters. Every service that consumes events provides it."""
 
     def __init__(self, channel: _aio.Channel) -> None: ...
     ListMessages: _aio.UnaryUnaryMultiCallable[_messages_pb2.ListMessagesRequest, _messages_pb2.ListMessagesResponse]  # type: ignore[assignment]
-    """In the order in which they were set aside, by keyset pagination."""
+    """Lists deferred messages and dead letters, oldest first, with keyset pagination."""
     RetryMessage: _aio.UnaryUnaryMultiCallable[_messages_pb2.RetryMessageRequest, _messages_pb2.RetryMessageResponse]  # type: ignore[assignment]
-    """Lets a parked message try again; what waits behind it follows once it is applied."""
+    """Requeues a dead letter. Later messages with the same subject follow once it has been applied."""
     SkipMessage: _aio.UnaryUnaryMultiCallable[_messages_pb2.SkipMessageRequest, _messages_pb2.SkipMessageResponse]  # type: ignore[assignment]
-    """Gives a parked message up for good, on a proof that nothing is lost with it. It is kept with the action."""
+    """Discards a dead letter permanently. Requires evidence that no data is lost. The audit log keeps a copy."""
     ListMessageActions: _aio.UnaryUnaryMultiCallable[_messages_pb2.ListMessageActionsRequest, _messages_pb2.ListMessageActionsResponse]  # type: ignore[assignment]
-    """What operators did, newest first."""
+    """Lists the actions that operators have taken on dead letters, newest first."""
 
 class MessageServiceServicer(metaclass=_abc_1.ABCMeta):
-    """For operators: messages that a service has read and not applied yet. Every service that reads messages has it."""
+    """The admin API for deferred messages and dead letters. Every service that consumes events provides it."""
 
     @_abc_1.abstractmethod
     def ListMessages(
@@ -65,7 +65,7 @@ class MessageServiceServicer(metaclass=_abc_1.ABCMeta):
         request: _messages_pb2.ListMessagesRequest,
         context: _ServicerContext,
     ) -> _typing.Union[_messages_pb2.ListMessagesResponse, _abc.Awaitable[_messages_pb2.ListMessagesResponse]]:
-        """In the order in which they were set aside, by keyset pagination."""
+        """Lists deferred messages and dead letters, oldest first, with keyset pagination."""
 
     @_abc_1.abstractmethod
     def RetryMessage(
@@ -73,7 +73,7 @@ class MessageServiceServicer(metaclass=_abc_1.ABCMeta):
         request: _messages_pb2.RetryMessageRequest,
         context: _ServicerContext,
     ) -> _typing.Union[_messages_pb2.RetryMessageResponse, _abc.Awaitable[_messages_pb2.RetryMessageResponse]]:
-        """Lets a parked message try again; what waits behind it follows once it is applied."""
+        """Requeues a dead letter. Later messages with the same subject follow once it has been applied."""
 
     @_abc_1.abstractmethod
     def SkipMessage(
@@ -81,7 +81,7 @@ class MessageServiceServicer(metaclass=_abc_1.ABCMeta):
         request: _messages_pb2.SkipMessageRequest,
         context: _ServicerContext,
     ) -> _typing.Union[_messages_pb2.SkipMessageResponse, _abc.Awaitable[_messages_pb2.SkipMessageResponse]]:
-        """Gives a parked message up for good, on a proof that nothing is lost with it. It is kept with the action."""
+        """Discards a dead letter permanently. Requires evidence that no data is lost. The audit log keeps a copy."""
 
     @_abc_1.abstractmethod
     def ListMessageActions(
@@ -89,6 +89,6 @@ class MessageServiceServicer(metaclass=_abc_1.ABCMeta):
         request: _messages_pb2.ListMessageActionsRequest,
         context: _ServicerContext,
     ) -> _typing.Union[_messages_pb2.ListMessageActionsResponse, _abc.Awaitable[_messages_pb2.ListMessageActionsResponse]]:
-        """What operators did, newest first."""
+        """Lists the actions that operators have taken on dead letters, newest first."""
 
 def add_MessageServiceServicer_to_server(servicer: MessageServiceServicer, server: _typing.Union[_grpc.Server, _aio.Server]) -> None: ...

@@ -21,6 +21,8 @@ DESCRIPTOR: _descriptor.FileDescriptor
 
 @_typing.final
 class Transaction(_message.Message):
+    """A checkout or a cancellation, as shown to operators."""
+
     DESCRIPTOR: _descriptor.Descriptor
 
     TRANSACTION_ID_FIELD_NUMBER: _builtins.int
@@ -37,29 +39,29 @@ class Transaction(_message.Message):
     CUSTOMER_ID_FIELD_NUMBER: _builtins.int
     STEP_FIELD_NUMBER: _builtins.int
     transaction_id: _builtins.str
-    """The order's id for a checkout, order/cancel/N for a cancellation."""
+    """The order ID for a checkout, or "<order ID>/cancel/<N>" for a cancellation."""
     order_id: _builtins.str
     coordination: _builtins.str
-    """A coordination style, or "cancellation"."""
+    """The coordination mode, or "cancellation"."""
     status: _builtins.str
-    """running, compensating, parked or ended."""
+    """"running", "compensating", "parked" or "ended"."""
     phase: _builtins.str
     reason: _builtins.str
-    """Why it is parked, or how it ended."""
+    """The reason why the transaction is parked, or its outcome if it has finished."""
     waits_for: _builtins.str
     age_seconds: _builtins.float
     customer_id: _builtins.str
     step: _builtins.str
-    """The step it is at; empty where no coordinator knows."""
+    """The current step. Empty if no coordinator tracks the transaction's steps."""
     @_builtins.property
     def started_at(self) -> _timestamp_pb2.Timestamp: ...
     @_builtins.property
     def since(self) -> _timestamp_pb2.Timestamp:
-        """When something last happened to it."""
+        """The time of the transaction's last progress."""
 
     @_builtins.property
     def skippable(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
-        """The steps that may be skipped, the one it is stuck at first."""
+        """The steps that an operator may skip, starting with the blocked step."""
 
     def __init__(
         self,
@@ -88,6 +90,8 @@ Global___Transaction: _TypeAlias = Transaction  # noqa: Y015
 
 @_typing.final
 class OperatorAction(_message.Message):
+    """The audit record of an operator's action on a transaction."""
+
     DESCRIPTOR: _descriptor.Descriptor
 
     ACTION_ID_FIELD_NUMBER: _builtins.int
@@ -104,17 +108,17 @@ class OperatorAction(_message.Message):
     action_id: _builtins.str
     transaction_id: _builtins.str
     action_type: _builtins.str
-    """retry, skip, compensate or end."""
+    """"retry", "skip", "compensate" or "close"."""
     step: _builtins.str
     operator: _builtins.str
     justification: _builtins.str
     evidence: _builtins.str
     outcome: _builtins.str
-    """What came of it; "rejected: CODE" when nothing did."""
+    """The result of the action, or "rejected: CODE" if it was rejected."""
     forced: _builtins.bool
-    """It was done although the services' records say otherwise, or without asking what is owed."""
+    """True if the operator overrode contradicting service records or the check for outstanding steps."""
     records: _builtins.str
-    """What the services' own records said at that time, where a proof was to be checked."""
+    """The services' own records at the time of the action, if evidence had to be verified."""
     @_builtins.property
     def at(self) -> _timestamp_pb2.Timestamp: ...
     def __init__(
@@ -148,7 +152,7 @@ class ListTransactionsRequest(_message.Message):
     PAGE_SIZE_FIELD_NUMBER: _builtins.int
     PAGE_TOKEN_FIELD_NUMBER: _builtins.int
     state: _builtins.str
-    """running, compensating or parked; empty means all that have not ended."""
+    """Filter: "running", "compensating" or "parked". Empty means all unfinished transactions."""
     page_size: _builtins.int
     page_token: _builtins.str
     def __init__(
@@ -218,7 +222,7 @@ class GetTransactionResponse(_message.Message):
     def transaction(self) -> Global___Transaction: ...
     @_builtins.property
     def actions(self) -> _containers.RepeatedCompositeFieldContainer[Global___OperatorAction]:
-        """Newest first, at most one page of them."""
+        """The most recent admin actions, newest first. At most one page."""
 
     def __init__(
         self,
@@ -302,11 +306,13 @@ class SkipStepRequest(_message.Message):
     operator: _builtins.str
     justification: _builtins.str
     step: _builtins.str
-    """Empty means the step it is stuck at."""
+    """The step to skip. Empty means the blocked step."""
     evidence: _builtins.str
-    """What shows that the step was done, or undone; required. Refused when the service's own record says otherwise."""
+    """Evidence that the step was done or compensated. Required. The request is rejected if the service's own record
+    contradicts it.
+    """
     force: _builtins.bool
-    """Goes on whatever the records say; kept with the action."""
+    """Skips the step even if the records contradict the evidence. Recorded with the action."""
     def __init__(
         self,
         *,
@@ -417,11 +423,11 @@ class CloseTransactionRequest(_message.Message):
     operator: _builtins.str
     justification: _builtins.str
     evidence: _builtins.str
-    """What shows that nothing is owed; required where no coordinator knows it. Refused when a service's own record says
-    otherwise.
+    """Evidence that no step is outstanding. Required if no coordinator tracks the steps. The request is rejected if a
+    service's own record contradicts it.
     """
     force: _builtins.bool
-    """Ends it whatever may be owed, and whatever the records say; kept with the action."""
+    """Closes the transaction despite outstanding steps or contradicting records. Recorded with the action."""
     def __init__(
         self,
         *,
@@ -472,7 +478,7 @@ class ListOperatorActionsRequest(_message.Message):
     PAGE_SIZE_FIELD_NUMBER: _builtins.int
     PAGE_TOKEN_FIELD_NUMBER: _builtins.int
     transaction_id: _builtins.str
-    """Empty means every transaction's."""
+    """Filter by transaction. Empty means all transactions."""
     page_size: _builtins.int
     page_token: _builtins.str
     def __init__(

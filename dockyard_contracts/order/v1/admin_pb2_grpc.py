@@ -26,8 +26,8 @@ if _version_not_supported:
 
 
 class TransactionServiceStub:
-    """For operators: transactions that have not ended, of every style, and what may be done with them. Each verb is
-    recorded with who and why; none can make an effect happen twice.
+    """The admin API for inspecting and repairing unfinished transactions in any coordination mode. Every action is recorded
+    with its operator and justification. No action can apply an effect twice.
     """
 
     def __init__(self, channel):
@@ -74,54 +74,56 @@ class TransactionServiceStub:
 
 
 class TransactionServiceServicer:
-    """For operators: transactions that have not ended, of every style, and what may be done with them. Each verb is
-    recorded with who and why; none can make an effect happen twice.
+    """The admin API for inspecting and repairing unfinished transactions in any coordination mode. Every action is recorded
+    with its operator and justification. No action can apply an effect twice.
     """
 
     def ListTransactions(self, request, context):
-        """Oldest first, by keyset pagination.
+        """Lists unfinished transactions, oldest first, with keyset pagination.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def GetTransaction(self, request, context):
-        """One transaction, ended or not, and what operators did to it.
+        """Returns one transaction, finished or not, with the admin actions taken on it.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def RetryTransaction(self, request, context):
-        """Lets a parked transaction try again.
+        """Resumes a parked transaction.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def SkipStep(self, request, context):
-        """Takes a step of a parked transaction as done, or as undone when it goes back: nothing is sent for it any more.
+        """Marks a step of a parked transaction as done, or as compensated if the transaction is compensating. No further
+        command is sent for the step.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def CompensateTransaction(self, request, context):
-        """Takes a pending order back, whatever its checkout has done so far.
+        """Aborts a pending order and compensates the steps that its checkout has completed.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def CloseTransaction(self, request, context):
-        """Ends a parked transaction of which nothing is owed any more: nothing is sent. Refused with what may be owed.
+        """Closes a parked transaction without sending any commands. If steps may be outstanding, the request is rejected with
+        a list of them.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def ListOperatorActions(self, request, context):
-        """What operators did, newest first.
+        """Lists admin actions, newest first.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -174,8 +176,8 @@ def add_TransactionServiceServicer_to_server(servicer, server):
 
  # This class is part of an EXPERIMENTAL API.
 class TransactionService:
-    """For operators: transactions that have not ended, of every style, and what may be done with them. Each verb is
-    recorded with who and why; none can make an effect happen twice.
+    """The admin API for inspecting and repairing unfinished transactions in any coordination mode. Every action is recorded
+    with its operator and justification. No action can apply an effect twice.
     """
 
     @staticmethod

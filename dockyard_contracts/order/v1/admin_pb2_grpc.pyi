@@ -27,8 +27,8 @@ GRPC_GENERATED_VERSION: str
 GRPC_VERSION: str
 
 class TransactionServiceStub:
-    """For operators: transactions that have not ended, of every style, and what may be done with them. Each verb is
-    recorded with who and why; none can make an effect happen twice.
+    """The admin API for inspecting and repairing unfinished transactions in any coordination mode. Every action is recorded
+    with its operator and justification. No action can apply an effect twice.
     """
 
     @_typing.overload
@@ -36,45 +36,53 @@ class TransactionServiceStub:
     @_typing.overload
     def __new__(cls, channel: _aio.Channel) -> TransactionServiceAsyncStub: ...
     ListTransactions: _grpc.UnaryUnaryMultiCallable[_admin_pb2.ListTransactionsRequest, _admin_pb2.ListTransactionsResponse]
-    """Oldest first, by keyset pagination."""
+    """Lists unfinished transactions, oldest first, with keyset pagination."""
     GetTransaction: _grpc.UnaryUnaryMultiCallable[_admin_pb2.GetTransactionRequest, _admin_pb2.GetTransactionResponse]
-    """One transaction, ended or not, and what operators did to it."""
+    """Returns one transaction, finished or not, with the admin actions taken on it."""
     RetryTransaction: _grpc.UnaryUnaryMultiCallable[_admin_pb2.RetryTransactionRequest, _admin_pb2.RetryTransactionResponse]
-    """Lets a parked transaction try again."""
+    """Resumes a parked transaction."""
     SkipStep: _grpc.UnaryUnaryMultiCallable[_admin_pb2.SkipStepRequest, _admin_pb2.SkipStepResponse]
-    """Takes a step of a parked transaction as done, or as undone when it goes back: nothing is sent for it any more."""
+    """Marks a step of a parked transaction as done, or as compensated if the transaction is compensating. No further
+    command is sent for the step.
+    """
     CompensateTransaction: _grpc.UnaryUnaryMultiCallable[_admin_pb2.CompensateTransactionRequest, _admin_pb2.CompensateTransactionResponse]
-    """Takes a pending order back, whatever its checkout has done so far."""
+    """Aborts a pending order and compensates the steps that its checkout has completed."""
     CloseTransaction: _grpc.UnaryUnaryMultiCallable[_admin_pb2.CloseTransactionRequest, _admin_pb2.CloseTransactionResponse]
-    """Ends a parked transaction of which nothing is owed any more: nothing is sent. Refused with what may be owed."""
+    """Closes a parked transaction without sending any commands. If steps may be outstanding, the request is rejected with
+    a list of them.
+    """
     ListOperatorActions: _grpc.UnaryUnaryMultiCallable[_admin_pb2.ListOperatorActionsRequest, _admin_pb2.ListOperatorActionsResponse]
-    """What operators did, newest first."""
+    """Lists admin actions, newest first."""
 
 @_typing.type_check_only
 class TransactionServiceAsyncStub(TransactionServiceStub):
-    """For operators: transactions that have not ended, of every style, and what may be done with them. Each verb is
-    recorded with who and why; none can make an effect happen twice.
+    """The admin API for inspecting and repairing unfinished transactions in any coordination mode. Every action is recorded
+    with its operator and justification. No action can apply an effect twice.
     """
 
     def __init__(self, channel: _aio.Channel) -> None: ...
     ListTransactions: _aio.UnaryUnaryMultiCallable[_admin_pb2.ListTransactionsRequest, _admin_pb2.ListTransactionsResponse]  # type: ignore[assignment]
-    """Oldest first, by keyset pagination."""
+    """Lists unfinished transactions, oldest first, with keyset pagination."""
     GetTransaction: _aio.UnaryUnaryMultiCallable[_admin_pb2.GetTransactionRequest, _admin_pb2.GetTransactionResponse]  # type: ignore[assignment]
-    """One transaction, ended or not, and what operators did to it."""
+    """Returns one transaction, finished or not, with the admin actions taken on it."""
     RetryTransaction: _aio.UnaryUnaryMultiCallable[_admin_pb2.RetryTransactionRequest, _admin_pb2.RetryTransactionResponse]  # type: ignore[assignment]
-    """Lets a parked transaction try again."""
+    """Resumes a parked transaction."""
     SkipStep: _aio.UnaryUnaryMultiCallable[_admin_pb2.SkipStepRequest, _admin_pb2.SkipStepResponse]  # type: ignore[assignment]
-    """Takes a step of a parked transaction as done, or as undone when it goes back: nothing is sent for it any more."""
+    """Marks a step of a parked transaction as done, or as compensated if the transaction is compensating. No further
+    command is sent for the step.
+    """
     CompensateTransaction: _aio.UnaryUnaryMultiCallable[_admin_pb2.CompensateTransactionRequest, _admin_pb2.CompensateTransactionResponse]  # type: ignore[assignment]
-    """Takes a pending order back, whatever its checkout has done so far."""
+    """Aborts a pending order and compensates the steps that its checkout has completed."""
     CloseTransaction: _aio.UnaryUnaryMultiCallable[_admin_pb2.CloseTransactionRequest, _admin_pb2.CloseTransactionResponse]  # type: ignore[assignment]
-    """Ends a parked transaction of which nothing is owed any more: nothing is sent. Refused with what may be owed."""
+    """Closes a parked transaction without sending any commands. If steps may be outstanding, the request is rejected with
+    a list of them.
+    """
     ListOperatorActions: _aio.UnaryUnaryMultiCallable[_admin_pb2.ListOperatorActionsRequest, _admin_pb2.ListOperatorActionsResponse]  # type: ignore[assignment]
-    """What operators did, newest first."""
+    """Lists admin actions, newest first."""
 
 class TransactionServiceServicer(metaclass=_abc_1.ABCMeta):
-    """For operators: transactions that have not ended, of every style, and what may be done with them. Each verb is
-    recorded with who and why; none can make an effect happen twice.
+    """The admin API for inspecting and repairing unfinished transactions in any coordination mode. Every action is recorded
+    with its operator and justification. No action can apply an effect twice.
     """
 
     @_abc_1.abstractmethod
@@ -83,7 +91,7 @@ class TransactionServiceServicer(metaclass=_abc_1.ABCMeta):
         request: _admin_pb2.ListTransactionsRequest,
         context: _ServicerContext,
     ) -> _typing.Union[_admin_pb2.ListTransactionsResponse, _abc.Awaitable[_admin_pb2.ListTransactionsResponse]]:
-        """Oldest first, by keyset pagination."""
+        """Lists unfinished transactions, oldest first, with keyset pagination."""
 
     @_abc_1.abstractmethod
     def GetTransaction(
@@ -91,7 +99,7 @@ class TransactionServiceServicer(metaclass=_abc_1.ABCMeta):
         request: _admin_pb2.GetTransactionRequest,
         context: _ServicerContext,
     ) -> _typing.Union[_admin_pb2.GetTransactionResponse, _abc.Awaitable[_admin_pb2.GetTransactionResponse]]:
-        """One transaction, ended or not, and what operators did to it."""
+        """Returns one transaction, finished or not, with the admin actions taken on it."""
 
     @_abc_1.abstractmethod
     def RetryTransaction(
@@ -99,7 +107,7 @@ class TransactionServiceServicer(metaclass=_abc_1.ABCMeta):
         request: _admin_pb2.RetryTransactionRequest,
         context: _ServicerContext,
     ) -> _typing.Union[_admin_pb2.RetryTransactionResponse, _abc.Awaitable[_admin_pb2.RetryTransactionResponse]]:
-        """Lets a parked transaction try again."""
+        """Resumes a parked transaction."""
 
     @_abc_1.abstractmethod
     def SkipStep(
@@ -107,7 +115,9 @@ class TransactionServiceServicer(metaclass=_abc_1.ABCMeta):
         request: _admin_pb2.SkipStepRequest,
         context: _ServicerContext,
     ) -> _typing.Union[_admin_pb2.SkipStepResponse, _abc.Awaitable[_admin_pb2.SkipStepResponse]]:
-        """Takes a step of a parked transaction as done, or as undone when it goes back: nothing is sent for it any more."""
+        """Marks a step of a parked transaction as done, or as compensated if the transaction is compensating. No further
+        command is sent for the step.
+        """
 
     @_abc_1.abstractmethod
     def CompensateTransaction(
@@ -115,7 +125,7 @@ class TransactionServiceServicer(metaclass=_abc_1.ABCMeta):
         request: _admin_pb2.CompensateTransactionRequest,
         context: _ServicerContext,
     ) -> _typing.Union[_admin_pb2.CompensateTransactionResponse, _abc.Awaitable[_admin_pb2.CompensateTransactionResponse]]:
-        """Takes a pending order back, whatever its checkout has done so far."""
+        """Aborts a pending order and compensates the steps that its checkout has completed."""
 
     @_abc_1.abstractmethod
     def CloseTransaction(
@@ -123,7 +133,9 @@ class TransactionServiceServicer(metaclass=_abc_1.ABCMeta):
         request: _admin_pb2.CloseTransactionRequest,
         context: _ServicerContext,
     ) -> _typing.Union[_admin_pb2.CloseTransactionResponse, _abc.Awaitable[_admin_pb2.CloseTransactionResponse]]:
-        """Ends a parked transaction of which nothing is owed any more: nothing is sent. Refused with what may be owed."""
+        """Closes a parked transaction without sending any commands. If steps may be outstanding, the request is rejected with
+        a list of them.
+        """
 
     @_abc_1.abstractmethod
     def ListOperatorActions(
@@ -131,6 +143,6 @@ class TransactionServiceServicer(metaclass=_abc_1.ABCMeta):
         request: _admin_pb2.ListOperatorActionsRequest,
         context: _ServicerContext,
     ) -> _typing.Union[_admin_pb2.ListOperatorActionsResponse, _abc.Awaitable[_admin_pb2.ListOperatorActionsResponse]]:
-        """What operators did, newest first."""
+        """Lists admin actions, newest first."""
 
 def add_TransactionServiceServicer_to_server(servicer: TransactionServiceServicer, server: _typing.Union[_grpc.Server, _aio.Server]) -> None: ...

@@ -90,11 +90,11 @@ class Order(_message.Message):
     customer_id: _builtins.str
     status: Global___OrderStatus.ValueType
     reason: _builtins.str
-    """Why it was rejected or cancelled; empty otherwise."""
+    """The reason for the rejection or cancellation. Empty otherwise."""
     coordination: _builtins.str
     version: _builtins.int
     parked_reason: _builtins.str
-    """Set when the coordinator gave up and waits for an operator."""
+    """Set if the coordinator has stopped retrying and the order needs an operator."""
     @_builtins.property
     def lines(self) -> _containers.RepeatedCompositeFieldContainer[Global___PricedLine]: ...
     @_builtins.property
@@ -144,7 +144,7 @@ class PlaceOrderRequest(_message.Message):
     customer_id: _builtins.str
     card_token: _builtins.str
     coordination: _builtins.str
-    """Empty means orchestrated."""
+    """The coordination mode. Empty means "orchestrated"."""
     wait_seconds: _builtins.int
     @_builtins.property
     def lines(self) -> _containers.RepeatedCompositeFieldContainer[_kernel_pb2.Line]: ...
@@ -176,7 +176,7 @@ class PlaceOrderResponse(_message.Message):
     ORDER_FIELD_NUMBER: _builtins.int
     POSITION_FIELD_NUMBER: _builtins.int
     position: _builtins.str
-    """Send it back as `after` to read at least this write."""
+    """The position of this write. Pass it as `after` in a later read to get read-your-writes consistency."""
     @_builtins.property
     def order(self) -> Global___Order: ...
     def __init__(
@@ -203,6 +203,7 @@ class GetOrderRequest(_message.Message):
     TIME_FIELD_NUMBER: _builtins.int
     order_id: _builtins.str
     after: _builtins.str
+    """A `position` from an earlier response. The result is at least as recent as that position."""
     version: _builtins.int
     @_builtins.property
     def time(self) -> _timestamp_pb2.Timestamp: ...
@@ -259,6 +260,7 @@ class ListOrdersRequest(_message.Message):
     page_size: _builtins.int
     page_token: _builtins.str
     after: _builtins.str
+    """A `position` from an earlier response. The result is at least as recent as that position."""
     def __init__(
         self,
         *,
@@ -312,7 +314,7 @@ class HistoryEvent(_message.Message):
     version: _builtins.int
     type: _builtins.str
     data_json: _builtins.str
-    """The event's data as JSON."""
+    """The event's payload as JSON."""
     @_builtins.property
     def recorded_at(self) -> _timestamp_pb2.Timestamp: ...
     def __init__(
@@ -386,14 +388,14 @@ class TimelineEntry(_message.Message):
     KIND_FIELD_NUMBER: _builtins.int
     service: _builtins.str
     description: _builtins.str
-    """What happened: "charge done", "charge refused card-declined", "undo decided"."""
+    """A short description of the event, such as "charge done"."""
     step: _builtins.str
     attempt: _builtins.int
     detail: _builtins.str
     kind: _builtins.str
-    """Where it is known from: "event" (the order's own), "log" (its coordinator's), "message" (said or heard by the order),
-    "effect" (the service's own record), "unavailable" (the service could not be asked: its part is missing), or
-    "purged" (it was so long ago that its part is not kept any more).
+    """The source of the entry: "event" (the order's event stream), "log" (the coordinator's saga log), "message"
+    (published or received by the order service) or "effect" (a participant's own record). "unavailable" and "purged"
+    mark missing entries: the service could not be reached, or the retention period has passed.
     """
     @_builtins.property
     def at(self) -> _timestamp_pb2.Timestamp: ...
@@ -418,7 +420,7 @@ Global___TimelineEntry: _TypeAlias = TimelineEntry  # noqa: Y015
 
 @_typing.final
 class HoldInterval(_message.Message):
-    """How long a service kept something from others for the order: stock held, money authorised, rows locked."""
+    """A period during which a service held a resource for the order: reserved stock, authorised money or locked rows."""
 
     DESCRIPTOR: _descriptor.Descriptor
 
@@ -432,7 +434,7 @@ class HoldInterval(_message.Message):
     def since(self) -> _timestamp_pb2.Timestamp: ...
     @_builtins.property
     def until(self) -> _timestamp_pb2.Timestamp:
-        """Not set while it still is."""
+        """Unset while the resource is still held."""
 
     def __init__(
         self,
@@ -483,18 +485,18 @@ class GetOrderTimelineResponse(_message.Message):
     TRACE_ID_FIELD_NUMBER: _builtins.int
     state: _builtins.str
     waits_for: _builtins.str
-    """For an unfinished one: what it waits for."""
+    """What an unfinished order is waiting for."""
     coordination: _builtins.str
     position: _builtins.str
     trace_id: _builtins.str
-    """The trace of the request that placed the order, as 32 hexadecimal digits: the logs of all services name it."""
+    """The trace ID of the request that placed the order, as 32 hexadecimal digits. It appears in all services' logs."""
     @_builtins.property
     def entries(self) -> _containers.RepeatedCompositeFieldContainer[Global___TimelineEntry]: ...
     @_builtins.property
     def holds(self) -> _containers.RepeatedCompositeFieldContainer[Global___HoldInterval]: ...
     @_builtins.property
     def waits_since(self) -> _timestamp_pb2.Timestamp:
-        """For an unfinished one: since when it waits."""
+        """The time at which an unfinished order started to wait."""
 
     def __init__(
         self,

@@ -26,7 +26,7 @@ if _version_not_supported:
 
 
 class OrderServiceStub:
-    """Takes orders and owns their life: pending, then confirmed and shipped, or rejected, or cancelled.
+    """Accepts orders and manages their lifecycle: pending, then confirmed and shipped, or rejected, or cancelled.
     """
 
     def __init__(self, channel):
@@ -68,45 +68,48 @@ class OrderServiceStub:
 
 
 class OrderServiceServicer:
-    """Takes orders and owns their life: pending, then confirmed and shipped, or rejected, or cancelled.
+    """Accepts orders and manages their lifecycle: pending, then confirmed and shipped, or rejected, or cancelled.
     """
 
     def PlaceOrder(self, request, context):
-        """Accepts an order; it ends later. With wait_seconds the answer comes when it has ended or the wait is over.
+        """Accepts an order and processes it asynchronously. With `wait_seconds`, the response is delayed until the checkout
+        has finished or the time has elapsed.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def GetOrder(self, request, context):
-        """Missing associated documentation comment in .proto file."""
+        """Returns an order, optionally as it was at an earlier version or time.
+        """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def ListOrders(self, request, context):
-        """Newest first, by keyset pagination.
+        """Lists orders, newest first, with keyset pagination.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def GetOrderHistory(self, request, context):
-        """Every event of the order, oldest first.
+        """Returns all events of an order, oldest first.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def GetOrderTimeline(self, request, context):
-        """What every service did for the order and when, whatever coordinates it, and what an unfinished one waits for.
+        """Returns what each service did for an order and when, in any coordination mode. For an unfinished order, also
+        reports what it is waiting for.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def CancelOrder(self, request, context):
-        """Asks for the order to be taken back: accepted unless the parcel has left.
+        """Requests the cancellation of an order. It is accepted unless the shipment has been dispatched.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -154,7 +157,7 @@ def add_OrderServiceServicer_to_server(servicer, server):
 
  # This class is part of an EXPERIMENTAL API.
 class OrderService:
-    """Takes orders and owns their life: pending, then confirmed and shipped, or rejected, or cancelled.
+    """Accepts orders and manages their lifecycle: pending, then confirmed and shipped, or rejected, or cancelled.
     """
 
     @staticmethod

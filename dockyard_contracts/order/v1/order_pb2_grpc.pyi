@@ -27,43 +27,53 @@ GRPC_GENERATED_VERSION: str
 GRPC_VERSION: str
 
 class OrderServiceStub:
-    """Takes orders and owns their life: pending, then confirmed and shipped, or rejected, or cancelled."""
+    """Accepts orders and manages their lifecycle: pending, then confirmed and shipped, or rejected, or cancelled."""
 
     @_typing.overload
     def __new__(cls, channel: _grpc.Channel) -> _Self: ...
     @_typing.overload
     def __new__(cls, channel: _aio.Channel) -> OrderServiceAsyncStub: ...
     PlaceOrder: _grpc.UnaryUnaryMultiCallable[_order_pb2.PlaceOrderRequest, _order_pb2.PlaceOrderResponse]
-    """Accepts an order; it ends later. With wait_seconds the answer comes when it has ended or the wait is over."""
+    """Accepts an order and processes it asynchronously. With `wait_seconds`, the response is delayed until the checkout
+    has finished or the time has elapsed.
+    """
     GetOrder: _grpc.UnaryUnaryMultiCallable[_order_pb2.GetOrderRequest, _order_pb2.GetOrderResponse]
+    """Returns an order, optionally as it was at an earlier version or time."""
     ListOrders: _grpc.UnaryUnaryMultiCallable[_order_pb2.ListOrdersRequest, _order_pb2.ListOrdersResponse]
-    """Newest first, by keyset pagination."""
+    """Lists orders, newest first, with keyset pagination."""
     GetOrderHistory: _grpc.UnaryUnaryMultiCallable[_order_pb2.GetOrderHistoryRequest, _order_pb2.GetOrderHistoryResponse]
-    """Every event of the order, oldest first."""
+    """Returns all events of an order, oldest first."""
     GetOrderTimeline: _grpc.UnaryUnaryMultiCallable[_order_pb2.GetOrderTimelineRequest, _order_pb2.GetOrderTimelineResponse]
-    """What every service did for the order and when, whatever coordinates it, and what an unfinished one waits for."""
+    """Returns what each service did for an order and when, in any coordination mode. For an unfinished order, also
+    reports what it is waiting for.
+    """
     CancelOrder: _grpc.UnaryUnaryMultiCallable[_order_pb2.CancelOrderRequest, _order_pb2.CancelOrderResponse]
-    """Asks for the order to be taken back: accepted unless the parcel has left."""
+    """Requests the cancellation of an order. It is accepted unless the shipment has been dispatched."""
 
 @_typing.type_check_only
 class OrderServiceAsyncStub(OrderServiceStub):
-    """Takes orders and owns their life: pending, then confirmed and shipped, or rejected, or cancelled."""
+    """Accepts orders and manages their lifecycle: pending, then confirmed and shipped, or rejected, or cancelled."""
 
     def __init__(self, channel: _aio.Channel) -> None: ...
     PlaceOrder: _aio.UnaryUnaryMultiCallable[_order_pb2.PlaceOrderRequest, _order_pb2.PlaceOrderResponse]  # type: ignore[assignment]
-    """Accepts an order; it ends later. With wait_seconds the answer comes when it has ended or the wait is over."""
+    """Accepts an order and processes it asynchronously. With `wait_seconds`, the response is delayed until the checkout
+    has finished or the time has elapsed.
+    """
     GetOrder: _aio.UnaryUnaryMultiCallable[_order_pb2.GetOrderRequest, _order_pb2.GetOrderResponse]  # type: ignore[assignment]
+    """Returns an order, optionally as it was at an earlier version or time."""
     ListOrders: _aio.UnaryUnaryMultiCallable[_order_pb2.ListOrdersRequest, _order_pb2.ListOrdersResponse]  # type: ignore[assignment]
-    """Newest first, by keyset pagination."""
+    """Lists orders, newest first, with keyset pagination."""
     GetOrderHistory: _aio.UnaryUnaryMultiCallable[_order_pb2.GetOrderHistoryRequest, _order_pb2.GetOrderHistoryResponse]  # type: ignore[assignment]
-    """Every event of the order, oldest first."""
+    """Returns all events of an order, oldest first."""
     GetOrderTimeline: _aio.UnaryUnaryMultiCallable[_order_pb2.GetOrderTimelineRequest, _order_pb2.GetOrderTimelineResponse]  # type: ignore[assignment]
-    """What every service did for the order and when, whatever coordinates it, and what an unfinished one waits for."""
+    """Returns what each service did for an order and when, in any coordination mode. For an unfinished order, also
+    reports what it is waiting for.
+    """
     CancelOrder: _aio.UnaryUnaryMultiCallable[_order_pb2.CancelOrderRequest, _order_pb2.CancelOrderResponse]  # type: ignore[assignment]
-    """Asks for the order to be taken back: accepted unless the parcel has left."""
+    """Requests the cancellation of an order. It is accepted unless the shipment has been dispatched."""
 
 class OrderServiceServicer(metaclass=_abc_1.ABCMeta):
-    """Takes orders and owns their life: pending, then confirmed and shipped, or rejected, or cancelled."""
+    """Accepts orders and manages their lifecycle: pending, then confirmed and shipped, or rejected, or cancelled."""
 
     @_abc_1.abstractmethod
     def PlaceOrder(
@@ -71,14 +81,17 @@ class OrderServiceServicer(metaclass=_abc_1.ABCMeta):
         request: _order_pb2.PlaceOrderRequest,
         context: _ServicerContext,
     ) -> _typing.Union[_order_pb2.PlaceOrderResponse, _abc.Awaitable[_order_pb2.PlaceOrderResponse]]:
-        """Accepts an order; it ends later. With wait_seconds the answer comes when it has ended or the wait is over."""
+        """Accepts an order and processes it asynchronously. With `wait_seconds`, the response is delayed until the checkout
+        has finished or the time has elapsed.
+        """
 
     @_abc_1.abstractmethod
     def GetOrder(
         self,
         request: _order_pb2.GetOrderRequest,
         context: _ServicerContext,
-    ) -> _typing.Union[_order_pb2.GetOrderResponse, _abc.Awaitable[_order_pb2.GetOrderResponse]]: ...
+    ) -> _typing.Union[_order_pb2.GetOrderResponse, _abc.Awaitable[_order_pb2.GetOrderResponse]]:
+        """Returns an order, optionally as it was at an earlier version or time."""
 
     @_abc_1.abstractmethod
     def ListOrders(
@@ -86,7 +99,7 @@ class OrderServiceServicer(metaclass=_abc_1.ABCMeta):
         request: _order_pb2.ListOrdersRequest,
         context: _ServicerContext,
     ) -> _typing.Union[_order_pb2.ListOrdersResponse, _abc.Awaitable[_order_pb2.ListOrdersResponse]]:
-        """Newest first, by keyset pagination."""
+        """Lists orders, newest first, with keyset pagination."""
 
     @_abc_1.abstractmethod
     def GetOrderHistory(
@@ -94,7 +107,7 @@ class OrderServiceServicer(metaclass=_abc_1.ABCMeta):
         request: _order_pb2.GetOrderHistoryRequest,
         context: _ServicerContext,
     ) -> _typing.Union[_order_pb2.GetOrderHistoryResponse, _abc.Awaitable[_order_pb2.GetOrderHistoryResponse]]:
-        """Every event of the order, oldest first."""
+        """Returns all events of an order, oldest first."""
 
     @_abc_1.abstractmethod
     def GetOrderTimeline(
@@ -102,7 +115,9 @@ class OrderServiceServicer(metaclass=_abc_1.ABCMeta):
         request: _order_pb2.GetOrderTimelineRequest,
         context: _ServicerContext,
     ) -> _typing.Union[_order_pb2.GetOrderTimelineResponse, _abc.Awaitable[_order_pb2.GetOrderTimelineResponse]]:
-        """What every service did for the order and when, whatever coordinates it, and what an unfinished one waits for."""
+        """Returns what each service did for an order and when, in any coordination mode. For an unfinished order, also
+        reports what it is waiting for.
+        """
 
     @_abc_1.abstractmethod
     def CancelOrder(
@@ -110,6 +125,6 @@ class OrderServiceServicer(metaclass=_abc_1.ABCMeta):
         request: _order_pb2.CancelOrderRequest,
         context: _ServicerContext,
     ) -> _typing.Union[_order_pb2.CancelOrderResponse, _abc.Awaitable[_order_pb2.CancelOrderResponse]]:
-        """Asks for the order to be taken back: accepted unless the parcel has left."""
+        """Requests the cancellation of an order. It is accepted unless the shipment has been dispatched."""
 
 def add_OrderServiceServicer_to_server(servicer: OrderServiceServicer, server: _typing.Union[_grpc.Server, _aio.Server]) -> None: ...

@@ -29,7 +29,7 @@ class Product(_message.Message):
     sku: _builtins.str
     name: _builtins.str
     available: _builtins.int
-    """How many can be ordered; absent when that is not known."""
+    """The quantity that can be ordered. Absent if unknown."""
     @_builtins.property
     def price(self) -> _kernel_pb2.Money: ...
     def __init__(
@@ -77,12 +77,12 @@ class GetProductResponse(_message.Message):
     STALE_FIELD_NUMBER: _builtins.int
     AGE_FIELD_NUMBER: _builtins.int
     stale: _builtins.bool
-    """Inventory could not be asked: what is available may have changed since."""
+    """True if the inventory service could not be reached, so `available` may be out of date."""
     @_builtins.property
     def product(self) -> Global___Product: ...
     @_builtins.property
     def age(self) -> _duration_pb2.Duration:
-        """How long ago inventory said what is available; absent when it just did, or never has."""
+        """The age of the cached availability. Absent if it was just fetched or is unknown."""
 
     def __init__(
         self,

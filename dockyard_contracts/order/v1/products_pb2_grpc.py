@@ -26,7 +26,7 @@ if _version_not_supported:
 
 
 class ProductServiceStub:
-    """What can be ordered, for whoever shows it.
+    """Product information and availability for storefronts.
     """
 
     def __init__(self, channel):
@@ -43,11 +43,12 @@ class ProductServiceStub:
 
 
 class ProductServiceServicer:
-    """What can be ordered, for whoever shows it.
+    """Product information and availability for storefronts.
     """
 
     def GetProduct(self, request, context):
-        """As inventory says. While it cannot be asked, as it said last, which the answer tells.
+        """Returns a product with its availability from the inventory service. If inventory is unavailable, returns cached
+        data and sets `stale`.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -70,7 +71,7 @@ def add_ProductServiceServicer_to_server(servicer, server):
 
  # This class is part of an EXPERIMENTAL API.
 class ProductService:
-    """What can be ordered, for whoever shows it.
+    """Product information and availability for storefronts.
     """
 
     @staticmethod

@@ -27,25 +27,29 @@ GRPC_GENERATED_VERSION: str
 GRPC_VERSION: str
 
 class ProductServiceStub:
-    """What can be ordered, for whoever shows it."""
+    """Product information and availability for storefronts."""
 
     @_typing.overload
     def __new__(cls, channel: _grpc.Channel) -> _Self: ...
     @_typing.overload
     def __new__(cls, channel: _aio.Channel) -> ProductServiceAsyncStub: ...
     GetProduct: _grpc.UnaryUnaryMultiCallable[_products_pb2.GetProductRequest, _products_pb2.GetProductResponse]
-    """As inventory says. While it cannot be asked, as it said last, which the answer tells."""
+    """Returns a product with its availability from the inventory service. If inventory is unavailable, returns cached
+    data and sets `stale`.
+    """
 
 @_typing.type_check_only
 class ProductServiceAsyncStub(ProductServiceStub):
-    """What can be ordered, for whoever shows it."""
+    """Product information and availability for storefronts."""
 
     def __init__(self, channel: _aio.Channel) -> None: ...
     GetProduct: _aio.UnaryUnaryMultiCallable[_products_pb2.GetProductRequest, _products_pb2.GetProductResponse]  # type: ignore[assignment]
-    """As inventory says. While it cannot be asked, as it said last, which the answer tells."""
+    """Returns a product with its availability from the inventory service. If inventory is unavailable, returns cached
+    data and sets `stale`.
+    """
 
 class ProductServiceServicer(metaclass=_abc_1.ABCMeta):
-    """What can be ordered, for whoever shows it."""
+    """Product information and availability for storefronts."""
 
     @_abc_1.abstractmethod
     def GetProduct(
@@ -53,6 +57,8 @@ class ProductServiceServicer(metaclass=_abc_1.ABCMeta):
         request: _products_pb2.GetProductRequest,
         context: _ServicerContext,
     ) -> _typing.Union[_products_pb2.GetProductResponse, _abc.Awaitable[_products_pb2.GetProductResponse]]:
-        """As inventory says. While it cannot be asked, as it said last, which the answer tells."""
+        """Returns a product with its availability from the inventory service. If inventory is unavailable, returns cached
+        data and sets `stale`.
+        """
 
 def add_ProductServiceServicer_to_server(servicer: ProductServiceServicer, server: _typing.Union[_grpc.Server, _aio.Server]) -> None: ...

@@ -44,13 +44,13 @@ class RebuildOrderProjectionResponse(_message.Message):
     NEWEST_FIELD_NUMBER: _builtins.int
     QUARANTINED_STREAMS_FIELD_NUMBER: _builtins.int
     is_done: _builtins.bool
-    """The new view serves."""
+    """True once the rebuilt read model has replaced the old one."""
     position: _builtins.int
-    """The event that it has reached."""
+    """The event store position that the rebuild has reached."""
     newest: _builtins.int
-    """The newest event that there is."""
+    """The last position in the event store."""
     quarantined_streams: _builtins.int
-    """Orders whose events this version cannot read; they are tried again."""
+    """The number of orders whose events this version cannot apply. They are retried automatically."""
     def __init__(
         self,
         *,

@@ -26,7 +26,7 @@ if _version_not_supported:
 
 
 class ProjectionServiceStub:
-    """For operators: what readers see of orders, and building it anew.
+    """The admin API for rebuilding the order read model (CQRS).
     """
 
     def __init__(self, channel):
@@ -43,12 +43,12 @@ class ProjectionServiceStub:
 
 
 class ProjectionServiceServicer:
-    """For operators: what readers see of orders, and building it anew.
+    """The admin API for rebuilding the order read model (CQRS).
     """
 
     def RebuildOrderProjection(self, request, context):
-        """Works on a new order view for a few seconds at most, beside the one that serves, and says how far it is. Whoever
-        wants it finished asks again under the same key until it is.
+        """Rebuilds the read model for a few seconds at most and returns the progress. The old read model serves queries
+        meanwhile. Repeat the call with the same idempotency key until `is_done` is true.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -71,7 +71,7 @@ def add_ProjectionServiceServicer_to_server(servicer, server):
 
  # This class is part of an EXPERIMENTAL API.
 class ProjectionService:
-    """For operators: what readers see of orders, and building it anew.
+    """The admin API for rebuilding the order read model (CQRS).
     """
 
     @staticmethod

@@ -27,29 +27,29 @@ GRPC_GENERATED_VERSION: str
 GRPC_VERSION: str
 
 class ProjectionServiceStub:
-    """For operators: what readers see of orders, and building it anew."""
+    """The admin API for rebuilding the order read model (CQRS)."""
 
     @_typing.overload
     def __new__(cls, channel: _grpc.Channel) -> _Self: ...
     @_typing.overload
     def __new__(cls, channel: _aio.Channel) -> ProjectionServiceAsyncStub: ...
     RebuildOrderProjection: _grpc.UnaryUnaryMultiCallable[_projections_pb2.RebuildOrderProjectionRequest, _projections_pb2.RebuildOrderProjectionResponse]
-    """Works on a new order view for a few seconds at most, beside the one that serves, and says how far it is. Whoever
-    wants it finished asks again under the same key until it is.
+    """Rebuilds the read model for a few seconds at most and returns the progress. The old read model serves queries
+    meanwhile. Repeat the call with the same idempotency key until `is_done` is true.
     """
 
 @_typing.type_check_only
 class ProjectionServiceAsyncStub(ProjectionServiceStub):
-    """For operators: what readers see of orders, and building it anew."""
+    """The admin API for rebuilding the order read model (CQRS)."""
 
     def __init__(self, channel: _aio.Channel) -> None: ...
     RebuildOrderProjection: _aio.UnaryUnaryMultiCallable[_projections_pb2.RebuildOrderProjectionRequest, _projections_pb2.RebuildOrderProjectionResponse]  # type: ignore[assignment]
-    """Works on a new order view for a few seconds at most, beside the one that serves, and says how far it is. Whoever
-    wants it finished asks again under the same key until it is.
+    """Rebuilds the read model for a few seconds at most and returns the progress. The old read model serves queries
+    meanwhile. Repeat the call with the same idempotency key until `is_done` is true.
     """
 
 class ProjectionServiceServicer(metaclass=_abc_1.ABCMeta):
-    """For operators: what readers see of orders, and building it anew."""
+    """The admin API for rebuilding the order read model (CQRS)."""
 
     @_abc_1.abstractmethod
     def RebuildOrderProjection(
@@ -57,8 +57,8 @@ class ProjectionServiceServicer(metaclass=_abc_1.ABCMeta):
         request: _projections_pb2.RebuildOrderProjectionRequest,
         context: _ServicerContext,
     ) -> _typing.Union[_projections_pb2.RebuildOrderProjectionResponse, _abc.Awaitable[_projections_pb2.RebuildOrderProjectionResponse]]:
-        """Works on a new order view for a few seconds at most, beside the one that serves, and says how far it is. Whoever
-        wants it finished asks again under the same key until it is.
+        """Rebuilds the read model for a few seconds at most and returns the progress. The old read model serves queries
+        meanwhile. Repeat the call with the same idempotency key until `is_done` is true.
         """
 
 def add_ProjectionServiceServicer_to_server(servicer: ProjectionServiceServicer, server: _typing.Union[_grpc.Server, _aio.Server]) -> None: ...

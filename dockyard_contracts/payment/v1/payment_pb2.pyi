@@ -30,35 +30,35 @@ class _PaymentStatusEnumTypeWrapper(_enum_type_wrapper._EnumTypeWrapper[_Payment
     DESCRIPTOR: _descriptor.EnumDescriptor
     PAYMENT_STATUS_UNSPECIFIED: _PaymentStatus.ValueType  # 0
     PAYMENT_STATUS_CHARGING: _PaymentStatus.ValueType  # 1
-    """Asked of the card processor, answer not known yet."""
+    """A charge was requested from the payment provider, and its outcome is not known yet."""
     PAYMENT_STATUS_CHARGED: _PaymentStatus.ValueType  # 2
     PAYMENT_STATUS_DECLINED: _PaymentStatus.ValueType  # 3
     PAYMENT_STATUS_REFUNDING: _PaymentStatus.ValueType  # 4
     PAYMENT_STATUS_REFUNDED: _PaymentStatus.ValueType  # 5
     PAYMENT_STATUS_AUTHORISING: _PaymentStatus.ValueType  # 6
-    """Asked of the card processor to set the amount aside, answer not known yet."""
+    """An authorisation was requested from the payment provider, and its outcome is not known yet."""
     PAYMENT_STATUS_AUTHORISED: _PaymentStatus.ValueType  # 7
     PAYMENT_STATUS_CAPTURING: _PaymentStatus.ValueType  # 8
     PAYMENT_STATUS_VOIDING: _PaymentStatus.ValueType  # 9
     PAYMENT_STATUS_VOIDED: _PaymentStatus.ValueType  # 10
-    """The authorisation was given up; nothing was ever charged."""
+    """The authorisation was voided, and no money was charged."""
 
 class PaymentStatus(_PaymentStatus, metaclass=_PaymentStatusEnumTypeWrapper): ...
 
 PAYMENT_STATUS_UNSPECIFIED: PaymentStatus.ValueType  # 0
 PAYMENT_STATUS_CHARGING: PaymentStatus.ValueType  # 1
-"""Asked of the card processor, answer not known yet."""
+"""A charge was requested from the payment provider, and its outcome is not known yet."""
 PAYMENT_STATUS_CHARGED: PaymentStatus.ValueType  # 2
 PAYMENT_STATUS_DECLINED: PaymentStatus.ValueType  # 3
 PAYMENT_STATUS_REFUNDING: PaymentStatus.ValueType  # 4
 PAYMENT_STATUS_REFUNDED: PaymentStatus.ValueType  # 5
 PAYMENT_STATUS_AUTHORISING: PaymentStatus.ValueType  # 6
-"""Asked of the card processor to set the amount aside, answer not known yet."""
+"""An authorisation was requested from the payment provider, and its outcome is not known yet."""
 PAYMENT_STATUS_AUTHORISED: PaymentStatus.ValueType  # 7
 PAYMENT_STATUS_CAPTURING: PaymentStatus.ValueType  # 8
 PAYMENT_STATUS_VOIDING: PaymentStatus.ValueType  # 9
 PAYMENT_STATUS_VOIDED: PaymentStatus.ValueType  # 10
-"""The authorisation was given up; nothing was ever charged."""
+"""The authorisation was voided, and no money was charged."""
 Global___PaymentStatus: _TypeAlias = PaymentStatus  # noqa: Y015
 
 @_typing.final
@@ -72,7 +72,7 @@ class Account(_message.Message):
     name: _builtins.str
     @_builtins.property
     def charged(self) -> _kernel_pb2.Money:
-        """Positive: the customer has been charged this much on balance."""
+        """The net amount charged to the customer: charges minus refunds."""
 
     def __init__(
         self,
@@ -438,7 +438,7 @@ class ChargeCard(_message.Message):
     CARD_FIELD_NUMBER: _builtins.int
     account_id: _builtins.str
     card: _builtins.str
-    """The card's token, sealed for payment and for this transaction; or the token itself, from whoever has it."""
+    """The card token, either encrypted for the payment service and bound to this transaction, or in plain text."""
     @_builtins.property
     def amount(self) -> _kernel_pb2.Money: ...
     def __init__(
@@ -458,7 +458,7 @@ Global___ChargeCard: _TypeAlias = ChargeCard  # noqa: Y015
 
 @_typing.final
 class RefundCharge(_message.Message):
-    """Gives back what was charged, or gives up what was only authorised."""
+    """Refunds a charge, or voids an authorisation that has not been captured."""
 
     DESCRIPTOR: _descriptor.Descriptor
 
@@ -475,7 +475,7 @@ Global___RefundCharge: _TypeAlias = RefundCharge  # noqa: Y015
 
 @_typing.final
 class CaptureCharge(_message.Message):
-    """Captures what was authorised."""
+    """Captures an authorised amount."""
 
     DESCRIPTOR: _descriptor.Descriptor
 
@@ -549,7 +549,7 @@ Global___Charged: _TypeAlias = Charged  # noqa: Y015
 
 @_typing.final
 class Refunded(_message.Message):
-    """Without a payment when there was nothing to give back."""
+    """The result of a refund. `payment_id` is empty if there was nothing to refund."""
 
     DESCRIPTOR: _descriptor.Descriptor
 
@@ -574,7 +574,7 @@ Global___Refunded: _TypeAlias = Refunded  # noqa: Y015
 
 @_typing.final
 class Captured(_message.Message):
-    """Without a payment when the authorisation had been given up before."""
+    """The result of a capture. `payment_id` is empty if the authorisation had already been voided."""
 
     DESCRIPTOR: _descriptor.Descriptor
 
@@ -643,7 +643,7 @@ class ExecuteRequest(_message.Message):
     FIRST_SEQUENCE_FIELD_NUMBER: _builtins.int
     TRACEPARENT_FIELD_NUMBER: _builtins.int
     first_sequence: _builtins.int
-    """Of the first command; the others have the numbers behind it. In one stream no two commands have the same."""
+    """The sequence number of the first command; the others follow consecutively. Numbers are unique within a stream."""
     traceparent: _builtins.str
     """Ignored: each command carries its own trace context."""
     @_builtins.property
@@ -672,19 +672,19 @@ class ExecuteResponse(_message.Message):
     RESPONDED_AT_UNIX_MS_FIELD_NUMBER: _builtins.int
     PENDING_SEQUENCES_FIELD_NUMBER: _builtins.int
     responded_at_unix_ms: _builtins.int
-    """The participant's clock when it answered: for measuring how far clocks are apart, and for nothing else."""
+    """The participant's clock at the time of the response. Used only to measure clock skew."""
     @_builtins.property
     def results(self) -> _containers.RepeatedCompositeFieldContainer[Global___Result]:
-        """In any order."""
+        """The results, in any order."""
 
     @_builtins.property
     def sequences(self) -> _containers.RepeatedScalarFieldContainer[_builtins.int]:
-        """To which command each of them belongs."""
+        """The sequence number of the command that each result belongs to."""
 
     @_builtins.property
     def pending_sequences(self) -> _containers.RepeatedScalarFieldContainer[_builtins.int]:
-        """Commands that take longer than others, as with a slow card: their results come later, and nobody has to wait with
-        what is next until then.
+        """Commands that are unusually slow. Their results follow later, and the caller need not wait for them before it sends
+        more commands.
         """
 
     def __init__(
@@ -730,7 +730,7 @@ class ExecuteBatchResponse(_message.Message):
     RESULTS_FIELD_NUMBER: _builtins.int
     RESPONDED_AT_UNIX_MS_FIELD_NUMBER: _builtins.int
     responded_at_unix_ms: _builtins.int
-    """The participant's clock when it answered: for measuring how far clocks are apart, and for nothing else."""
+    """The participant's clock at the time of the response. Used only to measure clock skew."""
     @_builtins.property
     def results(self) -> _containers.RepeatedCompositeFieldContainer[Global___Result]: ...
     def __init__(

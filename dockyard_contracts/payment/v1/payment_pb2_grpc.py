@@ -26,7 +26,7 @@ if _version_not_supported:
 
 
 class PaymentServiceStub:
-    """Accounts, payments and the double-entry ledger behind them.
+    """Manages accounts, payments and their double-entry ledger.
     """
 
     def __init__(self, channel):
@@ -83,30 +83,33 @@ class PaymentServiceStub:
 
 
 class PaymentServiceServicer:
-    """Accounts, payments and the double-entry ledger behind them.
+    """Manages accounts, payments and their double-entry ledger.
     """
 
     def OpenAccount(self, request, context):
-        """Missing associated documentation comment in .proto file."""
+        """Opens a customer account.
+        """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def GetAccount(self, request, context):
-        """Missing associated documentation comment in .proto file."""
+        """Returns an account with its balance.
+        """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def ListPostings(self, request, context):
-        """The account's statement, newest first.
+        """Lists an account's ledger postings, newest first.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def GetPayment(self, request, context):
-        """Missing associated documentation comment in .proto file."""
+        """Returns one payment.
+        """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
@@ -119,29 +122,29 @@ class PaymentServiceServicer:
         raise NotImplementedError('Method not implemented!')
 
     def Refund(self, request, context):
-        """Gives back what a transaction was charged. A transaction that was not charged cannot be charged afterwards.
+        """Refunds a transaction's charge. If it has not been charged, a later charge is rejected.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def GetTrail(self, request, context):
-        """What payment did for a transaction.
+        """Returns the payment service's audit trail for a transaction.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def ExecuteBatch(self, request, context):
-        """For coordinators: many commands in one call, one result for each, in the same order. Commands the card
-        processor is slow to answer come back as an in-doubt fault; ask again under the same key.
+        """Executes a coordinator's batch of commands and returns one result for each, in order. If the payment provider is
+        slow to respond, the command's result is an in-doubt fault; retry it with the same idempotency key.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def Execute(self, request_iterator, context):
-        """The same over a stream that stays open: commands as they come, and each one's result as soon as there is one.
+        """Executes commands over a long-lived stream and returns each result as soon as it is ready.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -204,7 +207,7 @@ def add_PaymentServiceServicer_to_server(servicer, server):
 
  # This class is part of an EXPERIMENTAL API.
 class PaymentService:
-    """Accounts, payments and the double-entry ledger behind them.
+    """Manages accounts, payments and their double-entry ledger.
     """
 
     @staticmethod

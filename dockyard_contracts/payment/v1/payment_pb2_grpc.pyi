@@ -27,69 +27,77 @@ GRPC_GENERATED_VERSION: str
 GRPC_VERSION: str
 
 class PaymentServiceStub:
-    """Accounts, payments and the double-entry ledger behind them."""
+    """Manages accounts, payments and their double-entry ledger."""
 
     @_typing.overload
     def __new__(cls, channel: _grpc.Channel) -> _Self: ...
     @_typing.overload
     def __new__(cls, channel: _aio.Channel) -> PaymentServiceAsyncStub: ...
     OpenAccount: _grpc.UnaryUnaryMultiCallable[_payment_pb2.OpenAccountRequest, _payment_pb2.OpenAccountResponse]
+    """Opens a customer account."""
     GetAccount: _grpc.UnaryUnaryMultiCallable[_payment_pb2.GetAccountRequest, _payment_pb2.GetAccountResponse]
+    """Returns an account with its balance."""
     ListPostings: _grpc.UnaryUnaryMultiCallable[_payment_pb2.ListPostingsRequest, _payment_pb2.ListPostingsResponse]
-    """The account's statement, newest first."""
+    """Lists an account's ledger postings, newest first."""
     GetPayment: _grpc.UnaryUnaryMultiCallable[_payment_pb2.GetPaymentRequest, _payment_pb2.GetPaymentResponse]
+    """Returns one payment."""
     Charge: _grpc.UnaryUnaryMultiCallable[_payment_pb2.ChargeRequest, _payment_pb2.ChargeResponse]
     """Charges a card for a transaction, at most once."""
     Refund: _grpc.UnaryUnaryMultiCallable[_payment_pb2.RefundRequest, _payment_pb2.RefundResponse]
-    """Gives back what a transaction was charged. A transaction that was not charged cannot be charged afterwards."""
+    """Refunds a transaction's charge. If it has not been charged, a later charge is rejected."""
     GetTrail: _grpc.UnaryUnaryMultiCallable[_payment_pb2.GetTrailRequest, _payment_pb2.GetTrailResponse]
-    """What payment did for a transaction."""
+    """Returns the payment service's audit trail for a transaction."""
     ExecuteBatch: _grpc.UnaryUnaryMultiCallable[_payment_pb2.ExecuteBatchRequest, _payment_pb2.ExecuteBatchResponse]
-    """For coordinators: many commands in one call, one result for each, in the same order. Commands the card
-    processor is slow to answer come back as an in-doubt fault; ask again under the same key.
+    """Executes a coordinator's batch of commands and returns one result for each, in order. If the payment provider is
+    slow to respond, the command's result is an in-doubt fault; retry it with the same idempotency key.
     """
     Execute: _grpc.StreamStreamMultiCallable[_payment_pb2.ExecuteRequest, _payment_pb2.ExecuteResponse]
-    """The same over a stream that stays open: commands as they come, and each one's result as soon as there is one."""
+    """Executes commands over a long-lived stream and returns each result as soon as it is ready."""
 
 @_typing.type_check_only
 class PaymentServiceAsyncStub(PaymentServiceStub):
-    """Accounts, payments and the double-entry ledger behind them."""
+    """Manages accounts, payments and their double-entry ledger."""
 
     def __init__(self, channel: _aio.Channel) -> None: ...
     OpenAccount: _aio.UnaryUnaryMultiCallable[_payment_pb2.OpenAccountRequest, _payment_pb2.OpenAccountResponse]  # type: ignore[assignment]
+    """Opens a customer account."""
     GetAccount: _aio.UnaryUnaryMultiCallable[_payment_pb2.GetAccountRequest, _payment_pb2.GetAccountResponse]  # type: ignore[assignment]
+    """Returns an account with its balance."""
     ListPostings: _aio.UnaryUnaryMultiCallable[_payment_pb2.ListPostingsRequest, _payment_pb2.ListPostingsResponse]  # type: ignore[assignment]
-    """The account's statement, newest first."""
+    """Lists an account's ledger postings, newest first."""
     GetPayment: _aio.UnaryUnaryMultiCallable[_payment_pb2.GetPaymentRequest, _payment_pb2.GetPaymentResponse]  # type: ignore[assignment]
+    """Returns one payment."""
     Charge: _aio.UnaryUnaryMultiCallable[_payment_pb2.ChargeRequest, _payment_pb2.ChargeResponse]  # type: ignore[assignment]
     """Charges a card for a transaction, at most once."""
     Refund: _aio.UnaryUnaryMultiCallable[_payment_pb2.RefundRequest, _payment_pb2.RefundResponse]  # type: ignore[assignment]
-    """Gives back what a transaction was charged. A transaction that was not charged cannot be charged afterwards."""
+    """Refunds a transaction's charge. If it has not been charged, a later charge is rejected."""
     GetTrail: _aio.UnaryUnaryMultiCallable[_payment_pb2.GetTrailRequest, _payment_pb2.GetTrailResponse]  # type: ignore[assignment]
-    """What payment did for a transaction."""
+    """Returns the payment service's audit trail for a transaction."""
     ExecuteBatch: _aio.UnaryUnaryMultiCallable[_payment_pb2.ExecuteBatchRequest, _payment_pb2.ExecuteBatchResponse]  # type: ignore[assignment]
-    """For coordinators: many commands in one call, one result for each, in the same order. Commands the card
-    processor is slow to answer come back as an in-doubt fault; ask again under the same key.
+    """Executes a coordinator's batch of commands and returns one result for each, in order. If the payment provider is
+    slow to respond, the command's result is an in-doubt fault; retry it with the same idempotency key.
     """
     Execute: _aio.StreamStreamMultiCallable[_payment_pb2.ExecuteRequest, _payment_pb2.ExecuteResponse]  # type: ignore[assignment]
-    """The same over a stream that stays open: commands as they come, and each one's result as soon as there is one."""
+    """Executes commands over a long-lived stream and returns each result as soon as it is ready."""
 
 class PaymentServiceServicer(metaclass=_abc_1.ABCMeta):
-    """Accounts, payments and the double-entry ledger behind them."""
+    """Manages accounts, payments and their double-entry ledger."""
 
     @_abc_1.abstractmethod
     def OpenAccount(
         self,
         request: _payment_pb2.OpenAccountRequest,
         context: _ServicerContext,
-    ) -> _typing.Union[_payment_pb2.OpenAccountResponse, _abc.Awaitable[_payment_pb2.OpenAccountResponse]]: ...
+    ) -> _typing.Union[_payment_pb2.OpenAccountResponse, _abc.Awaitable[_payment_pb2.OpenAccountResponse]]:
+        """Opens a customer account."""
 
     @_abc_1.abstractmethod
     def GetAccount(
         self,
         request: _payment_pb2.GetAccountRequest,
         context: _ServicerContext,
-    ) -> _typing.Union[_payment_pb2.GetAccountResponse, _abc.Awaitable[_payment_pb2.GetAccountResponse]]: ...
+    ) -> _typing.Union[_payment_pb2.GetAccountResponse, _abc.Awaitable[_payment_pb2.GetAccountResponse]]:
+        """Returns an account with its balance."""
 
     @_abc_1.abstractmethod
     def ListPostings(
@@ -97,14 +105,15 @@ class PaymentServiceServicer(metaclass=_abc_1.ABCMeta):
         request: _payment_pb2.ListPostingsRequest,
         context: _ServicerContext,
     ) -> _typing.Union[_payment_pb2.ListPostingsResponse, _abc.Awaitable[_payment_pb2.ListPostingsResponse]]:
-        """The account's statement, newest first."""
+        """Lists an account's ledger postings, newest first."""
 
     @_abc_1.abstractmethod
     def GetPayment(
         self,
         request: _payment_pb2.GetPaymentRequest,
         context: _ServicerContext,
-    ) -> _typing.Union[_payment_pb2.GetPaymentResponse, _abc.Awaitable[_payment_pb2.GetPaymentResponse]]: ...
+    ) -> _typing.Union[_payment_pb2.GetPaymentResponse, _abc.Awaitable[_payment_pb2.GetPaymentResponse]]:
+        """Returns one payment."""
 
     @_abc_1.abstractmethod
     def Charge(
@@ -120,7 +129,7 @@ class PaymentServiceServicer(metaclass=_abc_1.ABCMeta):
         request: _payment_pb2.RefundRequest,
         context: _ServicerContext,
     ) -> _typing.Union[_payment_pb2.RefundResponse, _abc.Awaitable[_payment_pb2.RefundResponse]]:
-        """Gives back what a transaction was charged. A transaction that was not charged cannot be charged afterwards."""
+        """Refunds a transaction's charge. If it has not been charged, a later charge is rejected."""
 
     @_abc_1.abstractmethod
     def GetTrail(
@@ -128,7 +137,7 @@ class PaymentServiceServicer(metaclass=_abc_1.ABCMeta):
         request: _payment_pb2.GetTrailRequest,
         context: _ServicerContext,
     ) -> _typing.Union[_payment_pb2.GetTrailResponse, _abc.Awaitable[_payment_pb2.GetTrailResponse]]:
-        """What payment did for a transaction."""
+        """Returns the payment service's audit trail for a transaction."""
 
     @_abc_1.abstractmethod
     def ExecuteBatch(
@@ -136,8 +145,8 @@ class PaymentServiceServicer(metaclass=_abc_1.ABCMeta):
         request: _payment_pb2.ExecuteBatchRequest,
         context: _ServicerContext,
     ) -> _typing.Union[_payment_pb2.ExecuteBatchResponse, _abc.Awaitable[_payment_pb2.ExecuteBatchResponse]]:
-        """For coordinators: many commands in one call, one result for each, in the same order. Commands the card
-        processor is slow to answer come back as an in-doubt fault; ask again under the same key.
+        """Executes a coordinator's batch of commands and returns one result for each, in order. If the payment provider is
+        slow to respond, the command's result is an in-doubt fault; retry it with the same idempotency key.
         """
 
     @_abc_1.abstractmethod
@@ -146,6 +155,6 @@ class PaymentServiceServicer(metaclass=_abc_1.ABCMeta):
         request_iterator: _MaybeAsyncIterator[_payment_pb2.ExecuteRequest],
         context: _ServicerContext,
     ) -> _typing.Union[_abc.Iterator[_payment_pb2.ExecuteResponse], _abc.AsyncIterator[_payment_pb2.ExecuteResponse]]:
-        """The same over a stream that stays open: commands as they come, and each one's result as soon as there is one."""
+        """Executes commands over a long-lived stream and returns each result as soon as it is ready."""
 
 def add_PaymentServiceServicer_to_server(servicer: PaymentServiceServicer, server: _typing.Union[_grpc.Server, _aio.Server]) -> None: ...

@@ -30,9 +30,9 @@ class _ShipmentStatusEnumTypeWrapper(_enum_type_wrapper._EnumTypeWrapper[_Shipme
     DESCRIPTOR: _descriptor.EnumDescriptor
     SHIPMENT_STATUS_UNSPECIFIED: _ShipmentStatus.ValueType  # 0
     SHIPMENT_STATUS_BOOKED: _ShipmentStatus.ValueType  # 1
-    """Booked; its order is not confirmed yet."""
+    """The shipment is booked, but its order is not confirmed yet."""
     SHIPMENT_STATUS_RELEASED: _ShipmentStatus.ValueType  # 2
-    """Its order is confirmed; it may leave."""
+    """The order is confirmed, so the shipment may be dispatched."""
     SHIPMENT_STATUS_DISPATCHED: _ShipmentStatus.ValueType  # 3
     SHIPMENT_STATUS_CANCELLED: _ShipmentStatus.ValueType  # 4
 
@@ -40,9 +40,9 @@ class ShipmentStatus(_ShipmentStatus, metaclass=_ShipmentStatusEnumTypeWrapper):
 
 SHIPMENT_STATUS_UNSPECIFIED: ShipmentStatus.ValueType  # 0
 SHIPMENT_STATUS_BOOKED: ShipmentStatus.ValueType  # 1
-"""Booked; its order is not confirmed yet."""
+"""The shipment is booked, but its order is not confirmed yet."""
 SHIPMENT_STATUS_RELEASED: ShipmentStatus.ValueType  # 2
-"""Its order is confirmed; it may leave."""
+"""The order is confirmed, so the shipment may be dispatched."""
 SHIPMENT_STATUS_DISPATCHED: ShipmentStatus.ValueType  # 3
 SHIPMENT_STATUS_CANCELLED: ShipmentStatus.ValueType  # 4
 Global___ShipmentStatus: _TypeAlias = ShipmentStatus  # noqa: Y015
@@ -112,7 +112,7 @@ class Shipment(_message.Message):
     carrier_id: _builtins.str
     zone: _builtins.str
     ship_date: _builtins.str
-    """ISO 8601 date of the day whose capacity it uses."""
+    """The day whose carrier capacity the shipment uses, as an ISO 8601 date."""
     status: Global___ShipmentStatus.ValueType
     label: _builtins.str
     @_builtins.property
@@ -507,7 +507,7 @@ Global___ShipmentBooked: _TypeAlias = ShipmentBooked  # noqa: Y015
 
 @_typing.final
 class BookingCancelled(_message.Message):
-    """Without a shipment when there was nothing to cancel."""
+    """The result of a cancellation. `shipment_id` is empty if there was no booking to cancel."""
 
     DESCRIPTOR: _descriptor.Descriptor
 
@@ -528,7 +528,7 @@ Global___BookingCancelled: _TypeAlias = BookingCancelled  # noqa: Y015
 
 @_typing.final
 class BookingConfirmed(_message.Message):
-    """Without a shipment when the booking had been cancelled before."""
+    """The result of a confirmation. `shipment_id` is empty if the booking had already been cancelled."""
 
     DESCRIPTOR: _descriptor.Descriptor
 
@@ -593,7 +593,7 @@ class ExecuteRequest(_message.Message):
     FIRST_SEQUENCE_FIELD_NUMBER: _builtins.int
     TRACEPARENT_FIELD_NUMBER: _builtins.int
     first_sequence: _builtins.int
-    """Of the first command; the others have the numbers behind it. In one stream no two commands have the same."""
+    """The sequence number of the first command; the others follow consecutively. Numbers are unique within a stream."""
     traceparent: _builtins.str
     """Ignored: each command carries its own trace context."""
     @_builtins.property
@@ -622,19 +622,19 @@ class ExecuteResponse(_message.Message):
     RESPONDED_AT_UNIX_MS_FIELD_NUMBER: _builtins.int
     PENDING_SEQUENCES_FIELD_NUMBER: _builtins.int
     responded_at_unix_ms: _builtins.int
-    """The participant's clock when it answered: for measuring how far clocks are apart, and for nothing else."""
+    """The participant's clock at the time of the response. Used only to measure clock skew."""
     @_builtins.property
     def results(self) -> _containers.RepeatedCompositeFieldContainer[Global___Result]:
-        """In any order."""
+        """The results, in any order."""
 
     @_builtins.property
     def sequences(self) -> _containers.RepeatedScalarFieldContainer[_builtins.int]:
-        """To which command each of them belongs."""
+        """The sequence number of the command that each result belongs to."""
 
     @_builtins.property
     def pending_sequences(self) -> _containers.RepeatedScalarFieldContainer[_builtins.int]:
-        """Commands that take longer than others, as with a slow card: their results come later, and nobody has to wait with
-        what is next until then.
+        """Commands that are unusually slow. Their results follow later, and the caller need not wait for them before it sends
+        more commands.
         """
 
     def __init__(
@@ -680,7 +680,7 @@ class ExecuteBatchResponse(_message.Message):
     RESULTS_FIELD_NUMBER: _builtins.int
     RESPONDED_AT_UNIX_MS_FIELD_NUMBER: _builtins.int
     responded_at_unix_ms: _builtins.int
-    """The participant's clock when it answered: for measuring how far clocks are apart, and for nothing else."""
+    """The participant's clock at the time of the response. Used only to measure clock skew."""
     @_builtins.property
     def results(self) -> _containers.RepeatedCompositeFieldContainer[Global___Result]: ...
     def __init__(

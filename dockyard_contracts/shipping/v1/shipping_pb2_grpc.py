@@ -26,7 +26,7 @@ if _version_not_supported:
 
 
 class ShippingServiceStub:
-    """Carriers, what they can carry per zone and day, and the shipments booked with them.
+    """Manages carriers, their daily capacity per zone, and the shipments booked with them.
     """
 
     def __init__(self, channel):
@@ -83,64 +83,67 @@ class ShippingServiceStub:
 
 
 class ShippingServiceServicer:
-    """Carriers, what they can carry per zone and day, and the shipments booked with them.
+    """Manages carriers, their daily capacity per zone, and the shipments booked with them.
     """
 
     def CreateCarrier(self, request, context):
-        """Missing associated documentation comment in .proto file."""
+        """Creates a carrier with its daily capacity per zone.
+        """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def ListCarriers(self, request, context):
-        """Missing associated documentation comment in .proto file."""
+        """Returns a page of carriers.
+        """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def GetShipment(self, request, context):
-        """Missing associated documentation comment in .proto file."""
+        """Returns one shipment.
+        """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def BookShipment(self, request, context):
-        """Books a place with a carrier that serves the address's zone, at most once per transaction.
+        """Books capacity with a carrier that serves the address's zone, at most once per transaction.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def CancelBooking(self, request, context):
-        """Gives the place back. A transaction that booked nothing can book nothing afterwards.
+        """Cancels a transaction's booking and frees its capacity. If it has no booking, a later booking is rejected.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def DispatchShipment(self, request, context):
-        """Hands a released shipment (its order is confirmed) to the carrier.
+        """Hands a shipment to its carrier. The shipment must be released, which means that its order is confirmed.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def GetTrail(self, request, context):
-        """What shipping did for a transaction.
+        """Returns the shipping service's audit trail for a transaction.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def ExecuteBatch(self, request, context):
-        """For coordinators: many commands in one call, one result for each, in the same order.
+        """Executes a coordinator's batch of commands and returns one result for each, in order.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def Execute(self, request_iterator, context):
-        """The same over a stream that stays open: commands as they come, and each one's result as soon as there is one.
+        """Executes commands over a long-lived stream and returns each result as soon as it is ready.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -203,7 +206,7 @@ def add_ShippingServiceServicer_to_server(servicer, server):
 
  # This class is part of an EXPERIMENTAL API.
 class ShippingService:
-    """Carriers, what they can carry per zone and day, and the shipments booked with them.
+    """Manages carriers, their daily capacity per zone, and the shipments booked with them.
     """
 
     @staticmethod

@@ -27,72 +27,81 @@ GRPC_GENERATED_VERSION: str
 GRPC_VERSION: str
 
 class ShippingServiceStub:
-    """Carriers, what they can carry per zone and day, and the shipments booked with them."""
+    """Manages carriers, their daily capacity per zone, and the shipments booked with them."""
 
     @_typing.overload
     def __new__(cls, channel: _grpc.Channel) -> _Self: ...
     @_typing.overload
     def __new__(cls, channel: _aio.Channel) -> ShippingServiceAsyncStub: ...
     CreateCarrier: _grpc.UnaryUnaryMultiCallable[_shipping_pb2.CreateCarrierRequest, _shipping_pb2.CreateCarrierResponse]
+    """Creates a carrier with its daily capacity per zone."""
     ListCarriers: _grpc.UnaryUnaryMultiCallable[_shipping_pb2.ListCarriersRequest, _shipping_pb2.ListCarriersResponse]
+    """Returns a page of carriers."""
     GetShipment: _grpc.UnaryUnaryMultiCallable[_shipping_pb2.GetShipmentRequest, _shipping_pb2.GetShipmentResponse]
+    """Returns one shipment."""
     BookShipment: _grpc.UnaryUnaryMultiCallable[_shipping_pb2.BookShipmentRequest, _shipping_pb2.BookShipmentResponse]
-    """Books a place with a carrier that serves the address's zone, at most once per transaction."""
+    """Books capacity with a carrier that serves the address's zone, at most once per transaction."""
     CancelBooking: _grpc.UnaryUnaryMultiCallable[_shipping_pb2.CancelBookingRequest, _shipping_pb2.CancelBookingResponse]
-    """Gives the place back. A transaction that booked nothing can book nothing afterwards."""
+    """Cancels a transaction's booking and frees its capacity. If it has no booking, a later booking is rejected."""
     DispatchShipment: _grpc.UnaryUnaryMultiCallable[_shipping_pb2.DispatchShipmentRequest, _shipping_pb2.DispatchShipmentResponse]
-    """Hands a released shipment (its order is confirmed) to the carrier."""
+    """Hands a shipment to its carrier. The shipment must be released, which means that its order is confirmed."""
     GetTrail: _grpc.UnaryUnaryMultiCallable[_shipping_pb2.GetTrailRequest, _shipping_pb2.GetTrailResponse]
-    """What shipping did for a transaction."""
+    """Returns the shipping service's audit trail for a transaction."""
     ExecuteBatch: _grpc.UnaryUnaryMultiCallable[_shipping_pb2.ExecuteBatchRequest, _shipping_pb2.ExecuteBatchResponse]
-    """For coordinators: many commands in one call, one result for each, in the same order."""
+    """Executes a coordinator's batch of commands and returns one result for each, in order."""
     Execute: _grpc.StreamStreamMultiCallable[_shipping_pb2.ExecuteRequest, _shipping_pb2.ExecuteResponse]
-    """The same over a stream that stays open: commands as they come, and each one's result as soon as there is one."""
+    """Executes commands over a long-lived stream and returns each result as soon as it is ready."""
 
 @_typing.type_check_only
 class ShippingServiceAsyncStub(ShippingServiceStub):
-    """Carriers, what they can carry per zone and day, and the shipments booked with them."""
+    """Manages carriers, their daily capacity per zone, and the shipments booked with them."""
 
     def __init__(self, channel: _aio.Channel) -> None: ...
     CreateCarrier: _aio.UnaryUnaryMultiCallable[_shipping_pb2.CreateCarrierRequest, _shipping_pb2.CreateCarrierResponse]  # type: ignore[assignment]
+    """Creates a carrier with its daily capacity per zone."""
     ListCarriers: _aio.UnaryUnaryMultiCallable[_shipping_pb2.ListCarriersRequest, _shipping_pb2.ListCarriersResponse]  # type: ignore[assignment]
+    """Returns a page of carriers."""
     GetShipment: _aio.UnaryUnaryMultiCallable[_shipping_pb2.GetShipmentRequest, _shipping_pb2.GetShipmentResponse]  # type: ignore[assignment]
+    """Returns one shipment."""
     BookShipment: _aio.UnaryUnaryMultiCallable[_shipping_pb2.BookShipmentRequest, _shipping_pb2.BookShipmentResponse]  # type: ignore[assignment]
-    """Books a place with a carrier that serves the address's zone, at most once per transaction."""
+    """Books capacity with a carrier that serves the address's zone, at most once per transaction."""
     CancelBooking: _aio.UnaryUnaryMultiCallable[_shipping_pb2.CancelBookingRequest, _shipping_pb2.CancelBookingResponse]  # type: ignore[assignment]
-    """Gives the place back. A transaction that booked nothing can book nothing afterwards."""
+    """Cancels a transaction's booking and frees its capacity. If it has no booking, a later booking is rejected."""
     DispatchShipment: _aio.UnaryUnaryMultiCallable[_shipping_pb2.DispatchShipmentRequest, _shipping_pb2.DispatchShipmentResponse]  # type: ignore[assignment]
-    """Hands a released shipment (its order is confirmed) to the carrier."""
+    """Hands a shipment to its carrier. The shipment must be released, which means that its order is confirmed."""
     GetTrail: _aio.UnaryUnaryMultiCallable[_shipping_pb2.GetTrailRequest, _shipping_pb2.GetTrailResponse]  # type: ignore[assignment]
-    """What shipping did for a transaction."""
+    """Returns the shipping service's audit trail for a transaction."""
     ExecuteBatch: _aio.UnaryUnaryMultiCallable[_shipping_pb2.ExecuteBatchRequest, _shipping_pb2.ExecuteBatchResponse]  # type: ignore[assignment]
-    """For coordinators: many commands in one call, one result for each, in the same order."""
+    """Executes a coordinator's batch of commands and returns one result for each, in order."""
     Execute: _aio.StreamStreamMultiCallable[_shipping_pb2.ExecuteRequest, _shipping_pb2.ExecuteResponse]  # type: ignore[assignment]
-    """The same over a stream that stays open: commands as they come, and each one's result as soon as there is one."""
+    """Executes commands over a long-lived stream and returns each result as soon as it is ready."""
 
 class ShippingServiceServicer(metaclass=_abc_1.ABCMeta):
-    """Carriers, what they can carry per zone and day, and the shipments booked with them."""
+    """Manages carriers, their daily capacity per zone, and the shipments booked with them."""
 
     @_abc_1.abstractmethod
     def CreateCarrier(
         self,
         request: _shipping_pb2.CreateCarrierRequest,
         context: _ServicerContext,
-    ) -> _typing.Union[_shipping_pb2.CreateCarrierResponse, _abc.Awaitable[_shipping_pb2.CreateCarrierResponse]]: ...
+    ) -> _typing.Union[_shipping_pb2.CreateCarrierResponse, _abc.Awaitable[_shipping_pb2.CreateCarrierResponse]]:
+        """Creates a carrier with its daily capacity per zone."""
 
     @_abc_1.abstractmethod
     def ListCarriers(
         self,
         request: _shipping_pb2.ListCarriersRequest,
         context: _ServicerContext,
-    ) -> _typing.Union[_shipping_pb2.ListCarriersResponse, _abc.Awaitable[_shipping_pb2.ListCarriersResponse]]: ...
+    ) -> _typing.Union[_shipping_pb2.ListCarriersResponse, _abc.Awaitable[_shipping_pb2.ListCarriersResponse]]:
+        """Returns a page of carriers."""
 
     @_abc_1.abstractmethod
     def GetShipment(
         self,
         request: _shipping_pb2.GetShipmentRequest,
         context: _ServicerContext,
-    ) -> _typing.Union[_shipping_pb2.GetShipmentResponse, _abc.Awaitable[_shipping_pb2.GetShipmentResponse]]: ...
+    ) -> _typing.Union[_shipping_pb2.GetShipmentResponse, _abc.Awaitable[_shipping_pb2.GetShipmentResponse]]:
+        """Returns one shipment."""
 
     @_abc_1.abstractmethod
     def BookShipment(
@@ -100,7 +109,7 @@ class ShippingServiceServicer(metaclass=_abc_1.ABCMeta):
         request: _shipping_pb2.BookShipmentRequest,
         context: _ServicerContext,
     ) -> _typing.Union[_shipping_pb2.BookShipmentResponse, _abc.Awaitable[_shipping_pb2.BookShipmentResponse]]:
-        """Books a place with a carrier that serves the address's zone, at most once per transaction."""
+        """Books capacity with a carrier that serves the address's zone, at most once per transaction."""
 
     @_abc_1.abstractmethod
     def CancelBooking(
@@ -108,7 +117,7 @@ class ShippingServiceServicer(metaclass=_abc_1.ABCMeta):
         request: _shipping_pb2.CancelBookingRequest,
         context: _ServicerContext,
     ) -> _typing.Union[_shipping_pb2.CancelBookingResponse, _abc.Awaitable[_shipping_pb2.CancelBookingResponse]]:
-        """Gives the place back. A transaction that booked nothing can book nothing afterwards."""
+        """Cancels a transaction's booking and frees its capacity. If it has no booking, a later booking is rejected."""
 
     @_abc_1.abstractmethod
     def DispatchShipment(
@@ -116,7 +125,7 @@ class ShippingServiceServicer(metaclass=_abc_1.ABCMeta):
         request: _shipping_pb2.DispatchShipmentRequest,
         context: _ServicerContext,
     ) -> _typing.Union[_shipping_pb2.DispatchShipmentResponse, _abc.Awaitable[_shipping_pb2.DispatchShipmentResponse]]:
-        """Hands a released shipment (its order is confirmed) to the carrier."""
+        """Hands a shipment to its carrier. The shipment must be released, which means that its order is confirmed."""
 
     @_abc_1.abstractmethod
     def GetTrail(
@@ -124,7 +133,7 @@ class ShippingServiceServicer(metaclass=_abc_1.ABCMeta):
         request: _shipping_pb2.GetTrailRequest,
         context: _ServicerContext,
     ) -> _typing.Union[_shipping_pb2.GetTrailResponse, _abc.Awaitable[_shipping_pb2.GetTrailResponse]]:
-        """What shipping did for a transaction."""
+        """Returns the shipping service's audit trail for a transaction."""
 
     @_abc_1.abstractmethod
     def ExecuteBatch(
@@ -132,7 +141,7 @@ class ShippingServiceServicer(metaclass=_abc_1.ABCMeta):
         request: _shipping_pb2.ExecuteBatchRequest,
         context: _ServicerContext,
     ) -> _typing.Union[_shipping_pb2.ExecuteBatchResponse, _abc.Awaitable[_shipping_pb2.ExecuteBatchResponse]]:
-        """For coordinators: many commands in one call, one result for each, in the same order."""
+        """Executes a coordinator's batch of commands and returns one result for each, in order."""
 
     @_abc_1.abstractmethod
     def Execute(
@@ -140,6 +149,6 @@ class ShippingServiceServicer(metaclass=_abc_1.ABCMeta):
         request_iterator: _MaybeAsyncIterator[_shipping_pb2.ExecuteRequest],
         context: _ServicerContext,
     ) -> _typing.Union[_abc.Iterator[_shipping_pb2.ExecuteResponse], _abc.AsyncIterator[_shipping_pb2.ExecuteResponse]]:
-        """The same over a stream that stays open: commands as they come, and each one's result as soon as there is one."""
+        """Executes commands over a long-lived stream and returns each result as soon as it is ready."""
 
 def add_ShippingServiceServicer_to_server(servicer: ShippingServiceServicer, server: _typing.Union[_grpc.Server, _aio.Server]) -> None: ...

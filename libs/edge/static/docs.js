@@ -3,6 +3,6 @@ SwaggerUIBundle({
   url: "openapi.json",
   dom_id: "#swagger-ui",
   deepLinking: true,
-  // By default every document is shown to a validator on the internet.
+  // By default, Swagger UI sends the document to an online validator.
   validatorUrl: null,
 });

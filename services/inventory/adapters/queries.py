@@ -1,4 +1,4 @@
-"""What is read from the inventory service's database outside of its transactions."""
+"""Read-only queries on the inventory database that run outside a unit of work."""
 
 from collections.abc import Mapping, Sequence
 
@@ -37,13 +37,12 @@ HOLDS = HoldQueries("deductions")
 
 
 class InventoryQueries(ParticipantQueries):
-    """Reads products and trails."""
+    """PostgreSQL queries for products and audit trails."""
 
     def __init__(self, database: Database, prepared: PreparedTransactions) -> None:
         super().__init__(database, TRAIL_LABELS, HOLDS, prepared)
 
     async def get_product(self, sku: str) -> Product:
-        """Raises NotFound."""
         async with self._database.read() as connection:
             row = (await connection.execute(SELECT_PRODUCT, {"sku": sku})).one_or_none()
         if row is None:
@@ -57,7 +56,6 @@ class InventoryQueries(ParticipantQueries):
         return [products[sku] for sku in skus if sku in products]
 
     async def list_products(self, after: str, limit: int) -> tuple[list[Product], str]:
-        """Products by sku, and the key of the next page; "" at the end."""
         async with self._database.read() as connection:
             rows = await connection.execute(SELECT_PRODUCT_PAGE, {"after": after, "limit": limit + 1})
             products = [product_from_row(*row) for row in rows]

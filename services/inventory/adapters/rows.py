@@ -1,4 +1,4 @@
-"""Products and deductions as rows."""
+"""Conversion between database rows and inventory's products and deductions."""
 
 import msgspec
 
@@ -31,5 +31,5 @@ def deduction_from_row(transaction_id: str, lines: str, status: str) -> Deductio
 
 
 def encode_lines(deduction: Deduction) -> str:
-    """The lines as `deduction_from_row` reads them."""
+    """Encode a deduction's lines as JSON for the `lines` column."""
     return msgspec.json.encode(deduction.lines).decode()

@@ -1,4 +1,4 @@
-"""Inventory's tables inside one transaction: products, deductions, and what is said of the catalogue."""
+"""PostgreSQL unit of work of the inventory service: products, stock deductions and catalogue events."""
 
 from collections.abc import Collection, Mapping, Sequence
 from typing import Any
@@ -28,14 +28,13 @@ from services.inventory.ports import Deduction, NewDeduction, ProductListing
 CATALOGUE_TOPIC = "catalogue"
 SOURCE = "/services/inventory"
 
-# Holds every product of the batch until its end; in order of sku, so two batches never wait in a circle.
+# Locks the batch's products until the transaction ends. Locking in SKU order prevents deadlocks between batches.
 LOCK_PRODUCTS = LockingQuery(
     f"SELECT {PRODUCT_COLUMNS} FROM products WHERE sku = ANY(:skus) ORDER BY sku",  # noqa: S608  (a constant)
     text_arrays("skus"),
     of="products",
 )
 
-# The stock of the products that the batch changed.
 UPDATE_STOCK = text(
     """
     UPDATE products SET on_hand = new.on_hand, reserved = new.reserved, sold = new.sold, received = new.received
@@ -44,7 +43,6 @@ UPDATE_STOCK = text(
     """
 ).bindparams(*text_arrays("sku"), *bigint_arrays("on_hand", "reserved", "sold", "received"))
 
-# What the products are called and cost from now on.
 UPDATE_LISTINGS = text(
     """
     UPDATE products SET name = new.name, price_minor = new.price_minor, currency = new.currency, revision = new.revision
@@ -53,7 +51,7 @@ UPDATE_LISTINGS = text(
     """
 ).bindparams(*text_arrays("sku", "name", "currency"), *bigint_arrays("price_minor", "revision"))
 
-# New products; one that somebody else added meanwhile stays as it is and is not answered.
+# A product that a concurrent transaction has inserted is left unchanged, and its SKU is not returned.
 INSERT_PRODUCTS = text(
     """
     INSERT INTO products (sku, name, price_minor, currency, on_hand, reserved, sold, received, revision)
@@ -68,7 +66,7 @@ INSERT_PRODUCTS = text(
     *bigint_arrays("price_minor", "on_hand", "reserved", "sold", "received", "revision"),
 )
 
-# What each transaction took: the record by which it is given back. The lease of what is held begins now, by the
+# Records the stock that each transaction took, so that it can be restocked. The lease of a hold starts now, by the
 # database's clock.
 INSERT_DEDUCTIONS = text(
     """
@@ -78,7 +76,7 @@ INSERT_DEDUCTIONS = text(
     """
 ).bindparams(*text_arrays("transaction_ids", "lines", "statuses"), *integer_arrays("leases_ms"))
 
-# In order, so that nobody waits in a circle.
+# Locking in key order prevents deadlocks between batches.
 LOCK_DEDUCTIONS = LockingQuery(
     f"""
     SELECT {DEDUCTION_COLUMNS} FROM deductions
@@ -97,6 +95,8 @@ UPDATE_STATUSES = text(
 
 
 class PostgresProductRepository:
+    """PostgreSQL implementation of the `ProductRepository` port."""
+
     def __init__(self, connection: Connection, *, wait_for_locks: bool) -> None:
         self._connection = connection
         self._wait_for_locks = wait_for_locks
@@ -124,7 +124,7 @@ class PostgresProductRepository:
             INSERT_PRODUCTS, {**_listing_columns(products), **_stock_columns(products)}
         )
         if len(rows) < len(products):
-            raise UnavailableError("somebody else is adding the same products; try again", code="products-contended")
+            raise UnavailableError("another request is creating the same products; retry", code="products-contended")
 
 
 def _stock_columns(products: Sequence[Product]) -> dict[str, list[Any]]:
@@ -148,7 +148,7 @@ def _listing_columns(products: Sequence[Product]) -> dict[str, list[Any]]:
 
 
 class OutboxCataloguePublisher:
-    """Announces through the outbox."""
+    """Publisher that writes `ProductListed` events to the transactional outbox."""
 
     def __init__(self, outbox: Outbox, clock: Clock, ids: IdGenerator) -> None:
         self._outbox = outbox
@@ -179,6 +179,8 @@ class OutboxCataloguePublisher:
 
 
 class PostgresDeductionRepository:
+    """PostgreSQL implementation of the `DeductionRepository` port."""
+
     def __init__(self, connection: Connection, *, wait_for_locks: bool) -> None:
         self._connection = connection
         self._wait_for_locks = wait_for_locks
@@ -214,6 +216,8 @@ class PostgresDeductionRepository:
 
 
 class InventoryUnitOfWork(PostgresUnitOfWork):
+    """Unit of work for the inventory database."""
+
     def __init__(
         self, connection: Connection, barrier: Barrier, wait_for_locks: bool, clock: Clock, ids: IdGenerator
     ) -> None:

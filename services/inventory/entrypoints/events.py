@@ -1,4 +1,4 @@
-"""What inventory does when it hears of a checkout: the effects that its part's rules name."""
+"""Mapping from checkout events to inventory commands in the choreographed checkout."""
 
 from libs.choreography.event_handler import CommandBuilders
 from libs.choreography.events import RuleMatch

@@ -1,4 +1,4 @@
-"""The inventory service over gRPC: the same operations as REST, and batches for coordinators."""
+"""The gRPC API of the inventory service: the REST operations, plus command batches for coordinators."""
 
 from collections.abc import AsyncIterator, Sequence
 from typing import Any
@@ -30,7 +30,7 @@ Context = grpc.aio.ServicerContext[Any, Any]
 
 
 class InventoryServicer(inventory_pb2_grpc.InventoryServiceServicer):
-    """Translates messages to and from the application."""
+    """The gRPC servicer that maps protobuf requests to the inventory use cases."""
 
     def __init__(self, application: InventoryApplicationService, clock: Clock) -> None:
         self._application = application
@@ -43,7 +43,7 @@ class InventoryServicer(inventory_pb2_grpc.InventoryServiceServicer):
         self, request: inventory_pb2.CreateProductsRequest, context: Context
     ) -> inventory_pb2.CreateProductsResponse:
         if not 1 <= len(request.products) <= PRODUCTS_MAX:
-            raise InvalidRequestError(f"1 to {PRODUCTS_MAX} products at a time, not {len(request.products)}")
+            raise InvalidRequestError(f"a request must have 1 to {PRODUCTS_MAX} products, not {len(request.products)}")
         requested = [
             new_product(item.sku, item.name, Money(item.price.minor_units, item.price.currency), item.on_hand)
             for item in request.products
@@ -104,7 +104,7 @@ class InventoryServicer(inventory_pb2_grpc.InventoryServiceServicer):
     async def _execute(self, command: inventory_pb2.Command, options: CommandOptions) -> inventory_pb2.Result:
         key = command.context
         if key.step != DEDUCT_STOCK:
-            raise InvalidRequestError(f"the step of a deduction, of its confirmation and of its undo is {DEDUCT_STOCK}")
+            raise InvalidRequestError(f"step must be {DEDUCT_STOCK} for every inventory command")
         match command.WhichOneof("command"), key.operation:
             case "deduct_stock", participant_pb2.OPERATION_DO:
                 lines = _lines_from_proto(command.deduct_stock.lines)
@@ -121,7 +121,7 @@ class InventoryServicer(inventory_pb2_grpc.InventoryServiceServicer):
                 result = await self._application.restock(key.transaction_id, options)
                 return inventory_pb2.Result(restocked=inventory_pb2.Restocked(lines=_lines_to_proto(result.lines)))
             case _:
-                raise InvalidRequestError("a command is deduct_stock to do, confirm to confirm, or restock to undo")
+                raise InvalidRequestError("command must be deduct_stock (do), confirm (confirm) or restock (undo)")
 
 
 def _validate_key(key: str) -> str:

@@ -1,4 +1,4 @@
-"""The inventory service over REST."""
+"""The REST API of the inventory service."""
 
 from typing import Annotated
 
@@ -119,12 +119,15 @@ class StockMovementOut(ResponseBody):
 
 
 def create_router(application: InventoryApplicationService) -> APIRouter:
-    """The routes of the inventory service."""
+    """Create the router with the REST endpoints of the inventory service."""
     routes = APIRouter(prefix="/v1", tags=["inventory"], route_class=StrictJsonRoute)
 
     @routes.post("/products", status_code=201, max_body_size=PRODUCTS_BODY_BYTES_MAX)
     async def create_products(body: ProductsIn, key: IdempotencyKey) -> ProductsOut:
-        """Creates products with their first stock; one that exists gets the name and the price, and keeps its stock."""
+        """Create products with their initial stock.
+
+        If a product already exists, its name and price are updated and its stock is unchanged.
+        """
         products = [
             new_product(item.sku, item.name, Money(item.price.minor_units, item.price.currency), item.on_hand)
             for item in body.products
@@ -133,18 +136,18 @@ def create_router(application: InventoryApplicationService) -> APIRouter:
 
     @routes.get("/products/{sku}")
     async def get_product(sku: Sku) -> ProductOut:
-        """One product with its price and stock."""
+        """Get a product with its price and stock."""
         return ProductOut.model_validate(await application.get_product(sku))
 
     @routes.get("/products")
     async def list_products(
         sku: Annotated[
-            list[Sku], Query(default_factory=list, description="only these; those that do not exist are left out")
+            list[Sku], Query(default_factory=list, description="Return only these SKUs. Unknown ones are omitted.")
         ],
         page_size: Annotated[int, Query(ge=1, le=PAGE_SIZE_MAX)] = 100,
         page_token: PageToken = "",
     ) -> ProductPageOut:
-        """Products by sku."""
+        """List all products in SKU order, or look up specific SKUs."""
         if sku:
             return ProductPageOut(
                 products=ProductOut.from_objects(await application.get_products(sku)), next_page_token=""
@@ -154,12 +157,12 @@ def create_router(application: InventoryApplicationService) -> APIRouter:
 
     @routes.post("/products/{sku}/receipts", status_code=201)
     async def receive_stock(sku: Sku, body: ReceiptIn, key: IdempotencyKey) -> ProductOut:
-        """Adds a delivery to the stock."""
+        """Add a delivery to a product's stock."""
         return ProductOut.model_validate(await application.receive_stock(key, sku, body.quantity))
 
     @routes.post("/deductions", status_code=201)
     async def deduct_stock(body: DeductionIn, key: IdempotencyKey) -> StockMovementOut:
-        """Takes stock for a transaction: all lines or none."""
+        """Deduct stock for a transaction: all lines or none."""
         lines = [Line(line.sku, line.quantity) for line in body.lines]
         if body.transaction_id is not None:
             await application.idempotency_keys.bind(key, DEDUCT_STOCK, (body.transaction_id, lines))
@@ -169,14 +172,17 @@ def create_router(application: InventoryApplicationService) -> APIRouter:
 
     @routes.post("/deductions/{transaction_id:path}/restock")
     async def restock(transaction_id: TransactionId, key: IdempotencyKey) -> StockMovementOut:
-        """Puts back what a transaction took; one that took nothing can take nothing afterwards."""
+        """Return the units that a transaction deducted to stock.
+
+        If the transaction has not deducted anything yet, a later deduction for it is rejected.
+        """
         await application.idempotency_keys.bind(key, RESTOCK, transaction_id)
         result = await application.restock(transaction_id)
         return StockMovementOut(transaction_id=transaction_id, lines=LineOut.from_objects(result.lines))
 
     @routes.get("/transactions/{transaction_id:path}/trail")
     async def get_trail(transaction_id: TransactionId) -> AuditTrailOut:
-        """What inventory did for a transaction, and how long it kept stock from others meanwhile."""
+        """Get the inventory audit trail of a transaction, including how long stock was held or locked."""
         trail = await application.get_trail(transaction_id)
         return trail_to_response(transaction_id, trail)
 

@@ -1,4 +1,7 @@
-"""What operators do: a line of the saga's log or an event of the order, and who and why, in one transaction."""
+"""Execution of admin actions on PostgreSQL.
+
+An action's saga log entry, order event and audit log record commit in one database transaction.
+"""
 
 from dataclasses import dataclass, replace
 from datetime import datetime
@@ -43,25 +46,25 @@ from services.order.choreography import ChoreographyStage, get_stage
 from services.order.domain import CHOREOGRAPHED, Order
 from services.order.ports import ChoreographyTransition, OrderAppend
 
-# One intervention for each key; another under the same key waits here for the first.
+# One accepted action per idempotency key. A concurrent request with the same key blocks here until the first ends.
 INSERT_ACTION = text(
     """
     INSERT INTO operator_actions
-           (action_id, idempotency_key, fingerprint, transaction_id, action_type, step, operator, justification, evidence,
-            outcome, rejected, at, forced, records)
-    VALUES (:action_id, :key, :fingerprint, :transaction_id, :action_type, :step, :operator, :justification, :evidence, '', false, :at,
-            :forced, :records)
+           (action_id, idempotency_key, fingerprint, transaction_id, action_type, step, operator, justification,
+            evidence, outcome, rejected, at, forced, records)
+    VALUES (:action_id, :key, :fingerprint, :transaction_id, :action_type, :step, :operator, :justification,
+            :evidence, '', false, :at, :forced, :records)
     ON CONFLICT (idempotency_key) WHERE NOT rejected DO NOTHING
     """
 )
-# What was refused, and to whom; the same request refused again for the same reason adds nothing.
+# Rejected actions are audited too. Repeating a request that is rejected with the same code adds no row.
 INSERT_REJECTED_ACTION = text(
     """
     INSERT INTO operator_actions
-           (action_id, idempotency_key, fingerprint, transaction_id, action_type, step, operator, justification, evidence,
-            outcome, rejected, at, forced, records)
-    VALUES (:action_id, :key, :fingerprint, :transaction_id, :action_type, :step, :operator, :justification, :evidence, :outcome, true, :at,
-            :forced, :records)
+           (action_id, idempotency_key, fingerprint, transaction_id, action_type, step, operator, justification,
+            evidence, outcome, rejected, at, forced, records)
+    VALUES (:action_id, :key, :fingerprint, :transaction_id, :action_type, :step, :operator, :justification,
+            :evidence, :outcome, true, :at, :forced, :records)
     ON CONFLICT (idempotency_key, fingerprint, outcome) WHERE rejected DO NOTHING
     """
 )
@@ -73,21 +76,24 @@ SELECT_ACTION_BY_KEY = text(
     """
 )
 UPDATE_OUTCOME = text("UPDATE operator_actions SET step = :step, outcome = :outcome WHERE action_id = :action_id")
-# Where a choreography is, which is locked.
+# The caller must already hold the row lock.
 SELECT_CHOREOGRAPHY_STATUS = text("SELECT status FROM choreographies WHERE order_id = :order_id")
 
 log = get_logger(__name__)
 
 
 class SagaResumer(Protocol):
-    """Who runs sagas in this process; while it may not, another process finds what is to be done."""
+    """The part of the saga executor that resumes a parked saga after an admin action.
+
+    If this replica cannot run sagas at the moment, another replica finds the saga in its next recovery sweep.
+    """
 
     async def resume(self, saga_id: str) -> None: ...
 
 
 @dataclass(frozen=True, slots=True)
 class _AppliedAction:
-    """What came of it: the outcome for the record, the step it was about, and the order as it is now."""
+    """The result of applying an admin action: its audit outcome, the skipped step if any, and the updated order."""
 
     outcome: str
     step: str
@@ -95,9 +101,9 @@ class _AppliedAction:
 
 
 class PostgresAdminActionService:
-    """Carries interventions out, and checks proofs against the services' `records`.
+    """Service that executes admin actions and checks their evidence against the participants' records.
 
-    `units` hears of what they committed, `runner` of sagas that may go on.
+    After the commit it notifies the commit listeners and resumes the saga if it was parked.
     """
 
     def __init__(
@@ -118,7 +124,7 @@ class PostgresAdminActionService:
         self._ids = IdGenerator(clock)
 
     async def execute(self, request: AdminActionRequest) -> AdminActionResult:
-        """Raises Invalid, NotFound, Mismatch, Conflict; a repeat under the same key changes nothing."""
+        """Execute an admin action idempotently, and record it in the audit log even if it is rejected."""
         draft = self._build_record(validate_request(request))
         try:
             action = await self._execute(request, draft)
@@ -129,7 +135,7 @@ class PostgresAdminActionService:
 
     async def _execute(self, request: AdminActionRequest, draft: AdminActionRecord) -> AdminActionRecord:
         target = await self._queries.load_target(request.transaction_id)
-        # Before the transaction: nobody is asked while it is open.
+        # Call the participants first: a database transaction must not wait for another service.
         needs_evidence = request.action_type in {ActionType.SKIP, ActionType.CLOSE}
         states = await self._participant_states.fetch(target.order_id) if needs_evidence else ()
         draft = replace(draft, records="; ".join(map(str, states)))
@@ -148,7 +154,7 @@ class PostgresAdminActionService:
             )
             failpoint("order.commit.before")
         failpoint("order.commit.after")
-        _log_action("operator intervened", action)
+        _log_action("admin action executed", action)
         await self._notify_committed(request, target, uow)
         return action
 
@@ -156,7 +162,7 @@ class PostgresAdminActionService:
         self, request: AdminActionRequest, draft: AdminActionRecord, error: DockyardError
     ) -> None:
         action = replace(draft, outcome=f"{REJECTED}: {error.code}")
-        _log_action("operator refused", action)
+        _log_action("admin action rejected", action)
         async with self._database.transaction() as connection:
             await connection.execute(INSERT_REJECTED_ACTION, {**_to_row(request, action), "outcome": action.outcome})
 
@@ -177,7 +183,10 @@ class PostgresAdminActionService:
     async def _notify_committed(
         self, request: AdminActionRequest, target: AdminActionTarget, uow: PostgresUnitOfWork
     ) -> None:
-        """Everybody who acts on what was committed; who does not hear of it finds it by itself."""
+        """Notify the commit listeners, and resume the parked saga unless the action closed it.
+
+        This only reduces latency: polling finds the change if a notification is lost.
+        """
         if uow.committed.orders:
             self._uow_factory.notify_committed(uow)
         if (
@@ -200,7 +209,7 @@ async def _apply_action(
         await uow.choreographies.lock([target.order_id])
     order = (await uow.orders.load({target.order_id})).get(target.order_id)
     if order is None:
-        raise NotFoundError(f"there is no order {target.order_id}")
+        raise NotFoundError(f"order {target.order_id} not found")
     if isinstance(target, SagaTransaction):
         step = await _append_saga_log_entry(connection, request, target, order, at)
         event = decide_saga_event(request, target, order, at)
@@ -213,11 +222,11 @@ async def _apply_action(
 
 
 async def _append_event(uow: PostgresUnitOfWork, order: Order, event: domain.OrderChangeEvent) -> Order:
-    """The order after the event, written."""
+    """Append an event to the order's stream and return the updated order."""
     append = OrderAppend(domain.evolve(order, event), order.version, (event,), current_traceparent())
     (stored,) = await uow.orders.append([append])
     if stored is None:
-        raise UnavailableError("the order changed meanwhile", code="version-conflict")
+        raise UnavailableError("the order was modified concurrently; retry", code="version-conflict")
     return stored
 
 
@@ -251,7 +260,11 @@ def _log_action(message: str, action: AdminActionRecord) -> None:
 async def _claim_or_load_previous(
     connection: Connection, request: AdminActionRequest, draft: AdminActionRecord
 ) -> AdminActionRecord | None:
-    """What an earlier request under this key did; None when this is the first. Raises Mismatch."""
+    """Claim the request's idempotency key and return None, or return the action that already used the key.
+
+    Raises:
+        IdempotencyKeyReusedError: If the key was used with a different request.
+    """
     if await connection.count(INSERT_ACTION, _to_row(request, draft)):
         return None
     fingerprint, *columns = (await connection.execute(SELECT_ACTION_BY_KEY, {"key": request.key})).one()
@@ -263,7 +276,7 @@ async def _claim_or_load_previous(
 async def _append_saga_log_entry(
     connection: Connection, request: AdminActionRequest, target: SagaTransaction, order: Order, at: datetime
 ) -> str:
-    """Writes what the intervention is to the saga's log, if anything; the step it skips."""
+    """Append the admin action's entry, if any, to the saga log, and return the skipped step's name or ""."""
     entry = decide_log_entry(request, target, order)
     if entry is None:
         return ""
@@ -279,8 +292,12 @@ async def _append_saga_log_entry(
 async def _update_choreography_stage(
     connection: Connection, uow: PostgresUnitOfWork, target: AdminActionTarget, order: Order
 ) -> None:
-    """Notes where the choreography is now, with a new deadline, if it is still where the operator saw it."""
-    assert isinstance(target, UncoordinatedTransaction), "a saga has a coordinator"
+    """Store a choreography's new stage and deadline after an admin action.
+
+    Raises:
+        ConflictError: If the stage has changed since the target was loaded.
+    """
+    assert isinstance(target, UncoordinatedTransaction), "expected a choreographed checkout, got a saga"
     expected_status = ChoreographyStage.ABORTED if target.status == COMPENSATING else target.status
     if await connection.scalar(SELECT_CHOREOGRAPHY_STATUS, {"order_id": target.order_id}) != expected_status:
         raise _concurrent_update_error()
@@ -290,4 +307,4 @@ async def _update_choreography_stage(
 
 
 def _concurrent_update_error() -> ConflictError:
-    return ConflictError("somebody else went on with it meanwhile: look again", code="concurrent-update")
+    return ConflictError("the transaction was modified concurrently; check its state again", code="concurrent-update")

@@ -1,4 +1,8 @@
-"""Operators' view of transactions: sagas by their logs, choreographies by what was heard, naive ones by silence."""
+"""PostgreSQL queries for the admin API: unfinished transactions and the audit log of admin actions.
+
+A saga's state comes from its log and a choreography's from the events consumed so far. A naive checkout has neither, so
+its state is inferred from how long its order has been pending.
+"""
 
 from collections.abc import Mapping
 from dataclasses import replace
@@ -37,8 +41,8 @@ COORDINATION_BY_SAGA = {
     CANCELLATION.name: CANCELLATION_COORDINATION,
 }
 
-# Transactions of every style that have not ended, oldest first; each source gives no more than a page of its own. An
-# order that was just placed may not be in the view yet, and so without its customer.
+# Unfinished transactions of all coordination modes, oldest first. Each branch returns at most one page. `customer_id`
+# is empty for a new order that is not in the read model yet.
 SELECT_UNFINISHED_PAGE = text(
     """
     SELECT every.*, coalesce(order_view.customer_id, '') AS customer_id FROM (
@@ -94,7 +98,7 @@ SELECT_ACTIONS_BY_TRANSACTION = text(
 
 
 class PostgresAdminQueries:
-    """Reads transactions and what operators did to them. `sagas` are the definitions by name."""
+    """PostgreSQL implementation of `AdminQueries`. `sagas` maps saga names to their definitions."""
 
     def __init__(
         self,
@@ -114,7 +118,7 @@ class PostgresAdminQueries:
         self._abandoned_after = timedelta(seconds=abandoned_after_seconds)
 
     async def list_unfinished(self, state: str, limit: int, after: str) -> TransactionPage:
-        """Transactions that have not ended, oldest first. Raises Invalid."""
+        """Return a page of unfinished transactions, oldest first."""
         params = {
             "state": validate_state_filter(state),
             "after": after and validate_field("transaction_id", after),
@@ -133,7 +137,7 @@ class PostgresAdminQueries:
         return TransactionPage(transactions, page_rows[-1].id if len(rows) > limit else "")
 
     async def get(self, transaction_id: str) -> TransactionSummary:
-        """One transaction, ended or not. Raises NotFound, Invalid."""
+        """Return the summary of one finished or unfinished transaction."""
         target = await self.load_target(validate_field("transaction_id", transaction_id))
         return replace(self._to_summary(target), customer_id=await self._load_customer_id(target))
 
@@ -144,7 +148,7 @@ class PostgresAdminQueries:
         return order.customer_id if order is not None else ""
 
     async def list_actions(self, transaction_id: str, limit: int, before: str) -> AdminActionPage:
-        """What operators did, newest first."""
+        """Return a page of the audit log of admin actions, newest first."""
         params = {"before": validate_field("transaction_id", before or ACTION_ID_MAX), "limit": limit + 1}
         async with self._database.read() as connection:
             rows = await (
@@ -159,15 +163,22 @@ class PostgresAdminQueries:
         return AdminActionPage(records[:limit], records[limit - 1].action_id if len(records) > limit else "")
 
     async def load_target(self, transaction_id: str) -> AdminActionTarget:
-        """What the transaction is, and where it is. Raises NotFound, Unavailable."""
+        """Load the current state of the saga or uncoordinated checkout that has the given transaction id.
+
+        Raises:
+            NotFoundError: If no saga or order has this id.
+            UnavailableError: If this replica cannot decode the saga's log or the order's events.
+        """
         stored = (await self._log.load([transaction_id])).get(transaction_id)
         if stored is not None:
             return self._saga_target(stored)
         order = await self._queries.load(transaction_id)
         if order is None:
-            raise NotFoundError(f"there is no transaction {transaction_id}")
+            raise NotFoundError(f"transaction {transaction_id} not found")
         if order.coordination in CHECKOUT_SAGAS and not order.is_decided:
-            raise UnavailableError(f"the log of {transaction_id} cannot be read here", code="history-unreadable")
+            raise UnavailableError(
+                f"this replica cannot read the saga log of {transaction_id}", code="history-unreadable"
+            )
         if order.coordination == CHOREOGRAPHED and not order.is_decided:
             async with self._database.read() as connection:
                 row = await _load_choreography(connection, transaction_id)
@@ -189,7 +200,7 @@ class PostgresAdminQueries:
         return SagaTransaction(saga, stored, fold(record.entry for record in stored.records))
 
     def _target_from_order(self, order: Order) -> UncoordinatedTransaction:
-        """A checkout that nothing but its order tells of."""
+        """Derive a checkout's state from its order alone, for when no saga or choreography record applies."""
         if order.coordination == NAIVE and not order.is_decided:
             return self._naive_target(order.order_id, order.placed_at, order.updated_at)
         status = ENDED if order.is_decided else RUNNING
@@ -202,15 +213,17 @@ class PostgresAdminQueries:
         self, order_id: str, started_at: datetime, last_progress_at: datetime
     ) -> UncoordinatedTransaction:
         if self._is_stalled(last_progress_at):
-            reason = "its calls ended without a decision: nobody goes on with it"
+            reason = "the naive checkout stopped without a decision and will not resume"
             return UncoordinatedTransaction(
                 order_id, NAIVE, PARKED, reason, "an operator", started_at, last_progress_at, True
             )
-        return UncoordinatedTransaction(order_id, NAIVE, RUNNING, "", "its calls", started_at, last_progress_at, False)
+        return UncoordinatedTransaction(
+            order_id, NAIVE, RUNNING, "", "a participant's response", started_at, last_progress_at, False
+        )
 
     def _choreography_target(self, row: Row) -> UncoordinatedTransaction:
         status = COMPENSATING if row.status == "aborted" else row.status
-        next_event = f"what follows {row.heard}" if row.heard else "its first reaction"
+        next_event = f"the next event after {row.heard}" if row.heard else "the first participant event"
         waits_for = (
             f"{'an operator' if status == PARKED else next_event} since {row.since.isoformat(timespec='milliseconds')}"
         )

@@ -1,6 +1,7 @@
-"""What can be ordered: inventory is asked, and while it is away the copy answers that is made every few seconds.
+"""Product availability from the inventory service, with a fallback to a periodically refreshed cache.
 
-Whoever shows products prefers an old answer to none; whoever reserves them does not, and asks inventory alone.
+This is graceful degradation: for displaying a product, stale data is better than an error. Reserving stock never uses
+the cache. See docs/patterns.md.
 """
 
 import math
@@ -19,17 +20,17 @@ from libs.runtime.retry_loop import retry_forever
 from libs.runtime.sql import bigint_arrays, text_arrays
 from services.order.read_model import ProductView
 
-# Who shows a product waits so long for news of it. (A breaker takes shorter silence for no sign.)
+# Timeout of a call to inventory. The circuit breaker does not count much shorter timeouts as failures.
 INVENTORY_TIMEOUT_SECONDS = 1.1
-# Readers need not wait for somebody who is away: after one silence the copy answers, and one reader in so long asks.
+# After a failed call, requests are served from the cache, and one request per interval probes inventory.
 PROBE_INTERVAL_SECONDS = 2.0
 REFRESH_INTERVAL_SECONDS = 10.0
-# In one round. Of a larger catalogue each product has its turn, those that waited longest first.
+# A larger catalogue is refreshed over several rounds, stalest products first.
 PRODUCTS_PER_REFRESH_MAX = 1000
-# In one call: inventory answers nobody else while it lists them.
+# Keeps each call short, because inventory serves no other request while it lists the products.
 PRODUCTS_PER_CALL_MAX = 100
-# How long this process alone remembers that nothing has changed: at another one, and after a restart, an answer
-# may look so much older.
+# An unchanged row is rewritten only this often. In between, only the leader's memory records that the row is still
+# current, so other replicas and restarted ones may overstate its age by this much.
 UNCHANGED_REWRITE_INTERVAL_SECONDS = 60.0
 
 SELECT_CACHED_PRODUCT = text(
@@ -39,8 +40,8 @@ SELECT_CACHED_PRODUCT = text(
     """
 )
 SELECT_STALEST_SKUS = text("SELECT sku FROM catalogue ORDER BY available_at NULLS FIRST, sku LIMIT :limit")
-# In the order in which the copy's other writer takes its rows. What is as it was is not written again for a while, nor
-# locked: then nothing is committed.
+# Locks rows in SKU order, like the catalogue upsert, to avoid deadlocks. Unchanged rows younger than `:seconds` are
+# neither locked nor written, so an idle refresh writes nothing.
 UPDATE_AVAILABILITY = text(
     """
       WITH held AS (
@@ -54,9 +55,9 @@ UPDATE_AVAILABILITY = text(
 
 
 class CachedProductAvailability:
-    """Products as inventory has them, or had them last; `run` keeps the copy until cancelled.
+    """Product lookup that calls inventory and falls back to a cache table while inventory is unavailable.
 
-    All processes have the same copy: the one that `leads` keeps it.
+    All replicas share the cache. `run` refreshes it until cancelled, but only while this replica is the leader.
     """
 
     def __init__(
@@ -74,7 +75,12 @@ class CachedProductAvailability:
         )
 
     async def get(self, sku: str) -> ProductView:
-        """Raises NotFound, and Unavailable for what the copy does not know while inventory is away."""
+        """Return a product with its available stock, from the cache if inventory is unavailable.
+
+        Raises:
+            NotFoundError: If inventory has no such product.
+            UnavailableError: If inventory is unavailable and the product is not cached.
+        """
         if self._clock.monotonic() < self._next_probe_at:
             return await self._load_cached(sku)
         if self._next_probe_at:
@@ -86,11 +92,11 @@ class CachedProductAvailability:
             return await self._load_cached(sku)
         self._next_probe_at = 0.0
         if product is None:
-            raise NotFoundError(f"there is no product {sku}")
+            raise NotFoundError(f"product {sku} not found")
         return ProductView(sku, product.name, Money(product.price.minor_units, product.price.currency), product.on_hand)
 
     async def run(self) -> None:
-        await retry_forever(self._refresh_and_sleep, self._clock, "copying availability", {})
+        await retry_forever(self._refresh_and_sleep, self._clock, "refreshing the availability cache", {})
 
     async def _refresh_and_sleep(self) -> None:
         if self._is_leader():
@@ -98,7 +104,7 @@ class CachedProductAvailability:
         await self._clock.sleep(REFRESH_INTERVAL_SECONDS)
 
     async def refresh(self) -> None:
-        """Copies what is available of those products of which that is known for longest."""
+        """Fetch the available stock of the stalest cached products from inventory and update the cache."""
         async with self._database.read() as connection:
             skus = (await connection.execute(SELECT_STALEST_SKUS, {"limit": PRODUCTS_PER_REFRESH_MAX})).column()
         if not skus:
@@ -110,9 +116,9 @@ class CachedProductAvailability:
             ]
             products = [product for page in pages for product in await self._fetch_products(page)]
         except (UnavailableError, InDoubtError):
-            # The copy is for this.
+            # Keep the stale values: the cache exists for such an outage.
             return
-        # Of a larger catalogue it is written down each time whose turn it was.
+        # A partial refresh must rewrite every row, because `available_at` selects the products for the next round.
         is_full_refresh = len(skus) < PRODUCTS_PER_REFRESH_MAX
         params = {
             "skus": [product.sku for product in products],
@@ -141,7 +147,9 @@ class CachedProductAvailability:
         async with self._database.read() as connection:
             row = (await connection.execute(SELECT_CACHED_PRODUCT, {"sku": sku})).one_or_none()
         if row is None:
-            raise UnavailableError(f"inventory cannot be asked about {sku}", code="peer-unreachable")
+            raise UnavailableError(
+                f"inventory is unavailable and product {sku} is not cached; retry later", code="peer-unreachable"
+            )
         name, price_minor, currency, available, age_seconds = row
         if age_seconds is not None:
             age_seconds = min(age_seconds, self._clock.monotonic() - self._fully_refreshed_at)

@@ -1,4 +1,8 @@
-"""What the order service has begun and not ended."""
+"""Backlog queries for unfinished sagas and choreographies, and the lag limits that trigger backpressure.
+
+Each query returns a component name, its lag in seconds, and its numbers of unfinished and parked items. See
+docs/patterns.md.
+"""
 
 from collections.abc import Mapping
 
@@ -6,7 +10,7 @@ from sqlalchemy import text
 
 from libs.messaging.streams import published_streams
 
-# A checkout takes seconds: one that takes longer waits for somebody.
+# Lag is the longest time since an active saga was updated. A healthy checkout finishes within seconds.
 SAGA_BACKLOG = text(
     """
     SELECT 'sagas',
@@ -16,7 +20,7 @@ SAGA_BACKLOG = text(
       FROM sagas WHERE status IN ('running', 'compensating')
     """
 )
-# These have a deadline of their own, at which somebody looks after them.
+# Lag is measured from the earliest deadline, at which the timeout monitor should have aborted or parked the checkout.
 CHOREOGRAPHY_BACKLOG = text(
     """
     SELECT 'choreographies',
@@ -26,10 +30,10 @@ CHOREOGRAPHY_BACKLOG = text(
       FROM choreographies WHERE status IN ('running', 'aborted')
     """
 )
-# Some sagas always wait: for a slow card, or for who is away for one of them alone.
+# A few slow sagas are normal, such as those with a slow card or with a failure that affects only one order.
 SLOW_SAGAS_TOLERATED = 50
-# How long ago the one behind these began; each of the others began before. Choreographed checkouts are not
-# among them: they have a deadline, and what holds them all up shows in the outbox and its readers.
+# Lag is the age of the oldest active saga after skipping the tolerated ones. Choreographed checkouts are excluded: they
+# have a deadline, and a general stall shows up as outbox or consumer lag.
 CHECKOUT_BACKLOG = text(
     f"""
     SELECT 'checkouts', coalesce(max(extract(epoch FROM now() - started_at)), 0)::float8, count(*), 0
@@ -38,11 +42,12 @@ CHECKOUT_BACKLOG = text(
     """  # noqa: S608  (a constant)
 )
 BACKLOG_QUERIES = (SAGA_BACKLOG, CHOREOGRAPHY_BACKLOG)
-# New orders depend on it.
+# Short, because backpressure on new orders depends on this measurement.
 CHECKOUT_POLL_INTERVAL_SECONDS = 1.0
 
-# For how many seconds each may be behind while new orders are taken. A checkout takes a second or two, unless somebody
-# is away. Messages are kept until they are read: at 500 orders a second these five minutes are some hundred megabytes.
+# Maximum lag per component before backpressure rejects new orders. A checkout takes a second or two unless a
+# participant is unavailable. Messages are retained until consumed: at 500 orders per second, five minutes of them are a
+# few hundred megabytes.
 MESSAGE_LAG_SECONDS_MAX = 300.0
 LAG_SECONDS_MAX: Mapping[str, float] = {
     "checkouts": 8.0,

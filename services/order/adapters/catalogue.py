@@ -1,4 +1,4 @@
-"""The copy of inventory's catalogue: kept by its events, and by asking for what a new order names and it lacks."""
+"""The local copy of inventory's product catalogue, updated by events and by read-through on a miss."""
 
 import asyncio
 from collections.abc import Collection, Iterable, Sequence
@@ -14,16 +14,16 @@ from libs.runtime.database import Database
 from libs.runtime.sql import bigint_arrays, text_arrays
 from services.order.ports import ListedProduct
 
-# How long an order waits for what is known of its products; the rest of its patience is for its checkout.
+# How long a new order waits for missing products. Short, to leave most of the request's deadline for the checkout.
 INVENTORY_TIMEOUT_SECONDS = 2.0
-# Orders whose products are asked for in one call: with a hundred lines each, as many as inventory tells at once.
+# At 100 lines per order, this reaches the maximum number of products that inventory lists in one call.
 ORDERS_PER_CALL_MAX = 50
-# How many products a process remembers as present in the copy.
+# Size of the in-memory set of SKUs that are known to be in the `catalogue` table.
 CACHED_SKUS_MAX = 50_000
-# So many products a process learns of at once: who asks for one is followed by others who ask for its neighbours.
+# A cache miss also loads this many subsequent SKUs, which later orders are likely to need.
 PREFETCH_SKU_COUNT = 500
 
-# Keeps the newest revision of each product, whoever told of it, and in whatever order.
+# Keeps the newest revision of each product, so updates may arrive from any source and in any order.
 UPSERT_PRODUCTS = text(
     """
     INSERT INTO catalogue (sku, name, price_minor, currency, revision)
@@ -34,11 +34,10 @@ UPSERT_PRODUCTS = text(
      WHERE catalogue.revision < excluded.revision
     """
 ).bindparams(*text_arrays("sku", "name", "currency"), *bigint_arrays("price_minor", "revision"))
-# The price of each of these products, as far as the copy knows.
 SELECT_PRICES = text("SELECT sku, price_minor, currency FROM catalogue WHERE sku = ANY(:skus)").bindparams(
     *text_arrays("skus")
 )
-# Those of these products that the copy has, and the products that follow the first one.
+# The given SKUs that exist in the table, plus the SKUs that sort after the first one.
 SELECT_SKUS_WITH_PREFETCH = text(
     """
     SELECT sku FROM catalogue WHERE sku = ANY(:skus)
@@ -49,7 +48,10 @@ SELECT_SKUS_WITH_PREFETCH = text(
 
 
 async def upsert_products(connection: Connection, products: Iterable[ListedProduct]) -> None:
-    """Writes down products, each at most once."""
+    """Insert or update products in the local catalogue, keeping the newest revision of each.
+
+    Each SKU may appear only once in `products`.
+    """
     ordered = sorted(products, key=lambda product: product.sku)
     if ordered:
         await connection.execute(
@@ -65,11 +67,11 @@ async def upsert_products(connection: Connection, products: Iterable[ListedProdu
 
 
 class ReadThroughCatalogue:
-    """Completes the copy by what new orders name.
+    """Read-through loader that adds the missing products of a new order to the local catalogue.
 
-    The copy has nearly always what is wanted, and a process remembers that. Only for the rest inventory is asked, one
-    call at a time for all who wait: orders for what does not exist cause so much work and no more. What does not exist
-    is not remembered: it may in a moment.
+    An in-memory set of known SKUs avoids most database queries. Products missing from the table are fetched from
+    inventory in batches, one call at a time, which bounds the load that orders for unknown products can cause. Unknown
+    SKUs are not cached, because the product may be created at any moment.
     """
 
     def __init__(
@@ -96,14 +98,14 @@ class ReadThroughCatalogue:
             async with asyncio.timeout(self._timeout_seconds):
                 await self._fetch_batcher.submit(missing)
         except (TimeoutError, InDoubtError) as error:
-            raise UnavailableError("inventory does not say whether it has these products") from error
+            raise UnavailableError("inventory did not respond to the product lookup; retry later") from error
 
     async def drain(self) -> None:
         await self._lookup_batcher.drain()
         await self._fetch_batcher.drain()
 
     async def _look_up_locally(self, skus_per_order: Sequence[Collection[str]]) -> Sequence[Collection[str]]:
-        """Of each order's products, those that the copy lacks."""
+        """Return, for each order, the SKUs that are missing from the local catalogue table."""
         skus = sorted(set().union(*skus_per_order))
         async with self._database.read() as connection:
             rows = await connection.execute(
@@ -113,7 +115,7 @@ class ReadThroughCatalogue:
         return self._filter_missing(skus_per_order)
 
     async def _fetch_from_inventory(self, skus_per_order: Sequence[Collection[str]]) -> Sequence[Collection[str]]:
-        """Of each order's products, those that do not exist."""
+        """Fetch and store products from inventory, and return for each order the SKUs that do not exist."""
         request = inventory_pb2.ListProductsRequest(skus=sorted(set().union(*skus_per_order)))
         products = (await self._inventory.read(self._stub.ListProducts, request, self._timeout_seconds)).products
         async with self._database.transaction() as connection:

@@ -1,4 +1,7 @@
-"""Checkouts without a coordinator, as far as their orders have heard of them. Their deadlines are the database's."""
+"""PostgreSQL repository that tracks the progress and deadlines of choreographed checkouts.
+
+Deadlines use the database's clock, so all replicas agree on them.
+"""
 
 from collections.abc import Collection, Sequence
 
@@ -12,7 +15,7 @@ from services.order.ports import ChoreographyStart, ChoreographyTransition, Obse
 _TIMEOUT_PARAM = bindparam("seconds", type_=Double)
 _COMPENSATION_TIMEOUT_PARAM = bindparam("back_seconds", type_=Double)
 
-# New ones, in the transaction that places their orders; one that exists stays as it is.
+# Runs in the transaction that places the orders.
 INSERT_CHOREOGRAPHIES = text(
     """
     INSERT INTO choreographies (order_id, traceparent, status, started_at, last_progress_at, deadline_at)
@@ -23,12 +26,12 @@ INSERT_CHOREOGRAPHIES = text(
     """
 ).bindparams(_TIMEOUT_PARAM, *text_arrays("order_ids", "traceparents"), *timestamp_arrays("started_at"))
 
-# In one order everywhere, and before their orders' events are added: two transactions never wait in a circle.
+# To avoid deadlocks, every transaction locks in order-id order, and before it appends events to the orders.
 LOCK_CHOREOGRAPHIES = text(
     "SELECT order_id FROM choreographies WHERE order_id = ANY(:order_ids) ORDER BY order_id FOR UPDATE"
 ).bindparams(*text_arrays("order_ids"))
 
-# Each moved by what was heard of it: it has its time again, also one that was parked. What has ended stays ended.
+# A consumed event resets the deadline and returns a parked checkout to 'aborted'. Ended checkouts are not changed.
 EXTEND_DEADLINES = text(
     """
     UPDATE choreographies
@@ -41,7 +44,7 @@ EXTEND_DEADLINES = text(
     """
 ).bindparams(_TIMEOUT_PARAM, _COMPENSATION_TIMEOUT_PARAM, *text_arrays("order_ids", "events"))
 
-# What was heard of those that there are.
+# The join drops events of unknown or purged checkouts.
 INSERT_LOG_ENTRIES = text(
     """
     INSERT INTO choreography_log (order_id, at, event, detail)
@@ -52,7 +55,7 @@ INSERT_LOG_ENTRIES = text(
     """
 ).bindparams(*text_arrays("order_ids", "events", "details"))
 
-# Each where its order's own event took it.
+# Stores the stage that follows from the order's own events, and resets the deadline.
 UPDATE_STAGES = text(
     """
     UPDATE choreographies
@@ -65,7 +68,7 @@ UPDATE_STAGES = text(
     """
 ).bindparams(_TIMEOUT_PARAM, _COMPENSATION_TIMEOUT_PARAM, *text_arrays("order_ids", "statuses", "events"))
 
-# Those that stood still for too long, longest first; none that somebody is at this moment moving.
+# Overdue checkouts, earliest deadline first. Skips rows that another transaction has locked.
 LOCK_STALLED = text(
     """
     SELECT order_id, status, last_event, traceparent FROM choreographies
@@ -74,7 +77,7 @@ LOCK_STALLED = text(
        FOR UPDATE SKIP LOCKED
     """
 ).bindparams(bindparam("limit", type_=Integer))
-# Whether the next deadline has passed; nothing where nobody has one.
+# True if the earliest deadline has passed. Returns no row if no checkout is active.
 HAS_STALLED = text(
     """
     SELECT deadline_at <= statement_timestamp() FROM choreographies
@@ -91,9 +94,10 @@ PARK_CHOREOGRAPHIES = text(
 
 
 class PostgresChoreographyRepository:
-    """Choreographies inside the caller's transaction; each may stand still for `deadline_seconds`.
+    """Repository of choreographed checkouts that works in the caller's database transaction.
 
-    One that goes back may do so `COMPENSATION_DEADLINE_FACTOR` times as long: nobody waits for it, and whoever is away comes back.
+    A checkout is overdue after `deadline_seconds` without progress. An aborted one gets `COMPENSATION_DEADLINE_FACTOR`
+    times as long: no client waits for it, and an unavailable participant needs time to recover.
     """
 
     def __init__(self, connection: Connection, deadline_seconds: float) -> None:
@@ -133,7 +137,7 @@ class PostgresChoreographyRepository:
             )
 
     async def record_events(self, events: Sequence[ObservedEvent]) -> None:
-        """Notes what was heard, one event of an order at most; locks what it is about."""
+        """Lock the checkouts, log their consumed events (at most one per order) and reset their deadlines."""
         if not events:
             return
         columns = {
@@ -147,7 +151,7 @@ class PostgresChoreographyRepository:
         )
 
     async def lock_stalled(self, limit: int) -> Sequence[StalledCheckout]:
-        """Locks those whose deadline has passed, longest ago first."""
+        """Lock and return up to `limit` checkouts whose deadline has passed, earliest deadline first."""
         rows = await self._connection.execute(LOCK_STALLED, {"limit": limit})
         return [
             StalledCheckout(order_id, ChoreographyStage(status), event, traceparent)
@@ -155,7 +159,7 @@ class PostgresChoreographyRepository:
         ]
 
     async def park(self, reasons: Sequence[tuple[str, str]]) -> None:
-        """Leaves each of these orders' checkouts to an operator, for this reason."""
+        """Park checkouts for an operator, given as (order id, reason) pairs."""
         if reasons:
             order_ids, details = [list(column) for column in zip(*reasons, strict=True)]
             await self._connection.execute(PARK_CHOREOGRAPHIES, {"order_ids": order_ids, "reasons": details})

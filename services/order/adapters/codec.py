@@ -1,4 +1,4 @@
-"""Order events as JSON in the event store and as protobuf CloudEvents on the streams."""
+"""Serialisation of order events: JSON for the event store, protobuf CloudEvents for the message broker."""
 
 from collections.abc import Callable, Mapping, Sequence
 from datetime import datetime
@@ -22,12 +22,15 @@ from services.order.ports import OrderAppend
 CODEC: EventCodec[domain.OrderEvent] = EventCodec({name: event for event, name in domain.EVENT_NAMES.items()})
 ORDERS_TOPIC = "orders"
 SOURCE = "/services/order"
-# What is raised of events that this process does not know: a newer one may have written them.
+# Raised for stored events that this version cannot decode or apply, such as those written by a newer version.
 DECODE_ERRORS = (LookupError, AssertionError, msgspec.MsgspecError)
 
 
 def decode_order(events: Sequence[RecordedEvent]) -> domain.Order:
-    """The order that its stored events, oldest first, add up to, and where its newest one is. Raises UNREADABLE."""
+    """Rebuild an order from its stored events, oldest first, and set its position to that of the last event.
+
+    Raises one of `DECODE_ERRORS` if this version cannot read the events.
+    """
     order = domain.fold(CODEC.decode(event.type, event.data) for event in events)
     return replace(order, position=events[-1].position)
 
@@ -35,9 +38,10 @@ def decode_order(events: Sequence[RecordedEvent]) -> domain.Order:
 def to_integration_events(
     append: OrderAppend, ids: IdGenerator, checkout_timeout_seconds: float
 ) -> list[OutgoingEvent]:
-    """What the world is told of these events; a coordinator's own affairs stay inside.
+    """Convert appended domain events to the integration events that the outbox publishes.
 
-    A checkout that nobody coordinates may stand still for `checkout_timeout_seconds`.
+    Internal events are left out. The `OrderPlaced` event of a choreographed checkout carries `checkout_timeout_seconds`
+    as its time left.
     """
     converters = ((event, MESSAGE_CONVERTERS.get(type(event))) for event in append.events)
     return [
@@ -63,7 +67,10 @@ def _with_time_left(checkout_timeout_seconds: float, message: Message) -> Messag
 
 
 def _placed_message(order: domain.Order, event: domain.OrderPlaced) -> Message | None:
-    """Card and address are for those who charge and ship unasked. What was rejected at once begins nothing."""
+    """Build the `OrderPlaced` integration event, or None for a choreographed order that was rejected at once.
+
+    Only choreographed orders include the card and the address, because their participants receive no commands.
+    """
     is_choreographed = event.coordination == domain.CHOREOGRAPHED
     if is_choreographed and order.is_decided:
         return None
@@ -96,7 +103,10 @@ def _shipped_message(order: domain.Order, event: domain.OrderShipped) -> Message
 
 
 def _aborted_message(order: domain.Order, event: domain.CheckoutAborted) -> Message | None:
-    """Those who have had effects by themselves must hear it; a coordinator tells its participants."""
+    """Build the `CheckoutAborted` integration event, or None unless the checkout is choreographed and pending.
+
+    In the other coordination modes, participants do not react to events.
+    """
     return _build_abort_message(order, event.code, event.message, event.at)
 
 

@@ -1,4 +1,4 @@
-"""How many orders are taken, and how long they take to be confirmed or rejected, in every style."""
+"""Prometheus metrics for orders: the number placed and the time to a decision, by coordination mode."""
 
 from collections.abc import Iterable
 
@@ -6,7 +6,7 @@ from libs.telemetry import metrics
 from services.order.domain import COORDINATIONS, OrderConfirmed, OrderRejected, OrderStatus
 from services.order.ports import OrderAppend
 
-# A customer who cancels before that has waited in vain: such an order is taken, and not counted here.
+# An order that is cancelled while pending counts as placed, but has no duration sample.
 OUTCOME_BY_EVENT = {OrderConfirmed: OrderStatus.CONFIRMED, OrderRejected: OrderStatus.REJECTED}
 
 for _coordination in COORDINATIONS:
@@ -16,7 +16,10 @@ for _coordination in COORDINATIONS:
 
 
 def record_order_metrics(changes: Iterable[OrderAppend]) -> None:
-    """Counts what was committed. Both moments are those of order processes: their clocks may differ a little."""
+    """Update the order counter and the duration histogram from committed order events.
+
+    A duration may span the clocks of two replicas, so negative values are clamped to zero.
+    """
     for change in changes:
         order = change.after
         if change.version == 0:

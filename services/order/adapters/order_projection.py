@@ -1,4 +1,7 @@
-"""The CQRS read model of orders: the projection that applies order events to the `order_view` table."""
+"""The CQRS projection that applies order events to the read model, the `order_view` table.
+
+See docs/patterns.md.
+"""
 
 from collections.abc import Mapping, Sequence
 from datetime import datetime
@@ -16,7 +19,7 @@ from services.order.domain import Address, Order, OrderPlaced, OrderStatus, crea
 
 PROJECTION_NAME = "order_view"
 
-# Every order placed in this batch, as it stands after the batch; one that is newer already stays as it is.
+# Writes the orders that were placed in this batch. A row that already has this version or a newer one is unchanged.
 UPSERT_ORDERS = text(
     """
     INSERT INTO order_view (order_id, customer_id, status, reason, coordination, lines, total_minor, currency,
@@ -39,7 +42,7 @@ UPSERT_ORDERS = text(
     *integer_arrays("version"),
 )
 
-# Every older order this batch changed, as it stands after the batch.
+# Writes the changes to orders that were placed before this batch.
 UPDATE_ORDERS = text(
     """
     UPDATE order_view AS view
@@ -50,14 +53,14 @@ UPDATE_ORDERS = text(
     """
 ).bindparams(*text_arrays("order_id", "status", "reason"), *timestamp_arrays("updated_at"), *integer_arrays("version"))
 
-# What the older orders looked like before this batch, as much of it as a change needs.
+# Only the columns that are needed to apply further events.
 SELECT_STATUSES = text(
     "SELECT order_id, status, reason, version FROM order_view WHERE order_id = ANY(:order_ids)"
 ).bindparams(*text_arrays("order_ids"))
 
 
 async def apply_events(connection: Connection, events: Sequence[RecordedEvent]) -> None:
-    """Brings the view up to these events: one insert, one update, however many there are."""
+    """Apply a batch of order events to the read model, with at most one insert and one update statement."""
     placed: dict[str, Order] = {}
     changed: dict[str, list[RecordedEvent]] = {}
     for recorded in events:
@@ -89,12 +92,14 @@ async def _update_existing(connection: Connection, changed: Mapping[str, Sequenc
 def _apply_new_events(
     order_id: str, status: str, reason: str, version: int, events: Sequence[RecordedEvent]
 ) -> tuple[str, str, str, datetime, int]:
-    """Folds the events that are new to the view onto the part of an order that they change."""
+    """Apply the events newer than `version` to a read model row, and return the row's new column values."""
     order = _build_partial_order(order_id, OrderStatus(status), reason, version, events[-1].recorded_at)
     for recorded in events:
         if recorded.version <= version:
             continue
-        assert recorded.version == order.version + 1, f"{order_id} lacks what came before version {recorded.version}"
+        assert recorded.version == order.version + 1, (
+            f"events of {order_id} before version {recorded.version} are missing"
+        )
         event = CODEC.decode(recorded.type, recorded.data)
         assert not isinstance(event, OrderPlaced), order_id
         order = evolve(order, event)

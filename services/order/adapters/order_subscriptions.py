@@ -1,4 +1,4 @@
-"""Callers of this process that wait for an order to come to something, in whichever process that happens."""
+"""Subscriptions that let a request wait for a change to an order, whichever replica commits it."""
 
 import asyncio
 from collections import OrderedDict
@@ -13,18 +13,19 @@ from services.order.adapters.queries import PostgresOrderQueries
 from services.order.domain import Order
 from services.order.read_model import OrderPredicate
 
-# An order that takes longer may be in the hands of another process, whose notice was lost.
+# Polling is the fallback for a lost notification from another replica.
 POLL_INTERVAL_SECONDS = 1.0
-# What processes of the order service tell each other of.
+# The PostgreSQL NOTIFY channel that the replicas share. Notifications carry order ids.
 NOTIFY_CHANNEL = "orders"
-# More are not looked for at once.
+# Maximum number of order ids in one polling query.
 POLL_BATCH_SIZE_MAX = 1000
-# The last orders that were placed here: seconds of them at full load, and a question takes milliseconds to arrive.
+# How many recently placed orders a replica tracks. That covers seconds at full load, and another replica's request for
+# updates arrives within milliseconds.
 LOCAL_ORDERS_MAX = 2000
 
 
 class LocalOrderSubscription:
-    """One order since somebody began to follow it. What is heard late never hides what is known already."""
+    """One request's subscription to an order. Holds the newest version seen and ignores older updates."""
 
     def __init__(self) -> None:
         self._latest: Order | None = None
@@ -41,7 +42,11 @@ class LocalOrderSubscription:
         self._updated.set()
 
     async def wait_until(self, predicate: OrderPredicate, version: int) -> Order:
-        """The order once `reached` holds for this version of it or a later one. Raises TimeoutError after `end`."""
+        """Wait until the order has at least `version` and satisfies `predicate`, and return it.
+
+        Raises:
+            TimeoutError: If the subscription is closed first.
+        """
         while True:
             if self._latest and self._latest.version >= version and predicate(self._latest):
                 return self._latest
@@ -52,25 +57,25 @@ class LocalOrderSubscription:
 
 
 class OrderSubscriptionRegistry:
-    """Told of every order this process commits; wakes those who wait for it.
+    """Registry of this replica's order subscriptions, which wakes waiting requests when an order changes.
 
-    Nobody waits any longer than `close_all`: a TimeoutError tells them.
+    After `close_all`, waiting raises `TimeoutError`.
     """
 
     def __init__(self) -> None:
         self._subscriptions: dict[str, list[LocalOrderSubscription]] = {}
-        # Is told of each order that a caller begins to follow, and whether it is new.
+        # Called with the order id and `is_new` for each new subscription.
         self.on_subscribe: Callable[[str, bool], None] = lambda order_id, is_new: None
         self._is_closed = False
 
     @property
     def order_ids(self) -> Collection[str]:
-        """Those that somebody waits for."""
+        """The ids of the orders that have at least one subscription."""
         return self._subscriptions.keys()
 
     @contextmanager
     def subscribe(self, order_id: str, *, is_new: bool = False) -> Iterator[LocalOrderSubscription]:
-        """Enter before the request whose outcome is waited for."""
+        """Subscribe to an order's updates. Enter the context before submitting the command, to miss none."""
         self.on_subscribe(order_id, is_new)
         subscription = LocalOrderSubscription()
         if self._is_closed:
@@ -85,26 +90,30 @@ class OrderSubscriptionRegistry:
                 del self._subscriptions[order_id]
 
     def close_all(self) -> None:
-        """This process stops: an order that has not come to its end by now will do so in another one."""
+        """Close all current and future subscriptions at shutdown, so that waiting requests return.
+
+        Another replica finishes the pending orders.
+        """
         self._is_closed = True
         for subscriptions in self._subscriptions.values():
             for subscription in subscriptions:
                 subscription.close()
 
     def publish(self, order: Order) -> None:
-        """The order as it is, or was, durable."""
+        """Deliver a committed version of an order to its subscriptions."""
         for subscription in self._subscriptions.get(order.order_id, ()):
             subscription.update(order)
 
 
 class ReplicaNotifier:
-    """Tells other processes, if there `has_other_replicas`, what this one made of orders, and hears the same of them.
+    """Exchange of order updates between replicas through PostgreSQL LISTEN/NOTIFY.
 
-    `matters` says whether an order does so here, and `heard` is told what became of it elsewhere. A notice is a hint:
-    who hears one looks into the database, and now and then without any, for the `order_ids`. `run` until cancelled.
+    A notification is only a hint that carries an order id. If `is_tracked` accepts the id, the receiver loads the order
+    and passes it to `on_remote_update`. Because notifications can be lost, `run` also polls the orders from
+    `get_tracked_ids`.
 
-    Nearly every order is placed, run and waited for by one process. The end of such an order is told only if another
-    process has named it, before that end or after it.
+    Nearly every order is placed, processed and awaited on one replica. The decision on such an order is published only
+    if another replica requests updates for it, before or after the decision.
     """
 
     def __init__(
@@ -126,11 +135,11 @@ class ReplicaNotifier:
         self._channel = NotificationChannel(database, NOTIFY_CHANNEL, self._on_notification, clock)
         self._notified_ids: set[str] = set()
         self._notified = asyncio.Event()
-        # Orders that were placed here and that no other process has named, and whether their end was withheld.
+        # Orders placed here for which no other replica has requested updates. True if a notification was withheld.
         self._local_orders: OrderedDict[str, bool] = OrderedDict()
 
     def request_updates(self, order_id: str, is_new: bool) -> None:
-        """Asks the other processes for news of an order that a caller waits for here."""
+        """Request updates on an order from the other replicas, unless the order was placed on this replica."""
         if is_new:
             self._local_orders[order_id] = False
             if len(self._local_orders) > LOCAL_ORDERS_MAX:
@@ -139,7 +148,7 @@ class ReplicaNotifier:
             self._channel.notify([order_id])
 
     def notify(self, orders: Collection[Order]) -> None:
-        """Of those that others may wait for, or run."""
+        """Notify the other replicas of decided or aborted orders that they may be waiting for or processing."""
         for order in orders:
             is_aborted = order.cancel_requested or order.withdrawn
             if order.is_decided and not is_aborted and order.order_id in self._local_orders:
@@ -164,7 +173,7 @@ class ReplicaNotifier:
             await self._notified.wait()
             self._notified.clear()
             order_ids, self._notified_ids = self._notified_ids, set()
-            # What is not found out now is found out by looking.
+            # On failure, polling delivers the update later.
             with suppress(UnavailableError):
                 for order in (await self._queries.load_many(sorted(order_ids))).values():
                     if order is not None:
@@ -175,9 +184,9 @@ class ReplicaNotifier:
         while True:
             await self._clock.sleep(POLL_INTERVAL_SECONDS)
             current_ids = self._get_tracked_ids()
-            # What is new will mostly be decided here before the next look.
+            # Poll only orders that were already tracked last time. Most newer ones will be decided on this replica.
             pending_ids = [order_id for order_id in previous_ids if order_id in current_ids]
-            # A database that is away is asked again at the next look.
+            # If the database is unavailable, the next poll retries.
             with suppress(UnavailableError):
                 for offset in range(0, len(pending_ids), POLL_BATCH_SIZE_MAX):
                     for order in await self._queries.load_decided_or_aborted(

@@ -1,4 +1,4 @@
-"""What the order's sagas say to each of the other services, in the words of its contract."""
+"""Mapping of saga commands to the gRPC messages of inventory, payment and shipping."""
 
 from collections.abc import Mapping
 from typing import Any

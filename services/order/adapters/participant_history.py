@@ -1,4 +1,4 @@
-"""What the participants did for an order, as they say themselves; asked all at once, and not for long."""
+"""gRPC clients that read the participants' audit trails, for order timelines and evidence checks."""
 
 import asyncio
 from collections.abc import Mapping, Sequence
@@ -18,7 +18,10 @@ EVIDENCE_CHECK_TIMEOUT_SECONDS = 5.0
 
 
 class GrpcAuditTrailReader:
-    """Asks each service; one that is down or too slow is "unavailable"."""
+    """Reader that fetches an order's audit trail from all participants concurrently.
+
+    A participant that fails or times out yields an "unavailable" timeline entry instead of an error.
+    """
 
     def __init__(self, clients: Mapping[str, ServiceClient], clock: Clock, timeout_seconds: float) -> None:
         self._clients = clients
@@ -47,7 +50,11 @@ class GrpcAuditTrailReader:
         )
 
     async def fetch_trail(self, service: str, order_id: str, timeout_seconds: float) -> participant_pb2.Trail:
-        """The service's own record. Raises what it raises, Unavailable or InDoubt."""
+        """Fetch one participant's audit trail for an order.
+
+        Raises:
+            DockyardError: If the participant returns an error, is unavailable or times out.
+        """
         request = CONTRACTS[service].trail(transaction_id=order_id)
         trail: participant_pb2.Trail = (
             await self._clients[service].read(self._stubs[service].GetTrail, request, timeout_seconds)
@@ -60,7 +67,7 @@ class GrpcAuditTrailReader:
 
 
 class GrpcParticipantStateReader:
-    """What stands of an order in each service, for those who check an operator's proof."""
+    """Reader that fetches an order's active effects from each participant, to check an operator's evidence."""
 
     def __init__(self, trails: GrpcAuditTrailReader) -> None:
         self._trails = trails
@@ -76,7 +83,7 @@ class GrpcParticipantStateReader:
         except DockyardError as error:
             return ParticipantState(service, unavailable_reason=error.message)
         if trail.purged:
-            return ParticipantState(service, unavailable_reason="what it did is not kept any more")
+            return ParticipantState(service, unavailable_reason="its records of this order have been purged")
         active_effects = tuple(effect.description for effect in trail.active_effects)
         return ParticipantState(
             service,

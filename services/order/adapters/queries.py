@@ -1,4 +1,7 @@
-"""The read side: the order view, and the event streams where a reader wants to be sure."""
+"""Order queries (the CQRS read side), served from the read model or directly from the event store.
+
+See docs/patterns.md.
+"""
 
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
@@ -24,7 +27,7 @@ from services.order.read_model import OrderPage, OrderView, to_order_view
 
 log = get_logger(__name__)
 
-# Whether the view goes on without the order, and what it shows of it.
+# `is_aside` is true if the order's stream is quarantined, in which case its row may be stale.
 _SELECT_ORDERS = """
     SELECT EXISTS (SELECT FROM quarantined_streams AS aside
                     WHERE aside.projection = :view AND aside.stream_id = view.order_id) AS is_aside,
@@ -38,9 +41,9 @@ _SELECT_ORDERS = """
 
 
 def _with_position(orders_sql: str) -> TextClause:
-    """Orders, newest first, and the position of the view as it shows them: one statement sees both at one moment.
+    """Wrap an order query so that it also returns the projection's position from the same snapshot.
 
-    There is a row in any case; without an order it has only the position.
+    Rows are sorted newest first. If no order matches, the result is one row that has only the position.
     """
     return text(
         f"""
@@ -54,7 +57,7 @@ def _with_position(orders_sql: str) -> TextClause:
 
 
 SELECT_ORDER = _with_position(_SELECT_ORDERS + " WHERE view.order_id = :order_id")
-# The next page below a key; an empty customer means everybody's.
+# Keyset pagination: the orders whose ids sort before `:before`.
 SELECT_PAGE = _with_position(_SELECT_ORDERS + " WHERE view.order_id < :before ORDER BY view.order_id DESC LIMIT :limit")
 SELECT_PAGE_BY_CUSTOMER = _with_position(
     _SELECT_ORDERS
@@ -68,7 +71,8 @@ SELECT_PARKED_REASON = text(
     """
 )
 
-# The view lags, but asks for no events. What is pending and has a second one is not wanted any more.
+# Uses the read model, which lags but avoids loading events. A pending order with more than one event has been aborted
+# or has a cancellation request.
 SELECT_DECIDED_OR_ABORTED = text(
     "SELECT order_id FROM order_view WHERE order_id = ANY(:order_ids) AND (status <> 'pending' OR version > 1)"
 ).bindparams(*text_arrays("order_ids"))
@@ -84,7 +88,10 @@ class _ProjectedOrder:
 
 
 class PostgresOrderQueries:
-    """Reads orders: from the view, or folded from their events when that is what was asked."""
+    """PostgreSQL implementation of `OrderQueries`, with read-your-writes consistency.
+
+    A read waits up to `catch_up_timeout_seconds` for the projection to reach the client's position.
+    """
 
     def __init__(self, database: Database, projector: Projector, *, catch_up_timeout_seconds: float) -> None:
         self._database = database
@@ -92,25 +99,25 @@ class PostgresOrderQueries:
         self._catch_up_timeout_seconds = catch_up_timeout_seconds
 
     def _catch_up_wait_seconds(self) -> float:
-        """How long the view is waited for; the write side needs the rest of the time that there is."""
+        """Return how long a read may wait for the projection, leaving half its deadline for the fallback."""
         return min(self._catch_up_timeout_seconds, current_request().remaining_seconds / 2)
 
     async def get(self, order_id: str, after: int = START_POSITION) -> tuple[OrderView, int]:
-        """The order, at least as new as `after`, and the position that it covers. Raises NotFound, Invalid."""
+        """Return an order that reflects at least position `after`, and the position that it reflects."""
         await self._projector.wait_for(after, self._catch_up_wait_seconds())
         position, projected = await self._query_read_model(SELECT_ORDER, {"order_id": order_id})
         if projected and position >= after and not projected[0].is_quarantined:
             return projected[0].view, position
-        # The view has not caught up with this order: the write side always has.
+        # The row is missing or may be stale. Fall back to the event store, which is always current.
         order = await self.load(order_id)
         if order is None:
-            raise NotFoundError(f"there is no order {order_id}")
+            raise NotFoundError(f"order {order_id} not found")
         return to_order_view(order, await self.get_parked_reason(order_id)), max(order.position, after)
 
     async def list_orders(
         self, customer_id: str, limit: int, before: str, after: int = START_POSITION
     ) -> tuple[OrderPage, int]:
-        """Orders below `before`, newest first. Raises Invalid, and Unavailable if it cannot catch up with `after`."""
+        """Return a page of orders from the read model, newest first, and the read model's position."""
         await self._projector.wait_for(after, self._catch_up_wait_seconds())
         params = {"before": before or ORDER_ID_MAX, "limit": limit + 1}
         if customer_id:
@@ -120,14 +127,18 @@ class PostgresOrderQueries:
         else:
             position, projected = await self._query_read_model(SELECT_PAGE, params)
         if position < after:
-            raise UnavailableError("the list has not caught up yet", code="read-model-stale", retry_after_seconds=1.0)
+            raise UnavailableError(
+                f"the read model has not reached position {after} yet; retry",
+                code="read-model-stale",
+                retry_after_seconds=1.0,
+            )
         views = [await self._resolve_view(item) for item in projected[:limit]]
         return OrderPage(views, views[-1].order_id if len(projected) > limit else ""), position
 
     async def _query_read_model(
         self, statement: TextClause, params: Mapping[str, Any]
     ) -> tuple[int, list[_ProjectedOrder]]:
-        """What the view shows, and where it is."""
+        """Run a read model query and return the projection's position and the matching orders."""
         async with self._database.read() as connection:
             rows = await connection.execute(statement, {**params, "view": PROJECTION_NAME})
         return rows[0][0], [
@@ -137,7 +148,7 @@ class PostgresOrderQueries:
         ]
 
     async def _resolve_view(self, projected: _ProjectedOrder) -> OrderView:
-        """The order as the view shows it, or from its events where the view goes on without it."""
+        """Return the order from its read model row, or from its events if it is quarantined and they are readable."""
         if not projected.is_quarantined:
             return projected.view
         try:
@@ -147,16 +158,16 @@ class PostgresOrderQueries:
         return to_order_view(order, projected.view.parked_reason) if order else projected.view
 
     async def get_events(self, order_id: str) -> Sequence[RecordedEvent]:
-        """Every event of the order, oldest first. Raises NotFound."""
+        """Return all stored events of an order, oldest first."""
         async with self._database.read() as connection:
             streams = await PostgresEventStore(connection).load([order_id])
         events = streams.get(order_id)
         if not events:
-            raise NotFoundError(f"there is no order {order_id}")
+            raise NotFoundError(f"order {order_id} not found")
         return events
 
     async def load(self, order_id: str) -> Order | None:
-        """The order as its events add up to now."""
+        """Rebuild an order from its events, or return None if it does not exist."""
         try:
             events = await self.get_events(order_id)
         except NotFoundError:
@@ -164,13 +175,13 @@ class PostgresOrderQueries:
         return _decode_or_raise(events)
 
     async def load_many(self, order_ids: Sequence[str]) -> Mapping[str, Order | None]:
-        """Those of these orders that exist, each as its events add up to now; None where they cannot be read here."""
+        """Rebuild orders from their events, by id. Unknown ids are omitted and unreadable orders map to None."""
         async with self._database.read() as connection:
             streams = await PostgresEventStore(connection).load(order_ids)
         return {order_id: _decode_or_none(events) for order_id, events in streams.items()}
 
     async def load_decided_or_aborted(self, order_ids: Sequence[str]) -> Sequence[Order]:
-        """Those of these orders that are decided, or to be taken back, whoever did it."""
+        """Load those of the given orders that the read model shows as decided, aborted or being cancelled."""
         async with self._database.read() as connection:
             matching_ids = (await connection.execute(SELECT_DECIDED_OR_ABORTED, {"order_ids": order_ids})).column()
         return (
@@ -182,12 +193,9 @@ class PostgresOrderQueries:
     async def get_as_of(
         self, order_id: str, *, version: int | None = None, time: datetime | None = None
     ) -> tuple[OrderView, int]:
-        """The order as it was, after its first `version` events or at an instant, and the position that it covers.
-
-        Raises NotFound before its time.
-        """
+        """Return an order as it was at a past version or time, and the position of the last event applied."""
         history = await self.get_events(order_id)
-        # Each event has the time of the clock that it happened by, so a later one may bear an earlier time.
+        # Timestamps come from different clocks, so a later event may have an earlier time. Cut by version.
         last_version = max(
             (
                 event.version
@@ -198,7 +206,7 @@ class PostgresOrderQueries:
         )
         events = [event for event in history if event.version <= last_version]
         if not events:
-            raise NotFoundError(f"order {order_id} did not exist then")
+            raise NotFoundError(f"order {order_id} did not exist at the requested version or time")
         return to_order_view(_decode_or_raise(events)), events[-1].position
 
     async def get_parked_reason(self, order_id: str) -> str:
@@ -207,13 +215,18 @@ class PostgresOrderQueries:
 
 
 def _decode_or_raise(events: Sequence[RecordedEvent]) -> Order:
-    """Raises Unavailable for a history that this process cannot read: a newer one may have written it."""
+    """Rebuild an order from its stored events, or raise `UnavailableError` if they cannot be decoded.
+
+    The error is retriable because a replica with a newer version may have written the events, and can read them.
+    """
     try:
         return decode_order(events)
     except DECODE_ERRORS as error:
         order_id = events[0].stream_id
-        log.exception("history cannot be read", extra={"order_id": order_id})
-        raise UnavailableError(f"the history of {order_id} cannot be read here", code="history-unreadable") from error
+        log.exception("order queries: cannot decode an order's events", extra={"order_id": order_id})
+        raise UnavailableError(
+            f"this replica cannot read the events of {order_id}", code="history-unreadable"
+        ) from error
 
 
 def _decode_or_none(events: Sequence[RecordedEvent]) -> Order | None:

@@ -1,4 +1,7 @@
-"""Which orders are over, and what is deleted of those of long ago: all but their own events and view."""
+"""Data retention for the order service: purging of old sagas, choreographies and idempotency keys.
+
+Order events and the read model are never purged. See docs/data-retention.md.
+"""
 
 from collections.abc import Collection, Sequence
 
@@ -12,8 +15,8 @@ from libs.runtime.settings import RetentionSettings
 from libs.runtime.sql import text_arrays
 from libs.saga.retention import PURGE_ENDED_SAGAS
 
-# Decided orders with which nobody goes on. One that is cancelled afterwards is another transaction: its participants
-# take back what their own records have.
+# Decided orders that have no unfinished saga or choreography. A later cancellation is a separate transaction, which
+# participants compensate from their business records.
 SELECT_FINISHED_ORDERS = text(
     """
     SELECT order_id FROM order_view
@@ -26,7 +29,7 @@ SELECT_FINISHED_ORDERS = text(
     """
 ).bindparams(*text_arrays("order_ids"))
 
-# Ended checkouts that nobody coordinated, with what was heard of them, oldest first.
+# Deletes ended choreographies and their log entries, oldest first.
 PURGE_CHOREOGRAPHIES = text(
     """
     WITH old AS (
@@ -44,7 +47,8 @@ PURGE_CHOREOGRAPHIES = text(
     """
 )
 
-# A key's answer is the order it stands for; a request that was refused has none.
+# An idempotency key may be purged once its order is decided. The stored result is the order id, or NULL if the request
+# was rejected.
 ORDER_DECIDED_CONDITION = """
     (answer IS NULL OR EXISTS (SELECT FROM order_view
                                 WHERE order_id = convert_from(result, 'UTF8') AND status <> 'pending'))
@@ -52,7 +56,7 @@ ORDER_DECIDED_CONDITION = """
 
 
 class FinishedOrderLookup:
-    """Tells participants what they may forget."""
+    """Query that reports which orders are finished, so that participants can purge their records of them."""
 
     def __init__(self, database: Database) -> None:
         self._database = database
@@ -63,7 +67,7 @@ class FinishedOrderLookup:
 
 
 def build_purge_jobs(database: Database, settings: RetentionSettings, clock: Clock) -> Sequence[PurgeTask]:
-    """All that this service deletes by itself."""
+    """Build the background tasks that purge expired idempotency keys, sagas and choreographies."""
     retention_days = settings.transaction_history_retention_days
     steps_by_kind = {
         "idempotency keys": idempotency_key_purge(

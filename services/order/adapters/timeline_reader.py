@@ -1,4 +1,4 @@
-"""Reads what an order's timeline is built from, out of this service's records and the others'."""
+"""Loading of an order's timeline from the order database and the participants' audit trails."""
 
 from sqlalchemy import text
 
@@ -13,7 +13,7 @@ from services.order.domain import CHOREOGRAPHED
 from services.order.read_model import AuditTrailReader, OrderTimeline
 from services.order.timeline import ChoreographyLogEntry, ChoreographyState, OrderFacts, TimedEvent, build_timeline
 
-# The saga that fulfils an order and those that were asked to take it back, oldest first.
+# The order's checkout saga and its cancellation sagas, oldest first.
 SELECT_SAGA_IDS = text(
     """
     SELECT saga_id FROM sagas
@@ -24,7 +24,7 @@ SELECT_SAGA_IDS = text(
 SELECT_CHOREOGRAPHY = text(
     "SELECT status, last_event, last_progress_at, parked_reason FROM choreographies WHERE order_id = :order_id"
 )
-# What was heard, in that order; a checkout has some ten messages.
+# Entries in the order in which they were logged. A checkout has about ten.
 SELECT_CHOREOGRAPHY_LOG = text(
     "SELECT at, event, detail FROM choreography_log WHERE order_id = :order_id ORDER BY number LIMIT :limit"
 )
@@ -32,7 +32,7 @@ LOG_ENTRIES_MAX = 200
 
 
 class PostgresTimelineReader:
-    """Reads one order's story, whatever coordinates it. Raises NotFound."""
+    """Reader that assembles an order's timeline in any coordination mode. Implements `TimelineReader`."""
 
     def __init__(
         self,

@@ -1,4 +1,7 @@
-"""Transactions of the order service on PostgreSQL: event streams, catalogue copy, sagas, outbox, barrier."""
+"""The order service's unit of work and repositories on PostgreSQL.
+
+Order events, catalogue rows, sagas, outbox messages and idempotency records commit in one transaction.
+"""
 
 from collections.abc import AsyncIterator, Callable, Collection, Mapping, Sequence
 from contextlib import asynccontextmanager
@@ -37,7 +40,7 @@ declare("order.commit.before", "order.commit.after")
 
 @dataclass(slots=True)
 class CommittedChanges:
-    """What a transaction did, told to whoever acts on it once it is durable."""
+    """The writes of one database transaction, passed to the commit listeners after it commits."""
 
     orders: list[Order] = field(default_factory=list)
     sagas: list[SagaInstance] = field(default_factory=list)
@@ -45,7 +48,10 @@ class CommittedChanges:
 
 
 class PostgresOrderRepository:
-    """Event streams keyed by order id, and the outbox rows that go with them."""
+    """Event-sourced order repository that writes events and their outbox messages in one transaction.
+
+    There is one event stream per order id. See event sourcing and transactional outbox in docs/patterns.md.
+    """
 
     def __init__(
         self, connection: Connection, ids: IdGenerator, committed: CommittedChanges, checkout_timeout_seconds: float
@@ -61,7 +67,7 @@ class PostgresOrderRepository:
         return {order_id: decode_order(events) for order_id, events in streams.items()}
 
     async def find_unreadable(self, order_ids: Collection[str]) -> Collection[str]:
-        """Those of these orders whose events this process does not know."""
+        """Return the ids of the given orders whose events this version cannot decode."""
         streams = await self._store.load(sorted(order_ids))
         return {order_id for order_id, events in streams.items() if not _is_readable(events)}
 
@@ -107,7 +113,7 @@ def _with_position(order: Order, outcome: AppendResult | VersionConflict) -> Ord
 
 
 class PostgresCatalogueRepository:
-    """The local copy of the catalogue, inside the caller's transaction."""
+    """Repository for the local copy of the product catalogue that works in the caller's transaction."""
 
     def __init__(self, connection: Connection) -> None:
         self._connection = connection
@@ -121,7 +127,7 @@ class PostgresCatalogueRepository:
 
 
 class PostgresSagaRepository:
-    """Saga rows of this transaction; the executor runs them once they are durable."""
+    """Repository that writes sagas in the caller's transaction. The executor starts them after the commit."""
 
     def __init__(self, connection: Connection, clock: Clock, committed: CommittedChanges, fencing_token: int) -> None:
         self._connection = connection
@@ -155,7 +161,7 @@ class PostgresSagaRepository:
 
 
 class PostgresUnitOfWork:
-    """One transaction of the order service."""
+    """The order service's repositories and idempotency barrier, bound to one database transaction."""
 
     def __init__(
         self,
@@ -175,10 +181,10 @@ class PostgresUnitOfWork:
 
 
 class PostgresUnitOfWorkFactory:
-    """Opens transactions, and tells a listener what each one committed.
+    """Factory that opens units of work and calls `on_commit` with the changes of each committed one.
 
-    A choreographed checkout may stand still for `choreography_deadline_seconds`. `runner` says under which token this process
-    runs sagas now; with 0 they are left to others.
+    A choreographed checkout is overdue after `choreography_deadline_seconds` without progress. `get_fencing_token`
+    returns the token under which this replica owns new sagas; 0 leaves them to other replicas.
     """
 
     def __init__(
@@ -210,7 +216,7 @@ class PostgresUnitOfWorkFactory:
         self.notify_committed(uow)
 
     def join(self, connection: Connection) -> PostgresUnitOfWork:
-        """The tables of a transaction that somebody else began and commits; then `tell` is to be called."""
+        """Create a unit of work in the caller's transaction. Call `notify_committed` after the commit."""
         return PostgresUnitOfWork(
             connection,
             self._clock,

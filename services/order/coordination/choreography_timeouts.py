@@ -1,7 +1,8 @@
-"""Nobody coordinates a choreographed checkout, but its order watches the clock.
+"""Deadline enforcement for choreographed checkouts, which have no coordinator to time them out.
 
-A checkout that did not move before its deadline is withdrawn: the others hear it and take back what they did. One that
-does not come back either is parked with a reason: nobody can know from here whether money is still kept.
+A checkout that makes no progress before its deadline is aborted, and the participants compensate. If the compensation
+stalls too, the checkout is parked for an operator, because the order service cannot tell whether the payment was
+refunded. See docs/coordination.md.
 """
 
 from collections.abc import Sequence
@@ -16,14 +17,14 @@ from services.order.ports import StalledCheckout, UnitOfWork, UnitOfWorkFactory
 
 POLL_INTERVAL_SECONDS = 1.0
 BACKOFF_SECONDS_MAX = 10.0
-# Checkouts withdrawn or parked in one transaction.
+# Maximum number of checkouts aborted or parked in one transaction.
 BATCH_SIZE_MAX = 100
 
 log = get_logger(__name__)
 
 
 class ChoreographyTimeoutMonitor:
-    """Looks for checkouts that stand still; `run` until cancelled, in as many processes as you like."""
+    """Background task that aborts or parks overdue choreographed checkouts. Safe to run on every replica."""
 
     def __init__(self, uow_factory: UnitOfWorkFactory, clock: Clock) -> None:
         self._uow_factory = uow_factory
@@ -37,7 +38,7 @@ class ChoreographyTimeoutMonitor:
             except (UnavailableError, InDoubtError) as error:
                 failures += 1
                 if failures == 1:
-                    log.warning("deadlines are not watched", extra={"error": error.message})
+                    log.warning("choreography timeout monitor: poll failed", extra={"error": error.message})
             else:
                 failures = 0
                 if count == BATCH_SIZE_MAX:
@@ -46,7 +47,12 @@ class ChoreographyTimeoutMonitor:
             await self._clock.sleep(delay_seconds)
 
     async def handle_stalled(self) -> int:
-        """Withdraws or parks what is overdue, up to a bound; how many that were. Raises Unavailable or InDoubt."""
+        """Abort or park one batch of overdue checkouts, and return the size of the batch.
+
+        Raises:
+            UnavailableError: If the database is unavailable.
+            InDoubtError: If the outcome of the commit is unknown.
+        """
         if not await self._uow_factory.has_stalled_checkouts():
             return 0
         async with self._uow_factory.open() as uow:
@@ -57,17 +63,15 @@ class ChoreographyTimeoutMonitor:
                 if checkout.stage is ChoreographyStage.ABORTED
             }
             running = [checkout for checkout in stalled if checkout.stage is ChoreographyStage.RUNNING]
-            # One that cannot be decided here must not keep the others.
+            # Park orders that cannot be decoded, so that they do not fail the whole batch.
             unreadable = await uow.orders.find_unreadable([checkout.order_id for checkout in running])
-            parked |= dict.fromkeys(unreadable, "it stands still, and its history cannot be read here")
+            parked |= dict.fromkeys(unreadable, "the checkout stalled and the order's events cannot be read")
             running = [checkout for checkout in running if checkout.order_id not in unreadable]
             aborted, failed = await _abort_checkouts(uow, running, self._clock.now())
             parked |= failed
             await uow.choreographies.park(list(parked.items()))
         for order_id in aborted:
-            log.warning(
-                "a checkout stood still and was withdrawn", extra={"order_id": order_id, "code": CHECKOUT_TIMED_OUT}
-            )
+            log.warning("stalled checkout aborted", extra={"order_id": order_id, "code": CHECKOUT_TIMED_OUT})
         for order_id, reason in parked.items():
             log.error("checkout parked", extra={"order_id": order_id, "reason": reason})
         return len(stalled)
@@ -76,7 +80,7 @@ class ChoreographyTimeoutMonitor:
 async def _abort_checkouts(
     uow: UnitOfWork, stalled: Sequence[StalledCheckout], at: datetime
 ) -> tuple[list[str], dict[str, str]]:
-    """The orders whose checkouts are withdrawn now, and why any of the others cannot be."""
+    """Abort stalled checkouts, and return the aborted order ids and the failure reasons by order id."""
     changes = [
         AbortCheckout(checkout.order_id, CHECKOUT_TIMED_OUT, _describe_stall(checkout), at, checkout.traceparent)
         for checkout in stalled
@@ -86,17 +90,15 @@ async def _abort_checkouts(
     for checkout, outcome in zip(stalled, await execute_commands(uow, changes), strict=True):
         match outcome:
             case OrderWriteResult(changed=False, order=order):
-                failed[checkout.order_id] = (
-                    f"it stands still and cannot be withdrawn again: the order is {order.status}"
-                )
+                failed[checkout.order_id] = f"the checkout stalled and was already aborted; the order is {order.status}"
             case OrderWriteResult():
                 aborted.append(checkout.order_id)
             case UnavailableError():
-                continue  # somebody else was faster: the next round sees what they did
+                continue  # Version conflict: the next poll sees the new state.
             case DockyardError(message=message):
-                failed[checkout.order_id] = f"it stands still and cannot be withdrawn: {message}"
+                failed[checkout.order_id] = f"the checkout stalled and cannot be aborted: {message}"
     return aborted, failed
 
 
 def _describe_stall(checkout: StalledCheckout) -> str:
-    return f"nothing was heard in time after {checkout.last_event or 'OrderPlaced'}"
+    return f"timed out waiting for the next event after {checkout.last_event or 'OrderPlaced'}"

@@ -1,9 +1,9 @@
-"""What became of an order, for participants that hold something of it: the order's own events are the decision log.
+"""The decision log that participants query to resolve holds and prepared transactions.
 
-Confirmed is what was confirmed. What is not known was never placed: cancel (presumed abort). What nobody decided is
-withdrawn now, in a commit of its own; from then on the order refuses to be confirmed, whoever runs its checkout and
-however far that is. The withdrawal and the confirmation are events in the same place of one stream: one of them wins,
-and only what is committed is answered.
+The order's events are the log. A confirmed order resolves to confirm, and an unknown order to cancel (presumed abort).
+An undecided order is first aborted in a separate commit, after which no replica can confirm it. The abort and the
+confirmation compete for the same version of the order's stream, so only one succeeds. Only committed outcomes are
+returned. See docs/coordination.md.
 """
 
 from collections.abc import Mapping, Sequence
@@ -25,7 +25,7 @@ log = get_logger(__name__)
 
 
 class OrderDecisionLog:
-    """The order service's `DecisionLog`, which also answers participants' inquiries."""
+    """The `DecisionLog` backed by order events, which resolves the participants' in-doubt transactions."""
 
     def __init__(
         self,
@@ -43,7 +43,7 @@ class OrderDecisionLog:
         """Return one outcome per transaction, in order. Undecided transactions are cancelled.
 
         Raises:
-            Unavailable: The orders cannot be read.
+            UnavailableError: If the orders cannot be read.
         """
         outcomes = dict(await self.get_outcomes(transaction_ids))
         if undecided := [order_id for order_id, outcome in outcomes.items() if outcome is Outcome.UNDECIDED]:
@@ -59,7 +59,7 @@ class OrderDecisionLog:
         }
 
     async def cancel(self, transaction_id: str) -> None:
-        """Try to withdraw an order. Its events show afterwards whether a confirmation came first."""
+        """Try to abort an order's checkout. Read the order afterwards to see whether a confirmation came first."""
         message = "a participant waited too long for the decision"
         command = AbortCheckout(transaction_id, RESERVATION_EXPIRED, message, self._clock.now(), current_traceparent())
         try:
@@ -68,12 +68,12 @@ class OrderDecisionLog:
             _log_abort_failure(transaction_id, error)
         else:
             log.warning(
-                "an undecided order was withdrawn", extra={"order_id": transaction_id, "code": RESERVATION_EXPIRED}
+                "decision log: undecided order aborted", extra={"order_id": transaction_id, "code": RESERVATION_EXPIRED}
             )
 
 
 def _log_abort_failure(order_id: str, error: DockyardError) -> None:
-    log.info("an order was not withdrawn", extra={"order_id": order_id, "error": error.message})
+    log.info("decision log: could not abort an order", extra={"order_id": order_id, "error": error.message})
 
 
 def _get_outcome(order: Order | None) -> Outcome | None:
@@ -81,7 +81,7 @@ def _get_outcome(order: Order | None) -> Outcome | None:
         return None
     match order.status:
         case OrderStatus.CONFIRMED | OrderStatus.SHIPPED:
-            # Also when it is being cancelled: that takes back what was confirmed, from everybody.
+            # Also during a cancellation, whose saga compensates the confirmed effects at every participant.
             return Outcome.CONFIRM
         case OrderStatus.REJECTED | OrderStatus.CANCELLED:
             return Outcome.CANCEL

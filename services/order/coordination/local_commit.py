@@ -1,4 +1,4 @@
-"""The last step of a checkout: confirms or rejects the order in the transaction that ends its saga's log."""
+"""The final step of a checkout saga, which commits the order's decision together with the saga's log."""
 
 from collections.abc import Collection, Sequence
 
@@ -10,7 +10,10 @@ from services.order.ports import UnitOfWorkFactory
 
 
 class OrderLocalCommitter:
-    """Ends many checkouts in one transaction. The executor ends those that are left out step by step."""
+    """Committer that decides a batch of orders and ends their sagas in one database transaction.
+
+    The saga executor finishes any saga that is left out by running its remaining steps one by one.
+    """
 
     participant = "order"
 

@@ -1,4 +1,4 @@
-"""The order service as a participant of its own sagas: confirm, reject, cancel."""
+"""The order service as a participant in its own sagas: it confirms, rejects and cancels orders."""
 
 from libs.kernel.errors import NotFoundError
 from libs.runtime.batching import Batcher
@@ -19,7 +19,7 @@ StepResult = dict[str, str]
 
 
 class LocalOrderParticipant:
-    """Takes an order one step on through the same batches as everybody else's requests."""
+    """In-process saga participant that submits saga commands to the batcher for order commands."""
 
     def __init__(self, command_batcher: Batcher[OrderCommand, OrderWriteResult], clock: Clock) -> None:
         self._command_batcher = command_batcher
@@ -32,7 +32,7 @@ class LocalOrderParticipant:
         return {}
 
     def to_order_command(self, command: Command, context: CommandContext, traceparent: str) -> OrderCommand | None:
-        """What the command asks of the order, in this trace; None for what is done already."""
+        """Convert a saga command to an order command, or return None if the step needs no write."""
         order_id, now = command.transaction_id, self._clock.now()
         match command.name:
             case "accept-order":

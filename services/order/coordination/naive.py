@@ -1,7 +1,8 @@
-"""Calls in a row, as the well-known demonstrations coordinate a checkout: no log, no retry, no undo.
+"""The naive checkout: sequential calls to the participants without a log, retries or compensation.
 
-It is the control that must fail. A refusal rejects the order and leaves what was done before it: the money stays
-taken. An error, or the end of the process, leaves the order pending for ever. Nothing here may be made better.
+This mode is deliberately unsafe and is the baseline for comparisons; do not improve it. A rejection rejects the order
+but leaves earlier effects in place, including the charge. An error or a crash leaves the order pending forever. See
+docs/coordination.md.
 """
 
 import asyncio
@@ -18,16 +19,16 @@ from services.order.domain import NAIVE, Order
 from services.order.handlers import CloseUnconfirmedOrder, ConfirmOrder, OrderCommand, OrderWriteResult
 from services.order.saga import CHECKOUT, REMOTE_ACTIONS, CheckoutInput, to_checkout_input
 
-# The same effects as everybody's, at once and in this order.
+# The remote steps of the orchestrated checkout, in the same order.
 STEPS = tuple(CHECKOUT.step(effect.name) for effect in REMOTE_ACTIONS)
-# Orders that wait for their turn, for each one under way; beyond it they are forgotten, as everything here may be.
+# Queue capacity as a multiple of the in-flight limit. Orders beyond it are dropped and stay pending.
 QUEUE_SIZE_FACTOR = 4
 
 log = get_logger(__name__)
 
 
 class NaiveCheckoutRunner:
-    """Runs each order once, `in_flight_max` at a time; what it does not manage, nobody does."""
+    """Runner that attempts each naive checkout once, at most `in_flight_max` at a time, without recovery."""
 
     def __init__(
         self,
@@ -49,7 +50,7 @@ class NaiveCheckoutRunner:
         )
 
     def start(self, orders: Sequence[Order]) -> None:
-        """Runs naive orders that were just placed; for one there is no room for, nobody ever calls anybody."""
+        """Queue the checkouts of newly placed naive orders. If the queue is full, the order stays pending."""
         for order in orders:
             try:
                 self._batcher.offer(order)
@@ -57,14 +58,14 @@ class NaiveCheckoutRunner:
                 _log_abandoned(order, error)
 
     async def drain(self) -> None:
-        """Takes nothing new and returns when what was taken is over."""
+        """Stop accepting checkouts and wait for the accepted ones to finish."""
         await self._batcher.drain()
 
     async def _run_batch(self, orders: Sequence[Order]) -> Sequence[DockyardError | None]:
         return [await self._try_checkout(order) for order in orders]
 
     async def _try_checkout(self, order: Order) -> DockyardError | None:
-        """None when the order was decided; otherwise what made us give it up."""
+        """Run one naive checkout, and return the error that stopped it, or None if the order was decided."""
         try:
             await self._run_checkout(order)
         except DockyardError as error:
@@ -82,7 +83,7 @@ class NaiveCheckoutRunner:
             await self._command_batcher.submit(rejection)
 
     async def _call_participants(self, checkout: CheckoutInput) -> None:
-        """Raises the first refusal or error: whoever would be next is not called."""
+        """Call the participants one after another, and raise at the first rejection or error."""
         for step in STEPS:
             command = step.do(checkout, {})
             deadline = Deadline.after(step.timeout_seconds, self._clock.monotonic())
@@ -91,9 +92,9 @@ class NaiveCheckoutRunner:
                 async with asyncio.timeout(step.timeout_seconds):
                     await self._participants[command.participant].execute(command, context)
             except TimeoutError:
-                raise InDoubtError(f"{command.participant} did not answer in time", code="timeout") from None
+                raise InDoubtError(f"{command.participant} did not respond in time", code="timeout") from None
 
 
 def _log_abandoned(order: Order, error: BaseException) -> None:
     extra = {"order_id": order.order_id, "coordination": NAIVE, "error": str(error)}
-    log.warning("a checkout was given up, its order stays pending", extra=extra)
+    log.warning("naive checkout abandoned; the order stays pending", extra=extra)

@@ -1,4 +1,4 @@
-"""What the order service hears: the catalogue, which parcels left, and how checkouts that nobody coordinates move."""
+"""Handlers for the events that the order service consumes: products, shipments and choreographed checkouts."""
 
 from collections.abc import Callable, Mapping, Sequence
 from datetime import UTC
@@ -17,16 +17,16 @@ from services.order.choreography import CONSUMED_EVENTS, RULES
 from services.order.handlers import CloseUnconfirmedOrder, ConfirmOrder, MarkShipped, OrderWriteResult, execute_commands
 from services.order.ports import ObservedEvent, UnitOfWorkFactory
 
-# Everything the others say; what the order says itself it knows.
+# Participant events only. The order service does not consume its own events.
 CHECKOUT_EVENT_TYPES = tuple(EVENT_TYPE_PREFIX + event for event in CONSUMED_EVENTS)
-# What each event says in a word, in the first of these fields that it has.
+# The first of these fields that an event has becomes the detail of its choreography log entry.
 DETAIL_FIELDS = ("code", "payment_id", "shipment_id")
 
 log = get_logger(__name__)
 
 
 class ProductEventHandler:
-    """Applies inventory's product events to the local catalogue."""
+    """Event handler that applies inventory's `ProductListed` events to the local catalogue."""
 
     def __init__(self, uow_factory: UnitOfWorkFactory) -> None:
         self._uow_factory = uow_factory
@@ -43,7 +43,7 @@ class ProductEventHandler:
 
 
 class ShipmentEventHandler:
-    """Notes in each order's history that its parcel left."""
+    """Event handler that marks orders as shipped when their shipments are dispatched."""
 
     def __init__(self, uow_factory: UnitOfWorkFactory) -> None:
         self._uow_factory = uow_factory
@@ -54,7 +54,7 @@ class ShipmentEventHandler:
             for delivery in deliveries
             if delivery.type == events_pb2.ShipmentDispatched.DESCRIPTOR.full_name
         ]
-        # One change for each order: an order has one live shipment, and a repeat changes nothing.
+        # One command per order: an order has only one active shipment, and a duplicate changes nothing.
         commands = {
             event.order_id: MarkShipped(event.order_id, event.shipment_id, event.at.ToDatetime(tzinfo=UTC), traceparent)
             for event, traceparent in dispatched
@@ -64,19 +64,27 @@ class ShipmentEventHandler:
         uow = self._uow_factory.join(connection)
         outcomes = await execute_commands(uow, list(commands.values()))
         for command, outcome in zip(commands.values(), outcomes, strict=True):
-            _log_or_raise(outcome, command.order_id, log.warning, "a parcel left for an order that is not confirmed")
+            _log_or_raise(
+                outcome, command.order_id, log.warning, "shipment dispatched for an order that is not confirmed"
+            )
         return partial(self._uow_factory.notify_committed, uow)
 
 
 class CheckoutEventHandler:
-    """Notes that choreographed checkouts move, and ends each order the way its checkout ended."""
+    """Event handler that tracks choreographed checkouts and confirms or rejects their orders at the end."""
 
     def __init__(self, uow_factory: UnitOfWorkFactory, clock: Clock) -> None:
         self._uow_factory = uow_factory
         self._clock = clock
 
     async def apply(self, connection: Any, deliveries: Sequence[Delivery]) -> AfterCommit:
-        """Raises NotFound, DecodeError, and what the database says when the same may be tried again."""
+        """Record a batch of checkout events and apply the matching rules, in the consumer's transaction.
+
+        Raises:
+            NotFoundError: If an event that triggers a rule refers to an unknown order.
+            DecodeError: If a payload is malformed.
+            UnavailableError: If a version conflict or a database failure requires a retry.
+        """
         uow = self._uow_factory.join(connection)
         for batch in split_by_key(deliveries):
             await uow.choreographies.record_events(
@@ -85,8 +93,8 @@ class CheckoutEventHandler:
             triggered = match_rules(RULES, batch)
             outcomes = await execute_commands(uow, [self._to_command(item) for item in triggered])
             for reaction, outcome in zip(triggered, outcomes, strict=True):
-                # The withdrawal that overtook a confirmation takes everything back: it needs no answer.
-                _log_or_raise(outcome, reaction.order_id, log.info, "a checkout was withdrawn before it was confirmed")
+                # A rejected confirmation needs no follow-up: the earlier abort triggers all compensations.
+                _log_or_raise(outcome, reaction.order_id, log.info, "checkout aborted before its confirmation")
         return partial(self._uow_factory.notify_committed, uow)
 
     def _to_command(self, reaction: RuleMatch) -> ConfirmOrder | CloseUnconfirmedOrder:
@@ -108,7 +116,7 @@ def _to_observed_event(delivery: Delivery) -> ObservedEvent:
 def _log_or_raise(
     outcome: OrderWriteResult | DockyardError, order_id: str, log_method: Callable[..., None], message: str
 ) -> None:
-    """A refusal is worth a line in the log; a lost race is worth another try, and so is raised."""
+    """Log a command's business rejection, and raise any other error so that the event is retried."""
     if isinstance(outcome, RejectedError):
         log_method(message, extra={"order_id": order_id, "code": outcome.code})
     elif isinstance(outcome, DockyardError):

@@ -1,4 +1,4 @@
-"""The order service over gRPC: the same operations as REST."""
+"""The public gRPC API for orders, with the same operations as the REST API."""
 
 import hashlib
 from datetime import UTC, datetime
@@ -26,7 +26,7 @@ Context = grpc.aio.ServicerContext[Any, Any]
 
 
 class OrderServicer(order_pb2_grpc.OrderServiceServicer):
-    """Translates messages to and from the application and the queries."""
+    """gRPC servicer that places, reads, lists and cancels orders."""
 
     def __init__(
         self,
@@ -108,9 +108,9 @@ class OrderServicer(order_pb2_grpc.OrderServiceServicer):
 def _build_options(
     message: order_pb2.PlaceOrderRequest | order_pb2.CancelOrderRequest, key: str, wait_seconds: int
 ) -> RequestOptions:
-    """The digest covers what is asked, not how long its caller is willing to wait."""
+    """Build the options of a gRPC write request. The fingerprint covers every field except `wait_seconds`."""
     normalised = type(message)()
-    normalised.CopyFrom(message)  # type: ignore[arg-type]  # both are the one class of the union
+    normalised.CopyFrom(message)  # type: ignore[arg-type]  # both have the same concrete type
     normalised.wait_seconds = 0
     digest = hashlib.sha256(normalised.SerializeToString(deterministic=True)).digest()
     clamped_seconds = min(max(wait_seconds, 0), WAIT_SECONDS_MAX)
@@ -119,7 +119,7 @@ def _build_options(
 
 def _parse_lines(request: order_pb2.PlaceOrderRequest) -> list[OrderLine]:
     if len(request.lines) > LINES_MAX:
-        raise InvalidRequestError(f"an order has at most {LINES_MAX} lines, not {len(request.lines)}")
+        raise InvalidRequestError(f"an order must have at most {LINES_MAX} lines, not {len(request.lines)}")
     return [OrderLine(validate_field("sku", line.sku), line.quantity) for line in request.lines]
 
 
@@ -134,4 +134,4 @@ def _parse_timestamp(timestamp: Timestamp) -> datetime:
     try:
         return validate_timestamp(timestamp.ToDatetime(tzinfo=UTC))
     except (ValueError, OverflowError):
-        raise invalid_fields_error({"time": "is no instant"}) from None
+        raise invalid_fields_error({"time": "must be a valid timestamp"}) from None

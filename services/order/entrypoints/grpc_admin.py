@@ -1,4 +1,4 @@
-"""Operators' view of transactions, and their verbs, over gRPC: the same as over REST."""
+"""The admin gRPC API for inspecting and repairing transactions, equivalent to the admin REST API."""
 
 from typing import Any
 
@@ -20,7 +20,7 @@ ActionRequestMessage = (
 
 
 class TransactionServicer(admin_pb2_grpc.TransactionServiceServicer):
-    """Translates messages to and from what operators see and do."""
+    """gRPC servicer that lists transactions and executes admin actions on them."""
 
     def __init__(self, queries: AdminQueries, action_service: AdminActionService) -> None:
         self._queries = queries

@@ -1,4 +1,4 @@
-"""The coordinator's answers to its participants, over gRPC."""
+"""The gRPC API through which participants query the coordinator for the outcomes of transactions."""
 
 from collections.abc import Mapping, Sequence
 from typing import Any
@@ -9,7 +9,7 @@ from dockyard_contracts.coordination.v1 import coordination_pb2, coordination_pb
 from libs.kernel.errors import InvalidRequestError
 from libs.participant.outcomes import Coordinator, FinishedTransactions, Outcome
 
-# Participants ask about 100 outcomes at a time, and of 1,000 transactions whether they are over.
+# Participants send up to 100 ids per `Resolve` call and up to 1,000 per `ListEnded` call.
 TRANSACTIONS_MAX = 1000
 
 OUTCOME_TO_PROTO: Mapping[Outcome, coordination_pb2.Outcome.ValueType] = {
@@ -41,5 +41,7 @@ class CoordinatorServicer(coordination_pb2_grpc.CoordinatorServiceServicer):
 
 def _validate_ids(transaction_ids: Sequence[str]) -> list[str]:
     if len(transaction_ids) > TRANSACTIONS_MAX:
-        raise InvalidRequestError(f"at most {TRANSACTIONS_MAX} transactions at once, not {len(transaction_ids)}")
+        raise InvalidRequestError(
+            f"a request may have at most {TRANSACTIONS_MAX} transactions, not {len(transaction_ids)}"
+        )
     return list(transaction_ids)

@@ -1,4 +1,4 @@
-"""What can be ordered, over gRPC."""
+"""The public gRPC API for reading a product's price and available stock."""
 
 from datetime import timedelta
 from typing import Any

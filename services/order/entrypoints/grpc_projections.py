@@ -1,4 +1,4 @@
-"""Rebuilding what readers see of orders, over gRPC: the same as over REST."""
+"""The admin gRPC API for rebuilding the order read model, equivalent to the admin REST endpoint."""
 
 from typing import Any
 

@@ -1,4 +1,4 @@
-"""The order service over REST."""
+"""The public REST API for placing, reading and cancelling orders."""
 
 import json
 from datetime import datetime
@@ -51,23 +51,29 @@ AfterPositionHeader = Annotated[
     str,
     Header(
         alias=AFTER_HEADER,
-        description=f"a {POSITION_HEADER}: the answer covers it",
+        description=f"The `{POSITION_HEADER}` of an earlier response. The result will be at least as new.",
         json_schema_extra={"pattern": "^[0-9]{0,15}$"},
     ),
 ]
-# Another one is refused where orders are decided, for every protocol.
+# The enum is only for OpenAPI. The domain validates the value, for both REST and gRPC.
 Coordination = Annotated[str, Field(json_schema_extra={"enum": list(COORDINATIONS)})]
 
 POSITION_RESPONSE_HEADER = ResponseHeader(
-    POSITION_HEADER, f"what the answer covers: {AFTER_HEADER} with it reads the same, or newer", r"^\d+$"
+    POSITION_HEADER,
+    f"The event position of this response. Send it as `{AFTER_HEADER}` to read this state or a newer one.",
+    r"^\d+$",
 )
-LOCATION_HEADER = ResponseHeader("Location", "the order's address", "^(/.+)?/v1/orders/[A-Za-z0-9._:-]+$")
+LOCATION_HEADER = ResponseHeader("Location", "The URL path of the order.", "^(/.+)?/v1/orders/[A-Za-z0-9._:-]+$")
 RATE_LIMIT_HEADERS = [
     ResponseHeader(
-        "RateLimit", "what the customer may still order, and in how many seconds all of it again", "^.+;r=\\d+;t=\\d+$"
+        "RateLimit",
+        "The customer's remaining orders (`r`) and the seconds until the quota is full again (`t`).",
+        "^.+;r=\\d+;t=\\d+$",
     ),
     ResponseHeader(
-        "RateLimit-Policy", "how many orders a customer may place in how many seconds", "^.+;q=\\d+;w=\\d+$"
+        "RateLimit-Policy",
+        "The number of orders (`q`) that a customer may place per window of `w` seconds.",
+        "^.+;q=\\d+;w=\\d+$",
     ),
 ]
 READ_RESPONSES = document_responses(200, headers=[POSITION_RESPONSE_HEADER])
@@ -124,16 +130,20 @@ class CancelIn(RequestBody):
     )
 
 
-# What a request without a body says.
+# Used if the request has no body.
 DEFAULT_CANCEL_BODY = CancelIn()
 
 
 class MoneyOut(ResponseBody):
+    """An amount of money in the currency's minor units, such as cents."""
+
     minor_units: int
     currency: str
 
 
 class LineOut(ResponseBody):
+    """An order line with the price at the time of ordering. `unit_price` is null for an unknown product."""
+
     sku: str
     quantity: int
     unit_price: MoneyOut | None
@@ -148,6 +158,11 @@ class AddressOut(ResponseBody):
 
 
 class OrderOut(ResponseBody):
+    """The state of an order.
+
+    `reason` explains a rejection or cancellation. `parked_reason` is set while the checkout waits for an operator.
+    """
+
     order_id: str
     customer_id: str
     status: OrderStatus
@@ -162,7 +177,7 @@ class OrderOut(ResponseBody):
     parked_reason: str
 
 
-# Accepted, or done already.
+# 202 if the request is accepted and still in progress, 201 or 200 if it has completed.
 PLACE_RESPONSES = document_responses(
     202, 201, model=OrderOut, headers=[POSITION_RESPONSE_HEADER, LOCATION_HEADER, *RATE_LIMIT_HEADERS]
 )
@@ -197,6 +212,8 @@ class TimelineEntryOut(ResponseBody):
 
 
 class HoldIntervalOut(ResponseBody):
+    """A period in which a participant held a resource for the order. `until` is null while it is still held."""
+
     description: str
     service: str
     since: datetime
@@ -204,6 +221,11 @@ class HoldIntervalOut(ResponseBody):
 
 
 class TimelineOut(ResponseBody):
+    """The chronological record of an order across all services.
+
+    For an unfinished order, `waits_for` and `waits_since` describe what it is waiting for.
+    """
+
     order_id: str
     trace_id: str
     coordination: Coordination
@@ -235,7 +257,11 @@ def create_router(
         key: Annotated[str, Depends(idempotency_key)],
         prefer: PreferHeader = "",
     ) -> OrderOut:
-        """Accepts an order durably and answers 202; with `PreferHeader: wait=N` answers 201 once the order has ended."""
+        """Place an order.
+
+        Returns 202 once the order is stored; the checkout continues in the background. With `Prefer: wait=N`, waits up
+        to N seconds and returns 201 if the checkout has finished. Check `status`: the order may have been rejected.
+        """
         order_input = PlaceOrderInput(
             order.customer_id,
             [OrderLine(line.sku, line.quantity) for line in order.lines],
@@ -252,11 +278,11 @@ def create_router(
         response: Response,
         order_id: OrderId,
         as_of: Annotated[
-            str, Query(max_length=40, description="a version (3) or an instant (2026-01-31T12:00:00Z)")
+            str, Query(max_length=40, description="A past version (`3`) or time (`2026-01-31T12:00:00Z`).")
         ] = "",
         after: AfterPositionHeader = "",
     ) -> OrderOut:
-        """The order now, or as it was."""
+        """Return the current state of an order, or a past state with `as_of`."""
         min_position = parse_position(after)
         view, position = await (_get_as_of(queries, order_id, as_of) if as_of else queries.get(order_id, min_position))
         response.headers[POSITION_HEADER] = str(position)
@@ -270,7 +296,7 @@ def create_router(
         page_token: PageToken = "",
         after: AfterPositionHeader = "",
     ) -> OrderPageOut:
-        """Orders, newest first."""
+        """List orders, newest first, optionally for one customer."""
         before = decode_page_token(page_token, "orders", customer)
         page, position = await queries.list_orders(customer, page_size, before, parse_position(after))
         response.headers[POSITION_HEADER] = str(position)
@@ -279,7 +305,7 @@ def create_router(
 
     @routes.get("/orders/{order_id}/history", responses=READ_RESPONSES, dependencies=[sheddable])
     async def get_order_history(order_id: OrderId, response: Response) -> HistoryOut:
-        """Every event of the order, oldest first."""
+        """Return all events of an order, oldest first."""
         recorded = await queries.get_events(order_id)
         events = [
             HistoryEventOut(
@@ -292,7 +318,7 @@ def create_router(
 
     @routes.get("/orders/{order_id}/timeline", responses=READ_RESPONSES, dependencies=[sheddable])
     async def get_order_timeline(order_id: OrderId, response: Response) -> TimelineOut:
-        """What every service did for the order and when, in every style, and what an unfinished one waits for."""
+        """Return a timeline of what each service did for an order, and what an unfinished order is waiting for."""
         timeline, position = await timelines.get(order_id)
         response.headers[POSITION_HEADER] = str(position)
         return TimelineOut.model_validate(timeline)
@@ -306,7 +332,11 @@ def create_router(
         cancel: CancelIn = DEFAULT_CANCEL_BODY,
         prefer: PreferHeader = "",
     ) -> OrderOut:
-        """Asks for the order to be taken back, unless the parcel has left: 202, or 200 once it is cancelled."""
+        """Request the cancellation of an order that has not been shipped.
+
+        Returns 200 if the order is cancelled, otherwise 202. With `Prefer: wait=N`, waits up to N seconds for the
+        outcome.
+        """
         result = await application.cancel(order_id, cancel.reason, _build_options(request, cancel, key, prefer))
         response.status_code = 200 if result.order.status is OrderStatus.CANCELLED else 202
         return _build_write_response(request, response, result)
@@ -324,7 +354,7 @@ async def _get_as_of(queries: OrderQueries, order_id: str, as_of: str) -> tuple[
     try:
         time = datetime.fromisoformat(as_of)
     except ValueError:
-        raise invalid_fields_error({"as_of": "is a version or an ISO 8601 instant"}) from None
+        raise invalid_fields_error({"as_of": "must be a version or an ISO 8601 timestamp"}) from None
     return await queries.get_as_of(order_id, time=validate_timestamp(time))
 
 

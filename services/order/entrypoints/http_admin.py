@@ -1,4 +1,4 @@
-"""Operators' view of transactions, and their verbs, over REST."""
+"""The admin REST API for inspecting transactions and for retrying, skipping, compensating or closing them."""
 
 from datetime import datetime
 from typing import Annotated, Literal
@@ -32,14 +32,14 @@ TransactionId = Annotated[
 StateFilter = Annotated[
     str,
     optional_field_constraints("state"),
-    Query(description="empty: all", json_schema_extra={"enum": list(STATE_FILTERS)}),
+    Query(description="Filter by state. Empty selects all.", json_schema_extra={"enum": list(STATE_FILTERS)}),
 ]
 PageSize = Annotated[int, Query(ge=1, le=PAGE_SIZE_MAX)]
 IdempotencyKey = Annotated[str, Depends(idempotency_key)]
 
 
 class _TransactionIdConvertor(Convertor[str]):
-    """Matches a transaction id, which may contain slashes, but not the path of an operator action."""
+    """Path convertor that matches a transaction id, which may contain slashes, but not an admin action's path."""
 
     regex = rf"(?!.*/(?:{'|'.join(ActionType)})$).*"
 
@@ -54,7 +54,7 @@ register_url_convertor("transaction", _TransactionIdConvertor())
 
 
 class AdminActionIn(RequestBody):
-    """Who does it, and why."""
+    """The operator and the justification of an admin action, which are stored in the audit log."""
 
     operator: Annotated[
         str,
@@ -93,10 +93,15 @@ class CloseIn(AdminActionIn):
             examples=["Refunded by hand, ticket 4711."],
         ),
     ] = ""
-    force: bool = Field(default=False, description="End it even if something is left to compensate.")
+    force: bool = Field(default=False, description="Close even if something is left to compensate.")
 
 
 class TransactionOut(ResponseBody):
+    """The state of a checkout or cancellation.
+
+    `since` is the time of its last progress, `age_seconds` ago. `skippable` lists the steps that an operator may skip.
+    """
+
     transaction_id: str
     order_id: str
     coordination: str
@@ -113,6 +118,11 @@ class TransactionOut(ResponseBody):
 
 
 class AdminActionOut(ResponseBody):
+    """An entry in the audit log of admin actions.
+
+    `records` is the state that the participants reported when the evidence was checked.
+    """
+
     action_id: str
     transaction_id: str
     action_type: ActionType
@@ -147,7 +157,10 @@ class AdminActionResultOut(ResponseBody):
 
 
 def create_router(queries: AdminQueries, action_service: AdminActionService) -> APIRouter:
-    """Reading routes and one route a verb. A cancellation's id has slashes, so ids are paths."""
+    """Create the admin routes for transactions: the queries and one route per action type.
+
+    A cancellation's id contains slashes, so the routes match ids as paths.
+    """
     routes = APIRouter(prefix="/v1/transactions", tags=["transactions"], route_class=StrictJsonRoute)
     _add_query_routes(routes, queries)
     _add_action_routes(routes, action_service)
@@ -161,23 +174,25 @@ def _add_query_routes(routes: APIRouter, queries: AdminQueries) -> None:
         page_size: PageSize = 50,
         page_token: PageToken = "",
     ) -> TransactionPageOut:
-        """Transactions of every style that have not ended, oldest first."""
+        """List the unfinished transactions of all coordination modes, oldest first."""
         page = await queries.list_unfinished(state, page_size, decode_page_token(page_token, "transactions", state))
         return TransactionPageOut(
             transactions=TransactionOut.from_objects(page.transactions),
             next_page_token=encode_page_token(page.next_after, "transactions", state),
         )
 
-    # Before the route that takes anything for an id.
+    # Must be registered before the next route, which would match "actions" as a transaction id.
     @routes.get("/actions")
     async def list_actions(
         transaction: Annotated[
-            str, optional_field_constraints("transaction_id"), Query(description="empty: every transaction's")
+            str,
+            optional_field_constraints("transaction_id"),
+            Query(description="Filter by transaction id. Empty selects all."),
         ] = "",
         page_size: PageSize = 50,
         page_token: PageToken = "",
     ) -> AdminActionPageOut:
-        """What operators did, and what they were refused, newest first."""
+        """List the audit log of admin actions, including rejected ones, newest first."""
         page = await queries.list_actions(transaction, page_size, decode_page_token(page_token, "actions", transaction))
         return AdminActionPageOut(
             actions=AdminActionOut.from_objects(page.actions),
@@ -186,7 +201,7 @@ def _add_query_routes(routes: APIRouter, queries: AdminQueries) -> None:
 
     @routes.get("/{transaction_id:transaction}")
     async def get_transaction(transaction_id: TransactionId) -> TransactionDetailOut:
-        """One transaction, ended or not, and the newest of what operators did to it."""
+        """Return a finished or unfinished transaction with its most recent admin actions."""
         transaction = await queries.get(transaction_id)
         page = await queries.list_actions(transaction_id, RECENT_ACTIONS_MAX, "")
         return TransactionDetailOut(
@@ -199,13 +214,16 @@ def _add_action_routes(routes: APIRouter, action_service: AdminActionService) ->
     async def retry_transaction(
         transaction_id: TransactionId, body: AdminActionIn, key: IdempotencyKey
     ) -> AdminActionResultOut:
-        """Lets a parked transaction try again."""
+        """Resume a parked transaction by retrying the step that failed."""
         request = AdminActionRequest(key, ActionType.RETRY, transaction_id, body.operator, body.justification)
         return AdminActionResultOut.model_validate(await action_service.execute(request))
 
     @routes.post("/{transaction_id:path}/skip")
     async def skip_step(transaction_id: TransactionId, body: SkipStepIn, key: IdempotencyKey) -> AdminActionResultOut:
-        """Takes a step of a parked transaction as done, or as undone when it goes back, on a proof that is checked."""
+        """Mark a step of a parked transaction as done, or as compensated if the transaction is compensating.
+
+        The evidence is checked against the participant's records, unless `force` is set.
+        """
         request = AdminActionRequest(
             key,
             ActionType.SKIP,
@@ -222,13 +240,16 @@ def _add_action_routes(routes: APIRouter, action_service: AdminActionService) ->
     async def compensate_transaction(
         transaction_id: TransactionId, body: AdminActionIn, key: IdempotencyKey
     ) -> AdminActionResultOut:
-        """Takes a pending order back, whatever its checkout has done so far."""
+        """Abort the checkout of a pending order and compensate the steps that it has executed."""
         request = AdminActionRequest(key, ActionType.COMPENSATE, transaction_id, body.operator, body.justification)
         return AdminActionResultOut.model_validate(await action_service.execute(request))
 
     @routes.post("/{transaction_id:path}/close")
     async def close(transaction_id: TransactionId, body: CloseIn, key: IdempotencyKey) -> AdminActionResultOut:
-        """Ends a parked transaction of which nothing is owed any more; refused with what may be owed."""
+        """Close a parked transaction that has no outstanding steps.
+
+        Otherwise returns 409 with the steps that may be outstanding, unless `force` is set.
+        """
         request = AdminActionRequest(
             key,
             ActionType.CLOSE,

@@ -1,4 +1,4 @@
-"""What can be ordered, over REST."""
+"""The public REST API for reading a product's price and available stock."""
 
 from fastapi import APIRouter, Response
 from pydantic import Field
@@ -14,19 +14,19 @@ class ProductOut(ResponseBody):
     sku: str
     name: str
     price: MoneyOut
-    available: int | None = Field(description="how many can be ordered; null when that is not known")
+    available: int | None = Field(description="The number of units that can be ordered, or null if unknown.")
 
 
 def create_router(availability: ProductAvailability) -> APIRouter:
-    """The routes for whoever shows products."""
+    """Create the public route that returns a product and its availability."""
     routes = APIRouter(prefix="/v1", tags=["products"], route_class=StrictJsonRoute)
 
     @routes.get("/products/{sku}")
     async def get_product(sku: Sku, response: Response) -> ProductOut:
-        """One product and how many of it can be ordered, as inventory says.
+        """Return a product and its available stock.
 
-        While inventory cannot be asked it is as inventory said last: then the answer has `Dockyard-Stale: true`, and
-        `Age` in seconds (RFC 9111 §5.1) if it ever said so.
+        While the inventory service is unavailable, the response comes from a cache and has `Dockyard-Stale: true`. If
+        the stock level is cached, `Age` gives its age in seconds (RFC 9111 §5.1).
         """
         view = await availability.get(sku)
         if view.is_stale:

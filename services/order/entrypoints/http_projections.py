@@ -1,4 +1,4 @@
-"""Rebuilding what readers see of orders, over REST: for operators."""
+"""The admin REST API for rebuilding the order read model from the event store."""
 
 from typing import Annotated
 
@@ -11,10 +11,14 @@ from libs.eventsourcing.rebuild import ProjectionRebuilder
 
 
 class RebuildProgressOut(ResponseBody):
-    is_done: bool = Field(description="the new view serves; until then, ask again under the same key")
-    position: int = Field(description="the event that it has reached")
-    newest: int = Field(description="the newest event that there is")
-    quarantined_streams: int = Field(description="orders whose events this version cannot read; they are tried again")
+    is_done: bool = Field(
+        description="True once the new read model is live. Until then, repeat the request with the same key."
+    )
+    position: int = Field(description="The position of the last event applied to the new read model.")
+    newest: int = Field(description="The position of the newest event in the event store.")
+    quarantined_streams: int = Field(
+        description="The number of orders whose events could not be applied. They are retried later."
+    )
 
 
 def create_router(rebuild: ProjectionRebuilder) -> APIRouter:
@@ -22,7 +26,11 @@ def create_router(rebuild: ProjectionRebuilder) -> APIRouter:
 
     @routes.post("/orders/rebuild")
     async def rebuild_order_projection(key: Annotated[str, Depends(idempotency_key)]) -> RebuildProgressOut:
-        """Works on a new order view for a few seconds at most, beside the one that serves, and says how far it is."""
+        """Start or continue a rebuild of the order read model, and return its progress.
+
+        Each request works for a few seconds at most. Repeat it with the same `Idempotency-Key` until `is_done` is true.
+        The old read model serves queries until then.
+        """
         return RebuildProgressOut.model_validate(await rebuild.resume(key))
 
     return routes

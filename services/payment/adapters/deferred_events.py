@@ -1,6 +1,8 @@
-"""Events that are owed: what an effect calls for was asked of the card processor, and is said once that has ended.
+"""Deferred events: checkout events that are published only after the payment provider has responded.
 
-Inbox and debt are one transaction, the end of the payment and the event are another: between them nothing is lost.
+One transaction records the incoming event in the inbox and stores a deferred event. A later transaction stores the
+provider's result and moves the deferred event to the transactional outbox, so a crash in between loses nothing. See
+docs/patterns.md.
 """
 
 from collections.abc import Sequence
@@ -17,7 +19,7 @@ from libs.runtime.connection import Connection
 from libs.runtime.sql import bytea_arrays, text_arrays
 from services.payment.choreography import RULES
 
-# One debt for each effect: who asks again before it has ended gets the one answer.
+# One row per barrier key: a duplicate that arrives before the payment is settled adds no second event.
 INSERT_DEFERRED_EVENTS = text(
     """
     INSERT INTO deferred_events (transaction_id, step, operation, cause, data, traceparent)
@@ -39,7 +41,7 @@ DELETE_DEFERRED_EVENTS = text(
 
 
 class DeferredEvents:
-    """Owes and says, on the caller's connection, inside the caller's transaction."""
+    """PostgreSQL implementation of the `EventPublisher` port that runs in the caller's transaction."""
 
     def __init__(self, connection: Connection, outbox: Outbox, clock: Clock, ids: IdGenerator) -> None:
         self._connection = connection
@@ -47,7 +49,6 @@ class DeferredEvents:
         self._event_factory = EventFactory(RULES, clock, ids)
 
     async def defer_events(self, deferred: Sequence[tuple[BarrierKey, RuleMatch]]) -> None:
-        """Remembers what is to be said of each effect when it has ended."""
         if deferred:
             await self._connection.execute(
                 INSERT_DEFERRED_EVENTS,
@@ -75,7 +76,6 @@ class DeferredEvents:
         )
 
     async def publish(self, outcomes: Sequence[tuple[RuleMatch, str | RejectedError]]) -> None:
-        """Says what came of each event: a payment's id, or a refusal. Raises UndoRefused."""
         entries = [
             (rule_match, outcome, {} if isinstance(outcome, RejectedError) else {"payment_id": outcome})
             for rule_match, outcome in outcomes

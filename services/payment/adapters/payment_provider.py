@@ -26,7 +26,7 @@ PROVIDER_UNREACHABLE, RESPONSE_LOST = "provider-unreachable", "provider-response
 
 
 class ResponseClass(Enum):
-    """The outcome of a request, according to a response other than a charge."""
+    """Classification of an unsuccessful response from the payment provider, by what may have happened."""
 
     # The request can never succeed, so no earlier attempt did.
     DECLINED = auto()
@@ -55,9 +55,9 @@ CLASS_BY_STATUS_RANGE: Mapping[int, ResponseClass] = {4: ResponseClass.REJECTED}
 BREAKER_CONFIG = BreakerConfig(calls_min=10)
 ATTEMPTS_MAX = 4
 CONNECT_TIMEOUT_SECONDS = 1.0
-# A charge has about 200 bytes, a problem 300.
+# A charge response has about 200 bytes, and a problem response about 300.
 RESPONSE_BYTES_MAX = 64 * 1024
-# The delay that payment's callers are told: the provider's `Retry-After` up to a limit, or a default.
+# The retry delay returned to this service's callers: the provider's `Retry-After` up to a limit, or a default.
 RETRY_AFTER_SECONDS_MAX = 60.0
 DEFAULT_RETRY_AFTER_SECONDS = 0.2
 
@@ -82,7 +82,7 @@ class _RefundRequest(msgspec.Struct):
 
 
 class _ResponseBody(msgspec.Struct):
-    """The fields that payment reads from a charge or a problem (RFC 9457)."""
+    """The fields that this service reads from the provider's charge or problem (RFC 9457) response."""
 
     charge_id: str = ""
     code: str = ""
@@ -97,7 +97,9 @@ class _ProviderReply(msgspec.Struct):
 
 
 class HttpPaymentProvider:
-    """The `Processor` port over HTTP. Idempotency keys derive from the payment's id, so a retry never charges twice.
+    """HTTP implementation of the `PaymentProvider` port.
+
+    Idempotency keys are derived from the payment id, so a retry never charges twice.
 
     Args:
         url: The provider's base URL.
@@ -139,7 +141,7 @@ class HttpPaymentProvider:
         await self._update_charge(payment, "capture", f"{_charge_path(payment)}/captures", None)
 
     async def void(self, payment: Payment) -> None:
-        """Void by the authorisation's idempotency key, which works even if the authorisation has not arrived yet."""
+        """Void an authorisation by its idempotency key, which works even before the authorisation arrives."""
         amount = payment.amount
         body = _ReversalRequest(payment.payment_id, amount.minor_units, amount.currency, payment.payment_id)
         await self._update_charge(payment, "void", "/v1/voids", body)
@@ -150,7 +152,10 @@ class HttpPaymentProvider:
         )
 
     async def _request_charge(self, payment: Payment, *, capture: bool) -> _ProviderReply:
-        """Request a charge. This is the only place where the card token is in plain text."""
+        """Send a charge or authorisation request to the provider.
+
+        This is the only place where an encrypted card token is decrypted.
+        """
         amount, token = payment.amount, self._decrypt_token(payment)
         body = _ChargeRequest(amount.minor_units, amount.currency, token, payment.payment_id, capture)
         reply = await self._post(payment, self._charges_url, payment.payment_id, body)
@@ -164,7 +169,7 @@ class HttpPaymentProvider:
         try:
             return self._decryptor.decrypt(payment.card, payment.transaction_id)
         except DecryptionError as error:
-            raise RejectedError(f"the card cannot be read: {error}", code=CARD_UNREADABLE) from error
+            raise RejectedError(f"cannot decrypt the card token: {error}", code=CARD_UNREADABLE) from error
 
     async def _update_charge(self, payment: Payment, operation: str, path: str, body: msgspec.Struct | None) -> None:
         reply = await self._post(payment, path, f"{payment.payment_id}/{operation}", body)
@@ -174,7 +179,12 @@ class HttpPaymentProvider:
     async def _post(
         self, payment: Payment, url: httpx.URL | str, key: str, body: msgspec.Struct | None
     ) -> _ProviderReply:
-        """Return the last response, whatever its status. Raise `UnavailableError` or `InDoubtError` if there is none."""
+        """Send a POST request to the provider, with retries, and return the last response, whatever its status.
+
+        Raises:
+            UnavailableError: If there is no response and no attempt had an effect.
+            InDoubtError: If there is no response and an attempt may have had an effect.
+        """
         try:
             response = await self._client.post(
                 url,
@@ -191,7 +201,7 @@ class HttpPaymentProvider:
 
 
 def _translate_client_error(error: Exception) -> DockyardError:
-    """Return the client's error under payment's own code, so that callers see that the provider is the cause."""
+    """Convert an HTTP client error to an error whose code names the payment provider as the cause."""
     if not isinstance(error, DockyardError) or error.code == InDoubtError.default_code:
         return InDoubtError(str(error), code=RESPONSE_LOST)
     error_class = InDoubtError if isinstance(error, InDoubtError) else UnavailableError
@@ -213,7 +223,7 @@ def _parse_approval(reply: _ProviderReply) -> ChargeApproval | None:
 
 
 def _parse_decline(reply: _ProviderReply) -> ChargeDecline:
-    """Return the decline in a reply. Raise the error of `_failure` if the reply is not a decline."""
+    """Return the card decline in the provider's reply, or raise the matching error if it is not a decline."""
     if _classify(reply) is not ResponseClass.DECLINED:
         raise _build_error(reply)
     if reply.response.status_code == 402 or reply.body.code == UNKNOWN_CARD:
@@ -228,7 +238,10 @@ def _classify(reply: _ProviderReply) -> ResponseClass:
 
 
 def _build_error(reply: _ProviderReply) -> DockyardError:
-    """Return the error for a reply. It is in doubt if this attempt or an earlier one may have moved money."""
+    """Return the error for an unsuccessful reply from the provider.
+
+    The error is in doubt if this attempt or an earlier one may have moved money.
+    """
     in_doubt = reply.response.extensions[EARLIER_ATTEMPT_IN_DOUBT]
     match _classify(reply):
         case ResponseClass.DECLINED | ResponseClass.REJECTED:
@@ -242,4 +255,4 @@ def _build_error(reply: _ProviderReply) -> DockyardError:
 
 
 def _describe(reply: _ProviderReply) -> str:
-    return f"the card processor answered {reply.response.status_code} {reply.body.detail}".strip()
+    return f"the payment provider returned {reply.response.status_code} {reply.body.detail}".strip()

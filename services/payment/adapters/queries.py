@@ -1,4 +1,4 @@
-"""What is read from the payment service's database outside of its transactions."""
+"""Read-only queries on the payment database that run outside a unit of work."""
 
 from collections.abc import Mapping, Sequence
 from datetime import UTC, datetime
@@ -15,7 +15,7 @@ from services.payment.adapters.rows import COLUMNS, payment_from_row
 from services.payment.domain import CHARGE, Payment
 from services.payment.ports import Account, Posting
 
-# What is prepared needs no word of its own: the authorisation before it is there for all to see.
+# Audit trail labels. A prepared charge needs no label of its own, because its authorisation is already committed.
 TRAIL_LABELS: Mapping[str, TrailLabels] = {
     CHARGE: TrailLabels(
         effects={
@@ -31,7 +31,7 @@ TRAIL_LABELS: Mapping[str, TrailLabels] = {
     )
 }
 
-# A page of what has not ended, oldest first; the index on it holds nothing else.
+# One page of unfinished payments, oldest first. The partial index `payments_unfinished` contains only these rows.
 SELECT_UNFINISHED = text(
     f"""
     SELECT {COLUMNS} FROM payments
@@ -42,7 +42,7 @@ SELECT_UNFINISHED = text(
 )
 SELECT_PAYMENT = text(f"SELECT {COLUMNS} FROM payments WHERE payment_id = :payment_id")  # noqa: S608  (the columns are a constant)
 
-# An account and its balance, the sum of its postings; in the currency of the first, for currencies do not add up.
+# An account with its balance. Only postings in the currency of the first one are summed: currencies cannot be mixed.
 SELECT_ACCOUNT = text(
     """
     SELECT accounts.name, coalesce(sum(postings.amount_minor), 0)::bigint, coalesce(first.currency, 'EUR')
@@ -63,7 +63,7 @@ SELECT_POSTINGS = text(
     """
 )
 HOLDS = HoldQueries("payments", held_condition="status = 'authorised'", coordinated_condition=f"step = '{CHARGE}'")
-# The card processor has not said yet what became of them.
+# Age and number of the payments that are waiting for a result from the payment provider.
 UNFINISHED_BACKLOG = text(
     """
     SELECT 'payments', coalesce(extract(epoch FROM now() - min(created_at)), 0)::float8, count(*), 0
@@ -71,13 +71,13 @@ UNFINISHED_BACKLOG = text(
     """
 )
 BACKLOG_QUERIES = (HOLDS.backlog, UNFINISHED_BACKLOG)
-# Above every posting_id.
+# The cursor of the first page: the largest bigint, which is above every `posting_id`.
 POSTING_ID_MAX = 2**63 - 1
 EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
 
 
 class PaymentQueries(ParticipantQueries):
-    """Reads accounts, statements, payments and trails."""
+    """PostgreSQL queries for accounts, ledger postings, payments and audit trails."""
 
     def __init__(self, database: Database) -> None:
         super().__init__(database, TRAIL_LABELS, HOLDS, prepared=None)
@@ -94,7 +94,7 @@ class PaymentQueries(ParticipantQueries):
         async with self._database.read() as connection:
             rows = await connection.execute(SELECT_POSTINGS, values)
         if not rows:
-            await self.get_account(account_id)  # a known account's empty page, or no such account
+            await self.get_account(account_id)  # Raises NotFoundError if the account does not exist.
         postings = [
             Posting(posting_id, entry_id, account, Money(amount, currency), memo, payment_id, posted_at)
             for posting_id, entry_id, account, amount, currency, memo, payment_id, posted_at in rows
@@ -120,9 +120,13 @@ class PaymentQueries(ParticipantQueries):
 
 
 def _parse_cursor(cursor: str) -> int:
-    """Where a page ends. Raises Invalid when the token held something else."""
+    """Convert a page cursor to the exclusive upper bound for posting ids.
+
+    Raises:
+        InvalidRequestError: If the cursor is neither empty nor a posting id.
+    """
     if not cursor:
         return POSTING_ID_MAX
     if not cursor.isdecimal() or int(cursor) > POSTING_ID_MAX:
-        raise InvalidRequestError("page_token is not one we gave out", code="page-token-invalid")
+        raise InvalidRequestError("page_token is invalid; use the token of a previous page", code="page-token-invalid")
     return int(cursor)

@@ -1,4 +1,7 @@
-"""A payment as a row. `card_token` also holds sealed ones."""
+"""Conversion of a row of the `payments` table to a `Payment`.
+
+The `card_token` column holds either a plain or an encrypted token.
+"""
 
 from datetime import datetime
 

@@ -1,4 +1,4 @@
-"""Payment's tables inside one transaction: accounts, payments, their ledger, and what is owed to others."""
+"""PostgreSQL unit of work of the payment service: accounts, payments, the ledger and deferred events."""
 
 from collections.abc import Collection, Mapping, Sequence
 
@@ -14,18 +14,18 @@ from services.payment.adapters.rows import COLUMNS, payment_from_row
 from services.payment.domain import LedgerEntry, Payment
 from services.payment.ports import NewPayment
 
-# Holds the payments of the batch until its end; in key order, so two batches never wait in a circle.
+# Locks the batch's payments until the transaction ends. Locking in key order prevents deadlocks between batches.
 LOCK_PAYMENTS = LockingQuery(
     f"""
     SELECT {COLUMNS}
-      FROM payments JOIN unnest(:transaction_ids, :steps) AS asked (transaction_id, step) USING (transaction_id, step)
+      FROM payments JOIN unnest(:transaction_ids, :steps) AS pair (transaction_id, step) USING (transaction_id, step)
      ORDER BY payment_id COLLATE "C"
     """,  # noqa: S608  (the columns are a constant)
     text_arrays("transaction_ids", "steps"),
     of="payments",
 )
 
-# Opens the accounts that are new; in key order, so that two batches never wait in a circle.
+# Creates missing accounts, in key order to prevent deadlocks between batches.
 INSERT_ACCOUNTS = text(
     """
     INSERT INTO accounts (account_id, name)
@@ -35,7 +35,7 @@ INSERT_ACCOUNTS = text(
     """
 ).bindparams(*text_arrays("account_ids"))
 
-# The lease of what is to be authorised begins now, by the database's clock.
+# The lease of an authorisation starts now, by the database's clock.
 INSERT_PAYMENTS = text(
     """
     INSERT INTO payments (payment_id, transaction_id, step, account_id, amount_minor, currency, card_token, status,
@@ -55,8 +55,8 @@ INSERT_PAYMENTS = text(
     *timestamp_arrays("created_at"),
 )
 
-# Writes down where payments have got to; only what is authorised, or about to be, keeps its lease; and its
-# card only what the processor may have to be asked for again.
+# Stores the new status. The lease is retained only while a payment is authorising or authorised, and the card token
+# only while the charge request may have to be sent again.
 UPDATE_PAYMENTS = text(
     """
     UPDATE payments
@@ -87,7 +87,7 @@ INSERT_POSTINGS = text(
     *text_arrays("entry_ids", "debits", "credits", "currencies", "memos", "payment_ids"), *bigint_arrays("amounts")
 )
 
-# Names accounts, opening those that are new; in key order, so two batches never wait in a circle.
+# Creates or renames accounts, in key order to prevent deadlocks between batches.
 UPSERT_ACCOUNTS = text(
     """
     INSERT INTO accounts (account_id, name)
@@ -98,6 +98,8 @@ UPSERT_ACCOUNTS = text(
 
 
 class PostgresPaymentRepository:
+    """PostgreSQL implementation of the `PaymentRepository` port."""
+
     def __init__(self, connection: Connection) -> None:
         self._connection = connection
 
@@ -167,7 +169,11 @@ class PostgresPaymentRepository:
 
 
 class PaymentUnitOfWork(PostgresUnitOfWork):
-    """It waits for a row that somebody else keeps only as long as its connection does: then all of it is Locked."""
+    """Unit of work for the payment database.
+
+    It never skips locked rows. If a row lock is not granted within the connection's lock timeout, the whole transaction
+    fails with `LockTimeoutError`.
+    """
 
     def __init__(self, connection: Connection, barrier: Barrier, _: bool, clock: Clock, ids: IdGenerator) -> None:
         super().__init__(connection, barrier)

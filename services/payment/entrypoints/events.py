@@ -1,6 +1,7 @@
-"""What payment does when it hears of a checkout: begins to charge on one event, and to take back on another.
+"""Consumer of checkout events that starts charges and refunds in the choreographed checkout.
 
-What came of it is said by the transaction that settles it, or by this one where nothing has to be asked.
+The result event is published by the transaction that settles the payment, or by the consumer's own transaction if no
+call to the payment provider is needed.
 """
 
 from collections.abc import Callable, Sequence
@@ -26,7 +27,7 @@ from services.payment.ports import UnitOfWork
 
 
 def create_command_builders(clock: Clock) -> CommandBuilders[BeginCommand]:
-    """The effects that the rules of payment's part name."""
+    """Return the functions that build a payment command from an event, keyed by the rule's effect name."""
 
     def charge(rule_match: RuleMatch) -> BeginCommand:
         checkout = rule_match.event.checkout
@@ -43,7 +44,10 @@ def create_command_builders(clock: Clock) -> CommandBuilders[BeginCommand]:
 
 
 class CheckoutEventHandler:
-    """Begins what the events of checkouts call for; the processor is asked after the commit, from the `background`."""
+    """Event handler that starts the charges and refunds that checkout events require.
+
+    The payments are queued after the commit, and background workers then call the payment provider.
+    """
 
     group = "payment-checkouts"
 
@@ -61,7 +65,12 @@ class CheckoutEventHandler:
         self._command_builders = command_builders
 
     async def apply(self, connection: Any, deliveries: Sequence[Delivery]) -> AfterCommit:
-        """Raises UndoRefused, DecodeError, and what the database says when the same may be tried again."""
+        """Begin the payments for a batch of events, and return a callback that queues them after the commit.
+
+        Raises:
+            CompensationRejectedError: If a refund is rejected.
+            DecodeError: If an event is malformed.
+        """
         unit = self._units.from_connection(connection)
         pending = [
             payment
@@ -75,7 +84,10 @@ class CheckoutEventHandler:
         self._wake_relay()
 
     async def _begin_payments(self, unit: UnitOfWork, matches: Sequence[RuleMatch]) -> list[PendingPayment]:
-        """What was begun, and is to be carried on once it is committed."""
+        """Begin a payment operation for each event, and return the payments that need a provider call.
+
+        Results that are already known are published. The other result events are deferred.
+        """
         commands = build_commands(self._command_builders, matches)
         outcomes = iter(await begin(unit, [command for command in commands if not isinstance(command, RejectedError)]))
         results: list[tuple[RuleMatch, str | RejectedError]] = []

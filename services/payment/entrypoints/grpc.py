@@ -1,4 +1,4 @@
-"""The payment service over gRPC: the same operations as REST, and batches for coordinators."""
+"""The gRPC API of the payment service: the REST operations, plus command batches for coordinators."""
 
 import asyncio
 from collections.abc import AsyncIterator
@@ -24,10 +24,11 @@ Context = grpc.aio.ServicerContext[Any, Any]
 
 
 class PaymentServicer(payment_pb2_grpc.PaymentServiceServicer):
-    """Translates messages to and from the application.
+    """The gRPC servicer that maps protobuf requests to the payment use cases.
 
-    A command whose card is slow does not keep its neighbours for longer than `response_timeout_seconds`: over a stream it
-    is answered later, and in a batch "still running"; the work goes on, and who asks again joins it.
+    A slow provider call delays the other commands of its batch by at most `response_timeout_seconds`. On a stream, the
+    slow result is sent later. In a unary batch, the command fails with `request-in-progress`; the call continues, and a
+    retry joins it.
     """
 
     def __init__(self, application: PaymentApplicationService, clock: Clock, response_timeout_seconds: float) -> None:
@@ -95,7 +96,7 @@ class PaymentServicer(payment_pb2_grpc.PaymentServiceServicer):
         except TimeoutError:
             timeout_seconds = self._response_timeout_seconds
             raise InDoubtError(
-                "the card processor has not answered yet",
+                "the payment provider has not responded yet; retry the same command",
                 code="request-in-progress",
                 retry_after_seconds=timeout_seconds,
             ) from None
@@ -117,4 +118,4 @@ class PaymentServicer(payment_pb2_grpc.PaymentServiceServicer):
                 result = await self._application.refund(key.transaction_id, key.step, options)
                 return to_message(payment_pb2.Result, refunded=result)
             case _:
-                raise InvalidRequestError("a command is charge to do, capture to confirm, or refund to undo")
+                raise InvalidRequestError("command must be charge (do), capture (confirm) or refund (undo)")

@@ -1,4 +1,4 @@
-"""The payment service over REST."""
+"""The REST API of the payment service."""
 
 from datetime import datetime
 from typing import Annotated
@@ -118,17 +118,17 @@ class StatementOut(ResponseBody):
 
 
 def create_router(application: PaymentApplicationService) -> APIRouter:
-    """The routes of the payment service."""
+    """Create the router with the REST endpoints of the payment service."""
     routes = APIRouter(prefix="/v1", tags=["payment"], route_class=StrictJsonRoute)
 
     @routes.post("/accounts", status_code=201)
     async def open_account(body: AccountIn, key: IdempotencyKey) -> AccountOut:
-        """Opens an account, or renames it."""
+        """Create a customer account, or rename an existing one."""
         return AccountOut.model_validate(await application.open_account(key, body.account_id, body.name))
 
     @routes.get("/accounts/{account_id}")
     async def get_account(account_id: AccountId) -> AccountOut:
-        """An account and what it has been charged on balance."""
+        """Get a customer account with its balance: charges minus refunds."""
         return AccountOut.model_validate(await application.get_account(account_id))
 
     @routes.get("/accounts/{account_id}/postings")
@@ -137,13 +137,13 @@ def create_router(application: PaymentApplicationService) -> APIRouter:
         page_size: Annotated[int, Query(ge=1, le=PAGE_SIZE_MAX)] = 50,
         page_token: PageToken = "",
     ) -> StatementOut:
-        """The account's statement, newest first."""
+        """List the ledger postings of an account, newest first."""
         postings, next_page_token = await application.list_postings(account_id, page_token, page_size)
         return StatementOut(postings=PostingOut.from_objects(postings), next_page_token=next_page_token)
 
     @routes.post("/payments", status_code=201)
     async def charge(body: PaymentIn, key: IdempotencyKey) -> PaymentOut:
-        """Charges a card, at most once."""
+        """Charge a card, at most once per transaction."""
         amount = Money(body.amount.minor_units, body.amount.currency)
         if body.transaction_id is not None:
             payload = (body.transaction_id, body.account_id, amount, body.card_token)
@@ -154,14 +154,14 @@ def create_router(application: PaymentApplicationService) -> APIRouter:
 
     @routes.get("/payments/{payment_id}")
     async def get_payment(payment_id: PaymentId) -> PaymentOut:
-        """One payment."""
+        """Get a payment by its id."""
         return PaymentOut.model_validate(await application.get_payment(payment_id))
 
     @routes.post("/transactions/{transaction_id:path}/refund")
     async def refund(transaction_id: TransactionId, key: IdempotencyKey) -> RefundOut:
-        """Gives back what a transaction was charged, or gives up what was only authorised.
+        """Refund a transaction's charge, or void its authorisation.
 
-        One that was not charged cannot be charged afterwards.
+        If the transaction has not been charged yet, a later charge for it is rejected.
         """
         await application.idempotency_keys.bind(key, REFUND, transaction_id)
         result = await application.refund(transaction_id)
@@ -170,7 +170,7 @@ def create_router(application: PaymentApplicationService) -> APIRouter:
 
     @routes.get("/transactions/{transaction_id:path}/trail")
     async def get_trail(transaction_id: TransactionId) -> AuditTrailOut:
-        """What payment did for a transaction, and how long it kept the customer's money set aside meanwhile."""
+        """Get the payment audit trail of a transaction, including how long an authorisation held the money."""
         trail = await application.get_trail(transaction_id)
         return trail_to_response(transaction_id, trail)
 

@@ -1,4 +1,4 @@
-"""What the card processor charged and authorised, remembered in its own database before it answers anybody."""
+"""PostgreSQL storage of the simulated payment provider. Charges are committed before the response is sent."""
 
 from collections.abc import Mapping, Sequence
 
@@ -25,9 +25,9 @@ from services.psp.domain import (
 
 _COLUMNS = "charge_id, key, reference, amount_minor, currency, refunded_minor, capture, status"
 
-# Everything here locks charges in the order of their keys, so that nobody waits in a circle.
+# All statements lock charges in key order to prevent deadlocks.
 
-# Takes the money, or sets it aside, once for each key; a key that was used answers its first charge.
+# Charges or authorises once per idempotency key. For a duplicate key, returns the existing charge.
 INSERT_CHARGES = text(
     f"""
     INSERT INTO charges (charge_id, key, reference, amount_minor, currency, capture, status)
@@ -45,7 +45,7 @@ INSERT_CHARGES = text(
     *boolean_arrays("captures"),
 )
 
-# Voids what is authorised under each key; where there is nothing, what comes later finds it voided.
+# Voids the authorisation under each key. If there is none yet, inserts a voided charge to block a late one.
 VOID_BY_KEY = text(
     f"""
     INSERT INTO charges (charge_id, key, reference, amount_minor, currency, capture, status)
@@ -62,34 +62,34 @@ VOID_BY_KEY = text(
     """  # noqa: S608
 ).bindparams(*text_arrays("charge_ids", "keys", "references", "currencies"), *bigint_arrays("amounts"))
 
-# Captures or voids what is authorised, and answers that; every other charge stays as it is.
+# Captures or voids authorised charges and returns them. Charges in any other status are unchanged.
 CAPTURE_OR_VOID = text(
     f"""
-    WITH asked AS (
-        SELECT * FROM unnest(:charge_ids, :statuses) AS asked (asked_id, asked_status)
+    WITH requested AS (
+        SELECT * FROM unnest(:charge_ids, :statuses) AS requested (requested_id, requested_status)
     ), locked AS (
         SELECT charge_id AS locked_id FROM charges WHERE charge_id = ANY(:charge_ids) ORDER BY key FOR UPDATE
     )
-    UPDATE charges SET status = asked_status
-      FROM asked JOIN locked ON locked_id = asked_id
-     WHERE charge_id = asked_id AND status = 'authorised'
+    UPDATE charges SET status = requested_status
+      FROM requested JOIN locked ON locked_id = requested_id
+     WHERE charge_id = requested_id AND status = 'authorised'
     RETURNING {_COLUMNS}
     """  # noqa: S608
 ).bindparams(*text_arrays("charge_ids", "statuses"))
 
-# Gives the money back once for each key, as far as there is money left to give, and answers what was given now.
+# Refunds once per idempotency key, if enough of the charge is left. Returns only the new refunds.
 INSERT_REFUNDS = text(
     """
-    WITH asked AS (
-        SELECT * FROM unnest(:keys, :charge_ids, :amounts) AS asked (key, charge_id, amount_minor)
+    WITH requested AS (
+        SELECT * FROM unnest(:keys, :charge_ids, :amounts) AS requested (key, charge_id, amount_minor)
     ), locked AS (
         SELECT charge_id, amount_minor - refunded_minor AS left_minor FROM charges
          WHERE charge_id = ANY(:charge_ids) AND status = 'captured' ORDER BY key FOR UPDATE
     ), added AS (
         INSERT INTO refunds (key, charge_id, amount_minor)
-        SELECT asked.key, asked.charge_id, asked.amount_minor
-          FROM asked JOIN locked USING (charge_id)
-         WHERE asked.amount_minor <= locked.left_minor
+        SELECT requested.key, requested.charge_id, requested.amount_minor
+          FROM requested JOIN locked USING (charge_id)
+         WHERE requested.amount_minor <= locked.left_minor
         ON CONFLICT DO NOTHING
         RETURNING key, charge_id, amount_minor
     )
@@ -117,20 +117,26 @@ SELECT_BY_KEY = text(f"SELECT {_COLUMNS} FROM charges WHERE key = :key")  # noqa
 
 
 class PostgresChargeRepository:
-    """A batch charges each key, and refunds each charge, at most once: the batchers' keys see to that."""
+    """PostgreSQL repository for the simulated provider's charges and refunds, written in batches.
+
+    A batch must not contain the same key or charge twice. The batchers' key functions ensure this.
+    """
 
     def __init__(self, database: Database, ids: IdGenerator) -> None:
         self._database = database
         self._ids = ids
 
     async def charge(self, requests: Sequence[ChargeRequest]) -> Sequence[Charge | DockyardError]:
-        """Charges or authorises each key once; the same key for something else is refused."""
+        """Charge or authorise once per idempotency key. Reusing a key for a different request gives an error."""
         values = self._request_columns(requests) | {"captures": [request.capture for request in requests]}
         charges = await self._write_charges(INSERT_CHARGES, values)
         return [charge_outcome(request, charges[request.key]) for request in requests]
 
     async def reverse(self, requests: Sequence[ReversalRequest]) -> Sequence[Charge | DockyardError]:
-        """Voids what each key authorised, or will; what was captured is refused."""
+        """Void the authorisation under each idempotency key, even if it arrives later.
+
+        A request for a captured charge is rejected.
+        """
         charges = await self._write_charges(VOID_BY_KEY, self._request_columns(requests))
         return [reversal_outcome(request, charges[request.key]) for request in requests]
 
@@ -144,14 +150,14 @@ class PostgresChargeRepository:
         }
 
     async def _write_charges(self, statement: TextClause, values: Mapping[str, object]) -> Mapping[str, Charge]:
-        """The charges of a statement by their keys."""
+        """Execute a write statement and return the resulting charges by idempotency key."""
         return {
             charge.key: charge
             for charge in (_charge_from_row(*row) for row in await self._database.execute_write(statement, values))
         }
 
     async def capture_or_void(self, requests: Sequence[CaptureOrVoid]) -> Sequence[Charge | DockyardError]:
-        """Captures or voids each authorisation, once; what ended in another way is refused."""
+        """Capture or void each authorisation. A request is rejected if its charge has the opposite final status."""
         values = {
             "charge_ids": [request.charge_id for request in requests],
             "statuses": [request.status.value for request in requests],
@@ -163,7 +169,7 @@ class PostgresChargeRepository:
         return [capture_or_void_outcome(request, charges.get(request.charge_id)) for request in requests]
 
     async def refund(self, requests: Sequence[RefundRequest]) -> Sequence[Refund | DockyardError]:
-        """Refunds each key once; more than is left of the charge is refused."""
+        """Refund charges once per idempotency key. A refund above the charge's remaining amount is rejected."""
         values = {
             "keys": [request.key for request in requests],
             "charge_ids": [request.charge_id for request in requests],
@@ -186,7 +192,10 @@ class PostgresChargeRepository:
         ]
 
     async def _read_after_write(self, statement: TextClause, values: Mapping[str, object]) -> Rows:
-        """Reads what became of some requests of a batch, when the others have moved money: so failing is no refusal."""
+        """Run a query after a batch's write has committed, raising `InDoubtError` if the database is unavailable.
+
+        The write may have moved money, so the caller must not conclude that nothing happened.
+        """
         try:
             async with self._database.read() as connection:
                 return await connection.execute(statement, values)

@@ -1,4 +1,4 @@
-"""The card processor's HTTP interface, as strange as its cards ask it to be."""
+"""The REST API of the simulated payment provider, which injects the failures that test cards select."""
 
 import re
 from collections import OrderedDict
@@ -39,7 +39,7 @@ from services.psp.ports import Queries
 
 AMOUNT_MAX = 10**15
 TEXT_LENGTH_MAX = 128
-# Keys whose earlier tries are remembered; the oldest is forgotten first.
+# The number of idempotency keys whose attempts are counted. The least recently used key is evicted first.
 TRACKED_KEYS_MAX = 100_000
 RETRY_AFTER_SECONDS = 1.0
 
@@ -82,7 +82,7 @@ log = get_logger(__name__)
 
 
 class ChargeIn(RequestBody):
-    """Without `capture` the money is only set aside, until it is captured or voided."""
+    """A request to charge a card. If `capture` is false, the amount is only authorised until captured or voided."""
 
     amount_minor: Amount
     currency: Currency
@@ -103,7 +103,7 @@ class RefundIn(RequestBody):
 
 
 class ReversalIn(RequestBody):
-    """What was to be authorised, and under which Idempotency-Key."""
+    """The Idempotency-Key and details of an authorisation to void."""
 
     key: Annotated[
         str,
@@ -138,7 +138,7 @@ class ChargePageOut(ResponseBody):
 
 
 class CardDeclinedError(Exception):
-    """The test card is one that the processor declines."""
+    """Error raised when a charge uses a test card that the simulated provider declines."""
 
 
 class DisconnectResponse(Response):
@@ -156,7 +156,7 @@ class DisconnectResponse(Response):
 
 @dataclass(frozen=True, slots=True)
 class ChargeBatchers:
-    """What the processor does, in batches."""
+    """The batchers that group the simulated provider's database writes, one for each kind of request."""
 
     charges: Batcher[ChargeRequest, Charge]
     refunds: Batcher[RefundRequest, Refund]
@@ -165,7 +165,7 @@ class ChargeBatchers:
 
 
 class SimulatedProvider:
-    """Decides each try by its card, and charges where the card lets it."""
+    """A simulated payment provider that succeeds, fails or delays each charge according to its test card."""
 
     def __init__(
         self,
@@ -181,14 +181,17 @@ class SimulatedProvider:
         self._attempts: OrderedDict[str, int] = OrderedDict()
 
     async def charge(self, request: ChargeRequest) -> Charge | None:
-        """Charge a card as its test token demands. Returns None if the connection is to be closed without a response.
+        """Charge a card, simulating the behaviour that its test token selects.
+
+        Returns:
+            The charge, or None if the connection must be closed without a response.
 
         Raises:
-            CardDeclinedError: The token is one that is declined.
+            CardDeclinedError: If the test card is one that is declined.
         """
         previous_attempts = self._record_attempt(request.key) if request.card_token != "tok_ok" else 0
         behaviour = choose_behaviour(request.card_token, request.key, previous_attempts)
-        # A failure that the test card asks for is not an error of the simulator. The caller's span records the retry.
+        # A simulated failure is not an error of the simulator. The caller's span records the retry.
         trace.get_current_span().set_status(trace.StatusCode.OK)
         match behaviour:
             case SimulatedBehaviour.CHARGE:
@@ -198,14 +201,14 @@ class SimulatedProvider:
                 return await self._batchers.charges.submit(request)
             case SimulatedBehaviour.CHARGE_AND_HANG_UP:
                 charge = await self._batchers.charges.submit(request)
-                log.info("charged, and hanging up before the answer", extra={"charge_id": charge.charge_id})
+                log.info("psp charged the card and is dropping the response", extra={"charge_id": charge.charge_id})
                 return None
             case SimulatedBehaviour.HANG_UP:
                 return None
             case SimulatedBehaviour.DECLINE:
                 raise CardDeclinedError
             case SimulatedBehaviour.FAIL:
-                raise UnavailableError("the processor is having a bad moment")
+                raise UnavailableError("simulated temporary failure; retry")
             case SimulatedBehaviour.RATE_LIMIT:
                 raise OverloadedError("too many requests for this card", retry_after_seconds=RETRY_AFTER_SECONDS)
 
@@ -219,7 +222,7 @@ class SimulatedProvider:
         return await self._batchers.reversals.submit(request)
 
     def _record_attempt(self, key: str) -> int:
-        """How often this key was tried before."""
+        """Count a charge attempt for an idempotency key, and return the number of earlier attempts."""
         previous_attempts = self._attempts.pop(key, 0)
         self._attempts[key] = previous_attempts + 1
         if len(self._attempts) > TRACKED_KEYS_MAX:
@@ -228,13 +231,13 @@ class SimulatedProvider:
 
 
 def create_router(provider: SimulatedProvider) -> APIRouter:
-    routes = APIRouter(prefix="/v1", tags=["card processor"], route_class=StrictJsonRoute)
+    routes = APIRouter(prefix="/v1", tags=["payment provider"], route_class=StrictJsonRoute)
 
     decline_responses: dict[int | str, dict[str, Any]] = {402: problem_response_spec(402)}
 
     @routes.post("/charges", status_code=201, response_model=ChargeOut, responses=decline_responses)
     async def charge(request: Request, body: ChargeIn, key: IdempotencyKey) -> ChargeOut | Response:
-        """Charges a card, or sets its money aside, once for each Idempotency-Key.
+        """Charge a card or authorise an amount, once per Idempotency-Key.
 
         Normally only the payment service calls this. `dockyard audit` reports any other charge as `orphan-charge`.
         """
@@ -253,22 +256,22 @@ def create_router(provider: SimulatedProvider) -> APIRouter:
 
     @routes.post("/charges/{charge_id}/refunds", status_code=201)
     async def refund(body: RefundIn, charge_id: ChargeId, key: IdempotencyKey) -> RefundOut:
-        """Gives money back, once for each Idempotency-Key."""
+        """Refund all or part of a captured charge, once per Idempotency-Key."""
         return RefundOut.model_validate(await provider.refund(RefundRequest(key, charge_id, body.amount_minor)))
 
     @routes.post("/charges/{charge_id}/captures", status_code=201)
     async def capture(charge_id: ChargeId) -> ChargeOut:
-        """Takes the money that an authorisation set aside; a charge is captured once."""
+        """Capture an authorised charge. Repeating the request has no further effect."""
         return ChargeOut.model_validate(await provider.capture_or_void(charge_id, ChargeStatus.CAPTURED))
 
     @routes.post("/charges/{charge_id}/voids", status_code=201)
     async def void(charge_id: ChargeId) -> ChargeOut:
-        """Lets the money go that an authorisation set aside."""
+        """Void an authorised charge, releasing the reserved money."""
         return ChargeOut.model_validate(await provider.capture_or_void(charge_id, ChargeStatus.VOIDED))
 
     @routes.post("/voids", status_code=201)
     async def reverse(body: ReversalIn) -> ChargeOut:
-        """Voids what was authorised under a key, whether it has arrived or comes later."""
+        """Void an authorisation by its Idempotency-Key, even if the authorisation has not arrived yet."""
         reversal = ReversalRequest(body.key, body.reference, body.amount_minor, body.currency)
         return ChargeOut.model_validate(await provider.reverse(reversal))
 
@@ -279,7 +282,7 @@ def create_router(provider: SimulatedProvider) -> APIRouter:
         page_size: Annotated[int, Query(ge=1, le=1000)] = 100,
         page_token: Annotated[str, Query(max_length=200)] = "",
     ) -> ChargePageOut:
-        """What was charged, and what became of it, page by page: all, by reference, or what one key charged."""
+        """List charges with their status, optionally filtered by merchant reference or Idempotency-Key."""
         if key:
             return ChargePageOut(
                 charges=ChargeOut.from_objects(await provider.store.find_by_key(key)), next_page_token=""

@@ -1,4 +1,4 @@
-"""What shipping does when it hears that an order is confirmed, in whichever way it was coordinated."""
+"""Shipping's consumer of `OrderConfirmed` events, which is used in every coordination mode."""
 
 from collections.abc import Sequence
 
@@ -12,7 +12,7 @@ ORDER_CONFIRMED = events_pb2.OrderConfirmed.DESCRIPTOR.full_name
 
 
 class OrderConfirmedHandler:
-    """A parcel may leave once its order is confirmed."""
+    """Event handler that releases a shipment for dispatch when its order is confirmed."""
 
     group = "shipping-orders"
 

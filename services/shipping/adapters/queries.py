@@ -1,4 +1,4 @@
-"""What is read from the shipping service's database outside of its transactions."""
+"""Read-only queries on the shipping database that run outside a unit of work."""
 
 from collections.abc import Mapping
 
@@ -19,7 +19,7 @@ TRAIL_LABELS: Mapping[str, TrailLabels] = {
     BOOK_SHIPMENT: TrailLabels(
         effects={
             (Operation.DO, ExecutionMode.IMMEDIATE): "shipment booked",
-            (Operation.DO, ExecutionMode.RESERVE): "place held",
+            (Operation.DO, ExecutionMode.RESERVE): "shipping slot held",
             (Operation.DO, ExecutionMode.PREPARE): "shipment prepared",
             (Operation.CONFIRM, ExecutionMode.IMMEDIATE): "booking confirmed",
             (Operation.UNDO, ExecutionMode.IMMEDIATE): "booking cancelled",
@@ -42,13 +42,12 @@ HOLDS = HoldQueries("shipments")
 
 
 class ShippingQueries(ParticipantQueries):
-    """Reads shipments, carriers and trails."""
+    """PostgreSQL queries for shipments, carriers and audit trails."""
 
     def __init__(self, database: Database, prepared: PreparedTransactions) -> None:
         super().__init__(database, TRAIL_LABELS, HOLDS, prepared)
 
     async def get_shipment(self, shipment_id: str) -> Shipment:
-        """Raises NotFound."""
         async with self._database.read() as connection:
             row = (await connection.execute(SELECT_SHIPMENT, {"shipment_id": shipment_id})).one_or_none()
         if row is None:
@@ -56,7 +55,6 @@ class ShippingQueries(ParticipantQueries):
         return shipment_from_row(*row)
 
     async def list_carriers(self, after: str, limit: int) -> tuple[list[tuple[str, str, list[CarrierZone]]], str]:
-        """Carriers by id with what they promise, and the key of the next page; "" at the end."""
         async with self._database.read() as connection:
             rows = await connection.execute(SELECT_CARRIERS, {"after": after, "limit": limit + 1})
         carriers = [

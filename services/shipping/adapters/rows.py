@@ -1,4 +1,4 @@
-"""A shipment as a row."""
+"""Conversion of a row of the `shipments` table to a `Shipment`."""
 
 from datetime import date, datetime
 

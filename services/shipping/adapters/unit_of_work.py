@@ -1,4 +1,4 @@
-"""Shipping's tables inside one transaction: carriers, their capacity, and shipments."""
+"""PostgreSQL unit of work of the shipping service: carriers, their daily capacity, and shipments."""
 
 from collections.abc import Collection, Mapping, Sequence
 from datetime import datetime
@@ -26,25 +26,25 @@ SELECT_CARRIER_ZONES = text(
     "SELECT carrier_id, zone, parcels_per_day FROM carrier_zones WHERE zone = ANY(:zones)"
 ).bindparams(*text_arrays("zones"))
 
-# Every day exists before it is counted on, so that there is a row to hold. What is promised now holds for it; who
-# changes the promise meanwhile waits, and then finds the day.
+# Creates missing capacity rows with the carrier's current daily capacity, so that there is a row to lock. FOR SHARE
+# makes a concurrent capacity change wait, so that it also updates the new rows.
 INSERT_CAPACITY_DAYS = text(
     """
-    WITH promise AS (
+    WITH zone_capacity AS (
         SELECT carrier_id, zone, parcels_per_day FROM carrier_zones
          WHERE (carrier_id, zone) IN (SELECT * FROM unnest(:carrier_ids, :zones))
          ORDER BY carrier_id, zone FOR SHARE OF carrier_zones)
     INSERT INTO capacity_days (carrier_id, zone, ship_date, booked, capacity)
     SELECT carrier_id, zone, ship_date, 0, parcels_per_day
       FROM unnest(:carrier_ids, :zones, :days) AS day (carrier_id, zone, ship_date)
-           JOIN promise USING (carrier_id, zone)
+           JOIN zone_capacity USING (carrier_id, zone)
      ORDER BY zone COLLATE "C", ship_date, carrier_id COLLATE "C"
     ON CONFLICT DO NOTHING
     """
 ).bindparams(*text_arrays("carrier_ids", "zones"), *date_arrays("days"))
 
-# Holds these days until the transaction's end. In an order that goes day by day within a zone, for everybody: then who
-# locks as many days as it needs, one after another, waits for nobody who waits for it.
+# Locks capacity rows until the transaction ends. All transactions lock by zone, then date, then carrier, so one that
+# locks a day at a time cannot deadlock with the others.
 LOCK_CAPACITY_DAYS = LockingQuery(
     """
     SELECT carrier_id, zone, ship_date, capacity - booked
@@ -66,7 +66,7 @@ ADJUST_BOOKED = text(
     """
 ).bindparams(*text_arrays("carrier_ids", "zones"), *date_arrays("days"), *integer_arrays("parcels"))
 
-# The lease of a place that is held begins now, by the database's clock.
+# The lease of a held slot starts now, by the database's clock.
 INSERT_SHIPMENTS = text(
     """
     INSERT INTO shipments (shipment_id, transaction_id, carrier_id, zone, ship_date, parcels, address, status, label,
@@ -85,7 +85,7 @@ INSERT_SHIPMENTS = text(
     *timestamp_arrays("booked_at"),
 )
 
-# In order, so that nobody waits in a circle.
+# Locking in key order prevents deadlocks between batches.
 LOCK_SHIPMENTS = LockingQuery(
     f"""
     SELECT {COLUMNS} FROM shipments
@@ -103,7 +103,8 @@ UPDATE_STATUSES = text(
     """
 ).bindparams(*text_arrays("shipment_ids", "statuses"))
 
-# Lets the parcels of confirmed orders leave, in the same order; cancelled and dispatched ones stay as they are.
+# Releases the shipments of confirmed orders for dispatch, locking in the same order as LOCK_SHIPMENTS. Cancelled and
+# dispatched shipments are unchanged.
 RELEASE_SHIPMENTS = text(
     """
     WITH ready AS (
@@ -129,7 +130,7 @@ UPSERT_CARRIER_ZONES = text(
     """
 ).bindparams(*text_arrays("zones"), *integer_arrays("parcels"))
 
-# The new promise holds for days that are open already; a place that was given stays given.
+# Applies a new daily capacity to the existing capacity rows, but never below the number already booked.
 UPDATE_DAILY_CAPACITY = text(
     """
     WITH open AS (
@@ -143,6 +144,8 @@ UPDATE_DAILY_CAPACITY = text(
 
 
 class PostgresShippingRepository:
+    """PostgreSQL implementation of the `ShippingRepository` port."""
+
     def __init__(self, connection: Connection, outbox: Outbox, ids: IdGenerator, *, wait_for_locks: bool) -> None:
         self._connection = connection
         self._outbox = outbox
@@ -211,7 +214,7 @@ class PostgresShippingRepository:
             )
 
     async def release(self, transaction_ids: Collection[str]) -> None:
-        """Lets the parcels of confirmed orders leave."""
+        """Release the held or booked shipments of these confirmed orders for dispatch."""
         await self._connection.execute(RELEASE_SHIPMENTS, {"transaction_ids": sorted(transaction_ids)})
 
     async def lock_shipment(self, shipment_id: str) -> Shipment | None:
@@ -251,6 +254,8 @@ class PostgresShippingRepository:
 
 
 class ShippingUnitOfWork(PostgresUnitOfWork):
+    """Unit of work for the shipping database."""
+
     def __init__(self, connection: Connection, barrier: Barrier, wait_for_locks: bool, ids: IdGenerator) -> None:
         super().__init__(connection, barrier)
         self.shipping = PostgresShippingRepository(connection, self.outbox, ids, wait_for_locks=wait_for_locks)

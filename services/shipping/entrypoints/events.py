@@ -1,4 +1,4 @@
-"""What shipping does when it hears of a checkout: the effects that its part's rules name."""
+"""Mapping from checkout events to shipping commands in the choreographed checkout."""
 
 from libs.choreography.event_handler import CommandBuilders
 from libs.choreography.events import RuleMatch
@@ -10,7 +10,7 @@ from services.shipping.handlers import BookShipment, ShippingAction, build_booki
 
 
 def create_command_builders(clock: Clock) -> CommandBuilders[Command[ShippingAction]]:
-    """The effects that the rules of shipping's part name."""
+    """Return the functions that build a shipping command from an event, keyed by the rule's effect name."""
 
     def book_shipment(rule_match: RuleMatch) -> Command[ShippingAction]:
         ship_to = rule_match.event.checkout.ship_to

@@ -1,4 +1,4 @@
-"""The shipping service over gRPC: the same operations as REST, and batches for coordinators."""
+"""The gRPC API of the shipping service: the REST operations, plus command batches for coordinators."""
 
 from collections.abc import AsyncIterator
 from typing import Any
@@ -26,7 +26,7 @@ Context = grpc.aio.ServicerContext[Any, Any]
 
 
 class ShippingServicer(shipping_pb2_grpc.ShippingServiceServicer):
-    """Translates messages to and from the application."""
+    """The gRPC servicer that maps protobuf requests to the shipping use cases."""
 
     def __init__(self, application: ShippingApplicationService, clock: Clock) -> None:
         self._application = application
@@ -99,7 +99,7 @@ class ShippingServicer(shipping_pb2_grpc.ShippingServiceServicer):
     async def _execute(self, command: shipping_pb2.Command, options: CommandOptions) -> shipping_pb2.Result:
         key = command.context
         if key.step != BOOK_SHIPMENT:
-            raise InvalidRequestError(f"the step of a booking, of its confirmation and of its undo is {BOOK_SHIPMENT}")
+            raise InvalidRequestError(f"step must be {BOOK_SHIPMENT} for every shipping command")
         match command.WhichOneof("command"), key.operation:
             case "book", participant_pb2.OPERATION_DO:
                 book = command.book
@@ -113,7 +113,7 @@ class ShippingServicer(shipping_pb2_grpc.ShippingServiceServicer):
                 result = await self._application.cancel(key.transaction_id, options)
                 return to_message(shipping_pb2.Result, cancelled=result)
             case _:
-                raise InvalidRequestError("a command is book to do, confirm to confirm, or cancel to undo")
+                raise InvalidRequestError("command must be book (do), confirm (confirm) or cancel (undo)")
 
 
 def _validate_key(key: str) -> str:
@@ -126,7 +126,7 @@ def _address_from_proto(message: kernel_pb2.Address) -> Address:
 
 def _shipment_to_proto(shipment: Shipment) -> shipping_pb2.Shipment:
     slot, status = shipment.slot, ShipmentStatus.BOOKED if shipment.status is ShipmentStatus.HELD else shipment.status
-    # The contract has no word of its own for a place that is only held; of those it has, "its order is not confirmed".
+    # The protobuf enum has no HELD value. BOOKED is the closest: it also means that the order is not confirmed yet.
     return to_message(
         shipping_pb2.Shipment,
         shipment,

@@ -1,4 +1,4 @@
-"""The shipping service over REST."""
+"""The REST API of the shipping service."""
 
 from datetime import date, datetime
 from typing import Annotated
@@ -122,12 +122,12 @@ class CancellationOut(ResponseBody):
 
 
 def create_router(application: ShippingApplicationService) -> APIRouter:
-    """The routes of the shipping service."""
+    """Create the router with the REST endpoints of the shipping service."""
     routes = APIRouter(prefix="/v1", tags=["shipping"], route_class=StrictJsonRoute)
 
     @routes.post("/carriers", status_code=201)
     async def create_carrier(body: CarrierIn, key: IdempotencyKey) -> CarrierOut:
-        """Adds a carrier, or changes what it promises."""
+        """Create a carrier, or update its name and its daily capacity in the given zones."""
         carrier_zones = [CarrierZone(body.carrier_id, item.zone, item.parcels_per_day) for item in body.zones]
         await application.create_carrier(key, body.carrier_id, body.name, carrier_zones)
         return CarrierOut.model_validate(body)
@@ -137,7 +137,7 @@ def create_router(application: ShippingApplicationService) -> APIRouter:
         page_size: Annotated[int, Query(ge=1, le=PAGE_SIZE_MAX)] = 50,
         page_token: PageToken = "",
     ) -> CarrierPageOut:
-        """Carriers with the zones they serve."""
+        """List the carriers with their zones and daily capacity."""
         page, next_page_token = await application.list_carriers(page_token, page_size)
         carriers = [
             CarrierOut(carrier_id=carrier_id, name=name, zones=ZoneOut.from_objects(carrier_zones))
@@ -147,7 +147,7 @@ def create_router(application: ShippingApplicationService) -> APIRouter:
 
     @routes.post("/shipments", status_code=201)
     async def book_shipment(body: BookingIn, key: IdempotencyKey) -> ShipmentOut:
-        """Books a place with a carrier that serves the address's zone."""
+        """Book a shipment on the earliest day on which a carrier has capacity for the address's zone."""
         address = Address(**body.address.model_dump())
         if body.transaction_id is not None:
             await application.idempotency_keys.bind(key, BOOK_SHIPMENT, (body.transaction_id, address, body.parcels))
@@ -156,17 +156,20 @@ def create_router(application: ShippingApplicationService) -> APIRouter:
 
     @routes.get("/shipments/{shipment_id}")
     async def get_shipment(shipment_id: ShipmentId) -> ShipmentOut:
-        """One shipment."""
+        """Get a shipment by its id."""
         return _to_shipment_out(await application.get_shipment(shipment_id))
 
     @routes.post("/shipments/{shipment_id}/dispatch")
     async def dispatch_shipment(shipment_id: ShipmentId, key: IdempotencyKey) -> ShipmentOut:
-        """Hands a released shipment to its carrier."""
+        """Hand a shipment over to its carrier. Its order must be confirmed first."""
         return _to_shipment_out(await application.dispatch(key, shipment_id))
 
     @routes.post("/bookings/{transaction_id:path}/cancel")
     async def cancel_booking(transaction_id: TransactionId, key: IdempotencyKey) -> CancellationOut:
-        """Gives a transaction's place back; one that booked nothing can book nothing afterwards."""
+        """Cancel a transaction's shipment and free its carrier capacity.
+
+        If the transaction has not booked a shipment yet, a later booking for it is rejected.
+        """
         await application.idempotency_keys.bind(key, CANCEL_BOOKING, transaction_id)
         result = await application.cancel(transaction_id)
         return CancellationOut(transaction_id=transaction_id, shipment_id=result.shipment_id)
@@ -178,7 +181,7 @@ def create_router(application: ShippingApplicationService) -> APIRouter:
 
     @routes.get("/transactions/{transaction_id:path}/trail")
     async def get_trail(transaction_id: TransactionId) -> AuditTrailOut:
-        """What shipping did for a transaction, and how long it kept capacity from others meanwhile."""
+        """Get the shipping audit trail of a transaction, including how long capacity was held or locked."""
         trail = await application.get_trail(transaction_id)
         return trail_to_response(transaction_id, trail)
 

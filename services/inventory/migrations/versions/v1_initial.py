@@ -1,4 +1,4 @@
-"""The initial schema: products, the stock that each transaction took, outbox, inbox and barrier."""
+"""The initial schema: products, stock deductions, outbox, inbox and barrier."""
 
 from alembic import op
 

@@ -1,4 +1,4 @@
-"""The initial schema: event store, sagas, read models, operator actions, outbox, inbox and barrier."""
+"""The initial schema: event store, sagas, read models, admin actions, outbox, inbox and barrier."""
 
 from alembic import op
 
@@ -98,8 +98,8 @@ ADMIN_DDL = (
     CREATE UNIQUE INDEX operator_actions_rejected ON operator_actions (idempotency_key, fingerprint, outcome)
      WHERE rejected
     """,
-    # For the operators' lists. The last predicate refers only to a column that never changes, which keeps updates of
-    # the view cheap.
+    # For the admin API's lists. The last predicate uses only a column that never changes, which keeps updates of the
+    # read model cheap.
     "CREATE INDEX sagas_parked_by_id ON sagas (saga_id) WHERE status = 'parked'",
     "CREATE INDEX choreographies_by_id ON choreographies (order_id) WHERE status <> 'ended'",
     "CREATE INDEX order_view_naive ON order_view (order_id) WHERE coordination = 'naive'",

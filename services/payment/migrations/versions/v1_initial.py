@@ -16,7 +16,8 @@ PAYMENT_DDL = (
         opened_at timestamptz NOT NULL DEFAULT now()
     )
     """,
-    # `refund_requested`: a refund was requested while the charge was in flight. `publish_result`: the outcome is published.
+    # `refund_requested`: a refund was requested while the charge was in flight.
+    # `publish_result`: the outcome is published as an event.
     """
     CREATE TABLE payments (
         payment_id text COLLATE "C" PRIMARY KEY,
