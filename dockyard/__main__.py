@@ -1,4 +1,4 @@
-"""`python -m dockyard`."""
+"""Entry point for `python -m dockyard`."""
 
 from dockyard.cli import main
 

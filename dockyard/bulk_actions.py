@@ -1,4 +1,4 @@
-"""One verb for many transactions: those that fit a filter, each with an outcome of its own."""
+"""Bulk admin actions: `dockyard tx ... --where` applies one action to every matching transaction."""
 
 import sys
 from collections.abc import Callable, Iterator, Mapping
@@ -17,15 +17,15 @@ if TYPE_CHECKING:
     from rich.console import RenderableType
 
 PAGE_SIZE = 200
-# Requests under way at once: each is a transaction of the order service's database.
+# Maximum requests in flight. Each one uses a transaction in the order service's database.
 CONCURRENCY = 8
 REQUEST_TIMEOUT_SECONDS = 30.0
-# What still runs can only be taken back; every other verb is for what is parked.
+# The transaction state that an action searches. `compensate` applies to any state (""), the others to "parked".
 STATE_BY_ACTION = {"compensate": ""}
 
 TransactionFilter = Callable[[dict[str, Any], str], bool]
 
-# What a filter may ask for, each with a word of help.
+# The filters of --where, by name. Each takes a transaction and the value given on the command line.
 FILTERS: Mapping[str, TransactionFilter] = {
     "reason": lambda tx, text: text in (tx["reason"] or tx["waits_for"]),
     "coordination": lambda tx, style: bool(tx["coordination"] == style),
@@ -35,13 +35,13 @@ FILTERS: Mapping[str, TransactionFilter] = {
     "age": lambda tx, seconds: bool(tx["age_seconds"] >= float(seconds)),
 }
 WHERE_HELP = (
-    "Instead of an id, every transaction that fits: reason=TEXT (a part of it), coordination=, step=, customer=, status=, "
-    "age=SECONDS (at least). Several must all hold."
+    "Select transactions by filter instead of by id: reason=TEXT (substring), coordination=MODE, step=NAME, "
+    "customer=ID, status=STATUS or age=SECONDS (minimum). Repeat the option to require several filters."
 )
 
 
 def parse_filters(where: list[str]) -> dict[str, str]:
-    """The filter as names and values; anything else is wrong usage."""
+    """Parse `--where` expressions of the form NAME=VALUE, and raise `typer.BadParameter` for an invalid one."""
     filters: dict[str, str] = {}
     for expression in where:
         name, equals, value = expression.partition("=")
@@ -52,7 +52,7 @@ def parse_filters(where: list[str]) -> dict[str, str]:
 
 
 def find_transactions(base_url: str, state: str, filters: Mapping[str, str], limit: int) -> Iterator[dict[str, Any]]:
-    """Unfinished transactions that fit, oldest first, no more than `limit`."""
+    """Yield up to `limit` unfinished transactions that match all filters, oldest first."""
     token, remaining = "", limit
     while remaining:
         query = {"state": state, "page_size": str(PAGE_SIZE), "page_token": token}
@@ -75,10 +75,10 @@ def run_bulk_action(
     dry_run: bool,
     as_json: bool,
 ) -> None:
-    """Does it to each that fits, or only lists them. Ends with exit code 1 when any was refused.
+    """Apply an admin action to every matching transaction, and print the outcome for each.
 
-    Interrupted, it is resumed by the same command: what was done is no longer found, and under the same key nothing is
-    done twice.
+    With `dry_run`, only list the transactions. Exits with code 1 if any action fails. An interrupted run can be
+    repeated: resolved transactions no longer match, and with the same idempotency key no action is applied twice.
     """
     import httpx
 
@@ -116,7 +116,7 @@ def _apply_action(
         path = f"/v1/transactions/{quote(transaction_id)}/{action_type}"
         response = client.post(path, json=body, headers={IDEMPOTENCY_KEY_HEADER: f"{key}/{transaction_id}"})
     except httpx.HTTPError as error:
-        return {**_summarise(tx), "error": f"no answer: {error}"}
+        return {**_summarise(tx), "error": f"no response: {error}"}
     if response.is_success:
         return {**_summarise(tx), "outcome": response.json()["action"]["outcome"]}
     return {**_summarise(tx), "error": str(parse_api_error(response))}
@@ -136,4 +136,4 @@ def _render(action_type: str, result: dict[str, Any]) -> "RenderableType":
         outcome = item.get("error") or item["outcome"]
         table.add_row(item["transaction_id"], item["coordination"], item["step"], item["reason"], outcome)
     summary = f"would {action_type} {result['done']}" if result["dry_run"] else f"done {result['done']}"
-    return Group(table, TextLine(f"{summary}, refused {result['rejected']}; key {result['key']}"))
+    return Group(table, TextLine(f"{summary}, rejected {result['rejected']}; idempotency key {result['key']}"))

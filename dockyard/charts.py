@@ -1,4 +1,4 @@
-"""What pictures of measurements have in common: their colours, their axes, and bars that many of them show."""
+"""Shared Matplotlib colours and bar charts for benchmark, comparison and drill results."""
 
 from collections.abc import Mapping, Sequence
 from pathlib import Path
@@ -8,7 +8,7 @@ from matplotlib.backends.backend_agg import FigureCanvasAgg
 from matplotlib.figure import Figure
 
 DOTS_PER_INCH = 130
-# Okabe and Ito's colours: told apart by everybody, and in grey.
+# The Okabe-Ito palette, which stays distinguishable for colour-blind readers and in greyscale.
 BLUE, ORANGE, GREEN, RED, PURPLE, SKY, YELLOW, GREY = (
     "#0072B2", "#E69F00", "#009E73", "#D55E00", "#CC79A7", "#56B4E9", "#F0E442", "#999999"
 )  # fmt: skip
@@ -25,7 +25,7 @@ PROCESS_COLOURS = {
 
 
 def create_figure(width: float, height: float) -> Figure:
-    """An empty one, in inches; white, so that it can be read wherever it is shown."""
+    """Create an empty figure of the given size in inches, with a white background so it is readable on any page."""
     figure = Figure(figsize=(width, height), layout="constrained", facecolor="white")
     FigureCanvasAgg(figure)
     return figure
@@ -36,7 +36,7 @@ def save_figure(figure: Figure, path: Path) -> None:
 
 
 def set_categories(axes: Axes, names: Sequence[str]) -> None:
-    """Names what stands side by side, and leaves away what says nothing."""
+    """Label the categories on the x axis of a bar chart, add a light grid and hide the top and right borders."""
     axes.set_xticks(range(len(names)), names, fontsize=9)
     axes.spines[["top", "right"]].set_visible(False)
     axes.grid(axis="y", alpha=0.25)
@@ -44,7 +44,7 @@ def set_categories(axes: Axes, names: Sequence[str]) -> None:
 
 
 def plot_rates(axes: Axes, totals: Sequence[float], samples: Sequence[Sequence[float]]) -> None:
-    """A bar for each whole, a dot for each of its parts."""
+    """Plot each overall rate as a bar, with a dot for each of the samples that it was computed from."""
     axes.bar(range(len(totals)), totals, color=SKY)
     for index, (rate, points) in enumerate(zip(totals, samples, strict=True)):
         axes.scatter([index + 0.25] * len(points), points, color=BLUE, s=10, zorder=3)
@@ -53,17 +53,17 @@ def plot_rates(axes: Axes, totals: Sequence[float], samples: Sequence[Sequence[f
 
 def plot_latencies(axes: Axes, p50: Sequence[float], p99: Sequence[float], ms_min: float) -> None:
     plot_paired_bars(axes, p50, p99)
-    axes.set_title("latency to the order's end, ms", fontsize=10)
+    axes.set_title("order completion latency, ms", fontsize=10)
     axes.set_yscale("log")
     axes.set_ylim(bottom=ms_min)
     axes.legend(["p50", "p99"], fontsize=8, frameon=False)
 
 
 def plot_cpu(axes: Axes, ms_by_process: Sequence[Mapping[str, float]]) -> None:
-    """What an order costs each process, one upon the other."""
+    """Plot CPU milliseconds per order as stacked bars, with one segment for each service or server."""
     bottom = [0.0] * len(ms_by_process)
     for name, colour in PROCESS_COLOURS.items():
-        # Of a service all processes, which are numbered.
+        # Add up the replicas of a service ("order", "order-2", ...).
         heights = [
             sum(ms for process, ms in cpu_ms.items() if process.partition("-")[0] == name) for cpu_ms in ms_by_process
         ]

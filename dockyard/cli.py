@@ -1,14 +1,19 @@
-"""The command line. A module in dockyard/commands/ that has `register(app)` is a group of commands."""
+"""The `dockyard` command line application and its top-level error handling.
+
+Every module in `dockyard/commands/` adds its commands through a `register(app)` function.
+"""
 
 import pkgutil
+import re
 import shutil
 import sys
 from collections.abc import Iterator, Sequence
 from importlib import import_module
+from itertools import groupby
 from typing import Annotated, Any
 
 import typer
-from typer.core import TyperCommand
+from typer.core import TyperCommand, TyperGroup
 
 from dockyard import commands
 from dockyard.local.errors import HostEnvironmentError
@@ -23,24 +28,66 @@ from dockyard.terminal import (
 )
 from libs.kernel.errors import DockyardError, InvalidRequestError
 
-# Below, a table of options has no room for its longest words, and cuts them.
+# On a narrower terminal, Rich truncates long words in its help tables.
 RICH_HELP_WIDTH_MIN = 80
+
+# The sections of `dockyard --help` and their commands, in display order. Unlisted commands go under "Commands".
+HELP_SECTIONS = {
+    "Run the platform": ("up", "down", "restart", "status", "seed"),
+    "Use the shop": ("order", "product", "carrier", "call"),
+    "Inspect": ("logs", "trace", "audit"),
+    "Repair": ("tx", "dead-letters", "rebuild-projection"),
+    "Test and measure": ("demo", "drill", "bench", "compare"),
+    "Prepare a deployment": ("secrets", "databases", "card-keys"),
+}
 
 
 class NarrowHelpCommand(TyperCommand):
-    """Its help is whole on a narrow terminal too."""
+    """A command that prints plain-text help on narrow terminals, so that no word is truncated."""
 
     def format_help(self, ctx: Any, formatter: Any) -> None:
         if shutil.get_terminal_size().columns < RICH_HELP_WIDTH_MIN:
             self.rich_markup_mode = None
+        # Rich keeps a docstring's line breaks, so join the lines of each paragraph and let Rich wrap them.
+        self.help = re.sub(r"(?<=\S)\n(?=\S)", " ", self.help or "")
         super().format_help(ctx, formatter)
 
 
+class SectionedHelpGroup(TyperGroup):
+    """The top-level command group, whose help lists the commands in the sections of `HELP_SECTIONS`."""
+
+    def list_commands(self, ctx: Any) -> list[str]:
+        listed = [name for names in HELP_SECTIONS.values() for name in names if name in self.commands]
+        return listed + [name for name in self.commands if name not in listed]
+
+    def format_help(self, ctx: Any, formatter: Any) -> None:
+        if shutil.get_terminal_size().columns < RICH_HELP_WIDTH_MIN:
+            self.rich_markup_mode = None
+        for name, command in self.commands.items():
+            if isinstance(command, TyperCommand | TyperGroup):
+                command.rich_help_panel = _help_section(name)
+        super().format_help(ctx, formatter)
+
+    def format_commands(self, ctx: Any, formatter: Any) -> None:
+        """Write the command sections in plain-text help, where Typer ignores `rich_help_panel`."""
+        for title, names in groupby(self.list_commands(ctx), _help_section):
+            with formatter.section(title):
+                formatter.write_dl([(name, self.commands[name].get_short_help_str(sys.maxsize)) for name in names])
+
+
+def _help_section(command_name: str) -> str:
+    return next((title for title, names in HELP_SECTIONS.items() if command_name in names), "Commands")
+
+
 def create_app() -> typer.Typer:
-    """The whole command line; modules import what is slow only inside the command that needs it."""
+    """Build the Typer application with all commands.
+
+    Command modules import slow dependencies inside their functions, so that the CLI starts quickly.
+    """
     app = typer.Typer(
         name="dockyard",
-        help="The Dockyard workbench: start the platform, place orders, break it, audit it, measure it.",
+        cls=SectionedHelpGroup,
+        help="Run the Dockyard platform, place and inspect orders, and test it under load and failures.",
         no_args_is_help=True,
         pretty_exceptions_enable=False,
     )
@@ -73,11 +120,14 @@ def _global_options(
         bool, typer.Option("--version", callback=_print_version, is_eager=True, help="Show the version and exit.")
     ] = False,
 ) -> None:
-    """What stands before a command's name."""
+    """Declare the options that precede the command name, such as `--version`."""
 
 
 def main() -> None:
-    """Runs one command; what the world does not allow is one sentence, or with --json one object, not a traceback."""
+    """Run one CLI command and exit with its exit code.
+
+    An expected error is printed as one line, or as one JSON object with `--json`, instead of a traceback.
+    """
     try:
         sys.exit(_run_app(create_app()))
     except (HostEnvironmentError, DockyardError, typer.TyperException) as error:
@@ -92,7 +142,7 @@ def main() -> None:
 
 
 def _run_app(app: typer.Typer) -> Any:
-    """Runs it; of several things that were done at once the first that failed tells why."""
+    """Run the Typer application. If concurrent tasks fail with an exception group, raise its first error."""
     try:
         return app(standalone_mode=False)
     except BaseExceptionGroup as group:
@@ -103,7 +153,7 @@ def _run_app(app: typer.Typer) -> Any:
 
 
 def exit_code(error: Exception) -> int:
-    """What a command ends with that raised this."""
+    """Return the process exit code for an error that a command raised."""
     match error:
         case typer.TyperException():
             return error.exit_code
@@ -114,7 +164,7 @@ def exit_code(error: Exception) -> int:
 
 
 def error_to_dict(error: Exception) -> dict[str, Any]:
-    """The error for programs: a stable code, a sentence, and what else is known of it."""
+    """Convert an error to its `--json` form: a stable code, a message and any details."""
     match error:
         case DockyardError():
             return {"code": error.code, "detail": error.message, "details": dict(error.details)}
@@ -125,13 +175,13 @@ def error_to_dict(error: Exception) -> dict[str, Any]:
 
 
 def has_json_flag(arguments: Sequence[str]) -> bool:
-    """Whether whoever gave these arguments reads JSON, also when they are wrong."""
+    """Return True if the command line contains `--json`, even if the other arguments cannot be parsed."""
     options = arguments[: arguments.index("--")] if "--" in arguments else arguments
     return "--json" in options
 
 
 def _print_usage_error(error: typer.TyperException) -> None:
-    # Errors that know their command have its context; typer does not export their type.
+    # Only some usage errors carry the command's context, and Typer does not export their type.
     context: typer.Context | None = getattr(error, "ctx", None)
     if context is not None:
         print_stderr(" ".join(context.get_usage().split()))

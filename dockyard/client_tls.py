@@ -1,4 +1,7 @@
-"""As whom commands speak to services that ask who comes: DOCKYARD_TLS_DIRECTORY has their certificate."""
+"""TLS client configuration for CLI commands that call services over mTLS.
+
+The certificates are read from the directory in DOCKYARD_TLS_DIRECTORY. See docs/deployment.md.
+"""
 
 import os
 from functools import cache
@@ -15,7 +18,11 @@ TLS_DIRECTORY_ENV = "DOCKYARD_TLS_DIRECTORY"
 
 
 def load_client_certificates() -> "CertificateStore | None":
-    """Raises EnvironmentProblem."""
+    """Load the CLI's TLS certificates, or return None if DOCKYARD_TLS_DIRECTORY is not set.
+
+    Raises:
+        HostEnvironmentError: If the certificates cannot be loaded.
+    """
     directory = os.environ.get(TLS_DIRECTORY_ENV, "")
     if not directory:
         return None
@@ -29,9 +36,12 @@ def load_client_certificates() -> "CertificateStore | None":
 
 
 def tls_verify(url: str) -> "ssl.SSLContext | bool":
-    """What httpx asks for by this name, to call this URL. Raises EnvironmentProblem.
+    """Return the value of httpx's `verify` argument for a request to `url`.
 
-    The list of public authorities is read only for https: that takes as long as twenty requests.
+    The public CA bundle is loaded only for https URLs, because loading it takes as long as twenty requests.
+
+    Raises:
+        HostEnvironmentError: If the client certificates cannot be loaded.
     """
     certificates = load_client_certificates()
     if certificates is not None:
@@ -47,5 +57,5 @@ def _empty_trust_context() -> "ssl.SSLContext":
 
 
 def with_admin_scheme(url: str) -> str:
-    """Where operators reach a service: by TLS when we have certificates, as it has them then."""
+    """Return an admin API URL with its scheme changed to https if TLS certificates are configured."""
     return url.replace("http://", "https://", 1) if os.environ.get(TLS_DIRECTORY_ENV) else url

@@ -62,7 +62,7 @@ class UnlimitedRetryBudget(RetryBudget):
 
 
 class NullAdmissionController(AdmissionController):
-    """A controller that admits all work at once."""
+    """An admission controller that admits every request immediately."""
 
     def check(self) -> None:
         pass
@@ -79,7 +79,7 @@ class NullRateLimiter:
 
 
 async def cancel_without_logging(log: DecisionLog, transaction_ids: Sequence[str]) -> Mapping[str, Outcome]:
-    """Answer "cancel" without recording it, so that the coordinator may still confirm."""
+    """Return "cancel" for each transaction without logging it, so the coordinator may still confirm it."""
     return dict.fromkeys(transaction_ids, Outcome.CANCEL)
 
 

@@ -1,4 +1,4 @@
-"""`dockyard dead-letters`: see what services have read and not applied, and help what is parked."""
+"""The `dockyard dead-letters` commands, which inspect, retry and skip messages that a consumer has not applied."""
 
 import sys
 from pathlib import Path
@@ -16,17 +16,17 @@ if TYPE_CHECKING:
 
     from dockyard.tables import Table
 
-ServiceArgument = Annotated[str, typer.Argument(help="The service that was to apply it.")]
-IdArgument = Annotated[str, typer.Argument(help="The message's id, as the list shows it.")]
+ServiceArgument = Annotated[str, typer.Argument(help="Name of the consuming service.")]
+IdArgument = Annotated[str, typer.Argument(help="Message id, as shown by `dockyard dead-letters list`.")]
 OperatorOption = Annotated[
-    str, typer.Option("--operator", envvar="DOCKYARD_OPERATOR", help="Who you are; kept with what you do.")
+    str, typer.Option("--operator", envvar="DOCKYARD_OPERATOR", help="Your name, recorded with the action.")
 ]
-ReasonOption = Annotated[str, typer.Option("--reason", help="Why; kept with what you do.")]
+ReasonOption = Annotated[str, typer.Option("--reason", help="Reason for the action, recorded with it.")]
 
 
 def create_app() -> typer.Typer:
-    group = typer.Typer(help="See messages that wait, and help those that are parked.", no_args_is_help=True)
-    group.command(name="list", epilog=exit_codes_help("a service does not answer"))(list_messages)
+    group = typer.Typer(help="List, retry and skip messages that failed.", no_args_is_help=True)
+    group.command(name="list", epilog=exit_codes_help("a service is not responding"))(list_messages)
     group.command()(retry)
     group.command()(skip)
     group.command()(actions)
@@ -35,11 +35,11 @@ def create_app() -> typer.Typer:
 
 def list_messages(
     home: HomeOption,
-    state: Annotated[str, typer.Option(help="Only dead-lettered or deferred ones.")] = "",
-    limit: Annotated[int, typer.Option(help="How many of each service.")] = 50,
+    state: Annotated[str, typer.Option(help="Show only messages in this state: dead-lettered or deferred.")] = "",
+    limit: Annotated[int, typer.Option(help="Maximum number of messages per service.")] = 50,
     as_json: JsonOption = False,
 ) -> None:
-    """List messages that were read and are not applied yet, of every service that answers."""
+    """List the dead letters and deferred messages of all services."""
     from libs.kernel.errors import UnavailableError
 
     query = {"state": state, "page_size": str(limit)}
@@ -67,7 +67,10 @@ def retry(
     reason: ReasonOption,
     as_json: JsonOption = False,
 ) -> None:
-    """Let a parked message try again; what waits behind it follows once it is applied."""
+    """Retry a dead letter.
+
+    Once it is applied, the deferred messages with the same ordering key are processed.
+    """
     _apply_action(home, service, message_id, "retry", {"operator": operator, "justification": reason}, as_json)
 
 
@@ -77,10 +80,13 @@ def skip(
     message_id: IdArgument,
     operator: OperatorOption,
     reason: ReasonOption,
-    evidence: Annotated[str, typer.Option(help="What shows that nothing is lost with it.")],
+    evidence: Annotated[str, typer.Option(help="Evidence that the message is safe to skip.")],
     as_json: JsonOption = False,
 ) -> None:
-    """Give a parked message up for good; it is kept with who did it, why, and the proof."""
+    """Skip a dead letter permanently.
+
+    The message is recorded with the operator, the reason and the evidence.
+    """
     _apply_action(
         home,
         service,
@@ -92,7 +98,7 @@ def skip(
 
 
 def actions(home: HomeOption, service: ServiceArgument, as_json: JsonOption = False) -> None:
-    """List what operators did to a service's messages, newest first."""
+    """List the admin actions on a service's messages, newest first."""
     page = request_json(_admin_url(home, service), "GET", "/v1/messages/actions")
     print_result(page, as_json, lambda: _actions_table(page["actions"]))
 
@@ -110,7 +116,7 @@ def _admin_url(home: Path, service: str) -> str:
     from libs.kernel.errors import InvalidRequestError
 
     if service not in MESSAGING_SERVICES:
-        raise InvalidRequestError(f"{service} applies no messages; these do: {', '.join(MESSAGING_SERVICES)}")
+        raise InvalidRequestError(f"{service} does not consume messages: choose one of {', '.join(MESSAGING_SERVICES)}")
     return find_platform(home).admin_urls[service]
 
 
@@ -121,14 +127,14 @@ def _render_messages(messages: list[dict[str, Any]], unreachable: list[str]) -> 
 
     return Group(
         _messages_table(messages),
-        *(TextLine(f"{service} does not answer: see `dockyard status`", "yellow") for service in unreachable),
+        *(TextLine(f"{service} is not responding: see `dockyard status`", "yellow") for service in unreachable),
     )
 
 
 def _messages_table(messages: list[dict[str, Any]]) -> "Table":
     from dockyard.tables import Table
 
-    table = Table("service", "id", "about", "event", "state", "for", "error")
+    table = Table("service", "id", "subject", "event", "state", "age", "error")
     for message in messages:
         event, age = message["type"].rpartition(".")[2], f"{message['age_seconds']:.0f} s"
         table.add_row(

@@ -1,7 +1,9 @@
-"""A platform that runs elsewhere, as a file describes it: where each service answers, and its database for the audit.
+"""Endpoints of a remote deployment, read from the JSON file that is passed as `--target`.
 
-{"services": {"order": {"host": "order", "http_port": 8101, "grpc_port": 9101, "admin_url": "http://…:8121"}, …},
- "database_urls": {"order": "postgresql://…", …}}
+The file lists the address of each service and, for the audit, its database URL:
+
+    {"services": {"order": {"host": "order", "http_port": 8101, "grpc_port": 9101, "admin_url": "http://…"}, …},
+     "database_urls": {"order": "postgresql://…", …}}
 """
 
 from collections.abc import Mapping
@@ -21,23 +23,23 @@ T = TypeVar("T")
 
 
 class ServiceMap(dict[str, T]):
-    """What the file says of each service. Raises EnvironmentProblem for one that it does not name."""
+    """A dictionary keyed by service name that raises `HostEnvironmentError` if the target file omits a service."""
 
     def __missing__(self, service: str) -> T:
-        raise HostEnvironmentError(f"the target does not say where {service} is: add it to its `services`")
+        raise HostEnvironmentError(f"the target file has no address for {service}: add it to `services`")
 
 
 class AdminUrlMap(dict[str, str]):
-    """The same of their entrances for operators."""
+    """Admin API URLs by service name. Looking up a missing service raises `HostEnvironmentError`."""
 
     def __missing__(self, service: str) -> str:
         raise HostEnvironmentError(
-            f"the target does not say where operators reach {service}: add `admin_url` to what it says of it"
+            f"the target file has no admin URL for {service}: add `admin_url` to its entry in `services`"
         )
 
 
 class PlatformEndpoints(Protocol):
-    """What commands need of a platform, wherever it runs."""
+    """The service addresses and database URLs of a local or remote platform, each keyed by service name."""
 
     @property
     def urls(self) -> Mapping[str, str]: ...
@@ -51,7 +53,7 @@ class PlatformEndpoints(Protocol):
 
 @dataclass(frozen=True, slots=True)
 class Deployment:
-    """Found by its file; nobody here started it, so nobody here may end any of its processes."""
+    """A remote platform described by a target file. The CLI can call its services but cannot stop its processes."""
 
     services: dict[str, ServiceAddress]
     database_urls: dict[str, str] = field(default_factory=dict, repr=False)
@@ -74,35 +76,35 @@ class Deployment:
 
     @classmethod
     def from_file(cls, path: Path) -> "Deployment":
-        """Raises EnvironmentProblem."""
+        """Load a deployment from a JSON file, and raise `HostEnvironmentError` if it is unreadable or invalid."""
         try:
             deployment = msgspec.json.decode(path.read_bytes(), type=cls)
         except OSError as error:
-            raise HostEnvironmentError(
-                f"{path} cannot be read ({error.strerror}): name another with --target"
-            ) from None
+            raise HostEnvironmentError(f"{path} cannot be read ({error.strerror}): check --target") from None
         except msgspec.MsgspecError as error:
-            raise HostEnvironmentError(f"{path} describes no deployment: {error}") from None
+            raise HostEnvironmentError(f"{path} is not a valid target file: {error}") from None
         for name, address in deployment.services.items():
             if not is_host_port(f"{address.host}:{address.http_port}"):
-                raise HostEnvironmentError(f"{path} does not say where {name} is: its host and http_port lead nowhere")
+                raise HostEnvironmentError(f"{path} has an invalid address for {name}: check its host and http_port")
         return deployment
 
 
 def http_addresses(platform: PlatformEndpoints) -> Mapping[str, tuple[str, int]]:
-    """Host and HTTP port of each service."""
+    """Return the host and HTTP port of each service, by service name."""
     return ServiceMap({name: (address.host, address.http_port) for name, address in platform.addresses.items()})
 
 
 def audit_database_urls(platform: PlatformEndpoints) -> Mapping[str, str]:
-    """Its databases. Raises EnvironmentProblem when it does not say where they are."""
+    """Return each service's database URL for the audit.
+
+    Raises:
+        HostEnvironmentError: If a URL is missing or malformed.
+    """
     if not platform.database_urls:
-        raise HostEnvironmentError("the target names no databases: add their URLs as `database_urls` to audit it")
+        raise HostEnvironmentError("the target file lists no databases: add `database_urls` to run the audit")
     for name in SERVICE_NAMES:
         if name not in platform.database_urls:
-            raise HostEnvironmentError(
-                f"the target does not name the database of {name}: add it to its `database_urls`"
-            )
+            raise HostEnvironmentError(f"the target file has no database URL for {name}: add it to `database_urls`")
         if not is_parseable_url(platform.database_urls[name]):
             raise HostEnvironmentError(f"the URL of {name}'s database {MALFORMED_URL_MESSAGE}")
     return platform.database_urls

@@ -1,6 +1,6 @@
-"""A certificate authority for those who have none, and the certificates of who speaks to whom under it.
+"""A development certificate authority (CA) that issues mTLS certificates to the services and the CLI.
 
-The files are named as libs.edge.certificates reads them, and as cert-manager writes them.
+Use it if you have no CA of your own, such as cert-manager. See docs/deployment.md.
 """
 
 from collections.abc import Sequence
@@ -19,7 +19,7 @@ CERTIFICATE_VALIDITY_DAYS = 365
 
 
 def create_ca() -> str:
-    """Its certificate and its key, in PEM."""
+    """Create a self-signed certificate authority, and return its certificate and private key as one PEM string."""
     key = ec.generate_private_key(ec.SECP256R1())
     name = _common_name("Dockyard")
     usage = x509.KeyUsage(
@@ -42,12 +42,15 @@ def create_ca() -> str:
 
 
 def extract_ca_certificate(ca_pem: str) -> str:
-    """What others may know of it. Raises ValueError."""
+    """Return only the public certificate from a CA's PEM string, or raise `ValueError` if it contains none."""
     return x509.load_pem_x509_certificate(ca_pem.encode()).public_bytes(Encoding.PEM).decode()
 
 
 def issue_certificate(ca_pem: str, names: Sequence[str], days: int = CERTIFICATE_VALIDITY_DAYS) -> tuple[str, str]:
-    """A certificate and its key for who is reached by these names, and on this machine, as server and as client."""
+    """Issue a TLS certificate for the given DNS names, and return the certificate and its private key as PEM.
+
+    The certificate also covers localhost and 127.0.0.1, and works for both servers and clients.
+    """
     ca_certificate = x509.load_pem_x509_certificate(ca_pem.encode())
     ca_key = load_pem_private_key(ca_pem.encode(), password=None)
     assert isinstance(ca_key, ec.EllipticCurvePrivateKey)
@@ -68,7 +71,7 @@ def _common_name(text: str) -> x509.Name:
 def _certificate_builder(
     subject: x509.Name, issuer: x509.Name, key: ec.EllipticCurvePublicKey, days: int
 ) -> x509.CertificateBuilder:
-    """From an hour ago on: clocks differ."""
+    """Return a builder for a certificate that is valid for `days`, backdated by an hour to allow for clock skew."""
     now = SystemClock().now()
     return x509.CertificateBuilder(
         issuer, subject, key, x509.random_serial_number(), now - timedelta(hours=1), now + timedelta(days=days)
@@ -78,6 +81,6 @@ def _certificate_builder(
 def _sign(
     builder: x509.CertificateBuilder, key: ec.EllipticCurvePrivateKey, signing_key: ec.EllipticCurvePrivateKey
 ) -> tuple[str, str]:
-    """The certificate, and the key that it is for."""
+    """Sign a certificate with `signing_key`, and return the certificate and the subject's private key as PEM."""
     key_pem = key.private_bytes(Encoding.PEM, PrivateFormat.PKCS8, NoEncryption())
     return builder.sign(signing_key, SHA256()).public_bytes(Encoding.PEM).decode(), key_pem.decode()

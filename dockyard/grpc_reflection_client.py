@@ -1,4 +1,4 @@
-"""Calls any gRPC server that reflects, knowing nothing of its contract beforehand: what grpcurl does, in Python."""
+"""A gRPC client that discovers methods through server reflection, like grpcurl, and needs no generated code."""
 
 import json
 from collections.abc import Callable, Iterator, Mapping
@@ -22,7 +22,7 @@ STATUS_DETAILS_KEY = "grpc-status-details-bin"
 
 
 class GrpcCallError(DockyardError):
-    """The server's answer was an error; `answer` is its google.rpc.Status as JSON."""
+    """An error returned by a gRPC server. `status` holds its code, message and details as a dictionary."""
 
     def __init__(self, status: Mapping[str, Any]) -> None:
         details = {"details": json.dumps(status["details"])} if "details" in status else {}
@@ -34,7 +34,10 @@ class GrpcCallError(DockyardError):
 
 
 class ReflectionClient:
-    """One server, seen through its reflection service. Raises Unavailable when it cannot be reached."""
+    """A client that lists and calls the methods of one gRPC server, using server reflection.
+
+    Its methods raise `UnavailableError` if the server is unreachable.
+    """
 
     def __init__(self, channel: grpc.Channel, address: str) -> None:
         self._channel = channel
@@ -43,13 +46,19 @@ class ReflectionClient:
         self._pool = DescriptorPool(self._database)
 
     def list_methods(self) -> Iterator[str]:
-        """Every method the server offers, as package.Service/Method."""
+        """Yield the name of every gRPC method on the server, as `package.Service/Method`."""
         self._connect()
         for service in sorted(self._database.get_services()):
             yield from (f"{service}/{method}" for method in self._pool.FindServiceByName(service).methods_by_name)
 
     def call(self, name: str, request: str) -> dict[str, Any]:
-        """The answer to one unary call; request and answer are JSON. Raises Invalid, NotFound, CallRefused."""
+        """Call a unary gRPC method with a JSON request, and return the response as a dictionary.
+
+        Raises:
+            InvalidRequestError: If the JSON does not match the method's request type.
+            NotFoundError: If the server has no such method.
+            GrpcCallError: If the server returns an error.
+        """
         self._connect()
         method = self._find_method(name)
         message = GetMessageClass(method.input_type)()
@@ -77,7 +86,7 @@ class ReflectionClient:
             if error.code() not in {grpc.StatusCode.DEADLINE_EXCEEDED, grpc.StatusCode.UNAVAILABLE}:
                 raise GrpcCallError(_error_to_dict(error)) from error
             raise UnavailableError(
-                f"nobody answers gRPC at {self._address}: is the platform up? `dockyard status` shows its ports"
+                f"no gRPC server is responding at {self._address}: check the platform's ports with `dockyard status`"
             ) from None
 
     def _find_method(self, name: str) -> MethodDescriptor:
@@ -87,12 +96,12 @@ class ReflectionClient:
         except KeyError:
             descriptor = None
         if descriptor is None:
-            raise NotFoundError(f"{self._address} has no method {name!r}; without one this command lists them")
+            raise NotFoundError(f"{self._address} has no method {name!r}: omit the method to list all methods")
         return descriptor
 
 
 def _error_to_dict(error: Any) -> dict[str, Any]:
-    """The error as people read it: code, message and the details that are known."""
+    """Convert a gRPC error to a dictionary with its status code, message and recognised error details."""
     status = {"code": error.code().name, "message": error.details()}
     trailers = dict(error.trailing_metadata() or ())
     if STATUS_DETAILS_KEY in trailers:

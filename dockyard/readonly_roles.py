@@ -1,4 +1,4 @@
-"""Roles that see everything in a service's database and change nothing there: for the audit, which only looks."""
+"""Read-only PostgreSQL roles that let the audit query every service's database."""
 
 from collections.abc import Sequence
 from dataclasses import dataclass, field
@@ -7,8 +7,8 @@ from dockyard.local.databases import admin_connection, upsert_role
 from libs.runtime.migrate import ADVISORY_LOCK
 from libs.runtime.postgres import connect
 
-# What the owner lets a reader do, in one transaction in which nobody migrates: every table is there before, or made
-# after, and both can be read.
+# Runs as the database owner while the migration lock is held. Each table therefore either exists already (GRANT) or is
+# created later (default privileges).
 GRANT_READ_SQL = """
     DO $$ BEGIN EXECUTE format('GRANT CONNECT ON DATABASE %I TO {reader}', current_database()); END $$;
     GRANT SELECT ON ALL TABLES IN SCHEMA public TO {reader};
@@ -18,7 +18,10 @@ GRANT_READ_SQL = """
 
 @dataclass(frozen=True, slots=True)
 class ReadOnlyRole:
-    """A role, and the URL of who owns the database that it may read. Its name needs no quoting."""
+    """The credentials of a read-only role, and the owner's URL for the database that the role may read.
+
+    `name` is interpolated into SQL, so it must be an identifier that needs no quoting.
+    """
 
     name: str
     password: str = field(repr=False)
@@ -26,7 +29,11 @@ class ReadOnlyRole:
 
 
 async def create_readonly_roles(admin_url: str, roles: Sequence[ReadOnlyRole], hint: str) -> None:
-    """Makes the roles, as far as the administrator may, and lets each read. Raises EnvironmentProblem."""
+    """Create read-only roles, if the admin user is permitted to, and grant each one read access to its database.
+
+    Raises:
+        HostEnvironmentError: If the admin connection fails. The message includes `hint`.
+    """
     async with admin_connection(admin_url, hint) as connection:
         for name, password in {role.name: role.password for role in roles}.items():
             await upsert_role(connection, name, password)

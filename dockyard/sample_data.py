@@ -54,14 +54,14 @@ async def seed(urls: Mapping[str, str], clock: Clock, timeout_seconds: float) ->
         timeout_seconds: How long to keep retrying services that are starting or overloaded.
 
     Raises:
-        Unavailable: A service was not ready in time.
-        Declined: A service rejected a request.
+        UnavailableError: A service was not ready in time.
+        ApiError: A service rejected a request.
     """
     async with open_client(urls, clock, timeout_seconds) as services:
         for name in MESSAGING_SERVICES:
             await services.get(name, "/readyz")
         created = SeedResult(await _create_products(services), await _create_carriers(services))
-        # The order service asks inventory for products it does not know yet, so this checks the link between them.
+        # The order service fetches uncached products from inventory, so this checks the connection between them.
         await services.get("order", f"/v1/products/{PRODUCTS[0]['sku']}")
         return created
 

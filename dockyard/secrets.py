@@ -1,7 +1,8 @@
-"""The secrets of a deployment: a directory for each service, with a file for each setting that is one.
+"""Generation of a deployment's secrets: one directory per service, with one file per secret setting.
 
-What is there already stays: made again, the directory is the same. Container platforms hand a directory to the service
-that it is for, and nobody else; its settings are read from the files (`DOCKYARD_ORDER_DATABASE_URL_FILE`).
+Existing secrets are never overwritten, so generation is safe to repeat. The container platform mounts each directory
+only into its own service, which reads it through settings such as `DOCKYARD_ORDER_DATABASE_URL_FILE`. See
+docs/deployment.md.
 """
 
 import fcntl
@@ -29,17 +30,17 @@ from libs.edge.certificates import CA_FILE, CERT_FILE, KEY_FILE
 from libs.runtime.url_validation import MALFORMED_URL_MESSAGE, is_parseable_url
 from libs.topology import SERVICES
 
-# Of the servers, and of those who run commands against the deployment.
+# Subdirectories for the infrastructure and for the CLI ("tools").
 NON_SERVICE_OWNERS = POSTGRES, REDIS, TOOLS, PROMETHEUS = "postgres", "redis", "tools", "prometheus"
 TARGET_FILE = "target.json"
-# The certificate and the key of the authority for everybody else's.
+# The certificate and private key of the CA that signs all other certificates.
 CA_KEY_PAIR_FILE = "authority.pem"
-# The URL of the server's administrator, beside the password that it has in it.
+# The PostgreSQL admin URL. It is stored next to the password file and contains the same password.
 ADMIN_URL_FILE = "admin_url"
-# The role of those who only look, the same in every database.
+# The audit's read-only role, which is the same in every database.
 READONLY_ROLE = "dockyard_reader"
-DIRECTORY_HINT = "name another directory"
-# Needs no quoting anywhere.
+DIRECTORY_HINT = "choose another directory"
+# A PostgreSQL identifier that needs no quoting.
 IDENTIFIER_PATTERN = re.compile(r"[a-z_][a-z0-9_]{0,62}")
 SERVICES_BY_NAME = {service.name: service for service in SERVICES}
 GROUP_OTHER_PERMISSIONS = stat.S_IRWXG | stat.S_IRWXO
@@ -47,7 +48,7 @@ GROUP_OTHER_PERMISSIONS = stat.S_IRWXG | stat.S_IRWXO
 
 @dataclass(frozen=True, slots=True)
 class ServerAddresses:
-    """Where the services find PostgreSQL and Redis: `host:port` each."""
+    """The `host:port` addresses at which the services connect to PostgreSQL and Redis."""
 
     postgres: str
     redis: str
@@ -55,7 +56,7 @@ class ServerAddresses:
 
 @dataclass(frozen=True, slots=True)
 class DatabaseLogin:
-    """What a URL of a database says, and the file that says it."""
+    """The role, password and database name parsed from a database URL, and the file that contains the URL."""
 
     path: Path
     url: str = field(repr=False)
@@ -65,19 +66,25 @@ class DatabaseLogin:
 
 
 class SecretsDirectory:
-    """The files below one directory."""
+    """A directory tree that holds the passwords, keys and TLS certificates of one deployment.
+
+    Its methods raise `HostEnvironmentError` if a file is invalid or cannot be read or written.
+    """
 
     def __init__(self, directory: Path) -> None:
         self._directory = directory
 
     def generate(self, servers: ServerAddresses) -> list[Path]:
-        """Writes what is missing; the files that are new. Raises EnvironmentProblem."""
+        """Write the secrets that do not exist yet, and return the paths of the new files."""
         self._restrict_permissions()
         with self._lock():
             return self._generate(servers)
 
     def _restrict_permissions(self) -> None:
-        """Whoever gets into it may read all of it, so nobody else does: containers are handed what is inside."""
+        """Create the secrets directory and make it accessible only to its owner.
+
+        The files inside are world-readable so that containers can mount them, so this is their only protection.
+        """
         with translate_write_errors(self._directory, DIRECTORY_HINT):
             self._directory.mkdir(mode=0o700, parents=True, exist_ok=True)
         if not self._directory.stat().st_mode & GROUP_OTHER_PERMISSIONS:
@@ -85,13 +92,14 @@ class SecretsDirectory:
         unexpected = {path.name for path in self._directory.iterdir()} - {*SERVICES_BY_NAME, *NON_SERVICE_OWNERS}
         if unexpected:
             raise HostEnvironmentError(
-                f"{self._directory} is open to others and holds {min(unexpected)} too: name a directory for secrets alone"
+                f"{self._directory} is accessible to other users and also contains {min(unexpected)}: "
+                "use a dedicated directory for secrets"
             )
         self._directory.chmod(0o700)
 
     @contextmanager
     def _lock(self) -> Iterator[None]:
-        """Two at once would each keep some of their own, which do not fit together."""
+        """Lock the secrets directory, so that concurrent runs cannot write passwords that do not match each other."""
         with translate_write_errors(self._directory, DIRECTORY_HINT):
             directory = os.open(self._directory, os.O_RDONLY)
         try:
@@ -135,12 +143,16 @@ class SecretsDirectory:
         match = re.search(r"^requirepass (\S+)", settings, re.MULTILINE)
         if match is None:
             raise HostEnvironmentError(
-                f"{self._directory / REDIS / 'redis.conf'} has no line `requirepass PASSWORD`: add it"
+                f"{self._directory / REDIS / 'redis.conf'} has no `requirepass PASSWORD` line: add one"
             )
         return match[1]
 
     def _generate_card_keys(self) -> dict[str, str]:
-        """A new pair, or nothing when there is one. Raises EnvironmentProblem when half of it is gone."""
+        """Generate a key pair for card encryption, or return an empty dictionary if the pair already exists.
+
+        Raises:
+            HostEnvironmentError: If only one key of the pair exists.
+        """
         paths = [
             self._directory / name / service.card_key_setting
             for name, service in SERVICES_BY_NAME.items()
@@ -149,12 +161,15 @@ class SecretsDirectory:
         existing = [path for path in paths if path.exists()]
         if existing and len(existing) < len(paths):
             raise HostEnvironmentError(
-                f"{existing[0]} is there without its other half: restore that, or remove this one too"
+                f"{existing[0]} exists, but the other key of the pair is missing: restore it, or delete this file too"
             )
         return {} if existing else new_card_keys()
 
     def issue_certificates(self) -> list[Path]:
-        """Gives everybody a new certificate, of an authority that stays; the new files. Raises EnvironmentProblem."""
+        """Issue new TLS certificates to every service, Prometheus and the CLI, and return the files written.
+
+        The CA is created on the first call and reused afterwards.
+        """
         self._restrict_permissions()
         with self._lock():
             created: list[Path] = []
@@ -167,7 +182,7 @@ class SecretsDirectory:
             return created
 
     def _get_or_create(self, created: list[Path], owner: str, name: str, value: str) -> str:
-        """What the file says; the value when there is none yet."""
+        """Return the content of a secret file. If the file is missing, write `value` and add its path to `created`."""
         path = self._directory / owner / name
         with translate_write_errors(path, DIRECTORY_HINT):
             if path.exists():
@@ -176,9 +191,10 @@ class SecretsDirectory:
         return value
 
     async def create_databases(self) -> Mapping[str, str]:
-        """Makes the roles and databases that the services' URLs name, and the roles by which the target reads them.
+        """Create the roles and databases named in the services' URLs, and the read-only roles for the audit.
 
-        Returns the services' URLs. Raises EnvironmentProblem.
+        Returns:
+            The database URL of each service, by service name.
         """
         owners = {
             name: self._parse_login(name, "database_url", self._read(name, "database_url")) for name in SERVICES_BY_NAME
@@ -195,36 +211,41 @@ class SecretsDirectory:
 
     def _database_spec(self, service: str, owner: DatabaseLogin) -> DatabaseSpec:
         if owner.role != owner.database:
-            raise HostEnvironmentError(f"{owner.path}: role and database have one name")
+            raise HostEnvironmentError(f"{owner.path}: the role and the database must have the same name")
         return DatabaseSpec(service, owner.database, owner.password)
 
     def _readonly_logins(self, owners: Mapping[str, DatabaseLogin]) -> Sequence[tuple[str, DatabaseLogin]]:
-        """By service; without those who own what they read."""
+        """Return the target file's database logins with their service names, except those that own the database."""
         self._read(TOOLS, TARGET_FILE)
         urls = Deployment.from_file(self._directory / TOOLS / TARGET_FILE).database_urls
         readers = [(name, self._parse_login(TOOLS, TARGET_FILE, url)) for name, url in urls.items() if name in owners]
         return [(name, login) for name, login in readers if login.role != owners[name].role]
 
     async def _check_logins(self, logins: Iterable[DatabaseLogin]) -> None:
-        """Raises EnvironmentProblem for the first that does not get in."""
+        """Connect with each database login, and raise `HostEnvironmentError` for the first one that fails."""
         for login in logins:
             if not await can_connect(login.url, f"correct {login.path}"):
                 raise HostEnvironmentError(
-                    f"{login.path} does not get in: the administrator in {self._directory / POSTGRES / ADMIN_URL_FILE} may "
-                    f"not make roles; have {login.role} made, and its database"
+                    f"cannot log in with {login.path}, and the admin user in "
+                    f"{self._directory / POSTGRES / ADMIN_URL_FILE} may not create roles: "
+                    f"have a database administrator create the role {login.role} and its database"
                 )
 
     def _parse_login(self, owner: str, name: str, url: str) -> DatabaseLogin:
-        """Raises EnvironmentProblem for a URL that cannot be taken apart, or has strange names."""
+        """Parse a database URL from a secret file.
+
+        Raises:
+            HostEnvironmentError: If the URL is malformed, or its role or database name would need quoting.
+        """
         path = self._directory / owner / name
         if not is_parseable_url(url):
-            raise HostEnvironmentError(f"{path}: a URL {MALFORMED_URL_MESSAGE}")
+            raise HostEnvironmentError(f"{path}: the URL {MALFORMED_URL_MESSAGE}")
         parts = urlsplit(url)
         login = DatabaseLogin(
             path, url, unquote(parts.username or ""), unquote(parts.password or ""), parts.path.strip("/")
         )
         if not (IDENTIFIER_PATTERN.fullmatch(login.role) and IDENTIFIER_PATTERN.fullmatch(login.database)):
-            raise HostEnvironmentError(f"{path}: roles and databases have names of small letters, digits and _")
+            raise HostEnvironmentError(f"{path}: role and database names may contain only a-z, 0-9 and _")
         return login
 
     def _read(self, owner: str, name: str) -> str:
@@ -235,21 +256,21 @@ class SecretsDirectory:
             text = ""
         except OSError as error:
             raise HostEnvironmentError(
-                f"{path} cannot be read ({error.strerror}): make it with `dockyard secrets create {self._directory}`"
+                f"{path} cannot be read ({error.strerror}): create it with `dockyard secrets create {self._directory}`"
             ) from None
         if not text:
-            raise HostEnvironmentError(f"{path} is empty or no text: restore it, or remove it to have a new one made")
+            raise HostEnvironmentError(f"{path} is empty or not text: restore it, or delete it to generate a new one")
         return text
 
 
 def _write_atomically(path: Path, text: str) -> Path:
-    """Whole or not there, whenever this ends. Raises EnvironmentProblem."""
+    """Write a read-only file atomically, so that a crash never leaves a partial file, and return its path."""
     with translate_write_errors(path, DIRECTORY_HINT):
         path.parent.mkdir(parents=True, exist_ok=True)
         temp_path = path.with_name(f".{path.name}.unfinished")
         temp_path.unlink(missing_ok=True)
         temp_path.write_text(text)
-        # Container users have ids of their own.
+        # World-readable, because containers run with their own user ids.
         temp_path.chmod(0o444)
         temp_path.replace(path)
     return path
@@ -260,7 +281,7 @@ def _generate_password() -> str:
 
 
 def _build_target_json(database_urls: Mapping[str, str]) -> str:
-    """The deployment as those see it who run beside the services, where each has its own name."""
+    """Build the `--target` file for a CLI inside the deployment's network, where service names are host names."""
     services = {
         name: ServiceAddress(
             name, service.http_port, service.grpc_port, f"http://{name}-admin:{service.admin_http_port}"

@@ -17,9 +17,10 @@ POLL_INTERVAL_SECONDS = 0.25
 
 @dataclass(frozen=True, slots=True)
 class RetryingClient:
-    """A client that retries temporary failures until `deadline`, a value of `clock.monotonic()`.
+    """An HTTP client for the services that retries temporary failures until a deadline.
 
-    Requests raise `Declined` if the service rejects them, and `UnavailableError` if they still fail at the deadline.
+    `deadline` is a value of `clock.monotonic()`. Requests raise `ApiError` if the service rejects them, and
+    `UnavailableError` if they still fail at the deadline.
     """
 
     http: httpx.AsyncClient
@@ -28,15 +29,15 @@ class RetryingClient:
     deadline: float
 
     async def get(self, service: str, path: str, **options: Any) -> Any:
-        """Return the JSON response. `options` are passed to httpx."""
+        """Send a GET request to a service and return the JSON response. `options` are passed to httpx."""
         return await self._request(service, "GET", path, **options)
 
     async def post(self, service: str, path: str, body: Any = None) -> Any:
-        """Return the JSON response. All attempts use the same new idempotency key."""
+        """Send a POST request to a service and return the JSON response. All retries use one idempotency key."""
         return await self._request(service, "POST", path, json=body, headers=idempotency_header())
 
     async def pause(self) -> bool:
-        """Sleep before the next poll. Returns False instead if the deadline has passed."""
+        """Sleep for one poll interval and return True, or return False immediately if the deadline has passed."""
         if self.clock.monotonic() >= self.deadline:
             return False
         await self.clock.sleep(POLL_INTERVAL_SECONDS)

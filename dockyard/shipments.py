@@ -1,4 +1,4 @@
-"""Shipping a confirmed order, as a warehouse would: through the REST API of the shipping service."""
+"""Shipment of a confirmed order through the shipping service's REST API, as a warehouse would do it."""
 
 from typing import Any
 from urllib.parse import quote
@@ -15,9 +15,9 @@ async def ship_order(services: RetryingClient, order_id: str) -> dict[str, Any]:
         The order. Its status is still "confirmed" if the client's deadline passed after the dispatch.
 
     Raises:
-        Conflict: The order is not confirmed, or is being cancelled.
-        Declined: The order does not exist.
-        Unavailable: The shipment could not be dispatched before the deadline.
+        ConflictError: The order is not confirmed, or is being cancelled.
+        ApiError: The order does not exist.
+        UnavailableError: The shipment could not be dispatched before the deadline.
     """
     escaped_id = quote(order_id, safe="")
     path = f"/v1/orders/{escaped_id}"

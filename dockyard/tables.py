@@ -1,4 +1,4 @@
-"""Tables for people. Whatever the width, and in a pipe, every word is printed whole, so that an id can be copied."""
+"""Text and table rendering for the CLI. Words are never split or truncated, so ids can always be copied."""
 
 import re
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
@@ -19,7 +19,7 @@ INDENT = "    "
 
 @dataclass(frozen=True, slots=True)
 class TextLine:
-    """A sentence; it may hold data, which is printed as it is, without markup."""
+    """A line of CLI output that is printed without interpreting markup, and wrapped only on a terminal."""
 
     text: str
     style: str = ""
@@ -30,9 +30,10 @@ class TextLine:
 
 
 class Table:
-    """Rows under named columns: framed where there is room, else one paragraph a row, in a pipe one line a row.
+    """A table for CLI output whose layout adapts to the available width.
 
-    Cells are data: they are printed as they are, without markup. Columns named in `right` are aligned to the right.
+    It prints aligned columns on a wide terminal, one paragraph per row on a narrow one, and one line per row in a pipe.
+    Markup in cells is not interpreted. Columns named in `right` are right-aligned.
     """
 
     def __init__(self, *columns: str, title: str = "", right: Collection[str] = ()) -> None:
@@ -58,12 +59,12 @@ class Table:
             yield from self._render_paragraphs(options.max_width)
 
     def _widths(self, measure: Callable[[str], int]) -> list[int]:
-        """Each column's widest cell, its name among them."""
+        """Return the width of each column: the largest value of `measure` over its header and cells."""
         rows = [self._columns, *(cells for cells, _ in self._rows)]
         return [max(map(measure, column)) for column in zip(*rows, strict=True)]
 
     def _render_plain(self) -> Iterator[Text]:
-        """Columns of plain text, as long as they are."""
+        """Render the table as plain padded columns with no width limit, for output to a pipe."""
         widths = self._widths(cell_len)
         for cells in (self._columns, *(cells for cells, _ in self._rows)):
             padded = [
@@ -84,7 +85,7 @@ class Table:
         return frame
 
     def _render_paragraphs(self, width: int) -> Iterator[Text]:
-        """The first cell, then the others that say something, each after its column's name."""
+        """Render each table row as a paragraph: the first cell, then each non-empty cell after its column name."""
         for (first, *others), style in self._rows:
             text = Text(first, f"bold {style}".strip())
             for name, cell in zip(self._columns[1:], others, strict=True):
@@ -96,7 +97,10 @@ class Table:
 
 
 def wrap_text(text: Text, width: int) -> Iterator[Text]:
-    """Its lines, broken between words only: a terminal breaks what is longer than itself, and copies it whole."""
+    """Split text into lines of at most `width` cells, breaking only between words.
+
+    A longer word is left whole. The terminal wraps it, and it can still be copied in one piece.
+    """
     breaks, used = [], 0
     for word in re.finditer(r"\S+\s*", text.plain):
         if used and used + cell_len(word[0].rstrip()) > width:
@@ -110,9 +114,9 @@ def wrap_text(text: Text, width: int) -> Iterator[Text]:
 
 
 def render_page(table: Table, page: Mapping[str, Any]) -> RenderableType:
-    """One page of a list, and how to ask for the next."""
+    """Render one page of a list as a table, followed by the `--after` option for the next page if there is one."""
     token = page["next_page_token"]
-    return Group(table, TextLine(f"more: --after {token}")) if token else table
+    return Group(table, TextLine(f"next page: --after {token}")) if token else table
 
 
 def _longest_word_width(text: str) -> int:
@@ -120,7 +124,7 @@ def _longest_word_width(text: str) -> int:
 
 
 def _distribute_widths(min_widths: Sequence[int], max_widths: Sequence[int], available: int) -> list[int]:
-    """Widths that fit into the room: columns that need little more than their longest word get it first."""
+    """Choose column widths that fit in `available`, widening first the columns that need the least extra space."""
     widths = list(min_widths)
     for index in sorted(range(len(widths)), key=lambda index: max_widths[index] - min_widths[index]):
         widths[index] += min(max_widths[index] - min_widths[index], available - sum(widths))

@@ -1,7 +1,4 @@
-"""What every command shares: its common options, answers for people or programs, exit codes.
-
-The exit codes are those below: every command names in its help which ones it has.
-"""
+"""Options, exit codes and output functions (text and JSON) shared by all CLI commands."""
 
 import sys
 from collections.abc import Callable, Mapping
@@ -24,7 +21,7 @@ EXIT_PENDING = 4
 
 def _parse_home(value: str | Path) -> Path:
     if not str(value):
-        raise typer.BadParameter("a home is a directory, and this is empty")
+        raise typer.BadParameter("the path must not be empty")
     return Path(value)
 
 
@@ -38,50 +35,56 @@ HomeOption = Annotated[
         metavar="<path>",
         default_factory=default_home,
         show_default="/var/lib/dockyard as root, else ~/.local/state/dockyard",
-        help="The directory of a local instance, with its data, state and logs; or a file that describes a deployment.",
+        help="Data directory of a local instance, or the target file of a deployment.",
     ),
 ]
-JsonOption = Annotated[bool, typer.Option("--json", help="Answer with one JSON object.")]
-PlotOption = Annotated[Path | None, typer.Option(dir_okay=False, help="Draw the result into this PNG file.")]
+JsonOption = Annotated[bool, typer.Option("--json", help="Print the result as JSON.")]
+PlotOption = Annotated[Path | None, typer.Option(dir_okay=False, help="Save a chart of the result to this PNG file.")]
 
 
 def load_plotter(module: str) -> Callable[[Any, Path], None]:
-    """What a module draws with; to be asked for before minutes of work are in vain. Raises EnvironmentProblem."""
+    """Import a module and return its function for plotting a result to a file.
+
+    Call this before a long measurement, so that a missing dependency is reported at the start.
+
+    Raises:
+        HostEnvironmentError: If Matplotlib is not installed.
+    """
     from dockyard.local.errors import HostEnvironmentError
 
     try:
         draw: Callable[[Any, Path], None] = import_module(module).draw
     except ModuleNotFoundError as error:
-        raise HostEnvironmentError(f"{error.name} is needed to draw: `pip install matplotlib`") from None
+        raise HostEnvironmentError(f"--plot requires {error.name}: run `pip install matplotlib`") from None
     return draw
 
 
-def exit_codes_help(failed: str = "it failed", pending: str = "") -> str:
-    """The exit codes of a command, for the end of its help."""
+def exit_codes_help(failed: str = "failure", pending: str = "") -> str:
+    """Return the list of exit codes that is shown at the end of a command's help."""
     codes = {
-        0: "done",
+        0: "success",
         EXIT_FAILED: failed,
-        EXIT_USAGE: "wrong usage or settings",
-        EXIT_ENVIRONMENT: "the machine does not allow it",
+        EXIT_USAGE: "invalid arguments or settings",
+        EXIT_ENVIRONMENT: "a problem with the machine, such as a busy port",
     }
     if pending:
         codes[EXIT_PENDING] = pending
     return f"Exit codes: {'; '.join(f'{code} {meaning}' for code, meaning in codes.items())}."
 
 
-# Wider than any line: in a pipe nobody wraps.
+# Wider than any line, so that piped output is never wrapped.
 PIPE_WIDTH = 1_000_000
 
 
 def escape_unprintable(text: str) -> str:
-    """The text with whatever a terminal would obey, or nobody would see, as an escape: `\\x1b`, `\\n`, `\\u202e`."""
+    r"""Replace control and invisible characters with escapes such as `\x1b`, so data cannot control the terminal."""
     if text.isprintable():
         return text
     return "".join(char if char.isprintable() else char.encode("unicode_escape").decode() for char in text)
 
 
 def escape_unprintable_json(text: str) -> str:
-    """The same for JSON, which stays the same JSON: `\\u202e`."""
+    r"""Replace unprintable characters in JSON text with `\uXXXX` escapes, which decode to the same value."""
     return text if text.isprintable() else "".join(char if char.isprintable() else _json_escape(char) for char in text)
 
 
@@ -91,19 +94,19 @@ def _json_escape(char: str) -> str:
 
 
 def format_money(amount: Mapping[str, Any]) -> str:
-    """An amount as the services write it, for people: `49.99 EUR`."""
+    """Format a money object from an API response for display, such as `49.99 EUR`."""
     from libs.kernel.money import Money
 
     return str(Money(amount["minor_units"], amount["currency"]))
 
 
 def format_timestamp(timestamp: str) -> str:
-    """An ISO 8601 instant to the second."""
+    """Format an ISO 8601 timestamp as `YYYY-MM-DD HH:MM:SS`."""
     return timestamp[:19].replace("T", " ")
 
 
 def print_result(value: Any, as_json: bool, render: "Callable[[], RenderableType]") -> None:
-    """Prints `value` as one JSON line for programs, or what `shown` makes of it for people."""
+    """Print a command's result: `value` as one line of JSON if `as_json` is set, otherwise the output of `render`."""
     if as_json:
         print_line(_to_json(value))
     else:
@@ -119,18 +122,18 @@ def print_result(value: Any, as_json: bool, render: "Callable[[], RenderableType
 
 
 def print_line(line: str) -> None:
-    """One line on standard output, at once."""
+    """Write one line to standard output and flush it."""
     sys.stdout.write(line + "\n")
     sys.stdout.flush()
 
 
 def print_stderr(message: str) -> None:
-    """One sentence on standard error."""
+    """Write a message to standard error as one line, with unprintable characters escaped."""
     sys.stderr.write(escape_unprintable(message.rstrip()) + "\n")
 
 
 def print_json_error(**error: Any) -> None:
-    """An error for programs, as one JSON line on standard error."""
+    """Write an error to standard error as one line of JSON, in the form `{"error": {...}}`."""
     sys.stderr.write(_to_json({"error": error}) + "\n")
 
 

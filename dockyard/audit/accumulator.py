@@ -1,4 +1,4 @@
-"""One look at all databases, as it adds up from its parts."""
+"""Accumulation of audit results over the chunks of one scan of all databases."""
 
 from collections import Counter
 from dataclasses import replace
@@ -15,10 +15,10 @@ from dockyard.audit.warnings import AuditWarning, collect_warnings
 
 
 class FindingsAccumulator:
-    """Judges each part when it comes and keeps what is wrong with it, sums and counts.
+    """Collector that audits records chunk by chunk, and keeps only violations, warnings and totals.
 
-    `moving` is how much is on its way: checkouts, payments between two answers, and copies that have not caught up with
-    their owners. A naive order that is pending never moves by itself: it is judged as it stands.
+    `in_flight` counts unfinished work: running checkouts, payments that await the payment provider, and replicated data
+    that still lags. Pending naive orders are not counted, because they never resume.
     """
 
     def __init__(self) -> None:
@@ -27,7 +27,7 @@ class FindingsAccumulator:
         self.warnings: list[AuditWarning] = []
         self._violations: list[Violation] = []
         self._totals = StockAndParcelTotals()
-        # What the sums are compared with: products and days, of which there are few.
+        # The products and carrier capacities to compare the totals with. They are few enough to keep in memory.
         self._stock_and_capacity = AuditRecords()
 
     def add(self, chunk: AuditRecords) -> None:
@@ -45,7 +45,7 @@ class FindingsAccumulator:
         self.warnings += collect_warnings(chunk)
 
     def collect_violations(self) -> list[Violation]:
-        """Every violation, sorted, once the last part has been added."""
+        """Return all violations of the scan, sorted. Call this after the last chunk has been added."""
         index = replace(build_index(AuditRecords()), totals=self._totals)
         return sorted([*self._violations, *apply_rules(AGGREGATE_RULES, self._stock_and_capacity, index)])
 

@@ -1,4 +1,4 @@
-"""G5 recomputed: money, stock and capacity add up."""
+"""Audit rules for guarantee G5: money, stock and shipping capacity are conserved. See docs/guarantees.md."""
 
 from collections.abc import Iterator
 
@@ -8,7 +8,7 @@ from libs.kernel.money import Money
 
 
 def check_g5_ledger_balance(records: AuditRecords, index: TransactionIndex) -> Iterator[Violation]:
-    """Each entry sums to zero, and the ledger, the payments and the processor tell the same story."""
+    """Check that ledger entries sum to zero, and that payments match the ledger and the payment provider."""
     for entry in records.entries:
         if entry.sum_minor != 0:
             yield Violation(
@@ -22,32 +22,38 @@ def check_g5_ledger_balance(records: AuditRecords, index: TransactionIndex) -> I
         expected = payment.amount_minor if payment.status == "charged" else 0
         if ledger.get(payment.payment_id, 0) != expected:
             actual = Money(ledger.get(payment.payment_id, 0), payment.currency)
-            message = f"payment is {payment.status}, the ledger says {actual}"
+            message = f"payment is {payment.status}, but the ledger shows {actual}"
             yield Violation("G5", "ledger-mismatch", (payment.payment_id,), message)
         if net_charged.get(payment.payment_id, 0) != expected:
             actual = Money(net_charged.get(payment.payment_id, 0), payment.currency)
-            message = f"payment is {payment.status}, the processor kept {actual}"
+            message = f"payment is {payment.status}, but the provider's net charge is {actual}"
             yield Violation("G5", "provider-mismatch", (payment.payment_id,), message)
 
 
 def check_g5_stock_conservation(records: AuditRecords, index: TransactionIndex) -> Iterator[Violation]:
-    """On hand, reserved and sold make up what was received; sold was taken by orders, reserved is held for them."""
+    """Check that each product's on-hand, reserved and sold stock add up to the quantity received.
+
+    The sold quantity must also match the deductions, and the reserved quantity must match the holds.
+    """
     deducted, held = index.totals.deducted, index.totals.held
     for product in records.products:
         quantities = (product.on_hand, product.reserved, product.sold)
         if sum(quantities) != product.received or min(quantities) < 0:
-            message = f"{quantities[0]} on hand + {quantities[1]} reserved + {quantities[2]} sold, {product.received} received"
+            message = (
+                f"{quantities[0]} on hand + {quantities[1]} reserved + {quantities[2]} sold, "
+                f"{product.received} received"
+            )
             yield Violation("G5", "stock-lost", (product.sku,), message)
         if product.sold != deducted[product.sku]:
-            message = f"{product.sold} sold, deductions took {deducted[product.sku]}"
+            message = f"{product.sold} sold, but {deducted[product.sku]} deducted"
             yield Violation("G5", "sold-mismatch", (product.sku,), message)
         if product.reserved != held[product.sku]:
-            message = f"{product.reserved} reserved, {held[product.sku]} held"
+            message = f"{product.reserved} reserved, but {held[product.sku]} held"
             yield Violation("G5", "reserved-mismatch", (product.sku,), message)
 
 
 def check_g5_shipping_capacity(records: AuditRecords, index: TransactionIndex) -> Iterator[Violation]:
-    """No day carries more parcels than its carrier can, and the counters match the held and the live shipments."""
+    """Check that no carrier is overbooked on any day, and that its parcel counts match the shipments."""
     parcels_by_day = dict(index.totals.parcels)
     for day in records.capacities:
         ids = (day.carrier_id, day.zone, day.ship_date)
@@ -55,10 +61,10 @@ def check_g5_shipping_capacity(records: AuditRecords, index: TransactionIndex) -
         if day.booked > day.parcels_per_day:
             yield Violation("G5", "capacity-oversold", ids, f"{day.booked} of {day.parcels_per_day} booked")
         if day.booked != booked:
-            yield Violation("G5", "capacity-mismatch", ids, f"{day.booked} counted, {booked} held or live")
+            yield Violation("G5", "capacity-mismatch", ids, f"{day.booked} parcels counted, {booked} held or active")
     for ids, booked in parcels_by_day.items():
-        yield Violation("G5", "capacity-mismatch", ids, f"none counted, {booked} held or live")
+        yield Violation("G5", "capacity-mismatch", ids, f"no parcels counted, {booked} held or active")
 
 
-# What all transactions together add up to: to be judged when every one has been read.
+# Rules that compare totals over all transactions. They run after the last chunk has been read.
 AGGREGATE_RULES = (check_g5_stock_conservation, check_g5_shipping_capacity)

@@ -1,7 +1,7 @@
-"""G1 to G4 recomputed: each order ends, its effects happen once, and it keeps what it must and nothing else.
+"""Audit rules for guarantees G1 to G4: orders finish, and their effects are applied once or compensated.
 
-The card processor's memory is the outside witness: money is judged by what it took, not by what payment believes.
-Transactions of people (not started by an order) are held to the rules of their own service only.
+Money is checked against the payment provider's records, which are independent of the payment service's. Transactions
+that no order started are checked only within their own service. See docs/guarantees.md.
 """
 
 from collections.abc import Iterator
@@ -22,14 +22,17 @@ from dockyard.audit.transaction_index import (
 )
 from libs.kernel.money import Money
 
-# A choreography is withdrawn or parked by a query that looks every second or so; a prepared transaction is asked about
-# after half a minute, and then ended. Whoever is later than this by so much was forgotten.
+# Both limits leave a wide margin. Overdue choreographies are polled for about once per second, and a prepared
+# transaction is resolved after about 30 seconds.
 CHOREOGRAPHY_OVERDUE_SECONDS_MAX = 15.0
 PREPARED_AGE_SECONDS_MAX = 60.0
 
 
 def check_g1_no_abandoned_orders(records: AuditRecords, index: TransactionIndex) -> Iterator[Violation]:
-    """A pending order has somebody at work on it, or is parked with a reason; calls in a row have nobody."""
+    """Check that every pending order has a checkout that is running, or parked with a reason.
+
+    Naive orders have no checkout, so a pending one is always a violation.
+    """
     for order in records.orders:
         if order.status != "pending":
             continue
@@ -39,42 +42,45 @@ def check_g1_no_abandoned_orders(records: AuditRecords, index: TransactionIndex)
                 "G1", "abandoned", (order.order_id,), _describe_abandoned(order, has_checkout=checkout is not None)
             )
         elif checkout is not None and checkout.status == "parked" and not checkout.parked_reason:
-            yield Violation("G1", "parked-without-reason", (order.order_id,), "parked, and nobody says why")
+            yield Violation("G1", "parked-without-reason", (order.order_id,), "parked, but no reason is recorded")
 
 
 def _describe_abandoned(order: OrderRecord, *, has_checkout: bool) -> str:
     if order.coordination == NAIVE:
-        return "pending for ever: whoever made its calls is gone, and nothing remembers how far they were"
-    return "pending, and its checkout has ended" if has_checkout else "pending, and no checkout knows it"
+        return "pending forever: its calls were interrupted, and naive mode records no progress to resume from"
+    return "pending, but its checkout has finished" if has_checkout else "pending, but it has no checkout"
 
 
 def check_g1_choreography_deadlines(records: AuditRecords, index: TransactionIndex) -> Iterator[Violation]:
-    """A choreographed checkout that does not end is withdrawn at its deadline, and parked at its next one."""
+    """Check that no choreographed checkout is still in flight long after its deadline.
+
+    A checkout must be aborted at its first deadline, and parked at its second.
+    """
     for choreography in records.choreographies:
         if (
             choreography.status in IN_FLIGHT_CHOREOGRAPHY_STATUSES
             and choreography.overdue_seconds > CHOREOGRAPHY_OVERDUE_SECONDS_MAX
         ):
-            message = f"{choreography.status}, and its deadline passed {choreography.overdue_seconds:.0f} s ago"
+            message = f"still {choreography.status} {choreography.overdue_seconds:.0f} s after its deadline"
             yield Violation("G1", "choreography-overdue", (choreography.order_id,), message)
 
 
 def check_g1_choreographies_finished(records: AuditRecords, index: TransactionIndex) -> Iterator[Violation]:
-    """Who owns the clock of a checkout lets go of it when its order is decided, and not before."""
+    """Check that a choreographed checkout has finished once its order is no longer pending."""
     for order in records.orders:
         choreography = index.choreographies.get(order.order_id)
         if choreography is not None and order.status != "pending" and choreography.status != "ended":
-            message = f"the order is {order.status}, and its checkout is {choreography.status}"
+            message = f"the order is {order.status}, but its checkout is {choreography.status}"
             yield Violation("G1", "choreography-unfinished", (order.order_id,), message)
 
 
 def check_g2_no_duplicate_effects(records: AuditRecords, index: TransactionIndex) -> Iterator[Violation]:
-    """No transaction was charged, deducted or shipped twice."""
+    """Check that no transaction has a duplicate charge, stock deduction or shipment, or an excess refund."""
     for transaction_id, all_charges in index.charges.items():
         charges = [charge for charge in all_charges if charge.status != VOIDED]
         if transaction_id.startswith(ORDER_ID_PREFIX) and len(charges) > 1:
             ids = (transaction_id, *(charge.charge_id for charge in charges))
-            yield Violation("G2", "charged-twice", ids, f"the processor charged {len(charges)} times")
+            yield Violation("G2", "charged-twice", ids, f"the provider charged {len(charges)} times")
     for transaction_id, deductions in index.deductions.items():
         if len(deductions) > 1:
             yield Violation("G2", "deducted-twice", (transaction_id,), f"{len(deductions)} deductions")
@@ -92,7 +98,10 @@ def check_g2_no_duplicate_effects(records: AuditRecords, index: TransactionIndex
 
 
 def check_g3_confirmed_orders_fulfilled(records: AuditRecords, index: TransactionIndex) -> Iterator[Violation]:
-    """Confirmed means one unrefunded charge for the total, the stock gone, one live shipment."""
+    """Check that each confirmed order has one unrefunded charge, one stock deduction and one active shipment.
+
+    The charge must equal the order's total, and the deduction must match its lines.
+    """
     for order in records.orders:
         if order.status in SUCCESSFUL_ORDER_STATUSES:
             yield from _check_charged(order, index)
@@ -119,18 +128,18 @@ def _check_stock_deducted(order: OrderRecord, index: TransactionIndex) -> Iterat
     if len(deductions) != 1:
         yield Violation("G3", "stock-not-deducted", (order.order_id,), f"{len(deductions)} deductions, expected 1")
     elif dict(deductions[0].lines) != dict(order.lines):
-        message = f"took {dict(deductions[0].lines)}, ordered {dict(order.lines)}"
+        message = f"deducted {dict(deductions[0].lines)}, ordered {dict(order.lines)}"
         yield Violation("G3", "wrong-stock", (order.order_id,), message)
 
 
 def _check_shipment_booked(order: OrderRecord, index: TransactionIndex) -> Iterator[Violation]:
     active = [item for item in index.shipments.get(order.order_id, ()) if item.status in ACTIVE_SHIPMENT_STATUSES]
     if len(active) != 1:
-        yield Violation("G3", "no-live-shipment", (order.order_id,), f"{len(active)} live shipments, expected 1")
+        yield Violation("G3", "no-live-shipment", (order.order_id,), f"{len(active)} active shipments, expected 1")
 
 
 def check_g4_failed_orders_compensated(records: AuditRecords, index: TransactionIndex) -> Iterator[Violation]:
-    """An order that ended without being confirmed, or that nobody will ever end, keeps no money, stock or shipment."""
+    """Check that rejected, cancelled and abandoned orders have no remaining charge, deduction or shipment."""
     for order in records.orders:
         if order.status in FAILED_ORDER_STATUSES or index.is_abandoned(order):
             yield from _check_compensated(order, index)
@@ -139,30 +148,33 @@ def check_g4_failed_orders_compensated(records: AuditRecords, index: Transaction
 def _check_compensated(order: OrderRecord, index: TransactionIndex) -> Iterator[Violation]:
     for charge in index.charges.get(order.order_id, ()):
         if charge.net_minor:
-            message = f"{order.status}, and kept {Money(charge.net_minor, charge.currency)}"
+            message = f"{order.status}, but {Money(charge.net_minor, charge.currency)} was not refunded"
             yield Violation("G4", "charge-not-refunded", (order.order_id, charge.charge_id), message)
     for deduction in index.deductions.get(order.order_id, ()):
         if deduction.status == "deducted":
-            message = f"{order.status}, and kept {dict(deduction.lines)}"
+            message = f"{order.status}, but {dict(deduction.lines)} was not restocked"
             yield Violation("G4", "stock-not-released", (order.order_id,), message)
     for shipment in index.shipments.get(order.order_id, ()):
         if shipment.status in ACTIVE_SHIPMENT_STATUSES:
-            message = f"{order.status}, and its shipment is {shipment.status}"
+            message = f"{order.status}, but its shipment is {shipment.status}"
             yield Violation("G4", "shipment-not-cancelled", (order.order_id, shipment.shipment_id), message)
 
 
 def check_g4_holds_released(records: AuditRecords, index: TransactionIndex) -> Iterator[Violation]:
-    """What was held for an order is used or let go by the time it has ended; of a confirmed one it is G3 that broke."""
+    """Check that finished and abandoned orders have no remaining holds on stock, money or shipping capacity.
+
+    A hold violates G3 if the order was confirmed, and G4 otherwise.
+    """
     for order in records.orders:
         if order.status != "pending" or index.is_abandoned(order):
             guarantee = "G3" if order.status in SUCCESSFUL_ORDER_STATUSES else "G4"
             for description, *ids in _find_holds(order, index):
-                message = f"the order is {order.status}, and {description}"
+                message = f"the order is {order.status}, but {description}"
                 yield Violation(guarantee, "hold-not-released", (order.order_id, *ids), message)
 
 
 def _find_holds(order: OrderRecord, index: TransactionIndex) -> Iterator[tuple[str, ...]]:
-    """What is kept from others for this order and is not final: in words, and the ids beside the order's."""
+    """Yield each unreleased hold of an order, as a description followed by the ids of related records."""
     for deduction in index.deductions.get(order.order_id, ()):
         if deduction.status == HELD:
             yield (f"its stock is held: {dict(deduction.lines)}",)
@@ -171,14 +183,14 @@ def _find_holds(order: OrderRecord, index: TransactionIndex) -> Iterator[tuple[s
             yield f"its payment of {Money(payment.amount_minor, payment.currency)} is authorised", payment.payment_id
     for charge in index.charges.get(order.order_id, ()):
         if charge.status == AUTHORISED:
-            yield f"the processor keeps {Money(charge.amount_minor, charge.currency)} authorised", charge.charge_id
+            yield f"{Money(charge.amount_minor, charge.currency)} is authorised at the provider", charge.charge_id
     for shipment in index.shipments.get(order.order_id, ()):
         if shipment.status == HELD:
-            yield "its place with the carrier is held", shipment.shipment_id
+            yield "its carrier capacity is held", shipment.shipment_id
 
 
 def check_g4_prepared_transactions_resolved(records: AuditRecords, index: TransactionIndex) -> Iterator[Violation]:
-    """A prepared transaction ends with its order, and before its bound: what it locked is locked for everybody."""
+    """Check that no prepared transaction outlives its order or the age limit, since it keeps rows locked."""
     orders = {order.order_id: order for order in records.orders}
     for prepared in records.prepared:
         ids = (prepared.transaction_id, prepared.gid) if prepared.transaction_id else (prepared.gid,)
@@ -187,14 +199,14 @@ def check_g4_prepared_transactions_resolved(records: AuditRecords, index: Transa
             message = f"prepared in {prepared.service} for {prepared.age_seconds:.0f} s"
             yield Violation("G4", "prepared-not-resolved", ids, message)
         elif order is not None and (order.status != "pending" or index.is_abandoned(order)):
-            message = f"prepared in {prepared.service}, and the order is {order.status}"
+            message = f"prepared in {prepared.service}, but the order is {order.status}"
             yield Violation(
                 "G3" if order.status in SUCCESSFUL_ORDER_STATUSES else "G4", "prepared-not-resolved", ids, message
             )
 
 
 def check_g4_no_orphan_effects(records: AuditRecords, index: TransactionIndex) -> Iterator[Violation]:
-    """An effect in an order's name has an order; a charge has a payment."""
+    """Check that no payment, deduction or shipment refers to a missing order, and no charge lacks a payment."""
     order_ids = {order.order_id for order in records.orders}
     for kind, groups in (
         ("payment", index.payments),
@@ -206,5 +218,5 @@ def check_g4_no_orphan_effects(records: AuditRecords, index: TransactionIndex) -
                 yield Violation("G4", f"orphan-{kind}", (transaction_id,), "no such order")
     for charge in index.charges.get("", ()):
         if charge.net_minor or charge.status == AUTHORISED:
-            message = f"{charge.status}, and no payment knows it"
+            message = f"{charge.status}, but it has no matching payment"
             yield Violation("G4", "orphan-charge", (charge.charge_id, charge.reference), message)

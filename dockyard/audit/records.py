@@ -1,6 +1,6 @@
-"""What the audit compares: plain copies of the rows that five independent databases keep.
+"""Plain copies of the rows that the audit reads from the five services' databases.
 
-A `transaction_id` is an order's, or what else an effect was had for.
+A `transaction_id` is an order id, or the id of a transaction that a client started directly with a participant.
 """
 
 from collections.abc import Mapping, Sequence
@@ -9,8 +9,7 @@ from dataclasses import dataclass, field
 
 @dataclass(frozen=True, slots=True)
 class OrderRecord:
-    """An order as its events tell it, or as the read model does. `lines` maps sku to quantity; `coordination` is its
-    style."""
+    """Order as computed from its events or as stored in the read model. `lines` maps SKU to quantity."""
 
     order_id: str
     status: str
@@ -24,7 +23,7 @@ class OrderRecord:
 
 @dataclass(frozen=True, slots=True)
 class SagaRecord:
-    """`status` is running, parked or ended."""
+    """Status of a saga as read by the audit: "running" (including compensating), "parked" or "ended"."""
 
     saga_id: str
     status: str
@@ -33,9 +32,10 @@ class SagaRecord:
 
 @dataclass(frozen=True, slots=True)
 class ChoreographyRecord:
-    """What the order service noted of a choreographed checkout: `status` is running, withdrawn, parked or ended.
+    """Progress of a choreographed checkout, as tracked by the order service.
 
-    `overdue_seconds` is how long ago its deadline passed, negative before.
+    `status` is "running", "aborted", "parked" or "ended". `overdue_seconds` is the time since the deadline, and is
+    negative before it.
     """
 
     order_id: str
@@ -46,7 +46,10 @@ class ChoreographyRecord:
 
 @dataclass(frozen=True, slots=True)
 class PreparedTransactionRecord:
-    """A transaction that one of the databases keeps prepared, with the order that its name says it is of, or ""."""
+    """Unresolved prepared transaction of a two-phase commit in a service's database.
+
+    `transaction_id` is parsed from `gid`, and is empty if Dockyard did not prepare the transaction.
+    """
 
     service: str
     gid: str
@@ -56,8 +59,10 @@ class PreparedTransactionRecord:
 
 @dataclass(frozen=True, slots=True)
 class ProductListingRecord:
-    """What a product is called and costs, as inventory says or as the order service heard. Each change has the next
-    revision."""
+    """Name and price of a product, either in inventory or in the order service's replicated catalogue.
+
+    Every change increments `revision`.
+    """
 
     sku: str
     name: str
@@ -68,7 +73,10 @@ class ProductListingRecord:
 
 @dataclass(frozen=True, slots=True)
 class DeadLetterRecord:
-    """Messages about one subject that a consumer gave up on, and what went wrong with the first."""
+    """Number of dead letters and messages blocked behind them, for one consumer group and ordering key.
+
+    `error` is the error of the first message.
+    """
 
     service: str
     consumer_group: str
@@ -79,7 +87,7 @@ class DeadLetterRecord:
 
 @dataclass(frozen=True, slots=True)
 class ForcedActionRecord:
-    """An operator's word that went through although the services' records spoke against it."""
+    """Admin action that an operator forced although the services' records contradicted it."""
 
     transaction_id: str
     action_type: str
@@ -98,7 +106,7 @@ class ProductStockRecord:
 
 @dataclass(frozen=True, slots=True)
 class StockDeductionRecord:
-    """`status` is held, deducted or restocked."""
+    """Stock that a transaction took from inventory. `status` is "held", "deducted" or "restocked"."""
 
     transaction_id: str
     status: str
@@ -117,7 +125,7 @@ class PaymentRecord:
 
 @dataclass(frozen=True, slots=True)
 class LedgerEntryRecord:
-    """One ledger entry: the sum of its postings (zero, or the books are wrong) per currency."""
+    """Sum of a ledger entry's postings in one currency, which is zero if the entry is balanced."""
 
     entry_id: str
     currency: str
@@ -127,7 +135,7 @@ class LedgerEntryRecord:
 
 @dataclass(frozen=True, slots=True)
 class PaymentBalanceRecord:
-    """What the ledger's postings say one payment moved out of the customer's account, net of refunds."""
+    """Amount that the ledger shows as charged to the customer for one payment, net of refunds."""
 
     payment_id: str
     charged_minor: int
@@ -156,9 +164,9 @@ class ShipmentRecord:
 
 @dataclass(frozen=True, slots=True)
 class ChargeRecord:
-    """A charge as the card processor remembers it: `status` is authorised, captured or voided.
+    """Charge as stored by the payment provider. `status` is "authorised", "captured" or "voided".
 
-    Only what was captured is money: an authorisation is a promise, and a voided one is nothing.
+    Only a captured charge has moved money.
     """
 
     charge_id: str
@@ -179,7 +187,7 @@ class ChargeRecord:
 
 @dataclass(frozen=True, slots=True)
 class AuditRecords:
-    """Everything, or a part of it: whatever is about one transaction is in the same part."""
+    """Records to audit: either all of them, or a chunk that holds every record of its transactions."""
 
     orders: Sequence[OrderRecord] = field(default_factory=tuple)
     read_model: Sequence[OrderRecord] = field(default_factory=tuple)

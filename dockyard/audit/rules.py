@@ -1,4 +1,7 @@
-"""The guarantees recomputed from the records: pure, one function a promise, one violation where it was broken."""
+"""List of all audit rules, and functions to apply them.
+
+Each rule is a pure function that checks part of a guarantee against the records, and yields the violations.
+"""
 
 from collections.abc import Callable, Collection, Iterator
 from dataclasses import replace
@@ -31,7 +34,7 @@ __all__ = [
 
 AuditRule = Callable[[AuditRecords, TransactionIndex], Iterator[Violation]]
 
-# What holds for each transaction by itself.
+# Rules that need only the records of one transaction, so they can run on each chunk.
 PER_TRANSACTION_RULES: tuple[AuditRule, ...] = (
     check_g1_no_abandoned_orders,
     check_g1_choreography_deadlines,
@@ -48,7 +51,7 @@ RULES: tuple[AuditRule, ...] = (*PER_TRANSACTION_RULES, *AGGREGATE_RULES, *REPLI
 
 
 def apply_rules(rules: Collection[AuditRule], records: AuditRecords, index: TransactionIndex) -> list[Violation]:
-    """Each with the style of the order that it is about, if it is about one."""
+    """Run audit rules and return their violations, each labelled with its order's coordination mode."""
     violations = [violation for rule in rules for violation in rule(records, index)]
     coordination_by_id = map_ids_to_coordination(records) if violations else {}
     return [
@@ -58,5 +61,5 @@ def apply_rules(rules: Collection[AuditRule], records: AuditRecords, index: Tran
 
 
 def audit_records(records: AuditRecords) -> list[Violation]:
-    """Every violation in records that are complete, sorted; an empty list means each rule held for each record."""
+    """Run all audit rules on a complete set of records, and return the violations, sorted."""
     return sorted(apply_rules(RULES, records, build_index(records)))

@@ -1,4 +1,4 @@
-"""An audit from beginning to end: wait until what was begun has settled, read, judge, count."""
+"""Audit runner, which waits for work in flight to settle, scans the databases and reports violations."""
 
 from collections import Counter
 from collections.abc import AsyncGenerator, Callable, Collection, Mapping
@@ -14,7 +14,7 @@ from dockyard.audit.warnings import AuditWarning
 from libs.runtime.clock import Clock
 
 POLL_INTERVAL_SECONDS = 0.5
-# What is found in none of so many readings twice in a row is a system at work.
+# After this many scans, a violation that did not appear in both of the last two is considered transient.
 SCANS_MAX = 4
 
 ViolationKey = tuple[str, tuple[str, ...]]
@@ -23,8 +23,10 @@ RecordReader = Callable[[], AsyncGenerator[AuditRecords, None]]
 
 @dataclass(frozen=True, slots=True)
 class AuditReport:
-    """What was looked at, what is wrong with it, and what is to be seen besides. `settled` is false when orders were
-    still running."""
+    """Result of an audit: record counts, violations and warnings.
+
+    `settled` is False if work was still in flight during the last scan.
+    """
 
     settled: bool
     counts: Mapping[str, int]
@@ -32,16 +34,19 @@ class AuditReport:
     warnings: tuple[AuditWarning, ...] = ()
 
     def count_by_coordination(self) -> Mapping[str, int]:
-        """How many violations concern orders of each style; "" for those that concern no order in particular."""
+        """Count the violations by coordination mode. The key "" counts those that concern no specific order."""
         return dict(Counter(violation.coordination for violation in self.violations).most_common())
 
 
 async def audit_databases(
     database_urls: Mapping[str, str], clock: Clock, settle_timeout_seconds: float, on_progress: Callable[[str], None]
 ) -> AuditReport:
-    """Audits once nothing moves any more, or after `settle_seconds` whatever moves. Raises Unavailable.
+    """Audit the services' databases once no work is in flight, or after `settle_timeout_seconds`.
 
-    Between two services an order in flight rightly looks half-done, so rules about orders are judged at rest.
+    The audit waits because an order in flight is legitimately inconsistent across services.
+
+    Raises:
+        UnavailableError: If a database cannot be read.
     """
     return await run_audit(partial(read_records, database_urls), clock, settle_timeout_seconds, on_progress)
 
@@ -49,10 +54,10 @@ async def audit_databases(
 async def run_audit(
     read: RecordReader, clock: Clock, settle_timeout_seconds: float, on_progress: Callable[[str], None]
 ) -> AuditReport:
-    """Reports what is wrong in two readings, one after the other.
+    """Scan the records repeatedly, and report only the violations that appear in two consecutive scans.
 
-    Each database is read at an instant of its own. What became true between two of these instants looks like a
-    violation, and is none when all are read again.
+    The databases' snapshots are taken at slightly different times. A change between two snapshots can cause a false
+    violation, which disappears in the next scan.
     """
     deadline = clock.monotonic() + settle_timeout_seconds
     previous_keys: Collection[ViolationKey] = ()
@@ -71,7 +76,7 @@ async def run_audit(
 async def _scan_until_settled(
     read: RecordReader, clock: Clock, deadline: float, on_progress: Callable[[str], None]
 ) -> FindingsAccumulator:
-    """What was read when nothing moved any more, or when the time was up."""
+    """Rescan the records until no work is in flight or the deadline passes, and return the last findings."""
     while True:
         findings = FindingsAccumulator()
         async with aclosing(read()) as chunks:
@@ -79,10 +84,10 @@ async def _scan_until_settled(
                 findings.add(chunk)
         if not findings.in_flight or clock.monotonic() >= deadline:
             return findings
-        on_progress(f"waiting for {findings.in_flight} things still moving")
+        on_progress(f"waiting for work in flight to finish ({findings.in_flight} left)")
         await clock.sleep(POLL_INTERVAL_SECONDS)
 
 
 def _violation_key(violation: Violation) -> ViolationKey:
-    """What a violation is, whatever its message says of amounts and times."""
+    """Return the rule and ids that identify a violation across scans, since its message can change."""
     return violation.rule, violation.ids

@@ -1,7 +1,7 @@
-"""Reads the records from the five databases, each in one read-only snapshot of its own, a part after the other.
+"""Reader that streams audit records from the five databases, using one read-only snapshot of each.
 
-Every table is read once, in the order of transactions, and all of them go forward together: a merge join. So whatever
-is about one transaction comes in the same part, and no more than a few pages of each table are here at once.
+The tables are sorted by transaction id and read in step, like a merge join. All records of a transaction therefore
+arrive in the same chunk, and only a few pages of each table are in memory at a time.
 """
 
 import asyncio
@@ -39,10 +39,10 @@ from libs.topology import MESSAGING_SERVICES, SERVICE_NAMES
 
 Connection: TypeAlias = "asyncpg.Connection[asyncpg.Record]"
 
-# The server sorts a ledger of a million payments well within this.
+# Enough for the server to sort a ledger of a million payments.
 STATEMENT_TIMEOUT_SECONDS = 120.0
 
-# An order's status is the one its last deciding event gave it: the audit folds the events itself.
+# Derives each order's status from its last status-changing event, independently of the order service's code.
 ORDERS_SQL = """
     SELECT placed.stream_id AS order_id,
            coalesce((SELECT CASE type WHEN 'OrderConfirmed' THEN 'confirmed' WHEN 'OrderRejected' THEN 'rejected'
@@ -64,7 +64,7 @@ LISTINGS_SQL = "SELECT sku, name, price_minor, currency, revision FROM products"
 FORCED_ACTIONS_SQL = (
     "SELECT transaction_id, action_type, operator, justification FROM operator_actions WHERE forced AND NOT rejected"
 )
-# One of them waits for an operator, and the others of its subject for that one.
+# Groups the messages of each ordering key that is blocked by a dead letter.
 DEAD_LETTERS_SQL = """
     SELECT consumer_group, subject, count(*), (array_agg(error ORDER BY message_id))[1]
       FROM deferred_messages GROUP BY consumer_group, subject HAVING bool_or(parked)
@@ -95,8 +95,8 @@ SHIPMENTS_SQL = """
 CHARGES_SQL = "SELECT charge_id, reference, amount_minor, currency, refunded_minor, status FROM charges"
 CHARGES_BY_PAYMENT_SQL = f"{CHARGES_SQL} WHERE reference = ANY($1)"
 EXISTING_PAYMENTS_SQL = "SELECT payment_id FROM payments WHERE payment_id = ANY($1)"
-# Prepared transactions are not part of a snapshot: these are the ones of the moment of the question. Ours are named
-# dockyard/<service>/<transaction>, whatever else is there belongs to no order.
+# pg_prepared_xacts ignores the snapshot and shows the current state. Dockyard's prepared transactions are named
+# dockyard/<service>/<transaction>. Any others belong to no order.
 PREPARED_TRANSACTIONS_SQL = """
     SELECT gid, CASE WHEN gid LIKE 'dockyard/%/%' THEN substring(gid FROM '^dockyard/[^/]+/(.*)$') ELSE '' END
                      COLLATE "C" AS transaction_id,
@@ -140,8 +140,7 @@ def _to_deduction_record(transaction_id: str, status: str, lines: str) -> StockD
     return StockDeductionRecord(transaction_id, status, _parse_lines(lines))
 
 
-# The service, the field of the records, what a row becomes, the query, and the column with the transaction. What has
-# none is about products, days or messages: there are few of them, and they come with the first part.
+# Queries without a key column return few rows, such as products and capacities, and are read completely at the start.
 TABLE_QUERIES = (
     TableQuery("order", "orders", _to_order_record, ORDERS_SQL, "order_id"),
     TableQuery("order", "read_model", _to_order_record, READ_MODEL_SQL, "order_id"),
@@ -163,12 +162,19 @@ TABLE_QUERIES = (
         )
         for name in SERVICE_NAMES
     ),
-    *(TableQuery(name, "dead_letters", partial(DeadLetterRecord, name), DEAD_LETTERS_SQL) for name in MESSAGING_SERVICES),
+    *(
+        TableQuery(name, "dead_letters", partial(DeadLetterRecord, name), DEAD_LETTERS_SQL)
+        for name in MESSAGING_SERVICES
+    ),
 )
 
 
 async def read_records(database_urls: Mapping[str, str]) -> AsyncGenerator[AuditRecords, None]:
-    """All records, part by part. Raises Unavailable when a database cannot be read."""
+    """Yield the audit records of all databases in chunks that never split a transaction.
+
+    Raises:
+        UnavailableError: If a database cannot be read.
+    """
     async with AsyncExitStack() as stack:
         databases = {
             name: await stack.enter_async_context(_open_snapshot(name, database_urls[name])) for name in SERVICE_NAMES
@@ -192,7 +198,7 @@ async def read_records(database_urls: Mapping[str, str]) -> AsyncGenerator[Audit
 
 
 async def _read_orphan_charges(psp: Connection, payment: Connection) -> AsyncIterator[list[ChargeRecord]]:
-    """Those that no payment knows: the card processor remembers them all the same."""
+    """Yield pages of the payment provider's charges that have no matching payment in the payment service."""
     cursor = TableCursor(TableQuery("psp", "charges", ChargeRecord, CHARGES_SQL, "charge_id"))
     boundary: str | None = ""
     while boundary is not None:
@@ -216,7 +222,7 @@ async def _fill_cursors(service: str, database: Connection, cursors: list[TableC
 
 @asynccontextmanager
 async def _open_snapshot(service: str, url: str) -> AsyncIterator[Connection]:
-    """One transaction that sees the database as it is at its first query."""
+    """Connect to a service's database and yield the connection in a read-only REPEATABLE READ transaction."""
     with _translate_errors(service):
         connection = await connect(url, command_timeout=STATEMENT_TIMEOUT_SECONDS)
     try:
@@ -233,4 +239,4 @@ def _translate_errors(service: str) -> Iterator[None]:
     try:
         yield
     except (OSError, TimeoutError, asyncpg.PostgresError, asyncpg.InterfaceError) as error:
-        raise UnavailableError(f"the database of {service} cannot be read ({error}); try `dockyard status`") from error
+        raise UnavailableError(f"cannot read the {service} database ({error}): run `dockyard status`") from error

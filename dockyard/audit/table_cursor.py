@@ -1,4 +1,4 @@
-"""A table in the order of transactions, of which a few pages are here at a time."""
+"""Buffered database cursor that reads a table page by page, sorted by transaction id."""
 
 from bisect import bisect_left
 from collections.abc import Callable
@@ -9,15 +9,20 @@ if TYPE_CHECKING:
     import asyncpg
     from asyncpg.cursor import Cursor
 
-# Rows that are on their way from a database at a time.
+# Rows per fetch.
 PAGE_SIZE = 2_000
 
 
 @dataclass(frozen=True, slots=True)
 class TableQuery:
-    """Rows of a service's database that become one field of the records; `by` is the column with their transaction.
+    """SQL query whose rows fill one field of `AuditRecords`.
 
-    The column is called as in the record, and sorts by its bytes. Without one all rows come first.
+    Attributes:
+        service: The service whose database is queried.
+        field: Name of the field in `AuditRecords`.
+        record_factory: Builds a record from the columns of a row.
+        key_column: The column with the transaction id. It must sort bytewise and have the same name in the record. If
+            empty, all rows are read at once.
     """
 
     service: str
@@ -35,7 +40,7 @@ class TableQuery:
 
 
 class TableCursor:
-    """What has been read of one table, and not been taken yet."""
+    """Cursor that buffers the rows of one query, and returns them in whole transactions."""
 
     def __init__(self, table: TableQuery) -> None:
         self.table = table
@@ -45,11 +50,11 @@ class TableCursor:
 
     @property
     def last_key(self) -> str | None:
-        """The transaction from which on there may be more rows; None when all are here."""
+        """The transaction id of the last buffered row, which may have more rows. None if all rows are fetched."""
         return None if self._is_exhausted else self.table.get_key(self._buffer[-1])
 
     async def fill(self, connection: "asyncpg.Connection[asyncpg.Record]") -> None:
-        """Reads on until there is a page, and a whole transaction in it."""
+        """Fetch rows until the buffer holds a full page and a complete transaction, or no rows are left."""
         self._cursor = self._cursor or await connection.cursor(self.table.ordered_query)
         while not self._is_exhausted and (len(self._buffer) < PAGE_SIZE or self._first_key == self.last_key):
             page = await self._cursor.fetch(PAGE_SIZE)
@@ -61,7 +66,7 @@ class TableCursor:
         return self.table.get_key(self._buffer[0])
 
     def pop_before(self, key: str | None) -> list[Any]:
-        """The rows of all transactions before this one; None stands for the end."""
+        """Remove and return the buffered rows whose transaction id sorts before `key`, or all rows for None."""
         count = len(self._buffer) if key is None else bisect_left(self._buffer, key, key=self.table.get_key)
         records, self._buffer = self._buffer[:count], self._buffer[count:]
         return records

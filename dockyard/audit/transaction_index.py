@@ -1,4 +1,4 @@
-"""What rules look at and what they find: each order with its leftovers in the other services, and a broken promise."""
+"""Index of audit records by transaction id, and the `Violation` type that audit rules yield."""
 
 from collections import Counter, defaultdict
 from collections.abc import Callable, Iterable, Mapping, Sequence
@@ -23,7 +23,7 @@ FAILED_ORDER_STATUSES = frozenset({"rejected", "cancelled"})
 HELD = "held"
 AUTHORISED, VOIDED = "authorised", "voided"
 ACTIVE_SHIPMENT_STATUSES = frozenset({"booked", "released", "dispatched"})
-# Between these a payment may rightly differ from the processor: the answer is still on its way.
+# In these statuses, a call to the payment provider is in flight, so the two records may legitimately differ.
 IN_FLIGHT_PAYMENT_STATUSES = frozenset({"authorising", "charging", "capturing", "voiding", "refunding"})
 CHOREOGRAPHED, NAIVE = "choreographed", "naive"
 IN_FLIGHT_CHOREOGRAPHY_STATUSES = frozenset({"running", "aborted"})
@@ -32,9 +32,12 @@ ORDER_ID_PREFIX = "ord_"
 
 @dataclass(frozen=True, slots=True, order=True)
 class Violation:
-    """A broken promise: which guarantee, about what (ids), what was found, and how that order was coordinated.
+    """Violation of a guarantee, found by an audit rule.
 
-    `coordination` is "" for what is about no order in particular, as a product whose stock does not add up.
+    Attributes:
+        ids: Ids of the affected records.
+        coordination: Coordination mode of the affected order. Empty if no specific order is affected, as when a
+            product's stock does not add up.
     """
 
     guarantee: str
@@ -46,7 +49,7 @@ class Violation:
 
 @dataclass(frozen=True, slots=True)
 class StockAndParcelTotals:
-    """What all transactions together took and hold of each product, and how many parcels each day has to carry."""
+    """Totals over transactions: deducted and held stock by SKU, and parcels by carrier, zone and date."""
 
     deducted: Counter[str] = field(default_factory=Counter)
     held: Counter[str] = field(default_factory=Counter)
@@ -60,7 +63,7 @@ class StockAndParcelTotals:
 
 @dataclass(frozen=True, slots=True)
 class TransactionIndex:
-    """What each order's transaction left behind in the other services, and who works on it."""
+    """Audit records grouped by transaction id: each order's checkout and its effects in the other services."""
 
     charges: Mapping[str, Sequence[ChargeRecord]]
     payments: Mapping[str, Sequence[PaymentRecord]]
@@ -71,13 +74,13 @@ class TransactionIndex:
     totals: StockAndParcelTotals
 
     def get_checkout(self, order: OrderRecord) -> SagaRecord | ChoreographyRecord | None:
-        """Whose work it is to end the order."""
+        """Return the saga or choreography that is responsible for finishing an order, if there is one."""
         if order.coordination == CHOREOGRAPHED:
             return self.choreographies.get(order.order_id)
         return self.sagas.get(order.order_id)
 
     def is_abandoned(self, order: OrderRecord) -> bool:
-        """Pending, and nobody will ever end it: neither at work on it nor parked until an operator decides."""
+        """Return whether an order is pending although no running or parked checkout exists to finish it."""
         checkout = self.get_checkout(order)
         return order.status == "pending" and (checkout is None or checkout.status == "ended")
 
@@ -116,7 +119,7 @@ def _group_by(items: Iterable[T], key: Callable[[T], str]) -> Mapping[str, Seque
 
 
 def map_ids_to_coordination(records: AuditRecords) -> Mapping[str, str]:
-    """How the order was coordinated that an id belongs to: an order's, a payment's, a ledger entry's, a charge's."""
+    """Map the ids of orders, payments, charges and ledger entries to their order's coordination mode."""
     coordination_by_id = {order.order_id: order.coordination for order in records.orders}
     for payment in records.payments:
         coordination_by_id[payment.payment_id] = coordination_by_id.get(payment.transaction_id, "")

@@ -1,4 +1,4 @@
-"""What breaks no promise by itself and is to be seen beside those that are broken."""
+"""Audit warnings about dead letters and forced admin actions, which violate no guarantee by themselves."""
 
 from collections.abc import Iterator
 from dataclasses import dataclass
@@ -8,7 +8,10 @@ from dockyard.audit.records import AuditRecords
 
 @dataclass(frozen=True, slots=True, order=True)
 class AuditWarning:
-    """`kind` is dead-letters or forced-action; `ids` find what it is about."""
+    """Audit finding that needs attention but violates no guarantee.
+
+    `kind` is "dead-letters" or "forced-action". `ids` holds the affected ordering key or transaction id.
+    """
 
     kind: str
     ids: tuple[str, ...]
@@ -16,19 +19,21 @@ class AuditWarning:
 
 
 def collect_warnings(records: AuditRecords) -> list[AuditWarning]:
-    """All of them, sorted."""
+    """Return the warnings about dead letters and forced admin actions in the records, sorted."""
     return sorted((*_warn_of_dead_letters(records), *_warn_of_forced_actions(records)))
 
 
 def _warn_of_dead_letters(records: AuditRecords) -> Iterator[AuditWarning]:
-    """What a consumer gave up on has no effect until somebody decides, nor has what came after it on its subject."""
+    """Yield a warning for each ordering key whose messages are blocked by a dead letter."""
     for record in records.dead_letters:
-        message = f"{record.service}: {record.count} parked by {record.consumer_group}: {record.error}"
+        message = f"{record.service}: {record.count} blocked in consumer group {record.consumer_group}: {record.error}"
         yield AuditWarning("dead-letters", (record.subject,), message)
 
 
 def _warn_of_forced_actions(records: AuditRecords) -> Iterator[AuditWarning]:
-    """Whatever is wrong with these orders, somebody took the responsibility for it."""
+    """Yield a warning for each forced admin action, since it may explain violations of the same order."""
     for record in records.forced_actions:
-        message = f"{record.operator} said `{record.action_type}` against the services' records: {record.justification}"
+        message = (
+            f"{record.operator} forced `{record.action_type}` against the services' records: {record.justification}"
+        )
         yield AuditWarning("forced-action", (record.transaction_id,), message)

@@ -1,4 +1,4 @@
-"""`dockyard audit`."""
+"""The `dockyard audit` command, which checks the platform's guarantees against its databases."""
 
 import sys
 from typing import TYPE_CHECKING, Annotated
@@ -14,22 +14,25 @@ if TYPE_CHECKING:
 
     from dockyard.audit.runner import AuditReport
 
-# More would not be read by anybody on a terminal; --json has them all.
+# Maximum findings in text output. --json includes all of them.
 DISPLAY_ROWS_MAX = 50
 
 
 def register(app: typer.Typer) -> None:
-    app.command(epilog=exit_codes_help("a guarantee is broken, or nothing is up"))(audit)
+    app.command(epilog=exit_codes_help("a guarantee is violated, or the platform is not running"))(audit)
 
 
 def audit(
     home: HomeOption,
     settle_seconds: Annotated[
-        float, typer.Option(min=0, max=600, help="Wait up to this long for orders under way to end.")
+        float, typer.Option(min=0, max=600, help="Maximum time to wait for in-flight orders to finish.")
     ] = 30.0,
     as_json: JsonOption = False,
 ) -> None:
-    """Recompute the guarantees from every service's records and the card processor's."""
+    """Check all databases for lost money, stock or orders.
+
+    Verifies the platform's guarantees against the records of every service and the payment provider.
+    """
     import asyncio
 
     from dockyard.audit.runner import audit_databases
@@ -63,22 +66,22 @@ def _render(report: "AuditReport") -> "RenderableType":
     counts = ", ".join(f"{count} {name.replace('_', ' ')}" for name, count in report.counts.items())
     parts: list[RenderableType] = [TextLine(f"checked {counts}")]
     if not report.settled:
-        parts.append(TextLine("some orders were still under way: a violation may be one of them in passing", "yellow"))
+        parts.append(TextLine("some orders were still in flight, so violations may be temporary", "yellow"))
     parts += [
         TextLine(f"{finding.kind} {' '.join(finding.ids)}: {finding.message}", "yellow")
         for finding in report.warnings[:DISPLAY_ROWS_MAX]
     ]
     if not report.violations:
-        parts.append(TextLine("no violation: the guarantees hold", "bold green"))
+        parts.append(TextLine("no violations: all guarantees hold", "bold green"))
         return Group(*parts)
     parts.append(TextLine(f"{len(report.violations)} violations", "bold red"))
     if report.count_by_coordination().keys() == {CoordinationMode.NAIVE}:
-        parts.append(TextLine("all of naive orders: what they lost stays lost, and another --home begins without them"))
-    table = Table("guarantee", "rule", "coordination", "ids", "found")
+        parts.append(TextLine("all come from naive orders and are permanent: use another --home to start clean"))
+    table = Table("guarantee", "rule", "coordination", "ids", "detail")
     for finding in report.violations[:DISPLAY_ROWS_MAX]:
         table.add_row(
             finding.guarantee, finding.rule, finding.coordination or "–", " ".join(finding.ids), finding.message
         )
     if len(report.violations) > DISPLAY_ROWS_MAX:
-        parts.append(TextLine(f"the first {DISPLAY_ROWS_MAX} are shown; --json has all"))
+        parts.append(TextLine(f"showing the first {DISPLAY_ROWS_MAX}; use --json to see all"))
     return Group(*parts, table)

@@ -1,4 +1,4 @@
-"""`dockyard bench`."""
+"""The `dockyard bench` command, which measures order throughput, latency and resource usage."""
 
 import os
 import sys
@@ -27,7 +27,7 @@ Measure = Callable[[P, "BenchmarkTarget", "Clock", Callable[[str], None]], Corou
 
 CONCURRENCY_MAX = 1000
 SERVERS = ("postgres", "redis")
-# Options that say what a ladder decides itself, and those that only a ladder heeds.
+# Options that are valid only without --sweep, and options that are valid only with it.
 SINGLE_RUN_OPTIONS, SWEEP_OPTIONS = ("concurrency", "lines", "baseline"), ("rounds", "plot")
 
 
@@ -35,36 +35,38 @@ def register(app: typer.Typer) -> None:
     app.command()(bench)
 
 
-def bench(  # noqa: PLR0913, PLR0917  (whatever a load can differ in)
+def bench(  # noqa: PLR0913, PLR0917  # (one parameter per CLI option)
     context: typer.Context,
     home: HomeOption,
     coordination: Annotated[
-        CoordinationMode, typer.Option(help="How the orders are coordinated; naive is expected to fail.")
+        CoordinationMode, typer.Option(help="Coordination mode; naive is expected to fail.")
     ] = CoordinationMode.ORCHESTRATED,
-    concurrency: Annotated[int, typer.Option(min=1, max=CONCURRENCY_MAX, help="Customers at once.")] = 64,
-    seconds: Annotated[float, typer.Option(min=1, max=3600, help="How long to measure, in each turn.")] = 15.0,
-    lines: Annotated[OrderSize, typer.Option(help="Lines of each order: one, or 5 to 15 as in TPC-C.")] = OrderSize.ONE,
-    seed: Annotated[int, typer.Option(help="The same seed draws the same orders.")] = 1,
+    concurrency: Annotated[int, typer.Option(min=1, max=CONCURRENCY_MAX, help="Number of concurrent clients.")] = 64,
+    seconds: Annotated[float, typer.Option(min=1, max=3600, help="Duration of each measurement.")] = 15.0,
+    lines: Annotated[OrderSize, typer.Option(help="Lines per order: one, or 5 to 15 as in TPC-C.")] = OrderSize.ONE,
+    seed: Annotated[int, typer.Option(help="Random seed. The same seed generates the same orders.")] = 1,
     baseline: Annotated[
         bool,
-        typer.Option("--baseline", help="Measure four bare commits an order as well, by one process: a yardstick."),
+        typer.Option("--baseline", help="Also measure a baseline: four plain SQL commits per order in one process."),
     ] = False,
     sweep: Annotated[
         bool,
         typer.Option(
             "--sweep",
-            help="Measure 1, 16 and 64 customers, and 64 with TPC-C's lines, in turns, and the yardstick beside each.",
+            help="Measure 1, 16 and 64 clients, and 64 clients with TPC-C orders, each with its baseline.",
         ),
     ] = False,
-    rounds: Annotated[int, typer.Option(min=1, max=100, help="How many turns each of a ladder's loads has.")] = 3,
+    rounds: Annotated[int, typer.Option(min=1, max=100, help="With --sweep: number of measurements per level.")] = 3,
     plot: PlotOption = None,
     as_json: JsonOption = False,
 ) -> None:
-    """Measure finished orders per second, latency, and what an order costs; starts the platform if it is not up.
+    """Measure order throughput, latency and resource usage.
 
-    One order in ten is refused at shipping and undone. Exit code 1 when the audit after it finds a violation: so naive,
-    which undoes nothing, ends with 1. Exit code 2 when naive orders are asked of a platform that was started without
-    `--allow-naive`. CPU and databases are counted where the processes are those of a local instance.
+    Starts the platform if it is not running. Shipping rejects one order in ten, which is then compensated. CPU and
+    database usage are measured only for a local instance.
+
+    Exits with code 1 if an order fails or the final audit finds a violation, as it does in naive mode. Naive mode exits
+    with code 2 if the platform was started without `--allow-naive`.
     """
     from dockyard.load.concurrency_sweep import SweepPlan, run_sweep
     from dockyard.load.single_run import BenchmarkPlan, run_benchmark
@@ -75,7 +77,7 @@ def bench(  # noqa: PLR0913, PLR0917  (whatever a load can differ in)
     with _open_target(home, coordination) as target:
         if baseline and "postgres" not in target.pids:
             raise InvalidRequestError(
-                "--baseline counts the CPU of a PostgreSQL that `dockyard up` has started: leave it out here"
+                "--baseline can only measure a PostgreSQL server that `dockyard up` started: omit the option"
             )
         result: BenchmarkResult | SweepResult
         if sweep:
@@ -86,18 +88,18 @@ def bench(  # noqa: PLR0913, PLR0917  (whatever a load can differ in)
             )
     if draw is not None and plot is not None:
         draw(result, plot)
-        print_stderr(f"drawn into {plot}")
+        print_stderr(f"chart saved to {plot}")
     print_result(result, as_json, lambda: render_result(result))
     if result.violations or result.failed:
         sys.exit(EXIT_FAILED)
 
 
 def _reject_unused_options(context: typer.Context, *, sweep: bool) -> None:
-    """Raises Invalid for an option that was given and would do nothing."""
+    """Raise `InvalidRequestError` if the command line has an option that this kind of benchmark would ignore."""
     for name in SINGLE_RUN_OPTIONS if sweep else SWEEP_OPTIONS:
         source = context.get_parameter_source(name)
         if source is not None and source.name == "COMMANDLINE":
-            raise InvalidRequestError(f"--{name} does nothing {'with' if sweep else 'without'} --sweep: leave it out")
+            raise InvalidRequestError(f"--{name} has no effect {'with' if sweep else 'without'} --sweep: omit it")
 
 
 @contextmanager
@@ -120,7 +122,10 @@ def _run_measurement(measure: "Measure[P, R]", plan: P, target: "BenchmarkTarget
 
 
 def build_target(platform: "PlatformEndpoints") -> "BenchmarkTarget":
-    """The running platform as a target; processes that are not ours to start are not ours to count."""
+    """Build the benchmark target for a running platform: its addresses, databases and process ids.
+
+    Only processes that `dockyard up` started are included in CPU measurements.
+    """
     from dockyard.client_tls import with_admin_scheme
     from dockyard.deployment import audit_database_urls, http_addresses
     from dockyard.load.benchmark import BenchmarkTarget
@@ -136,7 +141,7 @@ def build_target(platform: "PlatformEndpoints") -> "BenchmarkTarget":
         try:
             pids[name] = platform.pid(name)
         except NotFoundError:
-            print_stderr(f"{name} is a server of your own: its CPU is not counted")
+            print_stderr(f"{name} is an external server, so its CPU usage is not measured")
     admin_urls = {name: with_admin_scheme(process.admin_url) for name, process in platform.processes.items()}
     order_addresses = [(HOST, process.http_port) for process in platform.replicas("order").values()]
     return BenchmarkTarget(addresses, platform.database_urls, pids, admin_urls, order_addresses)

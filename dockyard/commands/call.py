@@ -1,4 +1,4 @@
-"""`dockyard call`: one gRPC call to a server that reflects."""
+"""The `dockyard call` command, which calls a gRPC method using server reflection."""
 
 import json
 from collections.abc import Sequence
@@ -18,12 +18,15 @@ def register(app: typer.Typer) -> None:
 
 
 def call(
-    address: Annotated[str, typer.Argument(help="Where the server listens: 127.0.0.1:9101 is the order service.")],
-    method: Annotated[str, typer.Argument(help="package.Service/Method; without one every method is listed.")] = "",
-    request: Annotated[str, typer.Argument(help="The request as JSON.")] = "{}",
+    address: Annotated[str, typer.Argument(help="Server address, such as 127.0.0.1:9101 for the order service.")],
+    method: Annotated[str, typer.Argument(help="Method as package.Service/Method. Omit it to list all methods.")] = "",
+    request: Annotated[str, typer.Argument(help="Request message as JSON.")] = "{}",
     as_json: JsonOption = False,
 ) -> None:
-    """Call a gRPC method by its name, request and answer as JSON; the server's reflection knows their shape."""
+    """Call a gRPC method with a JSON request.
+
+    Uses server reflection to discover the message types, and prints the response as JSON.
+    """
     import grpc
 
     from dockyard.grpc_reflection_client import ReflectionClient

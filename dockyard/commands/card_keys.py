@@ -1,4 +1,4 @@
-"""`dockyard card-keys`."""
+"""The `dockyard card-keys` command, which generates a key pair for encrypting card tokens."""
 
 import typer
 
@@ -10,10 +10,12 @@ def register(app: typer.Typer) -> None:
 
 
 def card_keys(as_json: JsonOption = False) -> None:
-    """Make a new pair of keys for cards, as settings; `dockyard up` makes one for each instance by itself.
+    """Generate a key pair for encrypting card tokens.
 
-    To change keys, give payment the new private key beside the old one (NEW,OLD), then the order service its public
-    one. Take the old one away when no order from before is unfinished.
+    Prints the keys as environment variables. `dockyard up` generates a pair for a local instance automatically.
+
+    To rotate keys, first give the payment service both private keys (NEW,OLD). Then give the order service the new
+    public key. Remove the old private key once all earlier orders have finished.
     """
     from rich.console import Group
 

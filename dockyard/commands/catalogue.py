@@ -1,4 +1,4 @@
-"""`dockyard product add`, `receive`, `list`; `dockyard carrier add`, `list`: what a shop needs before it can sell."""
+"""The `dockyard product` and `dockyard carrier` commands, which manage the catalogue, stock and carriers."""
 
 from typing import TYPE_CHECKING, Annotated, Any
 from urllib.parse import quote
@@ -21,7 +21,7 @@ if TYPE_CHECKING:
 
 
 def register(app: typer.Typer) -> None:
-    products = typer.Typer(help="Add and list products.", no_args_is_help=True)
+    products = typer.Typer(help="Add, restock and list products.", no_args_is_help=True)
     products.command(name="add")(add_product)
     products.command(name="receive")(receive_stock)
     products.command(name="list")(list_products)
@@ -34,15 +34,18 @@ def register(app: typer.Typer) -> None:
 
 def add_product(
     home: HomeOption,
-    sku: Annotated[str, typer.Argument(help="What orders call it.")],
-    price: Annotated[str, typer.Option(help="The unit price in major units: 49.99 for EUR, 500 for JPY.")],
-    name: Annotated[str, typer.Option(help="What people call it; by default its SKU, or as before.")] = "",
-    stock: Annotated[int, typer.Option(min=0, help="How many there are, if it is new.")] = 0,
-    currency: Annotated[str, typer.Option(help="An ISO 4217 currency code.")] = "EUR",
+    sku: Annotated[str, typer.Argument(help="Product id (SKU).")],
+    price: Annotated[str, typer.Option(help="Unit price in major units: 49.99 for EUR, 500 for JPY.")],
+    name: Annotated[str, typer.Option(help="Display name. Defaults to the current name, or else the SKU.")] = "",
+    stock: Annotated[int, typer.Option(min=0, help="Initial stock. Ignored if the product exists.")] = 0,
+    currency: Annotated[str, typer.Option(help="ISO 4217 currency code.")] = "EUR",
     key: IdempotencyKeyOption = "",
     as_json: JsonOption = False,
 ) -> None:
-    """Add a product with its first stock; one that exists gets the price, and keeps its stock."""
+    """Add a product, or update its price and name.
+
+    The stock of an existing product does not change. Use `dockyard product receive` to add stock.
+    """
     from libs.kernel.money import Money
 
     cost = {"minor_units": Money.parse(price, currency).minor_units, "currency": currency}
@@ -50,12 +53,14 @@ def add_product(
     product = {"sku": sku, "name": name or _fetch_product_name(url, sku), "price": cost, "on_hand": stock}
     added = request_json(url, "POST", "/v1/products", json={"products": [product]}, headers=idempotency_header(key))
     if stock and added["products"][0]["on_hand"] != stock:
-        print_stderr(f"{sku} keeps the stock that it had: `dockyard product receive {sku} {stock}` adds to it")
+        print_stderr(
+            f"{sku} already exists, so its stock is unchanged: add stock with `dockyard product receive {sku} {stock}`"
+        )
     print_result(added, as_json, lambda: _products_table(added["products"]))
 
 
 def _fetch_product_name(url: str, sku: str) -> str:
-    """What people call it so far; its SKU when it is new."""
+    """Return a product's current display name, or its SKU if the product does not exist yet."""
     try:
         return str(request_json(url, "GET", f"/v1/products/{quote(sku, safe='')}")["name"])
     except ApiError:
@@ -64,12 +69,12 @@ def _fetch_product_name(url: str, sku: str) -> str:
 
 def receive_stock(
     home: HomeOption,
-    sku: Annotated[str, typer.Argument(help="What orders call it.")],
-    quantity: Annotated[int, typer.Argument(min=1, help="How many came.")],
+    sku: Annotated[str, typer.Argument(help="Product id (SKU).")],
+    quantity: Annotated[int, typer.Argument(min=1, help="Number of units received.")],
     key: IdempotencyKeyOption = "",
     as_json: JsonOption = False,
 ) -> None:
-    """Add a delivery to a product's stock."""
+    """Add received units to a product's stock."""
     url = find_platform(home).urls["inventory"]
     path = f"/v1/products/{quote(sku, safe='')}/receipts"
     received = request_json(url, "POST", path, json={"quantity": quantity}, headers=idempotency_header(key))
@@ -79,7 +84,7 @@ def receive_stock(
 def list_products(
     home: HomeOption, limit: LimitOption = 50, after: AfterOption = "", as_json: JsonOption = False
 ) -> None:
-    """List products with their price and stock, by SKU."""
+    """List products with their price and stock, sorted by SKU."""
     from dockyard.tables import render_page
 
     query = {"page_size": str(limit), "page_token": after}
@@ -89,13 +94,13 @@ def list_products(
 
 def add_carrier(
     home: HomeOption,
-    carrier_id: Annotated[str, typer.Argument(help="Its id.")],
-    zones: Annotated[list[str], typer.Argument(help="Parcels a day by country: DE=100, as often as you like.")],
-    name: Annotated[str, typer.Option(help="What people call it; by default its id.")] = "",
+    carrier_id: Annotated[str, typer.Argument(help="Carrier id.")],
+    zones: Annotated[list[str], typer.Argument(help="Daily capacity per country, such as DE=100 FR=50.")],
+    name: Annotated[str, typer.Option(help="Display name. Defaults to the id.")] = "",
     key: IdempotencyKeyOption = "",
     as_json: JsonOption = False,
 ) -> None:
-    """Add a carrier, or change what it promises."""
+    """Add a carrier, or update its daily capacity."""
     carrier = {"carrier_id": carrier_id, "name": name or carrier_id, "zones": [_parse_zone(zone) for zone in zones]}
     added = request_json(
         find_platform(home).urls["shipping"], "POST", "/v1/carriers", json=carrier, headers=idempotency_header(key)
@@ -106,7 +111,7 @@ def add_carrier(
 def list_carriers(
     home: HomeOption, limit: LimitOption = 50, after: AfterOption = "", as_json: JsonOption = False
 ) -> None:
-    """List carriers with how many parcels a day they take to which country."""
+    """List carriers with their daily capacity per country."""
     from dockyard.tables import render_page
 
     query = {"page_size": str(limit), "page_token": after}
@@ -135,7 +140,7 @@ def _products_table(products: list[dict[str, Any]]) -> "Table":
 def _carriers_table(carriers: list[dict[str, Any]]) -> "Table":
     from dockyard.tables import Table
 
-    table = Table("carrier", "name", "parcels a day")
+    table = Table("carrier", "name", "parcels per day")
     for carrier in carriers:
         zones = ", ".join(f"{zone['zone']}={zone['parcels_per_day']}" for zone in carrier["zones"])
         table.add_row(carrier["carrier_id"], carrier["name"], zones)

@@ -1,4 +1,4 @@
-"""`dockyard compare`."""
+"""The `dockyard compare` command, which measures the coordination modes side by side."""
 
 import sys
 from typing import TYPE_CHECKING, Annotated
@@ -19,20 +19,21 @@ def register(app: typer.Typer) -> None:
 
 
 def compare(
-    orders: Annotated[int, typer.Option(min=10, max=ORDERS_MAX, help="How many orders of each style.")] = 2000,
-    seed: Annotated[int, typer.Option(help="The same seed draws the same orders, for every style.")] = 1,
+    orders: Annotated[int, typer.Option(min=10, max=ORDERS_MAX, help="Number of orders per mode.")] = 2000,
+    seed: Annotated[int, typer.Option(help="Random seed. Every mode gets the same generated orders.")] = 1,
     coordination: Annotated[
         str,
-        typer.Option(show_default="all", help="Which styles, in the order in which they are shown: tcc,naive."),
+        typer.Option(show_default="all", help="Comma-separated modes in display order, such as tcc,naive."),
     ] = "orchestrated,choreographed,tcc,twophase,naive",
     plot: PlotOption = None,
-    keep: Annotated[bool, typer.Option("--keep", help="Leave its data and logs where they are.")] = False,
+    keep: Annotated[bool, typer.Option("--keep", help="Keep the temporary platform's data and logs.")] = False,
     as_json: JsonOption = False,
 ) -> None:
-    """Run the same orders under every style, in turns, and show what each costs and what it promises.
+    """Compare the cost and guarantees of the coordination modes.
 
-    Starts a platform of its own on free ports with empty databases, and removes it afterwards. Exit code 1 when a style
-    other than naive left an order without an end, or the audit finds a violation of one.
+    Runs the same orders in each mode on a temporary platform with empty databases, and removes the platform afterwards.
+
+    Exits with code 1 if any mode except naive leaves an order unfinished or fails the audit.
     """
     from dockyard.compare.plan import GUARANTEED_MODES, ComparisonPlan, parse_modes
     from dockyard.compare.table import render_comparison
@@ -42,7 +43,7 @@ def compare(
     comparison = _run_comparison(plan, keep)
     if draw is not None and plot is not None:
         draw(comparison, plot)
-        print_stderr(f"drawn into {plot}")
+        print_stderr(f"chart saved to {plot}")
     print_result(comparison, as_json, lambda: render_comparison(comparison))
     broken = any(result.coordination in GUARANTEED_MODES and not result.meets_guarantees for result in comparison.modes)
     if broken or comparison.unattributed_violations:

@@ -1,4 +1,4 @@
-"""`dockyard demo`."""
+"""The `dockyard demo` command, which runs the crash recovery demo and prints its summary."""
 
 import os
 import sys
@@ -18,7 +18,7 @@ if TYPE_CHECKING:
     from dockyard.load.demo import DemoResult
 
 ORDERS_MAX = 100_000
-# A line of progress in a log, where no bar can be drawn, after so many orders.
+# Without a terminal there is no progress bar, so a progress line is printed after this many orders.
 PROGRESS_INTERVAL_ORDERS = 50
 DISPLAY_LINES_MAX = 10
 
@@ -29,18 +29,20 @@ def register(app: typer.Typer) -> None:
 
 def demo(
     home: HomeOption,
-    orders: Annotated[int, typer.Option(min=1, max=ORDERS_MAX, help="How many orders to place.")] = 500,
+    orders: Annotated[int, typer.Option(min=1, max=ORDERS_MAX, help="Number of orders to place.")] = 500,
     coordination: Annotated[
-        CoordinationMode, typer.Option(help="How the orders are coordinated; naive is expected to fail.")
+        CoordinationMode, typer.Option(help="Coordination mode; naive is expected to fail.")
     ] = CoordinationMode.ORCHESTRATED,
-    keep: Annotated[bool, typer.Option("--keep", help="Leave the platform up, if this command started it.")] = False,
+    keep: Annotated[bool, typer.Option("--keep", help="Leave the platform running after the demo.")] = False,
     as_json: JsonOption = False,
 ) -> None:
-    """Place orders as TPC-C draws them, kill payment and then order on the way, ship some, and audit all.
+    """Place orders, kill two services, and check that nothing was lost.
 
-    Starts the platform if it is not up; in a deployment that `--target` describes it kills nobody. Exit code 1 when an
-    order was lost, ended otherwise than it must, or the audit finds a violation: so naive, which has neither a log nor
-    an undo, ends with 1, and that is its expected outcome. Exit code 2 when naive orders are asked of a platform that
+    Places TPC-C-style orders and kills the payment and order services while they are in flight. Then ships some orders
+    and audits all databases. Starts the platform if it is not running. Kills nothing in a `--target` deployment.
+
+    Exits with code 1 if an order is lost, parked or has an unexpected outcome, or if the audit finds a violation. This
+    is expected in naive mode, which has no saga log and no compensation. Naive mode exits with code 2 if the platform
     was started without `--allow-naive`.
     """
     from dockyard.local.options import options_from_environ, with_naive_allowed
@@ -66,7 +68,7 @@ def _run_demo(platform: "PlatformEndpoints", orders: int, coordination: str, clo
     from dockyard.tables import TextLine
 
     console = Console(stderr=True)
-    columns = (TextColumn("orders ended"), BarColumn(), MofNCompleteColumn(), TimeElapsedColumn())
+    columns = (TextColumn("orders finished"), BarColumn(), MofNCompleteColumn(), TimeElapsedColumn())
     with Progress(*columns, console=console, disable=not console.is_terminal) as bar:
         task = bar.add_task("orders", total=orders)
 
@@ -75,7 +77,7 @@ def _run_demo(platform: "PlatformEndpoints", orders: int, coordination: str, clo
             if message:
                 bar.console.print(TextLine(f"[{done}/{total}] {message}"))
             elif not console.is_terminal and done % PROGRESS_INTERVAL_ORDERS == 0:
-                console.print(TextLine(f"[{done}/{total}]"))
+                console.print(TextLine(f"[{done}/{total}] orders finished"))
 
         return uvloop.run(DemoRunner(platform, orders, coordination, clock, progress).run())
 
@@ -111,28 +113,33 @@ def _render(result: "DemoResult", summary: dict[str, Any]) -> "RenderableType":
 
     from dockyard.tables import Table, TextLine
 
-    outcomes = Table("outcome", "orders", title="How the orders ended")
+    outcomes = Table("outcome", "orders", title="Order outcomes")
     for outcome, count in summary["outcomes"].items():
         outcomes.add_row(outcome, str(count))
     parts: list[RenderableType] = [outcomes]
     if result.timeline is not None:
-        timeline = Table("time", "service", "what happened", "detail", title=f"One order: {result.timeline.order_id}")
+        timeline = Table(
+            "time", "service", "event", "detail", title=f"Example timeline: order {result.timeline.order_id}"
+        )
         for entry in result.timeline.entries:
             timeline.add_row(entry.at[11:23], entry.service, entry.description, entry.detail.replace("=", ": "))
         parts.append(timeline)
     parts.append(
         TextLine(
-            f"{summary['finished']} of {summary['placed']} orders ended in {summary['seconds']} s "
-            f"(p50 {summary['p50_ms']} ms, p99 {summary['p99_ms']} ms), {summary['retried']} after asking again; "
-            f"killed on the way: {', '.join(summary['killed']) or 'nobody'}; {summary['parked']} parked"
+            f"{summary['finished']} of {summary['placed']} orders finished in {summary['seconds']} s "
+            f"(p50 {summary['p50_ms']} ms, p99 {summary['p99_ms']} ms); "
+            f"{summary['retried']} needed a client retry, {summary['parked']} parked"
         )
     )
+    parts.append(TextLine(f"services killed during the run: {', '.join(summary['killed']) or 'none'}"))
     parts.append(TextLine(f"shipped {result.shipped} of the confirmed orders"))
     parts += [
         TextLine(line, "bold red")
-        for line in _truncate([f"unexpected: {surprise}" for surprise in result.unexpected_outcomes])
+        for line in _truncate([f"unexpected outcome: {outcome}" for outcome in result.unexpected_outcomes])
     ]
-    parts += [TextLine(line, "red") for line in _truncate([f"lost: {message}" for message in summary["failed"]])]
+    parts += [
+        TextLine(line, "red") for line in _truncate([f"order failed: {message}" for message in summary["failed"]])
+    ]
     if result.violations:
         parts.append(_violations_table(result))
     checked = ", ".join(f"{count} {name.replace('_', ' ')}" for name, count in summary["checked"].items())
@@ -142,13 +149,13 @@ def _render(result: "DemoResult", summary: dict[str, Any]) -> "RenderableType":
 
 
 def _truncate(lines: list[str]) -> list[str]:
-    """As many as anybody reads on a terminal."""
-    more = [f"… and {len(lines) - DISPLAY_LINES_MAX} more, --json has all"] if len(lines) > DISPLAY_LINES_MAX else []
+    """Limit a list of output lines to `DISPLAY_LINES_MAX`, and add a line with the number omitted."""
+    more = [f"… and {len(lines) - DISPLAY_LINES_MAX} more (see --json)"] if len(lines) > DISPLAY_LINES_MAX else []
     return lines[:DISPLAY_LINES_MAX] + more
 
 
 def _violations_table(result: "DemoResult") -> "RenderableType":
-    """How often each promise was broken, with an example; the audit has every case."""
+    """Build a table with the number of violations of each audit rule, and one example of each."""
     from dockyard.tables import Table
 
     kinds = Counter((violation.guarantee, violation.rule, violation.coordination) for violation in result.violations)
@@ -156,7 +163,7 @@ def _violations_table(result: "DemoResult") -> "RenderableType":
         (violation.guarantee, violation.rule, violation.coordination): violation
         for violation in reversed(result.violations)
     }
-    table = Table("guarantee", "rule", "coordination", "found", "for example", title="Broken promises")
+    table = Table("guarantee", "rule", "coordination", "count", "example", title="Violations")
     for kind, count in sorted(kinds.items()):
         violation = examples[kind]
         table.add_row(
@@ -167,14 +174,14 @@ def _violations_table(result: "DemoResult") -> "RenderableType":
 
 def _format_verdict(result: "DemoResult") -> str:
     if not result.report.counts:
-        return "not audited, for the target names no databases: `dockyard audit` does it where they can be reached"
+        return "audit skipped because the target file lists no databases: run `dockyard audit` where they are reachable"
     if not result.violations:
-        return "no violation: the guarantees hold"
+        return "no violations: all guarantees hold"
     counts = ", ".join(
-        f"{count} {mode or 'of no order'}" for mode, count in result.report.count_by_coordination().items()
+        f"{count} {mode or 'not tied to an order'}" for mode, count in result.report.count_by_coordination().items()
     )
     verdict = f"{len(result.violations)} violations ({counts})"
     if result.coordination == CoordinationMode.NAIVE:
-        expected = "as expected of calls in a row, which have neither a log nor an undo"
-        return f"{verdict}: {expected}; every later audit finds them as well"
+        expected = "as expected, because naive mode has no saga log and no compensation"
+        return f"{verdict}, {expected}; later audits of this data will report them too"
     return verdict

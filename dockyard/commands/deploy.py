@@ -1,4 +1,4 @@
-"""`dockyard secrets create` and `dockyard databases create`: what a deployment needs before its services start."""
+"""The `dockyard secrets create` and `dockyard databases create` commands, which prepare a new deployment."""
 
 from pathlib import Path
 from typing import Annotated
@@ -8,21 +8,21 @@ import typer
 from dockyard.terminal import JsonOption, print_result
 from libs.runtime.url_validation import is_host_port
 
-DirectoryArgument = Annotated[Path, typer.Argument(help="A directory for each service, with its secrets as files.")]
+DirectoryArgument = Annotated[Path, typer.Argument(help="Secrets directory, with one subdirectory per service.")]
 
 
 def _parse_address(value: str) -> str:
     if not is_host_port(value):
-        # Not shown: it may be a URL with a password.
-        raise typer.BadParameter("it takes HOST:PORT and nothing else, as db.example.com:5432")
+        # Do not echo the value: it may be a URL that contains a password.
+        raise typer.BadParameter("expected only HOST:PORT, such as db.example.com:5432")
     return value
 
 
 def register(app: typer.Typer) -> None:
-    secrets = typer.Typer(help="Passwords and keys of a deployment.", no_args_is_help=True)
+    secrets = typer.Typer(help="Generate a deployment's passwords, keys and certificates.", no_args_is_help=True)
     secrets.command(name="create")(create_secrets)
     app.add_typer(secrets, name="secrets")
-    databases = typer.Typer(help="Roles and databases of a deployment.", no_args_is_help=True)
+    databases = typer.Typer(help="Create a deployment's PostgreSQL roles and databases.", no_args_is_help=True)
     databases.command(name="create")(create_databases)
     app.add_typer(databases, name="databases")
 
@@ -30,17 +30,17 @@ def register(app: typer.Typer) -> None:
 def create_secrets(
     directory: DirectoryArgument,
     postgres: Annotated[
-        str, typer.Option(parser=_parse_address, metavar="<host:port>", help="Where the services find PostgreSQL.")
+        str, typer.Option(parser=_parse_address, metavar="<host:port>", help="PostgreSQL address for the services.")
     ] = "postgres:5432",
     redis: Annotated[
-        str, typer.Option(parser=_parse_address, metavar="<host:port>", help="Where the services find Redis.")
+        str, typer.Option(parser=_parse_address, metavar="<host:port>", help="Redis address for the services.")
     ] = "redis:6379",
     tls: Annotated[
-        bool, typer.Option("--tls", help="A certificate for each as well, and a new one whenever this is repeated.")
+        bool, typer.Option("--tls", help="Also issue TLS certificates. Every run replaces them with new ones.")
     ] = False,
     as_json: JsonOption = False,
 ) -> None:
-    """Write the secrets that are missing; what is there stays as it is."""
+    """Generate missing secrets without changing existing ones."""
     from dockyard.secrets import SecretsDirectory, ServerAddresses
 
     secrets = SecretsDirectory(directory)
@@ -57,10 +57,10 @@ def create_secrets(
 
 
 def create_databases(directory: DirectoryArgument, as_json: JsonOption = False) -> None:
-    """Make the roles and databases that the secrets name; those that are there stay as they are."""
+    """Create the roles and databases named in the secrets, if they are missing."""
     import asyncio
 
     from dockyard.secrets import SecretsDirectory
 
     ready = sorted(asyncio.run(SecretsDirectory(directory).create_databases()))
-    print_result({"ready": ready}, as_json, lambda: f"databases are there for {', '.join(ready)}")
+    print_result({"ready": ready}, as_json, lambda: f"databases are ready for {', '.join(ready)}")

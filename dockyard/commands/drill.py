@@ -1,4 +1,4 @@
-"""`dockyard drill`."""
+"""The `dockyard drill` commands, which test the platform under failures and overload."""
 
 import gc
 import sys
@@ -70,7 +70,7 @@ def _add_command(drills: typer.Typer, name: str, summary: str) -> None:
         report = selected.build_report(protected_run, control_run)
         if draw is not None and plot is not None:
             draw(report, plot)
-            print_stderr(f"drawn into {plot}")
+            print_stderr(f"chart saved to {plot}")
         print_result(report, as_json, lambda: _render(report))
         if not report.passed:
             sys.exit(EXIT_FAILED)
@@ -86,7 +86,7 @@ def _run(drill: "Drill", seconds: float, *, protected: bool) -> "DrillRunResult"
 
     print_stderr("starting the protected platform" if protected else "starting the control group")
     raise_open_file_limit()
-    # A collection that looks at all that was imported takes up to 100 ms, which would count as the platform's latency.
+    # A full garbage collection of all imported objects takes up to 100 ms, which would count as platform latency.
     gc.freeze()
     with temporary_platform("drill", drill.build_options(protected=protected), print_stderr) as platform:
         return uvloop.run(
@@ -114,7 +114,7 @@ def _render(report: "DrillReport") -> "RenderableType":
         if checks:
             tables.append(table)
     names = ["protected", "control group"][: len(report.runs)]
-    runs = Table("figure", *names, right=names)
+    runs = Table("metric", *names, right=names)
     for metric in report.runs[0].metrics:
         runs.add_row(metric, *(format_metric(run.metrics[metric]) for run in report.runs))
     for outcome in sorted({item for run in report.runs for item in run.outcomes}):

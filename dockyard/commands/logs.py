@@ -1,4 +1,4 @@
-"""`dockyard logs`."""
+"""The `dockyard logs` command, which shows, filters and follows the logs of a local instance."""
 
 from pathlib import Path
 from typing import Annotated, Any
@@ -27,21 +27,24 @@ def logs(
     which: Annotated[
         list[str] | None,
         typer.Argument(
-            help=f"{', '.join(SERVICE_NAMES)} with all their processes, or one of those, as order-2; postgres, redis, "
-            "supervisor. By default every service. "
-            "An order's id shows only lines that mention it."
+            help=f"Logs to show: a service ({', '.join(SERVICE_NAMES)}), one replica such as order-2, postgres, redis "
+            "or supervisor. Defaults to all services and the supervisor. "
+            "Add an order id to show only the lines that mention it."
         ),
     ] = None,
-    lines: Annotated[int, typer.Option("--lines", "-n", min=0, help="How many of the last lines.")] = 50,
-    follow: Annotated[bool, typer.Option("--follow", "-f", help="Go on with what is written.")] = False,
+    lines: Annotated[int, typer.Option("--lines", "-n", min=0, help="Number of recent lines to show.")] = 50,
+    follow: Annotated[bool, typer.Option("--follow", "-f", help="Keep printing new lines as they arrive.")] = False,
     as_json: JsonOption = False,
 ) -> None:
-    """Show the end of the services' logs, or of some; --json shows the lines as they are written, an object each."""
+    """Show or follow the logs of the local services.
+
+    With --json, prints one JSON object per log line.
+    """
     from dockyard.local import logfiles
 
     ids = [arg for arg in which or [] if arg.startswith(ORDER_ID_PREFIX)]
     if len(ids) > 1:
-        raise typer.BadParameter("name one order at a time")
+        raise typer.BadParameter("pass only one order id")
     paths = _find_logs(home, [arg for arg in which or [] if arg not in ids])
     followers = {name: logfiles.LogFollower(path) for name, path in paths.items()} if follow else {}
     if ids:
@@ -54,7 +57,7 @@ def logs(
             print_line(format_log_line(line, as_json, name if len(paths) > 1 else ""))
 
     if ids and not entries and not follow:
-        print_stderr(f"no log mentions {ids[0]}: `dockyard order show {ids[0]}` tells what happened to it")
+        print_stderr(f"no log mentions {ids[0]}: see its timeline with `dockyard order show {ids[0]}`")
     for name, line in entries[-lines:] if lines else []:
         emit(name, line)
     if followers:
@@ -62,7 +65,13 @@ def logs(
 
 
 def _find_logs(home: Path, names: list[str]) -> dict[str, Path]:
-    """Where the logs with these names are, or those of all services, with all their processes. Raises Invalid."""
+    """Return the log files of the named services or processes, by process name.
+
+    A service name selects all its replicas. Without names, all services and the supervisor are selected.
+
+    Raises:
+        InvalidRequestError: If there are no logs, or a name has no log file.
+    """
     from dockyard.local.home import HomeDirectory
     from dockyard.local.service_config import service_name
     from libs.kernel.errors import InvalidRequestError
@@ -70,21 +79,22 @@ def _find_logs(home: Path, names: list[str]) -> dict[str, Path]:
     available = {path.stem: path for path in sorted(HomeDirectory(home).logs.glob("*.log"))}
     if not available:
         raise InvalidRequestError(
-            f"there are no logs in {home}: name another home with --home, or start one with `dockyard up`"
+            f"there are no logs in {home}: check --home, or start the platform with `dockyard up`"
         )
     for name in names:
         if name not in available:
             raise InvalidRequestError(
-                f"there is no log of {name!r} in {HomeDirectory(home).logs}; there are: {', '.join(available)}"
+                f"there is no log named {name!r} in {HomeDirectory(home).logs}: choose one of {', '.join(available)}"
             )
     selected = {*(names or (*SERVICE_NAMES, "supervisor"))}
     return {name: path for name, path in available.items() if selected & {name, service_name(name)}}
 
 
 def format_log_line(line: str, as_json: bool, log: str = "") -> str:
-    """A log line for people: `12:00:01.123 INFO message order_id=…`; for programs one JSON object, whoever wrote it.
+    """Format a log line as text (`12:00:01.123 INFO message order_id=…`) or as one JSON object.
 
-    `log` names the log it is from, where there are several.
+    Lines that are not JSON, such as those of PostgreSQL, are accepted too. `log` labels the line with its source when
+    several logs are shown together.
     """
     import msgspec
 

@@ -1,4 +1,4 @@
-"""`dockyard order place`, `show`, `history`, `list`, `ship`, `cancel`."""
+"""The `dockyard order` commands, which place, inspect, ship and cancel orders."""
 
 import sys
 from datetime import datetime
@@ -37,40 +37,36 @@ if TYPE_CHECKING:
 WAIT_SECONDS_MAX = 60
 DISPLAY_LINES_MAX = 3
 
-IdArgument = Annotated[str, typer.Argument(help="The order's id.")]
-WaitOption = Annotated[int, typer.Option(min=0, max=WAIT_SECONDS_MAX, help="Wait at most so many seconds for its end.")]
+IdArgument = Annotated[str, typer.Argument(help="Order id.")]
+WaitOption = Annotated[int, typer.Option(min=0, max=WAIT_SECONDS_MAX, help="Maximum seconds to wait for the result.")]
 
 
 def register(app: typer.Typer) -> None:
     orders = typer.Typer(help="Place, show, list, ship and cancel orders.", no_args_is_help=True)
-    orders.command(epilog=exit_codes_help("it was rejected, or could not be placed", pending="it has not ended yet"))(
-        place
-    )
+    orders.command(epilog=exit_codes_help("the order was rejected or not placed", pending="still pending"))(place)
     orders.command()(show)
     orders.command()(history)
     orders.command(name="list")(list_orders)
-    orders.command(epilog=exit_codes_help("it cannot be shipped", pending="the parcel has left, but the order lags"))(
-        ship
-    )
-    orders.command(epilog=exit_codes_help("it cannot be cancelled", pending="it is not cancelled yet"))(cancel)
+    orders.command(epilog=exit_codes_help("cannot be shipped", pending="dispatched, but not yet marked shipped"))(ship)
+    orders.command(epilog=exit_codes_help("cannot be cancelled", pending="still being cancelled"))(cancel)
     app.add_typer(orders, name="order")
 
 
-def place(  # noqa: PLR0913, PLR0917  (the parts of an order)
+def place(  # noqa: PLR0913, PLR0917  # (one parameter per CLI option)
     home: HomeOption,
-    lines: Annotated[list[str], typer.Argument(help="What to order: SKU=QUANTITY, as often as you like.")],
-    customer: Annotated[str, typer.Option(help="Who orders.")] = "ada",
-    card: Annotated[str, typer.Option(help="The card's token: tok_ok, tok_declined, tok_slow, …")] = "tok_ok",
-    zone: Annotated[str, typer.Option(help="Country to ship to, as two capital letters.")] = "DE",
+    lines: Annotated[list[str], typer.Argument(help="One or more order lines as SKU=QUANTITY, such as lamp=2.")],
+    customer: Annotated[str, typer.Option(help="Customer id.")] = "ada",
+    card: Annotated[str, typer.Option(help="Card token, such as tok_ok, tok_declined or tok_slow.")] = "tok_ok",
+    zone: Annotated[str, typer.Option(help="Destination country, as two capital letters.")] = "DE",
     coordination: Annotated[
-        str, typer.Option(help="How it is coordinated: orchestrated, choreographed, tcc, twophase or naive.")
+        str, typer.Option(help="Coordination mode: orchestrated, choreographed, tcc, twophase or naive.")
     ] = "orchestrated",
     key: IdempotencyKeyOption = "",
     wait: WaitOption = 10,
     url: OrderUrlOption = "",
     as_json: JsonOption = False,
 ) -> None:
-    """Place one order and wait for its end."""
+    """Place an order and wait until it is confirmed or rejected."""
     address = {"name": customer, "street": "Quay 1", "city": "Dockside", "postcode": "20457", "zone": zone}
     body = {
         "customer_id": customer,
@@ -88,7 +84,7 @@ def place(  # noqa: PLR0913, PLR0917  (the parts of an order)
 
 
 def ship(home: HomeOption, order_id: IdArgument, wait: WaitOption = 30, as_json: JsonOption = False) -> None:
-    """Hand a confirmed order's parcel to its carrier, and wait until the order is shipped."""
+    """Dispatch a confirmed order and wait until it is marked as shipped."""
     import asyncio
 
     from dockyard.service_client import open_client
@@ -110,13 +106,13 @@ def ship(home: HomeOption, order_id: IdArgument, wait: WaitOption = 30, as_json:
 def cancel(
     home: HomeOption,
     order_id: IdArgument,
-    reason: Annotated[str, typer.Option(help="Why; kept with the order.")] = "customer changed their mind",
+    reason: Annotated[str, typer.Option(help="Reason, recorded with the order.")] = "customer changed their mind",
     key: IdempotencyKeyOption = "",
     wait: WaitOption = 10,
     url: OrderUrlOption = "",
     as_json: JsonOption = False,
 ) -> None:
-    """Take an order back, and wait until that is done; possible until the parcel has left."""
+    """Cancel an order that has not shipped, and wait for the result."""
     from libs.kernel.errors import RejectedError
 
     base_url = url or order_url(home)
@@ -124,14 +120,20 @@ def cancel(
     if order["status"] != "cancelled":
         last = request_json(base_url, "GET", f"{_order_path(order_id)}/history")["events"][-1]
         if last["type"] == "CancelRejected":
-            raise RejectedError(f"{order_id} stays {order['status']}: {last['data']['reason']}", code="cancel-refused")
+            raise RejectedError(
+                f"{order_id} cannot be cancelled and stays {order['status']}: {last['data']['reason']}",
+                code="cancel-refused",
+            )
     print_result(order, as_json, lambda: _order_table([order]))
     if order["status"] != "cancelled":
         sys.exit(EXIT_PENDING)
 
 
 def show(home: HomeOption, order_id: IdArgument, url: OrderUrlOption = "", as_json: JsonOption = False) -> None:
-    """Show an order, what every service did for it and when, what was kept meanwhile, and what it waits for."""
+    """Show an order and its timeline across all services.
+
+    Also shows the resources that were held for the order, and what an unfinished order is waiting for.
+    """
     from libs.runtime.clock import SystemClock
 
     base_url = url or order_url(home)
@@ -143,14 +145,14 @@ def show(home: HomeOption, order_id: IdArgument, url: OrderUrlOption = "", as_js
 
 
 def history(home: HomeOption, order_id: IdArgument, url: OrderUrlOption = "", as_json: JsonOption = False) -> None:
-    """List the events that an order consists of, oldest first."""
+    """List an order's stored events, oldest first."""
     response = request_json(url or order_url(home), "GET", f"{_order_path(order_id)}/history")
     print_result(response, as_json, lambda: _events_table(response["events"]))
 
 
 def list_orders(
     home: HomeOption,
-    customer: Annotated[str, typer.Option(help="Only this customer's.")] = "",
+    customer: Annotated[str, typer.Option(help="Show only this customer's orders.")] = "",
     limit: LimitOption = 20,
     after: AfterOption = "",
     url: OrderUrlOption = "",
@@ -210,7 +212,7 @@ def _events_table(events: list[dict[str, Any]]) -> "Table":
 
 
 def _format_value(value: Any) -> str:
-    """A part of an event, as people write it: amounts as money, lists and objects by what is in them."""
+    """Format an event field for display: money as an amount, and lists and objects as their joined values."""
     if isinstance(value, dict):
         return format_money(value) if "minor_units" in value else " ".join(map(_format_value, value.values()))
     return "; ".join(map(_format_value, value)) if isinstance(value, list) else str(value)
@@ -227,19 +229,19 @@ def _render_order(order: dict[str, Any], timeline: dict[str, Any], now: datetime
     if timeline["trace_id"]:
         parts.append(TextLine(f"trace {timeline['trace_id']}: `dockyard trace {order['order_id']}`", "dim"))
     if timeline["waits_for"]:
-        since = f" since {_format_elapsed(timeline['waits_since'], now)}" if timeline["waits_since"] else ""
-        parts.append(TextLine(f"waits for {timeline['waits_for']}{since}", "yellow"))
+        since = f", {_format_elapsed(timeline['waits_since'], now)} so far" if timeline["waits_since"] else ""
+        parts.append(TextLine(f"waiting for {timeline['waits_for']}{since}", "yellow"))
     return Group(*parts)
 
 
 def _timeline_table(timeline: dict[str, Any]) -> "RenderableType":
-    """Every entry with its milliseconds since the first, which is named in the title."""
+    """Build the table of an order's timeline, with times in milliseconds since the first entry."""
     from dockyard.tables import Table
 
     entries = timeline["entries"]
     start = entries[0]["at"]
-    title = f"{timeline['coordination']} order, {timeline['state']}; 0 ms is {format_timestamp(start)} UTC"
-    table = Table("ms", "service", "what happened", "try", "detail", title=title, right=("ms",))
+    title = f"{timeline['coordination']} order, {timeline['state']}; started {format_timestamp(start)} UTC"
+    table = Table("ms", "service", "event", "attempt", "detail", title=title, right=("ms",))
     for entry in entries:
         is_missing = entry["kind"] in {"unavailable", "purged"}
         offset = "" if is_missing else f"{_elapsed_ms(start, entry['at']):,}"
@@ -254,12 +256,12 @@ def _holds_table(timeline: dict[str, Any], now: datetime) -> "RenderableType":
     from dockyard.tables import Table
 
     start = timeline["entries"][0]["at"]
-    table = Table("from ms", "service", "kept from others", "for", title="kept", right=("from ms",))
+    table = Table("from ms", "service", "resource", "duration", title="resources held", right=("from ms",))
     for hold in timeline["holds"]:
         duration = (
             f"{_elapsed_ms(hold['since'], hold['until']):,} ms"
             if hold["until"]
-            else f"{_format_elapsed(hold['since'], now)}, still"
+            else f"{_format_elapsed(hold['since'], now)}, still held"
         )
         table.add_row(f"{_elapsed_ms(start, hold['since']):,}", hold["service"], hold["description"], duration)
     return table

@@ -1,4 +1,4 @@
-"""`dockyard up`, `down`, `restart`, `status`."""
+"""The `dockyard up`, `down`, `restart` and `status` commands, which manage a local instance."""
 
 import os
 from typing import TYPE_CHECKING, Annotated, Any
@@ -21,12 +21,12 @@ if TYPE_CHECKING:
     from dockyard.local.status import PlatformStatus, ProcessStatus
     from dockyard.tables import Table
 
-# dockyard.local.service_config.PORT_OFFSET_MAX, without importing it for every command.
+# A copy of dockyard.local.service_config.PORT_OFFSET_MAX, so that every command need not import that module.
 PORT_OFFSET_MAX = 50_000
 MEBIBYTE = 1024 * 1024
-# Of one service on one machine.
+# Per service, on one machine.
 REPLICAS_MAX = 20
-# What follows something looks for news every few seconds.
+# Consumers and projections poll every few seconds, so a smaller lag is normal.
 LAG_DISPLAY_THRESHOLD_SECONDS = 5.0
 
 PortOffsetOption = Annotated[
@@ -36,8 +36,8 @@ PortOffsetOption = Annotated[
         metavar="N",
         min=0,
         max=PORT_OFFSET_MAX,
-        show_default="as last time, at first 0",
-        help="Add this to every port, so that instances run side by side.",
+        show_default="the previous offset, or 0",
+        help="Add N to every port, to run several instances side by side.",
     ),
 ]
 
@@ -47,7 +47,7 @@ LivenessTimeoutOption = Annotated[
         "--liveness-timeout",
         min=10,
         envvar="DOCKYARD_LIVENESS_TIMEOUT_SECONDS",
-        help="Start a process again that has not answered for so many seconds.",
+        help="Restart a process that has not responded for this many seconds.",
     ),
 ]
 
@@ -57,8 +57,8 @@ ReplicasOption = Annotated[
     typer.Option(
         "--replicas",
         metavar="SERVICE=N,…",
-        help="Run several processes of a service, as in order=3,payment=2: up to twenty, and one of psp. "
-        "The first has the usual ports.",
+        help="Replicas per service, such as order=3,payment=2. The maximum is 20, and psp always has one. "
+        "The first replica uses the default ports.",
     ),
 ]
 
@@ -66,25 +66,26 @@ ReplicasOption = Annotated[
 def register(app: typer.Typer) -> None:
     app.command()(up)
     app.command()(down)
-    app.command(epilog=exit_codes_help("a new process did not get ready, and the present one stays"))(restart)
-    app.command(epilog=exit_codes_help("it is not up, or something in it stands still"))(status)
+    app.command(epilog=exit_codes_help("a new process did not become ready, so the old one keeps running"))(restart)
+    app.command(epilog=exit_codes_help("the platform is not running or has a problem"))(status)
 
 
 def up(
     home: HomeOption,
-    detach: Annotated[bool, typer.Option("--detach", "-d", help="Return when it is ready.")] = False,
+    detach: Annotated[bool, typer.Option("--detach", "-d", help="Run in the background; return once ready.")] = False,
     port_offset: PortOffsetOption = None,
     liveness_timeout: LivenessTimeoutOption = 200.0,
     replicas: ReplicasOption = "",
     allow_naive: Annotated[
-        bool, typer.Option("--allow-naive", help="Take naive orders too, which lose money when anything goes wrong.")
+        bool, typer.Option("--allow-naive", help="Also accept naive orders, which lose money on any failure.")
     ] = False,
     seed: Annotated[bool, typer.Option(help="Load the sample catalogue and carriers, as `dockyard seed` does.")] = True,
     as_json: JsonOption = False,
 ) -> None:
-    """Start PostgreSQL, Redis and the services, and keep them alive until Ctrl-C (or `dockyard down`).
+    """Start PostgreSQL, Redis and the services.
 
-    If they are up, --allow-naive starts the order service again, and nothing else happens.
+    Restarts crashed processes until you press Ctrl-C or run `dockyard down`. If the platform is already running,
+    nothing changes, except that --allow-naive restarts the order service with that setting.
     """
     import asyncio
 
@@ -115,13 +116,14 @@ async def _seed(platform: "LocalPlatform") -> None:
 
 
 def _parse_replicas(text: str) -> dict[str, int]:
-    """By service. Raises BadParameter."""
+    """Parse `--replicas` (such as `order=3,payment=2`) into counts by service, or raise `typer.BadParameter`."""
     counts = {}
     for item in filter(None, text.split(",")):
         name, _, number = item.partition("=")
         if name not in MESSAGING_SERVICES or not number.isdecimal() or not 1 <= int(number) <= REPLICAS_MAX:
             raise typer.BadParameter(
-                f"{item!r} is not one of {', '.join(MESSAGING_SERVICES)} with = and a number up to {REPLICAS_MAX}",
+                f"{item!r} is not SERVICE=N, with N from 1 to {REPLICAS_MAX} and SERVICE one of "
+                f"{', '.join(MESSAGING_SERVICES)}",
                 param_hint="--replicas",
             )
         counts[name] = int(number)
@@ -129,7 +131,7 @@ def _parse_replicas(text: str) -> dict[str, int]:
 
 
 def _run_foreground(platform: "LocalPlatform", options: "PlatformOptions", as_json: bool, *, seed: bool) -> None:
-    """The supervisor in the foreground."""
+    """Run the process supervisor in the foreground until it is stopped, and print the URLs once it is ready."""
     import asyncio
 
     from dockyard.local.errors import translate_write_errors
@@ -201,28 +203,33 @@ def _print_started(platform: "LocalPlatform", as_json: bool, *, already_up: bool
 def _urls_table(value: dict[str, Any]) -> "Table":
     from dockyard.tables import Table
 
-    title = f"{'already up' if value['already_up'] else 'up'} in {value['home']}"
-    table = Table("service", "HTTP (OpenAPI at /docs)", "gRPC (with reflection)", "for operators", title=title)
+    title = f"{'already running' if value['already_up'] else 'running'} in {value['home']}"
+    table = Table("service", "HTTP (OpenAPI at /docs)", "gRPC (with reflection)", "admin API", title=title)
     for name, process in sorted(value["services"].items()):
         table.add_row(name, process["url"], process["grpc"] or "–", process["admin"])
     return table
 
 
 def down(home: HomeOption, as_json: JsonOption = False) -> None:
-    """Stop the instance: services first, then Redis and PostgreSQL."""
+    """Stop the services, then Redis and PostgreSQL."""
     from dockyard.local.platform import LocalPlatform
 
     stopped = LocalPlatform.open(home).down()
-    message = f"{home} is down" if stopped else f"nothing was up in {home}"
+    message = f"stopped the platform in {home}" if stopped else f"nothing was running in {home}"
     print_result({"home": str(home), "was_up": stopped}, as_json, lambda: message)
 
 
 def restart(
     home: HomeOption,
-    which: Annotated[list[str] | None, typer.Argument(help=f"{', '.join(SERVICE_NAMES)}; or all.")] = None,
+    which: Annotated[
+        list[str] | None, typer.Argument(help=f"Services to restart: {', '.join(SERVICE_NAMES)}. Defaults to all.")
+    ] = None,
     as_json: JsonOption = False,
 ) -> None:
-    """Give services new processes, one after the other, without losing a request: they take new code into use."""
+    """Restart services one at a time without dropping requests.
+
+    Runs database migrations first. The new processes load the current code.
+    """
     import uvloop
 
     from dockyard.api_client import find_platform
@@ -233,26 +240,28 @@ def restart(
     platform = find_platform(home)
     if not isinstance(platform, LocalPlatform):
         raise InvalidRequestError(
-            "what runs this deployment restarts it: `docker compose restart`, `kubectl rollout restart`"
+            "only a local instance can be restarted: use `docker compose restart` or `kubectl rollout restart`"
         )
     if unknown := {*(which or ())} - {*SERVICE_NAMES}:
-        raise InvalidRequestError(f"{', '.join(sorted(unknown))} is no service; there are {', '.join(SERVICE_NAMES)}")
-    # New code may need more than the old one, which lives with that.
+        raise InvalidRequestError(
+            f"unknown service {', '.join(sorted(unknown))}: choose from {', '.join(SERVICE_NAMES)}"
+        )
+    # Migrate first: the new code may need the new schema, and the old code is compatible with it.
     names = which or SERVICE_NAMES
     uvloop.run(migrate_all({name: platform.database_urls[name] for name in names}, _print_progress))
     pids = {}
     states = platform.state.running
     for process in [replica for name in names for replica in platform.replicas(name) if replica in states]:
         if states[process].phase == "stopped":
-            _print_progress(f"{process} was stopped, and stays so")
+            _print_progress(f"skipping {process}, which is stopped")
             continue
-        _print_progress(f"a new process for {process}")
+        _print_progress(f"restarting {process}")
         pids[process] = platform.rolling_restart(process)
-    print_result({"home": str(home), "pids": pids}, as_json, lambda: f"{', '.join(pids)}: restarted")
+    print_result({"home": str(home), "pids": pids}, as_json, lambda: f"restarted {', '.join(pids)}")
 
 
 def status(home: HomeOption, as_json: JsonOption = False) -> None:
-    """Show what runs, what is wrong with it, and what to do about that."""
+    """Show each process's state and any problems."""
     from dockyard.deployment import Deployment
     from dockyard.local.platform import LocalPlatform
     from dockyard.local.status import get_deployment_status, get_local_status
@@ -278,7 +287,7 @@ def _status_table(snapshot: "PlatformStatus", home: "HomeDirectory") -> "Rendera
 
     if not snapshot.processes:
         return TextLine(not_running_message(home))
-    numeric_columns = ("pid", "ports", "up s", "restarts", "CPU s", "MiB")
+    numeric_columns = ("pid", "ports", "uptime s", "restarts", "CPU s", "MiB")
     table = Table(
         "process", "phase", *numeric_columns, title=f"{snapshot.phase} in {snapshot.home}", right=numeric_columns
     )
@@ -297,15 +306,15 @@ def _status_table(snapshot: "PlatformStatus", home: "HomeDirectory") -> "Rendera
 
 
 def _health_notes(process: "ProcessStatus") -> "Iterator[str]":
-    """What is on its way in a service, and what waits until somebody decides."""
+    """Yield status lines for a process's lease, lagging components, parked items and open circuit breakers."""
     if process.lease and process.lease.members > 1:
         lease_info = f"lease {process.lease.token}, {process.lease.remaining_seconds:.1f} s left"
-        yield f"{process.name}: one of {process.lease.members} that run sagas, {process.lease.sagas} now ({lease_info})"
+        yield f"{process.name}: 1 of {process.lease.members} replicas, owns {process.lease.sagas} sagas ({lease_info})"
     for component, seconds in process.lag_seconds.items():
         if seconds >= LAG_DISPLAY_THRESHOLD_SECONDS:
-            yield f"{process.name}: {component} {seconds:.0f} s behind"
+            yield f"{process.name}: {component} lags by {seconds:.0f} s"
     for component, count in process.parked.items():
         yield f"{process.name}: {count} {component} parked"
     for peer, state in process.breakers.items():
         if state != "closed":
-            yield f"{process.name}: its breaker to {peer} is open"
+            yield f"{process.name}: the circuit breaker for {peer} is open"

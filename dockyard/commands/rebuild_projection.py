@@ -1,4 +1,7 @@
-"""`dockyard rebuild-projection`."""
+"""The `dockyard rebuild-projection` command, which rebuilds the CQRS read model of orders from their events.
+
+See docs/patterns.md.
+"""
 
 from collections.abc import Iterator, Mapping
 from typing import Any
@@ -16,15 +19,15 @@ from dockyard.api_client import (
 from dockyard.terminal import HomeOption, JsonOption, exit_codes_help, print_result, print_stderr
 from libs.kernel.errors import UnavailableError
 
-# One answer takes the order service a few seconds at most.
+# The order service responds to each rebuild request within a few seconds.
 REQUEST_TIMEOUT_SECONDS = 30.0
-# A service that is being restarted, or killed, is back before this.
+# Long enough for a restarted or killed service to recover.
 OUTAGE_SECONDS_MAX = 60.0
 RETRY_DELAY_SECONDS = 0.25
 
 
 def register(app: typer.Typer) -> None:
-    app.command(name="rebuild-projection", epilog=exit_codes_help("it is not finished, or another run is at it"))(
+    app.command(name="rebuild-projection", epilog=exit_codes_help("not finished, or another rebuild is running"))(
         rebuild_view
     )
 
@@ -32,10 +35,9 @@ def register(app: typer.Typer) -> None:
 def rebuild_view(
     home: HomeOption, key: IdempotencyKeyOption = "", url: AdminUrlOption = "", as_json: JsonOption = False
 ) -> None:
-    """Build what readers see of orders anew from their events, while they go on reading.
+    """Rebuild the order read model from events, without downtime.
 
-    The new view takes the old one's place once it is complete. Whatever ends this command before leaves the old one as
-    it was, and the same command goes on with the work.
+    Queries use the old read model until the new one is complete. If the command is interrupted, run it again to resume.
     """
     from libs.runtime.clock import SystemClock
 
@@ -43,14 +45,17 @@ def rebuild_view(
     for progress in _poll_rebuild(url or order_admin_url(home), idempotency_header(key)):
         if not progress["is_done"]:
             caught_up = progress["position"] >= progress["newest"]
-            suffix = ", and waits for whoever still reads the old view" if caught_up else ""
-            print_stderr(f"at event {progress['position']:,} of {progress['newest']:,}{suffix}")
+            suffix = "; waiting for queries on the old read model to finish" if caught_up else ""
+            print_stderr(f"rebuilding: event {progress['position']:,} of {progress['newest']:,}{suffix}")
     seconds = round(clock.monotonic() - started_at, 1)
     print_result({**progress, "seconds": seconds}, as_json, lambda: _render(progress, seconds))
 
 
 def _poll_rebuild(base_url: str, header: Mapping[str, str]) -> Iterator[dict[str, Any]]:
-    """Each answer until the work is done. Raises what a request does when nothing was answered yet, or for long."""
+    """Repeat the projection rebuild request until the rebuild is done, and yield each progress response.
+
+    After the first successful response, an unavailable service is retried for up to `OUTAGE_SECONDS_MAX`.
+    """
     from dockyard.local.polling import pause
     from libs.runtime.clock import SystemClock
 
@@ -74,8 +79,8 @@ def _poll_rebuild(base_url: str, header: Mapping[str, str]) -> Iterator[dict[str
 def _render(progress: Mapping[str, Any], seconds: float) -> str:
     quarantined = progress["quarantined_streams"]
     suffix = (
-        f"; {quarantined} orders cannot be read by this version, and are shown as far as they can"
+        f"; {quarantined} orders have events that this version cannot read, and may be out of date"
         if quarantined
         else ""
     )
-    return f"the new view serves, up to event {progress['position']:,}, after {seconds} s{suffix}"
+    return f"rebuilt the read model up to event {progress['position']:,} in {seconds} s{suffix}"

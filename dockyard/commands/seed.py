@@ -1,4 +1,4 @@
-"""`dockyard seed`."""
+"""The `dockyard seed` command, which loads sample products and carriers."""
 
 from typing import TYPE_CHECKING, Annotated
 
@@ -23,7 +23,7 @@ NEXT_COMMANDS = (
 
 
 def register(app: typer.Typer) -> None:
-    app.command(epilog=exit_codes_help("nothing is up, or a service was not ready in time"))(seed)
+    app.command(epilog=exit_codes_help("the platform is not running, or a service was not ready in time"))(seed)
 
 
 def seed(
@@ -36,9 +36,10 @@ def seed(
     ] = "",
     as_json: JsonOption = False,
 ) -> None:
-    """Load a small sample catalogue and carriers, and wait until they can be ordered.
+    """Load sample products and carriers.
 
-    Safe to repeat: existing products and carriers keep their prices, stock and capacity.
+    Waits until they can be ordered. Safe to repeat: existing products and carriers keep their prices, stock and
+    capacity.
     """
     import asyncio
 
@@ -57,7 +58,10 @@ def seed(
 
 
 def render_next_steps(order_url: str, *, is_deployed: bool = False) -> "RenderableType":
-    """Render what to try on a seeded platform. A deployment's traces are in Jaeger, not in `dockyard trace`."""
+    """Render a list of example commands to try after the sample data is loaded.
+
+    `dockyard trace` is left out for a deployment, whose traces are in Jaeger.
+    """
     from rich.console import Group
 
     from dockyard.tables import TextLine

@@ -1,4 +1,4 @@
-"""`dockyard trace`."""
+"""The `dockyard trace` command, which prints an order's OpenTelemetry trace as a waterfall."""
 
 import re
 from pathlib import Path
@@ -15,26 +15,29 @@ if TYPE_CHECKING:
 
     from dockyard.traces.trace import Trace
 
-# Services tell of a span within half a second of its end. After so long without news there is no more to come...
+# Services export a span within half a second of its end, so a trace with no new span for this long is complete.
 QUIET_PERIOD_SECONDS = 1.0
-# ... and an order of which nobody tells for so long is not waited for.
+# Maximum time to wait for a trace to appear and become complete.
 EXPORT_TIMEOUT_SECONDS = 4.0
 TRACE_ID_PATTERN = re.compile("[0-9a-f]{32}")
 
 
 def register(app: typer.Typer) -> None:
-    app.command(epilog=exit_codes_help("no trace of it was kept here"))(trace)
+    app.command(epilog=exit_codes_help("the trace is not stored locally"))(trace)
 
 
 def trace(
     home: HomeOption,
-    which: Annotated[str, typer.Argument(metavar="ORDER", help="An order's id, or a trace's from a log.")],
+    which: Annotated[str, typer.Argument(metavar="ORDER", help="Order id, or a trace id from a log line.")],
     as_json: JsonOption = False,
 ) -> None:
-    """Show an order's trace: one line for each request, saga step and message, with its timing.
+    """Show an order's distributed trace.
+
+    Prints one line for each request, saga step and message, with its timing. A span appears when it ends, so a pending
+    order's trace is incomplete.
 
     A local platform traces every order, except those of a benchmark. If spans are exported to your own collector, this
-    prints the trace id to look up there. A span appears when it ends, so a pending order's trace is incomplete.
+    prints the trace id to look up there.
     """
     from libs.kernel.errors import NotFoundError
 
@@ -44,7 +47,9 @@ def trace(
         trace_id = which if TRACE_ID_PATTERN.fullmatch(which) else _fetch_trace_id(home, which)
         details = {"collector": collector, "trace_id": trace_id}
         raise NotFoundError(
-            f"spans go to {collector}: look there for trace {trace_id}", code="trace-elsewhere", details=details
+            f"spans are exported to {collector}: look up trace {trace_id} there",
+            code="trace-elsewhere",
+            details=details,
         )
     traces = _wait_for_traces(home, which)
     if not traces:
@@ -57,7 +62,7 @@ def trace(
 
 
 def _external_collector(home: Path) -> str:
-    """Where this platform's spans go; "" when they are kept in its home."""
+    """Return the collector that the platform exports spans to, or "" if spans are stored in the data directory."""
     from dockyard.local.home import HomeDirectory
     from dockyard.local.process_specs import traces_endpoint
     from dockyard.local.state import load
@@ -74,7 +79,7 @@ def _fetch_trace_id(home: Path, order_id: str) -> str:
 
 
 def _wait_for_traces(home: Path, target_id: str) -> "list[Trace]":
-    """Its traces, when nothing more of them is to be expected."""
+    """Poll the span store for the traces of an order id or trace id, until they are complete or the wait times out."""
     from dockyard.local.home import HomeDirectory
     from dockyard.local.polling import wait_until
     from dockyard.traces.store import SpanStore
@@ -141,9 +146,9 @@ def _render(traces: "list[Trace]") -> "RenderableType":
         duration_ms = (item.end_ns - item.start_ns) / NS_PER_MS
         count = len({row.span.service for row in item.rows})
         services = "1 service" if count == 1 else f"{count} services"
-        title = f"trace {item.trace_id}: {len(item.rows)} spans of {services} in {duration_ms:,.0f} ms"
+        title = f"trace {item.trace_id}: {len(item.rows)} spans across {services} in {duration_ms:,.0f} ms"
         parts += [
-            TextLine(f"{title}; 0 ms is {format_timestamp(_format_start(item))} UTC", "bold"),
+            TextLine(f"{title}; started {format_timestamp(_format_start(item))} UTC", "bold"),
             Waterfall(item),
             "",
         ]

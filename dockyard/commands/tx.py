@@ -1,4 +1,4 @@
-"""`dockyard tx list`, `show`, `actions`, and an operator's verbs: `retry`, `skip`, `compensate`, `close`."""
+"""The `dockyard tx` commands, which let an operator inspect and resolve unfinished distributed transactions."""
 
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Annotated, Any
@@ -25,23 +25,23 @@ if TYPE_CHECKING:
     from dockyard.tables import Table
 
 
-IdArgument = Annotated[str, typer.Argument(help="The transaction's id: the order's, or ORDER/cancel/N.")]
-OptionalIdArgument = Annotated[str, typer.Argument(help="The transaction's id; without it --where says which.")]
+IdArgument = Annotated[str, typer.Argument(help="Transaction id: an order id, or ORDER/cancel/N for a cancellation.")]
+OptionalIdArgument = Annotated[str, typer.Argument(help="Transaction id. Omit it to select transactions with --where.")]
 WhereOption = Annotated[list[str] | None, typer.Option("--where", help=WHERE_HELP)]
-DryRunOption = Annotated[bool, typer.Option("--dry-run", help="With --where: only list what it would be done to.")]
-BulkLimitOption = Annotated[int, typer.Option("--limit", min=1, help="With --where: at most so many, oldest first.")]
-ForceOption = Annotated[bool, typer.Option("--force", help="Whatever the services' records say; kept as forced.")]
-OperatorOption = Annotated[
-    str, typer.Option("--operator", envvar="DOCKYARD_OPERATOR", help="Who you are; kept with what you do.")
+DryRunOption = Annotated[bool, typer.Option("--dry-run", help="With --where: list the matches and change nothing.")]
+BulkLimitOption = Annotated[int, typer.Option("--limit", min=1, help="With --where: maximum matches, oldest first.")]
+ForceOption = Annotated[
+    bool, typer.Option("--force", help="Proceed even if the services' records disagree. Recorded as forced.")
 ]
-ReasonOption = Annotated[str, typer.Option("--reason", help="Why; kept with what you do.")]
+OperatorOption = Annotated[
+    str, typer.Option("--operator", envvar="DOCKYARD_OPERATOR", help="Your name, recorded with the action.")
+]
+ReasonOption = Annotated[str, typer.Option("--reason", help="Reason for the action, recorded with it.")]
 DEFAULT_BULK_LIMIT = 1000
 
 
 def register(app: typer.Typer) -> None:
-    transactions = typer.Typer(
-        help="See transactions that have not ended, and help those that are parked.", no_args_is_help=True
-    )
+    transactions = typer.Typer(help="Inspect unfinished transactions and resolve parked ones.", no_args_is_help=True)
     transactions.command(name="list")(list_transactions)
     for command in (show, retry, skip, compensate, close, actions):
         transactions.command()(command)
@@ -51,13 +51,13 @@ def register(app: typer.Typer) -> None:
 
 def list_transactions(
     home: HomeOption,
-    state: Annotated[str, typer.Option(help="Only running, compensating or parked ones.")] = "",
+    state: Annotated[str, typer.Option(help="Show only this state: running, compensating or parked.")] = "",
     limit: LimitOption = 50,
     after: AfterOption = "",
     url: AdminUrlOption = "",
     as_json: JsonOption = False,
 ) -> None:
-    """List transactions of every style that have not ended, oldest first."""
+    """List unfinished transactions of all coordination modes, oldest first."""
     from dockyard.tables import render_page
 
     query = {"state": state, "page_size": str(limit), "page_token": after}
@@ -66,12 +66,12 @@ def list_transactions(
 
 
 def show(home: HomeOption, transaction_id: IdArgument, url: AdminUrlOption = "", as_json: JsonOption = False) -> None:
-    """Show one transaction, what it waits for, and what operators did to it."""
+    """Show a transaction, what it is waiting for, and its admin actions."""
     detail = request_json(url or order_admin_url(home), "GET", _transaction_path(transaction_id))
     print_result(detail, as_json, lambda: _render_transaction(detail["transaction"], detail["actions"]))
 
 
-def retry(  # noqa: PLR0913, PLR0917  (who, why, and for which)
+def retry(  # noqa: PLR0913, PLR0917  # (one parameter per CLI option)
     home: HomeOption,
     operator: OperatorOption,
     reason: ReasonOption,
@@ -83,20 +83,20 @@ def retry(  # noqa: PLR0913, PLR0917  (who, why, and for which)
     url: AdminUrlOption = "",
     as_json: JsonOption = False,
 ) -> None:
-    """Let a parked transaction try again."""
+    """Retry a parked transaction."""
     scope = ActionScope(transaction_id, where or [], dry_run, limit, key)
     _apply_action(
         "retry", url or order_admin_url(home), scope, {"operator": operator, "justification": reason}, as_json
     )
 
 
-def skip(  # noqa: PLR0913, PLR0917  (what is kept of it)
+def skip(  # noqa: PLR0913, PLR0917  # (one parameter per CLI option)
     home: HomeOption,
     operator: OperatorOption,
     reason: ReasonOption,
-    evidence: Annotated[str, typer.Option(help="What shows that the step was done, or undone; it is checked.")],
+    evidence: Annotated[str, typer.Option(help="Evidence that the step was completed or compensated by other means.")],
     transaction_id: OptionalIdArgument = "",
-    step: Annotated[str, typer.Option(help="Which step; by default the one it is stuck at.")] = "",
+    step: Annotated[str, typer.Option(help="Step to skip. Defaults to the step that is stuck.")] = "",
     force: ForceOption = False,
     key: IdempotencyKeyOption = "",
     where: WhereOption = None,
@@ -105,13 +105,17 @@ def skip(  # noqa: PLR0913, PLR0917  (what is kept of it)
     url: AdminUrlOption = "",
     as_json: JsonOption = False,
 ) -> None:
-    """Take a step as done, or as undone when it goes back, on a proof; nothing is sent for it any more."""
+    """Skip a stuck step of a parked transaction.
+
+    Marks the step as completed, or as compensated if the transaction is compensating, and sends no more commands for
+    it. The claim is checked against the services' records.
+    """
     body = {"operator": operator, "justification": reason, "step": step, "evidence": evidence, "force": force}
     scope = ActionScope(transaction_id, where or [], dry_run, limit, key)
     _apply_action("skip", url or order_admin_url(home), scope, body, as_json)
 
 
-def compensate(  # noqa: PLR0913, PLR0917  (who, why, and for which)
+def compensate(  # noqa: PLR0913, PLR0917  # (one parameter per CLI option)
     home: HomeOption,
     operator: OperatorOption,
     reason: ReasonOption,
@@ -123,19 +127,21 @@ def compensate(  # noqa: PLR0913, PLR0917  (who, why, and for which)
     url: AdminUrlOption = "",
     as_json: JsonOption = False,
 ) -> None:
-    """Take a pending order back, whatever its checkout has done so far."""
+    """Abort a pending order and compensate the checkout steps that have run."""
     scope = ActionScope(transaction_id, where or [], dry_run, limit, key)
     _apply_action(
         "compensate", url or order_admin_url(home), scope, {"operator": operator, "justification": reason}, as_json
     )
 
 
-def close(  # noqa: PLR0913, PLR0917  (what is kept of it)
+def close(  # noqa: PLR0913, PLR0917  # (one parameter per CLI option)
     home: HomeOption,
     operator: OperatorOption,
     reason: ReasonOption,
     transaction_id: OptionalIdArgument = "",
-    evidence: Annotated[str, typer.Option(help="What shows that nothing is owed, where no coordinator knows.")] = "",
+    evidence: Annotated[
+        str, typer.Option(help="Evidence that no step is outstanding. Needed if the transaction has no coordinator.")
+    ] = "",
     force: ForceOption = False,
     key: IdempotencyKeyOption = "",
     where: WhereOption = None,
@@ -144,7 +150,10 @@ def close(  # noqa: PLR0913, PLR0917  (what is kept of it)
     url: AdminUrlOption = "",
     as_json: JsonOption = False,
 ) -> None:
-    """End a parked transaction of which nothing is owed any more, as the services' own records show."""
+    """Close a parked transaction that has no outstanding steps.
+
+    The services' records must show that nothing is left to complete or compensate.
+    """
     scope = ActionScope(transaction_id, where or [], dry_run, limit, key)
     _apply_action(
         "close",
@@ -157,13 +166,13 @@ def close(  # noqa: PLR0913, PLR0917  (what is kept of it)
 
 def actions(
     home: HomeOption,
-    transaction_id: Annotated[str, typer.Argument(help="Only this transaction's.")] = "",
+    transaction_id: Annotated[str, typer.Argument(help="Show only the actions on this transaction.")] = "",
     limit: LimitOption = 50,
     after: AfterOption = "",
     url: AdminUrlOption = "",
     as_json: JsonOption = False,
 ) -> None:
-    """List what operators did, and what they were refused, newest first."""
+    """List admin actions on transactions, including rejected ones, newest first."""
     from dockyard.tables import render_page
 
     query = {"transaction": transaction_id, "page_size": str(limit), "page_token": after}
@@ -173,7 +182,7 @@ def actions(
 
 @dataclass(frozen=True, slots=True)
 class ActionScope:
-    """Which transactions a verb is for: one, or those that fit a filter."""
+    """The transactions that an admin action applies to: either one id, or all that match `--where` filters."""
 
     transaction_id: str
     where: list[str]
@@ -184,9 +193,9 @@ class ActionScope:
 
 def _apply_action(action_type: str, base_url: str, scope: ActionScope, body: dict[str, Any], as_json: bool) -> None:
     if bool(scope.transaction_id) == bool(scope.where):
-        raise typer.BadParameter("name one transaction, or say --where to find them")
+        raise typer.BadParameter("pass either a transaction id or --where")
     if scope.dry_run and not scope.where:
-        raise typer.BadParameter("--dry-run is for --where")
+        raise typer.BadParameter("--dry-run requires --where")
     header = idempotency_header(scope.key)
     if scope.where:
         run_bulk_action(
@@ -214,7 +223,7 @@ def _transaction_path(transaction_id: str) -> str:
 def _transactions_table(transactions: list[dict[str, Any]]) -> "Table":
     from dockyard.tables import Table
 
-    table = Table("transaction", "coordination", "status", "for", "waits for", "may be skipped")
+    table = Table("transaction", "coordination", "status", "age", "waiting for", "skippable steps")
     for tx in transactions:
         age, steps = f"{tx['age_seconds']:.0f} s", ", ".join(tx["skippable"])
         blocker = tx["reason"] or tx["waits_for"]
@@ -225,7 +234,7 @@ def _transactions_table(transactions: list[dict[str, Any]]) -> "Table":
 def _actions_table(entries: list[dict[str, Any]]) -> "Table":
     from dockyard.tables import Table
 
-    table = Table("time", "transaction", "action", "operator", "reason", "evidence", "the services' records", "outcome")
+    table = Table("time", "transaction", "action", "operator", "reason", "evidence", "service records", "outcome")
     for action in entries:
         label = f"{action['action_type']} {action['step']}".strip() + " (forced)" * action["forced"]
         cells = (action["operator"], action["justification"], action["evidence"], action["records"], action["outcome"])
@@ -240,7 +249,7 @@ def _render_transaction(transaction: dict[str, Any], entries: list[dict[str, Any
 
     parts: list[RenderableType] = [_transactions_table([transaction])]
     if transaction["waits_for"]:
-        parts.append(TextLine(f"waits for {transaction['waits_for']}", "yellow"))
+        parts.append(TextLine(f"waiting for {transaction['waits_for']}", "yellow"))
     if entries:
         parts.append(_actions_table(entries))
     return Group(*parts)

@@ -1,4 +1,4 @@
-"""The demonstration: real orders through both entrances, two services killed on the way, everything accounted for."""
+"""The crash recovery demo: it places orders over REST and gRPC, kills two services, and audits the result."""
 
 import asyncio
 import signal
@@ -25,7 +25,7 @@ from libs.kernel.errors import DockyardError
 from libs.runtime.clock import Clock, IdGenerator
 
 CONCURRENCY = 24
-# Killed when this share of the orders has ended: first where the money is, then the coordinator itself.
+# Each service is killed once this share of the orders has finished: first payment, then the saga coordinator.
 KILL_SCHEDULE = ((0.3, "payment"), (0.6, "order"))
 INITIAL_STOCK = 100_000
 PARCELS_PER_DAY = 10_000
@@ -33,7 +33,7 @@ SETTLE_TIMEOUT_SECONDS = 90.0
 TIMELINE_TIMEOUT_SECONDS = 10.0
 SHIPPED_ORDERS_MAX = 20
 
-# TPC-C's one in a hundred unknown items, and what else goes wrong in a day.
+# The share of orders in each failure scenario. The 1% of unknown items comes from TPC-C.
 SCENARIO_SHARES: Mapping[FailureScenario, float] = {
     FailureScenario.UNKNOWN_ITEM: 0.01,
     FailureScenario.SOLD_OUT: 0.03,
@@ -43,7 +43,7 @@ SCENARIO_SHARES: Mapping[FailureScenario, float] = {
     FailureScenario.FLAKY_PROVIDER: 0.03,
 }
 
-# How an order must end, by its twist; the audit then checks that what it left behind agrees.
+# The expected status and allowed reasons for each scenario. The audit then checks the orders' side effects.
 EXPECTED_OUTCOMES: Mapping[FailureScenario, tuple[str, frozenset[str]]] = {
     FailureScenario.NONE: ("confirmed", frozenset({""})),
     FailureScenario.LOST_RESPONSE: ("confirmed", frozenset({""})),
@@ -54,7 +54,7 @@ EXPECTED_OUTCOMES: Mapping[FailureScenario, tuple[str, frozenset[str]]] = {
     FailureScenario.UNSERVED_ZONE: ("rejected", frozenset({"zone-not-served"})),
 }
 
-# Of a deployment whose databases nobody here can reach.
+# Used for a deployment whose target file lists no databases.
 EMPTY_AUDIT_REPORT = AuditReport(settled=False, counts={}, violations=())
 
 
@@ -73,7 +73,7 @@ class Timeline(msgspec.Struct):
 
 @dataclass(frozen=True, slots=True)
 class DemoResult:
-    """What happened in one demonstration."""
+    """The result of a demo run: order outcomes, killed processes, an example timeline and the audit report."""
 
     coordination: str
     results: LoadResults
@@ -85,7 +85,7 @@ class DemoResult:
 
     @property
     def unexpected_outcomes(self) -> tuple[str, ...]:
-        """Orders that did not end the way their twist demands."""
+        """Descriptions of the orders whose final status or reason is not the one expected for their scenario."""
         return tuple(
             f"{result.order_id} ({result.order.scenario}): {result.status} {result.reason}"
             for result in self.results.finished
@@ -99,11 +99,11 @@ class DemoResult:
 
 
 ProgressCallback = Callable[[int, int, str], None]
-"""Told how many orders have ended, of how many, and what just happened (or "")."""
+"""A callback that receives the number of finished orders, the total, and a status message (or "")."""
 
 
 class DemoRunner:
-    """One run against a platform that is up; it kills processes of an instance of ours only."""
+    """One run of the crash recovery demo against a running platform. It kills processes only on a local instance."""
 
     def __init__(
         self,
@@ -126,7 +126,11 @@ class DemoRunner:
         self._killed: list[tuple[str, int]] = []
 
     async def run(self) -> DemoResult:
-        """Raises Invalid when the platform does not take orders of this style."""
+        """Load a catalogue, place the demo's orders while killing services, ship some of them, and run the audit.
+
+        Raises:
+            InvalidRequestError: If the platform does not accept orders in this coordination mode.
+        """
         started_at = self._clock.monotonic()
         addresses = http_addresses(self._platform)
         await check_coordination_allowed(*addresses["order"], self._coordination, self._clock)
@@ -135,12 +139,12 @@ class DemoRunner:
             addresses, self._clock, run_id=self._run_id, stock=INITIAL_STOCK, parcels_per_day=PARCELS_PER_DAY
         )
         self._on_progress(
-            0, self._order_count, f"placing {self._order_count} {self._coordination} orders over REST and gRPC at once"
+            0, self._order_count, f"placing {self._order_count} {self._coordination} orders over REST and gRPC"
         )
         await self._place_orders()
         seconds = self._clock.monotonic() - started_at
         shipped = await self._ship_orders()
-        self._on_progress(self._order_count, self._order_count, "auditing")
+        self._on_progress(self._order_count, self._order_count, "auditing the databases")
         urls = self._platform.database_urls
         report = (
             await audit_databases(urls, self._clock, SETTLE_TIMEOUT_SECONDS, self._report_progress)
@@ -200,7 +204,7 @@ class DemoRunner:
                 await self._clock.sleep(0.02)
             pid = platform.kill(service, signal.SIGKILL)
             self._killed.append((service, pid))
-            self._report_progress(f"SIGKILL to {service} (pid {pid})")
+            self._report_progress(f"killed the {service} service with SIGKILL (pid {pid})")
 
     @property
     def _completed_count(self) -> int:
@@ -210,7 +214,7 @@ class DemoRunner:
         self._on_progress(self._completed_count, self._order_count, message)
 
     async def _fetch_timeline(self, address: tuple[str, int]) -> Timeline | None:
-        """The story of one order that was undone, or of any."""
+        """Fetch the timeline of one example order, preferring an order that was compensated."""
         compensated = [
             result for result in self._results.finished if result.order.scenario is FailureScenario.UNSERVED_ZONE
         ]

@@ -1,4 +1,4 @@
-"""Starting processes that never outlive the one that started them, not even when that one is killed."""
+"""Launching of child processes that terminate when their parent exits, even if the parent is killed."""
 
 import ctypes
 import os
@@ -17,7 +17,11 @@ PR_SET_PDEATHSIG = 1
 
 @dataclass(frozen=True, slots=True)
 class ChildCommand:
-    """What to start. Output is appended to `log`; `parent_death_signal` is the signal it gets when its parent is gone."""
+    """Program, environment and log file for starting a child process.
+
+    Standard output and standard error are appended to `log`. The child receives `parent_death_signal` when its parent
+    exits.
+    """
 
     argv: Sequence[str]
     log: Path
@@ -29,7 +33,10 @@ class ChildCommand:
 
 
 def start_child(command: ChildCommand) -> subprocess.Popen[bytes]:
-    """Starts the program in a process group of its own: a Ctrl-C at the terminal reaches only us, and we stop it."""
+    """Start a child process in its own process group.
+
+    Ctrl-C in the terminal then reaches only the parent, which stops its children in order.
+    """
     user = command.user
     with _open_log(command.log) as output:
         process = subprocess.Popen(
@@ -43,7 +50,7 @@ def start_child(command: ChildCommand) -> subprocess.Popen[bytes]:
             group=None if user is None else user.gid,
             extra_groups=None if user is None else [],
             process_group=0,
-            # Only async-signal-safe work happens in it, and the callers start children from their only thread.
+            # The hook does only async-signal-safe work, and callers are single-threaded.
             preexec_fn=_parent_death_hook(command.parent_death_signal),  # noqa: PLW1509
         )
     if command.stdin is not None:
@@ -54,7 +61,7 @@ def start_child(command: ChildCommand) -> subprocess.Popen[bytes]:
 
 
 def _open_log(log: Path) -> BinaryIO:
-    """A program without a log is better than none: a full disk has no room for a new file."""
+    """Open a log file for appending, or /dev/null if that fails, so that a full disk cannot block startup."""
     try:
         return log.open("ab")
     except OSError:
@@ -62,10 +69,11 @@ def _open_log(log: Path) -> BinaryIO:
 
 
 def _parent_death_hook(parent_death_signal: signal.Signals) -> Callable[[], None] | None:
-    """Asks the kernel to signal the child when its parent dies (prctl(2), Linux only).
+    """Return a `preexec_fn` that makes Linux signal the child when its parent exits. See prctl(2).
 
-    Runs in the child after its user was changed, because that change would withdraw the request. Elsewhere than on
-    Linux children of a killed parent stay; the next `up` or `down` finds and stops them by their recorded pids.
+    The hook runs after the child has switched users, because switching users clears the setting. On other systems this
+    returns None and children outlive a killed parent. The next `dockyard up` or `dockyard down` stops them by their
+    recorded pids.
     """
     if sys.platform != "linux":
         return None

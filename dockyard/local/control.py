@@ -1,4 +1,7 @@
-"""What somebody outside asks of a running supervisor, service by service; SIGUSR1 tells it to look."""
+"""Stop and restart requests for a running supervisor, passed through a file.
+
+The sender writes the file and then sends SIGUSR1, which makes the supervisor read it.
+"""
 
 from dataclasses import dataclass, field
 
@@ -10,11 +13,14 @@ from dockyard.local.state import write_private
 
 @dataclass(frozen=True, slots=True)
 class ControlRequest:
-    """A service is to be ended and, if `wanted`, started with these further variables.
+    """Request for the supervisor to stop or restart one service process.
 
-    Requests for a service are numbered; one is fulfilled when the service's state carries its `serial`. `environ` None
-    leaves the variables of the last one; those in `once` reach only the next process. `rolling`: the present process
-    goes on until the next one serves.
+    Attributes:
+        serial: Sequence number per process. The request is complete when the process's state has this number.
+        wanted: True to start the process again after stopping it.
+        environ: Extra environment variables. None keeps the current ones.
+        once: Extra environment variables for the next start only.
+        rolling: True to keep the old process running until its replacement is ready.
     """
 
     serial: int
@@ -25,7 +31,7 @@ class ControlRequest:
 
 
 def load(home: HomeDirectory) -> dict[str, ControlRequest]:
-    """The latest request of each service."""
+    """Return the latest stop or restart request for each service process."""
     try:
         return msgspec.json.decode(home.requests.read_bytes(), type=dict[str, ControlRequest])
     except FileNotFoundError:
@@ -37,5 +43,5 @@ def save(home: HomeDirectory, requests: dict[str, ControlRequest]) -> None:
 
 
 def clear(home: HomeDirectory) -> None:
-    """Wishes end with the run they were made in."""
+    """Delete all stop and restart requests, so that they do not apply to the supervisor's next run."""
     home.requests.unlink(missing_ok=True)

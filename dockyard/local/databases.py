@@ -1,4 +1,4 @@
-"""Each service's own database on a server: made when missing, owned by an ordinary role of its own."""
+"""Provisioning of one PostgreSQL database per service, each owned by its own unprivileged role."""
 
 from collections.abc import AsyncIterator, Sequence
 from contextlib import asynccontextmanager
@@ -13,7 +13,7 @@ from libs.runtime.url_validation import MALFORMED_URL_MESSAGE, is_parseable_url
 from libs.topology import SERVICES
 
 VERSION_MIN = 140_000
-# What a database that was not made yet answers: no such database, no such role, another password, may not connect.
+# Connection errors that mean that the database or its role is not set up yet.
 NOT_PROVISIONED_ERRORS = (
     asyncpg.InvalidCatalogNameError,
     asyncpg.InvalidAuthorizationSpecificationError,
@@ -21,13 +21,13 @@ NOT_PROVISIONED_ERRORS = (
     asyncpg.InsufficientPrivilegeError,
 )
 PRIVILEGE_ERROR = asyncpg.InsufficientPrivilegeError
-# Where an administrator's URL comes from, unless somebody says otherwise.
+# Default advice in error messages. It names the usual source of the admin URL.
 DEFAULT_HINT = "correct or unset DOCKYARD_POSTGRES_URL"
 
 
 @dataclass(frozen=True, slots=True)
 class DatabaseSpec:
-    """A database to be there: its name, which is also its role's name, and the service that it is for."""
+    """Name and password of a service's database. The role that owns the database has the same name."""
 
     service: str
     name: str
@@ -44,10 +44,10 @@ async def provision_databases(
     """Create the missing roles and databases, and return the database URLs by service.
 
     Raises:
-        EnvironmentProblem: The server cannot be used. `correct` is the advice in the message.
+        HostEnvironmentError: If the server cannot be used. The message includes `hint` as advice.
     """
     if not is_parseable_url(admin_url):
-        raise HostEnvironmentError(f"the administrator's URL of PostgreSQL {MALFORMED_URL_MESSAGE}")
+        raise HostEnvironmentError(f"the PostgreSQL admin URL {MALFORMED_URL_MESSAGE}")
     urls = {spec.service: build_database_url(admin_url, spec.name, spec.name, spec.password) for spec in specs}
     if missing := [spec for spec in specs if not await can_connect(urls[spec.service], hint, admin_url)]:
         urls |= await _provision_missing(admin_url, missing, hint)
@@ -56,16 +56,17 @@ async def provision_databases(
     ):
         raise HostEnvironmentError(
             f"the databases of {', '.join(unusable)} exist but cannot be used with {_describe_server(admin_url)}: "
-            f"drop them, or {hint}, which has to be their owner's"
+            f"drop them, or {hint} to connect as their owner"
         )
     return urls
 
 
 async def can_connect(url: str, hint: str = DEFAULT_HINT, admin_url: str = "") -> bool:
-    """Return whether the URL's role can connect to its database.
+    """Return whether the role in a PostgreSQL URL can connect to the URL's database.
 
     Raises:
-        EnvironmentProblem: The server cannot be reached. The message names `admin_url`, if the URL derives from one.
+        HostEnvironmentError: If the server is unreachable. The message names the host and user of `admin_url`, or of
+            `url` if `admin_url` is empty.
     """
     try:
         connection = await connect(url)
@@ -78,16 +79,20 @@ async def can_connect(url: str, hint: str = DEFAULT_HINT, admin_url: str = "") -
 
 
 async def _provision_missing(admin_url: str, missing: Sequence[DatabaseSpec], hint: str) -> dict[str, str]:
-    """Makes roles and databases; the URLs by service."""
+    """Create the given roles and databases, and return the database URLs by service."""
     async with admin_connection(admin_url, hint) as connection:
         if connection.get_server_version().major * 10_000 < VERSION_MIN:
-            raise HostEnvironmentError(f"{_describe_server(admin_url)} is too old: PostgreSQL 14 or newer is needed")
+            raise HostEnvironmentError(f"{_describe_server(admin_url)} is too old: use PostgreSQL 14 or newer")
         return {spec.service: await _provision_database(connection, admin_url, spec) for spec in missing}
 
 
 @asynccontextmanager
 async def admin_connection(admin_url: str, hint: str) -> "AsyncIterator[asyncpg.Connection[asyncpg.Record]]":
-    """The administrator's connection for as long as the block lasts. Raises EnvironmentProblem."""
+    """Open an admin connection to PostgreSQL for the duration of a `with` block.
+
+    Raises:
+        HostEnvironmentError: If the connection fails.
+    """
     try:
         connection = await connect(admin_url)
     except CONNECT_ERRORS as error:
@@ -109,18 +114,18 @@ async def _provision_database(
 
 
 async def _create_owner(connection: "asyncpg.Connection[asyncpg.Record]", spec: DatabaseSpec) -> bool:
-    """Makes the service's role; False when the administrator may not make roles."""
+    """Create the role that owns a service's database. Return False if the admin may not create roles."""
     if not await upsert_role(connection, spec.name, spec.password):
         return False
-    # Only a member may give a database to the role.
+    # Only a member of a role can make that role the owner of a database.
     await connection.execute(f"GRANT {spec.name} TO CURRENT_USER")
     return True
 
 
 async def upsert_role(connection: "asyncpg.Connection[asyncpg.Record]", name: str, password: str) -> bool:
-    """Makes a role that can log in, or gives it this password; False when the administrator may not make roles."""
+    """Create a PostgreSQL login role or update its password. Return False if permission is denied."""
     exists = await connection.fetchval("SELECT EXISTS (SELECT FROM pg_roles WHERE rolname = $1)", name)
-    # DDL takes no parameters. Names need no quoting; a password may be anybody's.
+    # DDL does not accept bind parameters. Role names need no quoting, but a password can contain any character.
     quoted = await connection.fetchval("SELECT quote_literal($1)", password)
     try:
         await connection.execute(f"{'ALTER' if exists else 'CREATE'} ROLE {name} LOGIN PASSWORD {quoted}")
@@ -136,20 +141,20 @@ async def _create_database(
         return
     owner_clause = f"OWNER {owner}" if owner else ""
     try:
-        # The order of bytes, which the services need; in a database with another one each column has to say so.
+        # The services require bytewise sorting. With another default collation, each column would have to specify "C".
         await connection.execute(
             f"CREATE DATABASE {name} {owner_clause} TEMPLATE template0 ENCODING 'UTF8' LC_COLLATE 'C' LC_CTYPE 'C'"
         )
         await connection.execute(f"REVOKE ALL ON DATABASE {name} FROM PUBLIC")
     except PRIVILEGE_ERROR:
         raise HostEnvironmentError(
-            f"the user of {_describe_server(admin_url)} may not create databases: grant it CREATEDB, "
-            f"or have {', '.join(database_name(service.name, '') for service in SERVICES)} made for it"
+            f"cannot create databases in {_describe_server(admin_url)}: grant the user CREATEDB, "
+            f"or have an administrator create {', '.join(database_name(service.name, '') for service in SERVICES)}"
         ) from None
 
 
 def build_database_url(admin_url: str, database: str, user: str, password: str) -> str:
-    """The URL of a database on the administrator's server for another user."""
+    """Build the URL of a database on the same server as `admin_url`, with different credentials."""
     parts = urlsplit(admin_url)
     host = parts.netloc.rpartition("@")[2]
     return urlunsplit(
@@ -163,12 +168,12 @@ def _with_database(admin_url: str, database: str) -> str:
 
 
 def _describe_server(url: str) -> str:
-    """A URL without its secret."""
+    """Describe a PostgreSQL URL by host and user, without the password, for use in error messages."""
     parts = urlsplit(url)
     return f"PostgreSQL at {parts.netloc.rpartition('@')[2]} (user {parts.username})"
 
 
 def _unreachable_error(url: str, error: BaseException, hint: str) -> HostEnvironmentError:
     return HostEnvironmentError(
-        f"{_describe_server(url)} cannot be used ({describe_connect_error(error)}): start it, or {hint}"
+        f"cannot connect to {_describe_server(url)}: {describe_connect_error(error)}; start it, or {hint}"
     )

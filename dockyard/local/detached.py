@@ -1,8 +1,8 @@
-"""`python -m dockyard.local.detached HOME`: a supervisor in a session of its own, and how to start one.
+"""Launcher and entry point for running the supervisor in the background, in its own session.
 
-It reads its options from the first line of standard input and tells on standard output, one JSON object a line, how
-it gets on, until it is up. A tethered one stops when its standard input ends: when whoever started it is gone,
-however that went.
+The supervisor runs as `python -m dockyard.local.detached HOME`. It reads its arguments from the first line of standard
+input, and reports startup progress as JSON lines on standard output. With `stop_with_parent`, it shuts down when
+standard input closes, which happens even if the parent is killed.
 """
 
 import asyncio
@@ -22,7 +22,7 @@ from dockyard.local.options import PlatformOptions
 
 @dataclass(frozen=True, slots=True)
 class SupervisorArgs:
-    """What the supervisor is started with."""
+    """Startup arguments that a background supervisor reads from its standard input."""
 
     options: PlatformOptions
     stop_with_parent: bool
@@ -30,10 +30,10 @@ class SupervisorArgs:
 
 @dataclass(frozen=True, slots=True)
 class StartupStatus:
-    """One line from the starting supervisor: what it does, or how the start ended."""
+    """Message from a starting supervisor to its launcher: either progress or the outcome of the startup."""
 
     progress: str = ""
-    # up, already-up or problem
+    # "up", "already-up" or "problem". Empty in progress messages.
     outcome: str = ""
     error: str = ""
 
@@ -41,9 +41,16 @@ class StartupStatus:
 def launch_supervisor(
     home: HomeDirectory, args: SupervisorArgs, report: Callable[[str], None]
 ) -> "tuple[bool, subprocess.Popen[bytes]]":
-    """Starts a supervisor and returns when the instance is up: whether it was this start, and the process.
+    """Start a supervisor in the background and wait for its startup to finish.
 
-    Raises EnvironmentProblem. Keep the process of a tethered supervisor: it lives as long as its standard input.
+    With `stop_with_parent`, keep a reference to the returned process. The supervisor shuts down when its standard input
+    closes.
+
+    Returns:
+        True if this call started the platform or False if it was already running, and the supervisor process.
+
+    Raises:
+        HostEnvironmentError: If the startup fails.
     """
     home.create()
     with translate_write_errors(home.log("supervisor")):
@@ -66,7 +73,7 @@ def launch_supervisor(
         with process.stdout:
             status = _read_startup_status(process, report)
     except KeyboardInterrupt:
-        # Whoever gives up waiting for the start does not want the rest of it either.
+        # Ctrl-C cancels the startup itself, not just the wait for it.
         process.terminate()
         process.wait()
         raise
@@ -77,12 +84,15 @@ def launch_supervisor(
     if status.outcome == "already-up":
         return False, process
     raise HostEnvironmentError(
-        status.error or f"the supervisor ended with code {process.returncode}; see {home.log('supervisor')}"
+        status.error or f"the supervisor exited with code {process.returncode}; see {home.log('supervisor')}"
     )
 
 
 def _read_startup_status(process: "subprocess.Popen[bytes]", report: Callable[[str], None]) -> StartupStatus:
-    """Passes on what it does until it says how its start ended; nothing when it ended without saying."""
+    """Forward the supervisor's progress messages to `report`, and return the outcome of its startup.
+
+    The returned status is empty if the supervisor exits without reporting an outcome.
+    """
     assert process.stdout is not None
     for line in process.stdout:
         status = msgspec.json.decode(line, type=StartupStatus)
@@ -93,7 +103,7 @@ def _read_startup_status(process: "subprocess.Popen[bytes]", report: Callable[[s
 
 
 class _StatusWriter:
-    """Tells on standard output until the start has ended, or until nobody listens."""
+    """Writer of startup status lines to standard output. Stops when startup finishes or the pipe closes."""
 
     def __init__(self) -> None:
         self._is_open = True
@@ -148,7 +158,7 @@ def _main() -> int:
     try:
         asyncio.run(_supervise(HomeDirectory(Path(sys.argv[1])), args, _StatusWriter()))
     except HostEnvironmentError as error:
-        get_logger(__name__).error("cannot go on: %s", error)
+        get_logger(__name__).error("supervisor failed: %s", error)
         return 3
     return 0
 

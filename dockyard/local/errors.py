@@ -1,4 +1,4 @@
-"""What the environment can refuse: each is one sentence that says what to do."""
+"""Errors for problems with the host machine. Their messages state the problem and how to fix it."""
 
 import errno
 from collections.abc import Iterator
@@ -9,14 +9,17 @@ DISK_FULL_ERRNOS = (errno.ENOSPC, errno.EDQUOT)
 
 
 class HostEnvironmentError(Exception):
-    """The machine does not allow it: a busy port, a missing directory, a dead server. Exit code 3."""
+    """Problem with the host machine, such as a port in use, a missing directory or an unreachable server.
+
+    The CLI prints the message and exits with code 3.
+    """
 
 
 @contextmanager
-def translate_write_errors(path: Path, hint: str = "choose another place with --home") -> Iterator[None]:
-    """Around whatever writes to `path`. Raises EnvironmentProblem instead of OSError; `elsewhere` is advice."""
+def translate_write_errors(path: Path, hint: str = "choose another directory with --home") -> Iterator[None]:
+    """Convert an `OSError` from writing to `path` into a `HostEnvironmentError` that ends with `hint`."""
     try:
         yield
     except OSError as error:
-        advice = "free some space there" if error.errno in DISK_FULL_ERRNOS else "see whose it is"
+        advice = "free some disk space" if error.errno in DISK_FULL_ERRNOS else "check its owner and permissions"
         raise HostEnvironmentError(f"{path} cannot be written ({error.strerror}): {advice}, or {hint}") from None

@@ -1,4 +1,7 @@
-"""What a service says about itself: how far behind everything is that follows something, and what waits for a word."""
+"""Summary of a service's health, parsed from its Prometheus metrics.
+
+It covers lag, parked items, circuit breakers and the saga lease.
+"""
 
 from collections.abc import Mapping
 from dataclasses import dataclass, field
@@ -9,7 +12,7 @@ from prometheus_client.parser import text_string_to_metric_families
 from dockyard.client_tls import tls_verify
 from libs.telemetry import names
 
-# In the order of a lease's fields.
+# In the order of the fields of `LeaseStatus`.
 LEASE_METRICS = (
     names.METRIC_FENCING_TOKEN,
     names.METRIC_LEASE_REMAINING_SECONDS,
@@ -17,15 +20,20 @@ LEASE_METRICS = (
     names.METRIC_SAGAS_RUNNING,
     names.METRIC_SAGA_WRITES_FENCED,
 )
-# A busy service answers within a second.
+# Even a busy service normally responds within a second.
 REQUEST_TIMEOUT_SECONDS = 5.0
 
 
 @dataclass(frozen=True, slots=True)
 class LeaseStatus:
-    """Under which token a process runs sagas, for how long unless it is renewed, and how many processes do.
+    """State of the lease under which a replica runs sagas.
 
-    `writes_fenced` were to the logs of sagas that others run by now, or may.
+    Attributes:
+        token: The replica's fencing token.
+        remaining_seconds: Time until the lease expires unless it is renewed.
+        members: Number of replicas in the cluster.
+        sagas: Number of sagas that this replica is running.
+        writes_fenced: Number of saga log writes that were rejected because another replica may own the saga.
     """
 
     token: int
@@ -37,9 +45,13 @@ class LeaseStatus:
 
 @dataclass(frozen=True, slots=True)
 class ServiceHealth:
-    """`lag_seconds` in seconds and `parked` in numbers, by what it is; see libs.runtime.lag_registry.
+    """Health indicators of one service process, read from its metrics.
 
-    `breakers` are "open" or "closed", by the peer that is called through them.
+    Attributes:
+        lag_seconds: Lag by component. See `libs.runtime.lag_registry`.
+        parked: Number of items that wait for an operator, by component.
+        breakers: Circuit breaker state, "open" or "closed", by peer.
+        lease: The saga lease, if the process holds one.
     """
 
     lag_seconds: Mapping[str, float] = field(default_factory=dict)
@@ -49,7 +61,7 @@ class ServiceHealth:
 
 
 def fetch_health(url: str) -> ServiceHealth | None:
-    """The vitals of the service whose operators' entrance has this base URL; None when it does not answer."""
+    """Fetch a service's health from the metrics of its admin API at `url`. Return None on failure."""
     try:
         response = httpx.get(f"{url}/metrics", timeout=REQUEST_TIMEOUT_SECONDS, trust_env=False, verify=tls_verify(url))
     except httpx.HTTPError:
@@ -58,7 +70,7 @@ def fetch_health(url: str) -> ServiceHealth | None:
 
 
 def parse_health(metrics: str) -> ServiceHealth:
-    """The vitals among metrics in the Prometheus text format."""
+    """Extract a service's health indicators from metrics in the Prometheus text format."""
     labels = {
         names.METRIC_LAG_SECONDS: "component",
         names.METRIC_PARKED_ITEMS: "component",
@@ -81,5 +93,5 @@ def parse_health(metrics: str) -> ServiceHealth:
 
 
 def _to_lease(token: float, remaining_seconds: float, *counts: float) -> LeaseStatus | None:
-    """None where nobody holds one."""
+    """Build a lease status from metric values. Return None if the token is 0, which means no lease."""
     return LeaseStatus(int(token), round(remaining_seconds, 2), *map(int, counts)) if token else None

@@ -1,4 +1,4 @@
-"""An instance's home: the one directory that holds its data, its state and its logs."""
+"""Layout of the data directory, which holds a local instance's databases, state and logs."""
 
 import fcntl
 import os
@@ -13,17 +13,17 @@ ROOT_HOME = Path("/var/lib/dockyard")
 
 
 def default_home(environ: Mapping[str, str] = os.environ, uid: int | None = None) -> Path:
-    """/var/lib/dockyard for root, else below XDG_STATE_HOME (XDG Base Directory Specification)."""
+    """Return the default data directory: /var/lib/dockyard for root, otherwise $XDG_STATE_HOME/dockyard."""
     if (os.geteuid() if uid is None else uid) == 0:
         return ROOT_HOME
     state = environ.get("XDG_STATE_HOME", "")
-    # The specification: a relative path is invalid and must be ignored.
+    # The XDG Base Directory Specification requires relative paths to be ignored.
     return (Path(state) if state.startswith("/") else Path.home() / ".local" / "state") / "dockyard"
 
 
 @dataclass(frozen=True, slots=True)
 class HomeDirectory:
-    """The paths inside a home."""
+    """Data directory of a local instance, with the paths of the files in it."""
 
     path: Path
 
@@ -55,29 +55,36 @@ class HomeDirectory:
         return self.logs / f"{name}.log"
 
     def create(self) -> None:
-        """Makes the directories that are missing. Raises EnvironmentProblem."""
+        """Create the data directory and its log directory if they do not exist.
+
+        Raises:
+            HostEnvironmentError: If a directory cannot be created.
+        """
         try:
-            # As root the servers run as another user, who must get through to the data directory.
+            # Under root, PostgreSQL runs as another user, which needs permission to traverse this directory.
             if not self.path.exists():
                 self.path.mkdir(mode=0o711 if os.geteuid() == 0 else 0o700, parents=self.path == default_home())
             self.logs.mkdir(mode=0o700, exist_ok=True)
         except FileNotFoundError:
             raise HostEnvironmentError(
-                f"home {self.path} cannot be made because {self.path.parent} does not exist: "
+                f"data directory {self.path} cannot be created because {self.path.parent} does not exist: "
                 f"create it, or choose another with --home"
             ) from None
         except (FileExistsError, NotADirectoryError):
-            raise HostEnvironmentError(f"home {self.path} is not a directory: choose another with --home") from None
+            raise HostEnvironmentError(f"{self.path} is not a directory: choose another path with --home") from None
         except OSError as error:
             raise HostEnvironmentError(
-                f"home {self.path} cannot be used ({error.strerror}): choose another with --home"
+                f"data directory {self.path} cannot be used ({error.strerror}): choose another with --home"
             ) from None
 
     @contextmanager
     def try_lock(self) -> Iterator[bool]:
-        """Holds the home for this process if nobody does: yields whether it does. The kernel lets go at its death.
+        """Try to lock the data directory exclusively without blocking, and yield True on success.
 
-        Raises EnvironmentProblem.
+        The kernel releases the lock if the process dies.
+
+        Raises:
+            HostEnvironmentError: If the lock file cannot be opened.
         """
         with translate_write_errors(self.lock):
             lock = self.lock.open("ab")

@@ -1,4 +1,4 @@
-"""The logs of an instance: bounded while they are written, read from their end."""
+"""Rotation, searching and tailing of a local instance's log files."""
 
 import io
 import os
@@ -9,18 +9,18 @@ from pathlib import Path
 
 from dockyard.local.polling import pause
 
-# Two files of this size a process are kept at most: the present one and the one before.
+# Rotation threshold. Each process has at most two files: the current log and one backup.
 LOG_BYTES_MAX = 16 * 1024 * 1024
 BLOCK_BYTES = 64 * 1024
-# Our services write `{"ts":"2026-01-02T03:04:05.678+00:00",…`, PostgreSQL `2026-01-02 03:04:05.678 UTC …`.
+# The services write `{"ts":"2026-01-02T03:04:05.678+00:00",…`, PostgreSQL `2026-01-02 03:04:05.678 UTC …`.
 TIMESTAMP_PATTERN = re.compile(r'^(?:\{"ts":")?(\d{4}-\d\d-\d\d)[T ](\d\d:\d\d:\d\d\.\d{3})')
 
 
 def rotate(directory: Path, bytes_max: int = LOG_BYTES_MAX) -> None:
-    """Turns over every log that has become too long.
+    """Rotate every log file in `directory` that is larger than `bytes_max`.
 
-    Its writer goes on with the same open file, so the content is copied away and the file emptied; lines written in
-    between are lost, which a bounded log may do. On a full disk the whole log is: that makes room.
+    The writing process keeps the file open, so the file is copied and then truncated. Lines written between those two
+    steps are lost. If the disk is full, the log is truncated without a backup, which frees space.
     """
     for log in directory.glob("*.log"):
         if log.stat().st_size > bytes_max:
@@ -33,12 +33,12 @@ def rotate(directory: Path, bytes_max: int = LOG_BYTES_MAX) -> None:
 
 
 def open_append(log: Path) -> io.TextIOWrapper:
-    """The log, to be written to. What a full disk does not take is lost, and not kept back to fail again later."""
+    """Open a log file for unbuffered appending, so that a write that fails on a full disk is not retried."""
     return io.TextIOWrapper(log.open("ab", buffering=0), write_through=True)
 
 
 def tail(log: Path, lines_max: int) -> list[str]:
-    """The last lines of a log."""
+    """Return the last `lines_max` lines of a log file."""
     blocks: list[bytes] = []
     newlines = 0
     with log.open("rb") as file:
@@ -52,7 +52,7 @@ def tail(log: Path, lines_max: int) -> list[str]:
 
 
 def grep(log: Path, text: str) -> Iterator[str]:
-    """The lines with this text in them, also of the log before the present one."""
+    """Yield the lines that contain `text` from a log file and its rotated backup, oldest first."""
     for path in (log.with_name(log.name + ".1"), log):
         if path.exists():
             with path.open("rb") as file:
@@ -60,12 +60,12 @@ def grep(log: Path, text: str) -> Iterator[str]:
 
 
 def merge_by_time(logs: Mapping[str, Iterable[str]]) -> list[tuple[str, str]]:
-    """The lines of several logs by the time they were written, each with its log's name."""
+    """Merge the lines of several logs by timestamp into (log name, line) pairs."""
     stamped = []
     for name, lines in logs.items():
         stamp = ""
         for line in lines:
-            # A line without a time belongs to the one before it.
+            # A line without a timestamp continues the previous line.
             match = TIMESTAMP_PATTERN.search(line)
             stamp = f"{match[1]}T{match[2]}" if match else stamp
             stamped.append((stamp, name, line))
@@ -73,7 +73,7 @@ def merge_by_time(logs: Mapping[str, Iterable[str]]) -> list[tuple[str, str]]:
 
 
 class LogFollower:
-    """Yields the lines that are added to a log, also after it was turned over."""
+    """Reader of the lines appended to a log file, like `tail -f`. It continues after a rotation."""
 
     def __init__(self, log: Path) -> None:
         self._log = log
@@ -81,7 +81,7 @@ class LogFollower:
         self._partial_line = b""
 
     def read_new_lines(self) -> Iterator[str]:
-        """The whole lines that were written since the last call."""
+        """Yield the complete lines appended to the log file since the previous call."""
         size = self._log.stat().st_size
         if size < self._position:
             self._position, self._partial_line = 0, b""
@@ -94,7 +94,7 @@ class LogFollower:
 
 
 def follow(followers: Mapping[str, LogFollower], write: Callable[[str, str], object]) -> None:
-    """Writes what is added to any of these logs, with the log's name, until interrupted."""
+    """Poll several log files until interrupted, and call `write` with the log's name and each new line."""
     while True:
         for name, follower in followers.items():
             for line in follower.read_new_lines():

@@ -1,4 +1,4 @@
-"""Migration of a local instance's databases."""
+"""Schema migration for the databases of a local instance."""
 
 from collections.abc import Callable, Mapping
 from pathlib import Path
@@ -18,12 +18,12 @@ async def migrate_all(urls: Mapping[str, str], report: Callable[[str], None], ho
     Args:
         urls: Database URLs by service.
         report: Receives a progress message if a schema was changed.
-        home: The instance's directory, if it contains the databases.
+        home: The instance's data directory, if it contains the databases.
 
     Raises:
-        EnvironmentProblem: A database cannot be migrated.
+        HostEnvironmentError: If a database cannot be migrated.
     """
-    # The coordinator goes first: only it can end the prepared transactions that lock the participants' tables.
+    # The coordinator goes first: only it can resolve the prepared transactions that lock the participants' tables.
     services = [service for service in reversed(SERVICES) if service.name in urls]
     try:
         migrated = [service.name for service in services if await migrate(urls[service.name], service.migrations)]

@@ -1,4 +1,4 @@
-"""How an instance is to be started."""
+"""Startup options of a local instance."""
 
 from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
@@ -11,21 +11,27 @@ from libs.topology import SERVICE_NAMES, SERVICES
 POSTGRES_URL_ENV = "DOCKYARD_POSTGRES_URL"
 REDIS_URL_ENV = "DOCKYARD_REDIS_URL"
 OTLP_ENDPOINT_ENVS = ("OTEL_EXPORTER_OTLP_TRACES_ENDPOINT", "OTEL_EXPORTER_OTLP_ENDPOINT")
-# Longer than anybody stops a process on purpose, to see what the others do.
+# Long enough that a process paused on purpose, to test the others, is not restarted.
 LIVENESS_TIMEOUT_SECONDS = 200.0
 
 
 @dataclass(frozen=True, slots=True)
 class PlatformOptions:
-    """What differs from start to start.
+    """Options for starting a local instance of the platform.
 
-    `replicas` says how many processes a service has, where that is more than one.
-    `port_offset` None means as last time. An empty URL means a server of our own. `environ` and `once` are further
-    variables by service; those in `once` reach only its first process, not the one that follows a crash. A process that
-    does not answer for `patience_seconds` is ended and started again. With `store_traces` a process of ours takes the
-    spans of all services, for `dockyard trace`. With `provision_only` the services find everything that they need,
-    databases and servers, and the caller starts them. `without` names, per service, the safeguards to disable
-    (see `dockyard.control_group`).
+    Attributes:
+        port_offset: Number added to every port. None reuses the previous offset.
+        services: The services to run.
+        replicas: Number of processes by service. The default is 1.
+        postgres_url: Admin URL of an external PostgreSQL. If empty, the supervisor starts its own.
+        redis_url: URL of an external Redis. If empty, the supervisor starts its own.
+        otlp_endpoint: URL of an external OTLP collector.
+        store_traces: True to run a local receiver that stores spans for `dockyard trace`.
+        liveness_timeout_seconds: Time after which an unresponsive process is restarted.
+        provision_only: True to set up only servers and databases. The caller starts the services.
+        environ: Extra environment variables by service.
+        environ_once: Like `environ`, but only for the first start, not for restarts.
+        disabled_safeguards: Safeguards to disable, by service. See `dockyard.control_group`.
     """
 
     port_offset: int | None = None
@@ -48,7 +54,10 @@ def options_from_environ(
     liveness_timeout_seconds: float = LIVENESS_TIMEOUT_SECONDS,
     replicas: Mapping[str, int] | None = None,
 ) -> PlatformOptions:
-    """Read the options from the environment. Unless it names an OTLP collector, traces are stored in the home."""
+    """Build the startup options of a local instance from environment variables.
+
+    Traces are stored in the data directory unless an OTLP collector is configured.
+    """
     collector = next(filter(None, map(environ.get, OTLP_ENDPOINT_ENVS)), "")
     # The local receiver accepts only gRPC.
     protocol = {} if collector else {"OTEL_EXPORTER_OTLP_TRACES_PROTOCOL": "grpc"}
@@ -66,12 +75,15 @@ def options_from_environ(
 
 
 def _tls_environ(directory: str) -> Mapping[str, Mapping[str, str]]:
-    """One for all on this machine: the one that commands have."""
+    """Return environment variables that make every service use the same TLS directory as the CLI."""
     absolute = str(Path(directory).absolute())
     return {service.name: {f"{service.env_prefix}TLS_DIRECTORY": absolute} for service in SERVICES} if directory else {}
 
 
 def with_naive_allowed(options: PlatformOptions) -> PlatformOptions:
-    """The same, with an order service that also takes orders whose calls are made in a row."""
+    """Return a copy of the options in which the order service accepts the naive coordination mode.
+
+    That mode calls the participants in sequence, without a saga.
+    """
     order = {**options.environ.get("order", {}), **NAIVE_SETTINGS}
     return replace(options, environ={**options.environ, "order": order})

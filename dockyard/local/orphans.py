@@ -1,4 +1,7 @@
-"""What a supervisor that died may have left running: recorded processes, ended by pid and birth, never by name."""
+"""Cleanup of processes left running by a crashed supervisor.
+
+Processes are identified by their recorded pid and start time, never by name.
+"""
 
 import signal
 from collections.abc import Mapping
@@ -8,19 +11,19 @@ from dockyard.local.state import PlatformState
 from libs.runtime.clock import Clock
 from libs.runtime.processes import ProcessIdentity, is_alive
 
-# Postgres is asked, everybody else is durable elsewhere and ends at once.
+# Only PostgreSQL is shut down gracefully. The other processes are safe to kill.
 POSTGRES_STOP_TIMEOUT_SECONDS = 20.0
 KILL_TIMEOUT_SECONDS = 5.0
 
 
 def find(state: PlatformState) -> Mapping[str, ProcessIdentity]:
-    """The recorded processes that are still there."""
+    """Return the processes recorded in the state file that are still alive, by name."""
     recorded = {name: entry.process for name, entry in state.running.items()}
     return {name: process for name, process in recorded.items() if process is not None and is_alive(process)}
 
 
 def terminate(state: PlatformState, clock: Clock) -> None:
-    """Ends them all; returns when they are gone."""
+    """Terminate all processes recorded in the state file, and wait for them to exit."""
     remaining = find(state)
     for name, process in remaining.items():
         send_signal(process, signal.SIGINT if name == "postgres" else signal.SIGKILL)

@@ -1,4 +1,4 @@
-"""Who the database servers run as: PostgreSQL refuses root, so root starts its servers as nobody."""
+"""Operating system user for PostgreSQL, which does not run as root and needs an unprivileged uid."""
 
 import os
 import stat
@@ -7,19 +7,19 @@ from pathlib import Path
 
 from dockyard.local.errors import HostEnvironmentError
 
-# The numeric `nobody` of Linux. No account has to exist: the kernel only needs the number.
+# The overflow uid and gid of Linux. No account has to exist, because the kernel only needs the number.
 NOBODY_ID = 65534
 
 
 @dataclass(frozen=True, slots=True)
 class OsUser:
-    """A numeric user and group without supplementary groups."""
+    """Unix user and group ids to run a process as, without supplementary groups."""
 
     uid: int
     gid: int
 
     def can_enter(self, directory: Path) -> bool:
-        """Whether this account may search `directory` itself, its parents not regarded."""
+        """Return whether this user has search permission on a directory, ignoring its parent directories."""
         info = directory.stat()
         if info.st_uid == self.uid:
             return bool(info.st_mode & stat.S_IXUSR)
@@ -29,12 +29,12 @@ class OsUser:
 
 
 def server_user() -> OsUser | None:
-    """The account servers must be started as; None means as ourselves."""
+    """Return the unprivileged user to run PostgreSQL as, or None if the current user is not root."""
     return OsUser(NOBODY_ID, NOBODY_ID) if os.geteuid() == 0 else None
 
 
 def find_blocking_directory(path: Path, user: OsUser | None) -> Path | None:
-    """The outermost directory on the way to `path` that `account` may not search; None when it gets there."""
+    """Return the outermost parent directory of `path` that `user` cannot enter, or None if there is none."""
     if user is None:
         return None
     parents = [*reversed(path.resolve().parents)]
@@ -42,17 +42,17 @@ def find_blocking_directory(path: Path, user: OsUser | None) -> Path | None:
 
 
 def check_reachable(path: Path, user: OsUser | None) -> None:
-    """Raises EnvironmentProblem when the servers' account could not reach `path`."""
+    """Raise `HostEnvironmentError` if `user` cannot enter one of the parent directories of `path`."""
     blocker = find_blocking_directory(path, user)
     if blocker is not None:
         assert user is not None
         raise HostEnvironmentError(
-            f"PostgreSQL refuses root and runs as uid {user.uid} instead, which may not enter {blocker}: "
-            f"choose another place with --home, or allow it with `chmod o+x {blocker}`"
+            f"PostgreSQL cannot run as root and runs as uid {user.uid} instead, which cannot enter {blocker}: "
+            f"choose another directory with --home, or run `chmod o+x {blocker}`"
         )
 
 
 def chown(path: Path, user: OsUser | None) -> None:
-    """Makes `path` the account's own."""
+    """Make `user` the owner of `path`. Do nothing if `user` is None."""
     if user is not None:
         os.chown(path, user.uid, user.gid)

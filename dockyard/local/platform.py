@@ -1,10 +1,11 @@
-"""An instance of the platform as programs use it: start it, find its parts, end or restart one, stop it all.
+"""Python API to start, inspect and stop a local instance, and to kill or restart its processes.
 
-platform = Platform.open(home)
-platform.up()
-pid = platform.kill("payment")               # SIGKILL; the supervisor starts it again
-platform.wait_ready("payment", not_pid=pid)
-platform.down()
+Example:
+    platform = LocalPlatform.open(home)
+    platform.up()
+    pid = platform.kill("payment")  # SIGKILL. The supervisor restarts the service.
+    platform.wait_ready("payment", not_pid=pid)
+    platform.down()
 """
 
 import os
@@ -36,20 +37,20 @@ from libs.runtime.clock import Clock, SystemClock
 from libs.runtime.processes import ProcessIdentity, is_alive
 from libs.topology import HOST, ServiceSpec
 
-# A service drains 10 s at most, the order service before the others, then the servers stop.
+# Covers all shutdown stages: the order service, then the other services, then the servers.
 STOP_TIMEOUT_SECONDS = 60.0
 READY_TIMEOUT_SECONDS = 60.0
-# One process becomes ready, then the other leaves and drains.
+# The new process becomes ready, then the old one drains and exits.
 ROLLING_RESTART_TIMEOUT_SECONDS = READY_TIMEOUT_SECONDS + 25.0
 
 
 def _ignore(_: str) -> None:
-    """Reports to nobody."""
+    """Discard a progress message."""
 
 
 @dataclass(frozen=True, slots=True)
 class ServiceAddress:
-    """Where a service listens; `admin_url` is the entrance for operators, "" where nobody says."""
+    """Host and ports of a service. `admin_url` is the base URL of its admin API, or empty if unknown."""
 
     host: str
     http_port: int
@@ -58,7 +59,10 @@ class ServiceAddress:
 
 
 class LocalPlatform:
-    """One instance, by its home. Every answer is read from the home's state: any process may ask."""
+    """Handle for controlling the local instance that is stored in a data directory.
+
+    All information comes from the state file, so any process can use it, not only the one that started the instance.
+    """
 
     def __init__(self, home: HomeDirectory, clock: Clock) -> None:
         self._home = home
@@ -67,7 +71,7 @@ class LocalPlatform:
 
     @classmethod
     def open(cls, home: Path | None = None, clock: Clock | None = None) -> "LocalPlatform":
-        """The instance in `home`, by default the user's; nothing need be there yet."""
+        """Return a handle for the instance in `home` or the default data directory. It need not exist yet."""
         return cls(HomeDirectory((home or default_home()).absolute()), clock or SystemClock())
 
     @property
@@ -76,11 +80,15 @@ class LocalPlatform:
 
     @property
     def state(self) -> PlatformState:
-        """What the instance says about itself now. Raises EnvironmentProblem."""
+        """The instance's current state, read from the state file on every access.
+
+        Raises:
+            HostEnvironmentError: If the state file cannot be read.
+        """
         return state.load(self._home)
 
     def is_up(self) -> bool:
-        """Whether its supervisor lives, though it may still be starting."""
+        """Return whether the instance's supervisor is alive. The services may still be starting."""
         supervisor = self.state.supervisor
         return supervisor is not None and is_alive(supervisor)
 
@@ -91,15 +99,21 @@ class LocalPlatform:
         stop_with_parent: bool = False,
         report: Callable[[str], None] = _ignore,
     ) -> bool:
-        """Starts it in the background and returns when it is ready; False when it was up already.
+        """Start the instance in the background and wait until it is ready.
 
-        `tethered`: it stops when this Platform is dropped or this process ends, however that happens. Raises
-        EnvironmentProblem.
+        With `stop_with_parent`, the instance shuts down when this object is dropped or this process exits, even if it
+        is killed.
+
+        Returns:
+            False if the instance was already running.
+
+        Raises:
+            HostEnvironmentError: If the instance cannot be started.
         """
         options = options or options_from_environ(os.environ)
         started, process = launch_supervisor(self._home, SupervisorArgs(options, stop_with_parent), report)
         if started:
-            # The one before it, if it was ours, has ended: it held the home.
+            # Any previous supervisor has exited, or the new one could not have locked the data directory.
             self._reap_supervisor()
             self._supervisor = process
         else:
@@ -107,7 +121,7 @@ class LocalPlatform:
         return started
 
     def _attach(self, options: PlatformOptions) -> None:
-        """Returns when the instance that somebody else started is ready, and is the one that is wanted."""
+        """Wait until an already running instance is ready, and check that it matches the requested options."""
         self._wait(
             lambda: self.state.phase == "up" or not self.is_up(), READY_TIMEOUT_SECONDS, "the platform is not ready"
         )
@@ -115,7 +129,7 @@ class LocalPlatform:
         running = {name for name in self.state.running if name in self.processes}
         if not self.is_up():
             raise HostEnvironmentError(
-                f"another start of {self._home.path} failed just now (see {self._home.log('supervisor')}): try again"
+                f"a concurrent start in {self._home.path} failed (see {self._home.log('supervisor')}): try again"
             )
         if options.port_offset not in (None, offset):
             raise HostEnvironmentError(
@@ -128,7 +142,7 @@ class LocalPlatform:
             )
 
     def down(self) -> bool:
-        """Stops it and returns when all its processes are gone; False when nothing was running."""
+        """Stop the instance and wait for all its processes to exit. Return False if none was running."""
         supervisor = self.state.supervisor
         signalled = supervisor is not None and send_signal(supervisor, signal.SIGTERM)
         if supervisor is not None and wait_for_exit([supervisor], self._clock, STOP_TIMEOUT_SECONDS):
@@ -138,34 +152,34 @@ class LocalPlatform:
         leftovers = orphans.find(current)
         orphans.terminate(current, self._clock)
         if current.phase != "down":
-            # On a full disk it stays as it was: a record of processes that are gone.
+            # If the disk is full, the stale state file stays. It only lists processes that have exited.
             with suppress(HostEnvironmentError):
                 state.save(self._home, current.stopped())
         return signalled or bool(leftovers)
 
     def _reap_supervisor(self) -> None:
-        """Reaps it if it is our child."""
+        """Wait for the supervisor process to exit, if this object started it."""
         if self._supervisor is not None:
             if self._supervisor.stdin is not None:
                 self._supervisor.stdin.close()
             self._supervisor.wait()
             self._supervisor = None
 
-    # Its parts.
+    # Inspection.
 
     @property
     def services(self) -> Mapping[str, ServiceSpec]:
-        """Every service with its ports, whether it runs or not."""
+        """All services by name, with this instance's ports, including services that are not running."""
         return services_at_offset(self.state.persistent.port_offset)
 
     @property
     def processes(self) -> Mapping[str, ServiceSpec]:
-        """Every process of every service, by its name, with its ports: those after a service's first are numbered."""
+        """All service processes by name, with their ports. Additional replicas are named like `order-2`."""
         persistent = self.state.persistent
         return with_replicas(services_at_offset(persistent.port_offset), persistent.replica_ports)
 
     def replicas(self, name: str) -> Mapping[str, ServiceSpec]:
-        """The processes of one service."""
+        """Return the processes of the service `name`, with their ports, by process name."""
         return {process: service for process, service in self.processes.items() if service.name == name}
 
     @property
@@ -175,7 +189,7 @@ class LocalPlatform:
 
     @property
     def addresses(self) -> Mapping[str, ServiceAddress]:
-        """Host and ports of each service; a gRPC port of 0 means that it has none."""
+        """The host and ports of each service. The gRPC port is 0 if a service has no gRPC API."""
         return {
             name: ServiceAddress(HOST, service.http_port, service.grpc_port, service.admin_url)
             for name, service in self.services.items()
@@ -183,12 +197,12 @@ class LocalPlatform:
 
     @property
     def admin_urls(self) -> Mapping[str, str]:
-        """The HTTP base URL for operators of each service, which has its metrics as well."""
+        """The base URL of each service's admin API, which also serves its metrics."""
         return {name: with_admin_scheme(service.admin_url) for name, service in self.services.items()}
 
     @property
     def database_urls(self) -> Mapping[str, str]:
-        """Each service's own database, with its password."""
+        """The URL of each service's database, including the password."""
         return self.state.database_urls
 
     @property
@@ -200,64 +214,78 @@ class LocalPlatform:
         return self.state.persistent.redis_namespace
 
     def environment(self, name: str) -> dict[str, str]:
-        """The variables that the platform starts a service with."""
+        """Return the environment variables that the supervisor sets for a service process."""
         current = self.state
         urls = current.database_urls[service_name(name)], current.redis_url, current.otlp_endpoint
         return service_environ(name, self.processes, *urls, current.persistent)
 
     def process_state(self, name: str) -> ProcessState:
-        """How a service or a server is. Raises NotFound."""
+        """Return the recorded state of a service or server process.
+
+        Raises:
+            NotFoundError: If the instance has no such process.
+        """
         current = self.state.running.get(name)
         if current is None:
-            raise NotFoundError(f"{name} is not part of what runs in {self._home.path}")
+            raise NotFoundError(f"the instance in {self._home.path} has no process named {name}")
         return current
 
     def pid(self, name: str) -> int:
-        """The process id of a service or of a server of ours. Raises NotFound when it is not running now."""
+        """Return the pid of a service or managed server.
+
+        Raises:
+            NotFoundError: If the process is not running.
+        """
         return self._live_process(name).pid
 
     def _live_process(self, name: str) -> ProcessIdentity:
         process = self.process_state(name).process
         if process is None or not is_alive(process):
-            raise NotFoundError(f"{name} is not running now")
+            raise NotFoundError(f"{name} is not running")
         return process
 
-    # Breaking and mending.
+    # Fault injection and restarts.
 
     def kill(self, name: str, signum: signal.Signals = signal.SIGKILL) -> int:
-        """Signals a service or server of ours; the pid that it had. Raises NotFound."""
+        """Send a signal to a service or managed server, and return its pid.
+
+        Raises:
+            NotFoundError: If the process is not running.
+        """
         process = self._live_process(name)
         if not send_signal(process, signum):
-            raise NotFoundError(f"{name} ended just now")
+            raise NotFoundError(f"{name} exited before the signal was sent")
         return process.pid
 
     def restart(
         self, name: str, environ: Mapping[str, str] | None = None, environ_once: Mapping[str, str] | None = None
     ) -> int:
-        """Ends a service gently and starts it again; its new pid when it is ready.
+        """Stop a service gracefully, start it again, and return the new pid once it is ready.
 
-        `environ` replaces the further variables it had; `once` reaches only the next process, not its successors.
+        `environ` replaces the service's extra environment variables. `environ_once` applies only to the next start.
         """
         self._send_request(name, should_run=True, environ=environ, environ_once=environ_once)
         return self.wait_ready(name)
 
     def rolling_restart(self, name: str) -> int:
-        """Starts another process of a service, and ends the present one when it serves: no caller notices.
+        """Replace a service process without downtime, and return the new pid once the old process has exited.
 
-        Returns the new pid when the old process is gone. Raises Unavailable when the next one does not get ready; the
-        present one stays then. Where there is none, it is started.
+        The old process is stopped only after the new one is ready. If the service is not running, it is started.
+
+        Raises:
+            UnavailableError: If the new process does not become ready. The old one keeps running.
         """
         previous = self.process_state(name).process
         self._send_request(name, should_run=True, rolling=True, timeout_seconds=ROLLING_RESTART_TIMEOUT_SECONDS)
         pid = self.wait_ready(name)
         if previous is not None and pid == previous.pid:
             raise UnavailableError(
-                f"the next {name} did not get ready and the present one stays: see `dockyard logs {name}`"
+                f"the new {name} process did not become ready, so the old one keeps running: see `dockyard logs {name}`"
             )
         return pid
 
     def stop(self, name: str) -> None:
-        """Ends a service gently and leaves it down until `restart`."""
+        """Stop a service gracefully. It stays down until `restart` is called."""
         self._send_request(name, should_run=False)
 
     def _send_request(
@@ -270,7 +298,7 @@ class LocalPlatform:
         rolling: bool = False,
         timeout_seconds: float = READY_TIMEOUT_SECONDS,
     ) -> None:
-        """Tells the supervisor and returns when it has ended the present process."""
+        """Send a stop or restart request to the supervisor, and wait until the supervisor has applied it."""
         self.process_state(name)
         all_requests = control.load(self._home)
         serial = all_requests[name].serial + 1 if name in all_requests else 1
@@ -281,10 +309,14 @@ class LocalPlatform:
         supervisor = self.state.supervisor
         if supervisor is None or not send_signal(supervisor, signal.SIGUSR1):
             raise UnavailableError(f"the platform in {self._home.path} is not up")
-        self._wait(lambda: self.process_state(name).serial >= serial, timeout_seconds, f"{name} could not be ended")
+        self._wait(lambda: self.process_state(name).serial >= serial, timeout_seconds, f"{name} has not stopped")
 
     def wait_ready(self, name: str, *, not_pid: int = 0, timeout_seconds: float = READY_TIMEOUT_SECONDS) -> int:
-        """Returns the pid of a service when it is ready, and is not `not_pid` any more. Raises Unavailable."""
+        """Wait until a service is ready with a pid other than `not_pid`, and return its pid.
+
+        Raises:
+            UnavailableError: If the timeout expires.
+        """
 
         def is_ready() -> bool:
             current = self.process_state(name)

@@ -1,4 +1,4 @@
-"""Waiting in a program that has nothing else to do: for processes to be ready, or gone."""
+"""Blocking polling loops that wait for other processes to become ready or to exit."""
 
 import subprocess
 import time
@@ -8,18 +8,21 @@ from pathlib import Path
 from dockyard.local.errors import HostEnvironmentError
 from libs.runtime.clock import Clock, SystemClock
 
-# How often a starting process is asked; one ask costs well under a millisecond.
+# Initial polling interval. One check takes well under a millisecond.
 POLL_INTERVAL_SECONDS = 0.01
-# What takes long is asked less and less often, down to this: the question may cost more than an answer is worth.
+# Long waits back off to this interval, because some conditions are expensive to check.
 POLL_INTERVAL_SECONDS_MAX = 0.1
 BACKOFF_FACTOR = 1.25
 LOG_TAIL_BYTES = 2_000
-# PostgreSQL says why, and after that only that it has shut down.
+# PostgreSQL logs the cause of a failure with this marker. Later lines only report the shutdown.
 FATAL_MARKER = "FATAL:"
 
 
 def wait_until(condition: Callable[[], bool], clock: Clock, timeout_seconds: float) -> bool:
-    """Asks again and again; whether it was done within `seconds`. Blocks the thread: not for an event loop."""
+    """Poll `condition` with exponential backoff until it is true. Return False on timeout.
+
+    This blocks the thread, so do not call it in an event loop.
+    """
     deadline = clock.monotonic() + timeout_seconds
     interval_seconds = POLL_INTERVAL_SECONDS
     while not condition():
@@ -31,8 +34,8 @@ def wait_until(condition: Callable[[], bool], clock: Clock, timeout_seconds: flo
 
 
 def pause(seconds: float = POLL_INTERVAL_SECONDS) -> None:
-    """Lets other processes get on before they are asked again."""
-    time.sleep(seconds)  # noqa: TID251  (other processes are waited for, and they tell nobody)
+    """Sleep between two polls, blocking the thread."""
+    time.sleep(seconds)  # noqa: TID251  (other processes run in real time and send no notification)
 
 
 def wait_ready(
@@ -44,7 +47,11 @@ def wait_ready(
     timeout_seconds: float,
     clock: Clock | None = None,
 ) -> None:
-    """Returns when `ready` says so. Raises EnvironmentProblem when the process ends before, or takes too long."""
+    """Block until `is_ready` returns True for a process that was just started.
+
+    Raises:
+        HostEnvironmentError: If the process exits first, or if the timeout expires, which kills the process.
+    """
     clock = clock or SystemClock()
     deadline = clock.monotonic() + timeout_seconds
     while not is_ready():
@@ -57,11 +64,11 @@ def wait_ready(
                 raise HostEnvironmentError(f"{name} was not ready after {timeout_seconds:.0f} s; see {log}") from None
         else:
             raise HostEnvironmentError(
-                f"{name} ended with code {code} while it started: {last_error_line(log)} (see {log})"
+                f"{name} exited with code {code} during startup: {last_error_line(log)} (see {log})"
             )
 
 
 def last_error_line(log: Path) -> str:
-    """The last line of a log that says why, or else the last one."""
+    """Return the last `FATAL:` line near the end of a log file, or the last line if there is none."""
     lines = log.read_bytes()[-LOG_TAIL_BYTES:].decode(errors="replace").strip().splitlines() if log.exists() else []
-    return next((line for line in reversed(lines) if FATAL_MARKER in line), lines[-1] if lines else "it said nothing")
+    return next((line for line in reversed(lines) if FATAL_MARKER in line), lines[-1] if lines else "no log output")

@@ -1,4 +1,4 @@
-"""Ports on this machine."""
+"""Selection and reservation of free ports on the loopback interface."""
 
 import errno
 import secrets
@@ -8,29 +8,29 @@ from collections import deque
 from dockyard.local.errors import HostEnvironmentError
 from libs.topology import HOST
 
-# Above those of most instances' services, below those that Linux gives to outgoing connections.
+# Above the service ports of most instances, and below the ephemeral port range of Linux.
 FIRST_PORT = 30_000
 PORT_COUNT = 2_700
-# A free port is taken by somebody else between two looks now and then, not again and again.
+# Another process can take a free port before it is reserved, but is unlikely to do so repeatedly.
 ATTEMPTS_MAX = 100
 
-# Given away by this process.
+# Ports that `free_port` returned recently.
 _recent_ports: deque[int] = deque(maxlen=PORT_COUNT // 10)
 
 
 class PortReservations:
-    """Ports of this process, or of those that it starts, from before they listen until it ends.
+    """Set of TCP ports reserved for this process and its children, until released or this process exits.
 
-    The processes of a service share a port while one follows the other, and the kernel lets all of one user do so: two
-    instances that took the same free ports at the same moment would serve each other's callers. So who claims a port
-    has it in UDP as well, where nobody shares it and we say nothing.
+    Services listen with SO_REUSEPORT for rolling restarts, so the kernel lets all processes of a user share a port. Two
+    instances that picked the same port at the same time would receive each other's requests. A reservation prevents
+    this by binding the UDP port with the same number as an exclusive lock.
     """
 
     def __init__(self) -> None:
         self._sockets: dict[int, socket.socket] = {}
 
     def try_reserve(self, port: int) -> bool:
-        """Whether it is ours from now on; each is given once."""
+        """Reserve a port. Return False if it is in use or already reserved, even by this object."""
         if not _is_unused(port):
             return False
         udp_socket = socket.socket(type=socket.SOCK_DGRAM)
@@ -41,12 +41,18 @@ class PortReservations:
         return True
 
     def reserve_or_pick(self, port: int) -> int:
-        """This port, or another one if somebody has it. Raises EnvironmentProblem when there is none."""
+        """Reserve and return `port`, or a random free port if `port` is 0 or unavailable.
+
+        Raises:
+            HostEnvironmentError: If no port can be reserved.
+        """
         for _ in range(ATTEMPTS_MAX):
             if port and self.try_reserve(port):
                 return port
             port = free_port()
-        raise HostEnvironmentError(f"others take every free port of {HOST} before us: stop who starts so many servers")
+        raise HostEnvironmentError(
+            f"cannot reserve a port on {HOST} after {ATTEMPTS_MAX} attempts: stop the programs that compete for ports"
+        )
 
     def release(self) -> None:
         for udp_socket in self._sockets.values():
@@ -55,14 +61,14 @@ class PortReservations:
 
 
 def is_free(port: int) -> bool:
-    """Whether a server could listen on the port now, and nobody has claimed it."""
+    """Return whether a port is neither in use nor reserved by an instance."""
     with socket.socket(type=socket.SOCK_DGRAM) as udp_socket:
         return _is_unused(port) and _try_bind(udp_socket, port)
 
 
 def _is_unused(port: int) -> bool:
     with socket.socket() as probe:
-        # As our servers do: a connection that lingers after its server ended does not count.
+        # Like the servers, ignore connections in TIME_WAIT.
         probe.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
         return _try_bind(probe, port)
 
@@ -78,9 +84,9 @@ def _try_bind(probe: socket.socket, port: int) -> bool:
 
 
 def free_port() -> int:
-    """A port that nobody listens on, from where the kernel takes none for connections: nobody gets there before us.
+    """Return a random free port below the ephemeral range, where no outgoing connection can take it.
 
-    Whoever asks again gets another one, though nobody may listen on the first yet, or may just have stopped.
+    Recently returned ports are skipped, because their server may not be listening yet or may be restarting.
     """
     port = next(port for port in iter(_random_port, None) if port not in _recent_ports and is_free(port))
     _recent_ports.append(port)

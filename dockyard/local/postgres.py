@@ -1,4 +1,4 @@
-"""A real PostgreSQL of our own: its binaries found, its data directory made, the server started and stopped."""
+"""Management of a local PostgreSQL server: finding its binaries, running initdb, starting and stopping."""
 
 import os
 import re
@@ -20,27 +20,27 @@ from libs.topology import HOST
 MAJOR_VERSION_MIN = 14
 SUPERUSER = "dockyard"
 INITDB_TIMEOUT_SECONDS = 60.0
-# Recovery after a crash replays the log first.
+# Allows time to replay the WAL after a crash.
 START_TIMEOUT_SECONDS = 60.0
 STOP_TIMEOUT_SECONDS = 20.0
 PID_FILE = "postmaster.pid"
-# Until its first checkpoints a server has no segments to recycle, and every commit waits while it fills a new one with
-# zeros: with the usual 16 MB for 100 ms and more, once in a thousand orders.
+# Until its first checkpoints, a server has no WAL segments to recycle, and commits wait while it fills each new one
+# with zeros. With the default of 16 MB, that delays one order in a thousand by 100 ms or more.
 WAL_SEGMENT_MB = 2
 
-# Durable as in production: fsync and synchronous_commit stay on.
+# fsync and synchronous_commit stay on, so that durability is the same as in production.
 SETTINGS = {
     "listen_addresses": HOST,
     "unix_socket_directories": "",
     "max_connections": "200",
-    # Two-phase commit needs them: one for each participant of each order that is being decided.
+    # Two-phase commit needs one per participant for each order in flight.
     "max_prepared_transactions": "256",
     "shared_buffers": "256MB",
     "max_wal_size": "2GB",
     "checkpoint_timeout": "15min",
-    # Every statement of ours is short: compiling one costs more than running it.
+    # All statements are short, so compiling one would cost more than running it.
     "jit": "off",
-    # Plans do not depend on fine statistics (ADR 29), and ANALYZE takes a core for seconds to gather them.
+    # Query plans do not depend on detailed statistics (ADR 29), and collecting them occupies a core for seconds.
     "default_statistics_target": "10",
     "log_line_prefix": "%m [%p] %d ",
 }
@@ -49,7 +49,7 @@ _VERSION = re.compile(r"\(PostgreSQL\) (\d+)")
 
 @dataclass(frozen=True, slots=True)
 class PostgresBinaries:
-    """initdb and postgres of one installation."""
+    """Directory and major version of the `initdb` and `postgres` executables of one installation."""
 
     directory: Path
     major: int
@@ -60,7 +60,7 @@ class PostgresBinaries:
 
 @dataclass(frozen=True, slots=True)
 class PostgresConfig:
-    """Where the server keeps its data, where it listens, and its superuser's password."""
+    """Configuration of a local PostgreSQL server. `password` is the password of the superuser."""
 
     data: Path
     log: Path
@@ -75,9 +75,12 @@ class PostgresConfig:
 
 
 def find_binaries(search_path: str, *, major: int | None = None) -> PostgresBinaries:
-    """The first installation on `search_path`, else in our environment, that is new enough and, if asked, of `major`.
+    """Return the first supported PostgreSQL installation on `search_path` or in the virtual environment.
 
-    Raises EnvironmentProblem.
+    If `major` is given, only that major version is accepted.
+
+    Raises:
+        HostEnvironmentError: If no installation matches.
     """
     candidates = [*find_installations(search_path)]
     for binaries in candidates:
@@ -87,17 +90,17 @@ def find_binaries(search_path: str, *, major: int | None = None) -> PostgresBina
     found = f"only version {versions} was found" if candidates else "none was found"
     if major is not None:
         raise HostEnvironmentError(
-            f"the data was made by PostgreSQL {major} and {found}: put version {major} on the PATH, "
-            f"or start afresh with another --home"
+            f"the data directory was created by PostgreSQL {major}, but {found}: put version {major} on the PATH, "
+            f"or use a new directory with --home"
         )
     raise HostEnvironmentError(
-        f"PostgreSQL {MAJOR_VERSION_MIN} or newer is needed and {found}: "
-        f"install it, or run `make install`, or set DOCKYARD_POSTGRES_URL"
+        f"PostgreSQL {MAJOR_VERSION_MIN} or newer is required, but {found}: "
+        f"install it, run `make install`, or set DOCKYARD_POSTGRES_URL"
     )
 
 
 def find_installations(search_path: str) -> Iterator[PostgresBinaries]:
-    """Every complete installation, in order of preference."""
+    """Yield every PostgreSQL installation that has both `initdb` and `postgres`, in order of preference."""
     for directory in dict.fromkeys(
         filter(None, map(_resolve_bin_directory, search_directories("postgres", search_path)))
     ):
@@ -106,7 +109,10 @@ def find_installations(search_path: str) -> Iterator[PostgresBinaries]:
 
 
 def _resolve_bin_directory(directory: Path) -> Path | None:
-    """The directory in which both programs really are; links to two different installations do not count."""
+    """Return the real directory of `initdb` and `postgres`, following symlinks.
+
+    The result is None if one of them is missing, or if they belong to different installations.
+    """
     if not all(os.access(directory / name, os.X_OK) for name in ("initdb", "postgres")):
         return None
     server = (directory / "postgres").resolve().parent
@@ -114,9 +120,9 @@ def _resolve_bin_directory(directory: Path) -> Path | None:
 
 
 def ensure_accessible(binaries: PostgresBinaries, user: OsUser | None, copy_dir: Path) -> PostgresBinaries:
-    """The same programs where `account` may run them: a copy in `copy_dir` when they are behind a closed directory.
+    """Return PostgreSQL binaries that `user` can run, copying them to `copy_dir` if they are inaccessible.
 
-    A virtual environment below root's home is the usual case.
+    A copy is typically needed when the virtual environment is in root's home directory.
     """
     if find_blocking_directory(binaries.directory / "postgres", user) is None:
         return binaries
@@ -126,7 +132,10 @@ def ensure_accessible(binaries: PostgresBinaries, user: OsUser | None, copy_dir:
 
 
 def _copy_installation(directory: Path, copy_dir: Path) -> Path:
-    """Copies the installation with the libraries that its wheel keeps beside the package; they find each other."""
+    """Copy a PostgreSQL wheel's installation and shared libraries, and return the new `bin` directory.
+
+    The relative layout is preserved, so that the executables still find the libraries.
+    """
     install, package = directory.parent, directory.parent.parent
     target = copy_dir / package.name / install.name
     if not (target / ".complete").exists():
@@ -139,15 +148,19 @@ def _copy_installation(directory: Path, copy_dir: Path) -> Path:
 
 
 def read_data_version(data: Path) -> int | None:
-    """The version that made the data directory; None when there is none yet."""
+    """Return the PostgreSQL major version of a data directory, or None if it is not initialised."""
     version_file = data / "PG_VERSION"
     return int(version_file.read_text()) if version_file.exists() else None
 
 
 def init_data_directory(binaries: PostgresBinaries, config: PostgresConfig, *, sync: bool = True) -> None:
-    """Makes the data directory. An interrupted attempt leaves nothing behind. Raises EnvironmentProblem."""
+    """Create a PostgreSQL data directory with initdb. An interrupted run leaves no partial one in its place.
+
+    Raises:
+        HostEnvironmentError: If the directory is inaccessible or initdb fails.
+    """
     check_reachable(config.data, config.user)
-    # initdb writes PG_VERSION first and may die later, so it works beside the final place.
+    # initdb writes PG_VERSION first and can still fail later, so it runs in a staging directory.
     staging = config.data.with_name(config.data.name + ".making")
     shutil.rmtree(staging, ignore_errors=True)
     staging.mkdir(mode=0o700)
@@ -187,12 +200,12 @@ def _initdb(binaries: PostgresBinaries, config: PostgresConfig, data: Path, pass
     )
     if process.wait(INITDB_TIMEOUT_SECONDS) != 0:
         raise HostEnvironmentError(
-            f"initdb could not make {config.data}: {last_error_line(config.log)} (see {config.log})"
+            f"initdb could not create {config.data}: {last_error_line(config.log)} (see {config.log})"
         )
 
 
 def spawn_postgres(binaries: PostgresBinaries, config: PostgresConfig) -> "subprocess.Popen[bytes]":
-    """Starts the server; it accepts connections when `accepts_connections` says so."""
+    """Start PostgreSQL without waiting for it. Poll `accepts_connections` to detect readiness."""
     _fix_stale_pid_file(config.data / PID_FILE)
     settings = SETTINGS | dict(config.settings) | {"port": str(config.port)}
     options = [f"--{name}={value}" for name, value in settings.items()]
@@ -209,9 +222,10 @@ def spawn_postgres(binaries: PostgresBinaries, config: PostgresConfig) -> "subpr
 
 
 def _fix_stale_pid_file(pid_file: Path) -> None:
-    """After a power cut the pid in the file may be that of somebody else's process: then no server would start.
+    """Repair a stale postmaster.pid whose pid now belongs to an unrelated process, as after a power failure.
 
-    With ours there it does, because that is its parent's, and it still looks whether anybody uses the data.
+    Such a file would prevent PostgreSQL from starting. The pid is replaced with that of the current process, which
+    PostgreSQL ignores because it is its parent. PostgreSQL still checks that the data is not in use.
     """
     try:
         pid, rest = pid_file.read_text().split("\n", 1)
@@ -219,11 +233,15 @@ def _fix_stale_pid_file(pid_file: Path) -> None:
         if b"postgres" not in program:
             pid_file.write_text(f"{os.getpid()}\n{rest}")
     except (OSError, ValueError):
-        return  # there is no file, nobody has the pid, or nothing can be found out
+        return  # No pid file, no such process, or no access to /proc.
 
 
 def start_postgres(binaries: PostgresBinaries, config: PostgresConfig) -> "subprocess.Popen[bytes]":
-    """Starts the server and returns when it accepts connections. Raises EnvironmentProblem."""
+    """Start PostgreSQL and wait until it accepts connections.
+
+    Raises:
+        HostEnvironmentError: If the server exits or is not ready in time.
+    """
     process = spawn_postgres(binaries, config)
     wait_ready(
         process,
@@ -236,7 +254,7 @@ def start_postgres(binaries: PostgresBinaries, config: PostgresConfig) -> "subpr
 
 
 def accepts_connections(data: Path, pid: int) -> bool:
-    """As pg_ctl asks: the server writes its state into the last line of its pid file."""
+    """Return whether PostgreSQL is ready, based on the status line in its pid file, as pg_ctl does."""
     try:
         lines = (data / PID_FILE).read_text().splitlines()
     except FileNotFoundError:
@@ -245,17 +263,17 @@ def accepts_connections(data: Path, pid: int) -> bool:
 
 
 def stop_postgres(process: "subprocess.Popen[bytes]") -> None:
-    """Fast shutdown: open transactions are rolled back, everything committed is on disk."""
+    """Stop PostgreSQL with a fast shutdown, which rolls back open transactions, and wait for it to exit."""
     if process.poll() is None:
         process.send_signal(signal.SIGINT)
         try:
             process.wait(STOP_TIMEOUT_SECONDS)
         except subprocess.TimeoutExpired:
-            # The next start replays the log, as after a power cut.
+            # Immediate shutdown. The next start replays the WAL.
             process.send_signal(signal.SIGQUIT)
             process.wait()
 
 
 def _environ() -> dict[str, str]:
-    """Nothing of ours: a stray PGDATA or locale would change what the server does."""
+    """Return a minimal environment for PostgreSQL, so that an inherited PGDATA or locale cannot affect it."""
     return {"PATH": os.environ.get("PATH", ""), "LC_ALL": "C", "TZ": "UTC"}

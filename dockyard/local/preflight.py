@@ -1,4 +1,4 @@
-"""Preparations before the services start: their secrets, and a check of the broker."""
+"""Steps that run before the services start: generating secrets and checking an external Redis."""
 
 import secrets
 from collections.abc import Sequence
@@ -11,7 +11,7 @@ from libs.kernel.errors import StartupError, UnavailableError
 
 
 def with_secrets(persistent: PersistentState, names: Sequence[str]) -> PersistentState:
-    """Return `kept` with a database password for each of these services, and with keys for card tokens."""
+    """Return a copy of the state with any missing database passwords and card encryption keys generated."""
     fresh = {name: secrets.token_urlsafe(24) for name in names if name not in persistent.role_passwords}
     return replace(
         persistent, role_passwords=persistent.role_passwords | fresh, card_keys=persistent.card_keys or new_card_keys()
@@ -19,7 +19,7 @@ def with_secrets(persistent: PersistentState, names: Sequence[str]) -> Persisten
 
 
 async def check_redis(url: str, namespace: str) -> None:
-    """Check a Redis that the user provided. Raises EnvironmentProblem if the services could not use it."""
+    """Check that the services can use an external Redis, and raise `HostEnvironmentError` if they cannot."""
     from libs.messaging.redis_streams import RedisStreamsBroker
 
     try:

@@ -1,4 +1,7 @@
-"""Keeps one process alive: starts it, waits until it is ready, starts it again when it ends or hangs, stops it."""
+"""Supervision of one child process: readiness and liveness probes, restarts and graceful shutdown.
+
+A process that exits or hangs is restarted with exponential backoff. See ADR 13.
+"""
 
 import asyncio
 import signal
@@ -17,17 +20,18 @@ from libs.runtime.processes import identify_process, is_stopped
 from libs.runtime.restart_policy import RestartPolicy
 from libs.telemetry.logs import get_logger
 
-# A process that has never been ready is tried this often before the whole start fails.
+# Platform startup fails after this many failed starts of a process that has never been ready.
 START_ATTEMPTS_MAX = 3
-# Services use them for "my settings are wrong" and "the environment does not let me": to try again would not help.
+# Services exit with 2 for invalid settings and 3 for an unusable environment. A restart would not help.
 FATAL_EXIT_CODES = frozenset({2, 3})
 READY_TIMEOUT_SECONDS = 60.0
-# How often a process that was ready is asked whether it still answers, and for how long it may be busy with something.
+# Interval between liveness checks.
 CHECK_INTERVAL_SECONDS = 2.0
+# A process is marked unresponsive after failing its liveness checks for this long.
 UNRESPONSIVE_AFTER_SECONDS = 5.0
-# How soon one that did not answer is asked again.
+# Interval between liveness checks after a failed one.
 RECHECK_INTERVAL_SECONDS = 0.2
-# One that goes on by itself is asked no more often: a question costs more than all else that it does when idle.
+# A process that shows activity is probed only this often, because probes would dominate its idle CPU usage.
 PROBE_INTERVAL_SECONDS = 10.0
 
 log = get_logger(__name__)
@@ -38,12 +42,17 @@ StopSignals = Sequence[tuple[signal.Signals, float]]
 
 @dataclass(frozen=True, slots=True)
 class ProcessSpec:
-    """A process to be kept.
+    """Instructions for starting, probing and stopping one supervised process.
 
-    `stop` lists signals, each with the seconds it may take, before SIGKILL; `leave` those for a process whose successor
-    serves already. `ask_seconds` lie between two questions
-    whether it is ready, which it must be within `ready_timeout_seconds`. Once it was, it `answers`; if it has not for
-    `patience_seconds` it hangs, and is stopped. One that `sleeps_when_idle` sleeps for as long as nobody wants anything.
+    Attributes:
+        stop_signals: Signals to send in order before SIGKILL, each with the seconds to wait for the process to exit.
+        drain_signals: Like `stop_signals`, for the old process in a rolling restart.
+        ready_poll_seconds: Interval between readiness probes.
+        ready_timeout_seconds: Time after which a process that is not ready is killed.
+        check_interval_seconds: Interval between liveness checks.
+        unresponsive_after_seconds: Time without a response after which the process is marked unresponsive.
+        liveness_timeout_seconds: Time without a response after which the process is restarted.
+        sleeps_when_idle: True if the process never wakes up while idle, so that inactivity does not indicate a hang.
     """
 
     name: str
@@ -63,7 +72,10 @@ class ProcessSpec:
 
 
 class ChildWatcher:
-    """Tells when children end. `on_sigchld` is to be called on SIGCHLD."""
+    """Notifier that lets coroutines wait for child processes to exit.
+
+    `on_sigchld` must be installed as the handler for SIGCHLD.
+    """
 
     def __init__(self) -> None:
         self._changed = asyncio.Event()
@@ -73,19 +85,23 @@ class ChildWatcher:
         self._changed = asyncio.Event()
 
     async def wait(self, process: Process) -> int:
-        """The exit code; negative is the signal that ended it."""
-        # Whoever ends between the question and the wait is reported by a callback that can only run during the wait.
+        """Wait for a child process to exit, and return its exit code or the negated number of its fatal signal."""
+        # No exit is missed between the poll and the wait: the SIGCHLD callback can only run while this task is
+        # suspended.
         while (code := process.poll()) is None:
             await self.wait_any()
         return code
 
     async def wait_any(self) -> None:
-        """Returns when a child has ended."""
+        """Wait for the next SIGCHLD, which means that a child process has exited or changed state."""
         await self._changed.wait()
 
 
 class ProcessMonitor:
-    """One kept process. `running` always says how it is; `changed` is called whenever that changes."""
+    """Monitor that keeps one child process running, and restarts it when it exits or hangs.
+
+    `state` holds the current state of the process. `on_change` is called with the name and state after every change.
+    """
 
     def __init__(
         self, spec: ProcessSpec, watcher: ChildWatcher, clock: Clock, on_change: Callable[[str, ProcessState], None]
@@ -111,30 +127,36 @@ class ProcessMonitor:
         return self._spec.name
 
     async def wait_first_ready(self) -> None:
-        """Returns when the process has been ready for the first time."""
+        """Wait until the monitored process has become ready for the first time."""
         await self._was_ready.wait()
 
     async def run(self) -> None:
-        """Keeps the process until cancelled, which leaves it running: `stop` ends it. Raises EnvironmentProblem."""
+        """Start the process and restart it whenever it exits, until this coroutine is cancelled.
+
+        Cancellation leaves the process running. Call `stop` to terminate it.
+
+        Raises:
+            HostEnvironmentError: If the process has never been ready, and its start fails repeatedly or fatally.
+        """
         while True:
             await self._should_run.wait()
             self._stopped.clear()
             try:
                 await self._run_once()
             except Exception:
-                # Whoever goes on after this starts another process: there must not be two.
+                # A retry of `run` spawns a new process, so the current one must not survive.
                 self.kill()
                 raise
             finally:
                 self._stopped.set()
 
     async def _run_once(self) -> None:
-        """One life of the process, from its start until it may be started again."""
+        """Start the process once, wait for it to exit, and then wait out the restart delay, if any."""
         started_at = self._clock.monotonic()
         try:
             process = self._process = self._spec.spawn()
         except OSError as error:
-            await self._back_off(f"it could not be started: {error.strerror}", started_at)
+            await self._back_off(f"could not be started: {error.strerror}", started_at)
             return
         self._set_phase("starting", process=identify_process(process.pid), since_unix_ms=self._clock.unix_ms())
         if await self._wait_ready(process, self._spec.ready_timeout_seconds):
@@ -148,7 +170,11 @@ class ProcessMonitor:
             self._set_phase("stopped", process=None, last_exit=exit_reason)
 
     async def _back_off(self, exit_reason: str, started_at: float, code: int | None = None) -> None:
-        """Says how the process ended and lets a while pass before the next. Raises EnvironmentProblem."""
+        """Record that the process exited, and sleep for the backoff delay before its restart.
+
+        Raises:
+            HostEnvironmentError: If the process has never been ready and must not be retried.
+        """
         if not self._was_ready.is_set():
             self._record_failed_start(exit_reason, code)
         uptime = self._clock.monotonic() - started_at
@@ -157,17 +183,17 @@ class ProcessMonitor:
         )
         delay = self._spec.restart_policy.delay_seconds(self._consecutive_crashes, random_fraction())
         log.warning(
-            "restarting",
+            "restarting child process",
             extra={"child_process": self.name, "exit": exit_reason, "uptime_seconds": uptime, "delay_seconds": delay},
         )
         self._set_phase("restarting", process=None, last_exit=exit_reason, restarts=self.state.restarts + 1)
         await self._clock.sleep(delay)
 
     async def _wait_for_exit(self, process: Process) -> tuple[int, str]:
-        """The exit code when it has ended, and how that came about in words; one that hangs is ended."""
+        """Run liveness checks until the process exits, and return its exit code and a readable reason."""
         async with asyncio.TaskGroup() as group:
             liveness_task = group.create_task(self._watch_liveness())
-            # Meanwhile another one may take its place.
+            # A rolling restart can replace the process during the wait.
             while (code := process.poll()) is None:
                 await self._watcher.wait_any()
                 process = self._process or process
@@ -176,7 +202,7 @@ class ProcessMonitor:
         return code, f"hung, {_describe_exit(code)}" if hung else _describe_exit(code)
 
     async def _watch_liveness(self) -> None:
-        """Says when the process does not answer any more and when it does again; ends it when patience does."""
+        """Probe the process in a loop, mark it ready or unresponsive, and stop it after the liveness timeout."""
         responded_at, responsive = self._clock.monotonic(), True
         while True:
             interval = self._spec.check_interval_seconds
@@ -187,7 +213,7 @@ class ProcessMonitor:
                 responded_at = now
             silent_seconds = now - responded_at
             if self.state.phase == "unresponsive" and responsive:
-                log.info("answers again", extra={"child_process": self.name})
+                log.info("child process is responsive again", extra={"child_process": self.name})
                 self._set_phase("ready")
             elif (
                 self.state.phase == "ready"
@@ -195,20 +221,24 @@ class ProcessMonitor:
                 and silent_seconds >= self._spec.unresponsive_after_seconds
             ):
                 log.error(
-                    "does not answer",
+                    "child process is not responding",
                     extra={"child_process": self.name, "liveness_timeout_seconds": self._spec.liveness_timeout_seconds},
                 )
                 self._set_phase("unresponsive")
             elif self.state.phase == "unresponsive" and silent_seconds >= self._spec.liveness_timeout_seconds:
                 log.error(
-                    "ended because it did not answer",
+                    "stopping child process after liveness timeout",
                     extra={"child_process": self.name, "unresponsive_seconds": silent_seconds},
                 )
                 assert self._process is not None
                 await self._terminate(self._process, self._spec.stop_signals)
 
     def _can_skip_probe(self, *, was_responsive: bool) -> bool:
-        """Whether it has gone to sleep anew since the last look, or sleeps as it may, and was asked not long ago."""
+        """Return whether the liveness probe can be skipped because the process passed one recently and is active.
+
+        A process counts as active if its voluntary context switches have changed since the last check. With
+        `sleeps_when_idle`, it is enough that the process is not suspended.
+        """
         process = self.state.process
         if process is None:
             return False
@@ -226,7 +256,7 @@ class ProcessMonitor:
             if await self._spec.readiness_probe(process):
                 return True
             if self._clock.monotonic() > deadline:
-                log.error("killed because it did not become ready", extra={"child_process": self.name})
+                log.error("killing child process after readiness timeout", extra={"child_process": self.name})
                 process.kill()
                 return False
             await self._clock.sleep(self._spec.ready_poll_seconds)
@@ -236,11 +266,11 @@ class ProcessMonitor:
         self._failed_starts += 1
         if code in FATAL_EXIT_CODES or self._failed_starts >= START_ATTEMPTS_MAX:
             raise HostEnvironmentError(
-                f"{self.name} does not start ({exit_reason}): {last_error_line(self._spec.log)} (see {self._spec.log})"
+                f"{self.name} failed to start ({exit_reason}): {last_error_line(self._spec.log)} (see {self._spec.log})"
             )
 
     async def stop(self) -> None:
-        """Ends the process for good, gently first; returns when it is gone."""
+        """Stop the process without restarting it, gracefully if possible, and wait for it to exit."""
         self._should_run.clear()
         process = self._process
         if process is not None:
@@ -249,7 +279,7 @@ class ProcessMonitor:
         self._set_phase("stopped", process=None)
 
     def kill(self) -> None:
-        """Ends the present process at once."""
+        """Send SIGKILL to the monitored process, if it is running."""
         if self._process is not None:
             self._process.kill()
 
@@ -258,20 +288,22 @@ class ProcessMonitor:
             if process.poll() is not None:
                 return
             process.send_signal(signum)
-            # Whoever was stopped hears nothing until it may go on.
+            # A suspended process handles signals only after it is resumed.
             process.send_signal(signal.SIGCONT)
             try:
                 async with asyncio.timeout(timeout_seconds):
                     await self._watcher.wait(process)
             except TimeoutError:
-                log.warning("did not stop in time", extra={"child_process": self.name, "signal": signum.name})
+                log.warning(
+                    "child process did not stop in time", extra={"child_process": self.name, "signal": signum.name}
+                )
         process.kill()
         await self._watcher.wait(process)
 
     async def apply_request(self, serial: int, *, should_run: bool) -> None:
-        """Fulfils a request: ends the present process, then starts it again if it is wanted."""
+        """Stop the process, mark the control request `serial` as applied, and restart it if `should_run`."""
         await self.stop()
-        # `run` notices by itself; a start that waits for its delay must be over before the next begins.
+        # Let `run` finish its current iteration, including any backoff delay, before the next start.
         await self._stopped.wait()
         self.state = replace(self.state, serial=serial)
         self._set_phase("starting" if should_run else "stopped")
@@ -279,25 +311,26 @@ class ProcessMonitor:
             self._should_run.set()
 
     async def rolling_restart(self, serial: int) -> None:
-        """Fulfils a request: starts another process beside the present one, which leaves when that one is ready.
+        """Start a replacement process, and drain the old one once the replacement is ready.
 
-        If it does not get ready, the present one stays.
+        If the replacement does not become ready, the old process keeps running. In both cases, the control request
+        `serial` is marked as applied.
         """
         current = self._process
         if current is None or self.state.phase != "ready":
             await self.apply_request(serial, should_run=True)
             return
         try:
-            # The one that is not `_process`: whoever stops everything knows of no other.
+            # `other` is always the process that is not `_process`. `stop` cannot see it, so it is killed below.
             other = self._spec.spawn()
         except OSError as error:
             log.warning(
-                "no process beside the present one", extra={"child_process": self.name, "error": error.strerror}
+                "rolling restart could not start a process", extra={"child_process": self.name, "error": error.strerror}
             )
             self._set_phase(self.state.phase, serial=serial)
             return
         try:
-            # It starts alone.
+            # Only one process is starting, so the longer timeout for concurrent starts does not apply.
             is_ready = await self._wait_ready(other, min(self._spec.ready_timeout_seconds, READY_TIMEOUT_SECONDS))
             if is_ready and self._process is current:
                 other, self._process = current, other
@@ -310,10 +343,10 @@ class ProcessMonitor:
             self._set_phase(self.state.phase, serial=serial)
 
     def _set_phase(self, phase: str, **changes: object) -> None:
-        self.state = replace(self.state, phase=phase, **changes)  # type: ignore[arg-type]  # fields of Running
+        self.state = replace(self.state, phase=phase, **changes)  # type: ignore[arg-type]  # fields of ProcessState
         self._on_change(self.name, self.state)
 
 
 def _describe_exit(code: int) -> str:
-    """An exit code in words."""
+    """Format a process's return code as text, such as "exit code 1" or "killed by SIGKILL"."""
     return f"exit code {code}" if code >= 0 else f"killed by {signal.Signals(-code).name}"

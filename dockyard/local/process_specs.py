@@ -1,4 +1,4 @@
-"""What is known of each process of an instance: how it is started, asked whether it is ready, and stopped."""
+"""Definitions of how the supervisor starts, probes and stops PostgreSQL, Redis, tracing and the services."""
 
 import asyncio
 import contextlib
@@ -22,31 +22,35 @@ from dockyard.local.state import PersistentState
 from libs.runtime.proxies import no_proxy_with_loopback
 from libs.topology import HOST, SERVICE_NAMES, ServiceSpec
 
-# Beside the services' ports, and as those outside the range that outgoing connections use.
+# Next to the services' ports, and also outside the ephemeral port range.
 POSTGRES_PORT = 8110
 REDIS_PORT = 8111
 TRACES_PORT = 8112
 PROBE_TIMEOUT_SECONDS = 2.0
 HTTP_OK = b"HTTP/1.1 200 "
-# A process has twelve connections to its database at most, and now and then one for a rebuild or an operator.
+# A service process uses up to 12 database connections, plus occasional ones for rebuilds and admin actions.
 CONNECTIONS_PER_PROCESS = 14
-# PostgreSQL's log is at most about twice max_wal_size, 4 GB, and a slow machine replays 10 MB a second.
+# The WAL can reach about twice max_wal_size, or 4 GB, and a slow machine replays 10 MB per second.
 RECOVERY_TIMEOUT_SECONDS = 400.0
-# What a PostgreSQL answers before it asks who we are (its protocol's SSLRequest): whether it speaks TLS.
+# PostgreSQL responds to an SSLRequest before authentication, so it works as a liveness probe.
 POSTGRES_SSL_REQUEST, POSTGRES_SSL_RESPONSES = struct.pack("!ii", 8, 80877103), (b"S", b"N")
-# How HTTP/2 begins, with empty settings (RFC 9113 §3.4), and where the server's answer says that it is settings too.
+# The HTTP/2 connection preface with an empty SETTINGS frame (RFC 9113 §3.4), and the offset of the frame type in the
+# response, which must be SETTINGS too.
 HTTP2_PREFACE, HTTP2_FRAME_TYPE_AT = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n" + bytes((0, 0, 0, 4, 0, 0, 0, 0, 0)), 3
-# How long a service whose successor serves already goes on with the callers it has, and how long it may then take to
-# finish what it has begun: ten seconds together.
+# In a rolling restart, the old process keeps serving for the shutdown delay. It then has the drain time to finish its
+# requests in flight.
 SHUTDOWN_DELAY_SECONDS = 4.0
 DRAIN_SECONDS = 6.0
-# Its interpreter needs a moment to end, and a busy machine more.
+# Allows extra time for the interpreter to exit on a busy machine.
 SERVICE_STOP_TIMEOUT_SECONDS = DRAIN_SECONDS + 7.0
 TRACES_STOP_TIMEOUT_SECONDS = 3.0
 
 
 def assign_ports_and_passwords(persistent: PersistentState, reservations: PortReservations) -> PersistentState:
-    """The same with passwords and ports for our own servers: those of last time unless somebody took a port since."""
+    """Return a copy of the state with passwords and reserved ports for PostgreSQL, Redis and tracing.
+
+    Existing values are reused, except for ports that are no longer free.
+    """
     return replace(
         persistent,
         postgres_password=persistent.postgres_password or secrets.token_urlsafe(24),
@@ -59,7 +63,7 @@ def assign_ports_and_passwords(persistent: PersistentState, reservations: PortRe
 
 
 def postgres_config(home: HomeDirectory, persistent: PersistentState, processes: int) -> postgres.PostgresConfig:
-    """With room for the connections of so many processes of services."""
+    """Build the PostgreSQL configuration, with enough connections for the given number of service processes."""
     connections = max(int(postgres.SETTINGS["max_connections"]), processes * CONNECTIONS_PER_PROCESS)
     return postgres.PostgresConfig(
         data=home.postgres,
@@ -78,14 +82,18 @@ def redis_config(home: HomeDirectory, persistent: PersistentState) -> redis.Redi
 
 
 def postgres_spec(home: HomeDirectory, config: postgres.PostgresConfig, report: Callable[[str], None]) -> ProcessSpec:
-    """PostgreSQL; its data directory is made if there is none. Raises EnvironmentProblem."""
+    """Return the process spec for PostgreSQL, and initialise its data directory if necessary.
+
+    Raises:
+        HostEnvironmentError: If PostgreSQL is not installed or its data directory cannot be created.
+    """
     check_reachable(config.data, config.user)
     data_version = postgres.read_data_version(config.data)
     binaries = postgres.ensure_accessible(
         postgres.find_binaries(os.environ.get("PATH", ""), major=data_version), config.user, home.path / "installed"
     )
     if data_version is None:
-        report(f"making a PostgreSQL {binaries.major} data directory")
+        report(f"creating a PostgreSQL {binaries.major} data directory")
         postgres.init_data_directory(binaries, config)
 
     async def is_ready(process: Process) -> bool:
@@ -101,15 +109,15 @@ def postgres_spec(home: HomeDirectory, config: postgres.PostgresConfig, report: 
         readiness_probe=is_ready,
         liveness_probe=is_responsive,
         sleeps_when_idle=True,
-        # After a crash it replays its log first; ended on the way, it would have to begin again.
+        # After a crash, PostgreSQL replays its WAL first. Killing it would only restart the replay.
         ready_timeout_seconds=RECOVERY_TIMEOUT_SECONDS,
-        # Fast, then immediate shutdown: the latter replays the log at the next start.
+        # Fast shutdown first, then immediate shutdown, which requires a WAL replay at the next start.
         stop_signals=((signal.SIGINT, postgres.STOP_TIMEOUT_SECONDS), (signal.SIGQUIT, 5.0)),
     )
 
 
 def redis_spec(config: redis.RedisConfig) -> ProcessSpec:
-    """Redis. Raises EnvironmentProblem."""
+    """Return the process spec for Redis, or raise `HostEnvironmentError` if Redis is not installed."""
     program = redis.find_redis(os.environ.get("PATH", ""))
 
     async def is_responsive() -> bool:
@@ -129,12 +137,12 @@ def redis_spec(config: redis.RedisConfig) -> ProcessSpec:
 
 
 def traces_endpoint(persistent: PersistentState) -> str:
-    """Where the services tell of their spans, if they are kept here."""
+    """Return the URL of the local OTLP receiver, to which the services export their spans."""
     return f"http://{HOST}:{persistent.traces_port}"
 
 
 def traces_spec(home: HomeDirectory, port: int) -> ProcessSpec:
-    """What takes the spans of the services."""
+    """Return the process spec for the local OTLP receiver, which stores the services' spans."""
 
     def spawn() -> Process:
         return start_child(
@@ -173,10 +181,11 @@ def service_spec(
     processes: int = 1,
     disabled_safeguards: str = "",
 ) -> ProcessSpec:
-    """One process of a service; `environ` is asked for its settings at every start.
+    """Return the process spec for one replica of a service.
 
-    So many `processes` start at once and share the cores: more than one of each service may take longer. `without`
-    names the safeguards to disable.
+    `environ` is called at every start. `processes` is the number of service processes that start concurrently, and
+    scales the readiness timeout because they share the CPU. `disabled_safeguards` is passed to
+    `dockyard.control_group`.
     """
     module = (
         ["dockyard.control_group", service.name, disabled_safeguards]
@@ -192,7 +201,7 @@ def service_spec(
     def spawn() -> Process:
         return start_child(
             ChildCommand(
-                # -P: nothing in the working directory is imported by accident.
+                # -P prevents accidental imports from the working directory.
                 argv=[sys.executable, "-P", "-m", *module],
                 log=home.log(name),
                 parent_death_signal=signal.SIGKILL,
@@ -202,7 +211,7 @@ def service_spec(
         )
 
     async def is_ready(process: Process) -> bool:
-        # Another process may still listen on the same port.
+        # Check the pid, because the old process listens on the same port during a rolling restart.
         response = await _probe(service.http_port, _http_get_bytes("/readyz"), read_all=True)
         return response.startswith(HTTP_OK) and b'"pid":%d,' % process.pid in response
 
@@ -218,13 +227,13 @@ def service_spec(
         stop_signals=((signal.SIGINT, SERVICE_STOP_TIMEOUT_SECONDS),),
         drain_signals=((signal.SIGTERM, SHUTDOWN_DELAY_SECONDS + SERVICE_STOP_TIMEOUT_SECONDS),),
         ready_timeout_seconds=READY_TIMEOUT_SECONDS * max(1.0, processes / len(SERVICE_NAMES)),
-        # Five of them import for seconds on all cores: to ask them more often would cost more than it tells.
+        # The services spend seconds on imports. Polling more often would only compete with them for CPU.
         ready_poll_seconds=0.05,
     )
 
 
 def inherited_environ(environ: Mapping[str, str]) -> dict[str, str]:
-    """Return the variables that a service inherits: not the administrators' URLs, nor one name for all services."""
+    """Return the environment for a child process, without the server admin URLs and OTEL_SERVICE_NAME."""
     hidden = (POSTGRES_URL_ENV, REDIS_URL_ENV, "OTEL_SERVICE_NAME")
     visible = {name: value for name, value in environ.items() if name not in hidden}
     # The trace exporter must reach the local receiver directly.
@@ -232,12 +241,15 @@ def inherited_environ(environ: Mapping[str, str]) -> dict[str, str]:
 
 
 def _http_get_bytes(path: str) -> bytes:
-    """Asked often, so without an HTTP library."""
+    """Build a raw HTTP GET request. Probes run often, so they avoid the overhead of an HTTP client."""
     return f"GET {path} HTTP/1.1\r\nHost: {HOST}\r\nConnection: close\r\n\r\n".encode()
 
 
 async def _probe(port: int, request: bytes, *, read_all: bool = False) -> bytes:
-    """How the answer begins, or all until the other side has no more to say; nothing when there is none in time."""
+    """Send bytes to a local TCP port and return up to 64 bytes of the response, or all with `read_all`.
+
+    The result is empty if the connection fails or times out.
+    """
     try:
         async with asyncio.timeout(PROBE_TIMEOUT_SECONDS):
             reader, writer = await asyncio.open_connection(HOST, port)
@@ -253,7 +265,7 @@ async def _probe(port: int, request: bytes, *, read_all: bool = False) -> bytes:
 
 
 def reserve_ports(services: Mapping[str, ServiceSpec], reservations: PortReservations) -> None:
-    """Claims every port that a service needs. Raises EnvironmentProblem when one is taken."""
+    """Reserve all ports of the given services, or raise `HostEnvironmentError` if any is in use."""
     taken = [
         f"{port} ({use})"
         for service in services.values()
@@ -264,14 +276,14 @@ def reserve_ports(services: Mapping[str, ServiceSpec], reservations: PortReserva
         plural = len(taken) > 1
         raise HostEnvironmentError(
             f"port{'s' if plural else ''} {', '.join(taken)} on {HOST} {'are' if plural else 'is'} in use: "
-            f"stop who uses {'them' if plural else 'it'}, or move all ports with `dockyard up --port-offset N`"
+            f"free {'them' if plural else 'it'}, or move all ports with `dockyard up --port-offset N`"
         )
 
 
 def check_secrets(home: HomeDirectory, persistent: PersistentState) -> None:
-    """Raises EnvironmentProblem when there is data whose passwords are lost."""
+    """Raise `HostEnvironmentError` if PostgreSQL data exists but the state file has no password for it."""
     if not persistent.postgres_password and postgres.read_data_version(home.postgres) is not None:
         raise HostEnvironmentError(
-            f"{home.postgres} holds data but {home.state}, which has its passwords, is gone: "
-            f"restore it or choose another --home"
+            f"{home.postgres} contains data, but its passwords in {home.state} are missing: "
+            f"restore that file, or choose another directory with --home"
         )

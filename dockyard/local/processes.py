@@ -1,4 +1,7 @@
-"""Signals to other processes, and what they take; a process is known by pid and birth (`libs.runtime.processes`)."""
+"""Functions to signal other processes, wait for them, and measure their CPU and memory usage.
+
+A process is identified by pid and start time, because pids are reused. See `libs.runtime.processes`.
+"""
 
 import os
 import signal
@@ -18,14 +21,14 @@ _PPID, _UTIME, _STIME = 1, 11, 12
 
 @dataclass(frozen=True, slots=True)
 class ResourceUsage:
-    """What a process and its descendants have taken. Memory that descendants share counts once."""
+    """CPU time and resident memory of a process and its descendants. Shared memory is counted once."""
 
     cpu_seconds: float
     rss_bytes: int
 
 
 def send_signal(process: ProcessIdentity, signum: int) -> bool:
-    """Signals that process and no other; False when it is gone."""
+    """Send a signal to a process, guarding against pid reuse. Return False if the process has exited."""
     with _open_pidfd(process.pid) as pidfd:
         if not is_alive(process):
             return False
@@ -48,7 +51,7 @@ def _open_pidfd(pid: int) -> Iterator[int | None]:
         return
     try:
         pidfd = os.pidfd_open(pid)
-    except OSError:  # The process has ended, the kernel is older than 5.3, or a seccomp filter forbids the call.
+    except OSError:  # The process has exited, the kernel is older than 5.3, or a seccomp filter forbids the call.
         yield None
         return
     try:
@@ -60,15 +63,15 @@ def _open_pidfd(pid: int) -> Iterator[int | None]:
 def wait_for_exit(
     processes: Collection[ProcessIdentity], clock: Clock, timeout_seconds: float
 ) -> list[ProcessIdentity]:
-    """Waits until all have ended; those that have not after `seconds`."""
+    """Wait for processes to exit, and return those that are still alive after the timeout."""
     wait_until(lambda: not any(map(is_alive, processes)), clock, timeout_seconds)
     return [process for process in processes if is_alive(process)]
 
 
 def voluntary_context_switches(pid: int) -> int:
-    """How often the process has slept because there was nothing more to do. Always 0 where nobody can tell.
+    """Return a process's number of voluntary context switches, or 0 if /proc is unavailable.
 
-    One that is frozen, or busy with one thing, does not go on counting.
+    The number stops growing while the process is suspended or stuck in a busy loop.
     """
     try:
         status = Path(f"/proc/{pid}/status").read_text()
@@ -78,7 +81,7 @@ def voluntary_context_switches(pid: int) -> int:
 
 
 def resource_usage(root: ProcessIdentity) -> ResourceUsage | None:
-    """What the process and its descendants take; None when it is gone or this is not Linux."""
+    """Return the CPU and memory usage of a process tree, or None if it has exited or this is not Linux."""
     if sys.platform != "linux" or not is_alive(root):
         return None
     pids = (int(entry.name) for entry in Path("/proc").iterdir() if entry.name.isdigit())

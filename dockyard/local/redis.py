@@ -1,4 +1,4 @@
-"""A real Redis of our own, as transport only: nothing on disk, bounded memory, a password."""
+"""Management of a local Redis server, which runs with a password, a memory limit and no persistence."""
 
 import os
 import re
@@ -15,7 +15,7 @@ from dockyard.local.executables import find_executables, read_version
 from dockyard.local.polling import wait_ready
 from libs.topology import HOST
 
-# XAUTOCLAIM came with it.
+# The first version with XAUTOCLAIM.
 VERSION_MIN = (6, 2)
 START_TIMEOUT_SECONDS = 10.0
 STOP_TIMEOUT_SECONDS = 5.0
@@ -25,7 +25,7 @@ _VERSION = re.compile(r"v=(\d+)\.(\d+)")
 
 @dataclass(frozen=True, slots=True)
 class RedisConfig:
-    """Where the server listens and what it may use. It refuses writes when `memory_mib_max` is reached."""
+    """Configuration of a local Redis server. Redis rejects writes once it uses `memory_mib_max`."""
 
     directory: Path
     log: Path
@@ -44,21 +44,25 @@ def new_namespace() -> str:
 
 
 def find_redis(search_path: str) -> Path:
-    """The first redis-server on `search_path`, else in our environment, new enough. Raises EnvironmentProblem."""
+    """Return the first supported redis-server on `search_path` or in the virtual environment.
+
+    Raises:
+        HostEnvironmentError: If there is none.
+    """
     for program in find_executables("redis-server", search_path):
         version = _VERSION.search(read_version(program))
         if version and (int(version[1]), int(version[2])) >= VERSION_MIN:
             return program
     raise HostEnvironmentError(
-        "Redis 6.2 or newer is needed and none was found: install it, or run `make install`, or set DOCKYARD_REDIS_URL"
+        "Redis 6.2 or newer is required, but none was found: install it, run `make install`, or set DOCKYARD_REDIS_URL"
     )
 
 
 def spawn_redis(program: Path, config: RedisConfig) -> "subprocess.Popen[bytes]":
-    """Starts the server; it can be used when `answers` says so."""
+    """Start Redis without waiting for it. Poll `is_responsive` to detect readiness."""
     return start_child(
         ChildCommand(
-            # The configuration comes through standard input: a password in the arguments is everybody's to read.
+            # Pass the configuration on standard input, because every user can read a process's arguments.
             argv=[str(program), "-"],
             log=config.log,
             parent_death_signal=signal.SIGKILL,
@@ -70,7 +74,11 @@ def spawn_redis(program: Path, config: RedisConfig) -> "subprocess.Popen[bytes]"
 
 
 def start_redis(program: Path, config: RedisConfig) -> "subprocess.Popen[bytes]":
-    """Starts the server and returns when it answers. Raises EnvironmentProblem."""
+    """Start Redis and wait until it responds.
+
+    Raises:
+        HostEnvironmentError: If the server exits or is not ready in time.
+    """
     process = spawn_redis(program, config)
     wait_ready(process, lambda: is_responsive(config), "Redis", config.log, timeout_seconds=START_TIMEOUT_SECONDS)
     return process
@@ -85,9 +93,9 @@ def _render_config(config: RedisConfig) -> str:
             'save ""',
             "appendonly no",
             f"maxmemory {config.memory_mib_max}mb",
-            # A full broker says so; it never forgets messages on its own.
+            # When memory is full, reject writes instead of silently evicting messages.
             "maxmemory-policy noeviction",
-            # An idle server wakes twice a second, not ten times; a reader who waits in vain hears of it so much later.
+            # Wake up twice per second when idle, not ten times. Blocking reads time out correspondingly later.
             "hz 2",
             "daemonize no",
             "",
@@ -96,7 +104,7 @@ def _render_config(config: RedisConfig) -> str:
 
 
 def is_responsive(config: RedisConfig) -> bool:
-    """Whether this Redis, and not some other on its port, talks to us."""
+    """Return whether Redis accepts the configured password, which rules out another server on its port."""
     try:
         with socket.create_connection((HOST, config.port), PROBE_TIMEOUT_SECONDS) as connection:
             connection.sendall(f"AUTH {config.password}\r\n".encode())
@@ -106,7 +114,7 @@ def is_responsive(config: RedisConfig) -> bool:
 
 
 def stop_redis(process: "subprocess.Popen[bytes]") -> None:
-    """Ends the server; there is nothing to save."""
+    """Stop Redis and wait for it to exit. Kill it if it does not exit in time."""
     if process.poll() is None:
         process.terminate()
         try:

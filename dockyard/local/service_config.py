@@ -1,4 +1,4 @@
-"""The services on this machine: on which ports, and with which settings each is started."""
+"""Ports, process names and environment variables for the services of a local instance."""
 
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import replace
@@ -9,23 +9,23 @@ from dockyard.local.state import PersistentState
 from libs.topology import SERVICES, ServiceSpec
 
 PORT_OFFSET_MAX = 50_000
-# Above, ports belong to outgoing connections on Linux (from 32768).
+# Keeps the ports below the ephemeral port range of Linux, which starts at 32768.
 FREE_OFFSET_MAX = 23_000
-# Instances whose offsets differ by so many have no port in common.
+# Instances whose offsets differ by at least this much share no ports.
 PORT_OFFSET_STEP = 40
 
 
-# Further settings of the order service that it needs to take orders whose calls are made in a row.
+# Makes the order service accept the naive coordination mode.
 NAIVE_SETTINGS = {"DOCKYARD_ORDER_ALLOW_NAIVE": "true"}
 
 
 def services_at_offset(offset: int) -> Mapping[str, ServiceSpec]:
-    """The services with every port moved by `offset`, so that instances run side by side."""
+    """Return the services with `offset` added to every port, so that several instances can run side by side."""
     return {item.name: item.with_port_offset(offset) for item in SERVICES}
 
 
 def process_names(services: Sequence[str], replicas: Mapping[str, int]) -> list[str]:
-    """All that run these services: the first is called like its service, the others are numbered, as in `order-2`."""
+    """Return the names of all replicas of the given services, such as `order`, `order-2` and `order-3`."""
     return [
         f"{name}-{number}" if number > 1 else name
         for name in services
@@ -40,13 +40,16 @@ def service_name(process: str) -> str:
 def assign_replica_ports(
     names: Sequence[str], previous: Mapping[str, Sequence[int]], choose: Callable[[int], int]
 ) -> dict[str, list[int]]:
-    """Four for each process that is not the first of its service: those of last time where `choose` keeps them."""
+    """Assign four ports to each replica except the first one of each service.
+
+    `choose` receives the port of the previous run, or 0 if there is none, and returns the port to use.
+    """
     replicas = [name for name in names if name != service_name(name)]
     return {name: [choose(port) for port in previous.get(name, [0, 0, 0, 0])] for name in replicas}
 
 
 def with_replicas(services: Mapping[str, ServiceSpec], ports: Mapping[str, Sequence[int]]) -> Mapping[str, ServiceSpec]:
-    """Each process as the service that it is, on ports of its own: the first ones, then these replicas."""
+    """Return the services plus an entry for each additional replica, with that replica's own ports."""
     return {
         **services,
         **{name: _with_ports(services[service_name(name)], *assigned) for name, assigned in ports.items()},
@@ -58,12 +61,16 @@ def _with_ports(service: ServiceSpec, http: int, admin_http: int, grpc: int, adm
 
 
 def find_free_offset(start: int) -> int:
-    """An offset at which every port is free, the first from `start` on. Raises EnvironmentProblem."""
+    """Return the first port offset from `start` at which all service ports are free.
+
+    Raises:
+        HostEnvironmentError: If there is no such offset.
+    """
     for offset in range(start, FREE_OFFSET_MAX, PORT_OFFSET_STEP):
         if all(is_free(port) for service in services_at_offset(offset).values() for port in service.ports):
             return offset
     raise HostEnvironmentError(
-        f"no port offset from {start} to {FREE_OFFSET_MAX} has all its ports free: stop something"
+        f"no port offset from {start} to {FREE_OFFSET_MAX} has all its ports free: stop unused instances or servers"
     )
 
 
@@ -75,7 +82,10 @@ def service_environ(
     otlp_endpoint: str,
     persistent: PersistentState,
 ) -> dict[str, str]:
-    """The variables that the platform starts one of these processes with. It calls all of each peer's."""
+    """Build the environment variables for a service process: ports, database, Redis, keys and peers.
+
+    The address of a gRPC peer lists all of its replicas.
+    """
     service = services[name]
     ports = ("http_port", "grpc_port", "admin_http_port", "admin_grpc_port")
     fields = {port: str(number) for port in ports if (number := getattr(service, port))}
@@ -93,7 +103,7 @@ def service_environ(
 
 
 def new_card_keys() -> dict[str, str]:
-    """By the settings that they are for: a new private key for payment, and the public one for whoever seals cards."""
+    """Generate the key pair for encrypting card tokens, and return the keys by setting name."""
     from libs.runtime.envelope_encryption import generate_key_pair
 
     private, public = generate_key_pair()
@@ -101,12 +111,13 @@ def new_card_keys() -> dict[str, str]:
 
 
 def check_no_overrides(names: Mapping[str, str], environ: Mapping[str, str]) -> None:
-    """Raises EnvironmentProblem when the caller's environment sets what the platform decides.
+    """Raise `HostEnvironmentError` if the user's environment sets a variable that the supervisor manages.
 
-    To override it silently would be worse. Everything else of DOCKYARD_<SERVICE>_* reaches the service.
+    The supervisor would otherwise override it silently. All other DOCKYARD_<SERVICE>_* variables are passed on to the
+    service.
     """
     clashes = sorted(name for name in names if name in environ)
     if clashes:
         raise HostEnvironmentError(
-            f"{', '.join(clashes)} is decided by `dockyard up` itself: unset it (`--port-offset N` moves ports)"
+            f"unset {', '.join(clashes)}: `dockyard up` manages these settings (use `--port-offset N` to move ports)"
         )

@@ -1,6 +1,6 @@
-"""What an instance remembers: passwords and ports from start to start, and which processes run now.
+"""State file of a local instance: its passwords, ports and running processes.
 
-One file, readable by its owner only, replaced atomically: a reader never sees half of it.
+Only the owner can read the file. It is replaced atomically, so readers never see a partial write.
 """
 
 import os
@@ -18,7 +18,7 @@ FORMAT_VERSION = 1
 
 @dataclass(frozen=True, slots=True)
 class PersistentState:
-    """What stays from start to start. Ports of 0 are not chosen yet."""
+    """Ports and secrets that a local instance keeps across restarts. A port of 0 is not assigned yet."""
 
     port_offset: int = 0
     postgres_port: int = 0
@@ -27,15 +27,15 @@ class PersistentState:
     redis_password: str = field(default="", repr=False)
     redis_namespace: str = ""
     traces_port: int = 0
-    # Of each process beyond the first of its service: HTTP, for operators, gRPC, for operators.
+    # Ports of each additional replica: HTTP, admin HTTP, gRPC and admin gRPC.
     replica_ports: dict[str, list[int]] = field(default_factory=dict)
-    # Of each service's own role, by service.
+    # Passwords of the database roles, by service.
     role_passwords: dict[str, str] = field(default_factory=dict, repr=False)
-    # By the settings that they are for: payment's private key for cards, and its public one.
+    # The key pair for encrypting card tokens, by setting name.
     card_keys: dict[str, str] = field(default_factory=dict, repr=False)
 
     def at_offset(self, offset: int) -> "PersistentState":
-        """The same when ports stay, without the servers' ports when they move."""
+        """Return the state for a port offset. If the offset has changed, the servers' ports are unassigned."""
         if offset == self.port_offset:
             return self
         return replace(self, port_offset=offset, postgres_port=0, redis_port=0, traces_port=0)
@@ -43,10 +43,12 @@ class PersistentState:
 
 @dataclass(frozen=True, slots=True)
 class ProcessState:
-    """One process that the supervisor keeps alive.
+    """State of one supervised process, as recorded in the state file.
 
-    `phase` is starting, ready, unresponsive (it does not answer), restarting or stopped. `since_unix_ms` is the start of the
-    present process. `serial` counts the requests (see dockyard.local.control) that have been fulfilled.
+    Attributes:
+        phase: "starting", "ready", "unresponsive", "restarting" or "stopped".
+        since_unix_ms: Start time of the current process.
+        serial: Sequence number of the last applied control request. See `dockyard.local.control`.
     """
 
     phase: str
@@ -59,60 +61,70 @@ class ProcessState:
 
 @dataclass(frozen=True, slots=True)
 class PlatformState:
-    """Everything an instance knows about itself."""
+    """Contents of a local instance's state file: phase, connection URLs, secrets and processes."""
 
     format: int = FORMAT_VERSION
     persistent: PersistentState = field(default_factory=PersistentState)
-    # down, starting, up or stopping
+    # "down", "starting", "up" or "stopping".
     phase: str = "down"
     supervisor: ProcessIdentity | None = None
     redis_url: str = field(default="", repr=False)
     postgres_url: str = field(default="", repr=False)
     database_urls: dict[str, str] = field(default_factory=dict, repr=False)
     otlp_endpoint: str = ""
-    # By name: the servers that are ours, and the services.
+    # The managed servers and service processes, by name.
     running: dict[str, ProcessState] = field(default_factory=dict)
 
     def with_process(self, name: str, process: ProcessState) -> "PlatformState":
         return replace(self, running=self.running | {name: process})
 
     def stopped(self) -> "PlatformState":
-        """The same instance when nothing runs any more."""
+        """Return a copy of the instance's state with the phase "down" and no processes."""
         return replace(self, phase="down", supervisor=None, running={})
 
 
 def load(home: HomeDirectory) -> PlatformState:
-    """What was saved last; a fresh state when nothing was. Raises EnvironmentProblem."""
+    """Read the instance's state file, or return the initial state if the file does not exist.
+
+    Raises:
+        HostEnvironmentError: If the file is unreadable or corrupt.
+    """
     try:
         return msgspec.json.decode(home.state.read_bytes(), type=PlatformState)
     except FileNotFoundError:
         return PlatformState()
     except PermissionError:
         raise HostEnvironmentError(
-            f"{home.state} is not yours to read: use the account that started it, or another --home"
+            f"no permission to read {home.state}: run as its owner, or choose another directory with --home"
         ) from None
     except NotADirectoryError:
-        raise HostEnvironmentError(f"home {home.path} is not a directory: choose another with --home") from None
+        raise HostEnvironmentError(f"{home.path} is not a directory: choose another path with --home") from None
     except OSError as error:
         raise HostEnvironmentError(
-            f"home {home.path} cannot be read ({error.strerror}): choose another with --home"
+            f"data directory {home.path} cannot be read ({error.strerror}): choose another with --home"
         ) from None
     except msgspec.MsgspecError as error:
         raise HostEnvironmentError(
-            f"{home.state} is damaged ({error}): it holds the passwords, so restore it or choose another --home"
+            f"{home.state} is corrupt ({error}) and contains the database passwords: "
+            f"restore it, or choose another directory with --home"
         ) from None
 
 
 def save(home: HomeDirectory, state: PlatformState) -> None:
-    """Replaces the saved state. It survives a power cut: without its passwords the databases would be lost.
+    """Write the instance's state file atomically, with fsync because it holds the database passwords.
 
-    Raises EnvironmentProblem; what was saved before is still there then.
+    Raises:
+        HostEnvironmentError: If the write fails. The previous file stays intact.
     """
     write_private(home.state, msgspec.json.encode(state))
 
 
 def write_private(path: Path, content: bytes) -> None:
-    """Replaces the file atomically; only its owner may read it. Raises EnvironmentProblem, and leaves nothing half."""
+    """Replace a file atomically with one that only its owner can read.
+
+    Raises:
+        HostEnvironmentError: If the write fails. No partial file is left behind.
+    """
     temp_path = path.with_name(path.name + ".new")
     with translate_write_errors(path):
         try:

@@ -1,4 +1,4 @@
-"""How an instance is, for people and programs: what runs, what is wrong with it, and what to do about that."""
+"""Status report for `dockyard status`: processes, their health, and advice on any problems."""
 
 import shutil
 from collections.abc import Iterator, Mapping
@@ -16,17 +16,21 @@ from libs.runtime.clock import Clock
 from libs.runtime.lag_registry import STALL_THRESHOLD_SECONDS
 from libs.runtime.processes import ProcessIdentity, is_alive, is_stopped
 
-# With less nothing can be written down.
+# With less free space, the disk is reported as full.
 FREE_BYTES_MIN = 1024 * 1024
 
 
 @dataclass(frozen=True, slots=True)
 class ProcessStatus:
-    """One process. CPU seconds and memory are None where they cannot be told.
+    """Status of one service or server process, as shown by `dockyard status`.
 
-    `lag_seconds` tells in seconds how far its followers are behind what they follow, `parked` what waits until somebody
-    decides, `breakers` whom it calls and whom of them it leaves alone for a moment ("open"). With a `lease` it runs
-    sagas.
+    Attributes:
+        cpu_seconds: CPU time used so far, or None if unknown.
+        rss_bytes: Resident memory, or None if unknown.
+        lag_seconds: Lag by component.
+        parked: Number of items that wait for an operator, by component.
+        breakers: Circuit breaker state, "open" or "closed", by peer.
+        lease: The saga lease, if the process holds one.
     """
 
     name: str
@@ -46,7 +50,12 @@ class ProcessStatus:
 
 @dataclass(frozen=True, slots=True)
 class PlatformStatus:
-    """The whole instance. `servers` tells of each server whether it is ours or was given; `problems` are sentences."""
+    """Status of a local instance or a deployment, as shown by `dockyard status`.
+
+    Attributes:
+        servers: "managed" or "external", for PostgreSQL and for Redis.
+        problems: Human-readable descriptions of the detected problems.
+    """
 
     home: str
     phase: str
@@ -58,7 +67,10 @@ class PlatformStatus:
 
 
 def get_local_status(platform: LocalPlatform, clock: Clock) -> PlatformStatus:
-    """How it is now, by its own record and by what each service answers. Whose supervisor was killed is `crashed`."""
+    """Return the status of a local instance, based on its state file and its services' metrics.
+
+    The phase is "crashed" if the supervisor died without shutting down.
+    """
     state = platform.state
     alive = platform.is_up()
     phase = state.phase if alive or state.phase == "down" else "crashed"
@@ -90,7 +102,7 @@ def get_local_status(platform: LocalPlatform, clock: Clock) -> PlatformStatus:
 
 
 def get_deployment_status(path: Path, deployment: Deployment) -> PlatformStatus:
-    """How a deployment is, by what its services answer. Raises EnvironmentProblem."""
+    """Return the status of an externally managed deployment, based on its services' metrics."""
     health = _fetch_all_health({name: deployment.admin_urls[name] for name in deployment.services})
     processes = tuple(
         ProcessStatus(
@@ -117,7 +129,7 @@ def get_deployment_status(path: Path, deployment: Deployment) -> PlatformStatus:
         servers={},
         processes=processes,
         problems=(
-            *(f"{item.name} does not answer" for item in processes if item.phase == "unreachable"),
+            *(f"{item.name} is not responding" for item in processes if item.phase == "unreachable"),
             *(problem for item in processes for problem in _lag_problems(item, "see its log")),
         ),
     )
@@ -130,7 +142,7 @@ def _can_respond(recorded: ProcessState | None) -> bool:
 
 
 def _fetch_all_health(urls: Mapping[str, str]) -> Mapping[str, ServiceHealth | None]:
-    """All at once: several may not answer."""
+    """Fetch the health of all services concurrently, so that their timeouts do not add up."""
     if not urls:
         return {}
     with ThreadPoolExecutor(len(urls)) as threads:
@@ -167,7 +179,7 @@ def _process_status(
 
 
 def _phase(recorded: ProcessState, process: ProcessIdentity | None, *, unreachable: bool) -> str:
-    """What is seen now goes before what was written down a moment ago."""
+    """Return a process's current phase, preferring live observations to the possibly stale state file."""
     if recorded.phase not in ("ready", "unresponsive"):
         return recorded.phase
     if process is None:
@@ -178,24 +190,24 @@ def _phase(recorded: ProcessState, process: ProcessIdentity | None, *, unreachab
 def _platform_problems(platform: LocalPlatform, phase: str) -> Iterator[str]:
     home = platform.home.path
     if phase == "crashed":
-        yield "the supervisor is gone and its processes with it: start again with `dockyard up`"
+        yield "the supervisor crashed and its processes have stopped: run `dockyard up`"
     if phase != "down" and shutil.disk_usage(home).free < FREE_BYTES_MIN:
-        yield f"the disk of {home} is full: free some space, and everything goes on by itself"
+        yield f"the disk of {home} is full: free some space, and the platform will recover automatically"
 
 
 def _process_problems(item: ProcessStatus) -> Iterator[str]:
     hint = f"see `dockyard logs {item.name}`"
     if item.phase == "unresponsive":
         yield (
-            f"{item.name} does not answer: {hint}; it is started again when patience ends (`dockyard up --liveness-timeout`), "
-            f"or now with `kill -9 {item.pid}`"
+            f"{item.name} is not responding: {hint}; it will be restarted after the liveness timeout "
+            f"(`dockyard up --liveness-timeout`), or restart it now with `kill -9 {item.pid}`"
         )
     elif item.phase in ("exited", "restarting"):
-        yield f"{item.name} ended{f' ({item.last_exit})' if item.last_exit else ''} and is started again: {hint}"
+        yield f"{item.name} exited{f' ({item.last_exit})' if item.last_exit else ''} and is restarting: {hint}"
     yield from _lag_problems(item, hint)
 
 
 def _lag_problems(item: ProcessStatus, hint: str) -> Iterator[str]:
     for component, seconds in item.lag_seconds.items():
         if seconds >= STALL_THRESHOLD_SECONDS:
-            yield f"{item.name}: {component} {seconds:.0f} s behind: {hint}"
+            yield f"{item.name}: {component} lag is {seconds:.0f} s: {hint}"

@@ -1,10 +1,11 @@
-"""The supervisor of an instance: starts it, keeps it alive, fulfils requests, and leaves no process behind.
+"""Process supervisor that starts, monitors and stops all processes of a local instance.
 
-    orphans → ports → servers → databases → schemas → services → up … → order → the other services → servers
+At startup it terminates orphaned processes, reserves ports, starts the servers, creates and migrates the databases, and
+starts the services. At shutdown it stops the order service, then the other services, then the servers.
 
-It runs inside `dockyard up`, or in a session of its own (see dockyard.local.detached). If it is killed, the kernel
-ends its children (see dockyard.local.child_process). Nothing that happens to a process, a file or a disk ends it: once it is
-up it goes on with what it knows, and writes that down when it can.
+The supervisor runs inside `dockyard up`, or in the background (see `dockyard.local.detached`). If it is killed, Linux
+terminates its children (see `dockyard.local.child_process`). After startup it survives process crashes and disk errors:
+it keeps its state in memory and retries saving it. See ADR 13.
 """
 
 import asyncio
@@ -53,9 +54,9 @@ from libs.telemetry.logs import get_logger
 from libs.topology import COORDINATOR, PARTICIPANTS
 
 LOG_ROTATION_INTERVAL_SECONDS = 10.0
-# How soon what could not be saved is tried again.
+# Interval between attempts to write the state file after a failure.
 SAVE_RETRY_INTERVAL_SECONDS = 1.0
-# The order service first: what it is about to finish needs the others.
+# The order service stops first, because it needs the other services to finish its orders in flight.
 STOP_STAGES = ((COORDINATOR,), PARTICIPANTS, ("psp",), ("redis", "traces"), ("postgres",))
 SERVERS = frozenset({"redis", "postgres", "traces"})
 
@@ -65,11 +66,14 @@ ProgressCallback = Callable[[str], None]
 
 
 class AlreadyRunningError(Exception):
-    """Another supervisor holds this home."""
+    """Another supervisor is already running in the same data directory."""
 
 
 class Supervisor:
-    """One run of one instance. `report` is told in a few words what happens."""
+    """Supervisor for one run of a local instance, from startup to shutdown.
+
+    `report` receives short progress messages for the user.
+    """
 
     def __init__(self, home: HomeDirectory, options: PlatformOptions, clock: Clock, report: ProgressCallback) -> None:
         self._home = home
@@ -89,9 +93,11 @@ class Supervisor:
         self._stopping = False
 
     async def run(self, on_ready: Callable[[PlatformState], None]) -> None:
-        """Starts everything, calls `up`, and returns when it was asked to stop and everything is gone.
+        """Start the instance, call `on_ready`, and supervise the processes until `stop` shuts them down.
 
-        Raises AlreadyUp, EnvironmentProblem.
+        Raises:
+            AlreadyRunningError: If another supervisor has locked the data directory.
+            HostEnvironmentError: If the startup fails.
         """
         self._home.create()
         with self._home.try_lock() as locked, self._signal_handlers():
@@ -106,10 +112,10 @@ class Supervisor:
                 self._reservations.release()
                 control.clear(self._home)
                 self._update_state(self._state.stopped())
-                log.info("down")
+                log.info("platform is down")
 
     def stop(self) -> None:
-        """Asks the run to end; the second time it shall not wait for anything."""
+        """Begin a graceful shutdown of the instance. A second call kills the services immediately."""
         if self._stopping:
             for name in self._monitors.keys() - SERVERS:
                 self._monitors[name].kill()
@@ -119,16 +125,16 @@ class Supervisor:
             self._main.cancel()
 
     async def _run_until_stopped(self, on_ready: Callable[[PlatformState], None]) -> None:
-        """Returns after `stop`. The processes still run then, but nobody starts them again."""
+        """Start and monitor all processes until `stop` is called, then return and leave them running."""
         self._main = asyncio.current_task()
         assert self._main is not None
         try:
             async with asyncio.TaskGroup() as group:
                 await self._start(group)
                 self._update_state(replace(self._state, phase="up"))
-                log.info("up")
+                log.info("platform is up")
                 on_ready(self._state)
-                # Until `stop` cancels us.
+                # Wait until `stop` cancels this task.
                 await asyncio.Event().wait()
         except asyncio.CancelledError:
             if not self._stopping:
@@ -169,7 +175,7 @@ class Supervisor:
             await self._start_services(group)
 
     async def _start_servers(self, group: asyncio.TaskGroup) -> None:
-        """Starts the servers that were not given, all at once."""
+        """Start PostgreSQL, Redis and the trace receiver, unless they are external, and wait until they are ready."""
         options, persistent = self._options, self._state.persistent
         if not options.postgres_url:
             check_secrets(self._home, persistent)
@@ -181,7 +187,7 @@ class Supervisor:
         else:
             redis_url = redis_config(self._home, persistent).url
             monitors.append(self._start_monitor(group, redis_spec(redis_config(self._home, persistent))))
-            # It starts while the data directory is made.
+            # Yield to the event loop, so that Redis starts while initdb blocks it.
             await asyncio.sleep(0)
         if not postgres_url:
             config = postgres_config(self._home, persistent, len(self._names))
@@ -210,7 +216,7 @@ class Supervisor:
         self._update_state(replace(self._state, database_urls=urls))
 
     async def _start_services(self, group: asyncio.TaskGroup) -> None:
-        """Starts all services at once; returns when all are ready."""
+        """Start all service processes concurrently, and wait until they are ready."""
         persistent = self._state.persistent
         all_processes = with_replicas(services_at_offset(persistent.port_offset), persistent.replica_ports)
         managed_environ = {
@@ -243,7 +249,7 @@ class Supervisor:
             await monitor.wait_first_ready()
 
     def _next_environ(self, name: str, managed_environ: Mapping[str, str]) -> dict[str, str]:
-        """The settings of the service's next process."""
+        """Return the environment for the next start of a service process, and clear its one-time variables."""
         environ_once, self._environ_once[name] = self._environ_once[name], {}
         return {**managed_environ, **self._environ[name], **environ_once}
 
@@ -254,35 +260,39 @@ class Supervisor:
         return monitor
 
     def _start_task(self, group: asyncio.TaskGroup, name: str, loop: BackgroundTask) -> None:
-        """Only a start that cannot succeed ends the others."""
+        """Run a background task and restart it on errors. Only `HostEnvironmentError` fails the task group."""
         group.create_task(SupervisedTask(name, loop, self._clock, (HostEnvironmentError,)).run())
 
     def _on_change(self, name: str, process: ProcessState) -> None:
         self._update_state(self._state.with_process(name, process))
         if process.phase == "restarting":
-            self._report(f"{name} ended ({process.last_exit}) and is started again")
+            self._report(f"{name} exited ({process.last_exit}) and is restarting")
         elif process.phase == "unresponsive":
-            self._report(f"{name} does not answer")
+            self._report(f"{name} is not responding")
 
     def _report(self, message: str) -> None:
-        # Whoever listened may have closed the terminal, or written it to a disk that is full.
+        # The terminal may be closed, or the output may be redirected to a full disk.
         with suppress(OSError):
             self._on_progress(message)
 
     def _update_state(self, new_state: PlatformState) -> None:
-        """What is known is known here; the file tells others, as soon as it can be written."""
+        """Update the in-memory state and write the state file. A failed write is retried in the background."""
         self._state = new_state
         try:
             state.save(self._home, new_state)
         except HostEnvironmentError as error:
             if self._is_saved:
-                log.warning("the state is not saved: %s", error)
+                log.warning("supervisor could not save its state: %s", error)
             self._is_saved = False
         else:
             self._is_saved = True
 
     def _save_secrets(self, persistent: PersistentState) -> PersistentState:
-        """Saves passwords before they are used: data whose password is lost is lost. Raises EnvironmentProblem."""
+        """Write new secrets to the state file before they are used, so that a crash cannot lose them.
+
+        Raises:
+            HostEnvironmentError: If the write fails.
+        """
         self._state = replace(self._state, persistent=persistent)
         state.save(self._home, self._state)
         return persistent
@@ -344,7 +354,7 @@ class Supervisor:
 
 
 def _primary_error(errors: BaseExceptionGroup[BaseException]) -> BaseException:
-    """The problem that people can do something about, if there is one among them."""
+    """Return the first `HostEnvironmentError` in an exception group, or the group if there is none."""
     error: BaseException | None = errors.subgroup(HostEnvironmentError)
     while isinstance(error, BaseExceptionGroup):
         error = error.exceptions[0]

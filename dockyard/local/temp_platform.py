@@ -1,4 +1,4 @@
-"""An instance for one measurement: in a home of its own, away from the ports of one that is up already."""
+"""Temporary local instance for benchmarks and drills, with its own data directory and free ports."""
 
 import shutil
 import tempfile
@@ -13,7 +13,7 @@ from dockyard.local.service_config import PORT_OFFSET_STEP, find_free_offset
 from libs.runtime.clock import random_fraction
 
 PORT_OFFSET_MIN = 2000
-# Whoever starts one at the same moment hardly looks for ports at the same place.
+# A random starting offset makes port conflicts between concurrent starts unlikely.
 OFFSET_CHOICES = 200
 
 
@@ -21,9 +21,12 @@ OFFSET_CHOICES = 200
 def temporary_platform(
     label: str, options: PlatformOptions, report: Callable[[str], None], *, keep: bool = False
 ) -> Iterator[LocalPlatform]:
-    """It is removed unless something went wrong or it is to be kept; then `report` hears where it is."""
+    """Run a local instance in a temporary directory for the duration of a `with` block.
+
+    The directory is deleted afterwards, unless the block fails or `keep` is set. Its path is then passed to `report`.
+    """
     temp_dir = Path(tempfile.mkdtemp(prefix=f"dockyard-{label}-"))
-    # As root, PostgreSQL runs as another user, who must get through.
+    # Under root, PostgreSQL runs as another user, which needs permission to traverse this directory.
     temp_dir.chmod(0o711)
     platform = LocalPlatform.open(temp_dir / "home")
     succeeded = False

@@ -1,4 +1,4 @@
-"""`uv pip`, configured like pip: `python -m dockyard.local.uv_pip install -r FILE`.
+"""Wrapper that runs `uv pip` with pip's configuration: `python -m dockyard.local.uv_pip install -r FILE`.
 
 uv reads neither pip's configuration files nor its environment variables, so it would bypass a private index and
 distrust a private certificate authority that pip is set up for. This module passes those settings on. It runs before

@@ -1,4 +1,7 @@
-"""`python -m dockyard.traces.receiver HOME PORT`: takes spans by OTLP over gRPC, and keeps them in the home."""
+"""A minimal OTLP/gRPC collector that stores a local instance's spans in its data directory.
+
+Run it as `python -m dockyard.traces.receiver HOME PORT`.
+"""
 
 import signal
 import sys
@@ -16,16 +19,18 @@ from dockyard.traces.store import SpanStore
 from libs.topology import HOST
 
 SERVICE = "opentelemetry.proto.collector.trace.v1.TraceService"
-# An answer without fields: everything was taken.
+# An ExportTraceServiceResponse with no fields, which means that all spans were accepted.
 EMPTY_RESPONSE = b""
-# Each service sends one request at a time, of at most 4 MB (gRPC's own limit, before and after it is unpacked).
+# Each service sends one request at a time, of at most 4 MB (gRPC's default limit, compressed or not).
 CONCURRENT_RPCS_MAX = 16
 
 
 @contextmanager
 def run_receiver(store: SpanStore, port: int = 0) -> Iterator[str]:
-    """Keeps what arrives until the block ends; yields the address, with a free port if none is given."""
+    """Run an OTLP/gRPC server that appends received spans to `store`, and yield its URL.
 
+    With port 0, a free port is chosen.
+    """
     store.repair()
 
     def export(request: bytes, context: grpc.ServicerContext) -> bytes:
@@ -35,11 +40,11 @@ def run_receiver(store: SpanStore, port: int = 0) -> Iterator[str]:
         except DecodeError as error:
             context.abort(grpc.StatusCode.INVALID_ARGUMENT, str(error))
         except OSError as error:
-            # Whoever sent it tries again for as long as there is room to keep it.
+            # UNAVAILABLE makes the exporter retry, for as long as it can buffer the spans.
             context.abort(grpc.StatusCode.UNAVAILABLE, str(error))
         return EMPTY_RESPONSE
 
-    # One thread, because one may write. Without (de)serialisers requests stay the bytes that they are.
+    # One thread, because the store allows only one writer. With no deserialiser, requests arrive as raw bytes.
     server = grpc.server(
         ThreadPoolExecutor(max_workers=1),
         options=[("grpc.so_reuseport", 0)],
@@ -57,7 +62,7 @@ def run_receiver(store: SpanStore, port: int = 0) -> Iterator[str]:
 
 def _main(home: Path, port: int) -> None:
     signals = {signal.SIGTERM, signal.SIGINT}
-    # Before any thread starts: those inherit it, and the signal waits for us.
+    # Block the signals before any thread starts. Threads inherit the mask, so only `sigwait` receives them.
     signal.pthread_sigmask(signal.SIG_BLOCK, signals)
     with run_receiver(SpanStore(HomeDirectory(home).traces), port):
         signal.sigwait(signals)

@@ -1,4 +1,4 @@
-"""Decode spans from OTLP export requests."""
+"""Decoding of OTLP export requests into `Span` objects."""
 
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass

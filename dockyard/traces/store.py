@@ -1,7 +1,7 @@
-"""What services told of their spans, as they told it: OTLP requests in two bounded files, of which the older one goes.
+"""Size-limited storage for spans: raw OTLP export requests in two rotating files.
 
-Each request stands behind its length, four bytes with the highest first. Nothing is indexed: to keep spans costs
-next to nothing, and what is looked for stands in a request as its own bytes.
+Each record is a four-byte big-endian length followed by the request. There is no index, so writes are cheap. A search
+scans the raw bytes, in which ids appear unchanged.
 """
 
 import errno
@@ -11,13 +11,13 @@ from pathlib import Path
 
 from opentelemetry.proto.collector.trace.v1.trace_service_pb2 import ExportTraceServiceRequest
 
-# Twice as much is kept: some 200,000 spans.
+# Per file. The two files together hold about 200,000 spans.
 FILE_BYTES_MAX = 32 * 1024 * 1024
 _LENGTH_BYTES = 4
 
 
 class SpanStore:
-    """Those of one directory. One process writes, any may read meanwhile."""
+    """An append-only store of OTLP export requests in one directory, for one writer and any number of readers."""
 
     def __init__(self, directory: Path, file_bytes_max: int = FILE_BYTES_MAX) -> None:
         self._directory = directory
@@ -25,7 +25,11 @@ class SpanStore:
         self._file_bytes_max = file_bytes_max
 
     def append(self, request: bytes) -> None:
-        """Raises OSError when the disk is full; what was kept before can be read all the same."""
+        """Append an OTLP export request to the span file, and rotate the file if it exceeds the size limit.
+
+        Raises:
+            OSError: If the disk is full. Earlier records stay readable.
+        """
         self._directory.mkdir(mode=0o700, exist_ok=True)
         record = len(request).to_bytes(_LENGTH_BYTES) + request
         with self._newer.open("ab", buffering=0) as file:
@@ -37,14 +41,14 @@ class SpanStore:
             self._newer.replace(self._older)
 
     def repair(self) -> None:
-        """For the writer, before it writes: cuts off what one that was killed left half written."""
+        """Truncate a partial record that a killed writer left in the span file. Call this before the first append."""
         if self._newer.exists():
             os.truncate(
                 self._newer, sum(_LENGTH_BYTES + len(payload) for payload in _iter_records(self._newer.read_bytes()))
             )
 
     def search(self, *needles: bytes) -> Iterator[ExportTraceServiceRequest]:
-        """Every request with any of these bytes in it."""
+        """Yield every stored OTLP export request that contains any of the given byte strings."""
         for path in (self._newer, self._older):
             try:
                 content = path.read_bytes()
@@ -56,7 +60,7 @@ class SpanStore:
 
 
 def _iter_records(content: bytes) -> Iterator[bytes]:
-    """The whole ones: of the last a part may be all that is written yet."""
+    """Yield the payload of each length-prefixed record, ignoring a last record that is only partly written."""
     offset = 0
     while offset < len(content):
         start = offset + _LENGTH_BYTES

@@ -1,4 +1,4 @@
-"""Find the traces of an order, and arrange each as a tree of spans."""
+"""Lookup of an order's traces in the span store, and arrangement of each trace as a tree of spans."""
 
 from collections import defaultdict
 from collections.abc import Iterator, Mapping, Sequence
@@ -8,8 +8,8 @@ from dockyard.traces.spans import Span, decode_spans
 from dockyard.traces.store import SpanStore
 from libs.telemetry import names
 
-# By these a span says which order it is about. Only the first is there for every style; a span that was open when its
-# process was killed is never told, and then the others still lead to the trace.
+# Span attributes that identify an order. Only the first is set in every coordination mode. If its span is lost because
+# the process was killed, the other attributes still lead to the trace.
 ORDER_ID_ATTRIBUTES = (names.ORDER_ID, names.SAGA_ID, names.TRANSACTION_ID, names.EVENT_SUBJECT)
 
 
@@ -23,10 +23,10 @@ class SpanRow:
 
 @dataclass(frozen=True, slots=True)
 class Trace:
-    """`rows` are in the order in which a tree is read, callers before whom they called.
+    """The spans of one trace in depth-first order, with parents before their children.
 
-    `untold` are the ids of spans that others name as their parent and that nobody told: the caller's own, and those
-    that were open when their process was killed.
+    `missing_parents` holds the ids of parent spans that were never exported: the external caller's span, and spans that
+    were open when their process was killed.
     """
 
     trace_id: str
@@ -43,7 +43,7 @@ class Trace:
 
 
 def find_traces(store: SpanStore, order_id: str) -> list[Trace]:
-    """Every trace of the order, oldest first: that it was placed in, and those in which somebody changed it."""
+    """Return all traces of an order, oldest first: its placement and any later changes, such as a cancellation."""
     trace_ids = {
         span.trace_id
         for request in store.search(order_id.encode())
@@ -54,7 +54,7 @@ def find_traces(store: SpanStore, order_id: str) -> list[Trace]:
 
 
 def _matches_order(value: object, order_id: str) -> bool:
-    """A cancellation's saga is called ORDER/cancel/…."""
+    """Return True if a span attribute is the order id, or the id of its cancellation saga (`ORDER/cancel/N`)."""
     return str(value).partition("/")[0] == order_id
 
 
@@ -76,7 +76,10 @@ def build_tree(trace_id: str, spans: Sequence[Span]) -> Trace:
 
 
 def _walk(roots: Sequence[Span], children: Mapping[str, list[Span]]) -> Iterator[SpanRow]:
-    """Without recursion, and each span once: whoever sends spans may name parents in a circle, or very deep ones."""
+    """Yield each span of a tree once, in depth-first order.
+
+    The walk is iterative because received spans are untrusted: their parent links may be cyclic or very deep.
+    """
     stack, seen = [(0, span) for span in reversed(roots)], set()
     while stack:
         depth, span = stack.pop()

@@ -1,4 +1,4 @@
-"""A trace as people read it: a line a span, callers before whom they called, and beside it when it happened."""
+"""Rendering of a trace as a text waterfall chart, with one line and one timing bar per span."""
 
 from collections import Counter
 from collections.abc import Iterator
@@ -14,19 +14,22 @@ from libs.telemetry import names
 NS_PER_MS = 1_000_000
 # The attributes that follow a span's name.
 DISPLAY_ATTRIBUTES = (names.HTTP_STATUS, names.COORDINATION, names.ORDER_STATUS, names.SAGA_OUTCOME)
-# Deeper spans are not moved further to the right.
+# Maximum indentation depth.
 DEPTH_MAX = 20
-# A name with its details has room for most; what is left is for bars, unless that is too little to tell anything.
+# Width reserved for a span's name and details. Bars get the rest, and are omitted if that is below the minimum.
 NAME_CELLS = 50
 BAR_CELLS_MIN, BAR_CELLS_MAX = 10, 30
 BAR = "█"
-# Of a span that somebody else's program told at length, more would only push the others off the screen.
+# Maximum length of a row, so that one very long span from another program cannot fill the screen.
 SPAN_CELLS_MAX = 1_000
 HEADER = f"{'ms':>6} {'took':>8}  "
 
 
 class Waterfall:
-    """Bars where there is room for them; the numbers say the same. Names are data, and printed as they are."""
+    """A Rich renderable that shows each span of a trace with its start time, duration and timing bar.
+
+    The bars are omitted on a narrow terminal. Markup in span names is not interpreted.
+    """
 
     def __init__(self, trace: Trace) -> None:
         self._trace = trace
@@ -67,7 +70,7 @@ class Waterfall:
 
 
 def _wrap_row(line: Text, width: int) -> Iterator[Text]:
-    """What does not fit goes on below, further in."""
+    """Wrap a waterfall row to the terminal width, and indent its continuation lines."""
     if line.cell_len <= width:
         yield line
         return

@@ -119,7 +119,7 @@ async def test_leases_survive_an_etcd_leader_failure(etcd: EtcdCluster) -> None:
 
 async def test_unreachable_etcd_raises_unavailable() -> None:
     store = EtcdLeaseStore(f"etcd://127.0.0.1:{free_port()},127.0.0.1:{free_port()}/order", TTL_SECONDS)
-    with pytest.raises(UnavailableError, match="no etcd of 2 answers"):
+    with pytest.raises(UnavailableError, match="all 2 etcd endpoints failed"):
         await store.acquire("a")
     await store.close()
 

@@ -126,5 +126,5 @@ def test_an_account_is_opened_and_read(clients: dict[str, GeneratedClient]) -> N
 
 def test_charges_are_listed(clients: dict[str, GeneratedClient]) -> None:
     psp = clients["psp"]
-    status, page = psp.call("card_processor", "list_charges", page_size=1)
+    status, page = psp.call("payment_provider", "list_charges", page_size=1)
     assert (status, len(page.charges)) == (200, 1)

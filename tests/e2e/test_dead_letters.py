@@ -48,6 +48,6 @@ def test_an_operator_lists_a_dead_letter_and_skips_it_with_evidence(platform: Lo
 def test_an_unknown_message_or_service_gives_a_clear_error(platform: LocalPlatform) -> None:
     missing = dockyard(platform, "dead-letters", "retry", "order", "99", *AUDIT_OPTIONS)
     error = json.loads(missing.stderr)["error"]
-    assert (missing.returncode, error["code"], error["detail"]) == (1, "not-found", "no message 99 is parked")
+    assert (missing.returncode, error["code"], error["detail"]) == (1, "not-found", "no dead letter has the id 99")
     unknown = dockyard(platform, "dead-letters", "retry", "psp", "99", *AUDIT_OPTIONS)
-    assert (unknown.returncode, "psp applies no messages" in unknown.stderr) == (2, True)
+    assert (unknown.returncode, "psp does not consume messages" in unknown.stderr) == (2, True)

@@ -159,7 +159,7 @@ def test_the_timeline_shows_the_steps_of_each_service(shop: ShopClient) -> None:
     def is_complete() -> None:
         timeline = shop.get("order", f"/v1/orders/{order['order_id']}/timeline").json()
         entries = [(entry["service"], entry["description"]) for entry in timeline["entries"]]
-        assert ("shipping", "book-shipment refused: zone-not-served") in entries
+        assert ("shipping", "book-shipment rejected: zone-not-served") in entries
         assert (timeline["state"], timeline["waits_for"]) == ("undone", "")
 
     eventually(is_complete)

@@ -41,7 +41,7 @@ PATTERN_OUTPUT: Mapping[str, Sequence[str]] = {
     "Choreographed saga": ["confirmed", "process OrderPlaced", "process StockDeducted", "process PaymentCharged"],
     "Try-confirm-cancel (TCC)": ["confirmed", "try hold-stock", "confirm-stock"],
     "Two-phase commit": ["confirmed", "prepare-stock", "commit-stock"],
-    "CQRS": ["the new view serves"],
+    "CQRS": ["rebuilt the read model"],
     "Event sourcing": ["OrderPlaced", "OrderConfirmed"],
     "Transactional outbox": ["publish OrderPlaced"],
     "Idempotency": ["confirmed"],

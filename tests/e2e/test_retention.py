@@ -97,7 +97,7 @@ async def test_only_business_records_remain_after_purging(short_retention_shop: 
     }
     assert confirmed.keys() == set(COORDINATION_MODES)
     for order_id in confirmed.values():
-        assert "not kept any more" in timeline(short_retention_shop, order_id)
+        assert "records purged" in timeline(short_retention_shop, order_id)
         short_retention_shop.post("order", f"/v1/orders/{order_id}/cancel", {}).raise_for_status()
         short_retention_shop.wait_for_status(order_id, "cancelled")
     report = await audit_databases(platform.database_urls, SystemClock(), WAIT_TIMEOUT_SECONDS, print)

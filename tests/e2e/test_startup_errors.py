@@ -30,7 +30,7 @@ def test_running_the_main_module_directly_prints_the_right_command(service: str)
         f"services.{service}.main", "migrate", environ=os.environ, timeout_seconds=WAIT_TIMEOUT_SECONDS
     )
     assert (result.returncode, result.stdout) == (1, "")
-    assert f"{service} is started with `python -m services {service} [migrate]`" in result.stderr
+    assert f"start {service} with `python -m services {service} [migrate]`" in result.stderr
 
 
 def start(service: str, settings: Mapping[str, str]) -> subprocess.CompletedProcess[str]:

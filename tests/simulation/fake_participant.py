@@ -68,7 +68,7 @@ class FakeParticipant:
             case Replay(result=stored):
                 return _decode_result(stored)
             case SuspendedAction():
-                raise RejectedError("it was undone before it was done", code="already-compensated")
+                raise RejectedError("the compensation arrived before this action", code="already-compensated")
             case FirstAttempt(do_result=do_result):
                 result = self._do(key) if key.operation is Operation.DO else self._undo(key, do_result)
             case EmptyCompensation():

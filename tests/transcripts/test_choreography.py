@@ -22,12 +22,12 @@ def test_every_event_has_a_publisher_and_a_consumer() -> None:
 
 def test_missing_service_is_reported() -> None:
     assert validate_rules((ORDER, INVENTORY, SHIPPING), PUBLISHED_EVENTS, ()) == [
-        "nobody says PaymentCharged, yet somebody waits for it",
-        "nobody says PaymentRefunded, yet somebody waits for it",
-        "nobody says PaymentRejected, yet somebody waits for it",
-        "nobody listens to ShipmentCancelled",
-        "nobody listens to ShipmentRejected",
-        "nobody listens to StockDeducted",
+        "no service publishes PaymentCharged, but a rule consumes it",
+        "no service publishes PaymentRefunded, but a rule consumes it",
+        "no service publishes PaymentRejected, but a rule consumes it",
+        "no service consumes ShipmentCancelled",
+        "no service consumes ShipmentRejected",
+        "no service consumes StockDeducted",
     ]
 
 
@@ -41,7 +41,7 @@ def test_two_rules_for_one_event_are_reported() -> None:
 
 
 def test_initial_event_without_a_consumer_is_reported() -> None:
-    assert validate_rules((ServiceRules("order", ()),), ("OrderPlaced",), ()) == ["nobody listens to OrderPlaced"]
+    assert validate_rules((ServiceRules("order", ()),), ("OrderPlaced",), ()) == ["no service consumes OrderPlaced"]
 
 
 def test_documented_diagram_matches_the_rules() -> None:

@@ -276,7 +276,10 @@ async def test_dead_letters_and_forced_actions_are_reported_as_warnings(database
         "payment",
         "shipping",
     }
-    assert all(warning.message.endswith("2 parked by some-group: ValueError: first") for warning in warnings[:-1])
+    assert all(
+        warning.message.endswith("2 blocked in consumer group some-group: ValueError: first")
+        for warning in warnings[:-1]
+    )
 
 
 async def test_unresolved_prepared_transaction_is_found_in_any_database(databases: dict[str, str]) -> None:

@@ -257,7 +257,7 @@ def _wait_until_blocked(harness: ContractHarness, coordination: str, service: st
         expect(is_published, f"{pending_event} is never said")
         harness.wait_until_consumed(unavailable_service=service)
     elif coordination == NAIVE:
-        harness.wait_for_log("order", order_id, "a checkout was given up")
+        harness.wait_for_log("order", order_id, "naive checkout abandoned")
     else:
         retried_query = (
             "SELECT count(*) FROM saga_log WHERE saga_id = $1 AND entry->>'type' = 'StepFailed' HAVING count(*) >= 2"

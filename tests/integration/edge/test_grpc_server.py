@@ -179,7 +179,7 @@ async def test_internal_error_is_masked_and_logged_once(
     restored = from_rpc_error(error)
     assert type(restored) is InDoubtError and restored.details == {"trace_id": TRACEPARENT[3:35]}
     errors = logged_errors(caplog)
-    assert [record.getMessage() for record in errors] == ["call failed"]
+    assert [record.getMessage() for record in errors] == ["gRPC call failed"]
     assert errors[0].exc_info is not None and SECRET in str(errors[0].exc_info[1])
 
 

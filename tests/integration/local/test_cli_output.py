@@ -135,7 +135,7 @@ COMMANDS: Mapping[str, tuple[str, ...]] = {
     "tx show {tx}": ("{tx}", "compensate"),
     "tx actions": ("{tx}", "olga"),
     "dead-letters actions order": (),
-    "dead-letters list": ("payment does not answer",),
+    "dead-letters list": ("payment is not responding",),
     "product list": ("lamp", "49.99"),
     "product add rope --price 2.50": ("rope", "2.50"),
     "carrier list": ("gull-post", "DE=100"),
@@ -211,10 +211,10 @@ def test_errors_are_printed_as_text_or_json(cli: CliHarness, command: str, exit_
 
 def test_invalid_home_gives_a_specific_error(cli: CliHarness, tmp_path: Path) -> None:
     for home, expected in (
-        (tmp_path / "nowhere", "there is no home"),
-        (tmp_path, "is no instance's home"),
-        (cli.platform.home.state, "describes no deployment"),
-        ("", "this is empty"),
+        (tmp_path / "nowhere", "does not exist"),
+        (tmp_path, "is not a Dockyard data directory"),
+        (cli.platform.home.state, "is not a valid target file"),
+        ("", "must not be empty"),
     ):
         for command in ("status", "order list", "product list", "dead-letters list", "audit"):
             code, *outputs = cli.run(command, PIPE, "--home", str(home))
@@ -234,7 +234,7 @@ def test_readded_product_retains_name_and_stock_and_can_be_restocked(cli: CliHar
 def test_the_help_lists_the_exit_codes(cli: CliHarness, command: str) -> None:
     code, output, _ = cli.run(command, PIPE, "--help")
     assert code == 0
-    assert "Exit codes: 0 done; 1 " in output
+    assert "Exit codes: 0 success; 1 " in output
     assert ("; 4 " in " ".join(output.split())) == (command in ("order place", "order cancel"))
 
 

@@ -126,7 +126,7 @@ def test_ctrl_c_leaves_no_process_behind(home: Path) -> None:
         payment = next(item["pid"] for item in status["processes"] if item["name"] == "payment")
         assert process.stderr is not None
         os.kill(payment, signal.SIGKILL)
-        while "payment ended (killed by SIGKILL) and is started again" not in process.stderr.readline():
+        while "payment exited (killed by SIGKILL) and is restarting" not in process.stderr.readline():
             assert process.poll() is None
         process.send_signal(signal.SIGINT)
         _, stderr = process.communicate(timeout=COMMAND_TIMEOUT_SECONDS)
@@ -150,7 +150,7 @@ def test_ctrl_c_during_startup_leaves_no_process_behind(home: Path) -> None:
         process.send_signal(signal.SIGINT)
         process.communicate(timeout=COMMAND_TIMEOUT_SECONDS)
         assert process.returncode == 0
-    assert run_cli("status", "--home", str(home)).stdout.startswith("nothing is up")
+    assert run_cli("status", "--home", str(home)).stdout.startswith("the platform is not running")
 
 
 def test_error_names_the_busy_port(home: Path) -> None:
@@ -159,7 +159,7 @@ def test_error_names_the_busy_port(home: Path) -> None:
     with socket.create_server(("127.0.0.1", port)):
         result = run_cli("up", "-d", "--home", str(home), "--port-offset", str(offset))
     assert error_message(result, 3) == (
-        f"port {port} (payment HTTP) on 127.0.0.1 is in use: stop who uses it, "
+        f"port {port} (payment HTTP) on 127.0.0.1 is in use: free it, "
         "or move all ports with `dockyard up --port-offset N`"
     )
 
@@ -173,7 +173,7 @@ def test_error_names_the_missing_directory(tmp_path: Path) -> None:
 def test_error_names_the_inaccessible_directory(tmp_path: Path) -> None:
     tmp_path.chmod(0o700)
     result = run_cli("up", "-d", "--home", str(tmp_path / "home"), "--port-offset", str(private_port_offset()))
-    assert "may not enter" in error_message(result, 3)
+    assert "cannot enter" in error_message(result, 3)
     assert tmp_path.stat().st_mode & 0o777 == 0o700, "somebody's directory is left as it is"
 
 
@@ -193,12 +193,12 @@ def test_error_names_the_unreachable_server_without_its_password(home: Path, var
 
 def test_error_names_the_conflicting_variable(home: Path) -> None:
     result = run_cli("up", "-d", "--home", str(home), "--port-offset", "17000", DOCKYARD_ORDER_GRPC_PORT="1")
-    assert error_message(result, 3).startswith("DOCKYARD_ORDER_GRPC_PORT is decided by `dockyard up` itself")
+    assert error_message(result, 3).startswith("unset DOCKYARD_ORDER_GRPC_PORT: `dockyard up` manages")
 
 
 def test_empty_home_does_not_fall_back_to_another_instance(tmp_path: Path) -> None:
     result = run_cli("tx", "list", "--home", str(tmp_path))
-    assert error_message(result, 1).startswith(f"{tmp_path} is no instance's home: name another with --home")
+    assert error_message(result, 1).startswith(f"{tmp_path} is not a Dockyard data directory: check --home")
 
 
 @pytest.mark.parametrize(
@@ -211,7 +211,7 @@ def test_usage_error_exits_with_2(arguments: tuple[str, ...]) -> None:
 
 @pytest.mark.parametrize("url", ["127.0.0.1:8101", "ftp://127.0.0.1:8101", "http://xn--a.example", "http://a\nb:8101"])
 def test_invalid_url_gives_a_one_line_error(url: str) -> None:
-    assert "is not the URL of a service" in error_message(run_cli("order", "list", "--url", url), 2)
+    assert "is not a valid service URL" in error_message(run_cli("order", "list", "--url", url), 2)
 
 
 def test_unknown_log_error_lists_the_available_logs(home: Path) -> None:
@@ -219,7 +219,7 @@ def test_unknown_log_error_lists_the_available_logs(home: Path) -> None:
     (home / "logs").mkdir(parents=True)
     (home / "logs" / "psp.log").touch()
     message = error_message(run_cli("logs", "kitchen", "--home", str(home)), 2)
-    assert message == f"there is no log of 'kitchen' in {home}/logs; there are: psp"
+    assert message == f"there is no log named 'kitchen' in {home}/logs: choose one of psp"
 
 
 def test_service_logs_include_all_replicas(home: Path) -> None:

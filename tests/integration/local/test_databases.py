@@ -141,7 +141,7 @@ async def test_missing_createdb_raises_a_clear_error(
     admin: "asyncpg.Connection[asyncpg.Record]", postgres_server: str, prefix: str, specs: list[DatabaseSpec]
 ) -> None:
     url = await create_admin(admin, postgres_server, f"{prefix}_z_nobody", "NOCREATEDB")
-    with pytest.raises(HostEnvironmentError, match=r"may not create databases: grant it CREATEDB"):
+    with pytest.raises(HostEnvironmentError, match=r"cannot create databases in .*: grant the user CREATEDB"):
         await provision_databases(url, specs)
 
 

@@ -85,13 +85,13 @@ def test_killed_service_restarts_on_its_port_and_is_logged(full_platform: LocalP
     assert httpx.get(f"{full_platform.urls['payment']}/readyz", timeout=WAIT_TIMEOUT_SECONDS).status_code == 200
     assert full_platform.process_state("payment").last_exit == "killed by SIGKILL"
     log = full_platform.home.log("supervisor").read_text()
-    assert '"message":"restarting"' in log and '"child_process":"payment"' in log
+    assert '"message":"restarting child process"' in log and '"child_process":"payment"' in log
 
 
 def test_service_can_be_stopped_and_restarted(full_platform: LocalPlatform) -> None:
     before = full_platform.pid("shipping")
     full_platform.stop("shipping")
-    with pytest.raises(NotFoundError, match="shipping is not running now"):
+    with pytest.raises(NotFoundError, match="shipping is not running"):
         full_platform.pid("shipping")
     with pytest.raises(httpx.ConnectError):
         httpx.get(f"{full_platform.urls['shipping']}/healthz", timeout=WAIT_TIMEOUT_SECONDS)
@@ -108,7 +108,7 @@ def test_restart_replaces_killed_services_and_skips_stopped_ones(
     restart(full_platform.home.path, ["payment", "shipping"], as_json=True)
     output = capsys.readouterr()
     assert json.loads(output.out)["pids"].keys() == {"payment"} and full_platform.pid("payment") != killed
-    assert "shipping was stopped, and stays so" in output.err
+    assert "skipping shipping, which is stopped" in output.err
     assert full_platform.rolling_restart("shipping") == full_platform.pid("shipping")
 
 
@@ -159,7 +159,7 @@ def test_frozen_service_is_not_reported_ready(full_platform: LocalPlatform) -> N
         full_platform.kill("shipping", signal.SIGCONT)
     assert [item.phase for item in status.processes if item.name == "shipping"] == ["unresponsive"]
     assert [
-        problem for problem in status.problems if "shipping does not answer: see `dockyard logs shipping`" in problem
+        problem for problem in status.problems if "shipping is not responding: see `dockyard logs shipping`" in problem
     ]
     assert full_platform.wait_ready("shipping") == pid
 
@@ -193,12 +193,12 @@ def test_two_instances_that_start_at_once_share_no_port(
     options = replace(options, provision_only=True)
     platform.up(options)
     other = LocalPlatform.open(server_directory / f"other-{secrets.token_hex(4)}")
-    with pytest.raises(HostEnvironmentError, match="in use: stop who uses"):
+    with pytest.raises(HostEnvironmentError, match="in use: free "):
         other.up(options)
 
 
 def test_external_server_has_no_pid(full_platform: LocalPlatform) -> None:
-    with pytest.raises(NotFoundError, match="postgres is not part of what runs in"):
+    with pytest.raises(NotFoundError, match="has no process named postgres"):
         full_platform.pid("postgres")
 
 

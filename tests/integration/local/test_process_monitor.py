@@ -202,7 +202,7 @@ async def test_failed_spawn_is_retried(tmp_path: Path) -> None:
         harness.spawn_errors = [OSError(errno.EAGAIN, "Resource temporarily unavailable")] * 5
         os.kill(pid(first), signal.SIGKILL)
         latest = await harness.wait_for(lambda state: state.phase == "ready" and state.restarts == 6)
-        assert latest.last_exit == "it could not be started: Resource temporarily unavailable"
+        assert latest.last_exit == "could not be started: Resource temporarily unavailable"
 
 
 async def test_control_request_restarts_or_stops_the_process(tmp_path: Path) -> None:
@@ -256,12 +256,12 @@ async def run_until_error(harness: MonitorHarness) -> HostEnvironmentError:
 async def test_invalid_settings_fail_fast_with_the_last_log_line(tmp_path: Path) -> None:
     harness = MonitorHarness(tmp_path / "log", "import sys; sys.exit(print('ORDER_PORT is missing; set it') or 2)")
     error = await run_until_error(harness)
-    assert str(error).startswith("lamp does not start (exit code 2): ORDER_PORT is missing; set it (see ")
+    assert str(error).startswith("lamp failed to start (exit code 2): ORDER_PORT is missing; set it (see ")
     assert harness.starts == 1
 
 
 async def test_first_start_attempts_are_limited(tmp_path: Path) -> None:
     harness = MonitorHarness(tmp_path / "log", "raise SystemExit(1)")
     error = await run_until_error(harness)
-    assert "lamp does not start (exit code 1): it said nothing" in str(error)
+    assert "lamp failed to start (exit code 1): no log output" in str(error)
     assert harness.starts == START_ATTEMPTS_MAX

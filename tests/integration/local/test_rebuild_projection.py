@@ -61,7 +61,7 @@ async def test_command_rebuilds_the_projection_and_prints_its_position(
     orders: OrderHarness, admin_api: httpx.AsyncClient
 ) -> None:
     code, stdout, _ = await run_rebuild(admin_api)
-    assert (code, stdout.partition(", after")[0]) == (0, "the new view serves, up to event 1")
+    assert (code, stdout.partition(" in ")[0]) == (0, "rebuilt the read model up to event 1")
     assert len(await orders.rows("SELECT FROM order_view")) == 1
     code, stdout, _ = await run_rebuild(admin_api, "--json")
     assert (code, json.loads(stdout)["is_done"]) == (0, True)

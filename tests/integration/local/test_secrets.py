@@ -88,7 +88,7 @@ def test_world_readable_directory_is_restricted(tmp_path: Path) -> None:
 def test_directory_with_unrelated_files_is_rejected(tmp_path: Path) -> None:
     (tmp_path / "notes.txt").touch()
     tmp_path.chmod(0o755)
-    with pytest.raises(HostEnvironmentError, match=r"holds notes\.txt too"):
+    with pytest.raises(HostEnvironmentError, match=r"also contains notes\.txt"):
         SecretsDirectory(tmp_path).generate(SERVERS)
     assert stat.S_IMODE(tmp_path.stat().st_mode) == 0o755
     assert [path.name for path in tmp_path.iterdir()] == ["notes.txt"]
@@ -127,16 +127,16 @@ def test_empty_or_binary_secret_file_is_reported(tmp_path: Path, name: str, cont
     secrets.generate(servers)
     (tmp_path / name).chmod(0o600)
     (tmp_path / name).write_bytes(content)
-    with pytest.raises(HostEnvironmentError, match=f"{name} is empty or no text"):
+    with pytest.raises(HostEnvironmentError, match=f"{name} is empty or not text"):
         secrets.generate(servers)
 
 
 def test_service_missing_from_the_target_is_reported(tmp_path: Path) -> None:
     (tmp_path / "target.json").write_text('{"services": {}, "database_urls": {"order": "postgresql://"}}')
     target = Deployment.from_file(tmp_path / "target.json")
-    with pytest.raises(HostEnvironmentError, match="does not say where order is"):
+    with pytest.raises(HostEnvironmentError, match="address for order"):
         target.urls["order"]
-    with pytest.raises(HostEnvironmentError, match="does not name the database of"):
+    with pytest.raises(HostEnvironmentError, match="has no database URL for"):
         audit_database_urls(target)
 
 
@@ -149,7 +149,7 @@ URLS = ", ".join(f'"{service.name}": "postgresql://me:hunter2@db/x?sslmode=perha
     ("target", "expected"),
     [
         (None, "Too many levels of symbolic links"),
-        (PARTIAL_TARGET.replace('"order", "http', '"or\\nder", "http') % URLS, "does not say where order is"),
+        (PARTIAL_TARGET.replace('"order", "http', '"or\\nder", "http') % URLS, "invalid address for order"),
         (PARTIAL_TARGET % URLS, "order|inventory|sslmode"),
     ],
 )
@@ -170,7 +170,7 @@ def test_incomplete_key_pair_is_rejected(tmp_path: Path) -> None:
     secrets, servers = SecretsDirectory(tmp_path), SERVERS
     secrets.generate(servers)
     (tmp_path / "order" / "card_public_key").unlink()
-    with pytest.raises(HostEnvironmentError, match="without its other half"):
+    with pytest.raises(HostEnvironmentError, match="other key of the pair is missing"):
         secrets.generate(servers)
 
 
@@ -233,7 +233,7 @@ def test_invalid_url_error_names_its_file(directory: Path, owner: str, query: st
 
 @pytest.mark.parametrize(
     ("role", "expected"),
-    [("somebody", "role and database have one name"), ('x"; DROP TABLE orders', "small letters, digits and _")],
+    [("somebody", "must have the same name"), ('x"; DROP TABLE orders', "only a-z, 0-9 and _")],
 )
 def test_invalid_or_mismatched_role_name_is_rejected(directory: Path, role: str, expected: str) -> None:
     url = directory / "order" / "database_url"

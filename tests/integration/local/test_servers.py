@@ -94,7 +94,9 @@ def test_version_matching_the_data_directory_is_chosen(tmp_path: Path) -> None:
     newer, older = fake_installation(tmp_path / "newer", "17.1"), fake_installation(tmp_path / "older", "15.1")
     search_path = os.pathsep.join(map(str, (newer, older)))
     assert find_binaries(search_path, major=15).directory == older
-    with pytest.raises(HostEnvironmentError, match=r"made by PostgreSQL 11 and only version 17, 15.* was found: put"):
+    with pytest.raises(
+        HostEnvironmentError, match=r"created by PostgreSQL 11, but only version 17, 15.* was found: put"
+    ):
         find_binaries(search_path, major=11)
 
 
@@ -138,7 +140,7 @@ async def test_postgres_runs_from_a_wheel_in_an_inaccessible_directory(work_dir:
 @pytest.mark.skipif(server_user() is None, reason="only root's servers run as somebody else")
 def test_conda_install_into_an_inaccessible_directory_is_rejected(work_dir: Path) -> None:
     (work_dir / "closed").mkdir(mode=0o700)
-    with pytest.raises(HostEnvironmentError, match=r"cannot be moved out of .*closed, which only root may enter"):
+    with pytest.raises(HostEnvironmentError, match=r"non-root user, which cannot enter .*closed"):
         install_from_conda("postgres", work_dir / "closed/servers", PATH)
     assert list_names(work_dir / "closed") == []
 
@@ -167,7 +169,7 @@ def test_failed_initdb_leaves_no_files(work_dir: Path) -> None:
     write_script(work_dir / "bin" / "initdb", "the disk is full")
     (work_dir / "bin" / "initdb").write_text("#!/bin/sh\necho the disk is full >&2\nexit 1\n")
     config = PostgresConfig(work_dir / "data", work_dir / "log", free_port(), password="secret", user=server_user())
-    with pytest.raises(HostEnvironmentError, match=r"initdb could not make .*: the disk is full \(see "):
+    with pytest.raises(HostEnvironmentError, match=r"initdb could not create .*: the disk is full \(see "):
         init_data_directory(PostgresBinaries(work_dir / "bin", 18), config)
     assert list_names(work_dir) == ["bin", "log"]
 
@@ -176,7 +178,7 @@ def test_crash_during_startup_raises_a_clear_error(work_dir: Path) -> None:
     (work_dir / "data").mkdir(mode=0o755)
     config = PostgresConfig(work_dir / "data", work_dir / "log", free_port(), password="secret", user=server_user())
     with pytest.raises(
-        HostEnvironmentError, match=r"PostgreSQL ended with code \d+ while it started: .*PG_VERSION|data"
+        HostEnvironmentError, match=r"PostgreSQL exited with code \d+ during startup: .*PG_VERSION|data"
     ):
         start_postgres(find_binaries(PATH), config)
 
@@ -221,5 +223,5 @@ async def test_redis_requires_auth_and_has_no_persistence_or_eviction(work_dir: 
 def test_busy_redis_port_raises_a_clear_error(work_dir: Path, redis_server: str) -> None:
     taken = int(redis_server.rpartition(":")[2].partition("/")[0])
     config = RedisConfig(work_dir, work_dir / "log", taken, password="secret")
-    with pytest.raises(HostEnvironmentError, match="Redis ended with code 1 while it started"):
+    with pytest.raises(HostEnvironmentError, match="Redis exited with code 1 during startup"):
         start_redis(find_redis(PATH), config)

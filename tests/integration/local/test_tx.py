@@ -84,7 +84,7 @@ async def test_operator_lists_and_resolves_parked_transactions(cli: TxCli) -> No
 async def test_rejected_action_prints_the_service_error(cli: TxCli) -> None:
     await cli.admin.park("o1", *PARKED_AT_REFUND)
     assert (await cli.run_failing(1, "close", "o1", *AUDIT_ARGS)).startswith(
-        "steps-outstanding: this may still be owed: undo of charge, undo of deduct-stock"
+        "steps-outstanding: steps may be outstanding: compensation of charge, compensation of deduct-stock"
     )
     assert "already-compensating" in await cli.run_failing(1, "compensate", "o1", *AUDIT_ARGS)
     assert "not-found" in await cli.run_failing(1, "show", "o404")
@@ -101,7 +101,14 @@ async def test_rejected_action_prints_the_service_error(cli: TxCli) -> None:
 async def test_bulk_action_reports_an_outcome_per_transaction(cli: TxCli) -> None:
     for number in range(12):
         await cli.admin.park(f"o{number:02}", *(PARKED_AT_REFUND if number % 3 else PARKED_AT_PIVOT))
-    refunds = ("--where", "step=charge", "--where", "reason=undo of charge", "--where", "coordination=orchestrated")
+    refunds = (
+        "--where",
+        "step=charge",
+        "--where",
+        "reason=compensation of charge",
+        "--where",
+        "coordination=orchestrated",
+    )
     listed = await cli.run_json("retry", *AUDIT_ARGS, *refunds, "--dry-run")
     assert ({item["outcome"] for item in listed["outcomes"]}, listed["done"]) == ({"would retry"}, 8)
     assert await cli.admin.actions() == []
@@ -131,10 +138,10 @@ async def test_invalid_transaction_selection_is_a_usage_error(cli: TxCli) -> Non
 async def test_default_output_is_a_table(cli: TxCli) -> None:
     await cli.admin.park("o1", *PARKED_AT_REFUND)
     listed = (await cli.run("list")).stdout
-    assert "undo of charge failed 60 times" in listed
+    assert "compensation of charge failed 60 times" in listed
     assert "charge, deduct-stock" in listed
     retried = (await cli.run("retry", "o1", *AUDIT_ARGS)).stdout
     assert "the bank was down" in retried
     assert "resumed" in retried
-    assert "waits for" in (await cli.run("show", "o1")).stdout
+    assert "waiting for" in (await cli.run("show", "o1")).stdout
     assert "olga" in (await cli.run("actions")).stdout

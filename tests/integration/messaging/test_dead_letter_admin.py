@@ -78,7 +78,7 @@ async def test_actions_require_a_dead_letter_and_a_reason(admin: PostgresDeadLet
             await admin.skip(message_id, WITH_EVIDENCE)
     with pytest.raises(InvalidRequestError, match="evidence"):
         await admin.skip(dead_letter.message_id, WITHOUT_EVIDENCE)
-    with pytest.raises(InvalidRequestError, match="is not a message's id"):
+    with pytest.raises(InvalidRequestError, match="is not a valid message id"):
         await admin.retry("e02", WITHOUT_EVIDENCE)
     with pytest.raises(InvalidRequestError, match="justification"):
         AuditInfo("ada", " ")

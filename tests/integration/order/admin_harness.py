@@ -50,7 +50,7 @@ COMPLETED_STEPS: SagaEntries = (StepDone("place-order"), StepDone("deduct-stock"
 PARKED_AT_REFUND: SagaEntries = (
     *COMPLETED_STEPS,
     UndoDecided("book-shipment", "no-capacity", "full"),
-    Parked("undo of charge failed 60 times"),
+    Parked("compensation of charge failed 60 times"),
 )
 PARKED_AT_PIVOT: SagaEntries = (
     *COMPLETED_STEPS,
@@ -63,7 +63,7 @@ PARKED_AT_LOCAL_STEP: SagaEntries = (
     StepDone("deduct-stock"),
     UndoDecided("charge", "card-declined", "no money"),
     UndoDone("deduct-stock"),
-    Parked("undo of place-order failed 60 times"),
+    Parked("compensation of place-order failed 60 times"),
 )
 PARKED_AT_CONFIRM: SagaEntries = (
     StepDone("place-order"),

@@ -70,7 +70,7 @@ async def test_saga_of_an_unknown_type_is_unlisted_and_unavailable(admin: AdminH
         await admin.park(order_id, *PARKED_AT_PIVOT)
     await admin.orders.rows("UPDATE sagas SET saga = 'return' WHERE saga_id = 'o1'")
     assert [item.transaction_id for item in (await admin.queries.list_unfinished("", 10, "")).transactions] == ["o2"]
-    with pytest.raises(UnavailableError, match="cannot be read here"):
+    with pytest.raises(UnavailableError, match="this replica cannot read"):
         await admin.execute(ActionType.COMPENSATE, "o1")
 
 
@@ -94,14 +94,14 @@ async def test_unfinished_transactions_are_listed_oldest_first_with_blockers(
         ("o6", CHOREOGRAPHED, "running"),
     ]
     first, second, third, fourth, *_, last = page.transactions
-    assert first.reason == "undo of charge failed 60 times"
+    assert first.reason == "compensation of charge failed 60 times"
     assert first.skippable == ("charge", "deduct-stock")
     assert first.waits_for.startswith("an operator since 2026-01-31T12:00:00")
     assert first.age_seconds > 0
-    assert second.waits_for.startswith("place-order (try 1)")
-    assert third.reason == "nothing was heard in time after CheckoutAborted"
-    assert fourth.reason == "its calls ended without a decision: nobody goes on with it"
-    assert last.waits_for.startswith("its first reaction since")
+    assert second.waits_for.startswith("place-order (attempt 1)")
+    assert third.reason == "timed out waiting for the next event after CheckoutAborted"
+    assert fourth.reason == "the naive checkout stopped without a decision and will not resume"
+    assert last.waits_for.startswith("the first participant event since")
 
 
 async def test_listing_is_filtered_and_paginated(admin: AdminHarness) -> None:
@@ -120,7 +120,7 @@ async def test_listing_is_filtered_and_paginated(admin: AdminHarness) -> None:
     assert [item.transaction_id for item in (await admin.queries.list_unfinished("running", 9, "")).transactions] == [
         "o9"
     ]
-    with pytest.raises(InvalidRequestError, match="state is one of"):
+    with pytest.raises(InvalidRequestError, match="state must be one of"):
         await admin.queries.list_unfinished("lost", 2, "")
     with pytest.raises(InvalidRequestError, match="id"):
         await admin.queries.list_unfinished("", 2, "o\0")
@@ -241,9 +241,9 @@ async def test_compensate_is_rejected_after_the_pivot(admin: AdminHarness) -> No
 
 async def test_close_is_rejected_with_the_outstanding_steps(admin: AdminHarness) -> None:
     await admin.park("o1", *PARKED_AT_REFUND)
-    with pytest.raises(ConflictError, match="undo of charge, undo of deduct-stock") as raised:
+    with pytest.raises(ConflictError, match="compensation of charge, compensation of deduct-stock") as raised:
         await admin.execute(ActionType.CLOSE, "o1")
-    assert raised.value.details == {"owed": "undo of charge, undo of deduct-stock"}
+    assert raised.value.details == {"owed": "compensation of charge, compensation of deduct-stock"}
     assert (await admin.get_transaction("o1")).status == "parked"
     assert await admin.outcomes("o1") == ["close rejected: steps-outstanding"]
 
@@ -330,7 +330,7 @@ async def test_closing_a_rejected_cancellation_keeps_the_order_confirmed(admin: 
         PivotDecided("cancel-booking"),
         UndoDecided("cancel-booking", "already-dispatched", "gone"),
     ]
-    cancellation = await create_cancellation(admin, *entries, Parked("undo of request-cancel failed 60 times"))
+    cancellation = await create_cancellation(admin, *entries, Parked("compensation of request-cancel failed 60 times"))
     admin.state_reader.set_all_applied()
     assert await admin.try_execute(ActionType.CLOSE, cancellation) == "order-confirmed"
     assert (await admin.orders.event_types("o1"))[-1] == "CancelRejected"

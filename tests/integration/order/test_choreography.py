@@ -143,7 +143,7 @@ async def test_event_for_an_unknown_order_raises(orders: OrderHarness) -> None:
 async def test_stock_returned_for_a_confirmed_order_raises(orders: OrderHarness) -> None:
     await orders.place("o1")
     await orders.consume(shipment_booked("o1"))
-    with pytest.raises(AssertionError, match="must not be undone"):
+    with pytest.raises(AssertionError, match="must not be compensated"):
         await orders.consume(stock_returned("o1", "no"))
 
 

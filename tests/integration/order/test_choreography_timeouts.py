@@ -9,7 +9,7 @@ from services.order.coordination import choreography_timeouts
 from services.order.domain import CHOREOGRAPHED, TCC
 from tests.integration.order.harness import OrderHarness, shipment_booked, stock_deducted, stock_returned
 
-AFTER_DEDUCTION = "nothing was heard in time after StockDeducted"
+AFTER_DEDUCTION = "timed out waiting for the next event after StockDeducted"
 
 
 async def test_checkout_within_its_deadline_is_not_aborted(orders: OrderHarness) -> None:
@@ -67,7 +67,7 @@ async def test_stalled_compensation_is_parked_with_a_reason(
     orders: OrderHarness, caplog: pytest.LogCaptureFixture
 ) -> None:
     await abort_and_park(orders)
-    reason = "nothing was heard in time after CheckoutAborted"
+    reason = "timed out waiting for the next event after CheckoutAborted"
     assert await orders.choreography_state("o1") == "parked CheckoutAborted"
     assert await orders.choreography_log("o1") == [f"Parked {reason}"]
     assert await orders.queries.get_parked_reason("o1") == reason
@@ -85,7 +85,9 @@ async def test_unreadable_order_is_parked_without_blocking_others(orders: OrderH
     await orders.expire_deadlines("strange", "o1")
     assert await orders.timeout_monitor.handle_stalled() == 2
     assert await orders.choreography_state("o1") == "aborted CheckoutAborted"
-    assert await orders.queries.get_parked_reason("strange") == "it stands still, and its history cannot be read here"
+    assert await orders.queries.get_parked_reason("strange") == (
+        "the checkout stalled and the order's events cannot be read"
+    )
 
 
 async def test_parked_checkout_resumes_on_a_new_event(orders: OrderHarness) -> None:
@@ -143,4 +145,4 @@ async def test_stalled_checkout_of_a_decided_order_is_parked_not_retried(orders:
     await orders.consume(shipment_booked("o1"))
     await orders.rows("UPDATE choreographies SET status = 'running', deadline_at = now()")
     assert [await orders.timeout_monitor.handle_stalled(), await orders.timeout_monitor.handle_stalled()] == [1, 0]
-    assert "cannot be withdrawn: the order is confirmed" in await orders.queries.get_parked_reason("o1")
+    assert "cannot be aborted: the order is confirmed" in await orders.queries.get_parked_reason("o1")

@@ -216,13 +216,13 @@ async def test_timeline_has_participant_events_and_holds_in_every_mode(
             ORCHESTRATED,
             (StepDone("place-order"), StepFailed("deduct-stock", 1, FaultKind.UNAVAILABLE, "down")),
             "running",
-            "deduct-stock (try 2)",
+            "deduct-stock (attempt 2)",
         ),
         (
             TCC,
             (StepDone("place-order"), StepDone("hold-payment"), StepDone("hold-shipment")),
             "running",
-            "hold-stock (try 1)",
+            "hold-stock (attempt 1)",
         ),
         (
             TWO_PHASE,
@@ -233,7 +233,7 @@ async def test_timeline_has_participant_events_and_holds_in_every_mode(
                 UndoDecided("prepare-payment", "card-declined", "no"),
             ),
             "compensating",
-            "the undo of prepare-stock (try 1)",
+            "the compensation of prepare-stock (attempt 1)",
         ),
         (
             TCC,
@@ -256,17 +256,17 @@ async def test_unfinished_coordinated_order_reports_its_blocker(
     timeline = await harness.timeline(order_id)
     assert (timeline["state"], timeline["waits_for"]) == (state, waits_for)
     assert parse_time(timeline["waits_since"]) == since
-    assert [item["attempt"] for item in timeline["entries"] if item["description"] == "deduct-stock unavailable"] == (
-        [1] if coordination == ORCHESTRATED else []
-    )
+    assert [
+        item["attempt"] for item in timeline["entries"] if item["description"] == "deduct-stock failed: unavailable"
+    ] == ([1] if coordination == ORCHESTRATED else [])
 
 
 @pytest.mark.parametrize(
     ("events", "state", "waits_for"),
     [
-        ((), "running", "its first reaction"),
-        (("StockDeducted",), "running", "what follows StockDeducted"),
-        (("StockDeducted", "PaymentRejected"), "compensating", "what follows PaymentRejected"),
+        ((), "running", "the first participant event"),
+        (("StockDeducted",), "running", "the next event after StockDeducted"),
+        (("StockDeducted", "PaymentRejected"), "compensating", "the next event after PaymentRejected"),
         (("StockDeducted", "Parked"), "parked", "an operator: nothing followed"),
     ],
 )
@@ -292,13 +292,13 @@ async def test_cancelled_choreographed_order_waits_for_compensation(harness: Tim
     response = await harness.http.post(f"/v1/orders/{order_id}/cancel", headers={"Idempotency-Key": "rain"})
     assert response.status_code == 202
     timeline = await harness.timeline(order_id)
-    assert (timeline["state"], timeline["waits_for"]) == ("compensating", "what follows CheckoutAborted")
+    assert (timeline["state"], timeline["waits_for"]) == ("compensating", "the next event after CheckoutAborted")
     assert "published CheckoutAborted" in [item["description"] for item in timeline["entries"]]
 
 
 async def test_unfinished_naive_order_is_blocked_since_its_last_activity(harness: TimelineHarness) -> None:
     timeline = await harness.timeline(await harness.place(NAIVE))
-    assert (timeline["state"], timeline["waits_for"]) == ("running", "the answer to its next call")
+    assert (timeline["state"], timeline["waits_for"]) == ("running", "a participant's response")
     placed = next(item for item in timeline["entries"] if item["description"] == "OrderPlaced")
     assert timeline["waits_since"] == placed["at"]
 

@@ -190,7 +190,7 @@ async def test_the_trail_of_an_authorisation(
 
 async def test_the_trail_of_a_rejection(payment: PaymentClients) -> None:
     await execute_batch(payment, build_command("t1", DO, "tok_declined", mode=RESERVE))
-    assert await get_trail(payment) == (["card authorised: refused card-declined"], [])
+    assert await get_trail(payment) == (["card authorised: rejected (card-declined)"], [])
 
 
 async def get_active_effects(payment: PaymentClients, transaction_id: str = "t1") -> list[tuple[str, bool]]:

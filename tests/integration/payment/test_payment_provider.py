@@ -61,8 +61,8 @@ async def open_provider(
     url: str, *, timeout_seconds: float = WAIT_TIMEOUT_SECONDS, in_flight_max: int = 8
 ) -> AsyncIterator[HttpPaymentProvider]:
     # Retries do not wait, and the breaker never forgets a call or ends its open period.
-    breaker = CircuitBreaker("card processor", BREAKER_CONFIG, ManualClock())
-    policy = CallPolicy("card processor", AutoAdvancingClock(), breaker=breaker, calls_max=in_flight_max)
+    breaker = CircuitBreaker("payment provider", BREAKER_CONFIG, ManualClock())
+    policy = CallPolicy("payment provider", AutoAdvancingClock(), breaker=breaker, calls_max=in_flight_max)
     provider = HttpPaymentProvider(url, PRIVATE_KEY, timeout_seconds, policy)
     try:
         yield provider
@@ -214,7 +214,7 @@ async def test_capture_and_void_are_mutually_exclusive(psp: httpx.AsyncClient) -
 @pytest.mark.parametrize("reference", ["ch_none", "../charges", "ch none?", "ch_%2F", "ch_ü"])
 async def test_refund_of_unknown_or_malformed_reference_is_rejected(psp: httpx.AsyncClient, reference: str) -> None:
     async with open_provider(str(psp.base_url)) as provider:
-        with pytest.raises(RejectedError, match="answered 4"):
+        with pytest.raises(RejectedError, match="returned 4"):
             await provider.refund(replace(build_payment(), provider_reference=reference))
 
 
@@ -317,7 +317,7 @@ async def test_inconclusive_response_is_in_doubt(status: str, body: str) -> None
 async def test_invalid_request_response_is_a_decline(status: str) -> None:
     async with serve_stub(respond_with(status, '{"code": "invalid-request", "detail": "no such card"}')) as url:
         assert await charge_at(url) == ChargeDecline(
-            "provider-rejected", f"the card processor answered {status[:3]} no such card"
+            "provider-rejected", f"the payment provider returned {status[:3]} no such card"
         )
 
 

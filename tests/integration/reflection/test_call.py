@@ -101,7 +101,7 @@ async def test_request_that_does_not_match_the_schema_is_not_sent(request_: str)
 def test_unreachable_server_raises_unavailable(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("dockyard.grpc_reflection_client.CONNECT_TIMEOUT_SECONDS", 0.2)
     address = f"127.0.0.1:{free_port()}"
-    with grpc.insecure_channel(address) as channel, pytest.raises(UnavailableError, match="is the platform up"):
+    with grpc.insecure_channel(address) as channel, pytest.raises(UnavailableError, match="no gRPC server is responding"):
         list(ReflectionClient(channel, address).list_methods())
 
 

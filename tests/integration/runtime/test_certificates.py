@@ -166,16 +166,16 @@ def replace_file(path: Path, text: str) -> None:
         (
             "tls.key",
             None,
-            r"tls.key cannot be read \(No such file or directory\): put it there, or set no TLS_DIRECTORY",
+            r"tls.key cannot be read \(No such file or directory\): provide it, or unset TLS_DIRECTORY",
         ),
-        ("tls.crt", "no", "tls.crt has no certificate in PEM: put one there"),
-        ("tls.key", "no", "tls.key is no private key in PEM without a password: put one there"),
+        ("tls.crt", "no", "tls.crt contains no PEM certificate: replace the file"),
+        ("tls.key", "no", "tls.key is not an unencrypted PEM private key: replace the file"),
         (
             "tls.key",
             issue_certificate(create_ca(), ["lamp"])[1],
-            "tls.key is not the key of .*tls.crt: put two there that were",
+            "tls.key is not the key of .*tls.crt: install a matching pair",
         ),
-        ("ca.crt", create_ca(), "tls.crt was issued by nobody in .*ca.crt: put its authority there"),
+        ("ca.crt", create_ca(), "tls.crt was not issued by a CA in .*ca.crt: add the issuer's certificate"),
     ],
 )
 def test_invalid_certificate_files_fail_startup_with_a_clear_message(

@@ -78,7 +78,7 @@ def run_service(loop: str, before: str = "true") -> "subprocess.CompletedProcess
     [
         ("RuntimeError('TCPTransport closed')", 0, ""),
         ("SchemaMismatchError('the schema is old: migrate it')", 3, "lamp cannot start: the schema is old: migrate it"),
-        ("MemoryError()", 1, "lamp cannot go on: it was refused memory; give it more, or less to do at once"),
+        ("MemoryError()", 1, "lamp ran out of memory; raise its memory limit or reduce its concurrency"),
     ],
 )
 def test_only_fatal_task_errors_exit_the_process(error: str, code: int, message: str) -> None:

@@ -201,9 +201,9 @@ async def test_the_trail_of_a_booking(shipping: ShippingClients) -> None:
 
 async def test_the_trail_of_a_held_slot(shipping: ShippingClients) -> None:
     await execute_batch(shipping, build_command("t1", DO, RESERVE))
-    assert await get_trail(shipping) == (["place held"], [("capacity held", False)])
+    assert await get_trail(shipping) == (["shipping slot held"], [("capacity held", False)])
     await execute_batch(shipping, build_command("t1", CONFIRM, RESERVE))
-    assert await get_trail(shipping) == (["place held", "booking confirmed"], [("capacity held", True)])
+    assert await get_trail(shipping) == (["shipping slot held", "booking confirmed"], [("capacity held", True)])
 
 
 async def test_the_trail_of_a_prepared_booking(shipping: ShippingClients) -> None:
@@ -216,8 +216,8 @@ async def test_the_trail_of_a_prepared_booking(shipping: ShippingClients) -> Non
 
 async def test_the_trail_of_a_rejection(shipping: ShippingClients) -> None:
     await execute_batch(shipping, build_command("t1", DO, RESERVE, zone="AQ"), build_command("t2", CONFIRM, RESERVE))
-    assert await get_trail(shipping) == (["place held: refused zone-not-served"], [])
-    assert await get_trail(shipping, "t2") == (["booking confirmed: refused hold-not-found"], [])
+    assert await get_trail(shipping) == (["shipping slot held: rejected (zone-not-served)"], [])
+    assert await get_trail(shipping, "t2") == (["booking confirmed: rejected (hold-not-found)"], [])
 
 
 async def test_trail_requires_a_valid_transaction_id(shipping: ShippingClients) -> None:

@@ -10,9 +10,13 @@ def test_dead_letters_and_forced_actions_produce_warnings() -> None:
         forced_actions=(ForcedActionRecord("ord_2", "close", "ada", "the customer called"),),
     )
     assert collect_warnings(records) == [
-        AuditWarning("dead-letters", ("ord_1",), "shipping: 2 parked by shipping-orders: ValueError: no such zone"),
         AuditWarning(
-            "forced-action", ("ord_2",), "ada said `close` against the services' records: the customer called"
+            "dead-letters",
+            ("ord_1",),
+            "shipping: 2 blocked in consumer group shipping-orders: ValueError: no such zone",
+        ),
+        AuditWarning(
+            "forced-action", ("ord_2",), "ada forced `close` against the services' records: the customer called"
         ),
     ]
     assert collect_warnings(AuditRecords()) == []

@@ -10,7 +10,7 @@ import typer
 from hypothesis import given
 from hypothesis import strategies as st
 
-from dockyard.cli import create_app, has_json_flag
+from dockyard.cli import HELP_SECTIONS, create_app, has_json_flag
 from dockyard.terminal import (
     escape_unprintable,
     escape_unprintable_json,
@@ -91,3 +91,14 @@ def test_help_is_not_truncated_on_a_narrow_terminal(
         output = capsys.readouterr().out
         assert "Usage: " in output
         assert re.findall(r"\S*\w…", output) == [], output
+
+
+@pytest.mark.parametrize("columns", ["60", "120"])
+def test_help_groups_every_command_by_purpose(
+    monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str], columns: str
+) -> None:
+    monkeypatch.setenv("COLUMNS", columns)
+    create_app()(["--help"], standalone_mode=False)
+    output = capsys.readouterr().out
+    assert re.search(".*".join(HELP_SECTIONS), output, re.DOTALL), output
+    assert "Commands" not in output, "add the new command to HELP_SECTIONS"

@@ -81,7 +81,7 @@ def test_problem_response_has_all_fields_and_the_trace_id() -> None:
     body = msgspec.json.decode(response.body)
     assert body == {
         "type": "/problems/card-declined",
-        "title": "The state does not allow it",
+        "title": "The request conflicts with the current state",
         "status": 409,
         "detail": "the bank says no",
         "instance": "/v1/orders/ord%201",

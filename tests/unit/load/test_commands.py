@@ -47,15 +47,15 @@ def test_demo_summary_counts_violations_by_coordination_mode() -> None:
 
 def test_naive_demo_reports_expected_failure_and_lost_orders() -> None:
     output = render_demo(make_demo_result("naive", UNREFUNDED, STOCK_LOST))
-    assert "2 violations (1 naive, 1 of no order): as expected of calls in a row" in output
-    assert "lost: ord_1 is still pending after 15 s" in output
+    assert "2 violations (1 naive, 1 not tied to an order), as expected" in output
+    assert "order failed: ord_1 is still pending after 15 s" in output
     assert "ord_1 ch_1: pending, and kept 250 EUR" in output
 
 
 @pytest.mark.parametrize("coordination", ["orchestrated", "choreographed", "tcc", "twophase"])
 def test_violations_of_other_modes_are_not_reported_as_expected(coordination: str) -> None:
     assert "as expected" not in render_demo(make_demo_result(coordination, UNREFUNDED))
-    assert "no violation: the guarantees hold" in render_demo(make_demo_result(coordination))
+    assert "no violations: all guarantees hold" in render_demo(make_demo_result(coordination))
 
 
 def test_each_kind_of_violation_is_counted_and_shown_once() -> None:
@@ -65,7 +65,7 @@ def test_each_kind_of_violation_is_counted_and_shown_once() -> None:
 
 
 def test_long_output_is_truncated() -> None:
-    assert demo._truncate([f"line {number}" for number in range(30)])[-1] == "… and 20 more, --json has all"
+    assert demo._truncate([f"line {number}" for number in range(30)])[-1] == "… and 20 more (see --json)"
     assert len(demo._truncate(["line"] * 30)) == demo.DISPLAY_LINES_MAX + 1
 
 
@@ -96,7 +96,7 @@ def test_unknown_coordination_mode_is_a_usage_error(command: str) -> None:
 def test_help_warns_that_naive_mode_is_expected_to_fail(command: str) -> None:
     output = CliRunner().invoke(create_app(), [command, "--help"], env={"COLUMNS": "200"}).output
     assert "naive is expected to fail" in output
-    assert "Exit code 2 when naive orders are asked of a platform" in output
+    assert "Naive mode exits with code 2" in " ".join(output.split())
     assert all(coordination in output for coordination in CoordinationMode)
 
 

@@ -28,7 +28,7 @@ async def test_breaker_states_are_parsed_and_open_ones_displayed() -> None:
     process = ProcessStatus(
         "berth", "ready", 1, (), 0.0, 0, "", None, None, {}, {}, {"quay": "closed", "crane": "open"}
     )
-    assert list(_health_notes(process)) == ["berth: its breaker to crane is open"]
+    assert list(_health_notes(process)) == ["berth: the circuit breaker for crane is open"]
 
 
 def test_stalled_sagas_are_reported_as_a_problem(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -38,4 +38,4 @@ def test_stalled_sagas_are_reported_as_a_problem(monkeypatch: pytest.MonkeyPatch
     status = get_deployment_status(
         Path("elsewhere"), Deployment({"order": ServiceAddress("order", 8101, 9101, "http://order:8121")})
     )
-    assert status.problems == ("order: sagas 600 s behind: see its log",)
+    assert status.problems == ("order: sagas lag is 600 s: see its log",)

@@ -46,9 +46,9 @@ def test_home_with_missing_parent_raises_a_clear_error(tmp_path: Path) -> None:
 def test_home_that_is_a_file_raises_a_clear_error(tmp_path: Path) -> None:
     (tmp_path / "file").touch()
     for path in (tmp_path / "file", tmp_path / "file" / "home"):
-        with pytest.raises(HostEnvironmentError, match="is not a directory: choose another with --home"):
+        with pytest.raises(HostEnvironmentError, match="is not a directory: choose another path with --home"):
             HomeDirectory(path).create()
-        with pytest.raises(HostEnvironmentError, match="is not a directory: choose another with --home"):
+        with pytest.raises(HostEnvironmentError, match="is not a directory: choose another path with --home"):
             state.load(HomeDirectory(path))
 
 
@@ -109,14 +109,14 @@ def test_failed_save_preserves_previous_state_and_leaves_no_temp_file(home: Home
 
 def test_corrupt_state_raises_a_clear_error(home: HomeDirectory) -> None:
     home.state.write_text(json.dumps({"format": "x"}))
-    with pytest.raises(HostEnvironmentError, match=r"state.json is damaged .* restore it or choose another --home"):
+    with pytest.raises(HostEnvironmentError, match=r"state.json is corrupt .* restore it, or choose another directory"):
         state.load(home)
 
 
 def test_data_without_passwords_raises_a_clear_error(home: HomeDirectory) -> None:
     home.postgres.mkdir()
     (home.postgres / "PG_VERSION").write_text("15\n")
-    with pytest.raises(HostEnvironmentError, match="has its passwords, is gone: restore it or choose another --home"):
+    with pytest.raises(HostEnvironmentError, match="its passwords in .* are missing: restore that file"):
         check_secrets(home, PersistentState())
     check_secrets(home, PERSISTENT)
 
@@ -136,7 +136,7 @@ def test_error_names_the_directory_that_blocks_the_server_user(tmp_path: Path) -
     closed.chmod(0o700)
     outermost = find_blocking_directory(path, OTHER_USER)
     assert outermost is not None and closed.is_relative_to(outermost)
-    with pytest.raises(HostEnvironmentError, match=rf"may not enter {outermost}: .* --home, or allow it with `chmod"):
+    with pytest.raises(HostEnvironmentError, match=rf"cannot enter {outermost}: .* --home, or run `chmod"):
         check_reachable(path, OTHER_USER)
 
 

@@ -103,7 +103,7 @@ def test_otlp_endpoint_is_passed_to_every_service(name: str) -> None:
 def test_overriding_a_managed_variable_is_rejected() -> None:
     managed = service_environ("order", services_at_offset(0), DATABASE, REDIS, "", PERSISTENT)
     user_environ = {"DOCKYARD_ORDER_LOG_LEVEL": "DEBUG", "OTEL_EXPORTER_OTLP_ENDPOINT": "http://elsewhere"}
-    with pytest.raises(HostEnvironmentError, match=r"^DOCKYARD_ORDER_HTTP_PORT is decided by `dockyard up` itself"):
+    with pytest.raises(HostEnvironmentError, match=r"^unset DOCKYARD_ORDER_HTTP_PORT: `dockyard up` manages"):
         check_no_overrides(managed, {**user_environ, "DOCKYARD_ORDER_HTTP_PORT": "80"})
 
 

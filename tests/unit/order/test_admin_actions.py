@@ -209,8 +209,12 @@ def test_decided_or_compensating_saga_rejects_compensate(target: SagaTransaction
 @pytest.mark.parametrize(
     ("target", "order", "outstanding"),
     [
-        (PARKED_AT_REFUND, ABORTED, ("undo of charge", "undo of deduct-stock")),
-        (PARKED_AT_PIVOT, make_order(), ("undo of deduct-stock", "undo of charge", "undo of book-shipment")),
+        (PARKED_AT_REFUND, ABORTED, ("compensation of charge", "compensation of deduct-stock")),
+        (
+            PARKED_AT_PIVOT,
+            make_order(),
+            ("compensation of deduct-stock", "compensation of charge", "compensation of book-shipment"),
+        ),
         (PARKED_AT_CONFIRM, CONFIRMED, ("confirm-payment",)),
         (PARKED_AT_PIVOT, CONFIRMED, ()),
         (PARKED_AT_LOCAL_STEP, make_order(), ()),
@@ -347,7 +351,7 @@ def test_retry_republishes_the_abort_of_a_parked_choreography() -> None:
         event = decide_uncoordinated_event(
             make_request(ActionType.RETRY), aborted, uncoordinated(CHOREOGRAPHED, PARKED), LATER
         )
-        assert event == domain.CheckoutAborted(code, "said again", LATER)
+        assert event == domain.CheckoutAborted(code, "republished by an operator", LATER)
 
 
 def test_uncoordinated_checkout_can_be_closed_with_evidence() -> None:

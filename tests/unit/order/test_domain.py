@@ -139,7 +139,7 @@ def test_closing_a_rejected_order_is_a_no_op() -> None:
 
 def test_a_shipped_order_cannot_be_cancelled() -> None:
     shipped = evolve(confirmed_order(), OrderShipped("shp_1", NOON))
-    with pytest.raises(ConflictError, match="parcel has left"):
+    with pytest.raises(ConflictError, match="already been shipped"):
         request_cancel(shipped, "changed my mind", NOON)
 
 
@@ -150,9 +150,9 @@ def test_abandoned_naive_order_rejects_cancel_requests() -> None:
         NOON + timedelta(seconds=ABANDONED_AFTER_SECONDS + 1),
     )
     assert request_cancel(abandoned, "changed my mind", soon) is not None
-    with pytest.raises(ConflictError, match="an operator ends it"):
+    with pytest.raises(ConflictError, match="an operator must run"):
         request_cancel(abandoned, "changed my mind", late)
-    with pytest.raises(ConflictError, match="an operator ends it"):
+    with pytest.raises(ConflictError, match="an operator must run"):
         request_cancel(evolve(abandoned, CancelRequested("changed my mind", NOON)), "really", late)
     assert request_cancel(pending_order(), "changed my mind", late) is not None
     assert request_cancel(evolve(abandoned, OrderConfirmed(NOON)), "changed my mind", late) is not None
@@ -188,5 +188,5 @@ def test_malformed_identifiers_fail_validation(identifier: str) -> None:
         replace(place_command(), customer_id=identifier),
         place_command(OrderLine(identifier, 1)),
     ):
-        with pytest.raises(InvalidRequestError, match="letters, digits"):
+        with pytest.raises(InvalidRequestError, match="1 to 64 characters"):
             validate_place_order(order)

@@ -209,7 +209,7 @@ async def test_commands_queued_during_a_call_share_the_next_batch() -> None:
             group.create_task(server.execute("do reserve", order_id))
         await yield_to_loop()
         server.gate.set()
-    assert first.result() == {"nothing": "was there"}
+    assert first.result() == {"result": "empty"}
     assert [[item.context.transaction_id for item in call] for call in server.calls] == [["o1"], ["o2", "o3", "o4"]]
 
 
@@ -278,7 +278,7 @@ async def test_commands_blocked_on_a_row_lock_move_to_a_separate_batch() -> None
         await yield_to_loop()
         assert server.batched_ids()[-1] == ["rope-2"]
         server.gate.set()
-    assert [task.result() for task in tasks] == [{"nothing": "was there"}] * 3
+    assert [task.result() for task in tasks] == [{"result": "empty"}] * 3
 
 
 async def test_batch_uses_the_longest_deadline_and_commands_keep_their_own() -> None:
@@ -304,7 +304,7 @@ async def test_command_that_expires_in_the_queue_is_not_sent() -> None:
         server.gate.set()
     error = expired.result()
     assert isinstance(error, UnavailableError) and error.code == "deadline-exceeded"
-    assert (server.batched_ids(), unexpired.result()) == ([["o1"], ["o3"]], {"nothing": "was there"})
+    assert (server.batched_ids(), unexpired.result()) == ([["o1"], ["o3"]], {"result": "empty"})
     assert server.calls[1][0].context.time_left_ms == 7000
 
 
@@ -329,7 +329,7 @@ async def test_prepare_timeouts_do_not_open_the_circuit_breaker() -> None:
         assert await server.execute("do prepare", f"o{number}") is server.failure
     assert len(server.calls) == 50
     server.failure = None
-    assert await server.execute("confirm prepare", "another") == {"nothing": "was there"}
+    assert await server.execute("confirm prepare", "another") == {"result": "empty"}
 
 
 async def test_circuit_breaker_opens_on_failures_but_lets_confirms_through() -> None:
@@ -341,7 +341,7 @@ async def test_circuit_breaker_opens_on_failures_but_lets_confirms_through() -> 
     # Who releases something is refused by no breaker.
     calls = len(server.calls)
     server.failure = None
-    assert await server.execute("confirm prepare") == {"nothing": "was there"}
+    assert await server.execute("confirm prepare") == {"result": "empty"}
     assert len(server.calls) == calls + 1
 
 
@@ -353,11 +353,11 @@ async def test_circuit_breaker_opens_on_failures_but_lets_confirms_through() -> 
         (
             "inventory",
             inventory_pb2.Result(confirmed=inventory_pb2.DeductionConfirmed()),
-            {"nothing": "was there"},
+            {"result": "empty"},
         ),
         ("payment", payment_pb2.Result(captured=payment_pb2.Captured(payment_id="pay_1")), {"payment_id": "pay_1"}),
-        ("payment", payment_pb2.Result(captured=payment_pb2.Captured()), {"nothing": "was there"}),
-        ("shipping", shipping_pb2.Result(confirmed=shipping_pb2.BookingConfirmed()), {"nothing": "was there"}),
+        ("payment", payment_pb2.Result(captured=payment_pb2.Captured()), {"result": "empty"}),
+        ("shipping", shipping_pb2.Result(confirmed=shipping_pb2.BookingConfirmed()), {"result": "empty"}),
         (
             "shipping",
             shipping_pb2.Result(confirmed=shipping_pb2.BookingConfirmed(shipment_id="shp_1")),
@@ -405,7 +405,7 @@ async def test_drain_finishes_in_flight_commands_and_rejects_new_ones() -> None:
         await yield_to_loop()
         assert not drained.done()
         server.gate.set()
-    assert [task.result() for task in tasks] == [{"nothing": "was there"}] * 2
+    assert [task.result() for task in tasks] == [{"result": "empty"}] * 2
     for name in ("do prepare", "do immediate"):
         assert isinstance(await server.execute(name), UnavailableError)
 
@@ -413,7 +413,7 @@ async def test_drain_finishes_in_flight_commands_and_rejects_new_ones() -> None:
 async def test_commands_are_resent_after_a_lost_stream() -> None:
     server = FakeParticipantServer()
     server.failures = [StreamLostError("the peer has left")]
-    assert await server.execute("do immediate") == {"nothing": "was there"}
+    assert await server.execute("do immediate") == {"result": "empty"}
     assert server.batched_ids() == [["o1"], ["o1"]]
 
 
@@ -456,7 +456,7 @@ async def test_slow_command_is_hedged() -> None:
             await run_until_idle()
             assert server.batched_ids() == [["o1"], ["o1"]]
             server.gate.set()
-        assert task.result() == {"nothing": "was there"}
+        assert task.result() == {"result": "empty"}
 
 
 async def test_prepare_is_not_hedged() -> None:

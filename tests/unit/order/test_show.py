@@ -36,7 +36,7 @@ def make_timeline(**overrides: Any) -> dict[str, Any]:
     entries = [
         make_entry("00", "order", "OrderPlaced", "event"),
         make_entry("00.012345", "payment", "card authorised", "effect"),
-        make_entry("01.500", "inventory", "hold-stock unavailable", "log", attempt=2),
+        make_entry("01.500", "inventory", "hold-stock failed: unavailable", "log", attempt=2),
         make_entry("05", "inventory", "unavailable", "unavailable", detail="refused"),
     ]
     defaults: dict[str, Any] = {
@@ -59,9 +59,9 @@ def render(timeline: dict[str, Any]) -> list[list[str]]:
 
 def test_entries_show_their_offset_except_for_unavailable_services() -> None:
     lines = render(make_timeline())
-    assert ["tcc order, running; 0 ms is 2026-01-31 12:00:00 UTC"] in lines
+    assert ["tcc order, running; started 2026-01-31 12:00:00 UTC"] in lines
     assert ["12", "payment", "card authorised"] in [line[:3] for line in lines]
-    assert ["1,500", "inventory", "hold-stock unavailable", "2"] in [line[:4] for line in lines]
+    assert ["1,500", "inventory", "hold-stock failed: unavailable", "2"] in [line[:4] for line in lines]
     assert ["inventory", "unavailable", "refused"] in lines
 
 
@@ -76,14 +76,14 @@ def test_holds_show_their_duration_and_whether_they_are_active() -> None:
         {"description": "stock held", "service": "inventory", "since": since, "until": "2026-01-31T12:00:01.262Z"},
     ]
     lines = render(make_timeline(holds=holds))
-    assert ["12", "payment", "money authorised", "5.0 s, still"] in lines
+    assert ["12", "payment", "money authorised", "5.0 s, still held"] in lines
     assert ["12", "inventory", "stock held", "1,250 ms"] in lines
 
 
 def test_unfinished_order_shows_its_blocker_and_wait_time() -> None:
-    lines = render(make_timeline(waits_for="hold-stock (try 3)", waits_since="2026-01-31T12:00:01.500Z"))
-    assert lines[-1] == ["waits for hold-stock (try 3) since 3.5 s"]
+    lines = render(make_timeline(waits_for="hold-stock (attempt 3)", waits_since="2026-01-31T12:00:01.500Z"))
+    assert lines[-1] == ["waiting for hold-stock (attempt 3), 3.5 s so far"]
 
 
 def test_finished_order_shows_no_blocker() -> None:
-    assert not any("waits" in cell for line in render(make_timeline(state="completed")) for cell in line)
+    assert not any("waiting" in cell for line in render(make_timeline(state="completed")) for cell in line)

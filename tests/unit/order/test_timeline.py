@@ -82,7 +82,7 @@ def test_events_saga_log_and_trails_are_merged_by_time() -> None:
     )
     stock = TimelineEntry(at(25), "inventory", "stock deducted", "deduct-stock", kind=TimelineEntryKind.EFFECT)
     card = TimelineEntry(
-        at(35), "payment", "card charged: refused card-declined", "charge", kind=TimelineEntryKind.EFFECT
+        at(35), "payment", "card charged: rejected (card-declined)", "charge", kind=TimelineEntryKind.EFFECT
     )
     rejected = OrderRejected("card-declined", "no", at(55))
     timeline = build_timeline(
@@ -96,9 +96,9 @@ def test_events_saga_log_and_trails_are_merged_by_time() -> None:
         (20, "order", "place-order done", TimelineEntryKind.LOG),
         (25, "inventory", "stock deducted", TimelineEntryKind.EFFECT),
         (30, "inventory", "deduct-stock done", TimelineEntryKind.LOG),
-        (35, "payment", "card charged: refused card-declined", TimelineEntryKind.EFFECT),
-        (40, "payment", "charge refused: card-declined", TimelineEntryKind.LOG),
-        (50, "payment", "undo decided: card-declined", TimelineEntryKind.LOG),
+        (35, "payment", "card charged: rejected (card-declined)", TimelineEntryKind.EFFECT),
+        (40, "payment", "charge rejected: card-declined", TimelineEntryKind.LOG),
+        (50, "payment", "compensation started: card-declined", TimelineEntryKind.LOG),
         (55, "order", "OrderRejected", TimelineEntryKind.EVENT),
         (60, "order", "saga ended: undone", TimelineEntryKind.LOG),
     ]
@@ -138,7 +138,7 @@ def test_purged_checkout_appears_as_a_placeholder(coordination: str, final_event
     timeline = build_timeline(make_facts(coordination, final_event), [], LATER)
     assert (timeline.state, summarise(timeline)[-1]) == (
         state,
-        (20_000, "order", "not kept any more", TimelineEntryKind.PURGED),
+        (20_000, "order", "records purged", TimelineEntryKind.PURGED),
     )
 
 
@@ -156,18 +156,18 @@ TWO_FAILURES = (
 @pytest.mark.parametrize(
     ("coordination", "entries", "state", "waits_for"),
     [
-        (ORCHESTRATED, (StepDone("place-order"),), "running", "deduct-stock (try 1)"),
+        (ORCHESTRATED, (StepDone("place-order"),), "running", "deduct-stock (attempt 1)"),
         (
             ORCHESTRATED,
             (StepDone("place-order"), StepFailed("deduct-stock", 1, FaultKind.IN_DOUBT, "silence")),
             "running",
-            "deduct-stock (try 2)",
+            "deduct-stock (attempt 2)",
         ),
         (
             TCC,
             (StepDone("place-order"), StepDone("hold-payment"), StepDone("hold-shipment"), *TWO_FAILURES),
             "running",
-            "hold-stock (try 3)",
+            "hold-stock (attempt 3)",
         ),
         (
             TWO_PHASE,
@@ -178,7 +178,7 @@ TWO_FAILURES = (
                 UndoDecided("prepare-payment", "card-declined", "no"),
             ),
             "compensating",
-            "the undo of prepare-stock (try 1)",
+            "the compensation of prepare-stock (attempt 1)",
         ),
     ],
 )
@@ -247,21 +247,21 @@ def test_choreography_lists_published_and_consumed_events() -> None:
 @pytest.mark.parametrize(
     ("choreography", "state", "waits_for"),
     [
-        (ChoreographyState(ChoreographyStage.RUNNING, "", at(5), ""), "running", "its first reaction"),
+        (ChoreographyState(ChoreographyStage.RUNNING, "", at(5), ""), "running", "the first participant event"),
         (
             ChoreographyState(ChoreographyStage.RUNNING, "StockDeducted", at(5), ""),
             "running",
-            "what follows StockDeducted",
+            "the next event after StockDeducted",
         ),
         (
             ChoreographyState(ChoreographyStage.RUNNING, "PaymentRejected", at(5), ""),
             "compensating",
-            "what follows PaymentRejected",
+            "the next event after PaymentRejected",
         ),
         (
             ChoreographyState(ChoreographyStage.ABORTED, "StockDeducted", at(5), ""),
             "compensating",
-            "what follows StockDeducted",
+            "the next event after StockDeducted",
         ),
         (
             ChoreographyState(ChoreographyStage.PARKED, "StockDeducted", at(5), "nobody answers"),
@@ -296,11 +296,11 @@ UNAVAILABLE_ENTRY = TimelineEntry(LATER, "shipping", "unavailable", kind=Timelin
 @pytest.mark.parametrize(
     ("now", "state", "waits_for"),
     [
-        (at(900), "running", "the answer to its next call"),
+        (at(900), "running", "a participant's response"),
         (
             at(61_000),
             "parked",
-            "an operator: its calls ended without a decision, nobody goes on with it",
+            "an operator: the naive checkout stopped without a decision and will not resume",
         ),
     ],
 )

@@ -117,7 +117,7 @@ def test_payment_id_is_deterministic_per_transaction_and_step() -> None:
 
 
 def test_zero_amount_is_invalid() -> None:
-    with pytest.raises(InvalidRequestError, match="more than nothing"):
+    with pytest.raises(InvalidRequestError, match="must be positive"):
         validate_payment(
             Payment(
                 "pay_1", "ord_1", "charge", "ada", Money(0, "EUR"), "tok_ok", PaymentStatus.CHARGING, PAYMENT.created_at

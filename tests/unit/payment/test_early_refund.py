@@ -70,7 +70,7 @@ def test_repeated_reversal_changes_nothing(status: PaymentStatus) -> None:
     assert reverse(payment).payment == payment
 
 
-@given(verdict=verdicts, early=st.booleans(), late=st.booleans(), amount=st.integers(1, 10**12))
+@given(verdict=verdicts, refund_early=st.booleans(), refund_late=st.booleans(), amount=st.integers(1, 10**12))
 def test_ledger_balances_for_every_payment_outcome(
     verdict: ProviderVerdict, refund_early: bool, refund_late: bool, amount: int
 ) -> None:

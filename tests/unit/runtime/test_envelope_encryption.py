@@ -31,9 +31,9 @@ def test_encrypted_token_hides_the_plaintext_and_round_trips() -> None:
 
 def test_decryption_fails_with_other_associated_data_or_key() -> None:
     ciphertext = make_encryptor().encrypt("tok_ok", "ord_1")
-    with pytest.raises(DecryptionError, match="sealed for something else"):
+    with pytest.raises(DecryptionError, match="associated data does not match"):
         Decryptor([PRIVATE]).decrypt(ciphertext, "ord_2")
-    with pytest.raises(DecryptionError, match="is not here"):
+    with pytest.raises(DecryptionError, match="is not configured"):
         Decryptor([OTHER_PRIVATE]).decrypt(ciphertext, "ord_1")
 
 

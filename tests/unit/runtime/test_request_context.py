@@ -51,10 +51,10 @@ def test_request_without_a_priority_gets_the_server_default() -> None:
 def test_expired_or_disconnected_request_raises() -> None:
     now, client = SystemClock().monotonic(), ClientConnectionState()
     RequestContext(now + 60, client=client).raise_if_expired()
-    with pytest.raises(UnavailableError, match="nobody waits"):
+    with pytest.raises(UnavailableError, match="deadline expired"):
         RequestContext(now - 1).raise_if_expired()
     client.is_disconnected = True
-    with pytest.raises(UnavailableError, match="nobody waits"):
+    with pytest.raises(UnavailableError, match="deadline expired"):
         RequestContext(client=client).raise_if_expired()
 
 

@@ -34,25 +34,25 @@ def test_nothing_to_undo_step_has_no_compensation() -> None:
 @pytest.mark.parametrize(
     ("steps", "problem"),
     [
-        ((), "it has no step"),
-        ((step("take"), step("take")), "two steps have one name"),
-        ((pivot("confirm"), step("take")), "not in the order compensatable, pivot, retriable"),
-        ((retriable("tell"), pivot("confirm")), "not in the order compensatable, pivot, retriable"),
-        ((pivot("confirm"), pivot("ship")), "two pivots"),
-        ((step("a", group="g"), step("b"), step("c", group="g")), "the steps of a group do not stand together"),
-        ((step("a", group="g"), replace(pivot("b"), group="g")), "a group mixes kinds"),
-        ((Step("take", command("take")),), "step take is compensatable and has no undo"),
-        ((Step("tell", command("tell"), command("untell"), StepKind.RETRIABLE),), "is never undone, yet has an undo"),
-        ((replace(step("take"), name=""),), "is empty or holds a colon or dot"),
-        ((replace(step("take"), name="a.b"),), "is empty or holds a colon or dot"),
-        ((replace(step("take"), retry=RetryPolicy(attempts_max=0)),), "no limit of attempts"),
-        ((replace(step("take"), retry=RetryPolicy(attempts_max=ATTEMPTS_MAX + 1)),), "no limit of attempts"),
-        ((replace(step("take"), undo_retry=RetryPolicy(attempts_max=0)),), "no limit of attempts"),
-        ((replace(step("take"), retry=RetryPolicy(first_delay_seconds=math.inf)),), "a delay without limit"),
-        ((replace(step("take"), retry=RetryPolicy(delay_seconds_max=-1)),), "a delay without limit"),
-        ((replace(step("take"), timeout_seconds=math.inf),), "has no time limit"),
-        ((replace(step("take"), timeout_seconds=0),), "has no time limit"),
-        ((replace(step("take"), timeout_seconds=math.nan),), "has no time limit"),
+        ((), "at least one step is required"),
+        ((step("take"), step("take")), "step names must be unique"),
+        ((pivot("confirm"), step("take")), "must be in the order compensatable, pivot, retriable"),
+        ((retriable("tell"), pivot("confirm")), "must be in the order compensatable, pivot, retriable"),
+        ((pivot("confirm"), pivot("ship")), "at most one step may be the pivot"),
+        ((step("a", group="g"), step("b"), step("c", group="g")), "the steps of a group must be adjacent"),
+        ((step("a", group="g"), replace(pivot("b"), group="g")), "must have the same kind"),
+        ((Step("take", command("take")),), "step take is compensatable and needs an undo"),
+        ((Step("tell", command("tell"), command("untell"), StepKind.RETRIABLE),), "must not have an undo"),
+        ((replace(step("take"), name=""),), "must not be empty or contain a colon or dot"),
+        ((replace(step("take"), name="a.b"),), "must not be empty or contain a colon or dot"),
+        ((replace(step("take"), retry=RetryPolicy(attempts_max=0)),), "attempts_max must be"),
+        ((replace(step("take"), retry=RetryPolicy(attempts_max=ATTEMPTS_MAX + 1)),), "attempts_max must be"),
+        ((replace(step("take"), undo_retry=RetryPolicy(attempts_max=0)),), "attempts_max must be"),
+        ((replace(step("take"), retry=RetryPolicy(first_delay_seconds=math.inf)),), "retry delays must be"),
+        ((replace(step("take"), retry=RetryPolicy(delay_seconds_max=-1)),), "retry delays must be"),
+        ((replace(step("take"), timeout_seconds=math.inf),), "timeout_seconds must be"),
+        ((replace(step("take"), timeout_seconds=0),), "timeout_seconds must be"),
+        ((replace(step("take"), timeout_seconds=math.nan),), "timeout_seconds must be"),
     ],
 )
 def test_invalid_definition_is_rejected(steps: tuple[Step, ...], problem: str) -> None:
@@ -62,12 +62,12 @@ def test_invalid_definition_is_rejected(steps: tuple[Step, ...], problem: str) -
 
 def test_concurrency_limit_must_be_positive() -> None:
     assert Saga("checkout", VALID_STEPS, concurrency_max=1).concurrency_max == 1
-    with pytest.raises(InvalidSagaError, match="none of it may run"):
+    with pytest.raises(InvalidSagaError, match="concurrency_max must be at least 1"):
         Saga("checkout", VALID_STEPS, concurrency_max=0)
 
 
 def test_all_validation_problems_are_reported_together() -> None:
-    with pytest.raises(InvalidSagaError, match="two steps have one name; step take has no time limit"):
+    with pytest.raises(InvalidSagaError, match="step names must be unique; step take: timeout_seconds must be"):
         Saga("checkout", (step("take"), replace(step("take"), timeout_seconds=0)))
 
 

@@ -225,7 +225,7 @@ async def test_timed_out_step_is_retried_then_compensated() -> None:
         assert harness.shop.calls.count("o1 charge.do") == 2
         decided = next(entry for entry in await harness.entries("o1") if isinstance(entry, UndoDecided))
         assert (decided.step, decided.code) == ("charge", "unavailable")
-        assert decided.message == "timeout: no answer within 0.001 s"
+        assert decided.message == "timeout: no response within 0.001 s"
         assert harness.shop.calls[-2:] == ["o1 charge.undo", "o1 take.undo"]
 
 

@@ -92,7 +92,7 @@ def test_entry_follows_the_transition_table_or_raises(phase: SagaPhase, entry: A
     if kind in TRANSITIONS[phase]:
         assert apply(state, entry).phase is TRANSITIONS[phase][kind]
     else:
-        with pytest.raises(AssertionError, match=f"{kind.__name__} cannot follow while {phase}"):
+        with pytest.raises(AssertionError, match=f"{kind.__name__} is not allowed in phase {phase}"):
             apply(state, entry)
 
 
@@ -233,7 +233,7 @@ def test_failure_or_rejection_after_the_pivot_parks_the_saga() -> None:
     exhausted: Log = [*log, *(failed("tell", attempt, FaultKind.IN_DOUBT) for attempt in (1, 2))]
     assert actions_after(*exhausted) == (LogAction(Parked("step tell failed 2 times: no answer")),)
     rejected: Log = [*log, StepRejected("tell", "no-such-address", "who is that?")]
-    assert actions_after(*rejected) == (LogAction(Parked("step tell was refused: who is that?")),)
+    assert actions_after(*rejected) == (LogAction(Parked("step tell was rejected: who is that?")),)
 
 
 def test_resume_retries_a_rejected_step() -> None:
@@ -295,7 +295,7 @@ def test_only_steps_of_a_parked_saga_may_be_skipped(phase: SagaPhase) -> None:
 
 
 def test_skipping_a_finished_step_raises() -> None:
-    with pytest.raises(AssertionError, match="take needs no proof any more"):
+    with pytest.raises(AssertionError, match="step take is already finished"):
         fold([*PARKED_AFTER_RETRIES, Skipped("take", "ops", "", "")])
 
 
@@ -331,7 +331,7 @@ def test_compensation_uses_its_own_retry_policy_then_parks() -> None:
     assert actions_after(*log, saga=saga) == (UndoAction("take", 1, 0),)
     assert actions_after(*log, UndoFailed("take", 1, "closed"), saga=saga) == (UndoAction("take", 2, 0.5),)
     log += [UndoFailed("take", 1, "closed"), UndoFailed("take", 2, "closed")]
-    assert actions_after(*log, saga=saga) == (LogAction(Parked("undo of take failed 2 times: closed")),)
+    assert actions_after(*log, saga=saga) == (LogAction(Parked("compensation of take failed 2 times: closed")),)
 
 
 def test_resumed_compensation_still_covers_an_in_doubt_step() -> None:
