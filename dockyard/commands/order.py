@@ -122,7 +122,7 @@ def cancel(
         if last["type"] == "CancelRejected":
             raise RejectedError(
                 f"{order_id} cannot be cancelled and stays {order['status']}: {last['data']['reason']}",
-                code="cancel-refused",
+                code="cancel-rejected",
             )
     print_result(order, as_json, lambda: _order_table([order]))
     if order["status"] != "cancelled":

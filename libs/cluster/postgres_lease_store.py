@@ -36,7 +36,7 @@ RENEW = text(
     WITH renewed AS (
         UPDATE replica_leases SET expires_at = clock_timestamp() + make_interval(secs => :seconds)
          WHERE token = :token AND expires_at > clock_timestamp() RETURNING token),
-    forgotten AS (DELETE FROM replica_leases WHERE expires_at < clock_timestamp() - interval '1 minute')
+    purged AS (DELETE FROM replica_leases WHERE expires_at < clock_timestamp() - interval '1 minute')
     SELECT token, process FROM replica_leases
      WHERE expires_at > clock_timestamp() AND EXISTS (SELECT FROM renewed)
        AND (expires_at < clock_timestamp() + make_interval(secs => :seconds_max) OR token = :token)

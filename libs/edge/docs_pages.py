@@ -157,7 +157,7 @@ def _render_index(root: str, about: Mapping[str, str], links: Links) -> str:
 
 def _problem_to_dict(root: str, code: str, problem: ProblemType) -> dict[str, Any]:
     responses = [{"status": advice.status, "next_step": advice.next_step} for advice in problem.all_advice]
-    return {"type": f"{root}/problems/{code}", "code": code, "meaning": problem.meaning, "answers": responses}
+    return {"type": f"{root}/problems/{code}", "code": code, "meaning": problem.meaning, "responses": responses}
 
 
 def _render_problem(root: str, problem: ProblemType) -> str:

@@ -140,7 +140,7 @@ class _Application(FastAPI):
 
 
 def _health_router(readiness_checks: Sequence[ReadinessCheck]) -> APIRouter:
-    routes = APIRouter(tags=["operations"])
+    routes = APIRouter(tags=["monitoring"])
 
     @routes.get("/healthz")
     async def live() -> dict[str, str]:
@@ -164,7 +164,7 @@ def _health_router(readiness_checks: Sequence[ReadinessCheck]) -> APIRouter:
 
 
 def _metrics_router() -> APIRouter:
-    routes = APIRouter(tags=["operations"])
+    routes = APIRouter(tags=["monitoring"])
     text = {"content": {"text/plain": {"schema": {"type": "string"}}}}
 
     @routes.get("/metrics", response_class=Response, responses={200: text})

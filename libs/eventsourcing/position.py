@@ -34,7 +34,7 @@ SELECT_LAST_POSITION = text(f"SELECT {LAST_POSITION_SQL}")
 POSITIONS_DDL = (
     "CREATE UNIQUE INDEX events_by_sequence ON events (sequence)",
     f"""
-    CREATE FUNCTION announce_events() RETURNS trigger LANGUAGE plpgsql AS $$
+    CREATE FUNCTION lock_event_watermark() RETURNS trigger LANGUAGE plpgsql AS $$
     BEGIN
         PERFORM pg_advisory_xact_lock_shared(({ADVISORY_LOCK_TAG}::bigint << 48) + {LAST_POSITION_SQL});
         RETURN NULL;
@@ -42,8 +42,8 @@ POSITIONS_DDL = (
     $$
     """,
     """
-    CREATE TRIGGER events_are_announced BEFORE INSERT ON events
-       FOR EACH STATEMENT EXECUTE FUNCTION announce_events()
+    CREATE TRIGGER events_lock_watermark BEFORE INSERT ON events
+       FOR EACH STATEMENT EXECUTE FUNCTION lock_event_watermark()
     """,
     # VOLATILE gives each of the two statements its own snapshot, so the locks are read after the sequence.
     f"""

@@ -59,7 +59,7 @@ STATE_SQL = """
       FROM projections CROSS JOIN LATERAL (
             SELECT count(*) AS count, coalesce(extract(epoch FROM now() - min(since)), 0)::float AS seconds,
                    coalesce(min(retry_at) <= now(), false) AS is_due
-              FROM quarantined_streams WHERE projection = projections.name) AS aside
+              FROM quarantined_streams WHERE projection = projections.name) AS quarantine
      WHERE name = ANY(:names)
 """
 LOCK_STATE = LockingQuery(

@@ -99,9 +99,9 @@ DROP_SCHEMA = f"DROP SCHEMA {SCHEMA} CASCADE"
 REBUILD_EXISTS = text(f"SELECT to_regclass('{SCHEMA}.runs') IS NOT NULL")
 SELECT_RUN = text(
     """
-    SELECT view, run, shape, last_progress_at < now() - make_interval(secs => :silent_seconds_max) AS is_over FROM runs
+    SELECT view, run, shape, last_progress_at < now() - make_interval(secs => :timeout_seconds) AS is_expired FROM runs
     """
-).bindparams(bindparam("silent_seconds_max", RUN_TIMEOUT_SECONDS, type_=Double))
+).bindparams(bindparam("timeout_seconds", RUN_TIMEOUT_SECONDS, type_=Double))
 INSERT_RUN = text("INSERT INTO runs (view, run, last_progress_at, shape) VALUES (:view, :run, now(), :shape)")
 RESUME_RUN = text("UPDATE runs SET run = :run, last_progress_at = now()")
 # The live table's comment holds the ID of the run that built it.

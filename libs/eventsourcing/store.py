@@ -42,20 +42,20 @@ EVENTS_DDL = (
 # stream is locked, so positions increase with versions.
 APPEND = text(
     """
-    WITH asked AS (
-        SELECT * FROM unnest(:stream_ids, :expected, :counts) AS asked (stream_id, expected, count)
+    WITH requested AS (
+        SELECT * FROM unnest(:stream_ids, :expected, :counts) AS requested (stream_id, expected, count)
     ), opened AS (
         INSERT INTO event_streams (stream_id, version)
-        SELECT stream_id, count FROM asked WHERE expected = 0 ORDER BY stream_id COLLATE "C"
+        SELECT stream_id, count FROM requested WHERE expected = 0 ORDER BY stream_id COLLATE "C"
         ON CONFLICT DO NOTHING
         RETURNING stream_id
     ), locked AS (
-        SELECT stream_id FROM event_streams JOIN asked USING (stream_id)
-         WHERE asked.expected > 0 ORDER BY stream_id COLLATE "C" FOR UPDATE OF event_streams
+        SELECT stream_id FROM event_streams JOIN requested USING (stream_id)
+         WHERE requested.expected > 0 ORDER BY stream_id COLLATE "C" FOR UPDATE OF event_streams
     ), moved AS (
-        UPDATE event_streams SET version = event_streams.version + asked.count
-          FROM asked JOIN locked USING (stream_id)
-         WHERE event_streams.stream_id = asked.stream_id AND event_streams.version = asked.expected
+        UPDATE event_streams SET version = event_streams.version + requested.count
+          FROM requested JOIN locked USING (stream_id)
+         WHERE event_streams.stream_id = requested.stream_id AND event_streams.version = requested.expected
         RETURNING event_streams.stream_id
     ), winners AS (
         SELECT stream_id FROM opened UNION ALL SELECT stream_id FROM moved

@@ -32,15 +32,17 @@ SELECT_OFFSETS = text(
 # Also shortens the transaction's lock timeout, because the rest of the group waits for this transaction.
 CLAIM = text(
     """
-    WITH mine AS (
+    WITH locked AS (
         SELECT stream FROM inbox WHERE consumer_group = :consumer_group AND stream = ANY(:streams)
          ORDER BY stream FOR UPDATE)
     UPDATE inbox SET number = read.upto
-      FROM unnest(:streams, :known, :uptos) AS read (stream, known, upto) JOIN mine USING (stream)
-     WHERE inbox.consumer_group = :consumer_group AND inbox.stream = read.stream AND inbox.number = read.known
-    RETURNING inbox.stream, set_config('lock_timeout', :patience_ms, true)
+      FROM unnest(:streams, :expected, :uptos) AS read (stream, expected, upto) JOIN locked USING (stream)
+     WHERE inbox.consumer_group = :consumer_group AND inbox.stream = read.stream AND inbox.number = read.expected
+    RETURNING inbox.stream, set_config('lock_timeout', :lock_timeout_ms, true)
     """
-).bindparams(_GROUP, bindparam("patience_ms", type_=Text), *text_arrays("streams"), *bigint_arrays("known", "uptos"))
+).bindparams(
+    _GROUP, bindparam("lock_timeout_ms", type_=Text), *text_arrays("streams"), *bigint_arrays("expected", "uptos")
+)
 
 # An offset never decreases.
 ADVANCE_OFFSETS = text(
@@ -91,9 +93,9 @@ class Inbox:
         params = {
             "consumer_group": self._group,
             "streams": list(new_offsets),
-            "known": [expected[stream] for stream in new_offsets],
+            "expected": [expected[stream] for stream in new_offsets],
             "uptos": list(new_offsets.values()),
-            "patience_ms": str(lock_timeout_ms),
+            "lock_timeout_ms": str(lock_timeout_ms),
         }
         if len(await self._connection.execute(CLAIM, params)) < len(new_offsets):
             raise AlreadyConsumedError

@@ -60,9 +60,9 @@ INSERT_MISSING_STREAMS = text(
 SELECT_STREAM_STATES = text(
     """
     SELECT at.stream, writer, last_number, consumed_up_to, coalesce(event_id, '')
-      FROM unnest(:streams, :lasts) AS kept (stream, last)
+      FROM unnest(:streams, :lasts) AS retained (stream, last)
       JOIN outbox_streams AS at USING (stream)
-      LEFT JOIN outbox ON outbox.stream = at.stream AND outbox.number = kept.last
+      LEFT JOIN outbox ON outbox.stream = at.stream AND outbox.number = retained.last
     """
 ).bindparams(*text_arrays("streams"), *bigint_arrays("lasts"))
 ASSIGN_NUMBERS = text("SELECT assign_outbox_numbers(:limit)")
@@ -90,9 +90,9 @@ SELECT_LAG = text(
 # `consumed_up_to` never decreases, even if the broker loses the committed offsets.
 ADVANCE_READ_BY_ALL = text(
     """
-    WITH mine AS (SELECT stream FROM outbox_streams WHERE stream = ANY(:streams) ORDER BY stream FOR UPDATE)
+    WITH locked AS (SELECT stream FROM outbox_streams WHERE stream = ANY(:streams) ORDER BY stream FOR UPDATE)
     UPDATE outbox_streams AS at SET consumed_up_to = reached.number
-      FROM unnest(:streams, :numbers) AS reached (stream, number) JOIN mine USING (stream)
+      FROM unnest(:streams, :numbers) AS reached (stream, number) JOIN locked USING (stream)
      WHERE at.stream = reached.stream AND at.consumed_up_to < reached.number
     """
 ).bindparams(*text_arrays("streams"), *bigint_arrays("numbers"))

@@ -54,11 +54,11 @@ DEQUEUE = text(
     """
     DELETE FROM deferred_messages
      WHERE message_id IN (SELECT message_id FROM deferred_messages
-                      WHERE message_id = ANY(:places) AND NOT parked ORDER BY message_id FOR UPDATE SKIP LOCKED)
-    RETURNING message_id, set_config('lock_timeout', :patience_ms, true),
+                      WHERE message_id = ANY(:message_ids) AND NOT parked ORDER BY message_id FOR UPDATE SKIP LOCKED)
+    RETURNING message_id, set_config('lock_timeout', :lock_timeout_ms, true),
               event_id, split_part(stream, ':', 1), type, source, subject, time, traceparent, data, stream, number
     """
-).bindparams(*bigint_arrays("places"), bindparam("patience_ms", type_=Text))
+).bindparams(*bigint_arrays("message_ids"), bindparam("lock_timeout_ms", type_=Text))
 RECORD_FAILURE = text(
     """
     UPDATE deferred_messages SET failures = failures + 1, error = :error, parked = failures + 1 >= :failures_max
@@ -129,7 +129,7 @@ class RetryQueue:
 
         Also sets the lock timeout for the rest of the transaction.
         """
-        params = {"places": list(row_ids), "patience_ms": str(lock_timeout_ms)}
+        params = {"message_ids": list(row_ids), "lock_timeout_ms": str(lock_timeout_ms)}
         rows = await self._connection.execute(DEQUEUE, params)
         return [Delivery(*row[2:]) for row in sorted(rows, key=lambda row: row.message_id)]
 

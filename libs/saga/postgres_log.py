@@ -90,8 +90,8 @@ INSERT_RECORDS = text(
 # same sequence number as the writer's, so only one of the two can commit.
 SELECT_FENCED_OFF = text(
     """
-    SELECT saga_id FROM unnest(:saga_ids, :owner_tokens) AS ours (saga_id, owner_token) LEFT JOIN sagas USING (saga_id)
-     WHERE sagas.owner_token IS DISTINCT FROM ours.owner_token
+    SELECT saga_id FROM unnest(:saga_ids, :owner_tokens) AS own (saga_id, owner_token) LEFT JOIN sagas USING (saga_id)
+     WHERE sagas.owner_token IS DISTINCT FROM own.owner_token
     """
 ).bindparams(*text_arrays("saga_ids"), *bigint_arrays("owner_tokens"))
 

@@ -130,7 +130,7 @@ def _require_available(product: Product | None, line: Line) -> Product:
     if product is None:
         raise RejectedError(f"there is no product {line.sku}", code="unknown-product", details={"sku": line.sku})
     if product.on_hand < line.quantity:
-        details = {"sku": line.sku, "wanted": str(line.quantity), "on_hand": str(product.on_hand)}
+        details = {"sku": line.sku, "requested": str(line.quantity), "on_hand": str(product.on_hand)}
         raise RejectedError(
             f"{line.sku}: {product.on_hand} on hand, {line.quantity} requested", code="out-of-stock", details=details
         )

@@ -117,7 +117,7 @@ def _require_no_outstanding_steps(target: SagaTransaction, order: Order) -> None
         raise ConflictError(
             f"steps may be outstanding: {', '.join(outstanding)}; retry the transaction, or skip each with evidence",
             code="steps-outstanding",
-            details={"owed": ", ".join(outstanding)},
+            details={"outstanding": ", ".join(outstanding)},
         )
 
 
@@ -212,7 +212,7 @@ def _require_evidence_to_close(request: AdminActionRequest, order: Order, target
         raise ConflictError(
             "this checkout has no record of its steps; provide evidence that nothing is left to compensate",
             code="steps-outstanding",
-            details={"owed": "any stock deduction, charge or booking of the order"},
+            details={"outstanding": "any stock deduction, charge or booking of the order"},
         )
 
 

@@ -108,7 +108,7 @@ class HoldInterval(msgspec.Struct, frozen=True):
     description: str
     service: str
     since: datetime
-    wait_until: datetime | None
+    until: datetime | None
 
 
 class ParticipantHistory(msgspec.Struct, frozen=True):

@@ -47,7 +47,7 @@ SELECT_UNFINISHED_PAGE = text(
     """
     SELECT every.*, coalesce(order_view.customer_id, '') AS customer_id FROM (
         (SELECT saga_id AS id, 'saga' AS source, status, parked_reason AS reason, started_at, updated_at AS since,
-                '' AS heard
+                '' AS last_event
            FROM sagas WHERE status = 'running' AND :state IN ('', 'running') AND saga_id > :after
           ORDER BY saga_id LIMIT :limit)
         UNION ALL
@@ -68,7 +68,7 @@ SELECT_UNFINISHED_PAGE = text(
         (SELECT order_id, 'naive', 'pending', '', placed_at, updated_at, ''
            FROM order_view
           WHERE coordination = 'naive' AND status = 'pending' AND order_id > :after
-            AND :state IN ('', CASE WHEN updated_at < :unmoved THEN 'parked' ELSE 'running' END)
+            AND :state IN ('', CASE WHEN updated_at < :stalled_before THEN 'parked' ELSE 'running' END)
           ORDER BY order_id LIMIT :limit)
     ) AS every
       LEFT JOIN order_view ON order_view.order_id = split_part(id, '/', 1)
@@ -77,7 +77,7 @@ SELECT_UNFINISHED_PAGE = text(
 )
 SELECT_CHOREOGRAPHY = text(
     """
-    SELECT order_id AS id, status, parked_reason AS reason, started_at, last_progress_at AS since, last_event AS heard
+    SELECT order_id AS id, status, parked_reason AS reason, started_at, last_progress_at AS since, last_event
       FROM choreographies WHERE order_id = :order_id
     """
 )
@@ -126,7 +126,7 @@ class PostgresAdminQueries:
         }
         async with self._database.read() as connection:
             rows = await connection.execute(
-                SELECT_UNFINISHED_PAGE, {**params, "unmoved": self._clock.now() - self._abandoned_after}
+                SELECT_UNFINISHED_PAGE, {**params, "stalled_before": self._clock.now() - self._abandoned_after}
             )
         page_rows = rows[:limit]
         logs = await self._log.load([row.id for row in page_rows if row.source == "saga"])
@@ -223,7 +223,7 @@ class PostgresAdminQueries:
 
     def _choreography_target(self, row: Row) -> UncoordinatedTransaction:
         status = COMPENSATING if row.status == "aborted" else row.status
-        next_event = f"the next event after {row.heard}" if row.heard else "the first participant event"
+        next_event = f"the next event after {row.last_event}" if row.last_event else "the first participant event"
         waits_for = (
             f"{'an operator' if status == PARKED else next_event} since {row.since.isoformat(timespec='milliseconds')}"
         )

@@ -45,8 +45,9 @@ SELECT_STALEST_SKUS = text("SELECT sku FROM catalogue ORDER BY available_at NULL
 UPDATE_AVAILABILITY = text(
     """
       WITH held AS (
-           SELECT sku, told.available FROM catalogue JOIN unnest(:skus, :available) AS told (sku, available) USING (sku)
-            WHERE catalogue.available IS DISTINCT FROM told.available
+           SELECT sku, fetched.available
+             FROM catalogue JOIN unnest(:skus, :available) AS fetched (sku, available) USING (sku)
+            WHERE catalogue.available IS DISTINCT FROM fetched.available
                OR catalogue.available_at < now() - make_interval(secs => :seconds)
             ORDER BY sku FOR UPDATE OF catalogue)
     UPDATE catalogue SET available = held.available, available_at = now() FROM held WHERE catalogue.sku = held.sku

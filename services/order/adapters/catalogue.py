@@ -42,7 +42,7 @@ SELECT_SKUS_WITH_PREFETCH = text(
     """
     SELECT sku FROM catalogue WHERE sku = ANY(:skus)
      UNION ALL
-    (SELECT sku FROM catalogue WHERE sku > :first ORDER BY sku LIMIT :neighbours)
+    (SELECT sku FROM catalogue WHERE sku > :first ORDER BY sku LIMIT :prefetch)
     """
 ).bindparams(*text_arrays("skus"))
 
@@ -109,7 +109,7 @@ class ReadThroughCatalogue:
         skus = sorted(set().union(*skus_per_order))
         async with self._database.read() as connection:
             rows = await connection.execute(
-                SELECT_SKUS_WITH_PREFETCH, {"skus": skus, "first": skus[0], "neighbours": PREFETCH_SKU_COUNT}
+                SELECT_SKUS_WITH_PREFETCH, {"skus": skus, "first": skus[0], "prefetch": PREFETCH_SKU_COUNT}
             )
         self._add_to_cache(rows.column())
         return self._filter_missing(skus_per_order)

@@ -13,7 +13,7 @@ from services.order.choreography import COMPENSATION_DEADLINE_FACTOR, Choreograp
 from services.order.ports import ChoreographyStart, ChoreographyTransition, ObservedEvent, StalledCheckout
 
 _TIMEOUT_PARAM = bindparam("seconds", type_=Double)
-_COMPENSATION_TIMEOUT_PARAM = bindparam("back_seconds", type_=Double)
+_COMPENSATION_TIMEOUT_PARAM = bindparam("undo_seconds", type_=Double)
 
 # Runs in the transaction that places the orders.
 INSERT_CHOREOGRAPHIES = text(
@@ -38,7 +38,7 @@ EXTEND_DEADLINES = text(
        SET status = CASE status WHEN 'parked' THEN 'aborted' ELSE status END, parked_reason = '',
            last_event = new.event, last_progress_at = statement_timestamp(),
            deadline_at = statement_timestamp()
-                         + make_interval(secs => CASE status WHEN 'running' THEN :seconds ELSE :back_seconds END)
+                         + make_interval(secs => CASE status WHEN 'running' THEN :seconds ELSE :undo_seconds END)
       FROM unnest(:order_ids, :events) AS new (order_id, event)
      WHERE choreographies.order_id = new.order_id AND status <> 'ended'
     """
@@ -62,7 +62,7 @@ UPDATE_STAGES = text(
        SET status = new.status, parked_reason = '', last_event = coalesce(nullif(new.event, ''), last_event),
            last_progress_at = statement_timestamp(),
            deadline_at = statement_timestamp()
-                         + make_interval(secs => CASE new.status WHEN 'running' THEN :seconds ELSE :back_seconds END)
+                         + make_interval(secs => CASE new.status WHEN 'running' THEN :seconds ELSE :undo_seconds END)
       FROM unnest(:order_ids, :statuses, :events) AS new (order_id, status, event)
      WHERE choreographies.order_id = new.order_id
     """
@@ -105,7 +105,7 @@ class PostgresChoreographyRepository:
         self._deadline_seconds = deadline_seconds
         self._timeout_params = {
             "seconds": deadline_seconds,
-            "back_seconds": deadline_seconds * COMPENSATION_DEADLINE_FACTOR,
+            "undo_seconds": deadline_seconds * COMPENSATION_DEADLINE_FACTOR,
         }
 
     async def start(self, starts: Sequence[ChoreographyStart]) -> None:

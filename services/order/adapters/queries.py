@@ -27,10 +27,10 @@ from services.order.read_model import OrderPage, OrderView, to_order_view
 
 log = get_logger(__name__)
 
-# `is_aside` is true if the order's stream is quarantined, in which case its row may be stale.
+# `is_quarantined` is true if the order's stream is quarantined, in which case its row may be stale.
 _SELECT_ORDERS = """
-    SELECT EXISTS (SELECT FROM quarantined_streams AS aside
-                    WHERE aside.projection = :view AND aside.stream_id = view.order_id) AS is_aside,
+    SELECT EXISTS (SELECT FROM quarantined_streams AS quarantine
+                    WHERE quarantine.projection = :view AND quarantine.stream_id = view.order_id) AS is_quarantined,
            view.order_id, view.customer_id, view.status, view.reason, view.coordination, view.lines, view.total_minor,
            view.currency, view.ship_to, view.placed_at, view.updated_at, view.version,
            coalesce(sagas.parked_reason, choreographies.parked_reason, '') AS parked_reason
@@ -47,11 +47,11 @@ def _with_position(orders_sql: str) -> TextClause:
     """
     return text(
         f"""
-        WITH shown AS ({orders_sql})
-        SELECT reached.position, shown.*
+        WITH page AS ({orders_sql})
+        SELECT reached.position, page.*
           FROM (SELECT coalesce(max(sequence), 0) AS position FROM projections WHERE name = :view) AS reached
-          LEFT JOIN shown ON true
-         ORDER BY shown.order_id DESC
+          LEFT JOIN page ON true
+         ORDER BY page.order_id DESC
         """  # noqa: S608  (constants)
     )
 

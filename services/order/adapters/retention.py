@@ -38,9 +38,9 @@ PURGE_CHOREOGRAPHIES = text(
            AND last_progress_at < now() - make_interval(secs => :seconds)
          ORDER BY order_id LIMIT :limit
            FOR UPDATE SKIP LOCKED
-    ), heard AS (
+    ), deleted_events AS (
         DELETE FROM choreography_log USING old WHERE choreography_log.order_id = old.order_id
-    ), forgotten AS (
+    ), deleted_choreographies AS (
         DELETE FROM choreographies USING old WHERE choreographies.order_id = old.order_id
     )
     SELECT count(*), max(order_id) FROM old
@@ -50,7 +50,7 @@ PURGE_CHOREOGRAPHIES = text(
 # An idempotency key may be purged once its order is decided. The stored result is the order id, or NULL if the request
 # was rejected.
 ORDER_DECIDED_CONDITION = """
-    (answer IS NULL OR EXISTS (SELECT FROM order_view
+    (result IS NULL OR EXISTS (SELECT FROM order_view
                                 WHERE order_id = convert_from(result, 'UTF8') AND status <> 'pending'))
 """
 
