@@ -1,8 +1,8 @@
-"""`make bench-traces` and `make bench-replicas`: what an order costs on platforms that differ in one thing.
+"""An A/B benchmark of platforms that differ in one option (`make bench-traces`, `make bench-replicas`).
 
-They take orders in short turns, in an order that is drawn anew for each round, so that whatever else the machine does
-falls on all of them. A ratio is that of a platform's turn to the first platform's turn in the same round. CPU is that
-of the platform's processes, its PostgreSQL and its Redis. The exit code is 0 whatever the figures are.
+The platforms are loaded one at a time in short rounds, in random order, so that background noise affects all of them
+equally. Each ratio compares a platform with the first platform in the same round. CPU time includes the platform's
+processes, its PostgreSQL and its Redis. The results do not affect the exit code.
 """
 
 import argparse
@@ -30,49 +30,50 @@ from dockyard.terminal import print_result, print_stderr
 from libs.runtime.clock import SystemClock, random_fraction
 from libs.topology import SERVICE_NAMES
 
-# Beside a platform of the user's own.
+# Leaves the default ports free for a platform that the user is running.
 FIRST_OFFSET = 1_000
 
 
 def tracing_options(share: float) -> PlatformOptions:
-    """What records this share of its traces. Whoever receives the spans is no part of an order's cost."""
+    """Return the options of a platform that samples this share of traces, from 0 to 1.
+
+    The benchmark does not count the CPU time of the process that receives the spans.
+    """
     sampler = {"OTEL_TRACES_SAMPLER": "parentbased_traceidratio", "OTEL_TRACES_SAMPLER_ARG": str(share)}
     return PlatformOptions(store_traces=share > 0, environ=dict.fromkeys(SERVICE_NAMES, sampler))
 
 
-# What is compared, by what it is called; the first is what the others are compared with.
+# The variants of each comparison, by label. The first variant is the baseline.
 COMPARISONS: Mapping[str, Mapping[str, PlatformOptions]] = {
-    "traces": {"no traces": tracing_options(0), "10 % of them": tracing_options(0.1), "all traces": tracing_options(1)},
-    "replicas": {"one order process": PlatformOptions(), "three": PlatformOptions(replicas={"order": 3})},
+    "traces": {"no traces": tracing_options(0), "10 % sampled": tracing_options(0.1), "all traces": tracing_options(1)},
+    "replicas": {"1 order replica": PlatformOptions(), "3 order replicas": PlatformOptions(replicas={"order": 3})},
 }
 
 
 @dataclass(frozen=True, slots=True)
 class RoundResult:
-    """What an order cost and how long half of them took at most, both in milliseconds."""
+    """The CPU time per order and the median latency of one round, in milliseconds."""
 
     cpu_ms: float
     p50_ms: float
 
 
 class PlatformLoad:
-    """A platform, and its customers, who are spread over the processes of its order service."""
+    """A closed-loop load on one platform, with the customers spread over the order service's replicas."""
 
     def __init__(self, target: BenchmarkTarget, customers: int) -> None:
         self._target = target
         self._customers = customers
         self._clock = SystemClock()
-        self._orders = iter(OrderGenerator(1, {FailureScenario.UNSERVED_ZONE: REJECTED_SHARE}, OrderSize.ONE, "beside"))
+        self._orders = iter(OrderGenerator(1, {FailureScenario.UNSERVED_ZONE: REJECTED_SHARE}, OrderSize.ONE, "ab"))
 
     async def open(self) -> None:
         addresses = self._target.addresses
-        await seed_platform(
-            addresses, self._clock, run_id="beside", stock=INITIAL_STOCK, parcels_per_day=PARCELS_PER_DAY
-        )
+        await seed_platform(addresses, self._clock, run_id="ab", stock=INITIAL_STOCK, parcels_per_day=PARCELS_PER_DAY)
         await self.run_round(WARM_UP_SECONDS)
 
     async def run_round(self, seconds: float) -> RoundResult:
-        """Its customers order for so long."""
+        """Place orders for `seconds`, and return their CPU cost and latency."""
         tally, processes, deadline = LoadResults(), self._target.pids.values(), self._clock.monotonic() + seconds
         before = sum(read_tree_cpu_seconds(processes).values())
         await run_closed_loop(
@@ -103,14 +104,13 @@ async def measure(platforms: Mapping[str, LocalPlatform], customers: int, rounds
         shuffled = sorted(loads, key=lambda _: random_fraction())
         by_name = {name: await loads[name].run_round(seconds) for name in shuffled}
         results.append({name: by_name[name] for name in loads})
-        print_stderr(
-            f"round {number + 1}: {', '.join(f'{name} {running.cpu_ms:.1f} ms' for name, running in results[-1].items())}"
-        )
+        costs = ", ".join(f"{name} {result.cpu_ms:.1f} ms" for name, result in results[-1].items())
+        print_stderr(f"round {number + 1}: {costs}")
     return build_table(results)
 
 
 def build_table(rounds: Sequence[Mapping[str, RoundResult]]) -> Table:
-    table = Table("with", "CPU ms an order", "to the first", "half of the rounds", "median latency, ms", "to the first")
+    table = Table("variant", "CPU ms per order", "CPU ratio", "quartiles", "median latency, ms", "latency ratio")
     first = next(iter(rounds[0]))
     for name in rounds[0]:
         lower, middle, upper = quantiles([by_name[name].cpu_ms / by_name[first].cpu_ms for by_name in rounds], n=4)
@@ -128,13 +128,13 @@ def build_table(rounds: Sequence[Mapping[str, RoundResult]]) -> Table:
 
 def main(arguments: Sequence[str]) -> None:
     parser = argparse.ArgumentParser(prog="python -m tests.ab_benchmark", description=__doc__)
-    parser.add_argument("subject", choices=COMPARISONS, help="what they differ in")
-    parser.add_argument("--customers", type=int, default=64, help="of each platform, at once")
-    parser.add_argument("--rounds", type=int, default=30, help="how often they take turns, at least twice")
-    parser.add_argument("--seconds", type=float, default=2.0, help="how long a turn lasts")
+    parser.add_argument("subject", choices=COMPARISONS, help="the option that differs between the platforms")
+    parser.add_argument("--customers", type=int, default=64, help="concurrent customers per platform (default: 64)")
+    parser.add_argument("--rounds", type=int, default=30, help="number of rounds, at least 2 (default: 30)")
+    parser.add_argument("--seconds", type=float, default=2.0, help="duration of each measurement (default: 2)")
     options = parser.parse_args(arguments)
     with ExitStack() as stack:
-        homes = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="dockyard-beside-")))
+        homes = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="dockyard-ab-")))
         homes.chmod(0o711)
         platforms = {
             name: stack.enter_context(platform(homes / str(number), variant))

@@ -1,4 +1,4 @@
-"""Keys for cards: as `dockyard up` makes them for an instance, here for the processes of one run of the tests."""
+"""A card encryption key pair for the test run, like the one that `dockyard up` generates for a platform."""
 
 from libs.runtime.clock import SystemClock
 from libs.runtime.envelope_encryption import Decryptor, Encryptor, generate_key_pair

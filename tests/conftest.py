@@ -1,4 +1,4 @@
-"""Real servers for the tests: one PostgreSQL and one Redis a session, a fresh database a test."""
+"""Shared fixtures and hooks: one PostgreSQL and one Redis server per session, and a new database per test."""
 
 import gc
 import os
@@ -36,7 +36,10 @@ from tests.servers import running_postgres, server_directory
 
 
 def _create_context_without_public_cas(*args: Any, **kwargs: Any) -> ssl.SSLContext:
-    """httpx reads the list of them for each of its clients, which takes longer than most tests."""
+    """Create an SSL context, but skip loading the certifi bundle of public CAs.
+
+    httpx loads the bundle for every client, which takes longer than most tests.
+    """
     if kwargs == {"cafile": certifi.where()}:
         return ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     return _create_default_context(*args, **kwargs)
@@ -61,18 +64,25 @@ MakeDatabase = Callable[..., Awaitable[str]]
 
 
 class StartPlatform(Protocol):
-    """`anew`: every process is a Python of its own, as outside of tests; else they are forked from one, and soon up."""
+    """A function that runs a local platform for the duration of a `with` block.
+
+    By default the processes are forked from a preloaded interpreter, which is much faster. With `spawn=True` each one
+    starts a new interpreter, as it does outside of tests.
+    """
 
     def __call__(self, options: PlatformOptions, *, spawn: bool = False) -> AbstractContextManager[LocalPlatform]: ...
 
 
-# Processes that test at once have ports of their own: one that is free for the moment in which its service is started
-# again would be taken. Room for twenty platforms each.
+# Each test process has its own port range, with space for twenty platforms. Otherwise another test process could take a
+# service's port while that service restarts.
 PORT_RANGES = 15
 
 
 def _reserve_port_range() -> int:
-    """The first offset of a room that is ours: its door, a port that no platform uses, stays taken until we end."""
+    """Reserve a port range for this test process, and return its first port offset.
+
+    A socket bound to a port that no platform uses marks the range as taken until the process exits.
+    """
     for number in range(PORT_RANGES):
         offset = 2_000 + (os.getpid() + number) % PORT_RANGES * 20 * PORT_OFFSET_STEP
         guard_socket = socket.socket()
@@ -83,59 +93,55 @@ def _reserve_port_range() -> int:
         else:
             guard_socket.detach()
             return offset
-    raise RuntimeError(f"{PORT_RANGES} processes test here already")
+    raise RuntimeError(f"all {PORT_RANGES} port ranges are taken by other test processes; wait for one to finish")
 
 
 FIRST_OFFSET = _reserve_port_range()
-# Each process of the tests has servers and platforms of its own.
+# The maximum number of xdist workers. Each worker has its own servers and platforms.
 PROCESSES_MAX = 5
-# Nor does one draw a port from which a server of another one has just been killed.
+# Split the server ports between the workers, so that one cannot take the port of a server that another just killed.
 ports.PORT_COUNT //= PROCESSES_MAX
 ports.FIRST_PORT += int(os.environ.get("PYTEST_XDIST_WORKER", "gw0")[2:]) % PROCESSES_MAX * ports.PORT_COUNT
 REDIS_DATABASES = 16
 
 
 def private_port_offset(slot: int = 0) -> int:
-    """For an instance that a test starts by itself: in our room, behind those of `start_platform`.
+    """Return a free port offset for a platform that a test starts without the `start_platform` fixture.
 
-    One that stops and comes back has a `place` (up to 3) that no other one takes meanwhile.
+    A test that stops and restarts its platform passes a `slot` (up to 3) that no other test uses in the meantime.
     """
     return find_free_offset(FIRST_OFFSET + (REDIS_DATABASES + slot) * PORT_OFFSET_STEP)
 
 
-# What tests record under these names is told when all have run: what the list is of, and how it is counted.
+# Tests record properties under these names for the terminal summary. Each section has a title and a label for its
+# count.
 KILLED, EXPLORED = "killed", "explored"
 SUMMARY_SECTIONS = {
-    KILLED: ("killed here, and ended as if nothing had happened", "failpoints, all converged"),
-    EXPLORED: ("every interleaving", "models, every promise kept in each of their states"),
+    KILLED: ("recovery after a crash at each failpoint", "failpoints, all converged"),
+    EXPLORED: ("exhaustive model checks", "models, all invariants hold in every state"),
 }
 
 
-# A test that is skipped checks nothing: only for these reasons, each of which some machine of ours does not have. What
-# comes after a colon says more.
+# A skipped test checks nothing, so a test may skip only for one of these reasons. Details may follow after a colon.
 ALLOWED_SKIP_REASONS = frozenset(
     {
-        "a disk of its own cannot be mounted here",
-        "a given server is as it is",
-        "Go is not installed",
+        "cannot mount a tmpfs",
         "conda is not installed",
         "etcd is not installed",
-        "PgBouncer is not installed",
-        "Prometheus is not installed",
-        "needs root",
+        "Go is not installed",
         "no Docker engine",
         "npm is not installed",
-        "only Linux can choose among the listeners of a port",
-        "only Linux keeps them",
-        "only root's servers run as somebody else",
-        "read from /proc",
+        "PgBouncer is not installed",
+        "Prometheus is not installed",
+        "requires Linux",
+        "requires root",
         "the client generator is not installed",
-        "the kernel's parent-death signal",
+        "the PostgreSQL server is external",
     }
 )
 
 
-# What takes minutes comes first, so that no process is left alone with it at the end; the others in their order.
+# The slowest tests run first, so that the workers finish at about the same time. The rest keep their order.
 LONGEST_FIRST = (
     "tests/integration/coordination/test_failpoints.py",
     "tests/faults/",
@@ -163,10 +169,10 @@ def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
     items.sort(key=rank)
 
 
-# Planted bugs are looked for without xdist.
+# The hook is optional because the mutation tests run without xdist.
 @pytest.hookimpl(optionalhook=True)
 def pytest_xdist_auto_num_workers() -> int:
-    """Tests of processes wait almost half of their time: two more of them than there are cores."""
+    """Use two more workers than cores, because tests that start processes wait almost half of the time."""
     return min((os.cpu_count() or 1) + 2, PROCESSES_MAX)
 
 
@@ -174,21 +180,21 @@ def pytest_xdist_auto_num_workers() -> int:
 def pytest_runtest_makereport(
     item: pytest.Item, call: pytest.CallInfo[None]
 ) -> Generator[None, pytest.TestReport, pytest.TestReport]:
-    """A skip for a reason that is not on the list is a failure."""
+    """Fail a test that is skipped for a reason that is not in `ALLOWED_SKIP_REASONS`."""
     report = yield
     if report.skipped and isinstance(report.longrepr, tuple):
         reason = report.longrepr[2].removeprefix("Skipped: ")
         if reason.partition(":")[0] not in ALLOWED_SKIP_REASONS:
             report.outcome = "failed"
-            report.longrepr = f"{item.nodeid} is skipped, and SKIPS in tests/conftest.py does not know why: {reason}"
+            report.longrepr = f"{item.nodeid} was skipped for a reason that is not in ALLOWED_SKIP_REASONS: {reason}"
     return report
 
 
 @pytest.fixture(autouse=True)
 def detect_leaked_resources() -> Iterator[None]:
-    """What a test leaves open is reported by its destructor: while it is still that test's own.
+    """Collect garbage after each test, so that a `ResourceWarning` is attributed to the test that leaked.
 
-    What was there before is not looked at again, so that this costs a fraction of a millisecond.
+    Freezing the existing objects first keeps the collection below a millisecond.
     """
     gc.freeze()
     yield
@@ -196,7 +202,7 @@ def detect_leaked_resources() -> Iterator[None]:
 
 
 def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter) -> None:
-    """Of tests that passed, in whichever process they ran."""
+    """Print the failpoints and models that passing tests recorded, from all workers."""
     passed = [report for report in terminalreporter.stats.get("passed", []) if report.when == "call"]
     for name, (title, count_label) in SUMMARY_SECTIONS.items():
         lines = sorted(str(value) for report in passed for key, value in report.user_properties if key == name)
@@ -211,7 +217,7 @@ def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter) -> None:
 
 @pytest.fixture
 def spans() -> Iterator[InMemorySpanExporter]:
-    """Every span that ended during the test."""
+    """Yield an exporter that collects every span that ends during the test."""
     with tracing.recording() as exporter:
         yield exporter
 
@@ -224,14 +230,14 @@ def session_directory() -> Iterator[Path]:
 
 @pytest.fixture(scope="session")
 def postgres_server(server_directory: Path) -> Iterator[str]:
-    """The URL of a PostgreSQL's administrator: DOCKYARD_POSTGRES_URL, or a server for this session."""
+    """Yield the admin URL of a PostgreSQL server: DOCKYARD_POSTGRES_URL, or one started for the session."""
     with running_postgres(server_directory) as url:
         yield url
 
 
 @pytest.fixture(scope="session")
 def redis_server(server_directory: Path) -> Iterator[str]:
-    """The URL of a Redis: DOCKYARD_REDIS_URL, or a server for this session."""
+    """Yield the URL of a Redis server: DOCKYARD_REDIS_URL, or one started for the session."""
     external_url = os.environ.get("DOCKYARD_REDIS_URL")
     if external_url:
         yield external_url
@@ -246,7 +252,7 @@ def redis_server(server_directory: Path) -> Iterator[str]:
 
 @pytest_asyncio.fixture
 async def clean_redis(redis_server: str) -> str:
-    """The URL of a Redis that holds nothing."""
+    """Flush the session's Redis database and return its URL."""
     client = redis_client.Redis.from_url(redis_server)
     await client.flushdb()
     await client.aclose()
@@ -255,7 +261,7 @@ async def clean_redis(redis_server: str) -> str:
 
 @pytest.fixture(scope="session")
 def administrator(postgres_server: str) -> Iterator[DatabaseAdmin]:
-    """Of the session's server; what the tests made there goes with him."""
+    """Yield an admin connection to the session's PostgreSQL, and drop the test databases afterwards."""
     administrator = DatabaseAdmin(postgres_server)
     try:
         administrator.run_sync(administrator.create_role())
@@ -267,10 +273,10 @@ def administrator(postgres_server: str) -> Iterator[DatabaseAdmin]:
 
 @pytest_asyncio.fixture
 async def make_database(administrator: DatabaseAdmin) -> AsyncIterator[MakeDatabase]:
-    """`await make_database(hint, migrations_dir=None, told=())` makes a fresh database of an ordinary role; its URL.
+    """Yield a function that creates a database for this test and returns its URL.
 
-    With a migrations directory the schema is there, and what the statements of `told` wrote: a template that is made
-    once a session and then copied.
+    Call it as `await make_database(hint, migrations_dir=None, seed_sql=())`. An unprivileged role owns the database.
+    With `migrations_dir`, the database is a copy of a template that is migrated and seeded once per session.
     """
     names: list[str] = []
 
@@ -284,7 +290,10 @@ async def make_database(administrator: DatabaseAdmin) -> AsyncIterator[MakeDatab
 
 @pytest.fixture(scope="session")
 def shared_database(administrator: DatabaseAdmin) -> MakeDatabase:
-    """`await shared_database(migrations_dir, told)`: the template of such databases, for tests that only read it."""
+    """Return a function that gives the URL of a migrated template database, for tests that only read.
+
+    Call it as `await shared_database(migrations_dir, seed_sql=())`.
+    """
 
     async def share(migrations_dir: Path, seed_sql: Sequence[str] = ()) -> str:
         return await administrator.get_template_url(migrations_dir, seed_sql)
@@ -294,16 +303,16 @@ def shared_database(administrator: DatabaseAdmin) -> MakeDatabase:
 
 @pytest.fixture(scope="session")
 def start_platform(server_directory: Path, administrator: DatabaseAdmin, redis_server: str) -> StartPlatform:
-    """`with start_platform(PlatformOptions(services=("psp",), environ=…)) as platform` runs services on the session's servers.
+    """Return a context manager factory that runs a local platform on the session's PostgreSQL and Redis.
 
-    Each platform has its own home, ports, databases and Redis database. It stops with its block, so that it costs those
-    nothing who come after it, or when the session is killed.
+    Use it as `with start_platform(PlatformOptions(services=("psp",))) as platform`. Each platform has its own data
+    directory, ports, databases and Redis database. It stops when the block exits or the test session is killed.
     """
     free_slots = [*range(1, REDIS_DATABASES)]
 
     @contextmanager
     def start(options: PlatformOptions, *, spawn: bool = False) -> Iterator[LocalPlatform]:
-        assert free_slots, "Redis has no database left; let tests share a platform"
+        assert free_slots, "all Redis databases are in use; let some tests share a platform"
         slot = free_slots.pop(0)
         offset = find_free_offset(FIRST_OFFSET + slot * PORT_OFFSET_STEP)
         redis_url = urlsplit(redis_server)._replace(path=f"/{slot}").geturl()

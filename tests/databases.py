@@ -1,4 +1,4 @@
-"""Databases of a server for the tests: made by its administrator in no time, and dropped with what is in them."""
+"""Fast creation and removal of PostgreSQL databases for tests."""
 
 import asyncio
 import os
@@ -15,13 +15,13 @@ from libs.runtime.migrate import migrate
 
 T = TypeVar("T")
 
-# What the databases of one run share: two runs on one given server do not meet.
+# Part of every role and database name, so that concurrent test runs can share an external server.
 RUN_ID = f"{os.getpid()}_{secrets.token_hex(3)}"
 ROLE = f"dockyard_test_{RUN_ID}"
 PASSWORD = secrets.token_urlsafe(16)
 
-# The services' databases sort texts as people do, where the server can (from version 15 on, and built with ICU):
-# whatever depends on the order of bytes has to say so.
+# Service databases use a linguistic collation if the server supports it (version 15 or later, built with ICU). Tests
+# then catch queries that depend on byte order without requesting it.
 ICU_LOCALE_OPTIONS = "ENCODING 'UTF8' LOCALE_PROVIDER icu ICU_LOCALE 'en-US'"
 SUPPORTS_ICU_LOCALE = """
     SELECT current_setting('server_version_num')::int >= 150000
@@ -31,9 +31,9 @@ SUPPORTS_COPY_STRATEGY = "SELECT current_setting('server_version_num')::int >= 1
 
 
 class DatabaseAdmin:
-    """A server's administrator, on one connection that is kept, for tests on any loop.
+    """An admin client that creates and drops test databases, usable from any event loop.
 
-    A connection for each statement would cost more than the statement.
+    It keeps one connection open on a loop in its own thread, because connecting costs more than most statements.
     """
 
     def __init__(self, url: str) -> None:
@@ -53,30 +53,28 @@ class DatabaseAdmin:
         self._loop.close()
 
     def run_sync(self, work: Coroutine[Any, Any, T]) -> T:
-        """For those who run on no loop."""
+        """Run a coroutine on the admin client's event loop and block until it finishes."""
         return asyncio.run_coroutine_threadsafe(work, self._loop).result()
 
     async def create_role(self) -> None:
-        """One that owns the tests' databases and may nothing else, as in production."""
+        """Create the role that owns the test databases. As in production, it has no other privileges."""
         await self._execute(f"CREATE ROLE {ROLE} LOGIN PASSWORD '{PASSWORD}'")
 
     async def create_database(self, hint: str, migrations_dir: Path | None, seed_sql: Sequence[str]) -> str:
-        """The name of a fresh database of that role."""
-        get_template_url = (
-            "template1" if migrations_dir is None else await self._ensure_template(migrations_dir, seed_sql)
-        )
+        """Create a database that the test role owns, and return its name."""
+        template = "template1" if migrations_dir is None else await self._ensure_template(migrations_dir, seed_sql)
         name = f"t_{RUN_ID}_{hint.replace('-', '_')[:24]}_{secrets.token_hex(3)}"
         await self._execute(
-            f"CREATE DATABASE {name} OWNER {ROLE} TEMPLATE {get_template_url} {await self._get_copy_strategy()}"
+            f"CREATE DATABASE {name} OWNER {ROLE} TEMPLATE {template} {await self._get_copy_strategy()}"
         )
         return name
 
     async def get_template_url(self, migrations_dir: Path, seed_sql: Sequence[str]) -> str:
-        """The URL of the database that is copied by `make`, for tests that only read it."""
+        """Return the URL of the template that `create_database` copies. Tests must not write to it."""
         return self.url_for(await self._ensure_template(migrations_dir, seed_sql))
 
     async def drop(self, *names: str) -> None:
-        """Drops those that are there, with the connections to them and with what is prepared in them."""
+        """Drop the databases if they exist, ending their connections and rolling back prepared transactions."""
         for name in names:
             prepared = await self._fetch("SELECT gid FROM pg_prepared_xacts WHERE database = $1", name)
             if prepared:
@@ -85,7 +83,7 @@ class DatabaseAdmin:
             await self._execute(f"DROP DATABASE IF EXISTS {name} WITH (FORCE)")
 
     async def drop_with_roles(self, urls: Iterable[str]) -> None:
-        """The databases of a platform: a server that was given is left as it was found."""
+        """Drop a platform's databases and their roles, so that nothing remains on an external server."""
         for url in urls:
             parts = urlsplit(url)
             await self.drop(parts.path[1:])
@@ -98,7 +96,7 @@ class DatabaseAdmin:
         await self._execute(f"DROP ROLE {ROLE}")
 
     def url_for(self, database: str) -> str:
-        """The ordinary role's URL of a database."""
+        """Return the URL with which the unprivileged test role connects to a database."""
         parts = urlsplit(self.url)
         host = parts.netloc.rpartition("@")[2]
         login = f"{ROLE}:{quote(PASSWORD, safe='')}"
@@ -118,7 +116,7 @@ class DatabaseAdmin:
         return self._templates[key]
 
     async def _get_copy_strategy(self) -> str:
-        """Of a template's files, where the server can choose."""
+        """Return the `STRATEGY FILE_COPY` clause for `CREATE DATABASE`, or "" before PostgreSQL 15."""
         if self._copy_strategy is None:
             ((is_supported,),) = await self._fetch(SUPPORTS_COPY_STRATEGY)
             self._copy_strategy = "STRATEGY FILE_COPY" if is_supported else ""
@@ -132,7 +130,7 @@ class DatabaseAdmin:
         return rows
 
     async def _run_on_loop(self, work: Any) -> Any:
-        """On the loop that the connection belongs to."""
+        """Run `work(connection)` on the event loop that owns the admin connection."""
 
         async def run_locked() -> Any:
             async with self._lock:

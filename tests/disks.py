@@ -1,4 +1,4 @@
-"""A disk of one's own, and what fills it to the last byte."""
+"""Helpers for disk-full tests: mount a small file system and fill it."""
 
 import subprocess
 from collections.abc import Iterator
@@ -12,7 +12,7 @@ from tests import process_logs
 
 @contextmanager
 def small_disk(mount_point: Path, megabytes: int) -> Iterator[Path]:
-    """A file system in memory, mounted at `place`; skips the test where nobody may mount one."""
+    """Mount a tmpfs of the given size for the duration of the block. Skip the test if mounting is not allowed."""
     mount_point.mkdir()
     options = f"size={megabytes}m,mode=711"
     mounted = subprocess.run(
@@ -20,7 +20,7 @@ def small_disk(mount_point: Path, megabytes: int) -> Iterator[Path]:
     )
     if mounted.returncode != 0:
         mount_point.rmdir()
-        pytest.skip(f"a disk of its own cannot be mounted here: {mounted.stderr.strip()}")
+        pytest.skip(f"cannot mount a tmpfs: {mounted.stderr.strip()}")
     try:
         yield mount_point
     finally:
@@ -31,7 +31,7 @@ def small_disk(mount_point: Path, megabytes: int) -> Iterator[Path]:
 
 @contextmanager
 def fill_disk(disk: Path) -> Iterator[None]:
-    """Takes all the room there is, to the last byte."""
+    """Use up all free space on a file system for the duration of the block."""
     ballast = disk / "ballast"
     for step in (64 * 1024, 16):
         with pytest.raises(OSError, match="No space left"):

@@ -1,4 +1,4 @@
-"""A cluster of etcd on this machine."""
+"""A local three-node etcd cluster for tests."""
 
 import os
 import subprocess
@@ -24,7 +24,7 @@ def find_etcd() -> Path | None:
 
 
 class EtcdCluster:
-    """Three nodes; one may be killed, and started again."""
+    """A three-node etcd cluster whose nodes can be killed and restarted individually."""
 
     def __init__(self, program: Path, directory: Path) -> None:
         self._program = program
@@ -60,13 +60,13 @@ class EtcdCluster:
             )
 
     def wait_ready(self) -> None:
-        """Returns when they have a leader."""
+        """Block until the etcd cluster has elected a leader."""
         assert wait_until(lambda: self.find_leader() is not None, SystemClock(), READY_TIMEOUT_SECONDS), (
-            f"see {self._directory}"
+            f"etcd elected no leader; see the logs in {self._directory}"
         )
 
     def find_leader(self) -> int | None:
-        """Which node leads, as far as any of them says."""
+        """Return the index of the node that reports itself as the leader, or None if no reachable node does."""
         for number, port in enumerate(self._client_ports):
             try:
                 status = httpx.post(f"http://{HOST}:{port}/v3/maintenance/status", json={}, timeout=1, trust_env=False)
@@ -92,7 +92,7 @@ class EtcdCluster:
 @contextmanager
 def running_etcd(directory: Path) -> Iterator[EtcdCluster]:
     program = find_etcd()
-    assert program is not None and sys.platform == "linux", "there is no etcd"
+    assert program is not None and sys.platform == "linux", "this test requires Linux and etcd on PATH"
     etcd = EtcdCluster(program, directory)
     try:
         for node in range(NODES):

@@ -1,4 +1,4 @@
-"""`python -m MODULE`, forked from the process that has imported everything: for programs that are run many times."""
+"""A fast substitute for `python -m MODULE` that forks from an interpreter with the imports preloaded."""
 
 import os
 import runpy
@@ -14,7 +14,11 @@ from tests.forked_service import context
 def run(
     module: str, *arguments: str, environ: Mapping[str, str], timeout_seconds: float
 ) -> "subprocess.CompletedProcess[str]":
-    """What `subprocess.run` answers with what it wrote. Raises TimeoutExpired."""
+    """Run a module in a forked process, and return its exit code and output as `subprocess.run` does.
+
+    Raises:
+        subprocess.TimeoutExpired: If the process is still running after `timeout_seconds`.
+    """
     with TemporaryDirectory() as directory:
         output_paths = [Path(directory) / name for name in ("out", "err")]
         process = context.Process(target=_run, args=(module, arguments, dict(environ), output_paths), daemon=True)
@@ -28,7 +32,7 @@ def run(
 
 
 def _run(module: str, arguments: Sequence[str], environ: Mapping[str, str], output_paths: Sequence[Path]) -> None:
-    """In the child. How the module ends, `multiprocessing` makes an exit code of."""
+    """Run the module as `__main__` in the forked child. `multiprocessing` sets the exit code."""
     for descriptor, path in enumerate(output_paths, 1):
         with path.open("wb") as file:
             os.dup2(file.fileno(), descriptor)

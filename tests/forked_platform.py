@@ -1,7 +1,7 @@
-"""A platform whose supervisor and services are forked from the process that has imported everything.
+"""A local platform that starts quickly, because its processes are forked from a preloaded interpreter.
 
-It is up in a fraction of the time, and otherwise the one that `Platform.up` starts: the same supervisor starts, watches
-and restarts the same modules. Only /proc tells nothing of what they were started with.
+Otherwise it behaves like the platform of `LocalPlatform.up`: the same supervisor starts, monitors and restarts the same
+modules. However, /proc does not show the arguments and environment of the forked processes.
 """
 
 import asyncio
@@ -24,13 +24,17 @@ from libs.runtime.clock import SystemClock
 from libs.telemetry.logs import configure_logging
 from tests.forked_service import context
 
-# What Python ignores when it starts; `subprocess` gives it back to its children.
+# Python ignores these signals at start-up, and `subprocess` resets them in its children.
 IGNORED_SIGNALS = (signal.SIGPIPE, signal.SIGXFSZ)
 HANDLED_SIGNALS = (signal.SIGCHLD, signal.SIGTERM, signal.SIGHUP, signal.SIGUSR1)
 
 
 def start(home: HomeDirectory, options: PlatformOptions) -> "Connection[object, str]":
-    """Returns when it is up; it stops when the connection is closed, or by `down`. Raises EnvironmentProblem."""
+    """Start a forked platform, wait until it is ready, and return a connection that stops it when closed.
+
+    Raises:
+        HostEnvironmentError: If the platform fails to start.
+    """
     home.create()
     tether, child_end = context.Pipe()
     context.Process(target=_supervise, args=(home, options, child_end), daemon=True).start()
@@ -38,20 +42,20 @@ def start(home: HomeDirectory, options: PlatformOptions) -> "Connection[object, 
     try:
         error = tether.recv()
     except EOFError:
-        error = f"the supervisor ended; see {home.log('supervisor')}"
+        error = f"the supervisor exited during start-up; see {home.log('supervisor')}"
     if error:
         raise HostEnvironmentError(error)
     return tether
 
 
 def _supervise(home: HomeDirectory, options: PlatformOptions, tether: "Connection[str, object]") -> None:
-    """The supervisor's process: as `dockyard.local.detached` has it, but its Python is `_Python`."""
+    """Run the supervisor as `dockyard.local.detached` does, but make it fork its Python children."""
     os.setsid()
     with home.log("supervisor").open("ab") as log:
         os.dup2(log.fileno(), 1)
         os.dup2(log.fileno(), 2)
     configure_logging("supervisor", "INFO")
-    subprocess.Popen = _ForkingPopen  # type: ignore[assignment,misc]  # in this process alone
+    subprocess.Popen = _ForkingPopen  # type: ignore[assignment,misc]  # affects only this process
     supervisor = Supervisor(home, options, SystemClock(), lambda _: None)
 
     async def run() -> None:
@@ -71,7 +75,7 @@ def _supervise(home: HomeDirectory, options: PlatformOptions, tether: "Connectio
 
 
 class _ForkingPopen(subprocess.Popen[bytes]):
-    """Where `python -m` would be started, the forked child goes on as that module; other programs start as ever."""
+    """A `Popen` that runs `python -m` commands in the forked child without exec. Other commands run normally."""
 
     def __init__(self, argv: Sequence[str], **options: Any) -> None:
         if argv[:3] == [sys.executable, "-P", "-m"]:
@@ -86,9 +90,9 @@ class _ForkingPopen(subprocess.Popen[bytes]):
 
 
 def _run_module_and_exit(argv: Sequence[str], environ: Mapping[str, str]) -> NoReturn:
-    """Runs the module, with its arguments, as a new interpreter would.
+    """Run a module in a forked child as a new interpreter would, and then exit.
 
-    Nothing of the supervisor is touched any more, nor cleaned up.
+    The objects inherited from the supervisor are neither used nor finalised.
     """
     gc.freeze()
     signal.set_wakeup_fd(-1)
@@ -97,14 +101,14 @@ def _run_module_and_exit(argv: Sequence[str], environ: Mapping[str, str]) -> NoR
     for number in IGNORED_SIGNALS:
         signal.signal(number, signal.SIG_IGN)
     signal.signal(signal.SIGINT, signal.default_int_handler)
-    # Whoever started this waits until the last of them is closed.
+    # `Popen` in the parent blocks until its error pipe is closed, which exec would normally do.
     os.closerange(3, os.sysconf("SC_OPEN_MAX"))
     gc.enable()
     os.environ.clear()
     os.environ.update(environ)
     module = argv[0]
     sys.argv = [*argv]
-    # `multiprocessing` gave the supervisor another one.
+    # `multiprocessing` replaced the supervisor's stdin.
     sys.stdin = os.fdopen(0, closefd=False)
     sys.modules.pop(module, None)
     code = 0
@@ -112,7 +116,7 @@ def _run_module_and_exit(argv: Sequence[str], environ: Mapping[str, str]) -> NoR
         runpy.run_module(module, run_name="__main__", alter_sys=True)
     except SystemExit as system_exit:
         code = int(system_exit.code or 0)
-    except BaseException:  # noqa: BLE001  (there is nobody above)
+    except BaseException:  # noqa: BLE001  # this is the top level of the process
         traceback.print_exc()
         code = 1
     sys.stdout.flush()

@@ -1,7 +1,7 @@
-"""Services as processes that start in a fraction of a second, so that hundreds of them can be killed.
+"""Service processes that start in a fraction of a second, for tests that kill and restart them many times.
 
-A server process imports everything once and forks each service from there (`multiprocessing`'s forkserver); what runs
-in the child is the service's own main. It dies by its failpoint, or by `kill`, and leaves nothing behind.
+The `multiprocessing` forkserver imports everything once and forks each service. The child runs the service's real main
+function until a failpoint or `kill` ends it.
 """
 
 import multiprocessing
@@ -35,7 +35,7 @@ context.set_forkserver_preload(
         *(f"services.{service}.main" for service in SERVICE_NAMES),
         "tests.forked_platform",
         "dockyard.cli",
-        # Imported only by who needs them.
+        # The services import these lazily.
         "cryptography.hazmat.primitives.asymmetric.rsa",
         "pydantic.v1",
         "opentelemetry.exporter.otlp.proto.grpc.trace_exporter",
@@ -45,14 +45,14 @@ context.set_forkserver_preload(
 
 
 def set_clock_ahead(seconds: float) -> None:
-    """As on a machine whose clock is wrong by this much: every service asks `SystemClock`, and nothing else."""
+    """Simulate clock skew in this process by shifting `SystemClock`, the services' only source of time."""
     now, unix_ms, ahead = SystemClock.now, SystemClock.unix_ms, timedelta(seconds=seconds)
     SystemClock.now = lambda clock: now(clock) + ahead  # type: ignore[assignment, method-assign]
     SystemClock.unix_ms = lambda clock: unix_ms(clock) + int(seconds * 1000)  # type: ignore[assignment, method-assign]
 
 
 def _arm_failpoints_from_pipe(pipe: "Connection[str, str]") -> None:
-    """Each name is answered once its place is armed. When nobody can tell any more, this process ends."""
+    """Arm and acknowledge each failpoint received on the pipe. Kill this process when the pipe closes."""
     with suppress(EOFError, OSError):
         while True:
             failpoints.arm(pipe.recv())
@@ -68,7 +68,7 @@ def _serve(
     clock_offset_seconds: float,
     pipe: "Connection[str, str]",
 ) -> None:
-    """The child: the service's main, as its own process would run it."""
+    """Run the service's main function in the forked child."""
     os.environ.update(environ)
     descriptor = os.open(log, os.O_WRONLY | os.O_APPEND | os.O_CREAT, 0o600)
     os.dup2(descriptor, 1)
@@ -80,7 +80,10 @@ def _serve(
 
 
 def is_ready(url: str) -> bool:
-    """Whether a service answers 200. It is asked hundreds of times while it starts: an HTTP client would cost more."""
+    """Return whether a service's `/readyz` endpoint responds with 200.
+
+    Uses `http.client` because it is called hundreds of times during a start-up, and an httpx client costs more.
+    """
     connection = HTTPConnection(urlsplit(url).netloc, timeout=2)
     try:
         connection.request("GET", "/readyz")
@@ -92,9 +95,11 @@ def is_ready(url: str) -> bool:
 
 
 class ForkedService:
-    """One service; `start` it again after it died.
+    """A service in a forked process that can be killed and started again.
 
-    It runs without the part named in `without`, and believes that it is `clock_offset_seconds` later than it is.
+    Attributes:
+        disabled_feature: The names of the safeguards to run without, or "" to keep all of them.
+        clock_offset_seconds: How far the service's clock is ahead of the real time.
     """
 
     def __init__(self, service: str, environ: Mapping[str, str], url: str, log: Path) -> None:
@@ -108,7 +113,10 @@ class ForkedService:
         self._pipe: Connection[str, str] | None = None
 
     def start(self, failpoint: str = "", **settings: str) -> None:
-        """Returns when it is ready, or has died of its failpoint before; `settings` are further fields of its own."""
+        """Start the service, and wait until it is ready or its failpoint has killed it.
+
+        `settings` are additional settings of the service, by field name.
+        """
         assert self._process is None or not self._process.is_alive(), f"{self.service} is running"
         fields = {"failpoint": failpoint, **settings}
         environ = self._environ | {f"DOCKYARD_{self.service.upper()}_{name.upper()}": fields[name] for name in fields}
@@ -118,12 +126,12 @@ class ForkedService:
         self._process.start()
         pipe.close()
         assert wait_until(self._is_ready_or_dead, SystemClock(), READY_TIMEOUT_SECONDS), (
-            f"{self.service} does not get ready"
+            f"{self.service} did not become ready"
         )
-        # Of its failpoint it may die already.
+        # The failpoint may have killed the process already.
         exit_code = self._process.exitcode
         assert exit_code in {None, -signal.SIGKILL}, (
-            f"{self.service} ended with {exit_code} when it started; see {self._log}"
+            f"{self.service} exited with code {exit_code} during start-up; see {self._log}"
         )
 
     def _is_ready_or_dead(self) -> bool:
@@ -133,14 +141,14 @@ class ForkedService:
         return is_ready(self.url)
 
     def arm(self, failpoint: str) -> None:
-        """It dies the next time it gets there."""
+        """Arm a failpoint, so that the service is killed the next time it reaches that point."""
         assert self._pipe is not None
         self._pipe.send(failpoint)
         self._pipe.recv()
 
     @property
     def pid(self) -> int | None:
-        """Of the process that runs now; None when there is none."""
+        """The id of the service's process, or None if it is not running."""
         return self._process.pid if self._process is not None and self._process.is_alive() else None
 
     def signal(self, number: signal.Signals) -> None:
@@ -148,7 +156,7 @@ class ForkedService:
         os.kill(self.pid, number)
 
     def wait_killed(self, timeout_seconds: float = EXIT_TIMEOUT_SECONDS) -> bool:
-        """Whether it dies of its failpoint within the time."""
+        """Wait for the service to exit, and return whether SIGKILL ended it within the timeout."""
         assert self._process is not None
         self._process.join(timeout_seconds)
         return self._process.exitcode == -signal.SIGKILL

@@ -1,6 +1,6 @@
-"""Imported last by the process that forks services: what is there by then is shared by all of them, and stays so.
+"""The forkserver's last import, which freezes all objects so that the children keep sharing their memory.
 
-A child that looked through it for garbage would copy every page of it first.
+Otherwise a garbage collection in a child would touch every page and cause it to be copied.
 """
 
 import gc

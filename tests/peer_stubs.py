@@ -1,4 +1,4 @@
-"""The other services, as one of them meets them: they say something on the broker, or write it down to be said."""
+"""Helpers that publish checkout events on behalf of services that a test does not run."""
 
 from collections.abc import Mapping
 from datetime import UTC, datetime
@@ -28,7 +28,7 @@ EVENT_TIME = datetime(2026, 1, 31, 12, tzinfo=UTC)
 
 
 def make_event(event: Message, id_: str = "") -> OutgoingEvent:
-    """An event about a checkout, as the service that says such things would."""
+    """Wrap a checkout event in the envelope that its publishing service would use."""
     name = event.DESCRIPTOR.name
     return OutgoingEvent(
         id=id_ or f"evt-{get_order_id(event)}-{name}",
@@ -43,7 +43,7 @@ def make_event(event: Message, id_: str = "") -> OutgoingEvent:
 
 
 async def publish(redis_url: str, *events: OutgoingEvent) -> None:
-    """As the relays of services would that do not run."""
+    """Publish events directly to Redis, as the outbox relays of their services would."""
     broker = RedisStreamsBroker.open(redis_url, NAMESPACE)
     try:
         for event in events:
@@ -57,7 +57,7 @@ async def publish(redis_url: str, *events: OutgoingEvent) -> None:
 
 
 async def insert_into_outbox(connection: Any, event: OutgoingEvent) -> None:
-    """As a service does it, on a connection of asyncpg to its database: its relay will publish it."""
+    """Insert an event into a service's outbox over an asyncpg connection, for its relay to publish."""
     values = [column[0] for column in to_insert_params([event]).values()]
     await connection.execute(
         """

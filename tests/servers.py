@@ -1,4 +1,4 @@
-"""A PostgreSQL for as long as somebody needs one: the one that was named, or a server of our own."""
+"""PostgreSQL servers for tests: an external one from DOCKYARD_POSTGRES_URL, or a temporary one."""
 
 import os
 import secrets
@@ -19,14 +19,14 @@ from dockyard.local.postgres import (
     stop_postgres,
 )
 
-# Tests kill processes and cut no power: what a server has handed to the kernel is safe. Databases come and go five
-# times as fast.
+# Tests kill processes but never cut power, so data is safe once the kernel has it. Without fsync, creating and dropping
+# databases is five times as fast.
 NO_FSYNC_SETTINGS = {"fsync": "off", "full_page_writes": "off"}
 
 
 @contextmanager
 def server_directory() -> Iterator[Path]:
-    """A directory that the servers' account may enter (pytest's own are closed to others)."""
+    """Yield a temporary directory that the servers' OS user can enter. pytest's own directories are private."""
     directory = Path(tempfile.mkdtemp(prefix="dockyard-test-"))
     directory.chmod(0o711)
     try:
@@ -37,7 +37,7 @@ def server_directory() -> Iterator[Path]:
 
 @contextmanager
 def running_postgres(directory: Path | None = None) -> Iterator[str]:
-    """The URL of its administrator: DOCKYARD_POSTGRES_URL, or that of a server which ends with the block."""
+    """Yield the admin URL of a PostgreSQL server: DOCKYARD_POSTGRES_URL, or one that stops after the block."""
     external_url = os.environ.get("DOCKYARD_POSTGRES_URL")
     if external_url:
         yield external_url
@@ -52,7 +52,7 @@ def running_postgres(directory: Path | None = None) -> Iterator[str]:
 
 @contextmanager
 def private_postgres(directory: Path, name: str, **settings: str) -> Iterator[str]:
-    """The URL of its administrator: a server with these settings that ends with the block."""
+    """Run a new PostgreSQL server with these settings for the duration of the block, and yield its admin URL."""
     account = server_user()
     binaries = ensure_accessible(find_binaries(os.environ.get("PATH", "")), account, directory / "installed")
     plan = PostgresConfig(

@@ -1,4 +1,4 @@
-"""Waiting for what sets no event here: another process, or a database's clock."""
+"""Polling helpers for conditions that a test cannot await, such as the state of another process."""
 
 import asyncio
 from collections.abc import Awaitable, Callable
@@ -11,7 +11,7 @@ from libs.runtime.clock import SystemClock
 T = TypeVar("T")
 
 POLL_INTERVAL_SECONDS = 0.01
-# What takes longer hangs: no machine is so busy that anything a test waits for needs it.
+# Long enough for any machine, however busy. A wait that takes longer means that something hangs.
 WAIT_TIMEOUT_SECONDS = 60.0
 
 
@@ -20,14 +20,18 @@ async def until(
     timeout_seconds: float = WAIT_TIMEOUT_SECONDS,
     interval_seconds: float = POLL_INTERVAL_SECONDS,
 ) -> None:
-    """Returns when there is something to be found. Raises TimeoutError."""
+    """Poll an async condition until it returns a truthy value.
+
+    Raises:
+        TimeoutError: If the condition is still false after `timeout_seconds`.
+    """
     async with asyncio.timeout(timeout_seconds):
-        while not await condition():  # noqa: ASYNC110  (nobody here could set an event)
+        while not await condition():  # noqa: ASYNC110  # there is no event to wait for
             await asyncio.sleep(interval_seconds)
 
 
 def eventually(check: Callable[[], T]) -> T:
-    """Run `check` until its assertions hold, and return its result. After `WAIT_TIMEOUT_SECONDS`, raise its last failure.
+    """Retry `check` until its assertions hold, and return its result. On timeout, raise its last failure.
 
     Use it for state that another process writes in the background, such as spans, logs and read models. The assertions
     are then the condition waited for, so the two cannot differ.

@@ -1,8 +1,7 @@
-"""What an order costs at least on this machine: its four steps as bare SQL, each a commit, by one process.
+"""The benchmark baseline: an order's four steps as plain SQL statements, one commit each, in one process.
 
-Nothing of it is remembered but its effects: no key, no log, no event, no card processor, nobody who asks. It is no way
-to take orders, and a measure of the machine: a platform's figures beside these, of the same run, can be compared with
-those of another day and another machine.
+The baseline has no API, idempotency keys, saga log, events or payment provider. It measures the machine, so the ratio
+of the platform's results to the baseline of the same run can be compared across machines and days.
 """
 
 import asyncio
@@ -22,12 +21,12 @@ from libs.runtime.clock import Clock
 from libs.runtime.postgres import connect
 
 PRODUCT_COUNT = 1000
-# Every tenth is refused by shipping and taken back, as in the bench.
+# As in the benchmark, shipping rejects one order in ten, which is then compensated.
 ORDERS_PER_REJECTION = 10
 CONNECTIONS_MAX = 16
 # An idle connection is closed after this time, so that the engine measured next can connect.
 IDLE_TIMEOUT_SECONDS = 2.0
-SCHEMA = "dockyard_floor"
+SCHEMA = "dockyard_baseline"
 
 DDL_BY_SERVICE = {
     "inventory": """
@@ -54,7 +53,7 @@ PoolsByService = Mapping[str, "asyncpg.Pool[asyncpg.Record]"]
 
 @dataclass(frozen=True, slots=True)
 class BaselineResult:
-    """The same figures as those of the platform."""
+    """The throughput, median latency and CPU time per order of a reference implementation of the checkout."""
 
     orders_per_s: float
     p50_ms: float
@@ -64,7 +63,10 @@ class BaselineResult:
 async def measure_baseline(
     database_urls: Mapping[str, str], postgres_pid: int, concurrency: int, seconds: float, clock: Clock
 ) -> BaselineResult:
-    """In a schema of its own in each service's database; `postgres` is the server's process."""
+    """Measure the plain SQL baseline of the checkout, in a temporary schema in each service's database.
+
+    CPU time covers this process and the PostgreSQL server with the process id `postgres_pid`.
+    """
     async with AsyncExitStack() as stack:
         pools = {}
         for name, ddl in DDL_BY_SERVICE.items():
@@ -93,7 +95,7 @@ def summarize(latencies: Sequence[float], seconds: float, cpu_seconds: float) ->
 
 @asynccontextmanager
 async def temporary_schema(url: str, schema: str, ddl: str) -> AsyncIterator[None]:
-    """Create a schema, run the `tables` DDL in it, and drop it when the block ends."""
+    """Create a database schema, run `ddl` in it, and drop the schema when the `async with` block ends."""
     connection = await connect(url)
     try:
         await connection.execute(
@@ -112,7 +114,7 @@ async def open_pool(url: str, schema: str) -> "asyncpg.Pool[asyncpg.Record]":
     """Open a connection pool whose search path is `schema`."""
 
     async def skip_reset(_: object) -> None:
-        """Nothing is set in a session, so nothing has to be reset."""
+        """Skip the pool's connection reset query, because the baseline changes no session state."""
 
     return await asyncpg.create_pool(
         url,

@@ -1,4 +1,4 @@
-"""Breaks import contracts on purpose: a copy of the tree, imports planted in it, and what the linter says then."""
+"""Helpers that inject forbidden imports into a copy of the source tree and run import-linter on it."""
 
 import os
 import re
@@ -18,16 +18,16 @@ PACKAGES: Final = ("libs", "services", "dockyard", "dockyard_contracts")
 CONTRACTS: Final[Mapping[str, Mapping[str, Any]]] = {
     contract["id"]: contract for contract in read_configuration(str(ROOT / "pyproject.toml"))["contracts_options"]
 }
-# Where an import is planted when a contract speaks of a whole house: a place no other contract says anything about.
+# Where to inject an import if a contract names a whole top-level package. No other contract restricts these packages.
 INJECTION_PACKAGES: Final = {"libs": "libs.runtime", "services": "services.psp.adapters"}
-# A library through which a pure module may reach something without breaking another contract.
+# The library through which a pure module can reach a package without breaking a second contract.
 INTERMEDIATE_LIBRARIES: Final = {"redis": "libs.messaging"}
 VERDICT = re.compile(r"^(?P<name>.+?) (?P<verdict>KEPT|BROKEN)(?: |$)", re.MULTILINE)
 
 
 @dataclass(frozen=True, slots=True, order=True)
 class Import:
-    """`importer` imports `imported`, both full module names."""
+    """An import of one module by another. Both fields are full module names."""
 
     importer: str
     imported: str
@@ -38,24 +38,24 @@ class Import:
 
 @dataclass(frozen=True, slots=True)
 class LintResult:
-    """The ids of the contracts the linter found broken, and all it said."""
+    """The result of an import-linter run: the ids of the broken contracts, and the full output."""
 
     broken: frozenset[str]
     report: str
 
     def reports(self, injected: Import) -> bool:
-        """This very import is named as a violation."""
+        """Return whether the linter's output lists this import as a violation."""
         return re.search(rf"{re.escape(str(injected))} \(l\.", self.report) is not None
 
 
 @dataclass(frozen=True, slots=True)
 class SourceTree:
-    """A copy of the sources and of the contracts."""
+    """A disposable copy of the source packages and their import contracts."""
 
     path: Path
 
     def lint(self) -> LintResult:
-        """What the import linter says of this copy as it stands."""
+        """Run import-linter on the copied source tree."""
         completed = subprocess.run(
             [Path(sys.executable).with_name("lint-imports"), "--no-logo", "--no-cache"],
             cwd=self.path,
@@ -72,18 +72,18 @@ class SourceTree:
         return LintResult(broken, completed.stdout)
 
     def write(self, module: str, text: str = "") -> None:
-        """Makes the module hold just this text."""
+        """Create or overwrite a module with the given source text."""
         path = self.path.joinpath(*module.split(".")).with_suffix(".py")
         path.parent.mkdir(parents=True, exist_ok=True)
         path.write_text(text)
 
     def inject(self, imports: Iterable[Import]) -> None:
-        """Adds the imports; the last line of each importer."""
+        """Append each import to its importing module, and create missing `injected` modules."""
         for injected in imports:
             path = self.path.joinpath(*injected.importer.split(".")).with_suffix(".py")
             text = path.read_text() if path.exists() else ""
             path.write_text(f"{text}\nimport {injected.imported}\n")
-            if injected.imported.endswith(".planted") and not self.has(injected.imported):
+            if injected.imported.endswith(".injected") and not self.has(injected.imported):
                 self.write(injected.imported)
 
     def has(self, module: str) -> bool:
@@ -91,13 +91,13 @@ class SourceTree:
         return path.is_dir() or path.with_suffix(".py").is_file()
 
     def children(self, package: str) -> list[str]:
-        """The packages and modules directly inside a package."""
+        """Return the packages and modules directly inside a package."""
         path = self.path.joinpath(*package.split("."))
         names = {entry.stem for entry in path.iterdir() if entry.suffix == ".py" or (entry / "__init__.py").is_file()}
         return sorted(f"{package}.{name}" for name in names - {"__init__"})
 
     def matching(self, expression: str) -> list[str]:
-        """The modules a contract's expression names; `*` stands for one part of a name."""
+        """Return the modules that match a contract's module expression, where `*` matches one name component."""
         found = [""]
         for part in expression.split("."):
             if part != "*":
@@ -107,15 +107,15 @@ class SourceTree:
         return [module for module in found if self.has(module) and fnmatchcase(module, expression)]
 
     def injection_module(self, module: str) -> str:
-        """The module in which to plant an import of `module`: itself, or a new leaf when it is a package."""
+        """Return the module to use in an injected import: `module` itself, or a new submodule if it is a package."""
         package = INJECTION_PACKAGES.get(module, module)
         if self.has(f"{package}.adapters"):
             package = f"{package}.adapters"
-        return f"{package}.planted" if self.path.joinpath(*package.split(".")).is_dir() else package
+        return f"{package}.injected" if self.path.joinpath(*package.split(".")).is_dir() else package
 
 
 def copy_tree(destination: Path) -> SourceTree:
-    """A copy of every source file the contracts speak of."""
+    """Copy the source packages and pyproject.toml, which defines the import contracts, to a directory."""
     for package in PACKAGES:
         shutil.copytree(ROOT / package, destination / package, ignore=shutil.ignore_patterns("__pycache__", "*.pyi"))
     shutil.copy(ROOT / "pyproject.toml", destination)
@@ -127,7 +127,10 @@ def is_external(module: str) -> bool:
 
 
 def forbidden_imports(tree: SourceTree, contract: Mapping[str, Any]) -> Iterator[Import]:
-    """Every source imports the first forbidden module, and one source imports all of them."""
+    """Yield direct imports that violate a `forbidden` contract.
+
+    Every source module imports the first forbidden module, and the first source module imports all of them.
+    """
     sources = [module for expression in contract["source_modules"] for module in tree.matching(expression)]
     forbidden = contract["forbidden_modules"]
     for source in sources:
@@ -137,27 +140,30 @@ def forbidden_imports(tree: SourceTree, contract: Mapping[str, Any]) -> Iterator
 
 
 def indirect_imports(tree: SourceTree, contract: Mapping[str, Any]) -> Iterator[Import]:
-    """Every source imports the first forbidden module, and a domain reaches all others through a library."""
+    """Yield imports that violate a `forbidden` contract, including indirect ones.
+
+    Every source module imports the first forbidden module. The order domain reaches the others through a library.
+    """
     sources = [module for expression in contract["source_modules"] for module in tree.matching(expression)]
     first, *others = contract["forbidden_modules"]
     for source in sources:
         yield Import(tree.injection_module(source), first)
-    through = {f"{INTERMEDIATE_LIBRARIES.get(module, 'libs.edge')}.planted" for module in others}
+    through = {f"{INTERMEDIATE_LIBRARIES.get(module, 'libs.edge')}.injected" for module in others}
     for library in sorted(through):
         yield Import("services.order.domain", library)
     for module in others:
-        yield Import(f"{INTERMEDIATE_LIBRARIES.get(module, 'libs.edge')}.planted", _target(tree, module))
+        yield Import(f"{INTERMEDIATE_LIBRARIES.get(module, 'libs.edge')}.injected", _target(tree, module))
 
 
 def independent_imports(tree: SourceTree, contract: Mapping[str, Any]) -> Iterator[Import]:
-    """Each module imports the next one, in a ring."""
+    """Yield imports that violate an `independence` contract: each module imports the next, in a cycle."""
     modules = [module for expression in contract["modules"] for module in tree.matching(expression)]
     for module, next_module in zip(modules, [*modules[1:], modules[0]], strict=True):
         yield Import(tree.injection_module(module), tree.injection_module(next_module))
 
 
 def layer_imports(tree: SourceTree, contract: Mapping[str, Any]) -> Iterator[Import]:
-    """Each layer imports every layer above it and every sibling beside it."""
+    """Yield imports that violate a `layers` contract: each layer imports its siblings and all higher layers."""
     containers = [module for expression in contract.get("containers", [""]) for module in tree.matching(expression)]
     for container in containers or [""]:
         above: list[str] = []
@@ -172,7 +178,7 @@ def layer_imports(tree: SourceTree, contract: Mapping[str, Any]) -> Iterator[Imp
 
 
 def layer_modules(layer: str, container: str) -> list[str]:
-    """The modules of one line of a layers contract: `(entrypoints) | (adapters)` has two."""
+    """Return the modules in one layer of a `layers` contract. `(entrypoints) | (adapters)` has two."""
     names = (name.strip(" ()") for name in layer.split("|"))
     return [f"{container}.{name}".lstrip(".") for name in names]
 

@@ -1,4 +1,4 @@
-"""Reports what is longer than the house likes: files, functions, parameter lists. A smell test, so it fails nothing."""
+"""A report of long files, long functions and long parameter lists. It is advisory and never fails."""
 
 import ast
 from collections.abc import Iterator
@@ -13,7 +13,7 @@ Function = ast.FunctionDef | ast.AsyncFunctionDef
 
 
 def find_smells() -> Iterator[str]:
-    """One line for each."""
+    """Yield one message for each file or function that exceeds a size limit."""
     for path, tree in modules():
         lines = len((ROOT / path).read_text(encoding="utf-8").splitlines())
         if lines > FILE_LINES_MAX:

@@ -1,4 +1,4 @@
-"""What the repository holds, read as text and as syntax trees."""
+"""Access to the repository's files as text and as syntax trees, for the architecture tests."""
 
 import ast
 import os
@@ -9,7 +9,7 @@ from typing import Final
 
 ROOT: Final = Path(__file__).parents[2]
 CODE_DIRECTORIES: Final = ("libs", "services", "dockyard", "dockyard_contracts", "proto", "tests")
-# Not ours to judge: what tools write, and what is generated from the contracts.
+# Tool output and generated code are not checked.
 SKIPPED_DIRECTORIES: Final = frozenset(
     {".git", ".venv", "__pycache__", ".dockyard", ".hypothesis", "dist", "node_modules"}
 )
@@ -18,7 +18,7 @@ GENERATED_SUFFIXES: Final = ("_pb2.py", "_pb2.pyi", "_pb2_grpc.py", "_pb2_grpc.p
 
 @cache
 def files() -> tuple[Path, ...]:
-    """Every file that is committed or could be, sorted."""
+    """Return all files in the repository, sorted, except those in caches and tool directories."""
     found: list[Path] = []
     for directory, subdirectories, names in os.walk(ROOT):
         subdirectories[:] = [
@@ -29,7 +29,7 @@ def files() -> tuple[Path, ...]:
 
 
 def text_files() -> Iterator[tuple[str, str]]:
-    """(path from the root, text) of every file that is text and written by people."""
+    """Yield the relative path and the content of every hand-written text file."""
     for path in files():
         if not path.name.endswith(GENERATED_SUFFIXES):
             try:
@@ -39,7 +39,7 @@ def text_files() -> Iterator[tuple[str, str]]:
 
 
 def modules(*packages: str) -> Iterator[tuple[str, ast.Module]]:
-    """(path from the root, syntax tree) of every Python file written by people, in these packages or in all."""
+    """Yield the relative path and syntax tree of every hand-written module in these packages (default: all)."""
     for path in files():
         relative = path.relative_to(ROOT)
         if (
@@ -56,7 +56,7 @@ def parse_file(path: Path) -> ast.Module:
 
 
 def callee_name(call: ast.Call) -> str:
-    """The last name of what is called: `sleep` for `asyncio.sleep(1)`."""
+    """Return the last name component of the called function, such as `sleep` for `asyncio.sleep(1)`."""
     match call.func:
         case ast.Name(id=name) | ast.Attribute(attr=name):
             return name
@@ -66,7 +66,7 @@ def callee_name(call: ast.Call) -> str:
 
 @cache
 def defined_names(path: Path) -> frozenset[str]:
-    """Every name a module gives to something: functions, classes, `Class.method`, constants, fields."""
+    """Return the names that a module defines: functions, classes, constants and members as `Class.member`."""
     return frozenset(_names(parse_file(path), ""))
 
 

@@ -1,4 +1,4 @@
-"""Every import contract is seen kept on the tree as it is, and broken, it alone, by imports planted against it."""
+"""Tests that each import contract holds, and that an injected violation breaks that contract and no other."""
 
 import importlib.util
 from collections.abc import Iterator, Mapping, Sequence
@@ -34,7 +34,7 @@ LIBRARY_LAYERS = (
     "participant",
     "saga",
 )
-# Said here in the architecture's words, not taken from the contracts: a contract that was weakened does not agree.
+# Written by hand instead of derived from the contracts, so that weakening a contract fails a test.
 FORBIDDEN_IMPORTS: Mapping[str, Sequence[tuple[str, str]]] = {
     "top-level-layers": [
         ("dockyard_contracts.injected", "libs.kernel.injected"),
@@ -88,7 +88,7 @@ def tree(tmp_path: Path) -> SourceTree:
 
 
 def module_expressions(contract_id: str) -> Iterator[str]:
-    """Every module expression a contract holds."""
+    """Yield every module expression in an import contract."""
     contract = CONTRACTS[contract_id]
     for field in ("source_modules", "forbidden_modules", "modules", "containers"):
         yield from contract.get(field, [])
@@ -99,13 +99,13 @@ def contracts_of_type(type_name: str) -> list[str]:
 
 
 def assert_breaks_only(tree: SourceTree, contract_id: str, injected: list[Import]) -> None:
-    """The planted imports break this contract, each of them is reported, and no other contract breaks."""
-    assert injected, f"nothing to plant against {contract_id}"
+    """Inject the imports, and assert that the linter reports each one and that only this contract breaks."""
+    assert injected, f"no imports to inject for {contract_id}"
     tree.inject(injected)
     result = tree.lint()
     assert result.broken == {contract_id}, result.report
     unreported = [str(import_) for import_ in injected if not result.reports(import_)]
-    assert not unreported, f"{contract_id} does not see {unreported}\n{result.report}"
+    assert not unreported, f"{contract_id} does not report {unreported}\n{result.report}"
 
 
 def test_the_source_tree_satisfies_every_contract(tree: SourceTree) -> None:
@@ -130,7 +130,7 @@ def test_an_import_between_independent_modules_breaks_only_its_contract(tree: So
 @pytest.mark.parametrize("contract_id", contracts_of_type("layers"))
 def test_an_import_up_or_across_layers_breaks_only_its_contract(tree: SourceTree, contract_id: str) -> None:
     injected = list(layer_imports(tree, CONTRACTS[contract_id]))
-    # Emptied first: what a layer imports for good reasons must not be reached from below and break a second contract.
+    # Empty the modules first. Otherwise a lower layer would reach their legitimate imports and break a second contract.
     for module in {name for import_ in injected for name in (import_.importer, import_.imported)}:
         tree.write(module)
     assert_breaks_only(tree, contract_id, injected)
@@ -161,7 +161,7 @@ def test_a_library_without_a_layer_is_reported(tree: SourceTree) -> None:
     ("contract_id", "allowed"), [("network-only-in-edge", "libs.edge"), ("redis-only-in-messaging", "libs.messaging")]
 )
 def test_single_library_contracts_cover_all_other_libraries(tree: SourceTree, contract_id: str, allowed: str) -> None:
-    """The kernel is purer than that: `pure-cores` says so. The topology is a list."""
+    """`libs.kernel` is covered by the stricter `pure-cores` contract, and `libs.topology` is only data."""
     assert {*CONTRACTS[contract_id]["source_modules"], allowed, "libs.kernel", "libs.topology"} == set(
         tree.children("libs")
     )
@@ -192,9 +192,9 @@ def test_every_layer_exists_somewhere(tree: SourceTree, contract_id: str) -> Non
 
 
 def test_every_source_file_is_in_a_package() -> None:
-    """A directory without `__init__.py` is not a package, and the linter never looks into it."""
+    """import-linter silently ignores a directory without `__init__.py`."""
     scripts = {"versions", "alembic_env"}  # Alembic loads these by path
     for package in PACKAGES:
         for source in (ROOT / package).rglob("*.py"):
             if not scripts & set(source.parent.parts):
-                assert (source.parent / "__init__.py").is_file(), f"{source.relative_to(ROOT)} is in no package"
+                assert (source.parent / "__init__.py").is_file(), f"{source.relative_to(ROOT)} is not in a package"

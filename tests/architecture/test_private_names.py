@@ -1,4 +1,4 @@
-"""Libraries and services use no underscore name of another package: any release of it may remove one."""
+"""A lint rule: libraries and services must not use another package's private names, which can disappear."""
 
 import ast
 from collections.abc import Iterator

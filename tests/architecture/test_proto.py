@@ -1,4 +1,4 @@
-"""What the contracts' checks would say if somebody took something away from callers."""
+"""Tests that buf detects breaking protobuf changes, and that the generated stubs are complete and importable."""
 
 import os
 import re
@@ -13,25 +13,25 @@ from tests.architecture.sources import ROOT
 
 BUF = Path(sys.executable).with_name("buf")
 INVENTORY = "proto/dockyard/inventory/v1/inventory.proto"
-# What is taken away, and the words of buf's that must follow.
+# For each change: the pattern to replace, its replacement, and the text expected in buf's output.
 BREAKING_CHANGES = {
-    "a method": (r"  rpc ListProducts\(.*\n", "", 'RPC "ListProducts"'),
-    "a service": (r"service InventoryService", "service StockService", 'service "InventoryService"'),
-    "a message": (r"\bDeductionConfirmed\b", "DeductionDone", 'message "DeductionConfirmed"'),
-    "a field's number": (r"string sku = 1;", "string sku = 14;", 'field "1"'),
+    "removed method": (r"  rpc ListProducts\(.*\n", "", 'RPC "ListProducts"'),
+    "renamed service": (r"service InventoryService", "service StockService", 'service "InventoryService"'),
+    "renamed message": (r"\bDeductionConfirmed\b", "DeductionDone", 'message "DeductionConfirmed"'),
+    "renumbered field": (r"string sku = 1;", "string sku = 14;", 'field "1"'),
 }
 
 
 @pytest.fixture
 def contracts(tmp_path: Path) -> Path:
-    """A copy of proto/ to break."""
+    """Return a directory with a copy of proto/ and buf.yaml that the test may modify."""
     shutil.copytree(ROOT / "proto", tmp_path / "proto")
     shutil.copy(ROOT / "buf.yaml", tmp_path)
     return tmp_path
 
 
 def run_buf_breaking(contracts: Path) -> str:
-    """What buf says against what callers were promised; empty when it has nothing to say."""
+    """Return the breaking changes that buf finds against the accepted baseline, or an empty string."""
     command = [str(BUF), "breaking", "--against", "proto/accepted.binpb"]
     return subprocess.run(command, cwd=contracts, capture_output=True, text=True, check=False).stdout
 
@@ -57,7 +57,7 @@ def test_generated_stubs_match_the_proto_files() -> None:
 
 
 def test_a_third_party_package_named_proto_does_not_conflict(tmp_path: Path) -> None:
-    """proto-plus, which every client of Google's clouds installs, owns this name; so may others own ours."""
+    """proto-plus, a dependency of the Google Cloud clients, installs a top-level package named `proto`."""
     (tmp_path / "proto").mkdir()
     (tmp_path / "proto/__init__.py").write_text("raise ImportError('this is not Dockyard')")
     mains = [".".join(main.relative_to(ROOT).with_suffix("").parts) for main in ROOT.glob("services/*/main.py")]

@@ -1,4 +1,4 @@
-"""The house's papers: pins, targets, decisions, links. What they say must be so."""
+"""Checks of dependency pins, Make targets, ADRs and documentation links, and a scan for committed secrets."""
 
 import re
 import subprocess
@@ -14,7 +14,7 @@ from tests.architecture.sources import ROOT, defined_names, files, text_files
 
 THIS_FILE = "tests/architecture/test_repo_hygiene.py"
 ADR_HEADINGS = ["Context", "Options", "Decision", "Costs", "Revisit when"]
-# Where packages come from is the machine's business (its pip configuration), never the repository's.
+# The package registry is configured on the machine, never in the repository.
 REGISTRIES = re.compile(
     r"pypi\.org|pythonhosted\.org|/simple/|registry\.npmjs|proxy\.golang\.org|crates\.io"
     r"|--(extra-)?index-url\s*[=h]|--find-links\s*[=/h]|--trusted-host",
@@ -37,7 +37,7 @@ def markdown() -> Iterator[tuple[Path, str]]:
 
 
 def pins(name: str) -> dict[str, str]:
-    """Package to version, of a requirements file; every entry must be pinned and hashed."""
+    """Return the version of each package in a requirements file. Fails if an entry is not pinned and hashed."""
     text = (ROOT / "requirements" / name).read_text().replace("\\\n", " ")
     found: dict[str, str] = {}
     for line in text.splitlines():
@@ -50,7 +50,7 @@ def pins(name: str) -> dict[str, str]:
 
 
 def project_requirements(*extras: str) -> list[Requirement]:
-    """What pyproject.toml asks for."""
+    """Return the dependencies that pyproject.toml declares, including those of the given extras."""
     project = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]
     lists = [project["dependencies"], *(project["optional-dependencies"][extra] for extra in extras)]
     return [Requirement(text) for group in lists for text in group]

@@ -1,7 +1,7 @@
-"""`make bench-attacks`: what an ordinary caller of the order service notices while somebody attacks it.
+"""A benchmark of how a hostile client affects a normal client of the order service (`make bench-attacks`).
 
-Quiet moments and attacks take turns, so that whatever else the machine does falls on both. A figure is the median of
-all turns, a ratio that of the attacks to the quiet ones. The exit code is 0 whatever the figures are.
+Quiet periods and attacks alternate, so that background noise affects both equally. Each result is the median of all
+rounds, and each ratio is the attacked result divided by the quiet one. The results do not affect the exit code.
 """
 
 import argparse
@@ -32,28 +32,28 @@ from libs.runtime.clock import Clock, IdGenerator, SystemClock
 from tests.architecture.sources import ROOT
 from tests.attacks.attackers import ATTACKS, READY
 
-# Beside a platform of the user's own.
+# Leaves the default ports free for a platform that the user is running.
 FIRST_OFFSET = 1_000
 REQUEST_TIMEOUT_SECONDS = 30.0
-# Between two requests of the caller: a platform that is busy by itself would tell little of the attack.
+# The pause between the normal client's requests. Its own load would otherwise hide the effect of the attack.
 THINK_TIME_SECONDS = 0.01
-# What an attack or the start left behind is not measured.
+# Lets the service recover from start-up or the previous attack before a quiet period is measured.
 SETTLE_SECONDS = 0.5
 
-READ, PLACED, CPU = "read", "placed", "worked"
+READ, PLACED, CPU = "read", "placed", "cpu"
 Timings = Mapping[str, list[float]]
-"""The seconds of each answer, by what was asked for; and those that the service's processor worked for one of them."""
+"""Samples in seconds: the latencies of each request type, and the service's CPU time per pair of requests."""
 COLUMNS = {
-    "reading, p50": (READ, 0.5),
-    "reading, p99": (READ, 0.99),
-    "placing, p50": (PLACED, 0.5),
-    "placing, p99": (PLACED, 0.99),
+    "read order, p50": (READ, 0.5),
+    "read order, p99": (READ, 0.99),
+    "place order, p50": (PLACED, 0.5),
+    "place order, p99": (PLACED, 0.99),
     "CPU for both": (CPU, 0.5),
 }
 
 
 class ProbeClient:
-    """An ordinary one: reads its last order, places the next one, on one connection."""
+    """A well-behaved client that alternately reads its last order and places a new one, on one connection."""
 
     def __init__(self, target: BenchmarkTarget, clock: Clock, run: str) -> None:
         self._host, port = target.addresses["order"]
@@ -79,7 +79,7 @@ class ProbeClient:
         return read_tree_cpu_seconds([self._pid])[self._pid]
 
     async def _send_timed(self, request: bytes, latencies: list[float]) -> str:
-        """The address of the order in the answer."""
+        """Send a request, record its latency, and return the URL path of the order in the response."""
         started_at = self._clock.monotonic()
         response = await self._connection.send(request, REQUEST_TIMEOUT_SECONDS)
         latencies.append(self._clock.monotonic() - started_at)
@@ -92,7 +92,7 @@ class ProbeClient:
 
 @contextmanager
 def running_attack(attack: str, host: str, port: int) -> Iterator[None]:
-    """While somebody is at work."""
+    """Run an attack in a subprocess for the duration of the block."""
     command = [sys.executable, "-m", "tests.attacks.attackers", attack, host, str(port)]
     with subprocess.Popen(command, cwd=ROOT, stdout=subprocess.PIPE, text=True) as attacker:
         assert attacker.stdout is not None
@@ -104,7 +104,7 @@ def running_attack(attack: str, host: str, port: int) -> Iterator[None]:
 
 
 async def measure(client: ProbeClient, address: tuple[str, int], attack: str, rounds: int, seconds: float) -> list[str]:
-    """A row of the table."""
+    """Measure quiet and attacked periods in alternation, and return the table cells for this attack."""
     quiet, during = [], []
     for _ in range(rounds):
         await asyncio.sleep(SETTLE_SECONDS)
@@ -132,7 +132,7 @@ async def run(platform: LocalPlatform, attacks: Sequence[str], rounds: int, seco
     await client.run_for(seconds)
     table = Table("attack", *COLUMNS)
     for attack in attacks:
-        print_stderr(f"{attack}: {rounds} times {seconds:.0f} s quiet, {seconds:.0f} s attacked")
+        print_stderr(f"{attack}: {rounds} rounds of {seconds:.0f} s quiet and {seconds:.0f} s under attack")
         table.add_row(attack, *await measure(client, target.addresses["order"], attack, rounds, seconds))
     client.close()
     return table
@@ -140,9 +140,9 @@ async def run(platform: LocalPlatform, attacks: Sequence[str], rounds: int, seco
 
 def main(arguments: Sequence[str]) -> None:
     parser = argparse.ArgumentParser(prog="python -m tests.attacks", description=__doc__)
-    parser.add_argument("only", nargs="*", help="only attacks whose name contains one of these")
-    parser.add_argument("--rounds", type=int, default=5, help="how often quiet and attack take turns")
-    parser.add_argument("--seconds", type=float, default=3.0, help="how long each of them lasts")
+    parser.add_argument("only", nargs="*", help="run only the attacks whose name contains one of these strings")
+    parser.add_argument("--rounds", type=int, default=5, help="number of rounds (default: 5)")
+    parser.add_argument("--seconds", type=float, default=3.0, help="duration of each measurement (default: 3)")
     options = parser.parse_args(arguments)
     attacks = [attack for attack in ATTACKS if not options.only or any(term in attack for term in options.only)]
     with tempfile.TemporaryDirectory(prefix="dockyard-attacks-") as home:

@@ -1,5 +1,8 @@
-"""Hostile clients, each as bad as one machine is without effort. As a process: `python -m tests.attacks.attackers
-ATTACK HOST PORT` says "ready" once it is at work, and goes on until it is ended."""
+"""Hostile HTTP clients that send oversized or deeply nested requests from a single machine.
+
+`python -m tests.attacks.attackers ATTACK HOST PORT` prints "ready" once the attack has warmed up, and runs until it is
+killed.
+"""
 
 import asyncio
 import json
@@ -18,7 +21,7 @@ BODIES_PER_SECOND = 6
 NESTED_LEVELS = 100_000
 # How long an attack runs before it is reported as ready.
 WARM_UP_SECONDS = 2.0
-# An answer is at most waited for as long as this; the attacker has other things to do.
+# The time limit for sending one request and reading its response.
 RESPONSE_TIMEOUT_SECONDS = 5.0
 READY = "ready"
 
@@ -30,7 +33,7 @@ Attack = Callable[[str, int], Awaitable[None]]
 
 
 async def send(host: str, port: int, chunks: Iterable[bytes]) -> None:
-    """All of it on a connection of its own, as far as the server takes it; then whatever it answers."""
+    """Send the chunks on a new connection and read the response. Ignore connection errors and timeouts."""
     with suppress(OSError, TimeoutError):
         reader, writer = await asyncio.open_connection(host, port)
         try:
@@ -44,7 +47,7 @@ async def send(host: str, port: int, chunks: Iterable[bytes]) -> None:
 
 
 def oversized_request_attack(start: bytes) -> Attack:
-    """Requests that go on and on, one after the other."""
+    """Return an attack that sends one request after another, each `start` followed by 60 MB of padding."""
     chunks = [start, *[b"a" * CHUNK_BYTES] * (HUGE_BYTES // CHUNK_BYTES)]
 
     async def attack(host: str, port: int) -> None:
@@ -82,6 +85,6 @@ async def main(attack: str, host: str, port: int) -> None:
 
 
 if __name__ == "__main__":
-    # The machine's processors go to whoever is attacked first: only what the server spends shall be seen.
+    # Give the server priority on the CPU, so that the benchmark measures the server's work and not the attacker's.
     os.nice(19)
     uvloop.run(main(sys.argv[1], sys.argv[2], int(sys.argv[3])))

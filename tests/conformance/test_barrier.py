@@ -1,4 +1,4 @@
-"""What every barrier promises: an effect happens at most once, and an undo that comes first wins."""
+"""Conformance suite for idempotency barriers: an effect happens at most once, and never after its compensation."""
 
 import asyncio
 from collections.abc import AsyncIterator, Sequence
@@ -33,7 +33,7 @@ CONFIRM = BarrierKey("ord_1", "charge", Operation.CONFIRM)
 
 
 class AutocommitBarrier(Protocol):
-    """A barrier each of whose calls is a transaction that commits."""
+    """An idempotency barrier that commits each call in a separate transaction."""
 
     async def claim(self, requests: Sequence[ClaimRequest]) -> Sequence[ClaimResult]: ...
 
@@ -59,7 +59,7 @@ class AutocommitPostgresBarrier:
             await PostgresBarrier(connection).release(keys)
 
     async def has_lock_waiter(self) -> bool:
-        """For a row, or for a key, that another transaction keeps."""
+        """Return whether any PostgreSQL transaction is waiting for a lock."""
         async with self.database.read() as connection:
             return bool(await connection.scalar(text("SELECT EXISTS (SELECT FROM pg_locks WHERE NOT granted)")))
 
@@ -87,7 +87,7 @@ def barrier(request: pytest.FixtureRequest) -> AutocommitBarrier:
     return implementation
 
 
-async def claim_one(barrier: AutocommitBarrier, key: BarrierKey, fingerprint: bytes = b"asked") -> ClaimResult:
+async def claim_one(barrier: AutocommitBarrier, key: BarrierKey, fingerprint: bytes = b"request") -> ClaimResult:
     (claim,) = await barrier.claim([ClaimRequest(key, fingerprint)])
     return claim
 
@@ -104,16 +104,16 @@ async def test_claim_without_a_result_is_in_progress(barrier: AutocommitBarrier)
 
 
 async def test_result_can_be_stored_with_the_claim(barrier: AutocommitBarrier) -> None:
-    await barrier.claim([ClaimRequest(DO, b"asked", b"ord_1")])
+    await barrier.claim([ClaimRequest(DO, b"request", b"ord_1")])
     assert await claim_one(barrier, DO) == Replay(b"ord_1")
 
 
 @pytest.mark.parametrize("key", [DO, UNDO])
 async def test_same_key_with_another_fingerprint_is_a_mismatch(barrier: AutocommitBarrier, key: BarrierKey) -> None:
     await claim_one(barrier, key)
-    assert await claim_one(barrier, key, b"something else") == FingerprintMismatch()
-    await barrier.store_results([(key, b"not for others")])
-    assert await claim_one(barrier, key, b"something else") == FingerprintMismatch()
+    assert await claim_one(barrier, key, b"other request") == FingerprintMismatch()
+    await barrier.store_results([(key, b"result")])
+    assert await claim_one(barrier, key, b"other request") == FingerprintMismatch()
 
 
 async def test_undo_claim_carries_the_result_of_its_do(barrier: AutocommitBarrier) -> None:
@@ -142,7 +142,7 @@ async def test_batch_returns_one_claim_per_request_in_order(barrier: AutocommitB
     await claim_one(barrier, DO)
     await barrier.store_results([(DO, b"charged")])
     keys = [BarrierKey("z", "charge", Operation.DO), DO, BarrierKey("a", "charge", Operation.UNDO)]
-    assert await barrier.claim([ClaimRequest(key, b"asked") for key in keys]) == [
+    assert await barrier.claim([ClaimRequest(key, b"request") for key in keys]) == [
         FirstAttempt(),
         Replay(b"charged"),
         EmptyCompensation(),
@@ -157,10 +157,10 @@ async def test_a_do_and_its_undo_never_share_a_batch(barrier: AutocommitBarrier)
 async def test_concurrent_duplicate_waits_and_replays_the_result(
     postgres: AutocommitPostgresBarrier,
 ) -> None:
-    """The second has asked before the first has committed: who looks first and claims then finds nothing there."""
+    """The duplicate arrives before the first claim commits, so a check-then-insert barrier would miss it."""
     async with asyncio.TaskGroup() as group, postgres.database.transaction() as connection:
         barrier = PostgresBarrier(connection)
-        assert await barrier.claim([ClaimRequest(DO, b"asked")]) == [FirstAttempt()]
+        assert await barrier.claim([ClaimRequest(DO, b"request")]) == [FirstAttempt()]
         second = group.create_task(claim_one(postgres, DO))
         await until(postgres.has_lock_waiter)
         await barrier.store_results([(DO, b"charged")])
@@ -169,7 +169,7 @@ async def test_concurrent_duplicate_waits_and_replays_the_result(
 
 async def test_do_concurrent_with_its_undo_is_suspended(postgres: AutocommitPostgresBarrier) -> None:
     async with asyncio.TaskGroup() as group, postgres.database.transaction() as connection:
-        assert await PostgresBarrier(connection).claim([ClaimRequest(UNDO, b"asked")]) == [EmptyCompensation()]
+        assert await PostgresBarrier(connection).claim([ClaimRequest(UNDO, b"request")]) == [EmptyCompensation()]
         do = group.create_task(claim_one(postgres, DO))
         await until(postgres.has_lock_waiter)
     assert do.result() == SuspendedAction()
@@ -198,7 +198,7 @@ async def test_rolled_back_claim_leaves_no_record(postgres: AutocommitPostgresBa
 
 async def claim_then_fail(postgres: AutocommitPostgresBarrier) -> None:
     async with postgres.database.transaction() as connection:
-        await PostgresBarrier(connection).claim([ClaimRequest(DO, b"asked")])
+        await PostgresBarrier(connection).claim([ClaimRequest(DO, b"request")])
         raise ZeroDivisionError
 
 

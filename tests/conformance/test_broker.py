@@ -1,4 +1,4 @@
-"""What every broker promises; an engine that passes can take the place of the others."""
+"""Conformance suite for message brokers. An adapter that passes it can replace the Redis Streams adapter."""
 
 import asyncio
 from collections.abc import AsyncIterator
@@ -21,7 +21,7 @@ TRACEPARENT = "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01"
 
 
 class Broker(Publisher, Subscriber, Protocol):
-    """Both sides."""
+    """A message broker that implements both the publisher and the subscriber interface."""
 
 
 @pytest_asyncio.fixture(params=["memory", "redis"])
@@ -57,7 +57,7 @@ async def test_delivery_reports_its_age(broker: Broker) -> None:
     (fresh,) = await broker.read({STREAM: 0}, 1, 0)
     assert 0 <= fresh.age_seconds < WAIT_TIMEOUT_SECONDS
     async with asyncio.timeout(WAIT_TIMEOUT_SECONDS):
-        while (await broker.read({STREAM: 0}, 1, 0))[0].age_seconds < fresh.age_seconds + 0.01:  # noqa: ASYNC110  (time itself)
+        while (await broker.read({STREAM: 0}, 1, 0))[0].age_seconds < fresh.age_seconds + 0.01:  # noqa: ASYNC110  (waits for real time)
             await asyncio.sleep(0.001)
 
 
@@ -77,13 +77,13 @@ async def test_repeated_publish_adds_no_duplicates(broker: Broker) -> None:
 
 
 async def test_blocking_read_returns_a_multi_stream_publish_together(broker: Broker) -> None:
-    """Were he woken for each of them, he would work once for each."""
+    """A consumer that woke once per stream would process several small batches instead of one."""
     for stream in (STREAM, OTHER):
         await broker.reset_stream(stream, "w", 0)
     for after in range(20):
         async with asyncio.TaskGroup() as group:
             read_task = group.create_task(broker.read({STREAM: after, OTHER: after}, 10, WAIT_TIMEOUT_SECONDS))
-            await asyncio.sleep(0.005)  # so that most of them do wait
+            await asyncio.sleep(0.005)  # Gives most reads time to block before the publish.
             await broker.publish({STREAM: (after, events("a")), OTHER: (after, events("b"))})
         assert [(delivery.stream, delivery.number) for delivery in read_task.result()] == [
             (STREAM, after + 1),

@@ -1,4 +1,4 @@
-"""Every store of leases keeps the promise of `libs.cluster.lease_store.LeaseStore`."""
+"""Conformance suite for implementations of `libs.cluster.lease_store.LeaseStore`."""
 
 import asyncio
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
@@ -19,7 +19,7 @@ from tests.fakes.lease_store import MemoryLeaseStore
 from tests.waiting import until
 
 MakeDatabase = Callable[..., Awaitable[str]]
-# As long as etcd lets none be shorter.
+# The shortest TTL that etcd allows.
 TTL_SECONDS = 2.0
 
 
@@ -37,7 +37,7 @@ async def store(request: pytest.FixtureRequest, make_database: MakeDatabase) -> 
         yield MemoryLeaseStore(SystemClock(), TTL_SECONDS)
         return
     if request.param == "etcd":
-        # Each test has members of its own.
+        # A key prefix per test isolates the members of different tests.
         opened = EtcdLeaseStore(f"{request.getfixturevalue('etcd').url}/{request.node.name}", TTL_SECONDS)
         yield opened
         await opened.close()
@@ -75,7 +75,7 @@ async def test_released_lease_cannot_be_renewed(store: LeaseStore) -> None:
 
 
 async def test_expired_lease_cannot_be_renewed(store: LeaseStore) -> None:
-    expiring, alive = await store.acquire("silent"), await store.acquire("alive")
+    expiring, alive = await store.acquire("expiring"), await store.acquire("alive")
 
     async def is_alone() -> bool:
         return list(await store.renew(alive)) == [Member(alive, "alive")]
@@ -130,8 +130,8 @@ async def test_dead_member_is_dropped_after_the_database_clock_is_set_back(make_
         for statement in LEASES_DDL:
             await connection.execute(text(statement))
     store = PostgresLeaseStore(database, TTL_SECONDS)
-    _, alive = await store.acquire("lost"), await store.acquire("alive")
-    # All that it wrote before lies in its future now.
+    _, alive = await store.acquire("dead"), await store.acquire("alive")
+    # Moving every expiry into the future has the same effect as setting the clock back.
     async with database.transaction() as connection:
         await connection.execute(text("UPDATE replica_leases SET expires_at = expires_at + interval '1 hour'"))
     for _ in range(2):

@@ -1,4 +1,4 @@
-"""Every saga log keeps the promise of `libs.saga.log.SagaLog`; what PostgreSQL adds to it stands at the end."""
+"""Conformance suite for implementations of `libs.saga.log.SagaLog`, plus tests specific to PostgreSQL."""
 
 import asyncio
 from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
@@ -47,18 +47,18 @@ COUNT_LOCK_WAITERS = text(
 EVERY_ENTRY: tuple[AnyEntry, ...] = (
     Started(),
     TakenOver("run_1"),
-    StepFailed("take", 1, FaultKind.IN_DOUBT, "no answer"),
-    StepDone("take", {"lines": [{"sku": "lamp", "quantity": 2}], "größe": None, "sum": 12.5}),
-    StepRejected("charge", "card-declined", "no money"),
+    StepFailed("deduct", 1, FaultKind.IN_DOUBT, "no response"),
+    StepDone("deduct", {"lines": [{"sku": "lamp", "quantity": 2}], "größe": None, "sum": 12.5}),
+    StepRejected("charge", "card-declined", "insufficient funds"),
     PivotDecided("confirm"),
     CancelRequested("changed my mind"),
-    UndoDecided("charge", "card-declined", "no money"),
-    UndoFailed("take", 1, "closed"),
-    UndoDone("take", "restocked"),
-    Parked("step tell failed"),
+    UndoDecided("charge", "card-declined", "insufficient funds"),
+    UndoFailed("deduct", 1, "closed"),
+    UndoDone("deduct", "restocked"),
+    Parked("step notify failed"),
     Resumed("ops", "fixed"),
-    Skipped("tell", "ops", "by phone", "ticket 7"),
-    ForceClosed("ops", "enough"),
+    Skipped("notify", "ops", "by phone", "ticket 7"),
+    ForceClosed("ops", "cannot be fixed"),
     Ended("undone"),
 )
 
@@ -83,7 +83,7 @@ class SagaInput:
 
 @dataclass
 class SagaLogBackend:
-    """A log, and how sagas get into it."""
+    """A saga log under test, with a function that inserts new sagas into it."""
 
     log: SagaLog
     start: Callable[[Sequence[SagaInstance]], Awaitable[None]]
@@ -152,7 +152,7 @@ async def test_a_saga_is_read_back_as_it_was_started(backend: SagaLogBackend) ->
 
 async def test_starting_a_saga_twice_is_idempotent(backend: SagaLogBackend) -> None:
     await backend.start([instance()])
-    await backend.log.write([log_append("o1", Started(), StepDone("take"))])
+    await backend.log.write([log_append("o1", Started(), StepDone("deduct"))])
     await backend.start([instance()])
     assert len((await backend.log.load(["o1"]))["o1"].records) == 2
 
@@ -166,13 +166,13 @@ async def test_every_entry_type_round_trips(backend: SagaLogBackend) -> None:
 
 async def test_entries_stay_in_order_across_writes_and_sagas(backend: SagaLogBackend) -> None:
     await backend.start([instance("o1"), instance("o2")])
-    await backend.log.write([log_append("o2", Started()), log_append("o1", Started(), StepDone("take"))])
+    await backend.log.write([log_append("o2", Started()), log_append("o1", Started(), StepDone("deduct"))])
     await backend.log.write(
-        [log_append("o1", StepDone("charge"), after=2), log_append("o2", StepDone("take"), after=1)]
+        [log_append("o1", StepDone("charge"), after=2), log_append("o2", StepDone("deduct"), after=1)]
     )
     stored = await backend.log.load(["o1", "o2"])
-    assert [record.entry for record in stored["o1"].records] == [Started(), StepDone("take"), StepDone("charge")]
-    assert [record.entry for record in stored["o2"].records] == [Started(), StepDone("take")]
+    assert [record.entry for record in stored["o1"].records] == [Started(), StepDone("deduct"), StepDone("charge")]
+    assert [record.entry for record in stored["o2"].records] == [Started(), StepDone("deduct")]
 
 
 async def test_writing_nothing_is_allowed(backend: SagaLogBackend) -> None:
@@ -181,7 +181,7 @@ async def test_writing_nothing_is_allowed(backend: SagaLogBackend) -> None:
 
 
 async def test_writing_the_same_entries_again_is_idempotent(backend: SagaLogBackend) -> None:
-    """A commit in doubt is repeated."""
+    """A write is retried if the outcome of its commit is unknown."""
     await backend.start([instance("o1"), instance("o2")])
     appends = [log_append("o1", *EVERY_ENTRY), log_append("o2", Started(), Ended("completed"))]
     assert not await backend.log.write(appends)
@@ -195,14 +195,14 @@ async def test_writing_the_same_entries_again_is_idempotent(backend: SagaLogBack
     "rival",
     [
         log_append("o1", Started(), TakenOver("run_2"), Ended("completed")),
-        log_append("o1", Started(), StepDone("take"), Ended("undone")),
+        log_append("o1", Started(), StepDone("deduct"), Ended("undone")),
         log_append("o1", Started(), TakenOver("run_1"), time_offset=timedelta(microseconds=1)),
     ],
     ids=["another entry", "another result", "another time"],
 )
 async def test_conflicting_write_is_reported_and_stores_nothing(backend: SagaLogBackend, rival: LogAppend) -> None:
     await backend.start([instance("o1"), instance("o2")])
-    first = log_append("o1", Started(), TakenOver("run_1"), StepDone("take"))
+    first = log_append("o1", Started(), TakenOver("run_1"), StepDone("deduct"))
     await backend.log.write([first])
     assert set(await backend.log.write([rival, log_append("o2", Started(), Ended("completed"))])) == {"o1"}
     stored = await backend.log.load(["o1", "o2"])
@@ -214,20 +214,25 @@ async def test_conflicting_write_is_reported_and_stores_nothing(backend: SagaLog
 @pytest.mark.parametrize(
     ("entries", "status"),
     [
-        ((Started(), StepDone("take"), PivotDecided("confirm")), RUNNING),
-        ((Started(), UndoDecided("take", "no", "")), COMPENSATING),
-        ((Started(), UndoDecided("take", "no", ""), UndoFailed("take", 1, "")), COMPENSATING),
+        ((Started(), StepDone("deduct"), PivotDecided("confirm")), RUNNING),
+        ((Started(), UndoDecided("deduct", "no", "")), COMPENSATING),
+        ((Started(), UndoDecided("deduct", "no", ""), UndoFailed("deduct", 1, "")), COMPENSATING),
         ((Started(), Parked("stuck")), PARKED),
         ((Started(), Parked("stuck"), Resumed("ops", "fixed")), RUNNING),
-        ((Started(), Parked("stuck"), Skipped("take", "ops", "by hand", "seen")), RUNNING),
-        ((Started(), UndoDecided("take", "no", ""), Parked("stuck"), Resumed("ops", "fixed")), COMPENSATING),
+        ((Started(), Parked("stuck"), Skipped("deduct", "ops", "by hand", "ticket 7")), RUNNING),
+        ((Started(), UndoDecided("deduct", "no", ""), Parked("stuck"), Resumed("ops", "fixed")), COMPENSATING),
         (
-            (Started(), UndoDecided("take", "no", ""), Parked("stuck"), Skipped("take", "ops", "by hand", "seen")),
+            (
+                Started(),
+                UndoDecided("deduct", "no", ""),
+                Parked("stuck"),
+                Skipped("deduct", "ops", "by hand", "ticket 7"),
+            ),
             COMPENSATING,
         ),
         ((Started(), Parked("stuck"), Resumed("ops", "fixed"), Parked("stuck")), PARKED),
-        ((Started(), Parked("stuck"), ForceClosed("ops", "enough")), ENDED),
-        ((Started(), UndoDecided("take", "no", ""), Ended("undone")), ENDED),
+        ((Started(), Parked("stuck"), ForceClosed("ops", "cannot be fixed")), ENDED),
+        ((Started(), UndoDecided("deduct", "no", ""), Ended("undone")), ENDED),
     ],
 )
 async def test_the_last_decision_is_the_status(
@@ -244,7 +249,7 @@ async def test_unfinished_sagas_come_in_order_and_in_pages(backend: SagaLogBacke
     await backend.log.write(
         [
             log_append("o0", Started(), Ended("completed")),
-            log_append("o1", Started(), UndoDecided("take", "no", "")),
+            log_append("o1", Started(), UndoDecided("deduct", "no", "")),
             log_append("o2", Started(), Parked("stuck")),
         ]
     )
@@ -264,7 +269,7 @@ async def test_a_parked_saga_that_is_resumed_is_unfinished_again(backend: SagaLo
 
 async def test_saga_parked_while_compensating_resumes_as_compensating(backend: SagaLogBackend) -> None:
     await backend.start([instance("o1"), instance("o2")])
-    await backend.log.write([log_append("o1", Started(), UndoDecided("take", "no", ""), Parked("stuck"))])
+    await backend.log.write([log_append("o1", Started(), UndoDecided("deduct", "no", ""), Parked("stuck"))])
     await backend.log.write([log_append("o2", Started(), Parked("stuck"))])
     resumed = Resumed("ops", "fixed")
     await backend.log.write([log_append("o1", resumed, after=3), log_append("o2", resumed, after=2)])
@@ -276,13 +281,13 @@ async def test_second_concurrent_admin_action_conflicts(backend: SagaLogBackend)
     await backend.start([instance()])
     await backend.log.write([log_append("o1", Started(), Parked("stuck"))])
     assert not await backend.log.write([log_append("o1", Resumed("ann", "fixed"), after=2)])
-    assert set(await backend.log.write([log_append("o1", ForceClosed("bob", "enough"), after=2)])) == {"o1"}
+    assert set(await backend.log.write([log_append("o1", ForceClosed("bob", "cannot be fixed"), after=2)])) == {"o1"}
     assert (await backend.log.load(["o1"]))["o1"].status == RUNNING
 
 
 async def test_only_the_owner_can_write_a_saga_log(backend: SagaLogBackend) -> None:
     await backend.start([instance("o1", owner_token=7), instance("o2", owner_token=8), instance("o3", owner_token=8)])
-    appends = [log_append(name, Started(), StepDone("take"), owner_token=8) for name in ("o1", "o2", "o3")]
+    appends = [log_append(name, Started(), StepDone("deduct"), owner_token=8) for name in ("o1", "o2", "o3")]
     assert set(await backend.log.write(appends)) == {"o1"}
     stored = await backend.log.load(["o1", "o2", "o3"])
     assert [len(stored[name].records) for name in ("o1", "o2", "o3")] == [0, 2, 2]
@@ -290,15 +295,15 @@ async def test_only_the_owner_can_write_a_saga_log(backend: SagaLogBackend) -> N
 
 async def test_takeover_fences_off_the_previous_owner(backend: SagaLogBackend) -> None:
     await backend.start([instance("o1", owner_token=7), instance("o2", owner_token=7)])
-    assert not await backend.log.write([log_append("o1", Started(), StepDone("take"), owner_token=7)])
+    assert not await backend.log.write([log_append("o1", Started(), StepDone("deduct"), owner_token=7)])
     assert not await backend.log.write([log_append("o1", TakenOver("run_2"), after=2, owner_token=9)])
     assert (await backend.log.load(["o1"]))["o1"].instance.owner_token == 9
-    # Whatever it knew of the log, and whatever it wants to write.
+    # The previous owner is fenced off for every sequence number and entry type.
     for after in (1, 2, 3):
-        for entry in (StepDone("charge"), UndoDecided("take", "no", ""), Ended("completed")):
+        for entry in (StepDone("charge"), UndoDecided("deduct", "no", ""), Ended("completed")):
             assert set(await backend.log.write([log_append("o1", entry, after=after, owner_token=7)])) == {"o1"}
     assert not await backend.log.write([log_append("o2", Started(), owner_token=7)])
-    assert not await backend.log.write([log_append("o1", UndoDecided("take", "no", ""), after=3, owner_token=9)])
+    assert not await backend.log.write([log_append("o1", UndoDecided("deduct", "no", ""), after=3, owner_token=9)])
     stored = await backend.log.load(["o1"])
     assert (len(stored["o1"].records), stored["o1"].status) == (4, COMPENSATING)
 
@@ -310,7 +315,7 @@ async def test_takeover_fences_off_the_previous_owner(backend: SagaLogBackend) -
         """UPDATE sagas SET input = '{"parcel": 7}' WHERE saga_id = 'o1'""",
         """UPDATE saga_log SET entry = '{"type": "Teleported"}' WHERE saga_id = 'o1'""",
     ],
-    ids=["another saga", "another input", "another line"],
+    ids=["unknown saga", "invalid input", "unknown entry type"],
 )
 async def test_undecodable_saga_does_not_prevent_loading_the_others(database: Database, change: str) -> None:
     await _make_starter(database)([instance("o1"), instance("o2")])
@@ -345,14 +350,14 @@ async def test_resumed_saga_has_no_owner(backend: SagaLogBackend) -> None:
 async def test_a_forced_end_has_an_outcome(database: Database) -> None:
     log = PostgresSagaLog(database, {"checkout": SagaInput})
     await _make_starter(database)([instance()])
-    await log.write([log_append("o1", Started(), Parked("stuck"), ForceClosed("ops", "enough"))])
+    await log.write([log_append("o1", Started(), Parked("stuck"), ForceClosed("ops", "cannot be fixed"))])
     async with database.read() as connection:
         row = (await connection.execute(text("SELECT status, outcome, parked_reason FROM sagas"))).one()
     assert tuple(row) == ("ended", "forced", "")
 
 
 async def test_concurrent_writers_do_not_deadlock(database: Database) -> None:
-    """Somebody keeps both waiting at the same saga, and they had come to it from opposite ends."""
+    """Two writers get the same sagas in opposite order, while a third transaction blocks both in the middle."""
     log = PostgresSagaLog(database, {"checkout": SagaInput})
     names = [f"o{number:02}" for number in range(50)]
     await _make_starter(database)([instance(name) for name in names])
@@ -376,7 +381,7 @@ async def test_sagas_start_only_if_their_transaction_commits(database: Database)
     async def start_and_fail() -> None:
         async with database.transaction() as connection:
             await insert_sagas(connection, [instance()])
-            raise UnavailableError("changed my mind")
+            raise UnavailableError("injected failure")
 
     with pytest.raises(UnavailableError):
         await start_and_fail()
@@ -390,13 +395,13 @@ async def test_starting_no_saga_is_allowed_and_starts_none(database: Database) -
 
 
 async def test_a_write_whose_commit_was_lost_is_in_doubt_and_may_be_repeated(database: Database) -> None:
-    """The server drops the connection while it commits: whoever writes cannot know what was kept."""
+    """The server drops the connection during the commit, so the writer cannot know whether the write succeeded."""
     log = PostgresSagaLog(database, {"checkout": SagaInput})
     await _make_starter(database)([instance("o1")])
     async with database.transaction() as connection:
         for statement in DISCONNECT_AT_COMMIT:
             await connection.execute(text(statement))
-    records = [log_append("o1", Started(), StepDone("take"))]
+    records = [log_append("o1", Started(), StepDone("deduct"))]
     with pytest.raises(InDoubtError):
         await log.write(records)
     async with database.transaction() as connection:

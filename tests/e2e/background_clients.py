@@ -1,8 +1,8 @@
-"""Ordinary callers of every service, a few requests a second each, who count what fails.
+"""Background clients that send a few requests per second to every service and record the failures.
 
-Each does what the usual clients do by themselves. Over HTTP that is to repeat a request, under its key, whose kept
-connection ended without a word of answer (RFC 9110 §9.2.2, RFC 9112 §9.3.1); over gRPC it is gRPC's own business.
-Who is answered that an order is still under way reads it until it is not.
+They retry only as common clients do. An HTTP request is retried once, with the same idempotency key, if a keep-alive
+connection closes without a response (RFC 9110 §9.2.2, RFC 9112 §9.3.1). gRPC calls rely on gRPC's built-in retries. A
+client whose order is still pending polls it until it finishes.
 """
 
 import asyncio
@@ -39,7 +39,7 @@ SendRequest = Callable[[], Awaitable[object]]
 
 @dataclass(slots=True)
 class TrafficStats:
-    """What was answered and for how long the slowest took, by caller, and every failure in words."""
+    """The success count and maximum latency of each background client, and a message for each failure."""
 
     succeeded: Counter[str] = field(default_factory=Counter)
     latency_seconds_max: dict[str, float] = field(default_factory=dict)
@@ -48,7 +48,7 @@ class TrafficStats:
 
 @asynccontextmanager
 async def background_traffic(addresses: Mapping[str, ServiceAddress]) -> AsyncIterator[TrafficStats]:
-    """Callers who call for as long as the block lasts; their last answers are waited for."""
+    """Send requests to every service for the duration of the block, and then wait for those in flight."""
     stats, done = TrafficStats(), asyncio.Event()
     async with AsyncExitStack() as closing, asyncio.TaskGroup() as group:
         client = await closing.enter_async_context(httpx.AsyncClient(timeout=REQUEST_TIMEOUT_SECONDS, trust_env=False))
@@ -85,9 +85,9 @@ def _http_requests(addresses: Mapping[str, ServiceAddress], client: httpx.AsyncC
 
     async def request_with_retry(method: str, url: str, **request: object) -> httpx.Response:
         try:
-            return await client.request(method, url, **request)  # type: ignore[arg-type]  # as httpx has them
+            return await client.request(method, url, **request)  # type: ignore[arg-type]  # passed through to httpx
         except (httpx.RemoteProtocolError, httpx.ReadError):
-            return await client.request(method, url, **request)  # type: ignore[arg-type]  # as httpx has them
+            return await client.request(method, url, **request)  # type: ignore[arg-type]  # passed through to httpx
 
     def make_reader(url: str) -> SendRequest:
         async def read() -> None:

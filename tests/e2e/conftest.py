@@ -1,4 +1,4 @@
-"""One whole platform for the end-to-end tests, with a collector of traces and something to sell."""
+"""Fixtures for the end-to-end tests: a complete platform with a trace collector, products and a carrier."""
 
 from collections.abc import Iterator
 from contextlib import contextmanager
@@ -41,7 +41,7 @@ def shop(platform: LocalPlatform) -> Iterator[ShopClient]:
 
 @pytest.fixture(scope="package")
 def fuzz_platform(start_platform: StartPlatform) -> Iterator[LocalPlatform]:
-    """For those who send whatever comes to mind: nobody else wants the prices and carriers that they leave behind."""
+    """Yield a separate platform for the fuzz tests, whose random prices and carriers would break other tests."""
     with start_platform(PlatformOptions()) as platform, open_shop(platform):
         yield platform
 

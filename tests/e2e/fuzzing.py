@@ -1,6 +1,6 @@
-"""Which requests may be refused although the OpenAPI document allows them: what `test_documents.py` adds to its tool.
+"""A Schemathesis check that the API accepts every request that its OpenAPI document allows.
 
-Everything else that a document allows has to be accepted, and everything that it does not has to be refused.
+The exceptions are requests that break a rule that JSON Schema cannot express. `test_openapi_conformance.py` loads it.
 """
 
 from collections.abc import Mapping
@@ -11,28 +11,28 @@ from schemathesis import Case, CheckContext, Response
 from schemathesis.openapi.checks import RejectedPositiveData
 from schemathesis.specs.openapi.checks import positive_data_acceptance
 
-# By the code of the problem: what depends on more than the request.
+# Problem codes that depend on the server's state, and the state that each depends on.
 STATE_DEPENDENT_CODES: Mapping[str, str] = {
-    "idempotency-key-reused": "which keys were used before",
-    "naive-not-allowed": "whether naive checkouts are switched on",
-    "page-token-invalid": "which tokens a page gave out",
-    "position-invalid": "which positions a write gave out",
-    "unknown-card": "which cards there are",
+    "idempotency-key-reused": "the idempotency keys used so far",
+    "naive-not-allowed": "whether naive checkouts are enabled",
+    "page-token-invalid": "the page tokens issued so far",
+    "position-invalid": "the positions returned by writes",
+    "unknown-card": "the known card tokens",
 }
-# By operation: lists whose objects name each value of a field once. JSON Schema has no words for that.
+# By operation: a list in the body, and the field that must be unique in it. JSON Schema cannot express this.
 UNIQUE_FIELDS: Mapping[str, tuple[str, str]] = {
     "POST /v1/carriers": ("zones", "zone"),
     "POST /v1/products": ("products", "sku"),
     "POST /v1/deductions": ("lines", "sku"),
     "POST /v1/orders": ("lines", "sku"),
 }
-# Nor for this: a version, or an instant that the calendar has.
+# Nor can it express that this query parameter must be a version number or a valid timestamp.
 AS_OF = "as_of"
 
 
 @schemathesis.check
 def accepts_documented_requests(context: CheckContext, response: Response, case: Case[Any]) -> bool | None:
-    """The tool's own check, but for the refusals above."""
+    """Run Schemathesis's `positive_data_acceptance` check, but allow rejections that no schema can predict."""
     try:
         return positive_data_acceptance(context, response, case)
     except RejectedPositiveData:

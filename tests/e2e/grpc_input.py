@@ -1,14 +1,14 @@
-"""Messages of any contract as strangers send them: sensible, extreme, or no messages at all."""
+"""A generator of random protobuf messages with valid and extreme values, and samples of malformed bytes."""
 
 from collections.abc import Callable
-from random import Random  # noqa: TID251  (seeded: a run can be repeated)
+from random import Random  # noqa: TID251  # seeded, so runs are reproducible
 
 from google.protobuf.descriptor import Descriptor, FieldDescriptor
 from google.protobuf.message import Message
 from google.protobuf.message_factory import GetMessageClass
 
 DEPTH_MAX = 5
-# Most of a message is sensible, or nothing would get further than the first check.
+# Most fields get valid values. Otherwise no request would pass the first validation step.
 ABSENT_PROBABILITY, EXTREME_PROBABILITY = 0.04, 0.08
 VALID_VALUES = {
     "zone": "DE",
@@ -41,7 +41,7 @@ GARBAGE = (b"\xff", b"\x0a\xff\xff\xff\xff\x0f", b"\x08", b"\x0a\x02\xc3\x28", b
 
 
 def random_message(descriptor: Descriptor, rng: Random, depth: int = 0) -> Message:
-    """A message with some of its fields set."""
+    """Build a message of the given type with random values in most of its fields."""
     message = GetMessageClass(descriptor)()
     for field in descriptor.fields:
         if rng.random() < ABSENT_PROBABILITY:

@@ -1,4 +1,4 @@
-"""A small shop on a real platform: something to sell, somebody who carries it, and the requests that tests make."""
+"""An HTTP client for the end-to-end tests that seeds a platform and places orders on it."""
 
 import secrets
 from collections.abc import Mapping
@@ -33,7 +33,7 @@ class ShopClient:
         self.client = httpx.Client(timeout=REQUEST_TIMEOUT_SECONDS, trust_env=False)
 
     def open(self) -> None:
-        """Lists the products, hires a carrier, and waits until orders know the prices."""
+        """Create the products and a carrier, and wait until the order service has received the prices."""
         products = [
             {"sku": sku, "name": sku.title(), "price": {"minor_units": price, "currency": "EUR"}, "on_hand": STOCK}
             for sku, price in PRODUCTS.items()
@@ -41,7 +41,7 @@ class ShopClient:
         self.post("inventory", "/v1/products", {"products": products}).raise_for_status()
         carrier = {"carrier_id": "gull", "name": "Gull", "zones": [{"zone": "DE", "parcels_per_day": 100_000}]}
         self.post("shipping", "/v1/carriers", carrier).raise_for_status()
-        assert wait_until(self._has_prices, SystemClock(), WAIT_TIMEOUT_SECONDS), "the catalogue never arrived at order"
+        assert wait_until(self._has_prices, SystemClock(), WAIT_TIMEOUT_SECONDS), "the order service has no prices"
 
     def _has_prices(self) -> bool:
         order = self.place(lines=dict.fromkeys(PRODUCTS, 1), ship_to=UNSERVED_ADDRESS).json()
@@ -51,7 +51,7 @@ class ShopClient:
         self.client.close()
 
     def url(self, service: str, path: str) -> str:
-        """Of a service, or of one of its processes."""
+        """Return the URL of a path on a service, or on one named replica of it."""
         return self.platform.processes[service].url + path
 
     def get(self, service: str, path: str, **headers: str) -> httpx.Response:
@@ -94,7 +94,7 @@ class ShopClient:
         }
 
     def wait_for_status(self, order_id: str, status: str) -> dict[str, Any]:
-        """The order once readers see it in this status."""
+        """Poll an order until the read model shows the given status, and return the order."""
         order: dict[str, Any] = {}
 
         def has_status() -> bool:

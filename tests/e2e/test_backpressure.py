@@ -1,4 +1,4 @@
-"""A participant stands still: new orders are refused early, what was taken ends, and what releases passes."""
+"""Backpressure: while a participant stalls, new orders are rejected, but cancellations are still accepted."""
 
 import signal
 from collections.abc import Iterator
@@ -17,7 +17,7 @@ from tests.e2e.shop import ShopClient
 from tests.waiting import WAIT_TIMEOUT_SECONDS
 
 CLOCK = SystemClock()
-# With the queue that was waited for.
+# Longer than usual, because the backlog has to drain first.
 DRAIN_TIMEOUT_SECONDS = 3 * WAIT_TIMEOUT_SECONDS
 
 
@@ -41,7 +41,7 @@ async def test_stalled_payment_rejects_new_orders_but_not_cancellations(private_
         assert wait_until(is_backpressured, CLOCK, DRAIN_TIMEOUT_SECONDS)
         assert LAG_SECONDS_MAX["checkouts"] <= int(responses[-1].headers["Retry-After"]) <= 60
         cancelled = private_shop.post("order", f"/v1/orders/{before['order_id']}/cancel")
-        assert cancelled.status_code == 202, "who wants something back is not held up"
+        assert cancelled.status_code == 202, "backpressure must not apply to cancellations"
         trail = f"/v1/transactions/{before['order_id']}/trail"
         assert wait_until(
             lambda: "booking cancelled" in private_shop.get("shipping", trail).text, CLOCK, WAIT_TIMEOUT_SECONDS
@@ -50,10 +50,10 @@ async def test_stalled_payment_rejects_new_orders_but_not_cancellations(private_
         private_shop.platform.kill("payment", signal.SIGCONT)
 
     accepted = [response.json()["order_id"] for response in responses if response.status_code == 202]
-    assert len(accepted) > SLOW_SAGAS_TOLERATED, "a few that wait hold nobody up"
+    assert len(accepted) > SLOW_SAGAS_TOLERATED, "a few slow sagas must not trigger backpressure"
     private_shop.wait_for_status(before["order_id"], "cancelled")
     assert wait_until(lambda: private_shop.place().status_code == 201, CLOCK, DRAIN_TIMEOUT_SECONDS), (
-        "orders are taken again"
+        "orders must be accepted again after the backlog has drained"
     )
     report = await audit_databases(private_shop.platform.database_urls, CLOCK, DRAIN_TIMEOUT_SECONDS, print)
     assert (report.settled, report.violations) == (True, ())

@@ -1,4 +1,4 @@
-"""Clients that a generator makes of the OpenAPI documents, and nobody wrote, do what people do with the platform."""
+"""Tests that Python clients generated from the OpenAPI documents can call every service."""
 
 import json
 import subprocess
@@ -22,14 +22,14 @@ pytestmark = [
 
 
 class GeneratedClient:
-    """One service's client: `call("orders", "get_order", order_id="…")`, `model("OrderIn", {…})`."""
+    """A wrapper that calls the operations and builds the models of one generated client by name."""
 
     def __init__(self, package: str, url: str) -> None:
         self._package = package
         self._client = import_module(f"{package}.client").Client(base_url=url, timeout=40)
 
     def call(self, tag: str, operation: str, **arguments: Any) -> tuple[int, Any]:
-        """The answer's status, and its body as the client understands it."""
+        """Call an operation, and return the response's status code and parsed body."""
         response = import_module(f"{self._package}.api.{tag}.{operation}").sync_detailed(
             client=self._client, **arguments
         )
@@ -47,7 +47,7 @@ class GeneratedClient:
 
 @pytest.fixture(scope="module")
 def clients(shop: ShopClient, tmp_path_factory: pytest.TempPathFactory) -> Iterator[dict[str, GeneratedClient]]:
-    """A client of every service, generated without a warning."""
+    """Generate a client for every public and admin API. Any generator warning fails the test."""
     directory = tmp_path_factory.mktemp("clients")
     config = directory / "config.json"
     config.write_text(json.dumps({"post_hooks": []}))
@@ -93,7 +93,7 @@ def test_an_order_is_placed_read_listed_and_cancelled(shop: ShopClient, clients:
 
 
 def test_an_error_is_parsed_as_a_problem_with_its_code(clients: dict[str, GeneratedClient]) -> None:
-    status, problem = clients["order"].call("orders", "get_order", order_id="ord_nowhere")
+    status, problem = clients["order"].call("orders", "get_order", order_id="ord_unknown")
     assert (status, problem.code) == (404, "not-found")
 
 

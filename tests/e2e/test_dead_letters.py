@@ -1,4 +1,4 @@
-"""`dockyard dead-letters` as an operator runs it."""
+"""Tests of the `dockyard dead-letters` command against a running platform."""
 
 import asyncio
 import json
@@ -12,14 +12,14 @@ from tests.e2e.test_demo import dockyard
 INSERT_DEAD_LETTER = """
     INSERT INTO deferred_messages
            (consumer_group, stream, number, event_id, type, source, subject, time, traceparent, data, error, parked)
-    VALUES ('nobody', 'orders:order:0', 1, 'evt_1', 'OrderConfirmed', '', 'ord_1', '', '', '', $1, true)
+    VALUES ('retired', 'orders:order:0', 1, 'evt_1', 'OrderConfirmed', '', 'ord_1', '', '', '', $1, true)
 """
-AUDIT_OPTIONS = ("--operator", "olga", "--reason", "nobody is there")
+AUDIT_OPTIONS = ("--operator", "olga", "--reason", "the consumer was retired")
 
 
 async def _insert_dead_letter(url: str) -> None:
     connection = await asyncpg.connect(url)
-    await connection.execute(INSERT_DEAD_LETTER, "it cannot be digested")
+    await connection.execute(INSERT_DEAD_LETTER, "the handler failed")
     await connection.close()
 
 
@@ -35,10 +35,10 @@ def test_an_operator_lists_a_dead_letter_and_skips_it_with_evidence(platform: Lo
     assert (dead_letter["service"], dead_letter["subject"], dead_letter["error"]) == (
         "shipping",
         "ord_1",
-        "it cannot be digested",
+        "the handler failed",
     )
     skipped = run_command(
-        platform, "skip", "shipping", dead_letter["message_id"], *AUDIT_OPTIONS, "--evidence", "the order is a test's"
+        platform, "skip", "shipping", dead_letter["message_id"], *AUDIT_OPTIONS, "--evidence", "this is a test order"
     )
     assert (skipped["action_type"], skipped["operator"]) == ("skip", "olga")
     assert run_command(platform, "list")["messages"] == []

@@ -1,4 +1,4 @@
-"""While inventory is away products are shown as they were, and said to be old; but nobody reserves what may be gone."""
+"""Graceful degradation: while inventory is down, products are served as stale and new orders stay pending."""
 
 import signal
 from collections.abc import Iterator
@@ -32,7 +32,7 @@ async def wait_for_stock_copy(shop: ShopClient, lamps: int) -> None:
 
 
 def get_availability(shop: ShopClient, sku: str = "lamp") -> tuple[int | None, bool, bool]:
-    """How many the order service says there are, whether that is stale, and whether it says how old it is."""
+    """Return a product's available stock, whether it is marked stale, and whether it has an `Age` header."""
     response = shop.get("order", f"/v1/products/{sku}")
     assert response.status_code == 200, response.text
     headers = response.headers
@@ -46,7 +46,7 @@ async def get_product_over_grpc(shop: ShopClient) -> products_pb2.GetProductResp
         return response
 
 
-@pytest.mark.parametrize("failure", ["silent", "gone"])
+@pytest.mark.parametrize("failure", ["frozen", "stopped"])
 async def test_products_are_served_stale_while_inventory_is_down(private_shop: ShopClient, failure: str) -> None:
     async def is_fresh_over_grpc() -> bool:
         return not (await get_product_over_grpc(private_shop)).stale
@@ -59,7 +59,7 @@ async def test_products_are_served_stale_while_inventory_is_down(private_shop: S
     await until(is_fresh_over_grpc)
 
     pending_order = {}
-    if failure == "gone":
+    if failure == "stopped":
         private_shop.platform.stop("inventory")
     else:
         private_shop.platform.kill("inventory", signal.SIGSTOP)
@@ -67,12 +67,12 @@ async def test_products_are_served_stale_while_inventory_is_down(private_shop: S
         assert get_availability(private_shop) == (available, True, True)
         response = await get_product_over_grpc(private_shop)
         assert (response.product.available, response.stale, response.HasField("age")) == (available, True, True)
-        assert private_shop.get("order", "/v1/products/kite").status_code == 503, "it may exist"
-        if failure == "gone":
+        assert private_shop.get("order", "/v1/products/kite").status_code == 503, "an uncached product may still exist"
+        if failure == "stopped":
             pending_order = private_shop.place(wait=1, lines={"rope": 1}).json()
             assert pending_order["status"] == "pending"
     finally:
-        if failure == "gone":
+        if failure == "stopped":
             private_shop.platform.restart("inventory")
         else:
             private_shop.platform.kill("inventory", signal.SIGCONT)

@@ -1,4 +1,4 @@
-"""`dockyard demo` in every style, through both of its kills; and the naive one, which must fail."""
+"""Tests of `dockyard demo`, which kills two services: safe modes pass the audit and naive mode fails it."""
 
 import json
 import os
@@ -19,20 +19,20 @@ ORDERS = 40
 # Several orders per customer, so that some start after each kill however the first ones are batched.
 NAIVE_ORDERS = 200
 DEMO_TIMEOUT_SECONDS = 300
-# On a busy machine an order of many lines may wait for others for longer than participants are patient with it.
+# On a busy machine, an order with many lines can wait for locks for longer than the default prepare timeout.
 LONG_PREPARE_TIMEOUTS = {
     service: {f"DOCKYARD_{service.upper()}_PREPARED_TX_RESOLVE_AFTER_SECONDS": "300"}
     for service in ("inventory", "payment", "shipping")
 }
 
 
-# All on one platform.
+# These tests share one platform.
 pytestmark = pytest.mark.xdist_group("demo")
 
 
 @pytest.fixture(scope="module")
 def demo_platform(start_platform: StartPlatform) -> Iterator[LocalPlatform]:
-    """A platform of its own: what naive orders leave behind stays with whoever audits it next."""
+    """Yield a separate platform, because naive orders leave violations that would fail later audits."""
     with start_platform(PlatformOptions(environ=LONG_PREPARE_TIMEOUTS)) as platform:
         yield platform
 
@@ -67,7 +67,7 @@ def test_every_order_finishes_correctly_although_two_services_are_killed(
     assert summary["shipped"] > 0
 
 
-# After the others: its violations stay.
+# Must run last, because its violations remain on the platform.
 @pytest.mark.sweep
 def test_naive_mode_needs_opt_in_and_violates_invariants(demo_platform: LocalPlatform) -> None:
     rejected = demo(demo_platform, CoordinationMode.NAIVE)
@@ -83,5 +83,5 @@ def test_naive_mode_needs_opt_in_and_violates_invariants(demo_platform: LocalPla
     summary: dict[str, Any] = json.loads(result.stdout)
     assert summary["violations"] > 0
     assert set(summary["violations_by_coordination"]) == {CoordinationMode.NAIVE}
-    # Payment was killed at their charge: their stock is taken, and nobody knows of them any more.
+    # Payment was killed while charging these orders. Their stock stays deducted, and no service resumes them.
     assert {violation["rule"] for violation in summary["violation_details"]} >= {"abandoned", "stock-not-released"}

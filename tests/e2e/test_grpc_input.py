@@ -1,9 +1,9 @@
-"""Whatever a gRPC client sends, it is told what is wrong with it: never INTERNAL, never UNKNOWN, and soon."""
+"""Fuzz tests of all gRPC methods: no input may cause INTERNAL, UNKNOWN or an error in the service's log."""
 
 import os
 from collections import Counter
 from collections.abc import Iterator
-from random import Random  # noqa: TID251  (seeded: a run can be repeated)
+from random import Random  # noqa: TID251  # seeded, so runs are reproducible
 
 import grpc
 import pytest
@@ -32,7 +32,7 @@ ADMIN_METHOD_PREFIXES = tuple(
     for contract in (admin_pb2, projections_pb2, messages_pb2)
     for service in contract.DESCRIPTOR.services_by_name.values()
 )
-# The wait is what was asked for.
+# DEADLINE_EXCEEDED is allowed because a request can specify a long wait.
 ALLOWED_STATUS_CODES = {
     "OK",
     "INVALID_ARGUMENT",
@@ -58,7 +58,7 @@ def port_for(platform: LocalPlatform, service: str, method: str) -> int:
 
 @pytest.fixture(scope="module")
 def initial_log_sizes(fuzz_platform: LocalPlatform) -> dict[str, int]:
-    """How long each service's log was."""
+    """Return the size of each service's log before the fuzzing starts."""
     return {service: fuzz_platform.home.log(service).stat().st_size for service in CONTRACTS}
 
 
@@ -81,7 +81,7 @@ def test_fuzzed_requests_never_cause_internal_errors(service: str, method: str, 
         message: status for message, status in statuses.items() if status.partition(":")[0] not in ALLOWED_STATUS_CODES
     }
     assert unexpected == {}, Counter(statuses.values())
-    # Whoever names nothing has not looked for something that is not there.
+    # An empty request is valid or invalid, but never NOT_FOUND: it identifies no resource.
     assert statuses[b""].partition(":")[0] in {"OK", "INVALID_ARGUMENT"}, statuses[b""]
 
 
@@ -109,7 +109,7 @@ def test_every_reflected_method_is_fuzzed(service: str, fuzz_platform: LocalPlat
     assert reflected == fuzzed_methods
 
 
-# After the others: a batch answers each of its commands by itself, also one that failed by a fault of ours.
+# Must run last. A batch reports a result per command, so an internal error may show only in the log.
 @pytest.mark.parametrize("service", CONTRACTS)
 def test_fuzzed_requests_log_no_errors(
     service: str, fuzz_platform: LocalPlatform, initial_log_sizes: dict[str, int]

@@ -1,4 +1,4 @@
-"""Every service does what its OpenAPI document says, whatever it is sent."""
+"""Schemathesis tests that every service conforms to its OpenAPI document, for valid and invalid requests."""
 
 import os
 import subprocess
@@ -10,8 +10,8 @@ import pytest
 from dockyard.local.platform import LocalPlatform
 from libs.topology import SERVICE_NAMES
 
-# Requests that are drawn for each operation and each way from one to the next (`make fuzz`); those that walk along the
-# limits of its schema come always, and are enough for every day.
+# The number of random requests per operation, which `make fuzz` sets. By default only the coverage phase runs, which
+# tests the boundary values of each schema.
 EXAMPLES = int(os.environ.get("DOCKYARD_FUZZ_EXAMPLES", "0"))
 GENERATION_OPTIONS = [f"--max-examples={EXAMPLES}"] if EXAMPLES else ["--phases=coverage"]
 SEED = os.environ.get("DOCKYARD_FUZZ_SEED", "1")

@@ -1,4 +1,4 @@
-"""What a customer sees over REST: keys, waits, errors, history, pages, cancellation, shipping."""
+"""End-to-end tests of the order REST API: idempotency, errors, history, paging, cancellation and shipping."""
 
 import json
 from collections.abc import Mapping
@@ -59,7 +59,7 @@ def test_a_rejected_order_has_a_reason_and_holds_no_stock(
 
 @pytest.mark.parametrize("card", ["tok_flaky", "tok_lost_response", "tok_slow", "tok_rate_limited"])
 def test_an_unreliable_provider_is_retried_and_charges_once(shop: ShopClient, card: str) -> None:
-    customer = fresh_key("patient")
+    customer = fresh_key("retried")
     order = shop.place(card=card, customer=customer).json()
     assert order["status"] == "confirmed"
     postings = shop.get("payment", f"/v1/accounts/{customer}/postings").json()["postings"]
@@ -93,7 +93,7 @@ def test_a_duplicate_of_a_running_request_is_replayed_or_conflicts(shop: ShopCli
         headers = {"Idempotency-Key": fresh_key()}
         url, body = shop.url("order", "/v1/orders"), shop.body()
         responses = [client.post(url, json=body, headers=headers).status_code for _ in range(3)]
-    # 201 when it has ended by then.
+    # 201 means that the order had already finished.
     assert set(responses) <= {201, 202, 409}
 
 
@@ -166,7 +166,7 @@ def test_the_timeline_shows_the_steps_of_each_service(shop: ShopClient) -> None:
 
 
 def test_cancelling_a_confirmed_order_refunds_it(shop: ShopClient) -> None:
-    customer = fresh_key("fickle")
+    customer = fresh_key("refunded")
     order = shop.place(customer=customer).json()
     response = shop.post("order", f"/v1/orders/{order['order_id']}/cancel", {"reason": "too late"}, prefer="wait=20")
     cancelled = response.json()

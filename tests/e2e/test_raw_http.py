@@ -1,4 +1,4 @@
-"""Every service answers whatever bytes come to its port, or ends the connection: never with an error of its own."""
+"""Tests that malformed HTTP gets a response or a closed connection from every service, and never a 500."""
 
 import httpx
 import pytest
@@ -8,7 +8,7 @@ from tests.integration.edge.raw_requests import CASE_GROUPS
 from tests.integration.edge.test_raw_http import connect, receive, send, statuses
 from tests.waiting import WAIT_TIMEOUT_SECONDS
 
-# Where each service takes a body, in the place of the piers.
+# A path of each service that accepts a body. It replaces the placeholder path in the raw requests.
 TARGETS = {
     "order": b"/v1/orders",
     "inventory": b"/v1/products",

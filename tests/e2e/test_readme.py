@@ -1,4 +1,4 @@
-"""Runs the commands of the README and the walkthrough, and checks their output and links."""
+"""Tests that run the commands of the README and the walkthrough, and check their output and links."""
 
 import os
 import re
@@ -62,7 +62,7 @@ class Block:
 
 
 class Shell:
-    """Runs documented commands against a private instance, and replaces ORDER_ID as a reader would."""
+    """A shell that runs documented commands against a private platform, and fills in the latest ORDER_ID."""
 
     def __init__(self, home: Path) -> None:
         # MAKEFLAGS and ARGS of an outer `make test ARGS=…` must not reach the documented make commands.

@@ -1,4 +1,4 @@
-"""Several processes of every service, and callers who meet any of them."""
+"""End-to-end tests with several replicas of each service, where related requests reach different replicas."""
 
 import signal
 from collections.abc import Iterator
@@ -42,7 +42,7 @@ def test_idempotency_and_cancellation_work_across_replicas(replicated_shop: Shop
 
 
 def test_a_running_order_can_be_cancelled_on_another_replica(replicated_shop: ShopClient) -> None:
-    """While payment stands still nobody can have confirmed it."""
+    """Payment is frozen, so the order cannot be confirmed before the cancellation arrives."""
     for process in ("payment", "payment-2"):
         replicated_shop.platform.kill(process, signal.SIGSTOP)
     try:
@@ -61,7 +61,7 @@ def assert_confirms_an_order(shop: ShopClient, process: str, key: str) -> None:
 
 def test_replicas_take_over_the_orders_of_a_frozen_process(replicated_shop: ShopClient) -> None:
     for process, other_replica in NEXT_REPLICA.items():
-        # Its card takes a second and a half.
+        # Charging this card takes 1.5 s, so the order is still in flight when its replica freezes.
         order_id = replicated_shop.post(process, "/v1/orders", replicated_shop.body(card="tok_slow")).json()["order_id"]
         replicated_shop.platform.kill(process, signal.SIGSTOP)
         try:

@@ -1,4 +1,4 @@
-"""Every text that a REST request can bring has the limits of the one table, and every operation keeps to them."""
+"""Tests that every string in a REST request documents and enforces its limits from `FIELD_CONSTRAINTS`."""
 
 from collections.abc import Iterator, Mapping
 from typing import Any
@@ -10,13 +10,13 @@ from libs.kernel.field_constraints import FIELD_CONSTRAINTS
 from tests.e2e.shop import ShopClient
 
 SERVICES = ("order", "payment", "inventory", "shipping")
-# What REST calls otherwise than the table.
+# REST parameters that have another name in `FIELD_CONSTRAINTS`.
 FIELD_ALIASES = {
     "Idempotency-Key": "idempotency_key",
     "customer": "customer_id",
     "transaction": "transaction_id",
 }
-# Read by rules of their own: a position, an instant or a version, and what RFC 7240 and RFC 9110 say.
+# These have their own parsers: positions, timestamps or versions, and the headers of RFC 7240 and RFC 9110.
 EXEMPT_PARAMETERS = {"Dockyard-After", "as_of", "Prefer", "prefer", "Accept", "accept"}
 HOSTILE_STRINGS = ("a%00b", "%1b%5B31m", "%ff", "%0a", "x" * 300)
 
@@ -24,7 +24,7 @@ HOSTILE_STRINGS = ("a%00b", "%1b%5B31m", "%ff", "%0a", "x" * 300)
 def string_fields(
     document: Mapping[str, Any], schema: Mapping[str, Any], name: str
 ) -> Iterator[tuple[str, Mapping[str, Any]]]:
-    """Every text within a schema, by the name of its field."""
+    """Yield the field name and schema of every string in a JSON schema, recursively."""
     if "$ref" in schema:
         schema = document["components"]["schemas"][schema["$ref"].rpartition("/")[2]]
     for choice in schema.get("anyOf", ()):
@@ -45,7 +45,7 @@ def operations(document: Mapping[str, Any]) -> Iterator[tuple[str, str, Mapping[
 
 @pytest.fixture(params=["urls", "admin_urls"])
 def urls(request: pytest.FixtureRequest, platform: LocalPlatform) -> Mapping[str, str]:
-    """The entrances for callers, then those for operators."""
+    """Return the base URL of each service, once for the public API and once for the admin API."""
     by_service: Mapping[str, str] = getattr(platform, request.param)
     return by_service
 

@@ -1,4 +1,4 @@
-"""A platform that remembers for a few seconds: under orders of every style nothing grows but the books."""
+"""Data retention: with a retention period of seconds, everything except the business records is purged."""
 
 import asyncio
 from collections.abc import Iterator
@@ -43,14 +43,14 @@ def short_retention_shop(start_platform: StartPlatform) -> Iterator[ShopClient]:
         if service.name in MESSAGING_SERVICES
     }
     environ["order"] |= LONG_TIMEOUTS["order"]
-    # Two of each at the same rows.
+    # Two replicas purge the same rows concurrently.
     replicas = {"order": 2, "payment": 2}
     with start_platform(PlatformOptions(environ=environ, replicas=replicas)) as platform, open_shop(platform) as shop:
         yield shop
 
 
 async def place_orders(shop: ShopClient, times: int) -> dict[str, str]:
-    """Customers of every style and with every card, all at once; how each order was coordinated."""
+    """Place orders concurrently with every coordination mode and card, and return each order's mode by id."""
     combinations = list(product(COORDINATION_MODES, CARDS)) * times
     responses = await asyncio.gather(
         *(asyncio.to_thread(shop.place, coordination=coordination, card=card) for coordination, card in combinations)
@@ -62,7 +62,7 @@ async def place_orders(shop: ShopClient, times: int) -> dict[str, str]:
 
 
 async def count_purgeable_rows(platform: LocalPlatform) -> dict[str, int]:
-    """Rows that are to be forgotten, where there are any."""
+    """Return the row count of each table that is subject to retention and is not empty."""
     row_counts: dict[str, int] = {}
     for service, tables in PURGED_TABLES.items():
         counts = " UNION ALL ".join(f"SELECT '{service} {table}', count(*) FROM {table}" for table in tables)  # noqa: S608
@@ -78,7 +78,7 @@ async def test_only_business_records_remain_after_purging(short_retention_shop: 
         return not await count_purgeable_rows(platform)
 
     placed = await place_orders(short_retention_shop, 2)
-    # In the middle of purging what is old by then, and of orders under way.
+    # Kill the services while purges and orders are in flight.
     for killed in ("order", "payment"):
         platform.kill(killed)
         placed |= await place_orders_after_restart(short_retention_shop)
@@ -89,7 +89,7 @@ async def test_only_business_records_remain_after_purging(short_retention_shop: 
     assert (report.settled, report.violations, report.counts["sagas"]) == (True, (), 0)
     assert report.counts["orders"] >= len(placed)
 
-    # The books alone know what there is to be taken back.
+    # The business records alone must be enough to cancel an order.
     confirmed = {
         coordination: order_id
         for order_id, coordination in placed.items()
@@ -106,7 +106,7 @@ async def test_only_business_records_remain_after_purging(short_retention_shop: 
 
 
 async def place_orders_after_restart(shop: ShopClient) -> dict[str, str]:
-    """Once whoever was killed is back."""
+    """Wait until the platform accepts orders again, and then place one for each mode and card."""
 
     async def is_available() -> bool:
         try:

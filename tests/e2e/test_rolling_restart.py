@@ -1,4 +1,4 @@
-"""Services get new processes while people use them, and nobody notices."""
+"""Tests that a rolling restart under traffic fails no request."""
 
 import asyncio
 import signal
@@ -23,7 +23,7 @@ from tests.waiting import WAIT_TIMEOUT_SECONDS, until
 
 @pytest.fixture(scope="module")
 def restart_platform(start_platform: StartPlatform) -> Iterator[LocalPlatform]:
-    """Its processes are others afterwards."""
+    """Yield a separate platform, because these tests replace its processes."""
     with start_platform(PlatformOptions()) as platform, open_shop(platform):
         yield platform
 

@@ -1,7 +1,7 @@
-"""Where a card's token and a customer's street get to: everything that is written is searched for both.
+"""A test that card tokens and street addresses are written only where they are allowed.
 
-Triggers look at every row of every table, as it is written: also at rows that are soon deleted, and at tables that do
-not exist yet. Redis tells every command that it is given. Logs and spans are read when the services have ended.
+Orders carry unique marker strings. Triggers check every row of every table as it is written, so short-lived rows and
+tables added later are covered too. Redis is watched with MONITOR. Logs and spans are searched after the services stop.
 """
 
 import re
@@ -24,38 +24,38 @@ from tests.e2e.shop import SERVED_ADDRESS, UNSERVED_ADDRESS, ShopClient
 from tests.integration.coordination.harness import SyncDatabaseClient
 from tests.waiting import WAIT_TIMEOUT_SECONDS
 
-CARD, STREET, PUBLISHED_STREET = (f"{prefix}{secrets.token_hex(8)}" for prefix in ("card", "street", "toldstreet"))
+CARD, STREET, PUBLISHED_STREET = (f"{prefix}{secrets.token_hex(8)}" for prefix in ("card", "street", "eventstreet"))
 MARKERS = (CARD, STREET, PUBLISHED_STREET)
 NAIVE_ATTEMPTS = 5
 ENCRYPTED_TOKEN = re.compile(r"\d~[0-9a-f]{8}~")
 
-# Where the token may be, and why.
+# The locations that may hold a plaintext card token, and why.
 ALLOWED_CARD_LOCATIONS = {
-    "payment.payments": "a charge that payment itself was asked for, until the processor has answered",
+    "payment.payments": "a charge requested directly from the payment API, until the provider has responded",
 }
-# Where a street may be, and why; whatever the style.
+# The locations that may hold a street address in every coordination mode, and why.
 ALLOWED_STREET_LOCATIONS = {
-    "order.events": "what the customer ordered",
-    "order.order_view": "what the customer is shown",
-    "order.sagas": "the checkout has yet to tell shipping",
-    "shipping.shipments": "where the parcel goes",
+    "order.events": "the record of the order",
+    "order.order_view": "shown to the customer",
+    "order.sagas": "input for the shipping step",
+    "shipping.shipments": "the parcel's destination",
 }
-# A choreographed checkout is handed from service to service, and shipping is the last.
+# In a choreographed checkout, events carry the address through every service, because shipping comes last.
 ALLOWED_PUBLISHED_STREET_LOCATIONS = ALLOWED_STREET_LOCATIONS | {
-    "order.outbox": "told to inventory",
-    "inventory.outbox": "told to payment",
-    "payment.deferred_events": "kept until the card is charged",
-    "payment.outbox": "told to shipping",
-    "redis": "carries what they tell each other",
-    **{f"{service}.deferred_messages": "told, and not applied yet" for service in SERVICE_NAMES if service != "psp"},
+    "order.outbox": "event for inventory",
+    "inventory.outbox": "event for payment",
+    "payment.deferred_events": "deferred until the card is charged",
+    "payment.outbox": "event for shipping",
+    "redis": "carries the events",
+    **{f"{service}.deferred_messages": "received but not yet applied" for service in SERVICE_NAMES if service != "psp"},
 }
 
-# No index: writers would wait for each other.
+# The tables have no index, which would make concurrent writers wait for each other.
 MARKER_TRIGGERS_DDL = (
     'CREATE TABLE marks (mark text COLLATE "C")',
-    'CREATE TABLE seen (place text COLLATE "C", mark text COLLATE "C")',
+    'CREATE TABLE seen (location text COLLATE "C", mark text COLLATE "C")',
     """
-    CREATE FUNCTION look_for_marks() RETURNS trigger LANGUAGE plpgsql SET bytea_output = 'escape' AS $$
+    CREATE FUNCTION record_marks() RETURNS trigger LANGUAGE plpgsql SET bytea_output = 'escape' AS $$
     BEGIN
         INSERT INTO seen SELECT TG_TABLE_NAME, mark FROM marks WHERE position(mark IN NEW::text) > 0;
         RETURN NULL;
@@ -65,15 +65,15 @@ MARKER_TRIGGERS_DDL = (
     """
     DO $$
     DECLARE
-        place regclass;
+        relation regclass;
     BEGIN
-        FOR place IN
+        FOR relation IN
             SELECT oid FROM pg_class
              WHERE relkind IN ('r', 'p') AND relname NOT IN ('marks', 'seen')
                AND relnamespace NOT IN ('pg_catalog'::regnamespace, 'information_schema'::regnamespace)
         LOOP
-            EXECUTE format('CREATE TRIGGER look AFTER INSERT OR UPDATE ON %s
-                               FOR EACH ROW EXECUTE FUNCTION look_for_marks()', place);
+            EXECUTE format('CREATE TRIGGER record_marks AFTER INSERT OR UPDATE ON %s
+                               FOR EACH ROW EXECUTE FUNCTION record_marks()', relation);
         END LOOP;
     END
     $$
@@ -83,7 +83,7 @@ MARKER_TRIGGERS_DDL = (
 
 @contextmanager
 def monitor_redis(redis_url: str) -> Iterator[list[str]]:
-    """The commands with a mark in them, and the last: complete when the block has ended."""
+    """Yield a list that collects the markers seen in Redis commands. It is complete once the block exits."""
     sentinel, captured = secrets.token_hex(8), list[str]()
 
     def listen() -> None:
@@ -125,22 +125,22 @@ def platform(start_platform: StartPlatform, spans: Collector) -> Iterator[LocalP
 
 
 def place_orders(shop: ShopClient, coordination: str) -> Iterator[str]:
-    """The ids of orders that end in every way."""
+    """Place orders that are confirmed and cancelled, or rejected for various reasons, and yield their ids."""
     street = {"street": PUBLISHED_STREET if coordination == CHOREOGRAPHED else STREET}
     for card, ship_to, status in (
         (f"tok_ok:{CARD}", SERVED_ADDRESS, "confirmed"),
         (f"tok_ok:{CARD}", UNSERVED_ADDRESS, "rejected"),
         (f"tok_declined:{CARD}", SERVED_ADDRESS, "rejected"),
-        # The processor's answer repeats the token.
+        # The provider's error response echoes the token.
         (f"tok_unknown:{CARD}", SERVED_ADDRESS, "rejected"),
     ):
-        # Calls in a row are given up when one takes long, and nobody ends that order: the next one has to do.
+        # A naive checkout is abandoned if one call times out, so try again with a new order.
         attempts = NAIVE_ATTEMPTS if coordination == NAIVE else 1
         orders = (
             shop.place(card=card, ship_to=ship_to | street, coordination=coordination).json() for _ in range(attempts)
         )
         order = next((candidate for candidate in orders if candidate["status"] == status), None)
-        assert order, f"none is {status}"
+        assert order, f"no order became {status}"
         yield order["order_id"]
         if status == "confirmed":
             cancelled = shop.post(
@@ -171,7 +171,7 @@ def test_card_tokens_and_addresses_appear_only_where_allowed(
                 text = shop.get("order", f"/v1/{path.format(order_id)}").text
                 assert CARD not in text and not ENCRYPTED_TOKEN.search(text), text
     shop.close()
-    # Whoever ends tells the rest of its spans.
+    # A service exports its remaining spans at shutdown.
     for name in ("order", *(name for name in SERVICE_NAMES if name != "order")):
         platform.stop(name)
 
@@ -188,7 +188,7 @@ def test_card_tokens_and_addresses_appear_only_where_allowed(
     leftover = databases.rows("payment", "SELECT payment_id FROM payments WHERE card_token <> ''")
     leftover += databases.rows("order", "SELECT saga_id FROM sagas WHERE input ? 'card'")
     databases.close()
-    assert leftover == [], "what has ended needs no card, not even a sealed one"
+    assert leftover == [], "a finished order must not retain a card token, even an encrypted one"
 
     logs = [*platform.home.logs.iterdir(), *server_directory.glob("*.log")]
     texts = {log.name: log.read_text(errors="replace") for log in logs} | {"spans": str([*spans.requests.search(b"")])}

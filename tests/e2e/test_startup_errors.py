@@ -1,4 +1,4 @@
-"""A service that cannot do its work says so in one message and does not start."""
+"""Tests that a misconfigured service exits at start-up with a short error message and no traceback."""
 
 import os
 import subprocess
@@ -13,7 +13,7 @@ from tests import forked_module
 from tests.conftest import MakeDatabase
 from tests.waiting import WAIT_TIMEOUT_SECONDS
 
-UNREACHABLE_DATABASE_URL = "postgresql://nobody:secret-word@127.0.0.1:1/nothing"
+UNREACHABLE_DATABASE_URL = "postgresql://unknown:secret-word@127.0.0.1:1/missing"
 
 SERVICES: dict[str, dict[str, str]] = {
     "order": {
@@ -57,11 +57,11 @@ def test_an_unreachable_database_gives_a_short_error(service: str) -> None:
 async def test_a_wrong_database_or_login_gives_a_short_error(
     service: str, wrong: str, make_database: MakeDatabase
 ) -> None:
-    parts = urlsplit(await make_database(f"shut_{service}"))
+    parts = urlsplit(await make_database(f"login_{service}"))
     _, _, host = parts.netloc.rpartition("@")
     url = {
-        "database": parts._replace(path="/nowhere"),
-        "role": parts._replace(netloc=f"nobody:secret-word@{host}"),
+        "database": parts._replace(path="/missing"),
+        "role": parts._replace(netloc=f"unknown:secret-word@{host}"),
         "password": parts._replace(netloc=f"{parts.username}:secret-word@{host}"),
     }[wrong].geturl()
     result = start(service, {"DATABASE_URL": url})

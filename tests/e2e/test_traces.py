@@ -1,4 +1,4 @@
-"""An order is one connected trace across all five processes, and the span names tell what happened to it."""
+"""Tests that an order is one connected trace across all five services, with a named span for each step."""
 
 import json
 import secrets
@@ -97,7 +97,7 @@ def wait_for_trace(
     """Wait until the trace is connected, has these paths below its root and exactly these failed spans.
 
     Returns:
-        The spans that have arrived. Only the wanted and the failed spans, and their ancestors, are sure to be there.
+        The spans that have arrived. Only the expected and the failed spans, and their ancestors, are sure to be there.
     """
     expected = {f"{root} > {path}" for path in expected_paths}
 

@@ -1,4 +1,4 @@
-"""The barrier in memory, for simulations; the same conformance suite as PostgreSQL's holds it to the promise."""
+"""In-memory idempotency barrier for simulations. It passes the same conformance suite as the PostgreSQL one."""
 
 from collections.abc import Sequence
 
@@ -17,7 +17,7 @@ from libs.participant.barrier import (
 
 
 class MemoryBarrier:
-    """Every call is a transaction of its own."""
+    """An in-memory idempotency barrier in which each call acts as a separate transaction."""
 
     def __init__(self) -> None:
         self._rows: dict[BarrierKey, BarrierRow] = {}

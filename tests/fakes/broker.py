@@ -1,4 +1,4 @@
-"""A broker in memory: what the port promises, and nothing else."""
+"""In-memory message broker for tests. It passes the same conformance suite as the Redis Streams adapter."""
 
 import asyncio
 from collections.abc import Mapping, Sequence
@@ -12,7 +12,7 @@ from libs.runtime.clock import Clock, SystemClock
 
 @dataclass(slots=True)
 class _Stream:
-    """Events by number; `last` is the newest that ever was there."""
+    """One in-memory stream, with its events by number. `last` is the highest number, even if it was trimmed."""
 
     writer: str
     last: int
@@ -23,7 +23,7 @@ class _Stream:
 
 
 class MemoryBroker:
-    """Publisher and Subscriber of one process."""
+    """An in-memory `Publisher` and `Subscriber` for use within one process."""
 
     def __init__(self, clock: Clock | None = None) -> None:
         self._clock = clock or SystemClock()

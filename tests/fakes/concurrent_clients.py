@@ -1,4 +1,4 @@
-"""Callers who come when a test says so, and leave with it."""
+"""A task group for simulated clients that a test starts on demand."""
 
 import asyncio
 from collections.abc import Coroutine
@@ -6,7 +6,7 @@ from typing import Any, Self
 
 
 class ConcurrentClients:
-    """Everybody who was sent and still waits when the block ends gives up."""
+    """An async context manager that runs client tasks, and cancels the unfinished ones when the block exits."""
 
     async def __aenter__(self) -> Self:
         self._tasks: set[asyncio.Task[None]] = set()
@@ -21,17 +21,17 @@ class ConcurrentClients:
 
     @property
     def has_pending(self) -> bool:
-        """Whether anybody has not been served yet."""
+        """True if any client task is still running."""
         return bool(self._tasks)
 
     def spawn(self, coroutine: Coroutine[Any, Any, None]) -> "asyncio.Task[None]":
-        """Somebody comes."""
+        """Start a client coroutine as a task."""
         task = self._group.create_task(coroutine)
         self._tasks.add(task)
         task.add_done_callback(self._tasks.discard)
         return task
 
     async def run_until_idle(self) -> None:
-        """Everybody has gone as far as he can for now."""
+        """Yield to the event loop a few times, so that every client runs until it blocks."""
         for _ in range(5):
             await asyncio.sleep(0)

@@ -1,4 +1,4 @@
-"""Leases in memory, by a clock that tests move; the conformance suite of the real ones holds them to the promise."""
+"""In-memory lease store for tests. It passes the same conformance suite as the PostgreSQL and etcd stores."""
 
 from collections.abc import Sequence
 
@@ -11,7 +11,7 @@ LEASE_TTL_SECONDS = 4.0
 
 
 class MemoryLeaseStore:
-    """`is_unavailable`: it answers nobody."""
+    """An in-memory lease store. Set `is_unavailable` to make every call raise `UnavailableError`."""
 
     def __init__(self, clock: Clock, ttl_seconds: float = LEASE_TTL_SECONDS) -> None:
         self.ttl_seconds = ttl_seconds
@@ -45,9 +45,9 @@ class MemoryLeaseStore:
 
     def _raise_if_unavailable(self) -> None:
         if self.is_unavailable:
-            raise UnavailableError("the leases are away")
+            raise UnavailableError("the lease store is unavailable")
 
 
 def single_member_cluster(clock: Clock) -> ClusterMembership:
-    """Of a process that has no others."""
+    """Return a cluster membership with its own lease store, for a replica that has no peers."""
     return ClusterMembership(MemoryLeaseStore(clock), clock)

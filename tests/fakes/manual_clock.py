@@ -1,11 +1,11 @@
-"""Time that passes when a test says so."""
+"""A fake clock that tests advance explicitly."""
 
 import asyncio
 from datetime import UTC, datetime, timedelta
 
 
 class ManualClock:
-    """A clock that stands still until a test moves it; sleepers wake when their time comes."""
+    """A clock that moves only when a test calls `advance`, which also wakes sleeping tasks."""
 
     def __init__(self, start: datetime = datetime(2026, 1, 1, tzinfo=UTC)) -> None:
         self._start = start
@@ -27,7 +27,7 @@ class ManualClock:
         await wakeup
 
     def advance(self, seconds: float) -> None:
-        """Moves time on and wakes everybody whose sleep is over, in the order in which they wanted to wake."""
+        """Move the clock forward and wake every task whose sleep has ended, earliest first."""
         self._elapsed += seconds
         due = sorted((sleeper for sleeper in self._sleepers if sleeper[0] <= self._elapsed), key=lambda item: item[0])
         self._sleepers = [sleeper for sleeper in self._sleepers if sleeper[0] > self._elapsed]

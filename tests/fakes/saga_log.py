@@ -1,4 +1,4 @@
-"""The saga log in memory, for simulations; the same conformance suite as PostgreSQL's holds it to the promise."""
+"""In-memory saga log for simulations. It passes the same conformance suite as the PostgreSQL log."""
 
 from collections.abc import Collection, Mapping, Sequence
 
@@ -38,7 +38,7 @@ class MemorySagaLog:
         return {log_append.saga_id for log_append in appends if not self._try_append(log_append)}
 
     def can_append(self, log_append: LogAppend) -> bool:
-        """Whether these lines may be written."""
+        """Return whether an append passes the ownership check and conflicts with no stored log entry."""
         stored = self._records[log_append.saga_id]
         is_owner = (
             not log_append.owner_token

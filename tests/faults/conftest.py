@@ -1,4 +1,4 @@
-"""One platform for all faults: what one of them leaves behind, the next one meets."""
+"""The platform that all fault tests share, so that damage left by one fault shows up in later tests."""
 
 from collections.abc import Iterator
 

@@ -1,4 +1,4 @@
-"""A whole platform on a network that fails on demand, with customers of every style who keep ordering meanwhile."""
+"""A complete platform behind fault-injecting TCP proxies, with background customers that keep ordering."""
 
 import os
 import threading
@@ -21,11 +21,11 @@ from tests.integration.coordination.harness import (
     OrderRequest,
 )
 
-# One for each style, and each of them thinks for a moment: the machine is there for the faults, not for the orders.
+# One customer per coordination mode, with pauses between orders, so that the load leaves CPU for fault recovery.
 CUSTOMERS = len(SAFE_COORDINATIONS)
 THINK_TIME_SECONDS = 0.4
 FAULT_SECONDS = float(os.environ.get("DOCKYARD_FAULT_SECONDS", "3"))
-# What a dead process left behind is looked for more often than in production; nothing that is promised depends on it.
+# Recover the work of a crashed process sooner than in production. No guarantee depends on these intervals.
 FAST_RECOVERY_SETTINGS: Mapping[str, Mapping[str, str]] = {
     "payment": {"recovery_min_age_seconds": "1", "recovery_interval_seconds": "0.5"}
 }
@@ -33,7 +33,7 @@ FAST_RECOVERY_SETTINGS: Mapping[str, Mapping[str, str]] = {
 
 @dataclass(slots=True)
 class OrderTraffic:
-    """The orders that were placed while something was wrong, and how they ended."""
+    """The orders that were requested during a fault, and the final state of those that finished."""
 
     requested: list[OrderRequest] = field(default_factory=list)
     finished: list[dict[str, Any]] = field(default_factory=list)
@@ -43,7 +43,7 @@ class OrderTraffic:
         return [order["order_id"] for order in self.finished]
 
     def count_rejections(self, except_mode: str = "") -> Counter[str]:
-        """Every order was good: whoever was refused is counted here, by style and reason; none `but` of one style."""
+        """Count the unconfirmed orders by coordination mode, status and reason, ignoring those of `except_mode`."""
         return Counter(
             f"{order['coordination']}: {order['status']} {order['reason']}"
             for order in self.finished
@@ -52,9 +52,9 @@ class OrderTraffic:
 
 
 class FaultyPlatform:
-    """The services behind the network; `trading` keeps customers ordering for as long as its block lasts.
+    """A platform whose services reach each other, PostgreSQL and Redis through fault-injecting proxies.
 
-    An order may take as long as the fault that it meets, which may come twice, and then what it always may.
+    An order gets the usual timeout plus twice `fault_seconds`, because it can run into the fault twice.
     """
 
     def __init__(self, platform: LocalPlatform, fault_seconds: float) -> None:
@@ -73,7 +73,7 @@ class FaultyPlatform:
         self.network.close()
 
     def _settings(self) -> dict[str, dict[str, str]]:
-        """Every service's settings, with the network in front of everybody it talks to."""
+        """Return the settings that route each service's outgoing connections through the proxies."""
         settings = {}
         for service in SERVICES:
             environ = self.platform.environment(service.name)
@@ -92,9 +92,10 @@ class FaultyPlatform:
         customers: int = CUSTOMERS,
         products: Sequence[str] = tuple(PRODUCTS),
     ) -> Iterator[OrderTraffic]:
-        """Customers order one after another until the block ends; when this returns every order has ended.
+        """Place orders in background threads during the block, and then wait until all of them have finished.
 
-        Raises Broken when one of them does not.
+        Raises:
+            ContractViolationError: If an order does not finish in time.
         """
         traffic, stop, numbers = OrderTraffic(), threading.Event(), count()
         failures: list[BaseException] = []
@@ -127,7 +128,7 @@ class FaultyPlatform:
 
 
 def _peers(service: str) -> dict[str, str]:
-    """The settings that say where somebody else is, and who that is."""
+    """Return a service's address settings, each mapped to the name of the peer that it points to."""
     spec = next(candidate for candidate in SERVICES if candidate.name == service)
     peers = {field: peer for field, (peer, _) in (spec.peers or {}).items()}
     peers["database_url"] = "postgres"
@@ -142,13 +143,13 @@ def _targets(platform: LocalPlatform) -> dict[tuple[str, str], tuple[str, int]]:
         environ = platform.environment(service.name)
         for field_name, peer in _peers(service.name).items():
             parts = urlsplit(_url(environ[service.env_prefix + field_name.upper()]))
-            assert parts.hostname and parts.port, f"{service.name} does not say where {peer} is"
+            assert parts.hostname and parts.port, f"{service.name} has no host and port for {peer}"
             targets[service.name, peer] = (parts.hostname, parts.port)
     return targets
 
 
 def _via_proxy(url: str, port: int) -> str:
-    """The same URL, or host and port, by way of the network."""
+    """Return a URL or host:port address with its host and port replaced by those of a proxy."""
     parts = urlsplit(_url(url))
     origin = f"{parts.hostname}:{parts.port}"
     return url.replace(origin, f"{HOST}:{port}")

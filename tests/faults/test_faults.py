@@ -1,8 +1,8 @@
-"""Customers of every style keep ordering while something is taken away; afterwards everything is as it should be.
+"""Fault injection tests: customers keep ordering in every coordination mode while a dependency fails.
 
-Every order is one that nothing is wrong with. Each fault asks the same of the platform: every order ends, nobody was
-refused unless somebody was away whom the order needed, the audit finds nothing, and no process ended by what its peers
-did. DOCKYARD_FAULT_SECONDS makes each of them last longer than it does by default; `make soak` does.
+All orders are valid. After each fault, every order must finish, the audit must pass, and no process may have crashed
+because of a peer. An order may be rejected only if a service that it needed was unavailable. DOCKYARD_FAULT_SECONDS
+sets the duration of each fault, which `make soak` increases.
 """
 
 import asyncio
@@ -36,30 +36,30 @@ from tests.waiting import WAIT_TIMEOUT_SECONDS
 ORDERS_MIN = 10
 PROGRESS_TIMEOUT_SECONDS = 120.0
 
-# All on one platform.
+# These tests share one platform.
 pytestmark = pytest.mark.xdist_group("faults")
 
 Fault = Callable[[FaultyPlatform], None]
 
 
 def let_fault_last(seconds: float) -> None:
-    """Lets the fault last: here time itself is what the test is about."""
+    """Block for the duration of a fault. Here the elapsed time is the point, so there is no condition to poll."""
     deadline = SystemClock().monotonic() + seconds
     while SystemClock().monotonic() < deadline:
         pause()
 
 
 def wait_for_orders(traffic: OrderTraffic, count: int = ORDERS_MIN) -> None:
-    """Returns when so many more orders have ended: the platform is at work."""
+    """Wait until `count` more orders have finished, which shows that the platform is making progress."""
     target = len(traffic.finished) + count
     if not wait_until(lambda: len(traffic.finished) >= target, SystemClock(), PROGRESS_TIMEOUT_SECONDS):
         raise ContractViolationError(
-            f"only {len(traffic.finished)} of {target} orders ended within {PROGRESS_TIMEOUT_SECONDS:.0f} s"
+            f"only {len(traffic.finished)} of {target} orders finished within {PROGRESS_TIMEOUT_SECONDS:.0f} s"
         )
 
 
 def assert_consistent(faulty: FaultyPlatform, traffic: OrderTraffic) -> None:
-    """Raises Broken."""
+    """Raise `ContractViolationError` if an order is parked or the platform violates a guarantee."""
     parked = {order["order_id"]: order["parked_reason"] for order in traffic.finished if order["parked_reason"]}
     if parked:
         raise ContractViolationError(f"parked: {parked}")
@@ -68,10 +68,10 @@ def assert_consistent(faulty: FaultyPlatform, traffic: OrderTraffic) -> None:
 
 def assert_no_rejections(traffic: OrderTraffic, except_mode: str = "") -> None:
     if rejections := traffic.count_rejections(except_mode):
-        raise ContractViolationError(f"refused although nothing was wrong with them: {dict(rejections)}")
+        raise ContractViolationError(f"valid orders were rejected: {dict(rejections)}")
 
 
-# What may be done to the platform without anybody being refused for it.
+# Faults that must not cause any order to be rejected.
 
 
 def connections_to_redis_reset(faulty: FaultyPlatform) -> None:
@@ -96,12 +96,12 @@ def redis_flushed_while_a_consumer_is_down(faulty: FaultyPlatform) -> None:
     with faulty.network.cut("redis", sources=["shipping"]):
         let_fault_last(FAULT_SECONDS / 2)
         faulty.harness.redis.flushdb()
-        # Longer than the relays need to look at what the others have read.
+        # Longer than the interval at which the relays check the consumers' progress.
         let_fault_last(max(FAULT_SECONDS, 5))
 
 
 def redis_partly_lost(faulty: FaultyPlatform) -> None:
-    """One stream is deleted, another one trimmed, single entries of a third are deleted."""
+    """Damage the Redis streams: delete a third of them, trim another third, and delete entries from the rest."""
     redis: Any = faulty.harness.redis
     for _ in range(3):
         streams = sorted(key for key in redis.scan_iter() if redis.type(key) == b"stream")
@@ -137,11 +137,11 @@ TRANSPARENT_FAULTS: tuple[Fault, ...] = (
 )
 
 
-# Messages were lost here once, and nobody knew.
+# These faults once caused silent message loss, so they run by default.
 DEFAULT_RUN_FAULTS = (redis_flushed_while_a_consumer_is_down, redis_partly_lost)
 
-# A choreographed checkout goes by the broker, and every participant has to read it: one that cannot go on is given up
-# at its deadline. The other styles need the broker for nothing that their customers wait for.
+# A choreographed checkout needs the broker and is aborted if an outage outlasts its deadline. In the other modes, an
+# order's outcome does not depend on the broker.
 BROKER_OUTAGES = (redis_flushed_while_a_consumer_is_down, redis_unreachable, redis_unresponsive)
 
 
@@ -156,14 +156,14 @@ def test_orders_are_unaffected_by_the_fault(fault: Fault, faulty: FaultyPlatform
         wait_for_orders(traffic)
         fault(faulty)
         wait_for_orders(traffic)
-    assert faulty.pids() == before, "a process ended by what its peers did"
+    assert faulty.pids() == before, "a service crashed because of the fault"
     assert_no_rejections(
         traffic, "choreographed" if fault in BROKER_OUTAGES and FAULT_SECONDS > DEADLINE_SECONDS / 2 else ""
     )
     assert_consistent(faulty, traffic)
 
 
-# Somebody is away whom the orders need: they may be refused for it, honestly, and none is lost.
+# Outages of a service that orders need. Orders may be rejected, but none may be lost.
 
 
 @pytest.mark.sweep
@@ -181,7 +181,7 @@ def test_stays_consistent_while_a_participant_is_unreachable(service: str, fault
 
 @pytest.mark.sweep
 def test_orders_wait_while_the_payment_provider_is_down(faulty: FaultyPlatform) -> None:
-    """Payment soon leaves it alone, and nobody is refused or parked for that."""
+    """The payment service's circuit breaker opens, and no order is rejected or parked because of the outage."""
     payment = faulty.platform.admin_urls["payment"]
 
     def is_breaker_open() -> bool:
@@ -220,7 +220,7 @@ def test_stays_consistent_while_a_process_is_frozen(service: str, faulty: Faulty
 
 @pytest.mark.sweep
 def test_stays_consistent_while_the_disk_is_full(server_directory: Path) -> None:
-    """Of the databases, of Redis and of the logs: nothing can be written down, and nothing that was is lost."""
+    """PostgreSQL, Redis and the logs share the disk. Writes fail, but no committed data is lost."""
     with small_disk(server_directory / "faulty", megabytes=600) as disk:
         platform = LocalPlatform.open(disk / "home")
         platform.up(PlatformOptions(provision_only=True, port_offset=private_port_offset()), stop_with_parent=True)
@@ -251,21 +251,21 @@ def test_no_order_is_lost_when_each_process_is_killed(faulty: FaultyPlatform) ->
 
 
 def has_executed(url: str) -> bool:
-    """Whether a participant has had commands."""
+    """Return whether a participant's metrics show at least one successful `Execute` call."""
     metrics = httpx.get(f"{url}/metrics", timeout=WAIT_TIMEOUT_SECONDS, trust_env=False).text
     return re.search(r'code="OK",method="[^"]+/Execute"} [1-9]', metrics) is not None
 
 
 @pytest.mark.sweep
 def test_orders_continue_when_one_replica_of_each_participant_dies(faulty: FaultyPlatform) -> None:
-    """As in a cluster: the order service finds both processes by one address, and they take turns."""
+    """As in a cluster, one address resolves to both replicas, and the order service balances between them."""
     others = {name: start_second_replica(faulty, name) for name in PARTICIPANTS}
     try:
         faulty.harness.restart("order", **{f"{name}_address": address for name, (_, address) in others.items()})
         with faulty.run_traffic() as traffic:
             for name, (other, _) in others.items():
                 if not wait_until(partial(has_executed, other.url), SystemClock(), PROGRESS_TIMEOUT_SECONDS):
-                    raise ContractViolationError(f"the other process of {name} has nothing to do")
+                    raise ContractViolationError(f"the second replica of {name} received no commands")
             for other, _ in others.values():
                 other.kill()
             wait_for_orders(traffic)
@@ -278,7 +278,7 @@ def test_orders_continue_when_one_replica_of_each_participant_dies(faulty: Fault
 
 
 def start_second_replica(faulty: FaultyPlatform, service: str) -> tuple[ForkedService, str]:
-    """A second process of this service, and the address of both."""
+    """Start a second replica of a service, and return it with a gRPC address that covers both replicas."""
     environ = faulty.platform.environment(service)
     ports = {name: str(free_port()) for name in ("http_port", "grpc_port", "admin_http_port", "admin_grpc_port")}
     url = f"http://{HOST}:{ports['admin_http_port']}"
@@ -306,21 +306,21 @@ def test_orders_succeed_despite_clock_skew(minutes: int, faulty: FaultyPlatform)
 
 @pytest.mark.sweep
 def test_an_orphaned_prepared_transaction_blocks_no_other_product(faulty: FaultyPlatform) -> None:
-    """Nobody will ever decide on it; it keeps a product from those who want that one, and nothing from anybody else."""
-    faulty.harness.create_product("kept", on_hand=1)
-    prepare = ("BEGIN", "UPDATE products SET name = 'Kept' WHERE sku = 'kept'", "PREPARE TRANSACTION 'left behind'")
+    """No coordinator will resolve the prepared transaction, so it locks its own product indefinitely."""
+    faulty.harness.create_product("locked", on_hand=1)
+    prepare = ("BEGIN", "UPDATE products SET name = 'Locked' WHERE sku = 'locked'", "PREPARE TRANSACTION 'orphan'")
     asyncio.run(execute_in_inventory(faulty, *prepare))
     try:
         with faulty.run_traffic() as traffic:
             wait_for_orders(traffic, 3 * ORDERS_MIN)
         assert_no_rejections(traffic)
     finally:
-        asyncio.run(execute_in_inventory(faulty, "ROLLBACK PREPARED 'left behind'"))
+        asyncio.run(execute_in_inventory(faulty, "ROLLBACK PREPARED 'orphan'"))
     assert_consistent(faulty, traffic)
 
 
 async def execute_in_inventory(faulty: FaultyPlatform, *statements: str) -> None:
-    """Tells inventory's database these, on one connection."""
+    """Run SQL statements in the inventory database, on one connection."""
     connection = await asyncpg.connect(faulty.platform.database_urls["inventory"])
     try:
         for statement in statements:

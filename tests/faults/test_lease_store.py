@@ -1,6 +1,6 @@
-"""The processes of the order service keep their leases in an etcd, whose leader is killed.
+"""A test that order replicas with their leases in etcd keep working while the etcd leader is killed.
 
-DOCKYARD_FAULT_SECONDS says for how long, and so how often, as for the other faults.
+DOCKYARD_FAULT_SECONDS determines how many times the leader is killed.
 """
 
 import asyncio
@@ -24,10 +24,10 @@ from tests.faults.faulty_platform import FAULT_SECONDS
 from tests.waiting import WAIT_TIMEOUT_SECONDS, until
 
 CLOCK = SystemClock()
-# One every three seconds of the fault.
+# One kill for every three seconds of the configured fault duration.
 LEADER_KILLS = max(1, round(FAULT_SECONDS / 3))
 ORDERS_BETWEEN_FAULTS = 20
-# By then every lease is over that was not renewed at a new leader.
+# After this time, every lease that was not renewed with the new leader has expired.
 LEASE_SECONDS = 5.0
 CUSTOMERS = 2
 RUN = "lease-store"

@@ -1,4 +1,4 @@
-"""Into every batcher of every service one poisonous item of every kind of error: whoever shares its batch is served."""
+"""Batch isolation: in every service, a poison item fails alone and the other items of its batch succeed."""
 
 import asyncio
 from collections.abc import Awaitable, Callable, Iterator
@@ -29,7 +29,7 @@ GOOD_ITEMS_PER_BATCH = 3
 
 
 class PoisonItem:
-    """Has the attributes that it is given; whoever looks at any other gets the error."""
+    """Batch item that has the given attributes and raises the error on access to any other attribute."""
 
     def __init__(self, error: Exception, **attributes: Any) -> None:
         self.__dict__.update(attributes, error=error)
@@ -39,7 +39,10 @@ class PoisonItem:
 
 
 def errors() -> Iterator[Exception]:
-    """One of each kind that is about one item. A lost connection, an OSError, is about the whole batch."""
+    """Yield one error of each kind that concerns a single item.
+
+    Availability errors, such as a lost connection, are left out because they concern the whole batch.
+    """
     yield from (
         kind("poison") for kind in kernel_error_classes() if not issubclass(kind, UnavailableError | InDoubtError)
     )
@@ -49,14 +52,14 @@ def errors() -> Iterator[Exception]:
 async def assert_poison_is_isolated(
     submit: Callable[[Any], Awaitable[object]], good: Callable[[str], Any], poison: Callable[[str, Exception], Any]
 ) -> None:
-    """Each error in a batch of its own, in the middle of good items."""
+    """For each error, submit one poison item among valid items, and assert that only the poison item fails."""
     for number, error in enumerate(errors()):
         items = [good(f"{number}-{name}") for name in range(GOOD_ITEMS_PER_BATCH)]
         items.insert(1, poison(f"{number}-poison", error))
         outcomes = await asyncio.gather(*(submit(item) for item in items), return_exceptions=True)
         assert isinstance(outcomes.pop(1), Exception), f"{error!r} was swallowed"
         failed = [outcome for outcome in outcomes if isinstance(outcome, BaseException)]
-        assert not failed, f"{error!r} became its neighbours'"
+        assert not failed, f"{error!r} also failed other items of the batch"
 
 
 def claim_request(step: str, name: str) -> ClaimRequest:
@@ -71,7 +74,7 @@ async def test_poison_item_does_not_fail_an_inventory_batch(make_database: MakeD
         await assert_poison_is_isolated(
             running.dispatcher.execute,
             lambda name: inventory_harness.deduct(name, bolt=1),
-            lambda name, error: PoisonItem(error, entry=claim_request(DEDUCT_STOCK, name)),
+            lambda name, error: PoisonItem(error, claim_request=claim_request(DEDUCT_STOCK, name)),
         )
         assert await running.stock("bolt") == (
             1000 - GOOD_ITEMS_PER_BATCH * len(list(errors())),
@@ -84,7 +87,7 @@ async def test_poison_item_does_not_fail_a_shipping_batch(make_database: MakeDat
         await assert_poison_is_isolated(
             running.dispatcher.execute,
             harness.cancel,
-            lambda name, error: PoisonItem(error, entry=claim_request(BOOK_SHIPMENT, name)),
+            lambda name, error: PoisonItem(error, claim_request=claim_request(BOOK_SHIPMENT, name)),
         )
 
 
@@ -118,7 +121,7 @@ async def test_poison_item_does_not_fail_an_order_batch(make_database: MakeDatab
         await assert_poison_is_isolated(
             running.command_batcher.submit,
             lambda name: ConfirmOrder(name, order_harness.NOON),
-            # What cannot be written down: the driver says so, and means the whole statement.
+            # PostgreSQL cannot store a NUL character, and the error fails the whole statement.
             lambda name, error: RequestCancel("0-0", "\0", name, b"", order_harness.NOON),
         )
 

@@ -1,6 +1,6 @@
-"""Identifiers sort by their bytes in every service, also where the database sorts as people do.
+"""Identifiers sort in byte order in every service, even if the database has a natural-language collation.
 
-The tests' databases do, unless the server cannot.
+The test databases use such a collation if the server supports one.
 """
 
 from collections.abc import AsyncIterator, Awaitable, Callable
@@ -27,10 +27,10 @@ from tests.conftest import MakeDatabase
 from tests.waiting import WAIT_TIMEOUT_SECONDS
 
 SERVICES = services_at_offset(0)
-# People put capitals beside small letters, and punctuation before both.
+# A natural-language collation sorts these differently: it interleaves cases and puts punctuation first.
 IDS = ("ord_A", "ord_Z-1", "ord_Z.1", "ord_Za", "ord_a", "ord_b_1", "ord_b1")
 PAGE_SIZE = 3
-# What every page is about, one row for each id.
+# Statements that insert one row per id into each paginated table.
 ROWS = {
     "order": (
         """
@@ -68,7 +68,7 @@ async def seeded_database(make_database: MakeDatabase, service: str) -> AsyncIte
 
 
 async def fetch_all_pages(page: FetchPage) -> list[str]:
-    """Everything, a few at a time."""
+    """Follow the page tokens and return the items of all pages."""
     result, next_token = await page("")
     while next_token:
         more, next_token = await page(next_token)

@@ -10,7 +10,7 @@ from tests.conftest import MakeDatabase
 from tests.integration.participant.participant_adapters import PARTICIPANT_ADAPTERS
 from tests.waiting import until
 
-# Each connection of a pool prepares each statement once: one of so many orders meets only what is prepared.
+# Each pooled connection prepares each statement once. With this many orders, some reuse only cached plans.
 ORDERS = 12
 COUNT_OTHER_SESSIONS = (
     "SELECT count(*) FROM pg_stat_activity WHERE datname = current_database() AND pid <> pg_backend_pid()"
@@ -19,7 +19,7 @@ SELECT_FULL_SCANS = """
     SELECT relname FROM pg_stat_user_tables WHERE seq_scan >= $1
      UNION ALL SELECT indexrelname FROM pg_stat_user_indexes WHERE idx_tup_read >= $2
 """
-# Rows for which reading a whole index looks cheap.
+# A table size at which a full index scan looks cheap to the planner.
 SMALL_TABLE_ROWS = 40
 
 
@@ -39,7 +39,7 @@ async def test_a_step_does_no_full_scan_even_if_planned_on_small_tables(
         return urls[-1]
 
     for initial_rows in (0, SMALL_TABLE_ROWS):
-        # The second time each statement is planned anew, for tables that look as if they always had a few rows.
+        # The second round plans every statement with statistics of tables that have a few rows.
         async with opened(make_and_record) as participant:
             for number in range(initial_rows):
                 await participant.do(transaction_id=f"before_{number}")
@@ -56,7 +56,10 @@ async def analyze(url: str) -> None:
 
 
 async def find_full_scans(url: str) -> list[str]:
-    """What each order read from one end to the other; found when all who used the database have gone."""
+    """Return the tables and indexes that were scanned in full for every order.
+
+    Waits for the other sessions to end first, because they flush their statistics on exit.
+    """
     connection = await asyncpg.connect(url)
     try:
 

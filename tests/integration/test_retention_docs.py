@@ -1,4 +1,4 @@
-"""docs/data-retention.md says of every table of every database who needs its rows."""
+"""docs/data-retention.md must list every table of every service's database."""
 
 import re
 from pathlib import Path

@@ -41,7 +41,7 @@ class Engine:
     pids: Sequence[int]
 
     async def measure(self, postgres: int, customers: int, seconds: float, clock: Clock) -> BaselineResult:
-        """Warm up, then measure. CPU time includes the engine, PostgreSQL and the load generator."""
+        """Warm up the engine, then measure it. CPU time includes PostgreSQL and the load generator."""
         idle = [HttpConnection(HOST, self.port) for _ in range(customers)]
 
         async def order(number: int) -> None:

@@ -1,4 +1,4 @@
-"""A shop in memory that keeps the participants' promise behind the barrier, and may be told to misbehave on the way."""
+"""An in-memory saga participant behind an idempotency barrier, with a pluggable network for injecting faults."""
 
 import asyncio
 from collections import Counter
@@ -23,11 +23,11 @@ from tests.fakes.barrier import MemoryBarrier
 from tests.fakes.manual_clock import ManualClock
 
 Deliver = Callable[[], Awaitable[Any]]
-# What happens to a command between the coordinator and the shop; it may deliver it at once, later, twice or never.
+# A function that carries a command to the participant. It may call `deliver` immediately, later, twice or never.
 Network = Callable[[Command, CommandContext, Deliver], Awaitable[Any]]
 
 EMPTY_RESULT = b'"nothing"'
-REJECTED = b'"refused"'
+REJECTED = b'"rejected"'
 
 
 async def reliable_network(_: Command, __: CommandContext, deliver: Deliver) -> Any:
@@ -35,7 +35,10 @@ async def reliable_network(_: Command, __: CommandContext, deliver: Deliver) -> 
 
 
 class FakeParticipant:
-    """Has each effect once. `sold_out` names the (saga, step) pairs it refuses."""
+    """An idempotent in-memory saga participant that counts its actions and compensations.
+
+    It rejects the (saga id, step) pairs in `rejected_steps`.
+    """
 
     def __init__(
         self, network: Network = reliable_network, rejected_steps: frozenset[tuple[str, str]] = frozenset()
@@ -54,11 +57,11 @@ class FakeParticipant:
         return await self._network(command, context, lambda: self._deliver(context))
 
     async def execute_locally(self, context: CommandContext) -> Any:
-        """The effect without a network."""
+        """Execute a command without the simulated network, as a local commit does."""
         return await self._deliver(context)
 
     def active_effects(self, saga_id: str, step: str) -> int:
-        """Effects that were not undone."""
+        """Return how often a step's action was applied, minus how often it was compensated."""
         return self.dos[saga_id, step] - self.undos[saga_id, step]
 
     async def _deliver(self, context: CommandContext) -> Any:
@@ -98,13 +101,13 @@ def _decode_result(result: bytes) -> Any:
 
 
 async def run_until_idle(iterations: int = 40) -> None:
-    """Lets everything happen that needs no time."""
+    """Yield to the event loop repeatedly, so that all tasks that are not waiting for the clock can run."""
     for _ in range(iterations):
         await asyncio.sleep(0)
 
 
 async def advance_time(clock: ManualClock, seconds: float, tick_seconds: float = 0.05) -> None:
-    """Moves the clock on in small steps, and lets everything happen in between."""
+    """Advance a manual clock in small ticks, and let ready tasks run between the ticks."""
     for _ in range(round(seconds / tick_seconds)):
         await run_until_idle()
         clock.advance(tick_seconds)

@@ -1,4 +1,4 @@
-"""Processes that can be frozen while time goes on, as by SIGSTOP, a paused container or a host that swaps."""
+"""Simulated processes that can freeze while time passes, as with SIGSTOP, a paused container or heavy swapping."""
 
 import asyncio
 from datetime import datetime
@@ -11,7 +11,10 @@ from tests.simulation.fake_participant import FakeParticipant
 
 
 class FreezableProcess:
-    """What one process runs on. Frozen it does nothing, and time goes on; what it had sent arrives."""
+    """A clock for one simulated process, whose sleeps do not return while the process is frozen.
+
+    Time keeps passing during a freeze, and commands that were already sent still arrive.
+    """
 
     def __init__(self, clock: ManualClock) -> None:
         self._clock = clock
@@ -25,7 +28,7 @@ class FreezableProcess:
         self._running.set()
 
     async def wait_until_running(self) -> None:
-        """Returns when the process may go on."""
+        """Wait until the simulated process is not frozen."""
         await self._running.wait()
 
     def now(self) -> datetime:
@@ -43,7 +46,7 @@ class FreezableProcess:
 
 
 class FreezableParticipantClient:
-    """The shop, as a process that may be frozen hears it."""
+    """A participant client that neither sends commands nor receives responses while its process is frozen."""
 
     def __init__(self, shop: FakeParticipant, process: FreezableProcess) -> None:
         self._shop = shop

@@ -1,4 +1,4 @@
-"""Closes sagas in memory as a database does: the effect and its lines at once, or neither."""
+"""In-memory local commit for sagas: a step's effect and its log entries are stored together or not at all."""
 
 from collections.abc import Callable, Collection, Sequence
 
@@ -10,7 +10,10 @@ from tests.simulation.fake_participant import FakeParticipant
 
 
 class MemoryLocalCommitter:
-    """`before` and `after` each transaction something may happen, and raise what a lost database does."""
+    """An in-memory local committer with hooks that run before and after each transaction.
+
+    A test raises an error from `before` or `after` to simulate a lost database connection.
+    """
 
     participant = "shop"
 
@@ -40,7 +43,10 @@ class MemoryLocalCommitter:
         return committed_ids
 
     async def _commit_one(self, local_commit: LocalCommit) -> bool:
-        """Nothing here waits, so nobody comes in between."""
+        """Apply one local step and its log entries, and return whether they were committed.
+
+        This is atomic because none of the awaited calls suspends.
+        """
         stored = (await self._log.load([local_commit.log_append.saga_id]))[local_commit.log_append.saga_id]
         if {record.seq for record in stored.records} & {record.seq for record in local_commit.log_append.records}:
             return False

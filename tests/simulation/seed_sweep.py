@@ -1,6 +1,6 @@
-"""Thousands of small worlds: a few sagas, every kind of misfortune, one seed each. `make simulate` plays them.
+"""Thousands of small saga fault simulations, each with its own seed. Run them with `make simulate`.
 
-DOCKYARD_SEEDS says how many, DOCKYARD_SEED which is the first: a world that went wrong is played again by its seed.
+`DOCKYARD_SEEDS` is the number of seeds and `DOCKYARD_SEED` is the first one. Use them to reproduce a failure.
 """
 
 import os
@@ -24,5 +24,5 @@ async def test_every_saga_completes_or_is_fully_compensated(first_seed: int) -> 
             await simulation.run()
             await check_invariants(simulation)
         except BaseException as error:
-            error.add_note(f"{profile_name}: `DOCKYARD_SEED={seed} DOCKYARD_SEEDS=1 make simulate` plays it again")
+            error.add_note(f"{profile_name}: reproduce with `DOCKYARD_SEED={seed} DOCKYARD_SEEDS=1 make simulate`")
             raise

@@ -1,9 +1,9 @@
-"""A breaker in front of a peer that is well, half well, slow, or gone for a while; what is drawn comes from a seed."""
+"""Seeded simulations of the circuit breaker with a healthy, flaky, slow or unavailable dependency."""
 
 import asyncio
 from collections.abc import Callable
 from dataclasses import dataclass
-from random import Random  # noqa: TID251  (drawn from a seed)
+from random import Random  # noqa: TID251  (seeded)
 
 import pytest
 
@@ -17,7 +17,7 @@ LATENCY_SECONDS = 0.005
 
 @dataclass(slots=True)
 class CallStats:
-    """What callers had of one stretch of time, in calls."""
+    """The number of calls that succeeded, failed, or were rejected by the circuit breaker during one period."""
 
     succeeded: int = 0
     failed: int = 0
@@ -29,7 +29,7 @@ class CallStats:
 
 
 class SimulatedDependency:
-    """Asked once every so often, by callers of whom each is another."""
+    """A dependency behind a circuit breaker, with a configurable call rate, latency and failure rate."""
 
     def __init__(self, per_second: float, seed: int = 1) -> None:
         self.clock = ManualClock()
@@ -37,7 +37,7 @@ class SimulatedDependency:
         self.failure_rate = 0.0
         self.latency_seconds = LATENCY_SECONDS
         self._pause_seconds = 1 / per_second
-        self._random = Random(seed)  # noqa: S311  (nothing secret)
+        self._random = Random(seed)  # noqa: S311  (not used for security)
 
     async def _respond(self) -> None:
         self.clock.advance(self.latency_seconds)
@@ -77,7 +77,7 @@ async def test_open_breaker_probes_during_an_outage_and_closes_on_recovery(
     await dependency.serve(CONFIG.window_seconds)
     dependency.failure_rate = 1.0
     until_open = await dependency.serve(60, until=dependency.is_open)
-    # Half of the window, or as long as it lasts.
+    # The breaker opens once half of its window has failed. The window is limited by both call count and time.
     assert until_open.failed <= min(CONFIG.calls_max, CONFIG.window_seconds * per_second) / 2 + 1
     during_outage = await dependency.serve(60)
     assert during_outage.succeeded == 0
@@ -90,7 +90,7 @@ async def test_open_breaker_probes_during_an_outage_and_closes_on_recovery(
 
 
 async def test_high_failure_rate_makes_most_calls_fail_fast() -> None:
-    """Failures in a row would hardly ever be many."""
+    """A breaker that counted only consecutive failures would rarely open at this failure rate."""
     dependency = SimulatedDependency(per_second=100)
     dependency.failure_rate = 0.67
     stats = await dependency.serve(60)
@@ -98,7 +98,7 @@ async def test_high_failure_rate_makes_most_calls_fail_fast() -> None:
 
 
 async def test_slow_responses_open_the_breaker() -> None:
-    """Its callers do not wait for each other: a hundred of them came at once."""
+    """One hundred concurrent calls all succeed, but take longer than the slow-call threshold."""
     dependency, may_respond = SimulatedDependency(per_second=100), asyncio.Event()
     async with asyncio.TaskGroup() as group:
         for _ in range(100):

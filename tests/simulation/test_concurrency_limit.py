@@ -8,7 +8,7 @@ import asyncio
 from collections.abc import Iterator
 from dataclasses import dataclass, field
 from itertools import count
-from random import Random  # noqa: TID251  (drawn from a seed)
+from random import Random  # noqa: TID251  (seeded)
 from statistics import median
 
 import pytest
@@ -22,7 +22,7 @@ from tests.fakes.manual_clock import ManualClock
 TICK_SECONDS = 0.005
 BASE_LATENCY_SECONDS, PER_ORDER_LATENCY_SECONDS = 0.030, 0.003
 CAPACITY = 1 / PER_ORDER_LATENCY_SECONDS
-# As a drill measures it, with 64 customers; CAPACITY takes any number of them.
+# The throughput that a drill measures with 64 clients. `CAPACITY` is the limit for any number of clients.
 MEASURED_THROUGHPUT = 64 / (BASE_LATENCY_SECONDS + 64 * PER_ORDER_LATENCY_SECONDS)
 IN_FLIGHT_MAX = 500
 SLOW_CARD_SECONDS = 5.0
@@ -34,7 +34,11 @@ MEDIAN_LATENCY_SECONDS_MAX = (
 
 @dataclass(slots=True)
 class InFlightOrder:
-    """`left` of it is to be done, from 1 to 0; after it a slow card keeps the order waiting."""
+    """An order that the simulated service is processing.
+
+    `remaining` is the work left, where 1 is an average order. When the work is done, an order with a slow card waits
+    until `waits_until`.
+    """
 
     started_at: float
     remaining: float
@@ -43,7 +47,7 @@ class InFlightOrder:
 
 @dataclass(slots=True)
 class LoadStats:
-    """What customers had of one stretch of time."""
+    """The latencies of completed orders and the number of rejected orders during one period."""
 
     latencies: list[float] = field(default_factory=list)
     rejected: int = 0
@@ -54,7 +58,7 @@ class LoadStats:
 
 
 class SimulatedService(ConcurrentClients):
-    """Does everything that it lets in at once, each the slower the more there is."""
+    """A simulated service that processes all admitted orders concurrently, and slows down as their number grows."""
 
     def __init__(self, seed: int = 1, *, slow_cards: float = 0.0, card_seconds: float = SLOW_CARD_SECONDS) -> None:
         self.clock = ManualClock()
@@ -65,7 +69,7 @@ class SimulatedService(ConcurrentClients):
         self.is_stalled = False
         self._slow_cards = slow_cards
         self._card_seconds = card_seconds
-        self._random = Random(seed)  # noqa: S311  (nothing secret)
+        self._random = Random(seed)  # noqa: S311  (not used for security)
         self._keys: Iterator[int] = count()
         self._in_flight: dict[int, InFlightOrder] = {}
 
@@ -96,7 +100,7 @@ class SimulatedService(ConcurrentClients):
             self._in_flight[key] = InFlightOrder(arrived_at, self._random.uniform(0.5, 1.5))
 
     def _sample_poisson(self, expected: float) -> int:
-        """Customers come independently of each other."""
+        """Return a Poisson-distributed number of arrivals with the given mean."""
         passed, number = self._random.expovariate(1), 0
         while passed < expected:
             passed, number = passed + self._random.expovariate(1), number + 1
@@ -161,7 +165,7 @@ async def test_rejections_end_with_the_overload() -> None:
 @pytest.mark.sweep
 async def test_latency_does_not_drift_in_a_long_overload() -> None:
     async with SimulatedService() as service:
-        # For as long as two estimates hold: each is somewhat off.
+        # Measure over two probe intervals, because each single latency estimate is noisy.
         seconds = 2 * PROBE_INTERVAL_SECONDS
         first = await service.serve(seconds, 1.5 * CAPACITY)
         await service.serve(300, 1.5 * CAPACITY)

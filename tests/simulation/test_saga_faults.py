@@ -1,14 +1,14 @@
-"""Hundreds of sagas under a hostile network, crashes, two coordinators at once: all end, nothing twice, nothing half.
+"""Fault simulation of hundreds of sagas with an unreliable network, crashes, freezes and several coordinators.
 
-The real executor, in-memory participants behind the barrier, a clock that tests move, and faults drawn from a seed:
-a failing run is repeated by its seed.
+Every saga must complete or be fully compensated, and no effect may be applied twice. The simulation uses the real
+executor, an in-memory participant and a manual clock. Faults are drawn from a seed, so a failure can be reproduced.
 """
 
 import asyncio
 from collections.abc import Collection, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
-from random import Random  # noqa: TID251  (drawn from a seed)
+from random import Random  # noqa: TID251  (seeded)
 from typing import Any
 
 import pytest
@@ -32,7 +32,7 @@ from tests.unit.saga.step_builders import command
 
 SAGAS_PER_RUN = 200
 RUN_SECONDS_MAX = 900
-# Who crashes more often than a retry's longest delay, and never stops, gets nowhere: that is not what is promised.
+# Crashes must stop eventually: progress is not guaranteed if they always recur within the longest retry delay.
 CRASHES_MAX = 10
 FREEZES_UNTIL_SECONDS = 30.0
 LONG_RETRY = RetryPolicy(attempts_max=40, first_delay_seconds=0.1, delay_seconds_max=1.0)
@@ -46,18 +46,21 @@ def _undoable(name: str, group: str = "") -> Step:
 CHECKOUT = Saga(
     "checkout",
     (
-        _undoable("take"),
+        _undoable("deduct"),
         _undoable("charge", group="reserve"),
         _undoable("book", group="reserve"),
         Step("confirm", command("confirm"), kind=StepKind.PIVOT, retry=LONG_RETRY),
-        Step("tell", command("tell"), kind=StepKind.RETRIABLE, retry=LONG_RETRY),
+        Step("notify", command("notify"), kind=StepKind.RETRIABLE, retry=LONG_RETRY),
     ),
 )
 
 
 @dataclass(frozen=True, slots=True)
 class FaultProfile:
-    """How likely each misfortune is, for each command or write."""
+    """The fault settings of a simulation: a probability for each kind of fault, and crash and freeze intervals.
+
+    An interval of 0 disables that fault.
+    """
 
     never_sent: float = 0.0
     response_lost: float = 0.0
@@ -74,12 +77,15 @@ class FaultProfile:
 
 
 class FaultyNetwork:
-    """Loses, delays, repeats and reorders commands; a late one arrives whatever became of its sender."""
+    """A simulated network that loses, delays, duplicates and reorders commands.
+
+    A delayed command arrives even if its sender has crashed.
+    """
 
     def __init__(self, profile: FaultProfile, random: Random, clock: ManualClock, group: asyncio.TaskGroup) -> None:
         self._profile = profile
         self._random = random
-        # The manual clock's: it passes when the test says so.
+        # Sleeps on the manual clock, not in real time.
         self._wait = clock.sleep
         self._group = group
 
@@ -90,12 +96,12 @@ class FaultyNetwork:
             raise UnavailableError("closed")
         if self._random.random() < profile.arrives_later:
             self._group.create_task(self._deliver_later(deliver))
-            raise InDoubtError("no answer")
+            raise InDoubtError("no response")
         if self._random.random() < profile.arrives_twice:
             self._group.create_task(self._deliver_later(deliver))
         response = await deliver()
         if self._random.random() < profile.response_lost:
-            raise InDoubtError("no answer")
+            raise InDoubtError("no response")
         return response
 
     async def _deliver_later(self, deliver: Deliver) -> None:
@@ -105,7 +111,7 @@ class FaultyNetwork:
 
 
 class FaultyLogConnection:
-    """One coordinator's connection to the log: fails now and then, before or after the write, and can be cut."""
+    """One coordinator's saga log connection, which fails randomly before or after a write and can be disconnected."""
 
     def __init__(self, log: MemorySagaLog, process: FreezableProcess, profile: FaultProfile, random: Random) -> None:
         self._log = log
@@ -123,13 +129,13 @@ class FaultyLogConnection:
         return conflicts
 
     def maybe_fail_before_commit(self) -> None:
-        self._maybe_fail(UnavailableError("the log is gone"))
+        self._maybe_fail(UnavailableError("the saga log is unavailable"))
 
     def maybe_fail_after_commit(self) -> None:
-        self._maybe_fail(InDoubtError("lost in the commit"))
+        self._maybe_fail(InDoubtError("connection lost during commit"))
 
     async def list_unfinished(self, after: str, limit: int, excluded_owners: Collection[int] = ()) -> Mapping[str, int]:
-        self._maybe_fail(UnavailableError("the log is gone"))
+        self._maybe_fail(UnavailableError("the saga log is unavailable"))
         return await self._log.list_unfinished(after, limit, excluded_owners)
 
     async def load(self, saga_ids: Sequence[str]) -> Mapping[str, StoredSaga]:
@@ -143,7 +149,10 @@ class FaultyLogConnection:
 
 
 class FaultyLeaseStore:
-    """The same to the leases. Now and then it forgets somebody: then two take up what is one's."""
+    """One coordinator's lease store client, which fails randomly and can omit members from a renewal's response.
+
+    An omitted member appears to be dead, so two coordinators may compete for its sagas.
+    """
 
     def __init__(
         self,
@@ -162,7 +171,7 @@ class FaultyLeaseStore:
 
     async def acquire(self, process: str) -> int:
         self._connection.maybe_fail_before_commit()
-        # Nobody here is a process of this machine that could be seen to end.
+        # Use no process name, so that the membership never detects a simulated process as exited.
         return await self._leases.acquire("")
 
     async def renew(self, token: int) -> Sequence[Member]:
@@ -187,13 +196,13 @@ class Coordinator:
 
 
 class Simulation:
-    """Everything one simulated run consists of."""
+    """One seeded run of many sagas under a fault profile, with its coordinators, log, leases and participant."""
 
     def __init__(self, profile: FaultProfile, seed: int, sagas: int = SAGAS_PER_RUN) -> None:
         self.profile = profile
         self.random = Random(seed)  # noqa: S311
         self.clock = ManualClock()
-        # It passes when the test says so.
+        # Sleeps on the manual clock, not in real time.
         self._wait = self.clock.sleep
         self.log = MemorySagaLog()
         self.leases = MemoryLeaseStore(self.clock)
@@ -226,14 +235,14 @@ class Simulation:
                 if now > next_freeze and now < FREEZES_UNTIL_SECONDS:
                     next_freeze += self.profile.freeze_interval_seconds
                     coordinators.create_task(self._freeze(self.random.choice(running)))
-                assert now < RUN_SECONDS_MAX, "some sagas never end"
+                assert now < RUN_SECONDS_MAX, f"some sagas did not finish within {RUN_SECONDS_MAX} simulated seconds"
             for coordinator in running:
                 coordinator.process.thaw()
                 coordinator.task.cancel()
             await self._let_late_messages_arrive()
 
     def _start_sagas(self, running: Sequence[Coordinator]) -> None:
-        """Each coordinator has taken some orders, and some are nobody's."""
+        """Distribute the sagas among the coordinators, and leave one share without an owner."""
         for number, name in enumerate(self.saga_ids):
             owner = running[number % (len(running) + 1)] if number % (len(running) + 1) < len(running) else None
             owner_token = owner.membership.token if owner else 0
@@ -271,14 +280,14 @@ class Simulation:
         return Coordinator(executor, membership, connection, process, group.create_task(executor.run()))
 
     def _crash(self, coordinator: Coordinator) -> None:
-        """From here on it writes nothing and sends nothing; what it noted is lost."""
+        """Crash a coordinator, so that it writes and sends nothing more and loses its unsaved log entries."""
         coordinator.connection.is_disconnected = True
         coordinator.process.thaw()
         coordinator.task.cancel()
         self.crashes += 1
 
     async def _freeze(self, coordinator: Coordinator) -> None:
-        """For a moment, or for so long that others go on with what it did."""
+        """Freeze a coordinator for a random time, which may exceed its lease and cause a takeover."""
         coordinator.process.freeze()
         await self._wait(self.random.uniform(0.2, 3) * self.leases.ttl_seconds)
         coordinator.process.thaw()
@@ -292,15 +301,15 @@ class Simulation:
 NO_FAULTS = FaultProfile(rejected=0.4)
 LOSSY = FaultProfile(never_sent=0.15, response_lost=0.15, arrives_later=0.1, arrives_twice=0.1)
 FAULT_PROFILES = {
-    "fair": NO_FAULTS,
+    "no faults": NO_FAULTS,
     "lossy": LOSSY,
-    "the log fails too": replace(LOSSY, write_fails=0.05),
+    "log write failures": replace(LOSSY, write_fails=0.05),
     "crashes": replace(LOSSY, write_fails=0.02, crash_interval_seconds=0.7),
     "two coordinators and crashes": replace(LOSSY, coordinators=2, crash_interval_seconds=1.0, write_fails=0.02),
     "three processes that freeze": replace(LOSSY, coordinators=3, freeze_interval_seconds=1.5),
-    "processes that overlook each other": replace(LOSSY, coordinators=3, member_omitted=0.3, write_fails=0.02),
-    "closing at once": replace(LOSSY, local_commit=True, write_fails=0.05),
-    "all of it": replace(
+    "inconsistent membership": replace(LOSSY, coordinators=3, member_omitted=0.3, write_fails=0.02),
+    "local commit": replace(LOSSY, local_commit=True, write_fails=0.05),
+    "all faults": replace(
         LOSSY,
         local_commit=True,
         coordinators=3,
@@ -312,7 +321,7 @@ FAULT_PROFILES = {
 }
 
 
-# Small worlds of many more seeds are played by `make simulate`.
+# `make simulate` runs smaller simulations with many more seeds.
 @pytest.mark.parametrize("seed", range(2))
 @pytest.mark.parametrize("profile", FAULT_PROFILES.values(), ids=FAULT_PROFILES.keys())
 async def test_every_saga_completes_or_is_fully_compensated(profile: FaultProfile, seed: int) -> None:
@@ -322,7 +331,10 @@ async def test_every_saga_completes_or_is_fully_compensated(profile: FaultProfil
 
 
 async def check_invariants(simulation: Simulation) -> None:
-    """Raises AssertionError unless every saga ended, whole or not at all, and everybody was told the same."""
+    """Assert that every saga completed or was fully compensated, with no duplicate effect.
+
+    The outcomes that the executors reported must also match the log.
+    """
     stored = await simulation.log.load(simulation.saga_ids)
     outcomes = {name: _outcome(stored[name]) for name in simulation.saga_ids}
     assert set(outcomes.values()) <= {"completed", "undone"}

@@ -1,18 +1,23 @@
-"""Plays one saga at a table: you are the participants and the misfortunes, the machine answers with what it wants.
+"""Transcript interpreter that feeds participant responses and faults to the saga state machine.
 
-saga                       then one step a line: take, charge tries=3, confirm pivot, tell retriable,
-                           hold group=g, look nothing-to-undo
-STEP done|refused CODE|unavailable|no-response|in-doubt      the answer to a do
-STEP undone|not undone|away                                the answer to an undo
-save                       what was noted so far is written, as happens from time to time
-cancel WHY                 the customer asks to cancel
-crash                      the process dies; what was not written is lost
-take over                  another process carries on from the log
-resume WHO                 an operator lets a parked saga go on
-skip STEP WHO              an operator proves that a step was done, or undone
-force WHO                  an operator ends a parked saga as it stands
+Inputs:
 
--> step.do      a command is sent          == line     written durably before going on
+    saga                  Start a saga. Each following line defines a step, such as `charge attempts=3`,
+                          `confirm pivot`, `notify retriable`, `hold group=g` or `check nothing-to-undo`.
+    STEP RESULT           Respond to an action: `done`, `rejected CODE`, `unavailable`, `no-response` or `in-doubt`.
+                          Respond to a compensation: `undone`, `unavailable` or `in-doubt`.
+    flush                 Make the buffered log entries durable, as the executor does periodically.
+    cancel REASON         Request cancellation, as a customer does.
+    crash                 Crash the process, which loses the buffered log entries.
+    take over             Continue from the durable log in another process.
+    resume OPERATOR       Resume a parked saga.
+    skip STEP OPERATOR    Mark a step of a parked saga as done or compensated.
+    close OPERATOR        Close a parked saga without running any further step.
+
+Outputs:
+
+    -> STEP.do            A command is sent: `do` is the action, and `undo` is the compensation.
+    == ENTRY              A log entry is written durably before the saga continues.
 """
 
 from collections.abc import Mapping
@@ -59,7 +64,7 @@ class SagaInterpreter:
 
     def _handle_input(self, input_line: str) -> list[str]:
         match input_line.split():
-            case ["save"]:
+            case ["flush"]:
                 self._saved = len(self._log)
                 return []
             case ["crash"]:
@@ -71,22 +76,22 @@ class SagaInterpreter:
             case ["skip", step, operator]:
                 allowed = skippable_steps(self._saga, self._state())
                 if step not in allowed:
-                    return [f"not skipped; may be: {', '.join(allowed) or 'nothing'}"]
-                return self._append_durably(Skipped(step, operator, "by hand", "seen"))
-            case ["force", operator]:
-                return self._append_durably(ForceClosed(operator, "enough"))
+                    return [f"cannot skip {step}; skippable steps: {', '.join(allowed) or 'none'}"]
+                return self._append_durably(Skipped(step, operator, "done manually", "ticket 7"))
+            case ["close", operator]:
+                return self._append_durably(ForceClosed(operator, "cannot be fixed"))
             case ["cancel", *reason]:
                 self._log.append(CancelRequested(" ".join(reason)))
                 return [] if self._pending else self._advance()
             case [step, *response]:
                 return self._handle_response(step, response)
-        raise AssertionError(f"nobody understands {input_line!r}")
+        raise AssertionError(f"unknown transcript input {input_line!r}")
 
     def _handle_response(self, step: str, response: list[str]) -> list[str]:
         action = self._pending.pop(step)
         self._results.append(_to_entry(action, response))
         if self._pending:
-            return [f"(waits for {', '.join(self._pending)})"]
+            return [f"(waiting for {', '.join(self._pending)})"]
         self._log += self._results
         self._results = []
         return self._advance()
@@ -95,7 +100,7 @@ class SagaInterpreter:
         lost = self._log[self._saved :]
         del self._log[self._saved :]
         self._pending, self._results = {}, []
-        return [f"lost: {', '.join(_describe_entry(entry) for entry in lost) or 'nothing'}"]
+        return [f"lost log entries: {', '.join(_describe_entry(entry) for entry in lost) or 'none'}"]
 
     def _append_durably(self, entry: AnyEntry) -> list[str]:
         self._log.append(entry)
@@ -103,7 +108,7 @@ class SagaInterpreter:
         return [f"== {_describe_entry(entry)}", *self._advance()]
 
     def _advance(self) -> list[str]:
-        """Writes what must be written, then sends what is to be sent."""
+        """Write the saga's pending decisions to the log, send its next commands, and return the output lines."""
         state = self._state()
         actions = next_actions(self._saga, state)
         if not actions:
@@ -122,7 +127,7 @@ def _parse_step(line: str) -> Step:
     options = dict(word.split("=") for word in words if "=" in word)
     kind = next((StepKind(word) for word in words if word in set(StepKind)), StepKind.COMPENSATABLE)
     undo = NOTHING_TO_UNDO if "nothing-to-undo" in words else _command
-    retry = RetryPolicy(attempts_max=int(options.get("tries", 2)))
+    retry = RetryPolicy(attempts_max=int(options.get("attempts", 2)))
     return Step(
         name,
         _command,
@@ -135,29 +140,29 @@ def _parse_step(line: str) -> Step:
 
 
 def _command(_: Any, __: Mapping[str, Any]) -> Command:
-    return Command("table", "anything", "t1")
+    return Command("shop", "command", "t1")
 
 
 def _to_entry(action: DoAction | UndoAction, response: list[str]) -> AnyEntry:
     match action, response:
         case DoAction(step=step), ["done"]:
             return StepDone(step)
-        case DoAction(step=step), ["refused", code]:
+        case DoAction(step=step), ["rejected", code]:
             return StepRejected(step, code, "")
         case DoAction(step=step, attempt=attempt), [("unavailable" | "no-response" | "in-doubt") as kind]:
             return StepFailed(step, attempt, FaultKind(kind), "")
         case UndoAction(step=step), ["undone"]:
             return UndoDone(step)
-        case UndoAction(step=step, attempt=attempt), ["not", "undone"]:
-            return UndoFailed(step, attempt, "no answer")
-        case UndoAction(step=step, attempt=attempt), ["away"]:
-            return UndoFailed(step, attempt, "closed", FaultKind.UNAVAILABLE)
-    raise AssertionError(f"{' '.join(response)!r} does not answer {action}")
+        case UndoAction(step=step, attempt=attempt), ["in-doubt"]:
+            return UndoFailed(step, attempt, "in-doubt")
+        case UndoAction(step=step, attempt=attempt), ["unavailable"]:
+            return UndoFailed(step, attempt, "unavailable", FaultKind.UNAVAILABLE)
+    raise AssertionError(f"{' '.join(response)!r} is not a valid response to {action}")
 
 
 def _format_action(action: DoAction | UndoAction) -> str:
     operation = "do" if isinstance(action, DoAction) else "undo"
-    retry_note = f" (try {action.attempt}, after {action.delay_seconds} s)" if action.delay_seconds else ""
+    retry_note = f" (attempt {action.attempt}, after {action.delay_seconds} s)" if action.delay_seconds else ""
     return f"-> {action.step}.{operation}{retry_note}"
 
 

@@ -1,4 +1,4 @@
-"""The choreographed checkout as its services' tables make it: whole, and drawn in the documentation as it is."""
+"""Checks that the choreography rules are complete and match the diagram in docs/coordination.md."""
 
 import os
 from dataclasses import replace

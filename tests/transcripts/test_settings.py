@@ -28,7 +28,7 @@ SERVICES: dict[str, type[ServiceSettings]] = {
 
 
 def render_table() -> str:
-    """A setting a line: what all services have, what several have, then each one's own."""
+    """Render all service settings as a Markdown table, with the settings that most services share first."""
     services_by_setting: dict[str, list[str]] = defaultdict(list)
     fields: dict[str, FieldInfo] = {}
     for service, settings in SERVICES.items():

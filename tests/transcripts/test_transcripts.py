@@ -1,4 +1,4 @@
-"""Every transcript happens as it is written down; DOCKYARD_REWRITE_TRANSCRIPTS=1 writes down what happens."""
+"""Runs the golden transcript files. Set `DOCKYARD_REWRITE_TRANSCRIPTS=1` to regenerate their expected output."""
 
 import os
 from collections.abc import Callable
@@ -12,7 +12,7 @@ from tests.transcripts.transcript import SEPARATOR, Interpreter, TranscriptCase,
 HERE = Path(__file__).parent
 REWRITE = "DOCKYARD_REWRITE_TRANSCRIPTS"
 
-# Who plays a transcript, by the first word of its name: saga-refused.txt
+# The first word of a transcript's file name selects its interpreter, as in saga-rejected.txt.
 INTERPRETERS: dict[str, Callable[[], Interpreter]] = {"saga": SagaInterpreter}
 
 TRANSCRIPTS = sorted(HERE.glob("*.txt"))
@@ -34,18 +34,18 @@ def test_every_interpreter_has_transcripts() -> None:
 
 def test_transcript_round_trips(tmp_path: Path) -> None:
     path = tmp_path / "demo.txt"
-    path.write_text("# why\nsay this\nand that\n----\nit happens\n\nsay more\n----\n")
+    path.write_text("# comment\nfirst\nsecond\n----\noutput\n\nthird\n----\n")
     exchanges = read(path)
     assert exchanges == [
-        TranscriptCase(("# why",), ("say this", "and that"), ("it happens",)),
-        TranscriptCase((), ("say more",), ()),
+        TranscriptCase(("# comment",), ("first", "second"), ("output",)),
+        TranscriptCase((), ("third",), ()),
     ]
     write(path, run_cases(exchanges, lambda inputs: [line.upper() for line in inputs]))
-    assert path.read_text() == "# why\nsay this\nand that\n----\nSAY THIS\nAND THAT\n\nsay more\n----\nSAY MORE\n"
+    assert path.read_text() == "# comment\nfirst\nsecond\n----\nFIRST\nSECOND\n\nthird\n----\nTHIRD\n"
 
 
 def test_case_without_a_separator_is_rejected(tmp_path: Path) -> None:
     path = tmp_path / "demo.txt"
-    path.write_text("say this\n")
+    path.write_text("input\n")
     with pytest.raises(AssertionError, match=SEPARATOR):
         read(path)

@@ -1,6 +1,7 @@
-"""Transcripts: what was said, `----`, what happened; a blank line between two exchanges, `#` before a remark.
+"""Reader and writer for golden transcript files, in the format of CockroachDB's datadriven tests.
 
-The format is that of cockroachdb's datadriven tests. `make transcripts` rewrites what happened; the diff is the review.
+A case consists of input lines, `----`, and the expected output lines. A blank line separates cases, and `#` starts a
+comment. `make transcripts` regenerates the expected output; review the diff.
 """
 
 from collections.abc import Callable
@@ -9,13 +10,13 @@ from pathlib import Path
 
 SEPARATOR = "----"
 
-# Takes what is said, line by line, and answers with the lines of what happened.
+# A function that takes the input lines of a case and returns its output lines.
 Interpreter = Callable[[list[str]], list[str]]
 
 
 @dataclass(frozen=True, slots=True)
 class TranscriptCase:
-    """`remarks` stand above what was said and are kept as they are."""
+    """One case of a transcript file: its comments, input lines and output lines. A rewrite preserves the comments."""
 
     comments: tuple[str, ...]
     inputs: tuple[str, ...]
@@ -32,17 +33,17 @@ def write(path: Path, cases: list[TranscriptCase]) -> None:
 
 
 def run_cases(cases: list[TranscriptCase], interpret: Interpreter) -> list[TranscriptCase]:
-    """The same exchanges with what really happened."""
+    """Run transcript cases through an interpreter, and return them with their actual output."""
     return [TranscriptCase(case.comments, case.inputs, tuple(interpret(list(case.inputs)))) for case in cases]
 
 
 def _parse_case(path: Path, block: str) -> TranscriptCase:
     lines = block.split("\n")
     assert lines.count(SEPARATOR) == 1, (
-        f"{path.name}: one {SEPARATOR} between what is said and what happens, not in:\n{block}"
+        f"{path.name}: expected exactly one {SEPARATOR} between input and output in:\n{block}"
     )
     separator_index = lines.index(SEPARATOR)
     comments = tuple(line for line in lines[:separator_index] if line.startswith("#"))
     inputs = tuple(line for line in lines[:separator_index] if not line.startswith("#"))
-    assert inputs, f"{path.name}: nothing is said in:\n{block}"
+    assert inputs, f"{path.name}: this case has no input:\n{block}"
     return TranscriptCase(comments, inputs, tuple(lines[separator_index + 1 :]))

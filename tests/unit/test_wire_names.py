@@ -1,4 +1,4 @@
-"""Names that are sent or stored. Changing one breaks peers on another version, or makes stored data unreadable."""
+"""Tests that pin names that are sent or stored. Changing one breaks other versions or makes data unreadable."""
 
 from typing import get_args
 

@@ -1,7 +1,7 @@
-"""The example clients in Go and TypeScript are generated from the contracts, compiled, and do what people do.
+"""Tests that generate, compile and run the Go and TypeScript example clients against a real platform.
 
-`make test-clients` runs this, and `make test` does not: compilers take their time. What they download stays in the
-caches of Go and npm.
+Compiling is slow, so `make test-clients` runs this file and `make test` does not. Downloads stay in the Go and npm
+caches.
 """
 
 import os
@@ -22,10 +22,10 @@ Run = Callable[..., str]
 
 @pytest.fixture
 def run(platform: LocalPlatform, shop: ShopClient) -> Run:
-    """Runs a command in a directory, told where the platform and its contracts are; returns what it printed."""
+    """Return a function that runs a command with the platform's addresses set, and returns its stdout."""
     environ = {
         **os.environ,
-        # Where buf is.
+        # buf is installed in the virtual environment.
         "PATH": f"{Path(sys.executable).parent}{os.pathsep}{os.environ['PATH']}",
         "DOCKYARD": str(HERE.parents[2]),
         "ORDERS": shop.url("order", ""),
@@ -44,11 +44,11 @@ def run(platform: LocalPlatform, shop: ShopClient) -> Run:
 def expected(shop: ShopClient) -> list[str]:
     price = shop.get("inventory", "/v1/products/lamp").json()["price"]["minor_units"]
     placed = f"placed confirmed {2 * price} eur"
-    return [placed, "read confirmed", "listed true", "cancelled cancelled", "refused notfound"]
+    return [placed, "read confirmed", "listed true", "cancelled cancelled", "error notfound"]
 
 
 def normalise_output(output: str) -> list[str]:
-    """Each language and protocol spells the same words in its own way."""
+    """Split a client's output into lines, removing the spelling differences between languages and protocols."""
     return output.lower().replace("order_status_", "").replace("-", "").splitlines()
 
 

@@ -1,4 +1,4 @@
-"""Adds application code to a participant's handler: a span of the plain OpenTelemetry API around an httpx call.
+"""Extra application code for a participant's handler: a plain OpenTelemetry span around an httpx call.
 
 Python imports this module at start-up if its directory is on `PYTHONPATH`.
 """

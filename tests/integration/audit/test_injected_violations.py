@@ -1,4 +1,4 @@
-"""One clean order in five real databases; then each kind of lie is told in SQL, and the audit must hear it."""
+"""Tests that corrupt a consistent order in five real databases with SQL and check that the audit detects it."""
 
 from collections.abc import Mapping
 from pathlib import Path
@@ -14,7 +14,7 @@ from tests.conftest import MakeDatabase
 
 SERVICES_DIR = Path(__file__).parents[3] / "services"
 
-# An order of two lamps, confirmed: placed, charged, taken, shipped; and its view.
+# A confirmed order for two lamps, with its deduction, charge, shipment and read model row.
 CLEAN_ORDER_SQL: Mapping[str, tuple[str, ...]] = {
     "order": (
         "INSERT INTO event_streams VALUES ('ord_1', 2)",
@@ -73,8 +73,8 @@ CLEAN_ORDER_SQL: Mapping[str, tuple[str, ...]] = {
 }
 
 VIOLATION_CASES: Mapping[str, tuple[str, str, str]] = {
-    "an order nobody works on": ("order", "DELETE FROM events WHERE version = 2", "G1 abandoned ord_1"),
-    "a second charge": (
+    "pending order with a finished saga": ("order", "DELETE FROM events WHERE version = 2", "G1 abandoned ord_1"),
+    "duplicate charge": (
         "psp",
         """
         INSERT INTO charges (charge_id, key, reference, amount_minor, currency, status)
@@ -82,41 +82,41 @@ VIOLATION_CASES: Mapping[str, tuple[str, str, str]] = {
         """,
         "G2 charged-twice ord_1",
     ),
-    "a charge given back": ("psp", "UPDATE charges SET refunded_minor = 9800", "G3 not-paid-once ord_1"),
-    "another total": (
+    "confirmed, charge refunded": ("psp", "UPDATE charges SET refunded_minor = 9800", "G3 not-paid-once ord_1"),
+    "confirmed, wrong amount": (
         "order",
         "UPDATE events SET data = jsonb_set(data, '{total,minor_units}', '1') WHERE version = 1",
         "G3 wrong-amount ord_1",
     ),
-    "stock put back": ("inventory", "UPDATE deductions SET status = 'restocked'", "G3 stock-not-deducted ord_1"),
-    "a shipment cancelled": ("shipping", "UPDATE shipments SET status = 'cancelled'", "G3 no-live-shipment ord_1"),
-    "a rejected order that keeps everything": (
+    "confirmed, stock restocked": ("inventory", "UPDATE deductions SET status = 'restocked'", "G3 stock-not-deducted ord_1"),
+    "confirmed, shipment cancelled": ("shipping", "UPDATE shipments SET status = 'cancelled'", "G3 no-live-shipment ord_1"),
+    "rejected, nothing compensated": (
         "order",
         "UPDATE events SET type = 'OrderRejected' WHERE version = 2",
         "G4 charge-not-refunded ord_1",
     ),
-    "money that was only authorised": ("psp", "UPDATE charges SET status = 'authorised'", "G3 hold-not-released ord_1"),
-    "an authorisation that was never captured": (
+    "confirmed, still authorised at the provider": ("psp", "UPDATE charges SET status = 'authorised'", "G3 hold-not-released ord_1"),
+    "confirmed, payment still authorised": (
         "payment",
         "UPDATE payments SET status = 'authorised', lease_until = now()",
         "G3 hold-not-released ord_1",
     ),
-    "stock still held": (
+    "confirmed, stock still held": (
         "inventory",
         "UPDATE deductions SET status = 'held', lease_until = now()",
         "G3 hold-not-released ord_1",
     ),
-    "a place still held": (
+    "confirmed, shipping slot still held": (
         "shipping",
         "UPDATE shipments SET status = 'held', lease_until = now()",
         "G3 hold-not-released ord_1",
     ),
-    "more reserved than held": (
+    "reserved stock exceeds the holds": (
         "inventory",
         "UPDATE products SET on_hand = on_hand - 1, reserved = reserved + 1",
         "G5 reserved-mismatch lamp",
     ),
-    "a choreography that everybody forgot": (
+    "choreography past its deadline": (
         "order",
         """
         INSERT INTO choreographies (order_id, traceparent, status, started_at, last_progress_at, deadline_at)
@@ -124,67 +124,67 @@ VIOLATION_CASES: Mapping[str, tuple[str, str, str]] = {
         """,
         "G1 choreography-overdue ord_1",
     ),
-    "calls in a row that nobody goes on with": (
+    "abandoned naive order with a charge": (
         "order",
         """
-        WITH gone AS (DELETE FROM sagas), less AS (DELETE FROM events WHERE version = 2)
+        WITH deleted_sagas AS (DELETE FROM sagas), deleted_events AS (DELETE FROM events WHERE version = 2)
         UPDATE events SET data = data || '{"coordination": "naive"}' WHERE version = 1
         """,
         "G4 charge-not-refunded ord_1",
     ),
-    "an effect without an order": (
+    "deduction without an order": (
         "inventory",
         "INSERT INTO deductions (transaction_id, lines, status) VALUES ('ord_9', '[]', 'restocked')",
         "G4 orphan-deduction ord_9",
     ),
-    "half a ledger entry": (
+    "unbalanced ledger entry": (
         "payment",
         "DELETE FROM postings WHERE account = 'merchant'",
         "G5 entry-unbalanced pay_1/charge",
     ),
-    "a ledger that forgot": ("payment", "DELETE FROM postings", "G5 ledger-mismatch pay_1"),
-    "stock from nowhere": (
+    "payment missing from the ledger": ("payment", "DELETE FROM postings", "G5 ledger-mismatch pay_1"),
+    "sold count differs from the deductions": (
         "inventory",
         "UPDATE products SET on_hand = on_hand + 1, sold = sold - 1",
         "G5 sold-mismatch lamp",
     ),
-    "a day oversold": (
+    "carrier capacity oversold": (
         "shipping",
         "ALTER TABLE capacity_days DROP CONSTRAINT capacity_days_not_overbooked; UPDATE capacity_days SET capacity = 0",
         "G5 capacity-oversold gull",
     ),
-    "a day miscounted": ("shipping", "UPDATE capacity_days SET booked = 3", "G5 capacity-mismatch gull"),
-    "a release that shipping never heard of": (
+    "wrong booked count": ("shipping", "UPDATE capacity_days SET booked = 3", "G5 capacity-mismatch gull"),
+    "confirmation not applied by shipping": (
         "shipping",
         "UPDATE shipments SET status = 'booked'",
         "G8 shipment-not-released ord_1",
     ),
-    "a parcel that left unheard": (
+    "dispatch not applied to the order": (
         "shipping",
         "UPDATE shipments SET status = 'dispatched'",
         "G8 dispatch-not-applied ord_1",
     ),
-    "an order shipped without a parcel": (
+    "order shipped without a dispatch": (
         "order",
         "UPDATE events SET type = 'OrderShipped' WHERE version = 2",
         "G8 shipped-without-dispatch ord_1",
     ),
-    "a price that the order service never heard of": (
+    "price change not replicated": (
         "inventory",
         "UPDATE products SET price_minor = 5100, revision = 2",
         "G8 price-mismatch lamp",
     ),
-    "a product that the order service never heard of": (
+    "product not replicated": (
         "order",
         "DELETE FROM catalogue",
         "G8 product-not-replicated lamp",
     ),
-    "a product that nobody sells": (
+    "catalogue product missing from inventory": (
         "order",
         "INSERT INTO catalogue VALUES ('moon', 'Moon', 1, 'EUR', 1)",
         "G8 product-not-in-inventory moon",
     ),
-    "a checkout that goes on after its order": (
+    "running choreography of a finished order": (
         "order",
         """
         INSERT INTO choreographies (order_id, traceparent, status, started_at, last_progress_at, deadline_at)
@@ -192,7 +192,7 @@ VIOLATION_CASES: Mapping[str, tuple[str, str, str]] = {
         """,
         "G1 choreography-unfinished ord_1",
     ),
-    "a view that lags": (
+    "stale read model": (
         "order",
         "UPDATE order_view SET status = 'pending', version = 1",
         "G10 read-model-mismatch ord_1",
@@ -250,19 +250,19 @@ async def test_dead_letters_and_forced_actions_are_reported_as_warnings(database
         VALUES ('some-group', 'ord_1', 'evt_1', 'orders:order:1', 1, 'OrderConfirmed', '', '', '', '',
                 'ValueError: first', true),
                ('some-group', 'ord_1', 'evt_2', 'orders:order:1', 2, 'OrderShipped', '', '', '', '',
-                'waits behind it', false),
+                'blocked by an earlier message', false),
                ('some-group', 'ord_2', 'evt_3', 'orders:order:1', 3, 'OrderConfirmed', '', '', '', '',
-                'its row is locked', false)
+                'lock timeout', false)
     """
     for name in ("order", "inventory", "payment", "shipping"):
         await execute(databases[name], insert_dead_letters)
     await execute(
         databases["order"],
         """
-        INSERT INTO operator_actions (action_id, idempotency_key, fingerprint, transaction_id, action_type, step, operator, justification,
-                                      evidence, outcome, rejected, at, forced)
-        VALUES ('act_1', 'k1', '', 'ord_1', 'close', '', 'ada', 'she called', 'trust me', 'done', false, now(), true),
-               ('act_2', 'k2', '', 'ord_1', 'close', '', 'ada', 'she called', 'a photo', 'done', false, now(), false)
+        INSERT INTO operator_actions (action_id, idempotency_key, fingerprint, transaction_id, action_type, step,
+                                      operator, justification, evidence, outcome, rejected, at, forced)
+        VALUES ('act_1', 'k1', '', 'ord_1', 'close', '', 'ada', 'ticket 1', 'none', 'done', false, now(), true),
+               ('act_2', 'k2', '', 'ord_1', 'close', '', 'ada', 'ticket 1', 'a photo', 'done', false, now(), false)
         """,
     )
     warnings = sorted((await scan(databases)).warnings)
@@ -285,7 +285,7 @@ async def test_dead_letters_and_forced_actions_are_reported_as_warnings(database
 async def test_unresolved_prepared_transaction_is_found_in_any_database(databases: dict[str, str]) -> None:
     for name, url in databases.items():
         gid = f"dockyard/{name}/ord_1"
-        await execute(url, "BEGIN", "CREATE TABLE kept (at int)", f"PREPARE TRANSACTION '{gid}'")
+        await execute(url, "BEGIN", "CREATE TABLE scratch (at int)", f"PREPARE TRANSACTION '{gid}'")
         try:
             violations = (await scan(databases)).collect_violations()
         finally:
@@ -296,7 +296,7 @@ async def test_unresolved_prepared_transaction_is_found_in_any_database(database
     assert (await scan(databases)).collect_violations() == []
 
 
-# Twenty more orders like the first one, whose payments sort the other way round; and somebody who paid without one.
+# Twenty more orders like the first, whose payment ids sort in reverse order, and nine payments without an order.
 EXTRA_ORDERS_SQL: Mapping[str, tuple[str, ...]] = {
     "order": (
         """
@@ -329,7 +329,7 @@ EXTRA_ORDERS_SQL: Mapping[str, tuple[str, ...]] = {
         SELECT 'pay_' || 40 - n, 'ord_1' || n, 'charge', 'ada', 9800, 'EUR', '', 'charged', now()
           FROM generate_series(10, 29) AS n
          UNION ALL
-        SELECT 'pay_b' || n, 'by hand', 'step ' || n, 'ada', 1, 'EUR', '', 'declined', now()
+        SELECT 'pay_b' || n, 'manual', 'step ' || n, 'ada', 1, 'EUR', '', 'declined', now()
           FROM generate_series(1, 9) AS n
         """,
         """
@@ -358,7 +358,7 @@ CORRUPTION_SQL: Mapping[str, str] = {
     "inventory": "UPDATE deductions SET status = 'restocked' WHERE transaction_id = 'ord_128'",
     "payment": "DELETE FROM postings WHERE entry_id = 'pay_22/charge' AND account = 'merchant'",
     "shipping": "UPDATE shipments SET parcels = 2 WHERE transaction_id = 'ord_111'",
-    "psp": "UPDATE charges SET reference = 'pay_nobody' WHERE charge_id = 'ch_129'",
+    "psp": "UPDATE charges SET reference = 'pay_unknown' WHERE charge_id = 'ch_129'",
 }
 
 
@@ -387,7 +387,7 @@ async def test_audit_result_does_not_depend_on_the_page_size(
         ("capacity-mismatch", "gull", "DE", "2026-02-01", ""),
         ("not-paid-once", "ord_129", "tcc"),
         ("provider-mismatch", "pay_11", "tcc"),
-        ("orphan-charge", "ch_129", "pay_nobody", ""),
+        ("orphan-charge", "ch_129", "pay_unknown", ""),
     }
     assert len(violations) == 8
 

@@ -1,4 +1,4 @@
-"""One platform for the whole contract, whose services the tests kill as they like."""
+"""Fixtures for the coordination contract: one shared platform whose services the tests can kill."""
 
 from collections.abc import Iterator
 from contextlib import contextmanager
@@ -10,7 +10,7 @@ from tests.conftest import StartPlatform
 from tests.e2e.shop import ShopClient
 from tests.integration.coordination.harness import ContractHarness
 
-# Payment recovers sooner than by default. A choreography must outlast several restarts on a busy machine.
+# Shorten payment recovery, and extend the choreography deadline so that it outlasts several restarts on a busy machine.
 SETTINGS = {
     "order": {"allow_naive": "true", "choreography_deadline_seconds": "120"},
     "payment": {"recovery_min_age_seconds": "1", "recovery_interval_seconds": "0.5"},
@@ -27,7 +27,7 @@ SOLD_OUT_PRODUCT = {
 
 @contextmanager
 def open_harness(start_platform: StartPlatform) -> Iterator[ContractHarness]:
-    """A platform that sells everything but the unobtainable."""
+    """Start a platform and add the sold-out product to its catalogue."""
     with start_platform(PlatformOptions(provision_only=True)) as platform:
         shop = ShopClient(platform)
         harness = ContractHarness(platform, shop, SETTINGS)

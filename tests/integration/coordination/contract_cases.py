@@ -1,7 +1,8 @@
-"""The contract: what every style promises for one order, as cases that raise Broken where it is not kept.
+"""Test cases for the contract that every coordination mode must satisfy.
 
-Each case takes the trial and a style. `FAULT_CASES` are those in which something goes wrong on the way: the naive style,
-which has neither a log nor an undo, must break all of them.
+Each case takes the harness and a coordination mode, and raises `ContractViolationError` if a guarantee is violated.
+`FAULT_CASES` are the cases in which something fails. The naive mode has no log and no compensation, so it must violate
+all of them.
 """
 
 import asyncio
@@ -32,10 +33,10 @@ from tests.integration.coordination.harness import NAIVE, OUTCOME_TIMEOUT_SECOND
 ContractCase = Callable[[ContractHarness, str], None]
 
 SLOW_CARD = "tok_slow"
-# Orders of each style at once.
+# Number of concurrent orders per coordination mode.
 CONCURRENT_ORDERS = 8
 
-# How each style has its effects; the naive one never undoes any.
+# The execution mode in which each coordination mode sends its commands.
 EXECUTION_MODES: Mapping[str, ExecutionMode] = {
     "orchestrated": ExecutionMode.IMMEDIATE,
     "naive": ExecutionMode.IMMEDIATE,
@@ -47,7 +48,7 @@ DO, CONFIRM, UNDO = Operation.DO, Operation.CONFIRM, Operation.UNDO
 
 def happy_path(harness: ContractHarness, coordination: str) -> None:
     order = harness.place_and_wait(harness.make_request(coordination))
-    expect(order["status"] == "confirmed", f"it is {order['status']}: {order['reason']}")
+    expect(order["status"] == "confirmed", f"the order is {order['status']}: {order['reason']}")
     harness.check(coordination, order["order_id"])
 
 
@@ -71,7 +72,7 @@ def _expect_rejection(harness: ContractHarness, coordination: str, reason: str, 
 
 def provider_response_lost(harness: ContractHarness, coordination: str) -> None:
     order = harness.place_and_wait(harness.make_request(coordination, card="tok_lost_response"))
-    expect(order["status"] == "confirmed", f"it is {order['status']}: {order['reason']}")
+    expect(order["status"] == "confirmed", f"the order is {order['status']}: {order['reason']}")
     harness.check(coordination, order["order_id"])
 
 
@@ -80,7 +81,7 @@ def cancelled_while_running(harness: ContractHarness, coordination: str) -> None
 
 
 def _cancel_during_charge(harness: ContractHarness, coordination: str) -> str:
-    """Cancel an order while the payment provider is paused, so that it cannot end first. Return its id."""
+    """Cancel an order while the payment provider is paused, so that it cannot finish first. Return its id."""
     with harness.paused("psp"):
         order_id = harness.place(harness.make_request(coordination))
         harness.wait_for_rows("payment", "SELECT status FROM payments WHERE transaction_id = $1", order_id)
@@ -98,13 +99,13 @@ def duplicate_submission(harness: ContractHarness, coordination: str) -> None:
     placed = harness.rows(
         "order", "SELECT count(*) FROM events WHERE version = 1 AND stream_id = $1", order["order_id"]
     )
-    expect(placed == [(1,)], f"{placed} orders under one key")
-    expect(order["status"] == "confirmed", f"it is {order['status']}: {order['reason']}")
+    expect(placed == [(1,)], f"expected one order for the idempotency key, found {placed}")
+    expect(order["status"] == "confirmed", f"the order is {order['status']}: {order['reason']}")
     harness.check(coordination, order["order_id"])
 
 
 def duplicate_messages(harness: ContractHarness, coordination: str) -> None:
-    """While the order runs and again when it has ended; also one that is refused and undone."""
+    """Duplicate the messages of a confirmed order and of a compensated one, and check that nothing changes."""
     for ship_to in (SERVED_ADDRESS, UNSERVED_ADDRESS):
         request = harness.make_request(coordination, ship_to=ship_to)
         if coordination == "choreographed":
@@ -118,30 +119,30 @@ def duplicate_messages(harness: ContractHarness, coordination: str) -> None:
             _resend_commands(harness, coordination, order, ship_to)
         records_after = harness.settled_records(order_id)
         expect(
-            records_after == records, f"a repeat changed what {order_id} left behind: {records_after}, not {records}"
+            records_after == records, f"a duplicate changed the records of {order_id}: {records_after}, not {records}"
         )
         harness.check(coordination, order_id)
 
 
 def _redeliver_while_running(harness: ContractHarness, order_id: str) -> None:
-    """Each service says each thing once, however often it hears what calls for it."""
+    """Force redelivery during the checkout, and check that no service publishes an event twice."""
     harness.force_redelivery()
     harness.wait_until_consumed()
     duplicated = [kind for kind, ids in _event_ids_by_type(harness, order_id).items() if len(ids) > 1]
-    expect(not duplicated, f"{', '.join(duplicated)} was said again because a message came twice")
+    expect(not duplicated, f"{', '.join(duplicated)} was published again because of a duplicate message")
 
 
 def _redeliver_after_settling(harness: ContractHarness, order_id: str) -> None:
-    """What comes again when all is over calls for nothing."""
+    """Force redelivery after the checkout has finished, and check that no new event is published."""
     harness.wait_until_consumed()
     event_ids = _event_ids_by_type(harness, order_id)
     harness.force_redelivery()
     harness.wait_until_consumed()
-    expect(_event_ids_by_type(harness, order_id) == event_ids, "something was said because a message came twice")
+    expect(_event_ids_by_type(harness, order_id) == event_ids, "an event was published because of a duplicate message")
 
 
 def _event_ids_by_type(harness: ContractHarness, order_id: str) -> dict[str, set[bytes]]:
-    """The ids of the events about an order, by type."""
+    """Return the ids of an order's events, grouped by event type."""
     event_ids: dict[str, set[bytes]] = {}
     for fields in harness.messages(order_id):
         event_ids.setdefault(fields[b"type"].decode(), set()).add(fields[b"id"])
@@ -151,7 +152,7 @@ def _event_ids_by_type(harness: ContractHarness, order_id: str) -> dict[str, set
 def _resend_commands(
     harness: ContractHarness, coordination: str, order: Mapping[str, Any], ship_to: Mapping[str, str]
 ) -> None:
-    """What its coordinator said comes once more, the first commands last."""
+    """Send the coordinator's commands again in reverse order: the confirm or undo first, then the action."""
     order_id, confirmed = order["order_id"], order["status"] == "confirmed"
     final_operation = (
         UNDO if not confirmed else CONFIRM if EXECUTION_MODES[coordination] is not ExecutionMode.IMMEDIATE else None
@@ -164,11 +165,11 @@ def _resend_commands(
             if operation is not None
         ]
         for result in results:
-            expect(result.WhichOneof("result") != "fault", f"{service} did not answer: {result}")
+            expect(result.WhichOneof("result") != "fault", f"{service} returned a fault: {result}")
 
 
 def late_messages(harness: ContractHarness, coordination: str) -> None:
-    """A do that was delayed on its way comes after its order has been undone: it is refused, or answered as before."""
+    """Deliver an action after its order was compensated. It must be rejected or get its stored result."""
     if coordination == "choreographed":
         order_id = _cancel_during_charge(harness, coordination)
         _redeliver_after_settling(harness, order_id)
@@ -180,7 +181,7 @@ def late_messages(harness: ContractHarness, coordination: str) -> None:
 
 
 def undo_before_do(harness: ContractHarness, coordination: str) -> None:
-    """The undo overtakes the do: nothing happens, then or later (G6)."""
+    """Deliver the compensation before its action. Neither may have an effect (G6)."""
     order_id = IdGenerator(SystemClock()).new("ord")
     if coordination == "choreographed":
         _abort_before_start(harness, order_id)
@@ -188,17 +189,22 @@ def undo_before_do(harness: ContractHarness, coordination: str) -> None:
         for effect in REMOTE_ACTIONS:
             send_command(harness, coordination, effect, UNDO, order_id, SERVED_ADDRESS)
             late = send_command(harness, coordination, effect, DO, order_id, SERVED_ADDRESS)
-            expect(late.WhichOneof("result") == "rejected", f"{effect.participant} did what was undone: {late}")
+            expect(
+                late.WhichOneof("result") == "rejected",
+                f"{effect.participant} applied an action after its compensation: {late}",
+            )
     records = harness.order_records(order_id)
-    expect(not records["stock"] and not records["shipment"] and not any(records["charges"]), f"left behind: {records}")
+    expect(
+        not records["stock"] and not records["shipment"] and not any(records["charges"]), f"effects remain: {records}"
+    )
     violations = harness.violations([order_id])
     expect(not violations, str(violations))
 
 
 def _abort_before_start(harness: ContractHarness, order_id: str) -> None:
-    """Going back arrives at every service before what it goes back from."""
+    """Publish `CheckoutAborted` before the events that trigger the actions it compensates."""
     harness.publish(
-        peer_stubs.make_event(events_pb2.CheckoutAborted(order_id=order_id, code="test", message="overtakes"))
+        peer_stubs.make_event(events_pb2.CheckoutAborted(order_id=order_id, code="test", message="arrives first"))
     )
     harness.wait_until_consumed()
     checkout = events_pb2.Checkout(
@@ -231,7 +237,7 @@ def shipping_outage(harness: ContractHarness, coordination: str) -> None:
 
 
 def _run_outage(harness: ContractHarness, coordination: str, service: str) -> None:
-    """It is down for longer than one retry, then back: the order waits, and is confirmed."""
+    """Stop a participant until the order is blocked on it, then restart it. The order must be confirmed."""
     harness.services[service].kill()
     try:
         request = harness.make_request(coordination)
@@ -240,12 +246,12 @@ def _run_outage(harness: ContractHarness, coordination: str, service: str) -> No
     finally:
         harness.start(service)
     order = harness.place_and_wait(request)
-    expect(order["status"] == "confirmed", f"it is {order['status']}: {order['reason']}")
+    expect(order["status"] == "confirmed", f"the order is {order['status']}: {order['reason']}")
     harness.check(coordination, order_id)
 
 
 def _wait_until_blocked(harness: ContractHarness, coordination: str, service: str, order_id: str) -> None:
-    """Returns when the order got as far as it can without the one who is away."""
+    """Wait until the order cannot progress further without the unavailable service."""
     if coordination == "choreographed":
         pending_event = (
             EVENT_TYPE_PREFIX
@@ -254,7 +260,7 @@ def _wait_until_blocked(harness: ContractHarness, coordination: str, service: st
         is_published = wait_until(
             lambda: pending_event in _event_ids_by_type(harness, order_id), SystemClock(), OUTCOME_TIMEOUT_SECONDS
         )
-        expect(is_published, f"{pending_event} is never said")
+        expect(is_published, f"{pending_event} was not published")
         harness.wait_until_consumed(unavailable_service=service)
     elif coordination == NAIVE:
         harness.wait_for_log("order", order_id, "naive checkout abandoned")
@@ -266,7 +272,7 @@ def _wait_until_blocked(harness: ContractHarness, coordination: str, service: st
 
 
 def coordinator_crash(harness: ContractHarness, coordination: str) -> None:
-    """The order service is killed while the card is being charged."""
+    """Kill the order service while the card is being charged. The order must still be confirmed."""
     request = harness.make_request(coordination)
     with harness.paused("psp"):
         order_id = harness.place(request)
@@ -274,12 +280,12 @@ def coordinator_crash(harness: ContractHarness, coordination: str) -> None:
         harness.services["order"].kill()
     harness.start("order")
     order = harness.place_and_wait(request)
-    expect(order["status"] == "confirmed", f"it is {order['status']}: {order['reason']}")
+    expect(order["status"] == "confirmed", f"the order is {order['status']}: {order['reason']}")
     harness.check(coordination, order_id)
 
 
 def hold_expires(harness: ContractHarness, coordination: str) -> None:
-    """A participant's patience ends while the order is undecided: the answer it gets is the order's end."""
+    """Let a hold expire while the order is undecided. The order must match the outcome that inventory receives."""
     if coordination in {"tcc", "twophase"}:
         harness.restart(
             "inventory",
@@ -288,7 +294,7 @@ def hold_expires(harness: ContractHarness, coordination: str) -> None:
             hold_resolve_interval_seconds="0.1",
         )
     try:
-        # By its end the coordinator has found the new process: nothing is held before that.
+        # Warm-up: the coordinator must reconnect to the restarted inventory service before it can get a hold.
         harness.place_and_wait(harness.make_request(coordination))
         order = harness.place_and_wait(harness.make_request(coordination, card=SLOW_CARD))
         harness.check(coordination, order["order_id"])
@@ -306,7 +312,7 @@ def race_for_last_item(harness: ContractHarness, coordination: str) -> None:
         customer.join()
     orders = [harness.place_and_wait(request) for request in requests]
     outcomes = sorted(f"{order['status']} {order['reason']}".strip() for order in orders)
-    expect(outcomes == ["confirmed", "rejected out-of-stock"], f"the last one: {outcomes}")
+    expect(outcomes == ["confirmed", "rejected out-of-stock"], f"exactly one order must get the last item: {outcomes}")
     harness.check(coordination, *(order["order_id"] for order in orders))
 
 
@@ -317,12 +323,12 @@ def mixed_modes_share_a_product(harness: ContractHarness, coordination: str) -> 
     with ThreadPoolExecutor(len(requests)) as customers:
         orders = list(customers.map(harness.place_and_wait, requests))
     rejected = [f"{order['coordination']} {order['reason']}" for order in orders if order["status"] != "confirmed"]
-    expect(not rejected, f"refused for the others: {rejected}")
+    expect(not rejected, f"rejected because of concurrent orders: {rejected}")
     for mode in coordinations:
         harness.check(mode, *(order["order_id"] for order in orders if order["coordination"] == mode))
 
 
-# Something goes wrong on the way. Where every participant is well and says yes, calls in a row do as well as anything.
+# Cases in which something fails. Without failures, the naive mode's sequential calls work as well as any other mode.
 FAULT_CASES: tuple[ContractCase, ...] = (
     rejected_by_payment,
     rejected_by_shipping,
@@ -334,7 +340,7 @@ FAULT_CASES: tuple[ContractCase, ...] = (
     duplicate_messages,
     late_messages,
 )
-# What calls in a row keep as well as the others: nothing goes wrong, or a participant's own records make up for it.
+# Cases that the naive mode also passes, because nothing fails or a participant handles the failure itself.
 NAIVE_SAFE_CASES: tuple[ContractCase, ...] = (
     happy_path,
     rejected_by_inventory,
@@ -343,14 +349,14 @@ NAIVE_SAFE_CASES: tuple[ContractCase, ...] = (
     undo_before_do,
     race_for_last_item,
 )
-# What is only about styles that keep something until they decide.
+# Cases for the modes that hold resources until the decision.
 HOLD_CASES: tuple[ContractCase, ...] = (hold_expires,)
-# What is about an honest style beside another honest one.
+# Cases that run two safe modes at the same time.
 MIXED_MODE_CASES: tuple[ContractCase, ...] = (mixed_modes_share_a_product,)
 CASES: tuple[ContractCase, ...] = (*NAIVE_SAFE_CASES, *HOLD_CASES, *MIXED_MODE_CASES, *FAULT_CASES)
 
 
-# Commands, sent as a coordinator would.
+# Sending commands as a coordinator does.
 
 
 def send_command(
@@ -361,7 +367,7 @@ def send_command(
     order_id: str,
     ship_to: Mapping[str, str],
 ) -> Any:
-    """The participant's result for one command in one batch; asked again, as by a coordinator, while it works on it."""
+    """Send one command to its participant and return the result. Retry while the command is in progress."""
     service, contract = effect.participant, CONTRACTS[effect.participant]
     context = participant_pb2.CommandContext(
         transaction_id=order_id,
@@ -379,7 +385,7 @@ def send_command(
         results[:] = asyncio.run(_execute(harness.platform.services[service].grpc_address, contract, command))
         return bool(results[0].fault.code != RequestInProgressError.default_code)
 
-    message = f"{service} does not come to an end with {operation} {effect.name}"
+    message = f"{service} did not finish {operation} {effect.name}"
     expect(wait_until(is_finished, SystemClock(), OUTCOME_TIMEOUT_SECONDS), message)
     return results[0]
 

@@ -1,4 +1,4 @@
-"""A whole platform whose services can be killed one by one, and the questions that the contract asks of it."""
+"""Harness for the coordination contract: a full platform with killable services, and checks of its state."""
 
 import asyncio
 import signal
@@ -31,7 +31,7 @@ NAIVE = "naive"
 OUTCOME_TIMEOUT_SECONDS = 60.0
 SETTLE_TIMEOUT_SECONDS = 60.0
 ORDER_TOPICS = ("orders", "checkouts")
-# Events without a number yet, and messages that wait for their turn; behind a parked one no turn comes.
+# Unpublished outbox events and deferred messages. Subjects blocked by a dead letter are excluded: they never progress.
 PENDING_MESSAGES_QUERY = """
     SELECT event_id FROM outbox WHERE number IS NULL
      UNION ALL
@@ -41,18 +41,18 @@ PENDING_MESSAGES_QUERY = """
 
 
 class ContractViolationError(AssertionError):
-    """A promise of the contract was not kept."""
+    """A guarantee of the coordination contract was violated."""
 
 
 def expect(condition: bool, message: str) -> None:
-    """Raises Broken."""
+    """Raise `ContractViolationError` if the condition is false."""
     if not condition:
         raise ContractViolationError(message)
 
 
 @dataclass(frozen=True, slots=True)
 class OrderRequest:
-    """A request to place an order, which its customer repeats under its key until it is heard."""
+    """The body and idempotency key of a request to place an order. Retries reuse both."""
 
     key: str
     body: Mapping[str, Any]
@@ -63,7 +63,7 @@ class OrderRequest:
 
 
 class SyncDatabaseClient:
-    """One open connection to each service's database, for questions from any thread."""
+    """Blocking, thread-safe query client with one connection to each service's database."""
 
     def __init__(self, urls: Mapping[str, str]) -> None:
         self._urls = urls
@@ -87,7 +87,10 @@ class SyncDatabaseClient:
 
 
 class ContractHarness:
-    """Places orders of any style, kills services, and judges what is left."""
+    """Driver that places orders, kills services and checks the resulting state.
+
+    The `check*` and `wait*` methods raise `ContractViolationError` if their condition is not met.
+    """
 
     def __init__(
         self,
@@ -110,7 +113,7 @@ class ContractHarness:
         self._databases = SyncDatabaseClient(platform.database_urls)
 
     def open(self) -> None:
-        """Starts the services, which the platform only provided for, and has something to sell."""
+        """Start the services on the provisioned platform and create the products."""
         for name in SERVICE_NAMES:
             self.start(name)
         self.shop.open()
@@ -125,7 +128,7 @@ class ContractHarness:
         self.services[service].start(failpoint, **{**self._settings.get(service, {}), **settings})
 
     def restart(self, service: str, failpoint: str = "", **settings: str) -> None:
-        """Ended as abruptly as everything here, and started again."""
+        """Kill the service and start it again."""
         self.services[service].kill()
         self.start(service, failpoint, **settings)
 
@@ -139,7 +142,7 @@ class ContractHarness:
             self.services[service].signal(signal.SIGCONT)
 
     def disable_safeguard(self, safeguard: str, services: Collection[str]) -> None:
-        """These services run without the part from now on; "" gives it back to them."""
+        """Restart these services with the safeguard disabled. An empty name enables it again."""
         for name in services:
             self.services[name].disabled_feature = safeguard
             self.restart(name)
@@ -158,22 +161,22 @@ class ContractHarness:
         return OrderRequest(fresh_key(coordination), body)
 
     def send(self, request: OrderRequest, wait_seconds: int = 0) -> httpx.Response | None:
-        """One request; None when it was not heard."""
+        """Send the request once and return the response, or None on a connection error or timeout."""
         try:
             return self.shop.post("order", "/v1/orders", request.body, key=request.key, prefer=f"wait={wait_seconds}")
         except httpx.HTTPError:
             return None
 
     def place(self, request: OrderRequest) -> str:
-        """The order's id as soon as the request was heard."""
+        """Send the request until it is accepted, and return the order id."""
         order = self._send_until(request, lambda order: True, 0, OUTCOME_TIMEOUT_SECONDS)
-        expect(bool(order), f"the order service does not take {request.key}")
+        expect(bool(order), f"the order service did not accept {request.key}")
         return str(order["order_id"])
 
     def place_and_wait(self, request: OrderRequest) -> dict[str, Any]:
-        """The order once it has ended. Raises Broken when it does not."""
+        """Send the request until the order is no longer pending, and return the order."""
         order = self._send_until(request, lambda order: order["status"] != "pending", 2, self.outcome_timeout_seconds)
-        expect(bool(order), f"the {request.coordination} order of {request.key} does not end")
+        expect(bool(order), f"the {request.coordination} order with key {request.key} did not finish")
         return order
 
     def _send_until(
@@ -198,13 +201,13 @@ class ContractHarness:
         return result
 
     def send_in_background(self, request: OrderRequest) -> threading.Thread:
-        """Somebody sends the request once, while others watch what happens."""
+        """Send the request once from a new thread, and return the thread."""
         customer = threading.Thread(target=self.send, args=(request,))
         customer.start()
         return customer
 
     def cancel(self, order_id: str) -> None:
-        """Asked until it is heard."""
+        """Send a cancel request until it is accepted."""
         key = fresh_key("cancel")
 
         def try_send() -> bool:
@@ -215,14 +218,15 @@ class ContractHarness:
             return response.status_code in {200, 202}
 
         expect(
-            wait_until(try_send, SystemClock(), OUTCOME_TIMEOUT_SECONDS), f"the cancellation of {order_id} is not heard"
+            wait_until(try_send, SystemClock(), OUTCOME_TIMEOUT_SECONDS),
+            f"the cancellation of {order_id} was not accepted",
         )
 
     def order(self, order_id: str) -> dict[str, Any]:
         return dict(self.shop.get("order", f"/v1/orders/{order_id}").json())
 
     def wait_for_status(self, order_id: str, *statuses: str) -> str:
-        """The status once it is one of these. Raises Broken."""
+        """Wait until the order has one of these statuses, and return that status."""
         last_status = [""]
 
         def has_status() -> bool:
@@ -237,7 +241,7 @@ class ContractHarness:
         return dict(self.shop.get("order", f"/v1/orders/{order_id}/timeline").json())
 
     def create_product(self, sku: str, on_hand: int) -> None:
-        """Something new to sell, known to the order service when this returns."""
+        """Create a product and wait until it is replicated to the order service."""
         price = {"minor_units": 1000, "currency": "EUR"}
         products = [{"sku": sku, "name": sku, "price": price, "on_hand": on_hand}]
         self.shop.post("inventory", "/v1/products", {"products": products}).raise_for_status()
@@ -245,20 +249,20 @@ class ContractHarness:
         is_replicated = wait_until(lambda: bool(self.rows("order", query, sku)), SystemClock(), OUTCOME_TIMEOUT_SECONDS)
         assert is_replicated, f"{sku} never reached the order service"
 
-    # What is left.
+    # Stored state.
 
     def rows(self, service: str, query: str, *arguments: Any) -> list[tuple[Any, ...]]:
         return self._databases.rows(service, query, *arguments)
 
     def wait_for_rows(self, service: str, query: str, *arguments: Any) -> None:
-        """Returns when the query answers something. Raises Broken."""
+        """Wait until the query returns at least one row."""
         has_rows = wait_until(
             lambda: bool(self.rows(service, query, *arguments)), SystemClock(), OUTCOME_TIMEOUT_SECONDS
         )
-        expect(has_rows, f"in {service} this never holds: {query} {arguments}")
+        expect(has_rows, f"the query returned no rows in {service}: {query} {arguments}")
 
     def wait_for_log(self, service: str, *fragments: str) -> None:
-        """Returns when the service has written a line with all these words. Raises Broken."""
+        """Wait until the service has logged a line that contains all these fragments."""
         log = self.platform.home.log(f"{service}-forked")
 
         def is_logged() -> bool:
@@ -267,46 +271,46 @@ class ContractHarness:
 
         expect(
             wait_until(is_logged, SystemClock(), OUTCOME_TIMEOUT_SECONDS),
-            f"{service} never logs: {' '.join(fragments)}",
+            f"{service} did not log: {' '.join(fragments)}",
         )
 
     def violations(self, order_ids: Collection[str]) -> list[Violation]:
-        """What the audit finds about these orders, and about nobody's in particular, at rest."""
+        """Run the audit once the platform is idle, and return the violations that name these orders or no order."""
         report = asyncio.run(
             audit_databases(self.platform.database_urls, SystemClock(), SETTLE_TIMEOUT_SECONDS, lambda _: None)
         )
         return [item for item in report.violations if _concerns(item, order_ids)]
 
     def check(self, coordination: str, *order_ids: str) -> None:
-        """The audit is clean, and so are the style's own promises. Raises Broken."""
+        """Check that the audit passes and that the coordination mode's guarantees hold for these orders."""
         self.audit(order_ids)
         for order_id in order_ids:
             self.check_mode_guarantees(coordination, order_id)
 
     def audit(self, order_ids: Collection[str]) -> None:
-        """The audit finds nothing wrong with these orders, nor with nobody in particular. Raises Broken."""
+        """Raise `ContractViolationError` if the audit finds a violation that names these orders or no order."""
         violations = self.violations(order_ids)
         expect(
             not violations, "\n".join(f"{item.guarantee} {item.rule} {item.ids}: {item.message}" for item in violations)
         )
 
     def check_mode_guarantees(self, coordination: str, order_id: str) -> None:
-        """Nothing is kept from others, its log rests, and a refusal left what this style leaves. Raises Broken."""
+        """Check that no hold remains, the log has settled, and a rejected TCC or two-phase order was not charged."""
         self._check_no_holds(order_id)
         self._check_log_settled(coordination, order_id)
         if coordination in {"tcc", "twophase"} and self.order(order_id)["status"] == "rejected":
             self._check_no_charge(order_id)
 
     def check_all(self, order_ids: Collection[str]) -> None:
-        """The audit is clean, and nothing is kept from others for any of these orders. Raises Broken."""
+        """Check that the audit passes and that no stock or shipment is still held for these orders."""
         self.audit(order_ids)
         condition = " WHERE transaction_id = ANY($1::text[]) AND status = 'held'"
         for service, table in (("inventory", "deductions"), ("shipping", "shipments")):
             held = self.rows(service, f"SELECT transaction_id FROM {table}{condition}", list(order_ids))  # noqa: S608
-            expect(not held, f"{service} still holds for {held}")
+            expect(not held, f"{service} still has holds for {held}")
 
     def _check_no_holds(self, order_id: str) -> None:
-        """No hold is left, and nothing is prepared."""
+        """Check that the order has no remaining hold or prepared transaction."""
         held = {
             "inventory": "SELECT status FROM deductions WHERE transaction_id = $1 AND status = 'held'",
             "payment": "SELECT status FROM payments WHERE transaction_id = $1"
@@ -315,7 +319,7 @@ class ContractHarness:
         }
         for service, query in held.items():
             records = self.rows(service, query, order_id)
-            expect(not records, f"{service} still keeps {records} of {order_id}")
+            expect(not records, f"{service} still has a hold for {order_id}: {records}")
         prepared = self.rows("order", "SELECT gid FROM pg_prepared_xacts WHERE gid LIKE '%/' || $1", order_id)
         expect(not prepared, f"still prepared: {prepared}")
 
@@ -323,24 +327,26 @@ class ContractHarness:
         table = "choreographies WHERE order_id" if coordination == "choreographed" else "sagas WHERE saga_id"
         if coordination != NAIVE:
             statuses = {row[0] for row in self.rows("order", f"SELECT status FROM {table} = $1", order_id)}  # noqa: S608
-            expect(statuses <= {"ended", "parked"} and bool(statuses), f"the log of {order_id} is {statuses}")
+            expect(
+                statuses <= {"ended", "parked"} and bool(statuses), f"the checkout of {order_id} has status {statuses}"
+            )
 
     def _check_no_charge(self, order_id: str) -> None:
-        """A refused order of a style that holds leaves no charge: neither in the ledger nor at the processor."""
+        """Check that the order has no ledger posting and no captured charge at the payment provider."""
         postings = self.rows(
             "payment", "SELECT memo FROM postings JOIN payments USING (payment_id) WHERE transaction_id = $1", order_id
         )
-        expect(not postings, f"the statement shows {postings} of {order_id}")
+        expect(not postings, f"the ledger has postings for {order_id}: {postings}")
         for (payment_id,) in self.rows(
             "payment", "SELECT payment_id FROM payments WHERE transaction_id = $1", order_id
         ):
             captured = self.rows(
                 "psp", "SELECT status FROM charges WHERE reference = $1 AND status = 'captured'", payment_id
             )
-            expect(not captured, f"the processor took the money of {order_id}")
+            expect(not captured, f"the payment provider captured a charge for {order_id}")
 
     def order_records(self, order_id: str) -> dict[str, Any]:
-        """Everything the order left in the five databases, without what differs from run to run."""
+        """Return the order's rows from all five databases, without ids and timestamps that differ between runs."""
         queries = {
             "events": ("order", "SELECT type FROM events WHERE stream_id = $1 ORDER BY version"),
             "saga": ("order", "SELECT status, outcome, parked_reason FROM sagas WHERE saga_id = $1"),
@@ -365,7 +371,7 @@ class ContractHarness:
         return records
 
     def settled_records(self, order_id: str) -> dict[str, Any]:
-        """What is left once nothing moves any more: the coordinator rests, and shipping has heard of it."""
+        """Return the order's records once its checkout has settled and shipping has consumed any confirmation."""
         records: dict[str, Any] = {}
 
         def is_settled() -> bool:
@@ -381,7 +387,7 @@ class ContractHarness:
     # Messages.
 
     def messages(self, order_id: str) -> list[dict[bytes, bytes]]:
-        """Every message about an order that the broker still has, oldest first within each service's."""
+        """Return the order's messages that are still in the broker, oldest first within each stream."""
         messages = []
         for topic in ORDER_TOPICS:
             for source in TOPICS[topic].sources:
@@ -392,35 +398,34 @@ class ContractHarness:
         return messages
 
     def publish(self, event: OutgoingEvent) -> None:
-        """The service that says such things says this."""
+        """Publish an event through the outbox of its source service."""
         service = event.source.rpartition("/")[2]
         asyncio.run(_write_to_outbox(self.platform.database_urls[service], event))
 
     def force_redelivery(self) -> None:
-        """Every service dies, and the next process reads what it is not sure to have read."""
+        """Kill and restart every messaging service, so that each consumer resumes from its stored offsets."""
         for service in MESSAGING_SERVICES:
             self.restart(service)
 
     def wait_until_consumed(self, unavailable_service: str = "") -> None:
-        """Returns when every group but those of who is away has read everything that was written down."""
-
+        """Wait until every consumer group has consumed all events, except the groups of `unavailable_service`."""
         lagging = [""]
 
         def is_caught_up() -> bool:
             lagging[:] = self._find_lagging(unavailable_service)
             return not lagging
 
-        expect(wait_until(is_caught_up, SystemClock(), SETTLE_TIMEOUT_SECONDS), f"never read: {', '.join(lagging)}")
+        expect(wait_until(is_caught_up, SystemClock(), SETTLE_TIMEOUT_SECONDS), f"not consumed: {', '.join(lagging)}")
 
     def _find_lagging(self, unavailable_service: str) -> list[str]:
-        """What is not published, and which groups have not read, or not applied, everything of which stream."""
+        """Describe each unpublished or deferred message, and each stream on which a consumer group lags."""
         offsets = {
             (group, stream): number
             for service in MESSAGING_SERVICES
             for group, stream, number in self.rows(service, "SELECT consumer_group, stream, number FROM inbox")
         }
         lagging = [
-            f"{service} keeps {row[0]}"
+            f"{row[0]} pending in {service}"
             for service in MESSAGING_SERVICES
             for row in self.rows(service, PENDING_MESSAGES_QUERY)
         ]

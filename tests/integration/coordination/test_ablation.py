@@ -1,4 +1,4 @@
-"""What each part is there for: without it, cases of the contract that are kept otherwise are broken."""
+"""Ablation tests: disabling a safeguard makes a contract case fail, which shows that the safeguard is needed."""
 
 from collections.abc import Iterator
 
@@ -11,15 +11,15 @@ from tests.integration.coordination.conftest import open_harness
 from tests.integration.coordination.contract_cases import ContractCase
 from tests.integration.coordination.harness import ContractHarness, ContractViolationError
 
-# Who goes without which part, and what of it is seen.
+# For each safeguard: the services in which it is disabled, and a fragment of the expected violation message.
 EXPECTED_VIOLATIONS = {
-    "barrier": (PARTICIPANTS, "did what was undone"),
-    "inbox": (MESSAGING_SERVICES, "because a message came twice"),
+    "barrier": (PARTICIPANTS, "applied an action after its compensation"),
+    "inbox": (MESSAGING_SERVICES, "because of a duplicate message"),
     "decision-log": (("order",), "G3 stock-not-deducted"),
 }
-# Without the part, this case of the contract is broken in this style.
+# The safeguard to disable, the coordination mode, and the contract case that must then fail.
 ABLATIONS: list[tuple[str, str, ContractCase]] = [
-    # Before what leaves rows locked by a transaction that nobody may have prepared.
+    # Runs first, because the barrier cases can leave rows locked by an orphaned prepared transaction.
     ("inbox", "choreographed", contract_cases.duplicate_messages),
     ("barrier", "orchestrated", contract_cases.undo_before_do),
     ("barrier", "tcc", contract_cases.undo_before_do),
@@ -28,18 +28,18 @@ ABLATIONS: list[tuple[str, str, ContractCase]] = [
     ("decision-log", "twophase", contract_cases.hold_expires),
 ]
 
-# One style for each part.
+# By default, run only the first case of each safeguard. `make sweep` runs the others.
 DEFAULT_ABLATIONS = {ablation[0]: ablation for ablation in reversed(ABLATIONS)}.values()
 
 
 @pytest.fixture(scope="module")
 def ablated_harness(start_platform: StartPlatform) -> Iterator[ContractHarness]:
-    """A platform of its own: what is broken here shall not be found elsewhere."""
+    """Start a separate platform, so that the inconsistent data does not affect other tests."""
     with open_harness(start_platform) as harness:
         yield harness
 
 
-@pytest.mark.xdist_group("without")
+@pytest.mark.xdist_group("ablation")
 @pytest.mark.parametrize(
     ("safeguard", "coordination", "case"),
     [

@@ -1,4 +1,4 @@
-"""One contract for every style; and the naive one, which must break it wherever something goes wrong."""
+"""Every safe coordination mode satisfies the same contract. The naive mode violates it when something fails."""
 
 import pytest
 

@@ -1,6 +1,6 @@
-"""Every style is killed at each of its named places: in the order service, and in every participant.
+"""Crash recovery: in every coordination mode, each service is killed at each of its failpoints.
 
-What an order left behind afterwards is what one of the same kind left that nobody disturbed.
+After the restart, the order's records must equal those of the same order placed without a crash.
 """
 
 from collections.abc import Callable, Iterator
@@ -22,11 +22,12 @@ from tests.integration.coordination.harness import ContractHarness
 
 CHOREOGRAPHED = "choreographed"
 SCENARIOS = {"confirmed": SERVED_ADDRESS, "rejected": UNSERVED_ADDRESS}
-# Reached only by a process that finds another's order unfinished: it is killed in its turn.
+# Reached only while a process takes over an unfinished saga, so they need a second crash.
 TAKEOVER_FAILPOINTS = ("saga.before-write:TakenOver", "saga.after-write:TakenOver")
-# The steps after which nothing of a checkout is refused any more, and the one that is refused to an unserved country.
+# The step that shipping rejects for an unserved address, by coordination mode.
 REJECTED_STEPS = {ORCHESTRATED: "book-shipment", TCC: "hold-shipment", TWO_PHASE: "prepare-shipment"}
-# The service's own commits and calls on the way of one order: the first one has an effect, the next makes it final.
+# Failpoints around each participant's commits and provider calls. With holds, an order reaches each one twice: for the
+# hold and for the confirm.
 COMMIT_FAILPOINTS = {
     "inventory": ("inventory.commit.before", "inventory.commit.after"),
     "payment": ("payment.commit.before", "payment.commit.after", "payment.call.before", "payment.call.after"),
@@ -55,7 +56,7 @@ ORDER_COMMIT_FAILPOINTS = (
 
 @dataclass(frozen=True, slots=True)
 class CrashPoint:
-    """Where which service is killed, on the way of an order that ends how."""
+    """A service and the failpoint at which it is killed, for an order with this mode and expected outcome."""
 
     coordination: str
     outcome: str
@@ -76,23 +77,24 @@ def _crash_points() -> Iterator[CrashPoint]:
         for service, names in COMMIT_FAILPOINTS.items():
             for name in names:
                 yield CrashPoint(coordination, "confirmed", service, name)
-                # What is prepared is no commit of the service's own, but the card is authorised in one.
+                # A prepared transaction does not pass the commit failpoints, but payment authorises the card in an
+                # ordinary commit first.
                 if coordination == TCC or (coordination == TWO_PHASE and service == "payment"):
                     yield CrashPoint(coordination, "confirmed", service, second_hit(name))
-    # Before shipping refuses, the others have taken, held or prepared: their next commit gives it back.
+    # When shipping rejects, inventory and payment have already acted, so their next commit is the compensation.
     for coordination, service in product(CHECKOUT_SAGAS, ("inventory", "payment")):
         is_first = (coordination, service) == (TWO_PHASE, "inventory")
         for name in COMMIT_FAILPOINTS[service][:2]:
             yield CrashPoint(coordination, "rejected", service, name if is_first else second_hit(name))
     for service in COMMIT_FAILPOINTS:
         yield from (CrashPoint(TWO_PHASE, "confirmed", service, name) for name in PREPARE_FAILPOINTS)
-    # A confirmed order is told to shipping, whoever coordinated it.
+    # Every mode publishes the confirmation to shipping in the same way, so one mode is enough.
     yield from (CrashPoint(ORCHESTRATED, "confirmed", "order", name) for name in (BEFORE_PUBLISH, AFTER_PUBLISH))
     yield from _choreography_crash_points()
 
 
 def _coordinator_failpoints(coordination: str, outcome: str) -> list[str]:
-    """What the run of a checkout passes: going on, all dos; going back, the refused do, and the undos."""
+    """Return the order service's failpoints that a checkout with this outcome reaches."""
     saga, rejected_step = CHECKOUT_SAGAS[coordination], REJECTED_STEPS[coordination]
     names = [name for name in saga_failpoints(saga) if name not in TAKEOVER_FAILPOINTS and not name.endswith(":Parked")]
     if outcome == "confirmed":
@@ -119,9 +121,9 @@ def _choreography_crash_points() -> Iterator[CrashPoint]:
 
 
 CRASH_POINTS = list(_crash_points())
-# The last for each service and style: there is most to go on with, or to take back.
+# By default, run only the last point of each mode and service, which has the most work to resume or compensate.
 DEFAULT_POINTS = {(point.coordination, point.service): point for point in CRASH_POINTS}.values()
-# `make sweep` may run each in a process of its own.
+# `make sweep` can run each coordination mode in a separate process.
 XDIST_GROUPS = {
     coordination: pytest.mark.xdist_group(coordination) for coordination in (*CHECKOUT_SAGAS, CHOREOGRAPHED)
 }
@@ -148,7 +150,7 @@ def normalise_records(coordination: str, outcome: str, records: dict[str, Any]) 
 
 @pytest.fixture(scope="module")
 def baseline(harness: ContractHarness) -> Callable[[str, str], dict[str, Any]]:
-    """What an order of this style that ends like this leaves when nobody kills anything."""
+    """Return a function that gives the records of an order with this mode and outcome when nothing crashes."""
 
     @cache
     def baseline_records(coordination: str, outcome: str) -> dict[str, Any]:
@@ -161,7 +163,7 @@ def baseline(harness: ContractHarness) -> Callable[[str, str], dict[str, Any]]:
 
 @pytest.fixture(scope="module")
 def crashed_orders() -> dict[str, list[str]]:
-    """The orders that were disturbed, by style."""
+    """Collect the ids of the orders that were interrupted by a crash, by coordination mode."""
     return {}
 
 
@@ -235,7 +237,7 @@ def test_audit_finds_no_violation_after_the_crashes(
 def test_every_checkout_failpoint_is_covered() -> None:
     covered = {(point.coordination, point.failpoint) for point in CRASH_POINTS}
     for coordination, saga in CHECKOUT_SAGAS.items():
-        # Nothing is parked here: the participants are well. What is refused is not undone.
+        # No saga is parked here, because the participants recover. A rejected step is not compensated.
         unreached = {f"saga.{phase}-write:Parked" for phase in ("before", "after")} | set(TAKEOVER_FAILPOINTS)
         unreached |= {f"saga.{phase}-call:{REJECTED_STEPS[coordination]}.undo" for phase in ("before", "after")}
         missed = {name for name in saga_failpoints(saga) if (coordination, name) not in covered} - unreached

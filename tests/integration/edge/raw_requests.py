@@ -5,10 +5,10 @@ from collections.abc import Mapping
 
 from libs.edge.http_limits import MAX_BODY_BYTES
 
-# By description: the bytes to send, and every status that comes back on the connection.
+# Maps a description to the bytes to send and the statuses expected on that connection.
 RequestCases = Mapping[str, tuple[bytes, list[int]]]
 
-HOST = b"Host: faulty"
+HOST = b"Host: example"
 JSON = b"Content-Type: application/json"
 CHUNKED = b"Transfer-Encoding: chunked"
 PIER_JSON = b'{"name":"north","metres":7}'
@@ -66,47 +66,47 @@ FRAMING_CASES: RequestCases = {
     "a GET with a body": (get(b"/v1/piers/7", b"Content-Length: 3") + b"abc", [200]),
     "no length and no chunks": (get(b"/v1/piers", JSON, method=b"POST"), [422]),
     "an unknown coding": (get(b"/v1/piers", b"Transfer-Encoding: xchunked", method=b"POST") + CHUNKED_PIER_JSON, [400]),
-    "a chunk for each byte": (chunked(b"".join(b"1\r\n%c\r\n" % c for c in PIER_JSON) + b"0\r\n\r\n"), [201]),
-    "a chunk size that is no number": (chunked(b"zz\r\nabc\r\n0\r\n\r\n"), [400]),
+    "one chunk per byte": (chunked(b"".join(b"1\r\n%c\r\n" % c for c in PIER_JSON) + b"0\r\n\r\n"), [201]),
+    "a non-numeric chunk size": (chunked(b"zz\r\nabc\r\n0\r\n\r\n"), [400]),
     "a trailer": (chunked(CHUNKED_PIER_JSON[:-2] + b"Pier: north\r\n\r\n"), [201]),
     "the largest body": (post(PIER_JSON.ljust(MAX_BODY_BYTES)), [201]),
     "pipelined requests": (post(PIER_JSON) + get() + chunked(CHUNKED_PIER_JSON) + get(), [201, 200, 201, 200]),
 }
 
 BODY_CASES: RequestCases = {
-    "60,000 levels": (post(b"[" * 60_000), [400]),
+    "60,000 nesting levels": (post(b"[" * 60_000), [400]),
     "5,000 unknown keys": (post(json.dumps({f"{n}": 1 for n in range(5_000)}).encode()), [400]),
-    "a key twice": (post(b'{"name":"north","metres":7,"metres":8}'), [400]),
+    "a duplicate key": (post(b'{"name":"north","metres":7,"metres":8}'), [400]),
     "an unknown key": (post(b'{"name":"north","metres":7,"depth":8}'), [422]),
     "NaN": (post(b'{"name":"north","metres":NaN}'), [400]),
     "Infinity": (post(b'{"name":"north","metres":-Infinity}'), [400]),
     "1e999": (post(b'{"name":"north","metres":1e999}'), [422]),
     "a number of 5,000 digits": (post(b'{"name":"north","metres":%b}' % (b"9" * 5000)), [400]),
     "a lone surrogate": (post(b'{"name":"\\ud800","metres":7}'), [422]),
-    "NUL in a text": (post(b'{"name":"\\u0000","metres":7}'), [201]),
-    "NUL as it is": (post(b'{"name":"\0","metres":7}'), [400]),
-    "a mark of the byte order": (post(b"\xef\xbb\xbf" + PIER_JSON), [400]),
+    "an escaped NUL in a string": (post(b'{"name":"\\u0000","metres":7}'), [201]),
+    "an unescaped NUL": (post(b'{"name":"\0","metres":7}'), [400]),
+    "a byte order mark": (post(b"\xef\xbb\xbf" + PIER_JSON), [400]),
     "UTF-16": (post(PIER_JSON.decode().encode("utf-16")), [400]),
     "UTF-32": (post(PIER_JSON.decode().encode("utf-32")), [400]),
     "Latin-1": (post('{"name":"é","metres":7}'.encode("latin-1")), [400]),
-    "nothing": (post(b""), [422]),
+    "an empty body": (post(b""), [422]),
     "a space": (post(b" "), [400]),
     "null": (post(b"null"), [422]),
     "a list": (post(b"[]"), [422]),
-    "a text": (post(b'"north"'), [422]),
-    "half of it": (post(PIER_JSON[:-1]), [400]),
-    "two of it": (post(PIER_JSON + PIER_JSON), [400]),
-    "a comma too many": (post(b'{"name":"north","metres":7,}'), [400]),
+    "a string": (post(b'"north"'), [422]),
+    "truncated JSON": (post(PIER_JSON[:-1]), [400]),
+    "two JSON documents": (post(PIER_JSON + PIER_JSON), [400]),
+    "a trailing comma": (post(b'{"name":"north","metres":7,}'), [400]),
     "single quotes": (post(b"{'name':'north','metres':7}"), [400]),
-    "a text for a number": (post(b'{"name":"north","metres":"7"}'), [422]),
-    "no type": (post(PIER_JSON, content_type=b"Pier: north"), [415]),
+    "a string for a number": (post(b'{"name":"north","metres":"7"}'), [422]),
+    "no Content-Type": (post(PIER_JSON, content_type=b"Pier: north"), [415]),
     "text/plain": (post(PIER_JSON, content_type=b"Content-Type: text/plain"), [415]),
     "a form": (post(b"name=north&metres=7", content_type=b"Content-Type: application/x-www-form-urlencoded"), [415]),
-    "a form in parts": (post(PIER_JSON, content_type=b"Content-Type: multipart/form-data"), [415]),
-    "a type that is none": (post(PIER_JSON, content_type=b"Content-Type: ;;;/"), [415]),
+    "a multipart form": (post(PIER_JSON, content_type=b"Content-Type: multipart/form-data"), [415]),
+    "a malformed Content-Type": (post(PIER_JSON, content_type=b"Content-Type: ;;;/"), [415]),
     "another charset": (post(PIER_JSON, content_type=JSON + b"; charset=utf-7"), [201]),
-    "two types": (post(PIER_JSON, b"Content-Type: text/plain"), [201]),
-    "said to be compressed": (post(PIER_JSON, b"Content-Encoding: gzip"), [201]),
+    "two Content-Types": (post(PIER_JSON, b"Content-Type: text/plain"), [201]),
+    "a false Content-Encoding": (post(PIER_JSON, b"Content-Encoding: gzip"), [201]),
 }
 
-CASE_GROUPS = {"head": HEADER_CASES, "framing": FRAMING_CASES, "body": BODY_CASES}
+CASE_GROUPS = {"headers": HEADER_CASES, "framing": FRAMING_CASES, "body": BODY_CASES}

@@ -1,4 +1,4 @@
-"""Entrances on real sockets."""
+"""Context managers that run HTTP and gRPC servers on real sockets for tests."""
 
 import asyncio
 import gc
@@ -19,7 +19,7 @@ from libs.runtime.grpc_connection_options import GrpcConnectionOptions
 from tests.waiting import WAIT_TIMEOUT_SECONDS
 
 HTTP_OPTIONS = HttpOptions(drain_seconds=5.0, body_timeout_seconds=WAIT_TIMEOUT_SECONDS)
-# What each side of an HTTP/2 connection begins with, here with nothing in it.
+# An empty SETTINGS frame. Each side of an HTTP/2 connection starts by sending one.
 HTTP2_SETTINGS_FRAME = bytes([0, 0, 0, 4, 0, 0, 0, 0, 0])
 DEFAULT_CONNECTION_OPTIONS = GrpcConnectionOptions()
 
@@ -46,7 +46,7 @@ async def serve_grpc(
     add_servicers: Callable[[grpc.aio.Server], None],
     connection_options: GrpcConnectionOptions = DEFAULT_CONNECTION_OPTIONS,
 ) -> AsyncIterator[tuple[str, grpc.aio.Channel]]:
-    """The address of a server on a free port, and a channel to it."""
+    """Run a gRPC server on a free port, and yield its address and a channel to it."""
     server, set_serving = create_server([name], add_servicers, connection_options)
     port = server.add_insecure_port("127.0.0.1:0")
     await server.start()
@@ -60,7 +60,7 @@ async def serve_grpc(
 
 @asynccontextmanager
 async def serve_admin(components: ServiceComponents) -> AsyncIterator[tuple[httpx.AsyncClient, grpc.aio.Channel]]:
-    """A client and a channel for operators."""
+    """Run a service's admin APIs, and yield an HTTP client and a gRPC channel for them."""
     assert components.admin_grpc is not None
     server, _ = components.admin_grpc
     port = server.add_insecure_port("127.0.0.1:0")
@@ -76,7 +76,10 @@ async def serve_admin(components: ServiceComponents) -> AsyncIterator[tuple[http
 async def serve_components(
     components: ServiceComponents, options: HttpOptions = HTTP_OPTIONS
 ) -> AsyncIterator[tuple[httpx.AsyncClient, grpc.aio.Channel]]:
-    """A client and a channel of a service that runs as its process runs it; what it has begun ends before it does."""
+    """Run a service's APIs and background tasks, and yield an HTTP client and a gRPC channel.
+
+    Work in flight is drained on exit, as in a graceful shutdown.
+    """
     assert components.grpc is not None
     server, _ = components.grpc
     port = server.add_insecure_port("127.0.0.1:0")
@@ -101,7 +104,7 @@ async def serve_components(
 
 
 def _collect_leaked_connections() -> None:
-    """A loop that is cancelled while it opens a connection leaves that to the garbage collector."""
+    """Garbage-collect, without a warning, connections leaked by tasks that were cancelled while connecting."""
     with warnings.catch_warnings():
         warnings.simplefilter("ignore", ResourceWarning)
         gc.collect()
@@ -113,7 +116,7 @@ async def _run(task: BackgroundTask) -> None:
 
 @contextmanager
 def closed_port() -> Iterator[int]:
-    """A port that nobody listens on, and nobody else takes meanwhile."""
+    """Yield a port that refuses connections. The port stays bound, so that no other process can take it."""
     with socket.socket() as reserved:
         reserved.bind(("127.0.0.1", 0))
         yield reserved.getsockname()[1]
@@ -121,7 +124,7 @@ def closed_port() -> Iterator[int]:
 
 @asynccontextmanager
 async def unresponsive_grpc_server() -> AsyncIterator[tuple[int, list[socket.socket]]]:
-    """The port of a gRPC server that greets whoever comes, and says nothing more; and the connections to it."""
+    """Run a server that starts the HTTP/2 handshake and then stays silent; yield its port and connections."""
     connections: list[socket.socket] = []
 
     async def accept_and_send_settings(listener: socket.socket) -> None:
@@ -136,7 +139,7 @@ async def unresponsive_grpc_server() -> AsyncIterator[tuple[int, list[socket.soc
         async with asyncio.TaskGroup() as group:
             group.create_task(accept_and_send_settings(listener))
             yield listener.getsockname()[1], connections
-            # Nobody comes any more, and whoever accepts hears that.
+            # Shutting down the listener makes the pending accept fail, which ends the task.
             listener.shutdown(socket.SHUT_RDWR)
     for connection in connections:
         connection.close()

@@ -1,4 +1,4 @@
-"""Commands over a stream that stays open: each has its own answer, whoever else is slow, leaves or is replaced."""
+"""Tests of commands multiplexed over long-lived gRPC streams: slow commands, timeouts, shutdown and failover."""
 
 import asyncio
 from collections.abc import AsyncIterator, Mapping
@@ -44,7 +44,10 @@ CLOCK = SystemClock()
 
 
 class FakeInventory:
-    """Answers each command with its transaction's name; those that begin with "slow" when the test says so."""
+    """Fake inventory server that echoes each command's transaction id in its result.
+
+    A command whose transaction id starts with "slow" blocks until `release` is set.
+    """
 
     def __init__(self, slow_seconds_max: float = 0.02, clock: Clock = CLOCK) -> None:
         self.release = asyncio.Event()
@@ -53,7 +56,7 @@ class FakeInventory:
             self.execute, inventory_pb2.Result, inventory_pb2.ExecuteResponse, clock, slow_seconds_max
         )
 
-    async def execute(self, command: inventory_pb2.Command, terms: CommandOptions) -> inventory_pb2.Result:
+    async def execute(self, command: inventory_pb2.Command, options: CommandOptions) -> inventory_pb2.Result:
         name = command.context.transaction_id
         self.received.append(name)
         if name.startswith("slow"):
@@ -357,7 +360,7 @@ async def test_stream_opened_during_shutdown_is_closed() -> None:
 
     class FakeServicerContext:
         def peer(self) -> str:
-            return "somebody"
+            return "test-client"
 
     handler: Any = grpc.stream_stream_rpc_method_handler(cast("Any", listen))
     bounded: Any = streams.wrap_handler("test", handler, bytes)

@@ -1,4 +1,4 @@
-"""What people see of a service in a browser."""
+"""Tests of a service's HTML pages: the index, Swagger UI and the problem type pages."""
 
 import re
 from collections.abc import AsyncIterator
@@ -21,12 +21,12 @@ LINK = re.compile(r'(?:src|href)="([^"]+)"')
 
 @pytest.fixture
 def app() -> FastAPI:
-    return create_app("faulty", "Piers & <berths>.", APIRouter())
+    return create_app("example", "Piers & <berths>.", APIRouter())
 
 
 @pytest_asyncio.fixture
 async def client(app: FastAPI) -> AsyncIterator[httpx.AsyncClient]:
-    async with httpx.AsyncClient(transport=httpx.ASGITransport(app), base_url="http://faulty") as http_client:
+    async with httpx.AsyncClient(transport=httpx.ASGITransport(app), base_url="http://example") as http_client:
         yield http_client
 
 
@@ -71,8 +71,8 @@ async def test_docs_route_serves_only_listed_assets(client: httpx.AsyncClient) -
 async def test_index_page_names_the_service_and_links_to_all_pages(client: httpx.AsyncClient) -> None:
     page = (await client.get("/", headers=ACCEPT_HTML)).text
     about = (await client.get("/", headers=ACCEPT_JSON)).json()
-    assert "<h1>Dockyard faulty</h1>" in page and "Piers &amp; &lt;berths&gt;." in page and about["version"] in page
-    assert (about["service"], about["description"]) == ("faulty", "Piers & <berths>.")
+    assert "<h1>Dockyard example</h1>" in page and "Piers &amp; &lt;berths&gt;." in page and about["version"] in page
+    assert (about["service"], about["description"]) == ("example", "Piers & <berths>.")
     assert set(about["links"].values()) == {"/docs", "/openapi.json", "/problems", "/healthz", "/readyz"}
     assert set(about["links"].values()) <= set(LINK.findall(page))
 
@@ -83,7 +83,7 @@ async def test_every_problem_type_has_a_page(client: httpx.AsyncClient) -> None:
         body = (await client.get(f"/problems/{code}", headers=ACCEPT_JSON)).json()
         assert (page.status_code, body["type"], body["code"]) == (200, f"/problems/{code}", code)
         assert code in page.text and body["meaning"] == problem.meaning
-        for response in body["answers"]:
+        for response in body["responses"]:
             assert f"<dt>{response['status']}: " in page.text and response["next_step"]
 
 

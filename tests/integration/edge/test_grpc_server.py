@@ -1,4 +1,4 @@
-"""What every service's callers see over gRPC, on a real socket."""
+"""Tests of the shared gRPC server and client on a real socket: errors, limits, reflection and tracing."""
 
 import asyncio
 import json
@@ -44,7 +44,7 @@ SERVICE = inventory_pb2.DESCRIPTOR.services_by_name["InventoryService"].full_nam
 METHOD = f"{SERVICE}/GetProduct"
 TRACEPARENT = "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01"
 SECRET = "the password is hunter2"
-# How a client of HTTP/2 begins (RFC 9113 §3.4); a server begins with the second alone.
+# The HTTP/2 client connection preface (RFC 9113 §3.4). A SETTINGS frame must follow it.
 PREFACE = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"
 
 Request = inventory_pb2.GetProductRequest
@@ -52,17 +52,20 @@ Response = inventory_pb2.GetProductResponse
 
 BUSY_SECONDS = 0.5
 ERRORS: dict[str, Exception] = {
-    "sold-out": RejectedError("none left", code="sold-out", details={"sku": "lamp"}),
-    "busy": OverloadedError("too much", retry_after_seconds=BUSY_SECONDS),
-    "malformed": InvalidRequestError("a sku has 1 to 64 letters"),
-    "endless": InvalidRequestError("€" * 1_000_000),
+    "sold-out": RejectedError("out of stock", code="sold-out", details={"sku": "lamp"}),
+    "busy": OverloadedError("too many requests", retry_after_seconds=BUSY_SECONDS),
+    "malformed": InvalidRequestError("sku must have 1 to 64 characters"),
+    "huge-message": InvalidRequestError("€" * 1_000_000),
     "bug": ValueError(SECRET),
-    "own-bug": DockyardError(SECRET),
+    "internal-error": DockyardError(SECRET),
 }
 
 
 class FakeInventory:
-    """Knows one method: answers with the trace that it sees, or with the error that the sku names."""
+    """Fake inventory server whose `GetProduct` method raises, hangs or responds, depending on the SKU.
+
+    By default, the product name in the response is the traceparent that the handler saw.
+    """
 
     def __init__(self, name: str = "") -> None:
         self.name = name
@@ -82,7 +85,7 @@ class FakeInventory:
                 self.cancelled.set()
         if request.sku == "too-large":
             return Response(product=inventory_pb2.Product(name="x" * (MESSAGE_BYTES_MAX + 1)))
-        if request.sku == "whose":
+        if request.sku == "server-name":
             return Response(product=inventory_pb2.Product(name=self.name))
         if request.sku == "extras":
             extras = "\n".join(save_context().get(name, "") for name in ("tracestate", "baggage"))
@@ -97,7 +100,7 @@ class FakeInventory:
 
 
 def logged_errors(caplog: pytest.LogCaptureFixture) -> list[logging.LogRecord]:
-    """What was logged as an error, but for gRPC's poller, which may still speak of the loop of a test before."""
+    """Return the logged errors, except those of gRPC's poller, which may concern an earlier test's event loop."""
     errors = [record for record in caplog.records if record.levelno >= logging.ERROR]
     return [record for record in errors if "PollerCompletionQueue" not in record.getMessage()]
 
@@ -161,13 +164,13 @@ async def test_builtin_grpc_retries_honour_the_pushback_delay(
 
 
 async def test_error_with_a_huge_message_reaches_the_client(peer: grpc.aio.Channel) -> None:
-    """Headers of more than 8 KiB are dropped by chance, those of more than 16 always: often enough to be sure."""
+    """Repeat the call, because gRPC drops headers over 8 KiB at random and only those over 16 KiB always."""
     for _ in range(20):
         with pytest.raises(InvalidRequestError):
-            await fetch_product(peer, "endless")
+            await fetch_product(peer, "huge-message")
 
 
-@pytest.mark.parametrize("sku", ["bug", "own-bug"])
+@pytest.mark.parametrize("sku", ["bug", "internal-error"])
 async def test_internal_error_is_masked_and_logged_once(
     peer: grpc.aio.Channel, caplog: pytest.LogCaptureFixture, sku: str
 ) -> None:
@@ -184,7 +187,7 @@ async def test_internal_error_is_masked_and_logged_once(
 
 
 async def test_timed_out_call_is_in_doubt(peer: grpc.aio.Channel, inventory: FakeInventory) -> None:
-    # On a busy machine the time may be over before the peer is asked.
+    # On a busy machine, the deadline may expire before the call reaches the server.
     while not inventory.started.is_set():
         with pytest.raises(InDoubtError) as raised:
             await fetch_product(peer, "never", seconds=0.05)
@@ -250,7 +253,8 @@ async def test_port_handover_loses_no_call(inventory: FakeInventory) -> None:
     async with serve_grpc(SERVICE, inventory.add_to, connections) as (address, _):
         peers = [grpc.aio.insecure_channel(address, [("grpc.use_local_subchannel_pool", 1)]) for _ in range(5)]
         await asyncio.gather(*(fetch_product(peer, "lamp") for peer in peers))
-        # The next one begins to listen at once: this process cannot tell two listeners on one port from each other.
+        # Stop listening before the successor starts: within one process, `stop_listening` cannot distinguish two
+        # listeners on the same port.
         stop_listening(int(address.rpartition(":")[2]))
         successor, _set_serving = create_server([SERVICE], other.add_to, connections)
         successor.add_insecure_port(address)
@@ -260,14 +264,14 @@ async def test_port_handover_loses_no_call(inventory: FakeInventory) -> None:
                 group.create_task(wait_until_served_by(other, peer))
         before = inventory.call_count
         await asyncio.gather(*(fetch_product(peer, "lamp") for peer in peers))
-        assert inventory.call_count == before, "nobody is left who would be cut off"
+        assert inventory.call_count == before, "a client is still connected to the old server"
         await asyncio.gather(*(peer.close() for peer in peers))
         await successor.stop(0)
 
 
 async def wait_until_served_by(expected: FakeInventory, peer: grpc.aio.Channel) -> None:
-    """Asks one question after the other, and no answer is an error."""
-    while (await fetch_product(peer, "whose")).product.name != expected.name:
+    """Call repeatedly until the expected server responds. Any failed call fails the test."""
+    while (await fetch_product(peer, "server-name")).product.name != expected.name:
         pass
 
 
@@ -283,7 +287,7 @@ async def test_keepalive_detects_an_unresponsive_server(monkeypatch: pytest.Monk
 
 
 async def wait_until_closed(connection: socket.socket) -> None:
-    """Returns when the other side has given the connection up."""
+    """Wait until the peer closes the connection."""
     with suppress(ConnectionError):
         while await asyncio.get_running_loop().sock_recv(connection, 65536):
             pass
@@ -314,7 +318,7 @@ async def test_request_and_response_sizes_are_limited(peer: grpc.aio.Channel) ->
     assert raised.value.code == "grpc-resource-exhausted"
     with pytest.raises(InDoubtError):
         await fetch_product(peer, "too-large")
-    with pytest.raises(InvalidRequestError):  # it arrives, and is read
+    with pytest.raises(InvalidRequestError):  # within the size limit, so it reaches validation
         await fetch_product(peer, "x" * (REQUEST_BYTES_MAX // 3))
 
 
@@ -329,7 +333,7 @@ async def test_unknown_method_raises_invalid_request(peer: grpc.aio.Channel) -> 
 async def test_stub_method_returns_unimplemented_without_logging_an_error(
     peer: grpc.aio.Channel, caplog: pytest.LogCaptureFixture
 ) -> None:
-    """As the health service's List is, whose package only has its stub."""
+    """The health package has only a stub for its `List` method."""
     await fetch_product(peer, "lamp")
     unimplemented: Any = peer.unary_unary("/grpc.health.v1.Health/List", request_serializer=Request.SerializeToString)
     with pytest.raises(grpc.aio.AioRpcError) as raised:
@@ -338,11 +342,11 @@ async def test_stub_method_returns_unimplemented_without_logging_an_error(
     assert logged_errors(caplog) == []
 
 
-# What callers may keep busy.
+# Connection and concurrency limits.
 
 
 async def send_and_read_until_closed(address: str, data: bytes) -> bytes:
-    """What a server answers to these bytes until it ends the connection."""
+    """Send bytes to a server and return all that it sends until it closes the connection."""
     reader, writer = await asyncio.open_connection(*address.split(":"))
     writer.write(data)
     try:
@@ -392,7 +396,7 @@ async def test_calls_over_the_concurrency_limit_queue_at_the_client(
         first.cancel()
 
 
-# What tools ask.
+# Reflection and health checks.
 
 
 @pytest.mark.parametrize("version", ["v1", "v1alpha"])
@@ -446,7 +450,7 @@ async def test_trace_id_is_propagated_without_a_collector(peer: grpc.aio.Channel
 
 
 async def test_tracestate_and_large_baggage_are_propagated(peer: grpc.aio.Channel) -> None:
-    """More than 8 KiB of metadata would be refused by chance: often enough to be sure."""
+    """Repeat the call, because gRPC would reject more than 8 KiB of metadata only at random."""
     baggage = ",".join(f"k{number}=".ljust(127, "v") for number in range(64))
     for _ in range(20):
         with in_trace(TRACEPARENT, "rojo=1", baggage):
@@ -495,7 +499,7 @@ async def test_only_server_errors_fail_the_server_span(
 
 
 async def test_call_counters_exist_before_the_first_call(peer: grpc.aio.Channel) -> None:
-    """Other tests of this process may have called them; a count that is missing could not be told from one of zero."""
+    """Check only that the series exist, because other tests in this process may have incremented them."""
     for method in inventory_pb2.DESCRIPTOR.services_by_name["InventoryService"].methods:
         for code in ("OK", "INTERNAL", "UNAVAILABLE"):
             labels = {"method": f"{SERVICE}/{method.name}", "code": code}
@@ -520,7 +524,7 @@ def watch(channel: grpc.aio.Channel) -> Any:
 
 
 async def test_streams_are_limited_per_connection(inventory: FakeInventory) -> None:
-    # A connection of its own, where gRPC would share one.
+    # Force a separate connection. By default, gRPC channels share one.
     options = [("grpc.use_local_subchannel_pool", 1)]
     async with (
         serve_grpc(SERVICE, inventory.add_to) as (address, peer),
@@ -535,7 +539,7 @@ async def test_streams_are_limited_per_connection(inventory: FakeInventory) -> N
         assert (await watch(other).read()).status == health_pb2.HealthCheckResponse.SERVING
         assert (await fetch_product(peer, "lamp")).product.sku == "lamp"
         streams[0].cancel()
-        # The server hears of that a moment later, and long before the connection has had its time.
+        # The server sees the cancellation shortly afterwards, long before the connection reaches its maximum age.
         await until(lambda: can_open_stream(peer), CONNECTION_AGE_SECONDS_MAX / 3)
 
 

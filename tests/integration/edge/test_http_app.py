@@ -1,4 +1,4 @@
-"""What every service's callers see over HTTP, on a real socket."""
+"""Tests of the shared HTTP application: problem details, health probes, OpenAPI, tracing and metrics."""
 
 import asyncio
 import logging
@@ -41,13 +41,13 @@ KEY = {"Idempotency-Key": "8e03978e-40d5-43e8-bc93-6894a57f9324"}
 SECRET = "the password is hunter2"
 
 ERRORS: dict[str, DockyardError] = {
-    "invalid": InvalidRequestError("zone is two letters"),
+    "invalid": InvalidRequestError("zone must have two characters"),
     "not-found": NotFoundError("no such berth"),
-    "refused": RejectedError("the crane is taken", code="crane-taken", details={"crane": "7"}),
-    "request-in-progress": RequestInProgressError("wait for it", retry_after_seconds=2.2),
-    "unavailable": UnavailableError("the gate is closed", retry_after_seconds=7),
-    "overloaded": OverloadedError("too many ships"),
-    "in-doubt": InDoubtError("it may have sailed"),
+    "rejected": RejectedError("the crane is taken", code="crane-taken", details={"crane": "7"}),
+    "request-in-progress": RequestInProgressError("the booking is in progress", retry_after_seconds=2.2),
+    "unavailable": UnavailableError("the database is unavailable", retry_after_seconds=7),
+    "overloaded": OverloadedError("too many requests"),
+    "in-doubt": InDoubtError("the response was lost"),
     "bug": DockyardError(SECRET),
 }
 
@@ -64,7 +64,7 @@ class BerthOut(BaseModel):
 
 
 def berths_router(body_read_ended: asyncio.Event) -> APIRouter:
-    """A faulty: enough of a service to see its entrance."""
+    """Build the routes of a small example service that can succeed and fail in several ways."""
     routes = APIRouter(prefix="/v1", tags=["berths"])
 
     @routes.post("/berths", status_code=201, response_model=BerthOut)
@@ -91,7 +91,7 @@ def berths_router(body_read_ended: asyncio.Event) -> APIRouter:
     async def crash() -> None:
         raise RuntimeError(SECRET)
 
-    @routes.get("/breaks-off")
+    @routes.get("/partial-response")
     async def fail_mid_response() -> Response:
         async def body() -> AsyncIterator[bytes]:
             yield b"half of"
@@ -110,7 +110,7 @@ def berths_router(body_read_ended: asyncio.Event) -> APIRouter:
 
 
 class FakeReadinessCheck:
-    """What /readyz asks."""
+    """Readiness check for `/readyz` that fails while `is_ready` is false."""
 
     is_ready = True
 
@@ -131,25 +131,25 @@ def body_read_ended() -> asyncio.Event:
 
 @pytest.fixture
 def app(readiness: FakeReadinessCheck, body_read_ended: asyncio.Event) -> FastAPI:
-    return create_app("faulty", "Berths.", berths_router(body_read_ended), [readiness.check])
+    return create_app("example", "Berths.", berths_router(body_read_ended), [readiness.check])
 
 
 @pytest_asyncio.fixture
 async def client(app: FastAPI) -> AsyncIterator[httpx.AsyncClient]:
-    async with httpx.AsyncClient(transport=httpx.ASGITransport(app), base_url="http://faulty") as http_client:
+    async with httpx.AsyncClient(transport=httpx.ASGITransport(app), base_url="http://example") as http_client:
         yield http_client
 
 
 @pytest_asyncio.fixture
 async def admin_client() -> AsyncIterator[httpx.AsyncClient]:
-    """Who comes to the entrance for operators."""
-    transport = httpx.ASGITransport(create_admin_app("faulty"))
-    async with httpx.AsyncClient(transport=transport, base_url="http://faulty") as http_client:
+    """Yield an HTTP client for the admin application."""
+    transport = httpx.ASGITransport(create_admin_app("example"))
+    async with httpx.AsyncClient(transport=transport, base_url="http://example") as http_client:
         yield http_client
 
 
 def parse_problem(response: httpx.Response) -> Problem:
-    """The answer's problem, exactly of the documented form."""
+    """Parse a problem details response, and assert that it has exactly the documented shape."""
     assert response.headers["content-type"] == PROBLEM_MEDIA_TYPE
     problem = Problem.model_validate_json(response.content)
     assert set(response.json()) <= set(Problem.model_fields)
@@ -170,7 +170,7 @@ async def test_valid_request_succeeds(app: FastAPI) -> None:
     [
         ("invalid", 400, "invalid-request", None),
         ("not-found", 404, "not-found", None),
-        ("refused", 409, "crane-taken", None),
+        ("rejected", 409, "crane-taken", None),
         ("request-in-progress", 409, "request-in-progress", "3"),
         ("unavailable", 503, "unavailable", "7"),
         ("overloaded", 429, "overloaded", "1"),
@@ -205,7 +205,7 @@ async def test_internal_error_is_masked_and_logged_once(
 async def test_error_during_a_response_closes_the_connection(app: FastAPI, caplog: pytest.LogCaptureFixture) -> None:
     async with serve_http(app) as client:
         with pytest.raises(httpx.RemoteProtocolError):
-            await client.get("/v1/breaks-off")
+            await client.get("/v1/partial-response")
         assert (await client.get("/healthz")).status_code == 200
     tracebacks = [record for record in caplog.records if record.exc_info]
     assert len(tracebacks) == 1 and SECRET in caplog.text
@@ -217,7 +217,7 @@ async def test_client_disconnect_is_not_logged_as_an_error(
     async with serve_http(app) as client:
         url = client.base_url
         _, writer = await asyncio.open_connection(url.host, url.port)
-        writer.write(b"POST /v1/slow-body HTTP/1.1\r\nHost: faulty\r\nContent-Length: 100\r\n\r\nhalf of")
+        writer.write(b"POST /v1/slow-body HTTP/1.1\r\nHost: example\r\nContent-Length: 100\r\n\r\nhalf of")
         await writer.drain()
         writer.close()
         await asyncio.wait_for(body_read_ended.wait(), WAIT_TIMEOUT_SECONDS)
@@ -309,15 +309,15 @@ async def test_failing_check_affects_readiness_but_not_liveness(
 
 async def test_readiness_lists_stalled_components_without_failing(client: httpx.AsyncClient) -> None:
     clock = ManualClock()
-    lag_registry.report_lag("the tide", 5.0, clock)
-    assert "the tide" not in (await client.get("/readyz")).json()["stalled"]
+    lag_registry.report_lag("test consumer", 5.0, clock)
+    assert "test consumer" not in (await client.get("/readyz")).json()["stalled"]
     clock.advance(55)
     response = await client.get("/readyz")
-    assert (response.status_code, response.json()["stalled"]["the tide"]) == (200, 60.0)
-    lag_registry.report_lag("the tide", 0, clock)
+    assert (response.status_code, response.json()["stalled"]["test consumer"]) == (200, 60.0)
+    lag_registry.report_lag("test consumer", 0, clock)
 
 
-# Documents.
+# OpenAPI document.
 
 
 @pytest.mark.parametrize(

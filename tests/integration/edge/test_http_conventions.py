@@ -1,4 +1,4 @@
-"""How any address answers any method."""
+"""Tests of HTTP conventions that apply to every route: HEAD requests, trailing slashes and unusual paths."""
 
 import asyncio
 from collections.abc import AsyncIterator
@@ -43,12 +43,12 @@ def piers_router() -> APIRouter:
 
 @pytest.fixture
 def app() -> FastAPI:
-    return create_app("faulty", "Piers.", piers_router())
+    return create_app("example", "Piers.", piers_router())
 
 
 @pytest_asyncio.fixture
 async def client(app: FastAPI) -> AsyncIterator[httpx.AsyncClient]:
-    async with httpx.AsyncClient(transport=httpx.ASGITransport(app), base_url="http://faulty") as http_client:
+    async with httpx.AsyncClient(transport=httpx.ASGITransport(app), base_url="http://example") as http_client:
         yield http_client
 
 
@@ -60,7 +60,7 @@ async def test_head_is_get_without_the_body(app: FastAPI, path: str) -> None:
         get_response = await client.get(path, headers={"Connection": "close"})
         url = client.base_url
         reader, writer = await asyncio.open_connection(url.host, url.port)
-        writer.write(f"HEAD {path} HTTP/1.1\r\nHost: faulty\r\nConnection: close\r\n\r\n".encode())
+        writer.write(f"HEAD {path} HTTP/1.1\r\nHost: example\r\nConnection: close\r\n\r\n".encode())
         headers, _, body = (await asyncio.wait_for(reader.read(), WAIT_TIMEOUT_SECONDS)).partition(b"\r\n\r\n")
         writer.close()
     status, *lines = headers.decode().split("\r\n")
@@ -107,5 +107,5 @@ async def test_trailing_slash_returns_404_without_a_redirect(client: httpx.Async
 async def test_unusual_path_returns_a_404_problem_for_every_method(
     client: httpx.AsyncClient, method: str, path: str
 ) -> None:
-    response = await client.request(method, f"http://faulty{path}")
+    response = await client.request(method, f"http://example{path}")
     assert (response.status_code, response.headers["content-type"]) == (404, PROBLEM_MEDIA_TYPE)

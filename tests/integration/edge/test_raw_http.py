@@ -1,4 +1,4 @@
-"""Malformed, oversized and slow requests, sent as bytes to a real server."""
+"""Tests that send malformed, oversized and slow requests as raw bytes to a real server."""
 
 import asyncio
 import re
@@ -50,7 +50,7 @@ def app() -> FastAPI:
     async def echo(key: Annotated[str, Depends(idempotency_key)], prefer: Annotated[str, Header()] = "") -> list[str]:
         return [key, prefer]
 
-    return create_app("faulty", "Piers.", routes)
+    return create_app("example", "Piers.", routes)
 
 
 @asynccontextmanager
@@ -64,7 +64,7 @@ async def connect(client: httpx.AsyncClient) -> AsyncIterator[socket.socket]:
 
 
 async def send(connection: socket.socket, pieces: Iterable[bytes]) -> bool:
-    """Return whether the server took all pieces without closing the connection."""
+    """Send the pieces, and return False if the server closed the connection before the last one."""
     try:
         for piece in pieces:
             await asyncio.get_running_loop().sock_sendall(connection, piece)
@@ -74,7 +74,7 @@ async def send(connection: socket.socket, pieces: Iterable[bytes]) -> bool:
 
 
 async def receive(connection: socket.socket, responses: int | None = None) -> bytes:
-    """Read until that many status lines have arrived or, by default, until the server closes the connection."""
+    """Read until `responses` status lines have arrived or, by default, until the server closes the connection."""
     received = b""
     with suppress(ConnectionError):
         while len(STATUS_LINE.findall(received)) != responses:

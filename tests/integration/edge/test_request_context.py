@@ -1,4 +1,4 @@
-"""What a request takes along over real sockets, and that work is not begun whose caller left."""
+"""Tests of how a request's deadline, priority and client disconnect reach handlers over HTTP and gRPC."""
 
 import asyncio
 from collections.abc import Sequence
@@ -23,7 +23,7 @@ SERVICE = inventory_pb2.DESCRIPTOR.services_by_name["InventoryService"].full_nam
 
 
 class BatchingService:
-    """Loads one ship at a time; the first lets the others wait until the crane is free."""
+    """Example service that processes one request at a time, and blocks each until `release` is set."""
 
     def __init__(self) -> None:
         self.loaded: list[str] = []
@@ -72,7 +72,7 @@ async def test_queued_work_is_dropped_after_the_client_disconnects() -> None:
         last = group.create_task(client.post("/v1/ships/Rose"))
         await service.wait_for_request("Rose")
         async with asyncio.timeout(WAIT_TIMEOUT_SECONDS):
-            while not service.requests["Celeste"].client.is_disconnected:  # noqa: ASYNC110  (the server's own event is not ours)
+            while not service.requests["Celeste"].client.is_disconnected:  # noqa: ASYNC110  (no event to wait for)
                 await asyncio.sleep(0.001)
         service.release.set()
         assert (await first).status_code == (await last).status_code == 200

@@ -1,4 +1,4 @@
-"""Which callers reach a process at all."""
+"""Tests of `TCP_DEFER_ACCEPT`, which makes the kernel hold back connections until they send data."""
 
 import socket
 
@@ -9,7 +9,7 @@ from libs.edge.sockets import bind_http, disable_defer_accept
 from tests.waiting import WAIT_TIMEOUT_SECONDS
 
 
-@pytest.mark.skipif(not hasattr(socket, "TCP_DEFER_ACCEPT"), reason="only Linux keeps them")
+@pytest.mark.skipif(not hasattr(socket, "TCP_DEFER_ACCEPT"), reason="requires Linux: uses TCP_DEFER_ACCEPT")
 def test_defer_accept_holds_back_idle_connections() -> None:
     listener = bind_http("127.0.0.1", free_port(), reuse_port=False)
     address = listener.getsockname()
@@ -31,7 +31,7 @@ def test_idle_connection_is_accepted_after_disabling_defer_accept() -> None:
     with listener, socket.create_connection(address) as idle, socket.create_connection(address) as active:
         active.sendall(b"GET")
         listener.settimeout(WAIT_TIMEOUT_SECONDS)
-        # In the order in which they came.
+        # Connections are accepted in order of arrival.
         accepted, peer_address = listener.accept()
         accepted.close()
         assert peer_address == idle.getsockname()

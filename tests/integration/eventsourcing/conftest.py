@@ -9,7 +9,7 @@ from tests.integration.eventsourcing.streams import create_schema
 
 @pytest_asyncio.fixture
 async def url(make_database: MakeDatabase) -> str:
-    """A database that holds events and views."""
+    """Create a database with the event store and projection tables, and return its URL."""
     url = await make_database("events")
     await create_schema(url)
     return url

@@ -1,4 +1,4 @@
-"""Streams of events that tests write and read."""
+"""Helpers that write and read event streams in tests."""
 
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
@@ -36,7 +36,7 @@ async def execute_all(url: str, *statements: str) -> None:
 async def append_events(
     database: Database, stream_id: str, *types: str, after: int = 0
 ) -> AppendResult | VersionConflict:
-    """Adds events of these types to a stream that has as many as `after`."""
+    """Append events of these types to a stream, with `after` as the expected version."""
     async with database.transaction() as connection:
         events = [NewEvent(type_, b"{}", NOON) for type_ in types or ("Placed",)]
         (outcome,) = await PostgresEventStore(connection).append([AppendRequest(stream_id, after, events)])
@@ -49,13 +49,13 @@ async def read_page(database: Database, after: int = START_POSITION, limit: int 
 
 
 async def visible_events(database: Database, after: int = START_POSITION) -> list[str]:
-    """What a reader sees behind a position: streams and versions."""
+    """Return the stream id and version of each event that a reader sees after this position."""
     return [f"{event.stream_id} {event.version}" for event in (await read_page(database, after)).events]
 
 
 @asynccontextmanager
 async def open_transaction(url: str, *statements: str) -> AsyncIterator[asyncpg.Connection]:
-    """Somebody else's open transaction, in which these statements have run."""
+    """Open a transaction on a separate connection, run the statements, and leave it uncommitted."""
     connection = await asyncpg.connect(url)
     try:
         await connection.execute("BEGIN")
@@ -67,8 +67,8 @@ async def open_transaction(url: str, *statements: str) -> AsyncIterator[asyncpg.
 
 
 def insert_event_sql(stream_id: str, version: int = 1) -> str:
-    """A statement that writes one event, whoever runs it."""
+    """Return an SQL statement that inserts one event."""
     return (
-        "INSERT INTO events (stream_id, version, type, data, traceparent, recorded_at)"  # noqa: S608  (tests' own names)
+        "INSERT INTO events (stream_id, version, type, data, traceparent, recorded_at)"  # noqa: S608  (test constants)
         f" VALUES ('{stream_id}', {version}, 'Placed', '{{}}', '', now())"
     )

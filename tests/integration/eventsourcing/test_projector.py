@@ -1,4 +1,4 @@
-"""A view has every event once and in order, together with its position; what it cannot digest stops one stream only."""
+"""The projector applies each event once and in order, and quarantines a stream whose event it cannot apply."""
 
 import asyncio
 from collections.abc import Sequence
@@ -30,7 +30,10 @@ SELECT_LAST_VERSION = text("SELECT coalesce(max(version), 0) FROM shown WHERE st
 
 
 class SampleProjection:
-    """Shows every event. Its table takes small weights, and it knows no more than these types of events."""
+    """Projection that inserts one row per event.
+
+    It fails on an unknown event type, and on "Heavy" and "Immense" events, whose weights the table cannot store.
+    """
 
     def __init__(self, database: Database, *known_types: str, is_leader: bool = True) -> None:
         self.database = database
@@ -47,14 +50,14 @@ class SampleProjection:
             values = {"stream_id": event.stream_id, "version": event.version, "weight": weight}
             await connection.execute(INSERT_ROW, values)
         if self.is_unavailable:
-            raise UnavailableError("the view is away")
+            raise UnavailableError("the read model is unavailable")
 
     async def rows(self) -> list[str]:
         async with self.database.read() as connection:
             return list((await connection.execute(SELECT_ROWS)).column())
 
     async def quarantined(self) -> dict[str, int]:
-        """The streams it goes on without, and how often each was tried."""
+        """Return the number of attempts for each quarantined stream."""
         async with self.database.read() as connection:
             result = await connection.execute(text("SELECT stream_id, attempts FROM quarantined_streams"))
             return {row[0]: row[1] for row in result}
@@ -67,7 +70,7 @@ async def sample(url: str, database: Database) -> SampleProjection:
 
 
 async def set_retry_time(database: Database, *, hours: int = 0) -> None:
-    """Whatever was set aside is to be tried then."""
+    """Schedule the next retry of every quarantined stream for `hours` hours from now."""
     async with database.read() as connection:
         await connection.execute(
             text("UPDATE quarantined_streams SET retry_at = now() + make_interval(hours => :hours)"), {"hours": hours}
@@ -94,7 +97,7 @@ async def test_read_model_and_checkpoint_commit_together(database: Database, sam
     sample.is_unavailable = False
     await sample.projector.step()
     assert await sample.rows() == ["a 1"]
-    # Another process takes it up there and not before.
+    # A new process resumes from the checkpoint.
     restarted = SampleProjection(database)
     assert not await restarted.projector.step()
     assert restarted.projector.position == 1
@@ -111,7 +114,7 @@ async def test_a_follower_applies_events_only_when_the_leader_stalls(
     await append_events(database, "c")
     assert not await follower.projector.step()
     assert (await sample.rows(), follower.projector.position) == (["a 1", "b 1"], 2)
-    # Since then nobody has gone on.
+    # The leader has not advanced since the follower's last poll.
     assert await follower.projector.step()
     assert await sample.rows() == ["a 1", "b 1", "c 1"]
 
@@ -165,7 +168,7 @@ async def test_a_follower_applies_events_at_once_for_a_waiting_request(
     async with asyncio.TaskGroup() as group:
         running = group.create_task(follower.projector.run())
         await sleeping.wait()
-        # The leader goes on, but not as far as the reader wants.
+        # The leader advances, but not to the requested position.
         await append_events(database, "b")
         await sample.projector.step()
         await append_events(database, "c")
@@ -186,15 +189,15 @@ async def test_projector_waits_for_a_slow_writer_and_passes_a_gap(
 
 async def test_an_unknown_event_quarantines_only_its_stream(database: Database, sample: SampleProjection) -> None:
     await append_events(database, "a")
-    await append_events(database, "strange", "Placed", "Teleported")
+    await append_events(database, "broken", "Placed", "Teleported")
     await append_events(database, "b")
     await sample.projector.step()
     assert await sample.rows() == ["a 1", "b 1"]
-    await append_events(database, "strange", "Confirmed", after=2)
+    await append_events(database, "broken", "Confirmed", after=2)
     await append_events(database, "a", after=1)
     await sample.projector.step()
     assert await sample.rows() == ["a 1", "b 1", "a 2"]
-    assert list(await sample.quarantined()) == ["strange"]
+    assert list(await sample.quarantined()) == ["broken"]
 
 
 @pytest.mark.parametrize("weight", ["Heavy", "Immense"])
@@ -210,32 +213,32 @@ async def test_data_rejected_by_the_database_quarantines_only_its_stream(
 async def test_a_quarantined_stream_resumes_in_order_once_it_can_be_applied(
     database: Database, sample: SampleProjection
 ) -> None:
-    await append_events(database, "strange", "Placed", "Teleported")
+    await append_events(database, "broken", "Placed", "Teleported")
     await sample.projector.step()
-    await append_events(database, "strange", after=2)
+    await append_events(database, "broken", after=2)
     await set_retry_time(database)
     await sample.projector.step()
-    assert (await sample.rows(), await sample.quarantined()) == ([], {"strange": 2})
+    assert (await sample.rows(), await sample.quarantined()) == ([], {"broken": 2})
     sample.known_types.add("Teleported")
     await set_retry_time(database, hours=1)
     await sample.projector.step()
-    assert await sample.rows() == [], "it is not due yet"
+    assert await sample.rows() == [], "the retry is not due yet"
     await set_retry_time(database)
     await sample.projector.step()
-    assert (await sample.rows(), await sample.quarantined()) == (["strange 1", "strange 2", "strange 3"], {})
-    await append_events(database, "strange", after=3)
+    assert (await sample.rows(), await sample.quarantined()) == (["broken 1", "broken 2", "broken 3"], {})
+    await append_events(database, "broken", after=3)
     await sample.projector.step()
-    assert (await sample.rows())[-1] == "strange 4"
+    assert (await sample.rows())[-1] == "broken 4"
 
 
 async def test_quarantined_streams_are_retried_at_startup(database: Database, sample: SampleProjection) -> None:
-    await append_events(database, "strange", "Teleported")
+    await append_events(database, "broken", "Teleported")
     for _ in range(3):
         await set_retry_time(database)
         await sample.projector.step()
     newer = SampleProjection(database, "Teleported")
     await newer.projector.step()
-    assert (await newer.rows(), await newer.quarantined()) == (["strange 1"], {})
+    assert (await newer.rows(), await newer.quarantined()) == (["broken 1"], {})
 
 
 async def test_a_missing_table_quarantines_no_stream(url: str, database: Database, sample: SampleProjection) -> None:
@@ -272,7 +275,7 @@ async def test_wait_for_returns_when_the_position_is_reached(database: Database,
 
 
 async def test_quarantined_streams_are_reported_as_metrics(database: Database, sample: SampleProjection) -> None:
-    await append_events(database, "strange", "Teleported")
+    await append_events(database, "broken", "Teleported")
     await sample.projector.step()
     await sample.projector.step()
 

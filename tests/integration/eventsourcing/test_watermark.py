@@ -1,9 +1,9 @@
-"""Events are read in one order and none is skipped; only who writes events holds a reader back."""
+"""The event store's watermark: readers skip no event, and only open transactions that write events block them."""
 
 import asyncio
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass, field
-from random import Random  # noqa: TID251  (drawn from a seed)
+from random import Random  # noqa: TID251  (seeded, so runs are reproducible)
 from typing import Any, cast
 
 import pytest
@@ -25,7 +25,7 @@ from tests.transactions import rolled_back
 
 WRITERS = 6
 TRANSACTIONS = 60
-PREPARE_SQL = "PREPARE TRANSACTION 'doubtful'"
+PREPARE_SQL = "PREPARE TRANSACTION 'prepared'"
 
 
 async def test_an_open_writer_blocks_readers_and_is_not_skipped(url: str, database: Database) -> None:
@@ -38,7 +38,7 @@ async def test_an_open_writer_blocks_readers_and_is_not_skipped(url: str, databa
 
 
 class InterruptedConnection:
-    """A reader's connection on which something happens once, behind its first statement."""
+    """Connection wrapper that runs a callback once, after the first `execute`."""
 
     def __init__(self, connection: Connection, callback: Callable[[], Awaitable[object]]) -> None:
         self._connection = connection
@@ -65,19 +65,19 @@ async def test_a_commit_during_a_read_is_not_skipped(url: str, database: Databas
 
 
 async def test_readers_pass_the_gap_left_by_a_rollback(url: str, database: Database) -> None:
-    async with open_transaction(url, insert_event_sql("regretted")) as aborted:
+    async with open_transaction(url, insert_event_sql("rolled-back")) as aborted:
         await append_events(database, "quick")
         assert await visible_events(database) == []
         await aborted.execute("ROLLBACK")
     assert await visible_events(database) == ["quick 1"]
-    async with open_transaction(url, insert_event_sql("regretted")) as aborted:
+    async with open_transaction(url, insert_event_sql("rolled-back")) as aborted:
         await aborted.execute("ROLLBACK")
     result = await read_page(database)
     assert result.reached == result.settled == result.newest == 3
 
 
 async def test_events_follow_write_order_not_transaction_start_order(url: str, database: Database) -> None:
-    """Its transaction has the lowest id of all."""
+    """The transaction with the lowest id writes its event last."""
     async with open_transaction(url, "SELECT pg_current_xact_id()") as oldest:
         await append_events(database, "a")
         await append_events(database, "a", after=1)
@@ -92,15 +92,15 @@ async def test_transactions_without_events_do_not_block_readers(url: str, databa
     async with open_transaction(url, *work, *filter(None, [prepare_sql])) as other:
         await append_events(database, "quick")
         assert await visible_events(database) == ["quick 1"]
-        await other.execute("ROLLBACK PREPARED 'doubtful'" if prepare_sql else "ROLLBACK")
+        await other.execute("ROLLBACK PREPARED 'prepared'" if prepare_sql else "ROLLBACK")
 
 
 async def test_a_prepared_writer_blocks_readers_until_it_commits(url: str, database: Database) -> None:
-    async with open_transaction(url, insert_event_sql("doubtful"), PREPARE_SQL) as coordinator:
+    async with open_transaction(url, insert_event_sql("prepared"), PREPARE_SQL) as coordinator:
         await append_events(database, "quick")
         assert await visible_events(database) == []
-        await coordinator.execute("COMMIT PREPARED 'doubtful'")
-    assert await visible_events(database) == ["doubtful 1", "quick 1"]
+        await coordinator.execute("COMMIT PREPARED 'prepared'")
+    assert await visible_events(database) == ["prepared 1", "quick 1"]
 
 
 async def test_writers_in_another_database_do_not_block_readers(
@@ -123,7 +123,7 @@ async def test_a_reader_resumes_after_a_partial_page(database: Database) -> None
 
 @dataclass
 class WriterProgress:
-    """What writers have committed, by stream and version."""
+    """The (stream id, version) pairs committed so far, and the number of writers that are still running."""
 
     committed: set[tuple[str, int]] = field(default_factory=set)
     active_writers: int = WRITERS
@@ -131,7 +131,7 @@ class WriterProgress:
 
 @pytest.mark.parametrize("seed", range(3))
 async def test_a_reader_misses_no_event_of_concurrent_writers(database: Database, seed: int) -> None:
-    """Transactions of different lengths, some of which give up, and a reader that stops anywhere all the time."""
+    """Writers run transactions of random length and roll some back, while a reader polls with random page sizes."""
     progress = WriterProgress()
     async with asyncio.TaskGroup() as group:
         for number in range(WRITERS):
@@ -151,7 +151,7 @@ def seeded_rng(seed: int) -> Random:
 
 
 async def write(database: Database, progress: WriterProgress, number: int, rng: Random) -> None:
-    """Own streams, and at the end of a transaction perhaps one that all writers want."""
+    """Run transactions that append to new streams and, half of the time, to one stream shared by all writers."""
     for iteration in range(TRANSACTIONS):
         appends = [(f"{number}-{iteration}-{part}", 0) for part in range(rng.randint(1, 3))]
         if rng.random() < 0.5:

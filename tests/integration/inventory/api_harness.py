@@ -1,4 +1,4 @@
-"""The inventory service as its process builds it, on real sockets."""
+"""Harness that serves the inventory service on real sockets, wired as in production."""
 
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
@@ -16,13 +16,13 @@ from tests.integration.edge.servers import serve_components
 @dataclass(frozen=True, slots=True)
 class InventoryClients:
     http: httpx.AsyncClient
-    # Known to type checkers only.
+    # Quoted because the async stub class exists only for type checkers.
     stub: "inventory_pb2_grpc.InventoryServiceAsyncStub"
 
 
 @asynccontextmanager
 async def serve_inventory(database_url: str, **settings: Any) -> AsyncIterator[InventoryClients]:
-    """Both entrances of the service, and its loops."""
+    """Run the inventory service's REST API, gRPC API and background tasks, and yield clients for both APIs."""
     async with (
         PROCESS.build(
             InventorySettings(database_url=database_url, http_port=1, admin_http_port=1, **settings)

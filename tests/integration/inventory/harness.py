@@ -1,4 +1,4 @@
-"""Inventory on a real database: its handlers, what it prepares, what it hears, and the books to check them by."""
+"""Harness and command builders for testing the inventory service's handlers on a real database."""
 
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
@@ -23,7 +23,7 @@ from tests.integration.participant.harness import LEASE_MS, BatchParticipantHarn
 
 __all__ = ["MIGRATIONS", "InventoryHarness", "open_inventory"]
 
-# What the deductions say that is reserved and sold, and what the products say, where the two differ.
+# Selects the products whose reserved or sold count differs from the sum of their deductions.
 SELECT_STOCK_MISMATCHES = """
     WITH taken AS (
         SELECT line->>'sku' AS sku, (line->>'quantity')::bigint AS quantity, status
@@ -43,14 +43,14 @@ class InventoryHarness(BatchParticipantHarness[Command[InventoryAction], Invento
         self.application = inventory.application
 
     async def stock(self, sku: str) -> tuple[int, int]:
-        """On hand and sold, while nothing is reserved."""
+        """Return a product's (on hand, sold) counts, and assert that none of its stock is reserved."""
         on_hand, reserved, sold = await self.stock_levels(sku)
         assert not reserved
         return on_hand, sold
 
     async def stock_levels(self, sku: str) -> tuple[int, int, int]:
-        """On hand, reserved, sold, by the products and by the deductions alike."""
-        assert await self.rows(SELECT_STOCK_MISMATCHES) == [], "the products differ from the deductions"
+        """Return a product's (on hand, reserved, sold) counts, after checking them against the deductions."""
+        assert await self.rows(SELECT_STOCK_MISMATCHES) == [], "the stock counts do not match the deductions"
         ((on_hand, reserved, sold),) = await self.rows(
             "SELECT on_hand, reserved, sold FROM products WHERE sku = $1", sku
         )
@@ -61,7 +61,7 @@ class InventoryHarness(BatchParticipantHarness[Command[InventoryAction], Invento
         return str(rows[0][0]) if rows else "none"
 
     async def published_listings(self) -> list[tuple[str, int, int]]:
-        """Every listing that was written down to be published: sku, price, revision."""
+        """Return (SKU, price, revision) for each `ProductListed` event in the outbox."""
         rows = await self.rows("SELECT data FROM outbox WHERE topic = 'catalogue' ORDER BY sequence")
         events = [events_pb2.ProductListed.FromString(data) for (data,) in rows]
         return [(event.sku, event.price.minor_units, event.revision) for event in events]
@@ -69,7 +69,7 @@ class InventoryHarness(BatchParticipantHarness[Command[InventoryAction], Invento
 
 @asynccontextmanager
 async def open_inventory(url: str) -> AsyncIterator[InventoryHarness]:
-    """Ten lamps and a rope."""
+    """Yield an inventory harness that is seeded with ten lamps and one rope."""
     async with open_resources("inventory", settings_for(InventorySettings, url)) as resources:
         inventory = InventoryHarness(resources)
         await inventory.execute(create_products("first", lamp=10, rope=1))

@@ -1,4 +1,4 @@
-"""The service over REST and gRPC: the same operations, the same answers, the same refusals."""
+"""Tests that the inventory service's REST and gRPC APIs return the same results and errors."""
 
 import asyncio
 from collections.abc import AsyncIterator
@@ -36,7 +36,7 @@ async def inventory(make_database: MakeDatabase) -> AsyncIterator[InventoryClien
         yield service
 
 
-# REST.
+# REST API.
 
 
 async def post(inventory: InventoryClients, path: str, body: Any = None, key: str = "k") -> httpx.Response:
@@ -62,7 +62,7 @@ def parse_problem(response: httpx.Response) -> tuple[int, str]:
 
 
 async def get_stock_levels(inventory: InventoryClients, sku: str) -> tuple[int, int, int]:
-    """On hand, sold, received."""
+    """Return a product's (on hand, sold, received) counts from the REST API."""
     body = (await inventory.http.get(f"/v1/products/{sku}")).json()
     return body["on_hand"], body["sold"], body["received"]
 
@@ -126,7 +126,7 @@ async def test_rest_deduction_and_restock_are_idempotent(inventory: InventoryCli
 async def test_out_of_stock_rejection_has_details_and_is_replayed(inventory: InventoryClients) -> None:
     response = await post(inventory, "/v1/deductions", lines_body(lamp=1, rope=2))
     assert parse_problem(response) == (409, "out-of-stock")
-    assert response.json()["details"] == {"sku": "rope", "wanted": "2", "on_hand": "1"}
+    assert response.json()["details"] == {"sku": "rope", "requested": "2", "on_hand": "1"}
     await post(inventory, "/v1/products/rope/receipts", {"quantity": 5}, key="delivery")
     assert parse_problem(await post(inventory, "/v1/deductions", lines_body(lamp=1, rope=2))) == (409, "out-of-stock")
     assert await get_stock_levels(inventory, "lamp") == (10, 0, 10)
@@ -147,8 +147,8 @@ async def test_idempotency_key_reuse_is_rejected(inventory: InventoryClients) ->
         key = f"k{number}"
         assert (await post(inventory, path, first, key)).status_code == 201, path
         assert parse_problem(await post(inventory, path, other, key)) == (422, "idempotency-key-reused"), path
-    await post(inventory, "/v1/deductions/t1/restock", key="back")
-    other = await post(inventory, "/v1/deductions/t2/restock", key="back")
+    await post(inventory, "/v1/deductions/t1/restock", key="restock")
+    other = await post(inventory, "/v1/deductions/t2/restock", key="restock")
     assert parse_problem(other) == (422, "idempotency-key-reused")
     assert await get_stock_levels(inventory, "lamp") == (10, 1, 11)
 
@@ -211,7 +211,7 @@ async def test_unknown_product_returns_404(inventory: InventoryClients) -> None:
     assert parse_problem(response) == (404, "not-found")
 
 
-# gRPC, as people use it.
+# Public gRPC methods.
 
 
 def line(sku: str, quantity: int) -> kernel_pb2.Line:
@@ -284,7 +284,7 @@ async def test_grpc_errors_map_to_platform_errors(inventory: InventoryClients) -
             await call_unary(getattr(inventory.stub, method), message, WAIT_TIMEOUT_SECONDS)
 
 
-# gRPC, as coordinators use it.
+# The gRPC batch method that coordinators call.
 
 
 def build_command(
@@ -302,7 +302,7 @@ def build_command(
 
 
 async def execute_batch(inventory: InventoryClients, *commands: inventory_pb2.Command) -> list[str]:
-    """Each result in a word."""
+    """Call `ExecuteBatch` and return a short summary of each result, such as "stock_deducted"."""
     request = inventory_pb2.ExecuteBatchRequest(commands=commands)
     return [
         _summarise_result(result)

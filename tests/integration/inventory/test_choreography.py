@@ -1,4 +1,4 @@
-"""Inventory's part of the choreographed checkout: what it hears, what it does about it, and what it says."""
+"""Tests of the events that the inventory service consumes and publishes in a choreographed checkout."""
 
 from typing import Any
 
@@ -24,7 +24,7 @@ def build_order_event(order_id: str, coordination: str = "choreographed", **quan
         total=kernel_pb2.Money(minor_units=4900, currency="EUR"),
         ship_to=kernel_pb2.Address(name="Ada", zone="DE"),
         coordination=coordination,
-        card="sealed",
+        card="encrypted",
     )
 
 
@@ -41,7 +41,7 @@ def payment_refunded(order_id: str) -> Delivery:
 
 
 async def outbox_summaries(inventory: InventoryHarness) -> list[str]:
-    """Each event in the outbox in a few words."""
+    """Return a short summary of each event in the outbox, such as "StockDeducted o1"."""
     return [
         f"{name} {subject} {_event_detail(name, data)}".rstrip()
         for name, subject, data in await inventory.published_events()
@@ -74,7 +74,7 @@ async def test_published_event_carries_the_checkout_and_trace_context(
     await inventory.consume(order_placed("o1", lamp=2))
     ((_, _, data),) = await inventory.published_events()
     checkout = events_pb2.StockDeducted.FromString(data).checkout
-    assert (checkout.order_id, checkout.customer_id, checkout.card) == ("o1", "ada", "sealed")
+    assert (checkout.order_id, checkout.customer_id, checkout.card) == ("o1", "ada", "encrypted")
     assert (checkout.total.minor_units, checkout.ship_to.zone) == (4900, "DE")
     assert list(checkout.lines) == [kernel_pb2.Line(sku="lamp", quantity=2)]
     ((topic, traceparent, source),) = await inventory.rows(

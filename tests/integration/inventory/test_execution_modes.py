@@ -1,4 +1,4 @@
-"""The service as coordinators use it in every mode, and as those do who want to know what happened."""
+"""Tests of the inventory service's batch API in every execution mode, and of its audit trail."""
 
 from collections.abc import AsyncIterator
 from typing import Any
@@ -39,7 +39,7 @@ async def inventory(make_database: MakeDatabase) -> AsyncIterator[InventoryClien
 
 
 async def seed_products(service: InventoryClients) -> None:
-    """Ten lamps, and a rope."""
+    """Create ten lamps and one rope through the REST API."""
     price = {"minor_units": 4900, "currency": "EUR"}
     products = [
         {"sku": sku, "name": sku, "price": price, "on_hand": count} for sku, count in (("lamp", 10), ("rope", 1))
@@ -68,7 +68,7 @@ def build_command(
 
 
 async def execute_batch(inventory: InventoryClients, *commands: inventory_pb2.Command) -> list[str]:
-    """Each result in a word or two."""
+    """Call `ExecuteBatch` and return a short summary of each result, such as "confirmed lamp=2"."""
     request = inventory_pb2.ExecuteBatchRequest(commands=commands)
     return [
         _summarise_result(result)
@@ -90,7 +90,7 @@ def _summarise_result(result: inventory_pb2.Result) -> str:
 
 
 async def get_stock_levels(inventory: InventoryClients, sku: str = "lamp") -> tuple[int, int, int]:
-    """On hand, reserved, sold; the same over both entrances."""
+    """Return a product's (on hand, reserved, sold) counts, after checking that REST and gRPC agree."""
     rest_body = (await inventory.http.get(f"/v1/products/{sku}")).json()
     product = (
         await call_unary(inventory.stub.GetProduct, inventory_pb2.GetProductRequest(sku=sku), WAIT_TIMEOUT_SECONDS)
@@ -140,7 +140,7 @@ async def test_undo_without_a_mode_compensates_every_mode(
     if mode != IMMEDIATE:
         await execute_batch(inventory, build_command("t1", CONFIRM, mode))
     assert await execute_batch(inventory, build_command("t1", UNDO)) == ["restocked lamp=2"]
-    # The undo is the same one, whoever asks for it.
+    # An undo with the mode is a duplicate of the undo without it.
     assert await execute_batch(inventory, build_command("t1", UNDO, mode)) == ["restocked lamp=2"]
     assert await get_stock_levels(inventory) == (10, 0, 0)
 
@@ -192,13 +192,17 @@ async def test_invalid_command_does_not_fail_its_batch(inventory: InventoryClien
     ]
 
 
-# What happened.
+# Audit trail.
 
 
 async def get_trail(
     inventory: InventoryClients, transaction_id: str = "t1"
 ) -> tuple[list[str], list[tuple[str, bool]]]:
-    """What was done, and what was kept and whether that has ended; the same over both entrances."""
+    """Return a transaction's audit trail, after checking that REST and gRPC agree.
+
+    Returns:
+        The event descriptions, and a (description, has ended) pair for each hold.
+    """
     rest_body = (await inventory.http.get(f"/v1/transactions/{transaction_id}/trail")).json()
     summary = (
         [event["description"] for event in rest_body["events"]],
@@ -267,7 +271,7 @@ async def test_trail_requires_a_valid_transaction_id(inventory: InventoryClients
             )
 
 
-# Who kept something for too long asks.
+# Resolution of expired holds.
 
 
 async def test_expired_holds_are_resolved_through_the_coordinator(make_database: MakeDatabase) -> None:

@@ -1,4 +1,4 @@
-"""Stock that is held: nobody else has it, it is not sold yet, and who held too long asks."""
+"""Tests of stock holds (TCC): held stock is unavailable to other orders but not yet sold."""
 
 import asyncio
 
@@ -105,6 +105,3 @@ async def test_concurrent_confirm_and_undo_end_restocked(inventory: InventoryHar
     )
     assert {await inventory.status(name) for name in names} == {"restocked"}
     assert await inventory.stock_levels("lamp") == (10, 0, 0)
-
-
-# Who held too long asks.

@@ -1,4 +1,4 @@
-"""Deductions that are prepared: nobody sees them before their commit, and an outcome comes once."""
+"""Tests of stock deductions under two-phase commit, and of the row locks that they hold."""
 
 import asyncio
 
@@ -41,7 +41,7 @@ async def test_prepared_transaction_id_has_a_length_limit(inventory: InventoryHa
     assert await inventory.application.restock(longest_id + "x", PREPARE_OPTIONS) == InventoryResult()
 
 
-# What is locked, and who waits for it.
+# Row locks.
 
 
 async def test_a_prepared_deduction_locks_its_own_products_only(inventory: InventoryHarness) -> None:
@@ -56,7 +56,7 @@ async def test_confirm_does_not_wait_for_the_next_prepares_product_lock(inventor
     await inventory.try_execute(prepare("t1", lamp=1))
     await inventory.prepared.commit("t1")
     await inventory.try_execute(prepare("t2", lamp=1))
-    # Nothing ends t2, so waiting for its lock would raise Locked.
+    # t2 stays prepared, so waiting for its lock would raise LockTimeoutError.
     assert await inventory.execute(confirm("t1", PREPARE)) == [result_with(lamp=1)]
 
 
@@ -93,7 +93,8 @@ async def test_prepare_lock_timeout_is_retriable(inventory: InventoryHarness) ->
 
 async def test_batch_lock_timeout_is_retriable(inventory: InventoryHarness) -> None:
     await inventory.try_execute(prepare("t1", lamp=1))
-    # One waits for the product, the other one for the barrier: its transaction was not rolled back first.
+    # The first batch waits for the product's lock. The second waits for the barrier row, because the prepared
+    # transaction was not rolled back first.
     batches = ([deduct("t2", lamp=1), hold("t3", rope=1)], [restock("t1")])
     results = await asyncio.gather(*(inventory.execute(*batch) for batch in batches), return_exceptions=True)
     assert [type(item) for item in results] == [LockTimeoutError, LockTimeoutError]
@@ -158,6 +159,3 @@ async def test_waiting_prepares_leave_connections_for_commits(inventory: Invento
         for item in waiting:
             item.cancel()
     assert await inventory.status("t0") == "deducted"
-
-
-# Who kept something for too long asks.

@@ -1,4 +1,8 @@
-"""Inventory's handlers on a real database: once for each key, all lines or none, a refusal is nobody else's."""
+"""Tests of the inventory service's handlers, on a real database.
+
+Commands are idempotent, a deduction applies all of its lines or none, and a rejection does not affect the rest of its
+batch.
+"""
 
 import asyncio
 
@@ -122,7 +126,7 @@ async def test_no_wait_command_reports_the_locked_row_and_has_no_effect(inventor
             with pytest.raises(LockTimeoutError) as exc_info:
                 await inventory.dispatcher.execute(command, CommandOptions(wait_for_locks=False))
             assert exc_info.value.row == "lamp"
-    # Neither was claimed: an undo that comes now is the first, and the late do never runs.
+    # Neither command claimed its key, so this undo is an empty compensation and blocks the late deduction.
     assert await inventory.execute(restock("t3")) == [InventoryResult()]
     assert await inventory.execute_for_codes(deduct("t3", lamp=1), confirm("t2")) == ["already-compensated", "done"]
 
@@ -138,9 +142,7 @@ async def test_listing_is_published_on_creation_and_price_change(inventory: Inve
     assert await inventory.published_listings() == [("lamp", 100, 1), ("rope", 100, 1)]
     await inventory.execute(create_products("same", lamp=99))
     await inventory.execute(deduct("t1", lamp=1))
-    await inventory.execute(
-        create_products("dearer", 120, lamp=99), create_products("still-dearer", 130, lamp=99, bolt=1)
-    )
+    await inventory.execute(create_products("raise-1", 120, lamp=99), create_products("raise-2", 130, lamp=99, bolt=1))
     assert (await inventory.published_listings())[2:] == [("lamp", 130, 3), ("bolt", 130, 1)]
     assert await inventory.stock("lamp") == (9, 1)
 
@@ -167,7 +169,7 @@ async def insert_product(inventory: InventoryHarness, product: Product) -> None:
 
 
 async def test_failed_command_leaves_no_barrier_claim(inventory: InventoryHarness) -> None:
-    """Two processes that are asked again at once would both find it unfinished, and both do it."""
+    """With a leftover claim, two concurrent retries would both find it unfinished and both run the command."""
     receipt = build_command(
         BarrierKey("key:k", "receive-stock", Operation.DO), ["unicorn", 1], ReceiveStock("unicorn", 1)
     )

@@ -1,4 +1,4 @@
-"""What every command shows of one running platform: at several widths, in a pipe, and as JSON."""
+"""Tests of each command's output for a running platform: at several terminal widths, in a pipe and as JSON."""
 
 import fcntl
 import json
@@ -27,22 +27,22 @@ from tests.waiting import eventually
 
 PIPE = 0
 WIDTHS = (60, 80, 200, PIPE)
-# Colours are ours; whatever else commands the terminal came with the data.
+# The CLI emits only colour codes. Any other control sequence must have come from the data.
 COLOUR = re.compile(r"\x1b\[[0-9;]*m")
-# What the services let in; `terminal` shows also what they would not as an escape.
+# The services accept this text. The CLI must escape its bidirectional override and not parse its markup.
 HOSTILE = "[red]not wanted\u202e any more"
 ESCAPED = r"[red]not wanted\u202e any more"
 
 
 class FakeTerminal(StringIO):
-    """Takes what is written for the terminal that it says it is."""
+    """A text buffer that reports itself as a terminal."""
 
     def isatty(self) -> bool:
         return True
 
 
 class CommandResult(NamedTuple):
-    """How a command ended, and what it wrote."""
+    """The exit code, stdout and stderr of a CLI command."""
 
     code: int
     out: str
@@ -51,13 +51,13 @@ class CommandResult(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class CliHarness:
-    """A platform in which an order's cancellation waits for a payment service that is away."""
+    """An in-process runner of CLI commands for one platform. `ids` fills the placeholders in a command."""
 
     platform: LocalPlatform
     ids: Mapping[str, str]
 
     def run(self, command: str, width: int = PIPE, *extra_args: str) -> CommandResult:
-        """Runs it on a terminal of this width or in a pipe."""
+        """Run a CLI command on a fake terminal of the given width, or in a pipe if the width is `PIPE`."""
         args = [word.format(**self.ids) for word in command.split()]
         out, err = (StringIO(), StringIO()) if width == PIPE else (FakeTerminal(), FakeTerminal())
         with pytest.MonkeyPatch.context() as patch:
@@ -76,13 +76,13 @@ class CliHarness:
 
 
 def run_in_pty(arguments: list[str], variables: Mapping[str, str], width: int) -> str:
-    """What a process of its own shows on a real terminal."""
+    """Run a command in a pseudo-terminal of the given width, and return its output."""
     master_fd, slave_fd = pty.openpty()
     fcntl.ioctl(slave_fd, termios.TIOCSWINSZ, struct.pack("HHHH", 50, width, 0, 0))
     with subprocess.Popen(arguments, env=variables, stdin=slave_fd, stdout=slave_fd, stderr=slave_fd):
         os.close(slave_fd)
         output = b""
-        # Linux: reading fails when the last of those who had the terminal open is gone.
+        # On Linux, the read fails once the last process has closed the terminal.
         with suppress(OSError):
             while chunk := os.read(master_fd, 65536):
                 output += chunk
@@ -92,6 +92,7 @@ def run_in_pty(arguments: list[str], variables: Mapping[str, str], width: int) -
 
 @pytest.fixture(scope="module")
 def cli(start_platform: StartPlatform) -> Iterator[CliHarness]:
+    """Yield a CLI harness for a platform where a cancellation is stalled because payment is stopped."""
     with start_platform(PlatformOptions(store_traces=True)) as platform:
         cli = CliHarness(platform, {})
         assert cli.run("product add lamp --price 49.99 --stock 10").code == 0
@@ -124,7 +125,7 @@ def assert_background_results(cli: CliHarness) -> None:
         assert [item for item in COMMANDS[command] if item.format(**cli.ids) not in output] == []
 
 
-# A command, and what of it must be whole in its output.
+# Each command, and the strings that must appear unbroken in its output.
 COMMANDS: Mapping[str, tuple[str, ...]] = {
     "order list": ("{order}", "99.98"),
     "order show {order}": ("{order}", "OrderPlaced"),
@@ -149,7 +150,7 @@ COMMANDS: Mapping[str, tuple[str, ...]] = {
     'call {grpc} dockyard.inventory.v1.InventoryService/GetProduct {{"sku":"lamp"}}': ('"sku": "lamp"',),
     "up": ("{home}",),
 }  # fmt: skip
-# The cancellation stands still, which is a problem after a while.
+# The exit codes that differ from 0. `status` reports the stalled cancellation as a problem only after a while.
 EXIT_CODES = {
     "order cancel": {4},
     "order place": {4},

@@ -1,4 +1,4 @@
-"""`dockyard up`, `down`, `status`, `logs` as people and programs run them."""
+"""Tests of `dockyard up`, `down`, `status` and `logs`, and helpers that run the CLI in a subprocess."""
 
 import json
 import os
@@ -31,7 +31,7 @@ def home(server_directory: Path) -> Iterator[Path]:
 
 
 def clean_environ(**variables: str) -> dict[str, str]:
-    """Ours without what would configure Dockyard."""
+    """Return this process's environment without its `DOCKYARD_*` variables, plus the given variables."""
     return {name: value for name, value in os.environ.items() if not name.startswith("DOCKYARD_")} | variables
 
 
@@ -42,7 +42,7 @@ def run_cli(*arguments: str, **variables: str) -> "subprocess.CompletedProcess[s
 
 
 def run_json(*arguments: str, **variables: str) -> dict[str, Any]:
-    """What a command that succeeds answers in JSON; it writes nothing else to standard output."""
+    """Run a CLI command with `--json`, assert that it succeeds, and return its parsed stdout."""
     result = run_cli(*arguments, "--json", **variables)
     assert result.returncode == 0, result.stderr
     value: dict[str, Any] = json.loads(result.stdout)
@@ -58,7 +58,7 @@ def process_ids(status: dict[str, Any]) -> list[ProcessIdentity]:
 
 
 def error_message(result: "subprocess.CompletedProcess[str]", code: int) -> str:
-    """The complaint of a command that could not: its last line, after what it did until then."""
+    """Assert that a command failed with this exit code, and return the error line that follows its progress."""
     assert result.returncode == code, result.stderr
     assert result.stdout == ""
     *progress, message = result.stderr.strip().splitlines()
@@ -77,7 +77,7 @@ def test_up_status_logs_and_down_lifecycle(home: Path) -> None:
         "grpc": f"127.0.0.1:{9101 + offset}",
         "admin": f"http://127.0.0.1:{8121 + offset}",
     }
-    assert run_json("up", *home_args)["already_up"], "the second start finds it"
+    assert run_json("up", *home_args)["already_up"], "a second `up` must detect the running platform"
     assert "lamp" in {item["sku"] for item in run_json("product", "list", *home_args)["products"]}
 
     status = run_json("status", *home_args)
@@ -169,12 +169,12 @@ def test_error_names_the_missing_directory(tmp_path: Path) -> None:
     assert "nowhere does not exist: create it, or choose another with --home" in error_message(result, 3)
 
 
-@pytest.mark.skipif(os.geteuid() != 0, reason="only root's servers run as somebody else")
+@pytest.mark.skipif(os.geteuid() != 0, reason="requires root: only then do the servers run as another user")
 def test_error_names_the_inaccessible_directory(tmp_path: Path) -> None:
     tmp_path.chmod(0o700)
     result = run_cli("up", "-d", "--home", str(tmp_path / "home"), "--port-offset", str(private_port_offset()))
     assert "cannot enter" in error_message(result, 3)
-    assert tmp_path.stat().st_mode & 0o777 == 0o700, "somebody's directory is left as it is"
+    assert tmp_path.stat().st_mode & 0o777 == 0o700, "the permissions of the user's directory must not change"
 
 
 @pytest.mark.parametrize(
@@ -225,7 +225,7 @@ def test_unknown_log_error_lists_the_available_logs(home: Path) -> None:
 def test_service_logs_include_all_replicas(home: Path) -> None:
     (home / "logs").mkdir(parents=True)
     for name in ("order", "order-2", "payment", "postgres"):
-        (home / "logs" / f"{name}.log").write_text(f"{name} took ord_1\n")
+        (home / "logs" / f"{name}.log").write_text(f"{name} accepted ord_1\n")
 
     def logged_processes(*names: str) -> set[str]:
         return {line.split()[-3] for line in run_cli("logs", *names, "--home", str(home)).stdout.splitlines()}

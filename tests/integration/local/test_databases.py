@@ -1,4 +1,4 @@
-"""A database and an ordinary role for each service, on a server of ours or of somebody else's."""
+"""Tests of provisioning a database and an unprivileged role for each service."""
 
 import asyncio
 import secrets
@@ -40,7 +40,7 @@ def prefix() -> str:
 
 @pytest_asyncio.fixture
 async def admin(postgres_server: str, prefix: str) -> AsyncIterator["asyncpg.Connection[asyncpg.Record]"]:
-    """The administrator; whatever is named after `unique` is dropped afterwards."""
+    """Yield an admin connection, and afterwards drop every database and role whose name starts with `prefix`."""
     connection = await asyncpg.connect(postgres_server)
     yield connection
     for (name,) in await connection.fetch("SELECT datname FROM pg_database WHERE starts_with(datname, $1)", prefix):
@@ -79,7 +79,7 @@ async def test_each_service_owns_its_database_and_cannot_see_the_others(
 
 
 async def _has_lc_collate(admin: "asyncpg.Connection[asyncpg.Record]") -> bool:
-    """Removed as a setting in PostgreSQL 16."""
+    """Return whether the server has the `lc_collate` setting, which PostgreSQL 16 removed."""
     return bool(await admin.fetchval("SELECT EXISTS (SELECT FROM pg_settings WHERE name = 'lc_collate')"))
 
 
@@ -105,7 +105,7 @@ async def test_existing_role_gets_the_new_password(
 async def create_admin(
     admin: "asyncpg.Connection[asyncpg.Record]", postgres_server: str, name: str, privileges: str
 ) -> str:
-    """The URL of an administrator with fewer rights."""
+    """Create a login role with the given privileges, and return its URL."""
     await admin.execute(f"CREATE ROLE {name} LOGIN {privileges} PASSWORD 'secret'")
     return build_database_url(postgres_server, "postgres", name, "secret")
 
@@ -140,7 +140,7 @@ async def test_admin_without_createrole_owns_the_databases(
 async def test_missing_createdb_raises_a_clear_error(
     admin: "asyncpg.Connection[asyncpg.Record]", postgres_server: str, prefix: str, specs: list[DatabaseSpec]
 ) -> None:
-    url = await create_admin(admin, postgres_server, f"{prefix}_z_nobody", "NOCREATEDB")
+    url = await create_admin(admin, postgres_server, f"{prefix}_z_limited", "NOCREATEDB")
     with pytest.raises(HostEnvironmentError, match=r"cannot create databases in .*: grant the user CREATEDB"):
         await provision_databases(url, specs)
 
@@ -155,7 +155,7 @@ async def test_unreachable_server_error_hides_the_password(specs: list[DatabaseS
 async def test_wrong_password_raises_a_clear_error(
     admin: "asyncpg.Connection[asyncpg.Record]", postgres_server: str, specs: list[DatabaseSpec]
 ) -> None:
-    wrong_url = build_database_url(postgres_server, "postgres", "nobody_at_all", "hidden")
+    wrong_url = build_database_url(postgres_server, "postgres", "unknown_role", "hidden")
     with pytest.raises(HostEnvironmentError, match="password authentication failed"):
         await provision_databases(wrong_url, specs)
 

@@ -1,4 +1,4 @@
-"""The fixtures' promises."""
+"""Tests of the shared PostgreSQL and Redis fixtures."""
 
 import os
 from pathlib import Path
@@ -21,7 +21,7 @@ async def test_a_fresh_database_belongs_to_an_ordinary_role(make_database: MakeD
         await connection.close()
 
 
-@pytest.mark.skipif("DOCKYARD_POSTGRES_URL" in os.environ, reason="a given server is as it is")
+@pytest.mark.skipif("DOCKYARD_POSTGRES_URL" in os.environ, reason="the PostgreSQL server is external")
 async def test_server_has_synchronous_commit_and_prepared_transactions(postgres_server: str) -> None:
     connection = await asyncpg.connect(postgres_server)
     settings = ("synchronous_commit", "max_prepared_transactions", "max_connections")

@@ -1,4 +1,4 @@
-"""A disk that is full: nothing of an instance ends because of it, and everything goes on when there is room again."""
+"""A test that a local platform keeps running on a full disk and recovers when space is freed."""
 
 from collections.abc import Iterator
 from pathlib import Path
@@ -23,7 +23,7 @@ PSP_ONLY = PlatformOptions(services=("psp",))
 
 @pytest.fixture
 def disk(server_directory: Path) -> Iterator[Path]:
-    # PostgreSQL's own files take some 60 MB of it.
+    # PostgreSQL's own files take about 60 MB.
     with small_disk(server_directory / "small-disk", megabytes=150) as path:
         yield path
 
@@ -38,10 +38,10 @@ def test_platform_survives_a_full_disk(disk: Path) -> None:
         with fill_disk(disk):
             killed = platform.kill("psp")
             assert wait_until(lambda: is_psp_ready(platform), CLOCK, WAIT_TIMEOUT_SECONDS), (
-                "it is started again all the same"
+                "a killed service must restart even on a full disk"
             )
             assert any("is full: free some space" in problem for problem in get_local_status(platform, CLOCK).problems)
-        assert platform.wait_ready("psp", not_pid=killed) != killed, "what happened meanwhile is written down now"
+        assert platform.wait_ready("psp", not_pid=killed) != killed, "the state must be saved once there is space"
         assert get_local_status(platform, CLOCK).problems == ()
         assert is_alive(before.supervisor)
 
@@ -53,7 +53,7 @@ def test_platform_survives_a_full_disk(disk: Path) -> None:
         assert platform.up(PSP_ONLY)
     finally:
         platform.down()
-    assert list(platform.home.path.glob("*.new")) == [], "nothing half written stays"
+    assert list(platform.home.path.glob("*.new")) == [], "no partially written file may remain"
 
 
 def is_psp_ready(platform: LocalPlatform) -> bool:

@@ -1,4 +1,4 @@
-"""A whole instance: real services, kept alive, broken, mended, stopped."""
+"""Tests of `LocalPlatform` with real services: start-up, supervision, restarts, status and shutdown."""
 
 import json
 import os
@@ -45,8 +45,8 @@ def full_platform(start_platform: StartPlatform) -> Iterator[LocalPlatform]:
 
 @pytest.fixture(scope="module")
 def isolated(server_directory: Path, tmp_path_factory: pytest.TempPathFactory) -> Iterator[LocalPlatform]:
-    """An instance with servers of its own. A test that needs it up calls `up`, which costs nothing when it is."""
-    platform = LocalPlatform.open(server_directory / tmp_path_factory.mktemp("own").name)
+    """Yield a platform with its own PostgreSQL and Redis. Tests call `up` first, in case it was stopped."""
+    platform = LocalPlatform.open(server_directory / tmp_path_factory.mktemp("isolated").name)
     platform.up(PlatformOptions(port_offset=private_port_offset(3), services=("psp",)))
     yield platform
     platform.down()
@@ -56,8 +56,8 @@ def isolated(server_directory: Path, tmp_path_factory: pytest.TempPathFactory) -
 def unstarted(
     server_directory: Path, administrator: DatabaseAdmin, redis_server: str
 ) -> Iterator[tuple[LocalPlatform, PlatformOptions]]:
-    """An instance on the session's servers that is not started yet, and how to start it."""
-    platform = LocalPlatform.open(server_directory / f"alone-{secrets.token_hex(4)}")
+    """Yield a platform that is not yet running, and the options that start it on the session's servers."""
+    platform = LocalPlatform.open(server_directory / f"unstarted-{secrets.token_hex(4)}")
     yield (
         platform,
         PlatformOptions(private_port_offset(), ("psp",), postgres_url=administrator.url, redis_url=redis_server),
@@ -102,7 +102,6 @@ def test_service_can_be_stopped_and_restarted(full_platform: LocalPlatform) -> N
 def test_restart_replaces_killed_services_and_skips_stopped_ones(
     full_platform: LocalPlatform, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    """Also one that ended by itself gets one; who was stopped on purpose stays so."""
     full_platform.stop("shipping")
     killed = full_platform.kill("payment")
     restart(full_platform.home.path, ["payment", "shipping"], as_json=True)
@@ -188,7 +187,7 @@ def test_second_start_detects_the_running_instance(full_platform: LocalPlatform)
 def test_two_instances_that_start_at_once_share_no_port(
     unstarted: tuple[LocalPlatform, PlatformOptions], server_directory: Path
 ) -> None:
-    """The first does not listen yet."""
+    """The first platform has reserved its ports but does not listen on them yet."""
     platform, options = unstarted
     options = replace(options, provision_only=True)
     platform.up(options)
@@ -208,7 +207,7 @@ async def test_down_stops_all_processes_and_preserves_data_and_state(isolated: L
     assert len(running) == 4
     assert isolated.home.state.stat().st_mode & 0o777 == 0o600
     connection = await asyncpg.connect(isolated.database_urls["psp"])
-    await connection.execute("CREATE TABLE keepsake ()")
+    await connection.execute("CREATE TABLE marker ()")
     await connection.close()
 
     assert isolated.down()
@@ -218,7 +217,7 @@ async def test_down_stops_all_processes_and_preserves_data_and_state(isolated: L
     assert isolated.up(PSP_ONLY)
     assert isolated.state.persistent == first.persistent
     connection = await asyncpg.connect(isolated.database_urls["psp"])
-    assert await connection.fetchval("SELECT to_regclass('keepsake') IS NOT NULL")
+    assert await connection.fetchval("SELECT to_regclass('marker') IS NOT NULL")
     await connection.close()
 
 
@@ -253,7 +252,7 @@ def test_two_instances_run_side_by_side(
     assert httpx.get(f"{isolated.urls['psp']}/readyz", timeout=WAIT_TIMEOUT_SECONDS).status_code == 200
 
 
-@pytest.mark.skipif(sys.platform != "linux", reason="the kernel's parent-death signal")
+@pytest.mark.skipif(sys.platform != "linux", reason="requires Linux: uses the parent-death signal")
 def test_killed_supervisor_leaves_no_children_and_can_restart(isolated: LocalPlatform) -> None:
     isolated.up(PSP_ONLY)
     running = process_ids(isolated)
@@ -284,7 +283,7 @@ def test_down_kills_orphans_but_not_reused_pids(tmp_path: Path) -> None:
         recorded = state.PlatformState(phase="up")
         for name, process, start_time in (
             ("order", orphan, None),
-            ("payment", unrelated, "before it was somebody else's"),
+            ("payment", unrelated, "start time of an earlier process"),
         ):
             actual = identify_process(process.pid)
             assert actual is not None

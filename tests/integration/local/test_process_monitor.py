@@ -1,4 +1,4 @@
-"""One process is kept alive."""
+"""Tests of `ProcessMonitor`, which starts, probes, restarts and stops one child process."""
 
 import asyncio
 import errno
@@ -37,7 +37,7 @@ CLEAN_EXIT_SCRIPT = SIGTERM_TEMPLATE.format("sys.exit(0)")
 
 
 class MonitorHarness:
-    """A keeper of a small program, and everything it said."""
+    """A `ProcessMonitor` for a small Python script, with a record of every state change."""
 
     def __init__(
         self,
@@ -169,14 +169,14 @@ async def test_process_is_marked_unresponsive_until_it_recovers(tmp_path: Path) 
         assert pid(latest) == pid(first)
 
 
-@pytest.mark.skipif(sys.platform != "linux", reason="read from /proc")
+@pytest.mark.skipif(sys.platform != "linux", reason="requires Linux: reads /proc")
 async def test_active_process_is_not_probed_until_it_freezes(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(process_monitor, "PROBE_INTERVAL_SECONDS", 3600.0)
     async with run_monitor(tmp_path / "log", POLLING_SCRIPT) as harness:
         first = await harness.wait_for(lambda state: state.phase == "ready")
         probes = 0
         async with asyncio.timeout(WAIT_TIMEOUT_SECONDS):
-            while probes == 0 or probes != harness.probes:  # it has been looked at many times since it was asked
+            while probes == 0 or probes != harness.probes:  # Wait until the monitor runs many checks without a probe.
                 probes = harness.probes
                 await asyncio.sleep(0.02)
         os.kill(pid(first), signal.SIGSTOP)
@@ -191,7 +191,7 @@ async def test_process_is_restarted_after_the_liveness_timeout(tmp_path: Path) -
         harness.responsive = False
         restarted = await harness.wait_for(lambda state: state.restarts == 1)
         harness.responsive = True
-        assert restarted.last_exit == "hung, exit code 0", "it was woken to end gently"
+        assert restarted.last_exit == "hung, exit code 0", "the process must be resumed so that it can shut down"
         assert [state.phase for state in harness.history[:4]] == ["starting", "ready", "unresponsive", "restarting"]
         await harness.wait_for(lambda state: state.phase == "ready")
 
@@ -211,7 +211,7 @@ async def test_control_request_restarts_or_stops_the_process(tmp_path: Path) -> 
         await harness.monitor.apply_request(1, should_run=True)
         second = await harness.wait_for(lambda state: state.phase == "ready" and state.serial == 1)
         assert pid(second) != pid(first)
-        assert second.restarts == 0, "a request is not a crash"
+        assert second.restarts == 0, "a requested restart must not count as a crash"
         await harness.monitor.apply_request(2, should_run=False)
         assert harness.monitor.state.phase == "stopped"
         assert harness.monitor.state.serial == 2
@@ -226,10 +226,10 @@ async def test_rolling_restart_waits_for_the_new_process(tmp_path: Path) -> None
         second = harness.monitor.state
         assert (second.phase, second.serial, second.restarts) == ("ready", 1, 0)
         assert pid(second) != pid(first)
-        assert {state.phase for state in harness.history} == {"starting", "ready"}, "somebody served all the time"
+        assert {state.phase for state in harness.history} == {"starting", "ready"}, "there must be no downtime"
         os.kill(pid(second), signal.SIGKILL)
         third = await harness.wait_for(lambda state: state.restarts == 1 and state.phase == "ready")
-        assert third.last_exit == "killed by SIGKILL", "it is watched as the first one was"
+        assert third.last_exit == "killed by SIGKILL", "the new process must be monitored too"
 
 
 async def test_failed_rolling_restart_leaves_the_old_process_running(tmp_path: Path) -> None:

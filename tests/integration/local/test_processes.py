@@ -1,4 +1,4 @@
-"""Processes are known by pid and birth, and children never outlive their parent."""
+"""Tests that processes are identified by pid and start time, and that children exit with their parent."""
 
 import errno
 import os
@@ -41,7 +41,7 @@ def test_zombie_process_is_not_alive(sleeper: "subprocess.Popen[bytes]") -> None
     assert is_alive(process_id)
     assert send_signal(process_id, signal.SIGKILL)
     assert wait_for_exit([process_id], CLOCK, WAIT_TIMEOUT_SECONDS) == []
-    assert sleeper.returncode is None, "nobody has reaped it yet"
+    assert sleeper.returncode is None, "the process must still be a zombie"
     assert identify_process(sleeper.pid) is None
 
 
@@ -82,7 +82,7 @@ def test_wait_for_exit_returns_the_survivors(sleeper: "subprocess.Popen[bytes]")
     assert wait_for_exit([identity(sleeper)], CLOCK, timeout_seconds=0) == [identity(sleeper)]
 
 
-@pytest.mark.skipif(sys.platform != "linux", reason="read from /proc")
+@pytest.mark.skipif(sys.platform != "linux", reason="requires Linux: reads /proc")
 def test_usage_counts_descendants(tmp_path: Path) -> None:
     burn = "import os, signal; os.fork(); sum(range(3_000_000)); print('done', flush=True); signal.pause()"
     log = tmp_path / "log"
@@ -105,17 +105,17 @@ def child_pids(pid: int) -> list[str]:
     return Path(f"/proc/{pid}/task/{pid}/children").read_text().split()
 
 
-@pytest.mark.skipif(sys.platform != "linux", reason="the kernel's parent-death signal")
+@pytest.mark.skipif(sys.platform != "linux", reason="requires Linux: uses the parent-death signal")
 @pytest.mark.parametrize(
-    "as_nobody", [False, pytest.param(True, marks=pytest.mark.skipif(os.geteuid() != 0, reason="needs root"))]
+    "as_server_user", [False, pytest.param(True, marks=pytest.mark.skipif(os.geteuid() != 0, reason="requires root"))]
 )
-def test_child_exits_when_its_parent_is_killed(tmp_path: Path, *, as_nobody: bool) -> None:
+def test_child_exits_when_its_parent_is_killed(tmp_path: Path, *, as_server_user: bool) -> None:
     parent_script = f"""
 import signal, sys
 from pathlib import Path
 from dockyard.local.os_user import server_user
 from dockyard.local.child_process import ChildCommand, start_child
-user = server_user() if {as_nobody} else None
+user = server_user() if {as_server_user} else None
 argv = ["/bin/sh", "-c", "echo ready; while :; do sleep 3600; done"]
 log = Path({str(tmp_path / "log")!r})
 child = start_child(ChildCommand(argv, log, signal.SIGKILL, {{"PATH": "/usr/bin:/bin"}}, user=user))

@@ -1,4 +1,4 @@
-"""`dockyard rebuild-projection` as people and programs run it, and the two entrances at which it is asked for."""
+"""Tests of `dockyard rebuild-projection`, and of the REST and gRPC admin APIs that rebuild a projection."""
 
 import asyncio
 import json
@@ -44,7 +44,7 @@ async def admin_api(orders: OrderHarness) -> AsyncIterator[httpx.AsyncClient]:
 
 
 async def run_rebuild(admin_api: httpx.AsyncClient, *arguments: str) -> tuple[int, str, str]:
-    """The command's exit code, and what it wrote on both outputs."""
+    """Run `dockyard rebuild-projection`, and return its exit code, stdout and stderr."""
     url = str(admin_api.base_url).rstrip("/")
     result = await asyncio.to_thread(
         forked_module.run,

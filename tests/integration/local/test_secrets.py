@@ -1,4 +1,4 @@
-"""What a deployment needs before its services start: secrets that stay, and databases that these secrets open."""
+"""Tests of generating a deployment's secrets, and of creating the databases and roles that use them."""
 
 import asyncio
 import re
@@ -24,22 +24,22 @@ from libs.topology import SERVICES
 from tests.databases import RUN_ID, DatabaseAdmin
 from tests.integration.local.test_commands import error_message, run_cli
 
-# As people choose them, and as somebody would who wants more than a password.
+# Contains URL delimiters, quotes and an SQL injection attempt.
 PASSWORD = "it's \"100 %\" safe'; DROP ROLE postgres; --/@:"
 
 NAME_PREFIX = f"deployed_{RUN_ID}_"
 SERVERS = ServerAddresses("postgres:5432", "redis:6379")
-# What the role may do with at least one table.
+# The privileges that the current role has on at least one table.
 PRIVILEGES_SQL = """
-    SELECT DISTINCT may
-      FROM pg_tables, unnest(ARRAY['SELECT', 'INSERT', 'UPDATE', 'DELETE', 'TRUNCATE', 'TRIGGER']) AS may
-     WHERE schemaname = 'public' AND has_table_privilege(tablename, may)
+    SELECT DISTINCT privilege
+      FROM pg_tables, unnest(ARRAY['SELECT', 'INSERT', 'UPDATE', 'DELETE', 'TRUNCATE', 'TRIGGER']) AS privilege
+     WHERE schemaname = 'public' AND has_table_privilege(tablename, privilege)
 """
 
 
 @pytest.fixture
 def directory(tmp_path: Path, administrator: DatabaseAdmin) -> Iterator[Path]:
-    """Secrets for the tests' server, with names that nobody else has there."""
+    """Yield a secrets directory for the session's PostgreSQL, with database names unique to this test run."""
     directory = tmp_path / "secrets"
     address = urlsplit(administrator.url).netloc.rpartition("@")[2]
     SecretsDirectory(directory).generate(ServerAddresses(address, "127.0.0.1:1"))
@@ -52,7 +52,7 @@ def directory(tmp_path: Path, administrator: DatabaseAdmin) -> Iterator[Path]:
 
 
 def target_database_urls(directory: Path) -> Mapping[str, str]:
-    """By which URLs commands look into the databases."""
+    """Return the read-only database URLs that CLI commands take from the deployment's target file."""
     return Deployment.from_file(directory / "tools" / "target.json").database_urls
 
 
@@ -202,14 +202,14 @@ def test_audit_role_can_read_all_tables_but_not_write(directory: Path) -> None:
     assert (report.settled, report.violations) == (True, ())
     for name, url in target_database_urls(directory).items():
         owner = (directory / name / "database_url").read_text()
-        # As a later migration does it.
-        assert asyncio.run(fetch_rows(owner, "CREATE TABLE of_tomorrow (id int PRIMARY KEY)")) == []
-        assert asyncio.run(fetch_rows(url, "SELECT * FROM of_tomorrow")) == []
+        # Create a table as a later migration would.
+        assert asyncio.run(fetch_rows(owner, "CREATE TABLE added_later (id int PRIMARY KEY)")) == []
+        assert asyncio.run(fetch_rows(url, "SELECT * FROM added_later")) == []
         assert asyncio.run(fetch_rows(url, PRIVILEGES_SQL)) == [("SELECT",)]
-        for change in ("INSERT INTO of_tomorrow VALUES (1)", "DELETE FROM alembic_version", "CREATE TABLE mine ()"):
+        for change in ("INSERT INTO added_later VALUES (1)", "DELETE FROM alembic_version", "CREATE TABLE mine ()"):
             with pytest.raises(asyncpg.InsufficientPrivilegeError):
                 asyncio.run(fetch_rows(url, change))
-    # Again, as every start of a deployment does it.
+    # Every start of a deployment runs this again, so it must be idempotent.
     asyncio.run(SecretsDirectory(directory).create_databases())
 
 
@@ -233,7 +233,7 @@ def test_invalid_url_error_names_its_file(directory: Path, owner: str, query: st
 
 @pytest.mark.parametrize(
     ("role", "expected"),
-    [("somebody", "must have the same name"), ('x"; DROP TABLE orders', "only a-z, 0-9 and _")],
+    [("other_role", "must have the same name"), ('x"; DROP TABLE orders', "only a-z, 0-9 and _")],
 )
 def test_invalid_or_mismatched_role_name_is_rejected(directory: Path, role: str, expected: str) -> None:
     url = directory / "order" / "database_url"

@@ -1,4 +1,4 @@
-"""Real servers from the PATH, from conda-forge and from wheels, as root and not."""
+"""Tests of finding, installing and starting PostgreSQL and Redis, from PATH, conda-forge and wheels."""
 
 import os
 import secrets
@@ -31,14 +31,14 @@ from dockyard.local.postgres import (
 )
 from dockyard.local.redis import RedisConfig, find_redis, start_redis, stop_redis
 
-# Where the servers of all tests are.
+# The search path on which the test session finds its own servers.
 PATH = os.environ["PATH"]
 ROOT = Path(__file__).parents[3]
 
 
 @pytest.fixture
 def work_dir(server_directory: Path) -> Iterator[Path]:
-    """A directory that servers may enter."""
+    """Yield a temporary directory that the servers' OS user can enter."""
     directory = server_directory / secrets.token_hex(4)
     directory.mkdir(mode=0o711)
     yield directory
@@ -125,7 +125,7 @@ async def test_postgres_runs_from_conda_forge(work_dir: Path) -> None:
 
 
 async def test_postgres_runs_from_a_wheel_in_an_inaccessible_directory(work_dir: Path) -> None:
-    """A virtual environment below root's home: nobody but root may enter it."""
+    """Simulates a virtual environment in root's home directory, which other users cannot enter."""
     closed = work_dir / "closed"
     closed.mkdir(mode=0o700)
     install_wheels(ROOT / "requirements/servers.txt", closed / "servers")
@@ -137,7 +137,7 @@ async def test_postgres_runs_from_a_wheel_in_an_inaccessible_directory(work_dir:
 
 
 @needs_conda
-@pytest.mark.skipif(server_user() is None, reason="only root's servers run as somebody else")
+@pytest.mark.skipif(server_user() is None, reason="requires root: only then do the servers run as another user")
 def test_conda_install_into_an_inaccessible_directory_is_rejected(work_dir: Path) -> None:
     (work_dir / "closed").mkdir(mode=0o700)
     with pytest.raises(HostEnvironmentError, match=r"non-root user, which cannot enter .*closed"):
@@ -192,7 +192,7 @@ def test_postgres_starts_when_its_stale_pid_was_reused(work_dir: Path) -> None:
     try:
         (config.data / PID_FILE).write_text(f"{unrelated.pid}\n{config.data}\n1798000000\n{config.port}\n\n\n")
         postgres.stop_postgres(start_postgres(binaries, config))
-        assert unrelated.poll() is None, "he was hurt"
+        assert unrelated.poll() is None, "the unrelated process was killed"
     finally:
         unrelated.kill()
         unrelated.wait()

@@ -1,4 +1,4 @@
-"""`dockyard tx` as people and programs run it, against a real order service's entrance."""
+"""Tests of `dockyard tx` against the order service's real admin API."""
 
 import asyncio
 import json
@@ -25,7 +25,7 @@ AUDIT_ARGS = ("--operator", "olga", "--reason", "the bank was down")
 
 
 class TxCli:
-    """A command line beside the service."""
+    """A runner of `dockyard tx` commands against one admin API."""
 
     def __init__(self, admin: AdminHarness, url: str) -> None:
         self.admin = admin
@@ -48,7 +48,11 @@ class TxCli:
         return value
 
     async def run_failing(self, code: int, *arguments: str) -> str:
-        """What is said to people; programs are told the same, with the same exit code."""
+        """Assert that a command fails with the same exit code and message with and without `--json`.
+
+        Returns:
+            The human-readable error output.
+        """
         result = await self.run(*arguments)
         assert (result.returncode, result.stdout) == (code, ""), result.stderr
         json_result = await self.run(*arguments, "--json")
@@ -120,7 +124,7 @@ async def test_bulk_action_reports_an_outcome_per_transaction(cli: TxCli) -> Non
     summary = json.loads(closed.stdout)
     assert (closed.returncode, summary["done"], summary["rejected"]) == (1, 0, 4)
     assert {item["error"].partition(":")[0] for item in summary["outcomes"]} == {"steps-outstanding"}
-    unmatched = await cli.run_json("compensate", *AUDIT_ARGS, "--where", "customer=nobody")
+    unmatched = await cli.run_json("compensate", *AUDIT_ARGS, "--where", "customer=unknown")
     assert unmatched["outcomes"] == []
 
 

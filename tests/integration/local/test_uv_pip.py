@@ -1,4 +1,4 @@
-"""uv installs from the index that pip is configured for, and checks hashes."""
+"""Tests that uv installs from the index that pip is configured for, and that it verifies hashes."""
 
 import hashlib
 import os
@@ -16,7 +16,7 @@ import pytest
 import trustme
 
 WHEEL = "private_package-1.0-py3-none-any.whl"
-# Keeps a request for any other host on this machine, where it is refused.
+# Sends requests for any other host to a closed local port.
 NO_INTERNET = {"HTTPS_PROXY": "http://127.0.0.1:1", "NO_PROXY": "127.0.0.1", "UV_HTTP_RETRIES": "0"}
 
 

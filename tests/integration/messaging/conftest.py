@@ -1,4 +1,4 @@
-"""A post shipping: a database with every table of messaging, and an empty broker."""
+"""Fixtures for messaging tests: a database with the outbox and inbox tables, and an empty broker."""
 
 from collections.abc import AsyncIterator
 
@@ -12,7 +12,7 @@ from tests.integration.messaging.harness import EFFECTS_DDL, MessagingHarness
 
 @pytest_asyncio.fixture
 async def harness(make_database: MakeDatabase, clean_redis: str) -> AsyncIterator[MessagingHarness]:
-    url = await make_database("post")
+    url = await make_database("messaging")
     connection = await asyncpg.connect(url)
     for statement in (*OUTBOX_DDL, *INBOX_DDL, EFFECTS_DDL):
         await connection.execute(statement)

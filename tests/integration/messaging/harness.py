@@ -1,4 +1,4 @@
-"""The order service's outbox, a broker, and two groups that read it, whose effects are rows."""
+"""Messaging harness: an outbox, a relay, a broker, and two consumer groups that insert one row per event."""
 
 import asyncio
 from collections.abc import Awaitable, Callable, Collection, Sequence
@@ -26,7 +26,7 @@ from tests.waiting import WAIT_TIMEOUT_SECONDS
 
 PREFIX = STREAM_PREFIX.format(NAMESPACE)
 TOPIC, SOURCE = "orders", "/services/order"
-# Both read the topic "orders".
+# Both groups consume the topic "orders".
 INVENTORY_GROUP, SHIPPING_GROUP = "inventory-checkouts", "shipping-orders"
 GROUPS = (INVENTORY_GROUP, SHIPPING_GROUP)
 
@@ -40,7 +40,7 @@ INSERT_EFFECT = text(
 
 
 class InstantClock(ManualClock):
-    """Time passes as fast as it is asked to."""
+    """Manual clock whose `sleep` advances the time and returns immediately."""
 
     async def sleep(self, seconds: float) -> None:
         self.advance(seconds)
@@ -48,12 +48,12 @@ class InstantClock(ManualClock):
 
 
 def stream_key(subject: str) -> str:
-    """Redis's name for the stream that carries what is said about this subject."""
+    """Return the Redis key of the stream that carries this subject's events."""
     return PREFIX + stream_for(TOPIC, SOURCE, subject)
 
 
 class MessagingHarness:
-    """Everybody's database is one; nobody looks at the others' tables."""
+    """A publisher and two consumer groups that share one database, driven step by step."""
 
     def __init__(self, url: str, redis_url: str) -> None:
         self.url = url
@@ -61,7 +61,7 @@ class MessagingHarness:
         self.database = Database.open(url, 8, "test")
         self.broker = RedisStreamsBroker.open(redis_url, NAMESPACE)
         self.redis = Redis.from_url(redis_url)
-        # Events that cannot be digested, and what happens in an effect before anything else.
+        # The ids of the events whose handler raises, and a hook that runs before each event is applied.
         self.poison: set[str] = set()
         self.before_apply: Callable[[Connection, Delivery], Any] = no_op
         self.relay = self.new_relay()
@@ -75,28 +75,28 @@ class MessagingHarness:
             for delivery in deliveries:
                 await self.before_apply(connection, delivery)
                 if delivery.id in self.poison:
-                    raise ValueError(f"cannot digest {delivery.id}")
+                    raise ValueError(f"cannot process {delivery.id}")
                 values = {"consumer_group": group, "event_id": delivery.id, "subject": delivery.subject}
                 await connection.execute(INSERT_EFFECT, values)
 
         return Consumer(self.database, self.broker, group, apply, clock or self.clock)
 
     async def send(self, *events: tuple[str, str]) -> None:
-        """Events as (id, subject), in one transaction."""
+        """Add events, given as (id, subject), to the outbox in one transaction."""
         async with self.database.transaction() as connection:
             await Outbox(connection).add([make_event(id_, subject) for id_, subject in events])
 
     async def publish(self) -> None:
-        """Everything there is to publish; the broker is compared with the outbox before."""
+        """Run the relay until it is idle, starting with a reconciliation of the broker against the outbox."""
         self.clock.advance(RECONCILE_INTERVAL_SECONDS)
         await run_until_idle(self.relay.step)
 
     async def consume(self, *groups: str) -> None:
-        """Everything there is to read, by these groups, and what waits has as many turns as it wants."""
+        """Run these consumer groups (by default, all) until they are idle, then retry their deferred messages."""
         for group in groups or GROUPS:
             await run_until_idle(partial(self.consumers[group].step, 0))
             self.clock.advance(OFFSET_RESYNC_INTERVAL_SECONDS)
-            await self.consumers[group].step(0)  # now the broker knows
+            await self.consumers[group].step(0)  # reports the offsets to the broker
             await run_until_idle(partial(self._redeliver, self.consumers[group].redelivery))
 
     async def _redeliver(self, worker: RedeliveryWorker) -> int:
@@ -104,7 +104,7 @@ class MessagingHarness:
         return await worker.step()
 
     async def deliver(self, *groups: str) -> None:
-        """Until nothing is left to be published or read, whatever has to be mended on the way."""
+        """Publish and consume everything. The second round delivers any events that had to be republished."""
         for _ in range(2):
             await self.publish()
             await self.consume(*groups)
@@ -118,7 +118,7 @@ class MessagingHarness:
         return [str(row[0]) for row in await self.rows(query, group, subject)]
 
     async def deferred_ids(self, *, dead_lettered: bool) -> list[str]:
-        """Events that were set aside, or are parked, in order."""
+        """Return the event ids of the dead letters, or of the other deferred messages, oldest first."""
         query = "SELECT event_id FROM deferred_messages WHERE parked = $1 ORDER BY message_id"
         return [str(row[0]) for row in await self.rows(query, dead_lettered)]
 
@@ -136,7 +136,7 @@ class MessagingHarness:
 
 
 async def run_until_idle(step: Callable[[], Awaitable[int]]) -> None:
-    """Returns when a step has nothing left to do."""
+    """Call `step` until it reports that it did no work."""
     async with asyncio.timeout(WAIT_TIMEOUT_SECONDS):
         while await step():
             pass
@@ -147,7 +147,7 @@ def make_event(id_: str, subject: str) -> OutgoingEvent:
 
 
 def numbered_events(count: int, subject: str = "ord_1", after: int = 0) -> list[tuple[str, str]]:
-    """So many events about one subject: e01, e02, and so on."""
+    """Return `count` (id, subject) pairs for one subject, with the ids e01, e02 and so on."""
     return [(f"e{number:02}", subject) for number in range(after + 1, after + count + 1)]
 
 

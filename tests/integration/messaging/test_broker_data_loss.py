@@ -1,8 +1,8 @@
-"""Whatever the broker loses, while whoever is away: everything arrives, once each and in order."""
+"""Recovery from data loss in the broker: every event is still applied exactly once and in order."""
 
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
-from random import Random  # noqa: TID251  (seeded: a run can be repeated)
+from random import Random  # noqa: TID251  (seeded, so runs are reproducible)
 from typing import Any
 
 import pytest
@@ -27,7 +27,7 @@ METADATA_KEY = STREAM_KEY.replace(PREFIX, METADATA_PREFIX.format(NAMESPACE))
 
 
 async def _restore_old_snapshot(redis: Redis) -> None:
-    """The broker comes back with what it had when one of the events was there."""
+    """Simulate a restore from a snapshot that contains only the first event."""
     entries: Any = await redis.xrange(STREAM_KEY, count=1)
     await redis.flushdb()
     for entry, fields in entries:
@@ -35,12 +35,12 @@ async def _restore_old_snapshot(redis: Redis) -> None:
 
 
 async def _add_foreign_entry(redis: Redis) -> None:
-    """Another program uses the stream's name."""
+    """Simulate another program that writes to the same stream key."""
     await redis.xadd(STREAM_KEY, {"hello": "world"})
 
 
 async def _occupy_next_id(redis: Redis) -> None:
-    """Another program takes the place of what comes next."""
+    """Simulate another program that takes the entry id of the next event."""
     await redis.xadd(STREAM_KEY, {"hello": "world"}, id="6-0")
 
 
@@ -51,18 +51,18 @@ async def _overwrite_with_strings(redis: Redis) -> None:
 
 LOSSES: dict[str, DataLoss] = {
     "everything": lambda redis: redis.flushdb(),
-    "the stream": lambda redis: redis.delete(STREAM_KEY),
-    "what is known of its readers": lambda redis: redis.delete(METADATA_KEY),
-    "every entry": lambda redis: redis.xtrim(STREAM_KEY, maxlen=0, approximate=False),
-    "the older entries": lambda redis: redis.xtrim(STREAM_KEY, maxlen=1, approximate=False),
-    "the first entry": lambda redis: redis.xdel(STREAM_KEY, "1-0"),
-    "an entry in the middle": lambda redis: redis.xdel(STREAM_KEY, "3-0"),
-    "the newest entry": lambda redis: redis.xdel(STREAM_KEY, "5-0"),
-    "all but an old snapshot": _restore_old_snapshot,
-    "its purity": _add_foreign_entry,
-    "the place of the next entry": _occupy_next_id,
-    "the highest number": lambda redis: redis.xadd(STREAM_KEY, {"id": "x"}, id=f"{2**64 - 1}-0"),
-    "its type": _overwrite_with_strings,
+    "stream": lambda redis: redis.delete(STREAM_KEY),
+    "metadata": lambda redis: redis.delete(METADATA_KEY),
+    "all-entries": lambda redis: redis.xtrim(STREAM_KEY, maxlen=0, approximate=False),
+    "older-entries": lambda redis: redis.xtrim(STREAM_KEY, maxlen=1, approximate=False),
+    "first-entry": lambda redis: redis.xdel(STREAM_KEY, "1-0"),
+    "middle-entry": lambda redis: redis.xdel(STREAM_KEY, "3-0"),
+    "newest-entry": lambda redis: redis.xdel(STREAM_KEY, "5-0"),
+    "old-snapshot-restored": _restore_old_snapshot,
+    "foreign-entry-added": _add_foreign_entry,
+    "next-id-taken": _occupy_next_id,
+    "highest-id-taken": lambda redis: redis.xadd(STREAM_KEY, {"id": "x"}, id=f"{2**64 - 1}-0"),
+    "wrong-key-type": _overwrite_with_strings,
 }
 
 
@@ -75,7 +75,7 @@ async def test_recovers_from_loss_while_one_group_is_down(loss: str, harness: Me
     await harness.send(*numbered_events(2, after=5))
     await harness.publish()
     await harness.consume(INVENTORY_GROUP)
-    # Long enough for everything to be forgotten that is taken for read.
+    # Enough rounds for the relay to purge every event that it considers consumed.
     for _ in range(3):
         await harness.publish()
     await harness.deliver()
@@ -86,14 +86,14 @@ async def test_recovers_from_loss_while_one_group_is_down(loss: str, harness: Me
 
 @pytest.mark.parametrize("loss", LOSSES)
 async def test_recovers_from_loss_between_two_reconciliations(loss: str, harness: MessagingHarness) -> None:
-    """The relay adds nothing behind a loss that it has not seen yet, or it makes it good."""
+    """After a loss that it has not yet detected, the relay either appends nothing or repairs the stream."""
     await harness.send(*numbered_events(5))
     await harness.publish()
     await LOSSES[loss](harness.redis)
     await harness.send(*numbered_events(2, after=5))
-    for _ in range(2):  # what the first one could not add must not be passed over by the next
+    for _ in range(2):  # The second step must not skip events that the first could not append.
         await harness.relay.step()
-    with suppress(UnavailableError):  # it says so until the relay has looked
+    with suppress(UnavailableError):  # Can be raised until the relay has reconciled the stream.
         await harness.consume(INVENTORY_GROUP)
     await harness.deliver()
     for group in GROUPS:
@@ -112,7 +112,7 @@ async def test_recovers_from_loss_without_new_events(loss: str, harness: Messagi
 
 @pytest.mark.parametrize("loss", LOSSES)
 async def test_recovers_from_loss_after_everything_was_purged(loss: str, harness: MessagingHarness) -> None:
-    """A relay that has nothing to do still looks after the broker."""
+    """An idle relay still reconciles the broker."""
     await harness.send(*numbered_events(5))
     for _ in range(3):
         await harness.deliver()
@@ -165,7 +165,7 @@ async def test_a_new_group_starts_at_the_oldest_retained_event(harness: Messagin
 
 @pytest.mark.parametrize("new_events", [3, 6, 20])
 async def test_a_restored_publisher_loses_no_new_events(new_events: int, harness: MessagingHarness) -> None:
-    """Also if it has said as much as it lost, or more, before anybody looks."""
+    """This must hold even if the publisher writes as many events as it lost, or more, before the relay notices."""
     await harness.send(*numbered_events(9))
     await harness.deliver()
     await harness.rows("UPDATE outbox_streams SET last_number = 3, consumed_up_to = 3 WHERE last_number = 9")
@@ -178,7 +178,7 @@ async def test_a_restored_publisher_loses_no_new_events(new_events: int, harness
 
 
 async def test_a_new_database_ignores_stale_offsets_in_the_broker(harness: MessagingHarness) -> None:
-    """What the broker was told of its readers was about somebody else's streams."""
+    """The offsets in the broker belong to the streams of the previous database."""
     await harness.send(*numbered_events(5))
     await harness.deliver()
     for table in ("outbox_streams", "inbox", "effects"):
@@ -194,7 +194,7 @@ async def test_a_new_database_ignores_stale_offsets_in_the_broker(harness: Messa
 
 @pytest.mark.parametrize("seed", range(4))
 async def test_random_losses_still_deliver_once_and_in_order(seed: int, harness: MessagingHarness) -> None:
-    """Random losses; relays and readers come, go, and run two at a time."""
+    """Data is lost at random while two relays and two consumers per group run and are restarted."""
     rng = Random(seed)  # noqa: S311
     relays = [harness.new_relay(), harness.new_relay()]
     consumers = [harness.new_consumer(group) for group in GROUPS * 2]

@@ -1,4 +1,4 @@
-"""Parked messages are seen and handled over both protocols, on every service, and what was given up is kept."""
+"""Listing, retrying and skipping dead letters, over REST and gRPC on every service."""
 
 from collections.abc import Mapping
 from importlib import import_module
@@ -18,13 +18,13 @@ from tests.integration.edge.servers import serve_admin
 from tests.integration.messaging.harness import INVENTORY_GROUP, MessagingHarness, ids, numbered_events
 from tests.waiting import WAIT_TIMEOUT_SECONDS
 
-WITHOUT_EVIDENCE = AuditInfo("ada", "the bug is mended")
-WITH_EVIDENCE = AuditInfo("ada", "nobody needs it", "ticket 7")
+WITHOUT_EVIDENCE = AuditInfo("ada", "the bug is fixed")
+WITH_EVIDENCE = AuditInfo("ada", "the event is obsolete", "ticket 7")
 
 
 @pytest_asyncio.fixture
 async def admin(harness: MessagingHarness) -> PostgresDeadLetterAdmin:
-    """The second of four events about one order is parked, the others wait behind it."""
+    """Dead-letter the second of an order's four events, so that the last two are deferred."""
     harness.poison = {"e02"}
     await harness.send(*numbered_events(4))
     await harness.deliver(INVENTORY_GROUP)
@@ -40,7 +40,7 @@ async def test_dead_letters_and_deferred_messages_are_listed_in_order(admin: Pos
         INVENTORY_GROUP,
         "ord_1",
     )
-    assert (first.error, first.failures) == ("ValueError: cannot digest e02", 5)
+    assert (first.error, first.failures) == ("ValueError: cannot process e02", 5)
     assert [item.event_id for item in deferred] == ["e03", "e04"]
     assert [item.event_id for item in await admin.list_messages(WAITING, 1, deferred[0].message_id)] == ["e04"]
     assert [item.event_id for item in await admin.list_messages(PARKED, 10, "")] == ["e02"]
@@ -116,7 +116,7 @@ async def test_every_service_serves_dead_letters_over_rest_and_grpc(service: str
         )
         assert [item.event_id for item in rest.messages] == ["e3"]
         first, second, third = [*(item["message_id"] for item in listed["messages"]), rest.messages[0].message_id]
-        operator = {"operator": "ada", "justification": "mended"}
+        operator = {"operator": "ada", "justification": "fixed"}
         assert (await http.post(f"/v1/messages/{first}/skip", json=operator)).status_code == 422
         assert (await http.post(f"/v1/messages/{first}/skip", json={**operator, "evidence": "7"})).json()[
             "action_type"

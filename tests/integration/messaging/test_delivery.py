@@ -1,4 +1,4 @@
-"""From the outbox through Redis to an effect: once each and in order, by any number of relays and readers."""
+"""Delivery from the outbox through Redis: each event applies once and in order, with any number of replicas."""
 
 import asyncio
 from collections.abc import Awaitable
@@ -63,14 +63,14 @@ async def test_a_stale_second_relay_causes_no_duplicates(harness: MessagingHarne
     await harness.send(*numbered_events(3, after=3))
     await harness.deliver()
     await harness.send(*numbered_events(1, after=6))
-    # It knows nothing of what the other has published, read and forgotten since.
+    # Its cached state predates everything that the other relay has published and purged.
     await frozen.step()
     await harness.deliver()
     assert await harness.effects() == ids(numbered_events(7))
 
 
 async def test_a_relay_paused_during_a_stream_reset_misnumbers_no_event(harness: MessagingHarness) -> None:
-    """It puts the stream back to where all had read it when it looked, and they have read further since."""
+    """The relay resets the stream to an offset that it read earlier, and the consumers have advanced since."""
 
     class PausingBroker(RedisStreamsBroker):
         async def reset_stream(self, stream: str, writer: str, after: int) -> None:
@@ -91,14 +91,14 @@ async def test_a_relay_paused_during_a_stream_reset_misnumbers_no_event(harness:
     await harness.redis.flushall()
     pending.append(run_other_replicas())
     await frozen.step()
-    assert not pending, "nothing was mended"
+    assert not pending, "the relay did not reset the stream"
     await run_until_idle(frozen.step)
     await harness.deliver()
     assert await harness.effects(SHIPPING_GROUP) == await harness.effects() == ids(numbered_events(11))
 
 
 async def test_alternating_relays_publish_without_delay(harness: MessagingHarness) -> None:
-    """Whoever waits for the next step of a checkout waits for one message after the other."""
+    """Each step of a choreographed checkout waits for the previous event, so publishing delays add up."""
     other = harness.new_relay()
     for relay, event in ((harness.relay, 1), (other, 2), (harness.relay, 3), (other, 4)):
         await harness.send(*numbered_events(1, after=event - 1))
@@ -109,7 +109,7 @@ async def test_alternating_relays_publish_without_delay(harness: MessagingHarnes
 
 async def test_a_lagging_replica_does_not_reapply_consumed_messages(harness: MessagingHarness) -> None:
     replica = harness.new_consumer(INVENTORY_GROUP)
-    await replica.step(0.01)  # it knows where the group was
+    await replica.step(0.01)  # caches the group's offsets
     await harness.send(*numbered_events(5))
     await harness.deliver()
     await harness.send(*numbered_events(2, after=5))
@@ -120,7 +120,7 @@ async def test_a_lagging_replica_does_not_reapply_consumed_messages(harness: Mes
 
 
 class SleepRecordingClock(InstantClock):
-    """It remembers for how long it was asked to let time pass."""
+    """Instant clock that records the duration of each sleep."""
 
     def __init__(self) -> None:
         super().__init__()
@@ -132,7 +132,7 @@ class SleepRecordingClock(InstantClock):
 
 
 async def test_a_replica_backs_off_after_losing_a_claim(harness: MessagingHarness) -> None:
-    """Else each of them is read, applied and thrown away by every process of the group but one."""
+    """Without the backoff, every replica would read and apply each message, and all but one would roll back."""
     clock = SleepRecordingClock()
     replica = harness.new_consumer(INVENTORY_GROUP, clock)
     await replica.step(0.01)
@@ -143,12 +143,12 @@ async def test_a_replica_backs_off_after_losing_a_claim(harness: MessagingHarnes
     await harness.send(*numbered_events(2, after=5))
     await harness.publish()
     await replica._run_once()
-    assert clock.sleeps == [CONFLICT_BACKOFF_SECONDS], "nobody was faster"
+    assert clock.sleeps == [CONFLICT_BACKOFF_SECONDS], "a replica must not back off without a conflict"
     assert await harness.effects() == ids(numbered_events(7))
 
 
 async def test_a_replica_that_made_progress_does_not_back_off(harness: MessagingHarness) -> None:
-    """The other one may rest meanwhile."""
+    """The other replica may be backing off, so this one must continue."""
     clock = SleepRecordingClock()
     replica = harness.new_consumer(INVENTORY_GROUP, clock)
     await harness.send(*numbered_events(2))
@@ -159,7 +159,7 @@ async def test_a_replica_that_made_progress_does_not_back_off(harness: Messaging
     await replica._run_once()
     assert clock.sleeps == []
     await replica._run_once()
-    assert clock.sleeps == [], "it knows by now where the group is"
+    assert clock.sleeps == [], "the replica must have refreshed its offsets"
 
 
 async def test_concurrent_replicas_apply_each_message_once(harness: MessagingHarness) -> None:
@@ -176,7 +176,7 @@ async def test_concurrent_replicas_apply_each_message_once(harness: MessagingHar
 
 
 async def test_a_batch_deferred_during_a_claim_conflict_is_not_lost(harness: MessagingHarness) -> None:
-    """The other one applies what came in one stream; this one has read two, and cannot apply them."""
+    """This replica reads two streams and fails to apply them, while another replica claims one of the streams."""
 
     async def lose_the_race(connection: Connection, delivery: Delivery) -> None:
         harness.before_apply = no_op
@@ -187,7 +187,7 @@ async def test_a_batch_deferred_during_a_claim_conflict_is_not_lost(harness: Mes
             await other.execute(
                 INSERT_EFFECT, {"consumer_group": INVENTORY_GROUP, "event_id": delivery.id, "subject": delivery.subject}
             )
-        raise LockTimeoutError("somebody keeps a row")
+        raise LockTimeoutError("a row is locked")
 
     first = "ord_1"
     second = next(subject for subject in map("ord_{}".format, range(2, 99)) if stream_key(subject) != stream_key(first))
@@ -198,7 +198,7 @@ async def test_a_batch_deferred_during_a_claim_conflict_is_not_lost(harness: Mes
 
 
 async def test_a_lost_database_connection_causes_no_reordering_or_duplicates(harness: MessagingHarness) -> None:
-    """What follows on a message that was read and not applied is not applied before it."""
+    """A message that was read but not applied must still be applied before later messages."""
     terminate_sql = "SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE application_name = 'test'"
     times = iter(range(2))
 

@@ -1,4 +1,4 @@
-"""How far everybody is behind is seen from outside, also while the broker or a reader is away."""
+"""Lag metrics for the outbox, consumers and deferred messages, also while the broker or a consumer is down."""
 
 import pytest
 from redis.asyncio import Redis
@@ -17,7 +17,7 @@ BACKDATE_SQL = "UPDATE {} SET {} = now() - interval '1 hour'"
 
 def lag_seconds(component: str) -> float:
     value = REGISTRY.get_sample_value(names.METRIC_LAG_SECONDS, {"component": component})
-    assert value is not None, f"nobody tells of {component}"
+    assert value is not None, f"no lag is reported for {component}"
     return value
 
 

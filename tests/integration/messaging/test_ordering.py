@@ -1,4 +1,4 @@
-"""Events of one subject come in the order of their transactions, and no transaction holds up another's events."""
+"""Event ordering: a subject's events follow lock order, and an open transaction delays only its own events."""
 
 import asyncio
 from collections.abc import AsyncIterator
@@ -14,7 +14,7 @@ from tests.waiting import until
 
 @asynccontextmanager
 async def writer_connection(harness: MessagingHarness) -> AsyncIterator[asyncpg.Connection]:
-    """Somebody with a transaction of their own, open until the block ends."""
+    """Open a separate connection for a concurrent writer, and close it when the block ends."""
     connection = await asyncpg.connect(harness.url)
     try:
         yield connection
@@ -23,7 +23,7 @@ async def writer_connection(harness: MessagingHarness) -> AsyncIterator[asyncpg.
 
 
 async def write(connection: Any, id_: str, subject: str) -> None:
-    """Waits for whoever writes about the same subject, then adds, as every writer must."""
+    """Lock the subject and then add an event to the outbox, as every writer must."""
     await connection.execute("SELECT FROM subjects WHERE subject = $1 FOR UPDATE", subject)
     await insert_into_outbox(connection, make_event(id_, subject))
 
@@ -37,7 +37,7 @@ async def test_events_follow_lock_order_not_transaction_start_order(harness: Mes
     await create_subjects(harness, "ord_1", "other")
     async with writer_connection(harness) as early, writer_connection(harness) as late:
         await early.execute("BEGIN")
-        await early.execute("UPDATE subjects SET touched = 1 WHERE subject = 'other'")  # has its transaction id
+        await early.execute("UPDATE subjects SET touched = 1 WHERE subject = 'other'")  # assigns the transaction id
         await late.execute("BEGIN")
         await write(late, "first", "ord_1")
         async with asyncio.TaskGroup() as group:

@@ -1,4 +1,4 @@
-"""What cannot be applied blocks its own subject, for as long as it must, and nothing else."""
+"""Deferred messages and dead letters: a message that cannot be applied blocks only its own subject."""
 
 import asyncio
 from functools import partial
@@ -59,7 +59,7 @@ async def test_a_locked_subject_is_deferred_while_the_group_continues(harness: M
         await harness.publish()
         consumer = harness.consumers[INVENTORY_GROUP]
         await run_until_idle(partial(consumer.step, 0.01))
-        for _ in range(FAILURES_MAX + 1):  # more often than a message may fail by its own fault
+        for _ in range(FAILURES_MAX + 1):  # More failures than would dead-letter a poison message.
             await consumer.redelivery.step()
             harness.clock.advance(10)
         assert await harness.effects() == ["e2"]
@@ -81,7 +81,7 @@ async def test_only_one_replica_of_a_group_waits_for_a_locked_row(harness: Messa
     harness.before_apply = touch
     consumers = [harness.consumers[INVENTORY_GROUP], harness.new_consumer(INVENTORY_GROUP)]
     for consumer in consumers:
-        await consumer.step(0.01)  # it knows where the group was
+        await consumer.step(0.01)  # caches the group's offsets
     async with writer_connection(harness) as lock_holder:
         await lock_holder.execute("BEGIN")
         await lock_holder.execute("UPDATE subjects SET touched = 2")
@@ -102,7 +102,7 @@ async def test_transient_failures_never_dead_letter_a_message(harness: Messaging
 
     async def fail_unavailable(connection: Connection, delivery: Delivery) -> None:
         if next(times, None) is not None:
-            raise UnavailableError("come back later")
+            raise UnavailableError("retry later")
 
     harness.before_apply = fail_unavailable
     await harness.send(("e1", "ord_1"))
@@ -112,13 +112,13 @@ async def test_transient_failures_never_dead_letter_a_message(harness: Messaging
 
 
 async def test_deferred_messages_are_retried_in_one_transaction(harness: MessagingHarness) -> None:
-    """It may be free for a moment only, and not once for each of them."""
+    """A contended row may be free only briefly, so all deferred messages must be applied in one attempt."""
     transactions: list[str] = []
 
     async def fail_first_attempt(connection: Connection, delivery: Delivery) -> None:
         transactions.append(str(await connection.scalar(text("SELECT pg_current_xact_id()::text"))))
         if len(transactions) == 1:
-            raise UnavailableError("somebody keeps the row")
+            raise UnavailableError("the row is locked")
 
     harness.before_apply = fail_first_attempt
     events = [(f"e{number}", f"ord_{number}") for number in range(5)]

@@ -1,4 +1,4 @@
-"""The Redis client against servers that fail over, drop connections, or are not configured as ours is."""
+"""The Redis client against servers that fail over, drop connections or are misconfigured."""
 
 import asyncio
 import os
@@ -55,7 +55,7 @@ async def closing() -> AsyncIterator[AsyncExitStack]:
 
 @pytest.fixture
 def start_server(closing: AsyncExitStack, tmp_path: Path) -> StartServer:
-    """`await start_server(*directives)` starts a Redis with these configuration lines and returns its port."""
+    """Provide an async function that starts Redis with the given configuration lines and returns its port."""
 
     async def start(*directives: str) -> int:
         port = free_port()

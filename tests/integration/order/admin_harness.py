@@ -1,4 +1,4 @@
-"""Where operators work: a real database, the coordinator, peers that can be told to fail, and both entrances."""
+"""Harness for admin actions: a real database and saga executor, fake participants, and the admin APIs."""
 
 import asyncio
 from collections.abc import AsyncIterator, Sequence
@@ -45,7 +45,7 @@ REASON = "the bank was down"
 SERVICE = admin_pb2.DESCRIPTOR.services_by_name["TransactionService"].full_name
 
 SagaEntries = tuple[AnyEntry, ...]
-# What was logged of transactions that are parked.
+# Saga logs of transactions that are parked at different steps.
 COMPLETED_STEPS: SagaEntries = (StepDone("place-order"), StepDone("deduct-stock"), StepDone("charge"))
 PARKED_AT_REFUND: SagaEntries = (
     *COMPLETED_STEPS,
@@ -61,7 +61,7 @@ PARKED_AT_PIVOT: SagaEntries = (
 PARKED_AT_LOCAL_STEP: SagaEntries = (
     StepDone("place-order"),
     StepDone("deduct-stock"),
-    UndoDecided("charge", "card-declined", "no money"),
+    UndoDecided("charge", "card-declined", "insufficient funds"),
     UndoDone("deduct-stock"),
     Parked("compensation of place-order failed 60 times"),
 )
@@ -77,7 +77,7 @@ PARKED_AT_CONFIRM: SagaEntries = (
 
 
 class RecordingParticipant:
-    """A participant that remembers what it was asked, and keeps whom it should waiting."""
+    """Fake participant that records each command. Commands block while `gate` is cleared."""
 
     def __init__(self) -> None:
         self.calls: list[str] = []
@@ -93,7 +93,7 @@ class RecordingParticipant:
         return {}
 
     def operations_for(self, order_id: str) -> list[str]:
-        """What it was asked about one order."""
+        """Return the operations (do, confirm or undo) received for one order."""
         return [item.split()[0] for item in self.calls if item.endswith(f" {order_id}")]
 
     async def wait_for_calls(self, order_id: str, times: int) -> None:
@@ -102,7 +102,7 @@ class RecordingParticipant:
 
 
 class FakeParticipantStateReader:
-    """Whose records say what they are told to: at first, that nothing stands anywhere."""
+    """Fake reader of participant states. No participant has an active effect until a test sets one."""
 
     def __init__(self) -> None:
         self.states = {name: ParticipantState(name) for name in sorted(REMOTE_PARTICIPANTS)}
@@ -123,7 +123,7 @@ class FakeParticipantStateReader:
             self.set_state(service, effect)
 
     async def fetch(self, order_id: str) -> Sequence[ParticipantState]:
-        assert order_id, "an order has a name"
+        assert order_id, "the order id must not be empty"
         return list(self.states.values())
 
 
@@ -151,7 +151,7 @@ class AdminHarness:
 
     @asynccontextmanager
     async def run_executor(self) -> AsyncIterator[None]:
-        """The coordinator runs meanwhile, and hears of what is committed."""
+        """Run the saga executor for the duration of the block, and notify it of each commit."""
         self.orders.uow_factory.on_commit = self.coordinators.on_commit
         async with asyncio.TaskGroup() as group:
             task = group.create_task(self.executor.run())
@@ -164,7 +164,7 @@ class AdminHarness:
         return self.membership.token
 
     async def park(self, order_id: str, *entries: AnyEntry, coordination: str = ORCHESTRATED) -> None:
-        """An order whose checkout has come to rest with these lines."""
+        """Place an order and write these entries to the saga log of its checkout."""
         await self.orders.place(order_id, coordination)
         await self.append_log(order_id, Started(), *entries)
         if coordination == TCC:
@@ -174,7 +174,7 @@ class AdminHarness:
         records = [LogRecord(seq, NOON, entry) for seq, entry in enumerate(entries, 1)]
         assert not await self.log.write([LogAppend(saga_id, records)])
 
-    # What operators do.
+    # Admin actions.
 
     async def execute(
         self,
@@ -185,7 +185,7 @@ class AdminHarness:
         evidence: str = "",
         **overrides: Any,
     ) -> AdminActionResult:
-        """`more`: why, and force."""
+        """Execute an admin action. `overrides` may set `justification` and `force`."""
         request = AdminActionRequest(
             key or f"{action_type}-{transaction_id}",
             action_type,
@@ -207,19 +207,19 @@ class AdminHarness:
         evidence: str = "",
         **overrides: Any,
     ) -> str:
-        """The outcome, or the code of the refusal."""
+        """Execute an admin action and return its outcome, or the error code if it is rejected."""
         try:
             return (await self.execute(action_type, transaction_id, key, step, evidence, **overrides)).action.outcome
         except DockyardError as error:
             return error.code
 
-    # What is left.
+    # Stored state.
 
     async def get_transaction(self, transaction_id: str) -> TransactionSummary:
         return await self.queries.get(transaction_id)
 
     async def log_entry_types(self, transaction_id: str) -> list[str]:
-        """The names of the lines of its log."""
+        """Return the type names of the entries in the transaction's saga log."""
         sagas = await self.log.load([transaction_id])
         return [type(record.entry).__name__ for record in sagas[transaction_id].records]
 
@@ -227,7 +227,7 @@ class AdminHarness:
         return list((await self.queries.list_actions(transaction_id, 100, "")).actions)
 
     async def outcomes(self, transaction_id: str = "") -> list[str]:
-        """What was done or refused, newest first."""
+        """Return the type and outcome of each recorded admin action, newest first."""
         return [f"{item.action_type} {item.outcome}" for item in await self.actions(transaction_id)]
 
     async def wait_until_finished(self, *transaction_ids: str) -> None:
@@ -246,7 +246,7 @@ async def open_admin_harness(url: str) -> AsyncIterator[AdminHarness]:
 
 @asynccontextmanager
 async def serve_admin_rest(admin: AdminHarness) -> AsyncIterator[httpx.AsyncClient]:
-    app = create_app("order", "For operators.", http_admin.create_router(admin.queries, admin.action_service))
+    app = create_app("order", "Admin API.", http_admin.create_router(admin.queries, admin.action_service))
     async with serve_http(app) as client:
         yield client
 

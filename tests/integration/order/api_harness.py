@@ -1,4 +1,4 @@
-"""Where customers are served: the application over REST and over gRPC, on one process's worth of the order service."""
+"""Harness that serves the public order API of one replica over REST and gRPC."""
 
 from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Sequence
 from contextlib import AsyncExitStack, asynccontextmanager
@@ -43,7 +43,7 @@ PlaceHandler = Callable[[Sequence[PlaceOrderRequest]], Awaitable[Sequence[Result
 
 @dataclass(frozen=True, slots=True)
 class OrderResponse:
-    """An order as a customer is shown it, and the position that came with it; or the code of a refusal."""
+    """An order API response in a protocol-neutral form: the order and its read position, or an error code."""
 
     order_id: str = ""
     status: str = ""
@@ -53,17 +53,17 @@ class OrderResponse:
 
 
 class OrderClient(Protocol):
-    """Asks over one of the protocols; `wait` is in seconds."""
+    """Client of the order API, implemented for both REST and gRPC."""
 
     async def place(self, key: str, wait_seconds: int = 0, coordination: str = ORCHESTRATED) -> OrderResponse: ...
     async def cancel(self, key: str, order_id: str, wait_seconds: int = 0) -> OrderResponse: ...
     async def get(self, order_id: str, after: str = "") -> OrderResponse: ...
     async def list_orders(self, after: str = "") -> tuple[list[OrderResponse], str]:
-        """The newest orders, and the position or the code of the refusal."""
+        """Return the newest orders and the read position, or an empty list and the error code."""
         ...
 
     async def get_positions(self, order_id: str) -> list[str]:
-        """Of the order's first version, of its history and of its timeline."""
+        """Return the read positions reported with the order's first version, its history and its timeline."""
         ...
 
 
@@ -167,14 +167,14 @@ def _from_proto(order: order_pb2.Order, position: str = "") -> OrderResponse:
 
 
 class StubCatalogueLoader:
-    """A catalogue that is complete."""
+    """Catalogue loader that treats every product as already loaded."""
 
     async def ensure_loaded(self, skus: Collection[str]) -> None:
         return
 
 
 class EmptyAuditTrailReader:
-    """No participant did anything."""
+    """Audit trail reader that returns no participant history."""
 
     async def fetch(self, order_id: str) -> list[ParticipantHistory]:
         return []
@@ -192,7 +192,10 @@ class ApiHarness:
 async def open_api(
     orders: OrderHarness, clock: Clock | None = None, place_handler: PlaceHandler | None = None
 ) -> AsyncIterator[ApiHarness]:
-    """Serve REST and gRPC. Waiting requests see only this process's commits. `place` stores the new orders."""
+    """Serve the order API over REST and gRPC.
+
+    Waiting requests see only the commits of this replica. `place_handler` replaces the handler that stores new orders.
+    """
     clock = clock or SystemClock()
     subscriptions = OrderSubscriptionRegistry()
     admission = AdmissionController("orders", capacity=1000, latency_seconds_max=60, clock=clock)
@@ -226,7 +229,7 @@ async def open_api(
         servicer = OrderServicer(application, orders.queries, timelines, rate_limiter, rate)
         order_pb2_grpc.add_OrderServiceServicer_to_server(servicer, server)
 
-    app = create_app("order", "For customers.", http.create_router(application, orders.queries, timelines, rate))
+    app = create_app("order", "Public API.", http.create_router(application, orders.queries, timelines, rate))
     add_admission_control(app, rate_limiter, admission)
     async with AsyncExitStack() as stack:
         client = await stack.enter_async_context(serve_http(app))

@@ -14,6 +14,6 @@ async def orders(make_database: MakeDatabase) -> AsyncIterator[OrderHarness]:
 
 @pytest_asyncio.fixture
 async def replica(orders: OrderHarness) -> AsyncIterator[OrderHarness]:
-    """A second process on the same database."""
+    """Open a second replica on the same database."""
     async with open_orders(orders.url) as replica:
         yield replica

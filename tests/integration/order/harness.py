@@ -1,4 +1,4 @@
-"""The order service's write side on a real database: what it is asked, what it hears, and what is left of it."""
+"""Harness for the order service on a real database: run commands, deliver events and inspect the stored state."""
 
 import asyncio
 from collections.abc import AsyncIterator, Sequence
@@ -44,19 +44,19 @@ ADDRESS = Address("Ada", "Quay 1", "Hamburg", "20457", "DE")
 TRACEPARENT = "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01"
 POOL_SIZE = 8
 LEASE_SECONDS = 4.0
-# A view that is not fed catches up with nothing, however long its readers wait.
+# Short, because the projection advances only when a test runs it, so waiting longer would not help.
 CATCH_UP_TIMEOUT_SECONDS = 0.05
 
 
 class OrderHarness:
-    """One process's worth of the order service; two of them on one database are two replicas."""
+    """One replica of the order service. Two instances on the same database act as two replicas."""
 
     def __init__(self, url: str, database: Database) -> None:
         self.url = url
         self.database = database
         clock = SystemClock()
         self.commits: list[CommittedChanges] = []
-        # Of nobody, until somebody runs sagas.
+        # Holds no lease until a test runs a saga executor.
         self.membership = ClusterMembership(PostgresLeaseStore(database, LEASE_SECONDS), clock)
         self.uow_factory = PostgresUnitOfWorkFactory(
             database, clock, IdGenerator(clock), self.commits.append, get_fencing_token=lambda: self.membership.token
@@ -72,7 +72,7 @@ class OrderHarness:
         self.timeout_monitor = ChoreographyTimeoutMonitor(self.uow_factory, clock)
         self.decision_log = OrderDecisionLog(self.queries, self.command_batcher, clock)
 
-    # What it is asked.
+    # Commands.
 
     async def place(self, order_id: str, coordination: str = CHOREOGRAPHED, *skus: str) -> Order:
         lines = tuple(OrderLine(sku, 2) for sku in skus or ("lamp",))
@@ -84,7 +84,7 @@ class OrderHarness:
         return result.order
 
     async def execute(self, command: OrderCommand) -> str:
-        """The order's status after it, or the code of the refusal."""
+        """Execute a command and return the order's new status, or the error code if it is rejected."""
         try:
             return str((await self.command_batcher.submit(command)).order.status)
         except DockyardError as error:
@@ -96,27 +96,27 @@ class OrderHarness:
     async def cancel(self, order_id: str) -> str:
         return await self.execute(RequestCancel(order_id, "rain", f"cancel-{order_id}", b"", NOON, TRACEPARENT))
 
-    # What it hears.
+    # Incoming events.
 
     async def consume(self, *deliveries: Delivery) -> None:
-        """As the consumer does it: one transaction, then those are told who act on it."""
+        """Apply events as the consumer does: in one transaction, followed by the after-commit callback."""
         async with self.database.transaction() as connection:
             after_commit = await self.checkout_handler.apply(connection, deliveries)
         after_commit()
 
     async def expire_deadlines(self, *order_ids: str) -> None:
-        """The deadlines of these choreographies are over."""
+        """Set the choreography deadlines of these orders to now."""
         await self.rows("UPDATE choreographies SET deadline_at = now() WHERE order_id = ANY($1)", list(order_ids))
 
     async def append_unknown_event(self, order_id: str) -> None:
-        """A newer process adds to the order's history what this one does not know."""
+        """Append an event of an unknown type to the order's stream, as a newer release might."""
         await self.rows(
             "INSERT INTO events (stream_id, version, type, data, traceparent, recorded_at)"
             " VALUES ($1, 2, 'OrderTeleported', '{}', '', now())",
             order_id,
         )
 
-    # What is left.
+    # Stored state.
 
     async def rows(self, query: str, *values: Any) -> list[asyncpg.Record]:
         connection = await asyncpg.connect(self.url)
@@ -126,7 +126,7 @@ class OrderHarness:
             await connection.close()
 
     async def status(self, order_id: str) -> str:
-        """Its status, and why."""
+        """Return the order's status and its reason, separated by a space."""
         order = await self.queries.load(order_id)
         assert order is not None
         return f"{order.status} {order.reason}".strip()
@@ -135,7 +135,7 @@ class OrderHarness:
         return [event.type for event in await self.queries.get_events(order_id)]
 
     async def choreography_state(self, order_id: str) -> str:
-        """Its stage, and the last event that moved it."""
+        """Return the choreography's status and last event, or "none" if the order has no choreography."""
         rows = await self.rows("SELECT status, last_event FROM choreographies WHERE order_id = $1", order_id)
         return f"{rows[0][0]} {rows[0][1]}".strip() if rows else "none"
 
@@ -146,17 +146,17 @@ class OrderHarness:
         return [f"{event} {detail}".strip() for event, detail in rows]
 
     async def outbox_events(self, topic: str = CHECKOUTS_TOPIC) -> list[Message]:
-        """Everything in the outbox for this topic, in order."""
+        """Return the events in the outbox for this topic, oldest first."""
         rows = await self.rows("SELECT type, data FROM outbox WHERE topic = $1 ORDER BY sequence", topic)
         return [getattr(events_pb2, type_.rpartition(".")[2]).FromString(data) for type_, data in rows]
 
     async def published_aborts(self) -> list[str]:
-        """Whose checkout is given up, and why, as the others hear it."""
+        """Return the order id and code of each `CheckoutAborted` event in the outbox."""
         events = [event for event in await self.outbox_events() if isinstance(event, events_pb2.CheckoutAborted)]
         return [f"{event.order_id} {event.code}" for event in events]
 
     async def wait_for_lock_waiter(self) -> None:
-        """Returns when one connection to the database waits for what another keeps."""
+        """Wait until a connection to the database is blocked on a lock."""
         query = "SELECT FROM pg_stat_activity WHERE wait_event_type = 'Lock' AND datname = current_database()"
         async with asyncio.timeout(WAIT_TIMEOUT_SECONDS):
             while True:
@@ -179,8 +179,8 @@ async def open_orders(url: str) -> AsyncIterator[OrderHarness]:
 
 
 def make_delivery(event: Message, number: int = 1) -> Delivery:
-    """A message about an order, as it arrives."""
-    order_id = getattr(event, "order_id", "") or event.checkout.order_id  # type: ignore[attr-defined]  # one of both
+    """Wrap an order-related event in a `Delivery`, as a consumer receives it."""
+    order_id = getattr(event, "order_id", "") or event.checkout.order_id  # type: ignore[attr-defined]  # has either
     event_type = event.DESCRIPTOR.full_name
     event_id = f"evt-{order_id}-{event_type}-{number}"
     return Delivery(
@@ -201,9 +201,9 @@ def stock_rejected(order_id: str, code: str = "out-of-stock") -> Delivery:
 
 
 def stock_returned(order_id: str, code: str) -> Delivery:
-    return make_delivery(events_pb2.StockReturned(order_id=order_id, code=code, message="taken back"))
+    return make_delivery(events_pb2.StockReturned(order_id=order_id, code=code, message="compensated"))
 
 
 def committed_statuses(commits: Sequence[CommittedChanges]) -> list[str]:
-    """What those were told who act on commits."""
+    """Return the id and status of each order that was passed to the commit listener."""
     return [f"{order.order_id} {order.status}" for committed in commits for order in committed.orders]

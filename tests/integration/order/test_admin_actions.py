@@ -1,4 +1,4 @@
-"""Operators on a real database: what they see, each verb, each refusal, what is kept of it, and races with others."""
+"""Admin queries and actions on a real database: outcomes, rejections, audit records and races."""
 
 import asyncio
 from collections import Counter
@@ -36,7 +36,7 @@ async def admin(orders: OrderHarness) -> AsyncIterator[AdminHarness]:
 
 
 async def create_cancellation(admin: AdminHarness, *entries: AnyEntry, order_id: str = "o1") -> str:
-    """A confirmed order whose cancellation has come to rest; the cancellation's id."""
+    """Create a confirmed order whose cancellation saga has these log entries, and return the saga id."""
     await admin.park(order_id, *PARKED_AT_PIVOT)
     await admin.orders.confirm(order_id)
     await admin.orders.cancel(order_id)
@@ -53,7 +53,7 @@ async def create_parked_choreography(admin: AdminHarness, order_id: str = "o1") 
 
 
 async def create_abandoned_naive_order(admin: AdminHarness, order_id: str = "o1") -> None:
-    """One whose calls were over long ago: placed at noon, and shown by the view."""
+    """Create a pending naive order that was placed long ago, together with its read model row."""
     await admin.orders.place(order_id, NAIVE)
     await admin.orders.rows(
         "INSERT INTO order_view VALUES ($1, 'ada', 'pending', '', 'naive', '[]', 0, 'EUR', '{}', $2, $2, 1)",
@@ -62,7 +62,7 @@ async def create_abandoned_naive_order(admin: AdminHarness, order_id: str = "o1"
     )
 
 
-# What they see.
+# Queries.
 
 
 async def test_saga_of_an_unknown_type_is_unlisted_and_unavailable(admin: AdminHarness) -> None:
@@ -146,7 +146,7 @@ async def test_get_returns_finished_and_unfinished_transactions(admin: AdminHarn
         await admin.get_transaction("o4")
 
 
-# What they do.
+# Actions.
 
 
 async def test_retry_resumes_a_parked_checkout(admin: AdminHarness) -> None:
@@ -207,7 +207,7 @@ async def test_compensate_undoes_a_running_checkout(admin: AdminHarness) -> None
 
 
 async def test_unnotified_checkout_compensates_at_the_pivot(admin: AdminHarness) -> None:
-    """As when another process runs it: the withdrawal is durable, and that is enough."""
+    """The executor is not notified, as when another replica owns the saga. The stored abort is sufficient."""
     admin.participant.gate.clear()
     async with admin.run_executor():
         await admin.orders.place("o1", ORCHESTRATED)
@@ -243,7 +243,7 @@ async def test_close_is_rejected_with_the_outstanding_steps(admin: AdminHarness)
     await admin.park("o1", *PARKED_AT_REFUND)
     with pytest.raises(ConflictError, match="compensation of charge, compensation of deduct-stock") as raised:
         await admin.execute(ActionType.CLOSE, "o1")
-    assert raised.value.details == {"owed": "compensation of charge, compensation of deduct-stock"}
+    assert raised.value.details == {"outstanding": "compensation of charge, compensation of deduct-stock"}
     assert (await admin.get_transaction("o1")).status == "parked"
     assert await admin.outcomes("o1") == ["close rejected: steps-outstanding"]
 
@@ -271,7 +271,7 @@ async def test_evidence_about_an_unreachable_participant_is_rejected(admin: Admi
     await admin.park("o1", *PARKED_AT_REFUND)
     admin.state_reader.set_state("payment", unavailable_reason="connection refused")
     assert await admin.try_execute(ActionType.SKIP, "o1", evidence=EVIDENCE) == "evidence-contradicted"
-    # Its neighbour's word is enough for what the neighbour did.
+    # A step of a reachable participant can still be skipped.
     assert await admin.try_execute(ActionType.SKIP, "o1", step="deduct-stock", evidence=EVIDENCE) == "skipped"
 
 
@@ -363,12 +363,12 @@ async def test_parked_choreography_is_closed_with_evidence(admin: AdminHarness) 
     assert await admin.try_execute(ActionType.SKIP, "o1", evidence=EVIDENCE) == "no-coordinator"
     assert await admin.try_execute(ActionType.CLOSE, "o1") == "steps-outstanding"
     assert (
-        await admin.try_execute(ActionType.CLOSE, "o1", key="proven", evidence="no trail in any service")
+        await admin.try_execute(ActionType.CLOSE, "o1", key="with-evidence", evidence="no audit trail in any service")
         == "order-rejected"
     )
     assert await admin.orders.status("o1") == "rejected force-closed"
     assert await admin.orders.choreography_state("o1") == "ended CheckoutAborted"
-    # Who hears of it later is told the same, and nothing more happens.
+    # Events that arrive after the close do not change the order.
     await admin.orders.consume(shipment_booked("o1"))
     await admin.orders.consume(stock_returned("o1", "checkout-timed-out"))
     assert await admin.orders.status("o1") == "rejected force-closed"
@@ -386,11 +386,11 @@ async def test_abandoned_naive_order_is_closed_with_evidence(admin: AdminHarness
     for action_type in (ActionType.RETRY, ActionType.SKIP, ActionType.COMPENSATE):
         assert await admin.try_execute(action_type, "o1", evidence=EVIDENCE) == "no-coordinator"
     assert await admin.try_execute(ActionType.CLOSE, "o1") == "steps-outstanding"
-    assert await admin.try_execute(ActionType.CLOSE, "o1", key="proven", evidence=EVIDENCE) == "order-rejected"
+    assert await admin.try_execute(ActionType.CLOSE, "o1", key="with-evidence", evidence=EVIDENCE) == "order-rejected"
     assert await admin.orders.status("o1") == "rejected force-closed"
 
 
-# What is kept of it.
+# Audit records.
 
 
 async def test_applied_and_rejected_actions_are_recorded(admin: AdminHarness) -> None:
@@ -402,7 +402,8 @@ async def test_applied_and_rejected_actions_are_recorded(admin: AdminHarness) ->
     assert await admin.try_execute(ActionType.RETRY, "o2") == "not-parked"
     assert await admin.try_execute(ActionType.CLOSE, "o404") == "not-found"
     rows = await admin.orders.rows(
-        "SELECT transaction_id, action_type, operator, justification, evidence, outcome FROM operator_actions ORDER BY action_id"
+        "SELECT transaction_id, action_type, operator, justification, evidence, outcome"
+        " FROM operator_actions ORDER BY action_id"
     )
     assert [tuple(row) for row in rows] == [
         ("o1", "compensate", "olga", "the bank was down", "", "rejected: already-compensating"),
@@ -448,7 +449,7 @@ async def test_duplicate_request_replays_the_stored_action(admin: AdminHarness) 
     assert (await admin.log_entry_types("o1")).count("Skipped") == 1
     assert await admin.outcomes() == ["skip skipped"]
     with pytest.raises(IdempotencyKeyReusedError):
-        await admin.execute(ActionType.SKIP, "o1", "k1", "charge", "another proof")
+        await admin.execute(ActionType.SKIP, "o1", "k1", "charge", "different evidence")
     assert await admin.outcomes() == ["skip rejected: idempotency-key-reused", "skip skipped"]
 
 
@@ -501,11 +502,14 @@ async def test_compensate_racing_the_coordinator_has_one_outcome(admin: AdminHar
             assert not operations & {"undo"}
             assert (await admin.get_transaction(order_id)).reason == "completed"
     assert len(await admin.actions()) == len(ids)
-    assert len(set(outcomes)) > 1, "both can be seen to win"
+    assert len(set(outcomes)) > 1, "the admin action and the coordinator must each win at least once"
 
 
 async def place_and_compensate(admin: AdminHarness, order_id: str, coordination: str, calls: int) -> str:
-    """Compensated after so many calls, the last of which comes right before the pivot; or when it is over."""
+    """Place an order, compensate it after `calls` participant calls, and return the action's outcome.
+
+    If `calls` exceeds the number of calls before the pivot, wait until the checkout has finished instead.
+    """
     await admin.orders.place(order_id, coordination)
     if calls <= CALLS_BEFORE_PIVOT:
         await admin.participant.wait_for_calls(order_id, calls)

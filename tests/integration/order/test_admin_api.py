@@ -1,4 +1,4 @@
-"""Operators' entrances: the same over REST and gRPC, with the errors that every entrance has."""
+"""The admin API over REST and gRPC: both protocols behave the same and return the standard errors."""
 
 from collections.abc import AsyncIterator
 from typing import Any
@@ -94,7 +94,7 @@ async def test_each_action_returns_its_record_and_the_transaction(admin: AdminHa
     all_actions = (await rest.get("/v1/transactions/actions", params={"page_size": 3})).json()
     assert [item["transaction_id"] for item in all_actions["actions"]] == ["o4", "o3", "o2"]
     assert all_actions["next_page_token"]
-    # A cancellation's id has slashes.
+    # The id of a cancellation contains slashes.
     await admin.orders.place("o5", TCC)
     await admin.orders.confirm("o5")
     await admin.orders.cancel("o5")
@@ -114,7 +114,7 @@ async def test_each_action_returns_its_record_and_the_transaction(admin: AdminHa
         ("o1/retry", {"operator": "o" * 101}, 422, "invalid-request"),
         ("o1/retry", {"operator": " "}, 422, "invalid-request"),
         ("o1/retry", {"justification": "nul\0"}, 422, "invalid-request"),
-        ("o1/retry", {"whom": "me"}, 422, "invalid-request"),
+        ("o1/retry", {"unknown_field": "x"}, 422, "invalid-request"),
         ("a%00b/retry", {}, 422, "invalid-request"),
         ("o1/delete", {}, 405, "method-not-allowed"),
     ],
@@ -149,7 +149,7 @@ async def test_grpc_api_matches_rest(admin: AdminHarness, rest: httpx.AsyncClien
         assert listed.next_page_token
         retried = await stub.RetryTransaction(admin_pb2.RetryTransactionRequest(transaction_id="o1", **fields))
         assert (retried.action.outcome, retried.transaction.status) == ("resumed", "compensating")
-        # The entrances share one memory of what was asked.
+        # REST and gRPC share their idempotency keys.
         replay = await post_action(rest, "o1/retry", "k1")
         assert replay.json()["action"]["action_id"] == retried.action.action_id
         admin.state_reader.set_state("payment", "card charged")

@@ -1,4 +1,4 @@
-"""The order service as its process builds it: every style from its entrances, and the answers of its coordinator."""
+"""The order service as its process builds it: coordination modes, the coordinator API, and overload protection."""
 
 import asyncio
 from collections.abc import AsyncIterator, Mapping
@@ -46,7 +46,7 @@ NOON = datetime(2026, 1, 31, 12, tzinfo=UTC)
 async def serve_order_service(
     url: str, http_options: HttpOptions = HTTP_OPTIONS, **settings: Any
 ) -> AsyncIterator[tuple[httpx.AsyncClient, grpc.aio.Channel]]:
-    """Its participants are away."""
+    """Serve the order service with all its participants unreachable."""
     with closed_port() as port:
         addresses = dict.fromkeys(ADDRESS_SETTINGS, f"127.0.0.1:{port}")
         defaults: dict[str, Any] = {
@@ -120,10 +120,10 @@ async def test_participants_resolve_outcomes_over_grpc(url: str) -> None:
     async with serve_order_service(url) as (http, channel):
         order_id = (await post_order(http, TCC)).json()["order_id"]
         coordinator = CoordinatorClient(ServiceClient("order", channel))
-        assert await coordinator.resolve([order_id, "nobody's"]) == [Outcome.CANCEL, Outcome.CANCEL]
+        assert await coordinator.resolve([order_id, "unknown"]) == [Outcome.CANCEL, Outcome.CANCEL]
         history = (await http.get(f"/v1/orders/{order_id}/history")).json()
         assert [event["type"] for event in history["events"]] == ["OrderPlaced", "CheckoutAborted"]
-        assert await coordinator.list_ended([order_id, "nobody's"]) == ()
+        assert await coordinator.list_ended([order_id, "unknown"]) == ()
         for method in (coordinator.resolve, coordinator.list_ended):
             with pytest.raises(InvalidRequestError):
                 await method(["o"] * 1001)
@@ -174,7 +174,7 @@ async def test_events_are_published_on_both_topics(url: str, clean_redis: str) -
 
 
 async def wait_for_order_id(orders: OrderHarness) -> str:
-    """The id of the only choreographed order."""
+    """Wait until a choreographed order exists and return its id."""
     async with asyncio.timeout(WAIT_TIMEOUT_SECONDS):
         while True:
             if rows := await orders.rows("SELECT order_id FROM choreographies"):

@@ -1,4 +1,4 @@
-"""A product that was created a moment ago can be ordered: its owner is asked before anybody is refused."""
+"""The read-through catalogue: a product missing from the local copy is fetched from the inventory service."""
 
 import asyncio
 from collections.abc import AsyncIterator
@@ -26,14 +26,13 @@ from tests.integration.order.harness import OrderHarness
 from tests.waiting import WAIT_TIMEOUT_SECONDS
 
 SERVICE = inventory_pb2.DESCRIPTOR.services_by_name["InventoryService"].full_name
-# Orders at once, and the calls for which they are few enough.
+# This many concurrent orders must cause at most `CALLS_MAX` calls to the inventory service.
 CONCURRENT_ORDERS = 200
 CALLS_MAX = 5
-# Only bounds a hang.
 
 
 class CountingInventoryServicer(InventoryServicer):
-    """The real one, with a doorkeeper who counts."""
+    """The real inventory servicer, extended to count `ListProducts` calls and block them while `gate` is cleared."""
 
     def __init__(self, inventory: InventoryHarness) -> None:
         super().__init__(inventory.application, SystemClock())
@@ -136,7 +135,7 @@ async def test_fetches_of_unknown_products_are_batched(
         tasks = [
             group.create_task(catalogue.ensure_loaded([f"sku-{number}", "same"])) for number in range(CONCURRENT_ORDERS)
         ]
-        # Until all of them wait for inventory, which a known product shows: the copy is looked into in turns.
+        # Local lookups are batched in order, so when this one returns, all the tasks are waiting for inventory.
         await catalogue.ensure_loaded(["rum"])
         inventory.gate.set()
         await asyncio.gather(*tasks)

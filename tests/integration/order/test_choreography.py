@@ -1,4 +1,4 @@
-"""The order's part of the choreographed checkout: how it begins, what moves it, how it ends, what it says."""
+"""The order service's part of a choreographed checkout: start, progress, completion and published events."""
 
 import asyncio
 
@@ -26,7 +26,7 @@ from tests.integration.order.harness import (
 
 
 async def count_checkouts(orders: OrderHarness, order_id: str) -> tuple[int, int]:
-    """How many sagas and how many choreographies an order began."""
+    """Return the number of sagas and the number of choreographies started for an order."""
     ((sagas, choreographies),) = await orders.rows(
         "SELECT (SELECT count(*) FROM sagas WHERE saga_id = $1),"
         " (SELECT count(*) FROM choreographies WHERE order_id = $1)",
@@ -88,12 +88,12 @@ async def test_listeners_are_notified_after_the_commit(orders: OrderHarness) -> 
 async def test_listeners_are_not_notified_after_a_rollback(orders: OrderHarness) -> None:
     await orders.place("o1")
     orders.commits.clear()
-    await orders.rows("ALTER TABLE outbox ADD CONSTRAINT mute CHECK (type NOT LIKE '%OrderConfirmed')")
-    with pytest.raises(IntegrityConstraintViolationError, match="mute"):
+    await orders.rows("ALTER TABLE outbox ADD CONSTRAINT fail_publish CHECK (type NOT LIKE '%OrderConfirmed')")
+    with pytest.raises(IntegrityConstraintViolationError, match="fail_publish"):
         await orders.consume(shipment_booked("o1"))
     assert orders.commits == []
     assert (await orders.status("o1"), await orders.choreography_state("o1")) == ("pending", "running")
-    await orders.rows("ALTER TABLE outbox DROP CONSTRAINT mute")
+    await orders.rows("ALTER TABLE outbox DROP CONSTRAINT fail_publish")
     await orders.consume(shipment_booked("o1"))
     assert committed_statuses(orders.commits) == ["o1 confirmed"]
 

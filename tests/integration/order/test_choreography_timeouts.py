@@ -1,4 +1,4 @@
-"""Choreographed checkouts that stand still are withdrawn, then parked; nothing of it is silent."""
+"""Choreography timeouts: a stalled checkout is aborted, and parked if its compensation also stalls."""
 
 import asyncio
 import logging
@@ -35,7 +35,7 @@ async def test_stalled_checkout_is_aborted_and_published_once(orders: OrderHarne
     assert await orders.published_aborts() == ["o1 checkout-timed-out"]
     assert await orders.choreography_state("o1") == "aborted CheckoutAborted"
     assert await orders.event_types("o1") == ["OrderPlaced", "CheckoutAborted"]
-    # It has its time again, and more: nobody waits for it, and whoever is away comes back.
+    # Compensation gets a longer deadline, so that an unavailable participant has time to recover.
     assert await orders.timeout_monitor.handle_stalled() == 0
     ((seconds,),) = await orders.rows(
         "SELECT extract(epoch FROM deadline_at - last_progress_at)::float FROM choreographies"
@@ -73,19 +73,19 @@ async def test_stalled_compensation_is_parked_with_a_reason(
     assert await orders.queries.get_parked_reason("o1") == reason
     (error,) = [record for record in caplog.records if record.levelno == logging.ERROR]
     assert (error.__dict__["order_id"], error.__dict__["reason"]) == ("o1", reason)
-    # It waits for an operator, or for news.
+    # A parked checkout does not time out again. It waits for an operator or a new event.
     await orders.expire_deadlines("o1")
     assert await orders.timeout_monitor.handle_stalled() == 0
 
 
 async def test_unreadable_order_is_parked_without_blocking_others(orders: OrderHarness) -> None:
-    for order_id in ("strange", "o1"):
+    for order_id in ("unreadable", "o1"):
         await orders.place(order_id)
-    await orders.append_unknown_event("strange")
-    await orders.expire_deadlines("strange", "o1")
+    await orders.append_unknown_event("unreadable")
+    await orders.expire_deadlines("unreadable", "o1")
     assert await orders.timeout_monitor.handle_stalled() == 2
     assert await orders.choreography_state("o1") == "aborted CheckoutAborted"
-    assert await orders.queries.get_parked_reason("strange") == (
+    assert await orders.queries.get_parked_reason("unreadable") == (
         "the checkout stalled and the order's events cannot be read"
     )
 

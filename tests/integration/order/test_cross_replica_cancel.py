@@ -1,4 +1,4 @@
-"""An order that is cancelled at one process goes back in the one that runs it, while its participants are away."""
+"""An order cancelled on one replica is compensated by the replica that owns its saga."""
 
 import asyncio
 from collections.abc import AsyncIterator
@@ -22,18 +22,18 @@ UNREACHABLE_ADDRESS = "127.0.0.1:1"
 
 @dataclass(frozen=True, slots=True)
 class OrderReplica:
-    """An order service without entrances, whose participants are all away."""
+    """A replica of the order service that serves no API and cannot reach its participants."""
 
     core: OrderCore
     listeners: OrderListeners
 
     async def place(self, order_id: str) -> None:
-        """One that is given up when its tries are over, and waits for nobody after that."""
+        """Place a TCC order, whose checkout can finish even though the participants are unreachable."""
         command = PlaceOrder(order_id, "ada", (OrderLine("lamp", 2),), "tok_ok", ADDRESS, TCC, NOON)
         await self.core.place_batcher.submit(PlaceOrderRequest(command, f"key-{order_id}", b"", TRACEPARENT))
 
     async def cancel(self, order_id: str) -> None:
-        """Whoever asks for it waits for what comes of it."""
+        """Cancel an order while subscribed to it, as a waiting request does."""
         with self.listeners.subscriptions.subscribe(order_id):
             await self.core.command_batcher.submit(
                 RequestCancel(order_id, "rain", f"cancel-{order_id}", b"", NOON, TRACEPARENT)
@@ -42,7 +42,7 @@ class OrderReplica:
 
 @asynccontextmanager
 async def open_replica(url: str, *, notifies: bool = True) -> AsyncIterator[OrderReplica]:
-    """One that `tells` the others what it did, and hears them, or else feeds the view, where they may look."""
+    """Run a replica that exchanges notifications with its peers, or runs the projection if `notifies` is false."""
     async with AsyncExitStack() as stack:
         database, cluster_database = Database.open(url, 4, "test"), Database.open(url, 2, "test")
         stack.push_async_callback(database.close)
@@ -75,7 +75,10 @@ async def open_replica(url: str, *, notifies: bool = True) -> AsyncIterator[Orde
 
 
 async def wait_for_compensation_code(orders: OrderHarness, order_id: str) -> str:
-    """Who does not hear of it goes back as well, when his tries are over."""
+    """Wait until the saga decides to compensate, and return the code of that decision.
+
+    The code matters because a saga that misses the cancel request also compensates, once its retries are exhausted.
+    """
     query = "SELECT entry->>'code' FROM saga_log WHERE saga_id = $1 AND entry->>'type' = 'UndoDecided'"
     await until(lambda: orders.rows(query, order_id))
     return str((await orders.rows(query, order_id))[0][0])
@@ -96,7 +99,7 @@ async def test_owner_finds_a_cancel_by_polling_without_a_notification(orders: Or
 
 
 async def test_waiter_on_another_replica_is_notified_of_the_outcome(orders: OrderHarness) -> None:
-    """Nobody there took the order, nor runs it; there is no view to look at either."""
+    """The other replica neither accepted the order nor owns its saga, and no projection is running."""
     async with open_replica(orders.url) as owner, open_replica(orders.url) as other:
         await until(lambda: sees_other_replicas(owner))
         await owner.place("ord_1")

@@ -1,4 +1,4 @@
-"""What became of an order, asked by its participants: only what is committed is answered, and asking fixes it."""
+"""The decision log that participants query for an order's outcome. An outcome is committed before it is returned."""
 
 import asyncio
 import re
@@ -55,15 +55,15 @@ async def test_decided_orders_resolve_without_new_events(orders: OrderHarness) -
 
 
 async def test_unknown_order_is_presumed_aborted(orders: OrderHarness) -> None:
-    assert await resolve(orders, "nobody's") == [CANCEL]
+    assert await resolve(orders, "unknown") == [CANCEL]
 
 
 async def test_unreadable_order_is_undecided_without_blocking_others(orders: OrderHarness) -> None:
-    for order_id in ("strange", "confirmed"):
+    for order_id in ("unreadable", "confirmed"):
         await orders.place(order_id, TCC)
     await orders.confirm("confirmed")
-    await orders.append_unknown_event("strange")
-    assert await resolve(orders, "strange", "confirmed") == [UNDECIDED, CONFIRM]
+    await orders.append_unknown_event("unreadable")
+    assert await resolve(orders, "unreadable", "confirmed") == [UNDECIDED, CONFIRM]
 
 
 @pytest.mark.parametrize("coordination", COORDINATIONS)
@@ -90,7 +90,7 @@ async def test_repeated_and_concurrent_resolves_agree(orders: OrderHarness, repl
     outcomes = await asyncio.gather(
         resolve(orders, *order_ids), resolve(replica, *order_ids), resolve(orders, *order_ids)
     )
-    # A rival for the same withdrawal may leave one of them without an answer; never with another.
+    # A call that loses the race to abort may return UNDECIDED, but never a different outcome.
     assert {outcome[1] for outcome in outcomes} == {CONFIRM}
     assert {outcome[0] for outcome in outcomes} <= {CANCEL, UNDECIDED}
     assert await resolve(orders, *order_ids) == [CANCEL, CONFIRM, CANCEL]
@@ -162,12 +162,12 @@ async def test_without_the_decision_log_a_cancelled_order_can_be_confirmed(order
     assert await orders.confirm("o1") == "confirmed"
 
 
-# With the executor at work.
+# With the saga executor running.
 
 
 @dataclass
 class RecordingParticipant:
-    """All participants: what they were told; somebody may do something first when a command comes."""
+    """Fake for all remote participants that records each command and then runs the command's hook, if any."""
 
     hooks: Mapping[str, Callable[[], Awaitable[None]]]
     calls: list[str] = field(default_factory=list)
@@ -181,7 +181,7 @@ class RecordingParticipant:
 
 @dataclass
 class HookedParticipant:
-    """The order's own part, and what happens before it does something."""
+    """Participant wrapper that runs a command's hook, if any, before it executes the command."""
 
     participant: SagaParticipant
     hooks: Mapping[str, Callable[[], Awaitable[None]]]
@@ -196,7 +196,10 @@ class HookedParticipant:
 async def run_executor(
     orders: OrderHarness, **hooks: Callable[[], Awaitable[None]]
 ) -> AsyncIterator[RecordingParticipant]:
-    """Runs checkouts as the service does; `first` happens before these commands, with _ for what separates words."""
+    """Run the saga executor as the service does, with hooks that run before the named commands.
+
+    For example, the hook `do_book_shipment` runs before the command "do book-shipment".
+    """
     hooks_by_command = {re.sub("_", " ", name, count=1).replace("_", "-"): hook for name, hook in hooks.items()}
     clock, participant = SystemClock(), RecordingParticipant(hooks_by_command)
     local_participant = LocalOrderParticipant(orders.command_batcher, clock)
@@ -219,7 +222,7 @@ async def run_executor(
 
 
 async def wait_for_saga_outcome(orders: OrderHarness, order_id: str) -> str:
-    """How its saga ended."""
+    """Wait until the order's saga is finished or parked, and return its status and outcome."""
     async with asyncio.timeout(WAIT_TIMEOUT_SECONDS):
         while True:
             rows = await orders.rows("SELECT status, outcome FROM sagas WHERE saga_id = $1", order_id)
@@ -234,7 +237,7 @@ CONFIRMS, UNDOS = (
 )
 
 
-@pytest.mark.parametrize("stage", ["last try", "decision"])
+@pytest.mark.parametrize("stage", ["last-hold", "decision"])
 @pytest.mark.parametrize("coordination", HOLDING_COORDINATIONS)
 async def test_resolve_before_the_decision_compensates_the_checkout(
     coordination: str, stage: str, orders: OrderHarness
@@ -246,7 +249,7 @@ async def test_resolve_before_the_decision_compensates_the_checkout(
             outcomes.extend(await resolve(orders, "o1"))
 
     async with run_executor(
-        orders, **{"do_book_shipment" if stage == "last try" else "do_confirm_order": resolve_order}
+        orders, **{"do_book_shipment" if stage == "last-hold" else "do_confirm_order": resolve_order}
     ) as participant:
         await orders.place("o1", coordination)
         assert await wait_for_saga_outcome(orders, "o1") == "ended undone"

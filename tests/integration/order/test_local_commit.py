@@ -1,4 +1,4 @@
-"""An order is confirmed, or rejected, in the commit that ends its saga's log, or neither happens."""
+"""Local commit: an order's decision and the final entries of its saga log are committed atomically."""
 
 import math
 from collections.abc import Sequence
@@ -27,7 +27,7 @@ CONFIRM_ENTRIES: tuple[AnyEntry, ...] = (
 
 REJECT_ENTRIES: tuple[AnyEntry, ...] = (
     Started(),
-    UndoDecided("charge", "card-declined", "no money"),
+    UndoDecided("charge", "card-declined", "insufficient funds"),
     UndoDone("place-order", {}),
     Ended("undone"),
 )
@@ -46,12 +46,14 @@ def confirm_commit(order_id: str, entries: Sequence[AnyEntry] = CONFIRM_ENTRIES,
 
 def reject_commit(order_id: str) -> LocalCommit:
     records = [LogRecord(seq, NOON, entry) for seq, entry in enumerate(REJECT_ENTRIES, 1)]
-    context = CommandContext(order_id, "place-order", "undo", 1, Deadline(math.inf), "card-declined", "no money")
+    context = CommandContext(
+        order_id, "place-order", "undo", 1, Deadline(math.inf), "card-declined", "insufficient funds"
+    )
     return LocalCommit(Command("order", "reject-order", order_id), context, LogAppend(order_id, records))
 
 
 async def load_state(orders: OrderHarness, order_id: str) -> tuple[str, str, int]:
-    """The order's status, its saga's, and how many lines that has."""
+    """Return the order's status, its saga's status and the number of saga log entries."""
     ((status, entry_count),) = await orders.rows(
         "SELECT status, (SELECT count(*) FROM saga_log WHERE saga_log.saga_id = sagas.saga_id) FROM sagas"
         " WHERE saga_id = $1",

@@ -1,4 +1,4 @@
-"""What readers see is never older than what they were told, over both protocols."""
+"""Read-your-writes consistency over REST and gRPC: a read is never older than the position that the client sends."""
 
 import asyncio
 import gc
@@ -25,7 +25,6 @@ from tests.integration.order.harness import ADDRESS, NOON, TRACEPARENT, OrderHar
 from tests.waiting import WAIT_TIMEOUT_SECONDS, until
 
 WAIT_SECONDS = 60
-# Only bounds a hang.
 
 
 @pytest_asyncio.fixture
@@ -41,7 +40,7 @@ def client(api: ApiHarness, request: pytest.FixtureRequest) -> OrderClient:
 
 
 async def wait_for_order_id(orders: OrderHarness) -> str:
-    """The id of the only order, as soon as there is one."""
+    """Wait until the only order exists and return its id."""
     await until(lambda: orders.rows("SELECT FROM event_streams"))
     ((order_id,),) = await orders.rows("SELECT stream_id FROM event_streams")
     return str(order_id)
@@ -59,7 +58,7 @@ async def test_client_reads_its_own_write_after_waiting(orders: OrderHarness, cl
         await orders.confirm(order_id)
     response = waiter.result()
     assert status_and_version(response) == ("confirmed", 2)
-    assert status_and_version(await client.get(order_id)) == ("pending", 1), "the view is behind"
+    assert status_and_version(await client.get(order_id)) == ("pending", 1), "the read model must still lag"
     fetched = await client.get(order_id, response.position)
     assert status_and_version(fetched) == ("confirmed", 2)
     assert fetched.position == response.position
@@ -94,7 +93,7 @@ async def test_client_reads_its_own_cancellation(orders: OrderHarness, client: O
 async def test_read_position_is_correct_when_another_replica_projects(
     replica: OrderHarness, orders: OrderHarness, client: OrderClient
 ) -> None:
-    """Another process has taken the view further than this one knows."""
+    """Another replica has advanced the projection beyond the position that this replica has cached."""
     order_id = (await client.place("key")).order_id
     await orders.confirm(order_id)
     await replica.projector.step()
@@ -118,7 +117,7 @@ async def test_list_includes_the_position_or_reports_a_stale_read_model(
 
 async def test_invalid_position_is_rejected_and_not_echoed(api: ApiHarness) -> None:
     order_id = (await api.rest.place("key")).order_id
-    for position in ("rubbish", "-1", "1.1", "1e1", "2", str(2**48), "9" * 40):
+    for position in ("garbage", "-1", "1.1", "1e1", "2", str(2**48), "9" * 40):
         for client in (api.rest, api.grpc):
             assert await client.get(order_id, position) == OrderResponse(error_code="position-invalid"), position
             assert await client.list_orders(position) == ([], "position-invalid"), position
@@ -161,7 +160,7 @@ async def test_replaying_events_does_not_regress_the_read_model(
 
 
 async def test_unknown_event_does_not_break_the_list(orders: OrderHarness, client: OrderClient) -> None:
-    unreadable, other = (await client.place("strange")).order_id, (await client.place("other")).order_id
+    unreadable, other = (await client.place("unreadable")).order_id, (await client.place("other")).order_id
     await orders.projector.step()
     await orders.append_unknown_event(unreadable)
     await orders.confirm(other)
@@ -202,7 +201,7 @@ async def test_cancel_key_cannot_be_reused_for_another_order(orders: OrderHarnes
     assert not (await client.cancel("cancel", first_id)).error_code
     assert (await client.cancel("cancel", other)).error_code == "idempotency-key-reused"
     assert await orders.event_types(other) == ["OrderPlaced"]
-    # Nor does one whose request looks the same.
+    # The key is rejected even if the two requests have the same fingerprint.
     cancels = [RequestCancel(order_id, "rain", "same", b"same", NOON) for order_id in (first_id, other)]
     (first,), (second,) = [await orders.handlers.execute([cancel]) for cancel in cancels]
     assert isinstance(first, OrderWriteResult)
@@ -223,7 +222,7 @@ async def test_duplicate_of_an_in_progress_request_is_rejected(orders: OrderHarn
         assert (await api.rest.place("key")).error_code == "request-in-progress"
         release.set()
     assert status_and_version(first.result()) == ("pending", 1)
-    gc.collect()  # complains of work that was begun and never awaited
+    gc.collect()  # Triggers a warning if a coroutine was never awaited.
 
 
 async def test_batched_duplicates_each_get_their_own_order(orders: OrderHarness) -> None:
@@ -241,7 +240,7 @@ async def test_batched_duplicates_each_get_their_own_order(orders: OrderHarness)
 
 
 async def test_as_of_time_skips_no_event_despite_clock_skew(orders: OrderHarness) -> None:
-    """The parcel left by shipping's clock, which is slow."""
+    """The shipping service's clock is slow, so the dispatch has an earlier timestamp than the confirmation."""
     await orders.place("ord_1", "tcc")
     await orders.execute(ConfirmOrder("ord_1", NOON + timedelta(minutes=5), TRACEPARENT))
     dispatched = events_pb2.ShipmentDispatched(order_id="ord_1", shipment_id="shp_1")
@@ -250,6 +249,6 @@ async def test_as_of_time_skips_no_event_despite_clock_skew(orders: OrderHarness
         after_commit = await orders.shipment_handler.apply(connection, [make_delivery(dispatched)])
     assert after_commit is not None
     after_commit()
-    assert [order.status for order in orders.commits[-1].orders] == ["shipped"], "views and readers hear of it"
+    assert [order.status for order in orders.commits[-1].orders] == ["shipped"], "the commit listener must be called"
     order, _ = await orders.queries.get_as_of("ord_1", time=NOON + timedelta(minutes=3))
     assert (order.status, order.version) == ("shipped", 3)

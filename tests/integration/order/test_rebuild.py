@@ -1,4 +1,4 @@
-"""The order view is built anew while it serves: readers notice nothing, and read what the events add up to."""
+"""Online rebuild of the order read model: reads continue during the rebuild, and the result matches the events."""
 
 import asyncio
 import signal
@@ -30,7 +30,7 @@ from tests.integration.order.harness import OrderHarness
 from tests.waiting import WAIT_TIMEOUT_SECONDS
 
 PAGE_SIZE = 1000
-# A few orders are many batches.
+# Small, so that a few orders fill several batches.
 BATCH_ROWS = 7
 
 
@@ -44,7 +44,7 @@ def make_rebuild(url: str) -> ProjectionRebuilder:
 
 
 async def run_rebuild(orders: OrderHarness, key: str = "a run") -> RebuildProgress:
-    """The last answer, after as many as it takes."""
+    """Resume the rebuild until it is done, and return the final progress."""
     async with asyncio.timeout(WAIT_TIMEOUT_SECONDS):
         while True:
             progress = await make_rebuild(orders.url).resume(key)
@@ -53,7 +53,7 @@ async def run_rebuild(orders: OrderHarness, key: str = "a run") -> RebuildProgre
 
 
 async def place_orders(orders: OrderHarness, *names: str) -> None:
-    """Orders of which every second one is confirmed, and every third one is not wanted any more."""
+    """Place orders, confirm every second one and cancel every third one."""
     for number, name in enumerate(names):
         await orders.place(f"ord_{name}")
         if number % 2:
@@ -85,7 +85,7 @@ async def leftover_schemas(orders: OrderHarness) -> list[str]:
 
 
 async def test_rebuild_under_concurrent_writes_matches_the_events(orders: OrderHarness, replica: OrderHarness) -> None:
-    """Nobody who reads meanwhile is told an older position than before, or misses an order that was there."""
+    """During the rebuild, the read position never decreases and no existing order disappears."""
     old = {f"ord_a{number:02}" for number in range(30)}
     await place_orders(orders, *(order_id.removeprefix("ord_") for order_id in sorted(old)))
     await catch_up(orders)
@@ -119,7 +119,7 @@ async def test_rebuild_under_concurrent_writes_matches_the_events(orders: OrderH
 
 @asynccontextmanager
 async def long_running_read(orders: OrderHarness) -> AsyncIterator[None]:
-    """Somebody reads the serving view in one transaction, for as long as the block lasts."""
+    """Keep a transaction that has read `order_view` open for the duration of the block."""
     connection = await asyncpg.connect(orders.url)
     await connection.execute("BEGIN; SELECT FROM order_view")
     yield
@@ -143,7 +143,7 @@ def _rebuild_until_killed(url: str, failpoint: str) -> None:
 async def test_killed_rebuild_keeps_the_old_read_model_and_resumes(orders: OrderHarness, failpoint: str) -> None:
     await place_orders(orders, *(f"a{number}" for number in range(10)))
     await catch_up(orders)
-    # By this it can be told from the new one.
+    # Mark the old table, to distinguish it from the rebuilt one.
     await orders.rows("UPDATE order_view SET reason = 'old' WHERE order_id = 'ord_a1'")
     process = context.Process(target=_rebuild_until_killed, args=(orders.url, failpoint), daemon=True)
     process.start()
@@ -167,7 +167,8 @@ async def test_rebuild_repairs_a_corrupt_read_model(orders: OrderHarness) -> Non
     await orders.rows("INSERT INTO order_view SELECT 'ord_ghost', 'eve', 'pending', '', 'tcc', '[]', 1, 'EUR',"
                       " ship_to, placed_at, updated_at, 1 FROM order_view LIMIT 1")  # fmt: skip
     await orders.rows(
-        "INSERT INTO quarantined_streams (projection, stream_id, reason, retry_at) VALUES ('order_view', 'ord_a5', 'a bug', now())"
+        "INSERT INTO quarantined_streams (projection, stream_id, reason, retry_at)"
+        " VALUES ('order_view', 'ord_a5', 'a bug', now())"
     )
     assert await projected_orders(orders) != await replayed_orders(orders)
     await run_rebuild(orders)
@@ -248,7 +249,7 @@ async def test_long_read_delays_the_swap_but_no_other_reader(orders: OrderHarnes
 
 
 async def test_rebuild_never_moves_the_position_backwards(orders: OrderHarness) -> None:
-    """Somebody was told a position that it has not reached."""
+    """A client may already have seen a position that the rebuilt read model has not reached."""
     await place_orders(orders, "a")
     await orders.rows("INSERT INTO projections VALUES ('order_view', 99)")
     assert not (await make_rebuild(orders.url).resume("a run")).is_done
@@ -256,7 +257,7 @@ async def test_rebuild_never_moves_the_position_backwards(orders: OrderHarness) 
 
 
 async def test_rebuild_backfills_a_new_column(orders: OrderHarness) -> None:
-    """Its migration adds a column, and whatever was half built in the old shape begins anew."""
+    """A migration adds a column, so the partial rebuild with the old schema must restart."""
     await place_orders(orders, "a", "b", "c")
     await catch_up(orders)
     async with long_running_read(orders):

@@ -1,4 +1,4 @@
-"""The end of an order is told to other processes if one of them has asked for it, however late."""
+"""A replica broadcasts an order's outcome only if another replica subscribes to it, before or after the decision."""
 
 import asyncio
 from collections.abc import AsyncIterator
@@ -21,7 +21,7 @@ LISTENERS_QUERY = """
 
 
 class NotificationRecorder(list[str]):
-    """Every order that a process has named to the others."""
+    """The order ids that replicas have sent on the notification channel."""
 
     async def wait_for(self, order_id: str, times: int) -> None:
         async def is_notified() -> bool:

@@ -1,4 +1,4 @@
-"""What the order service forgets of orders that ended long ago, and what it keeps."""
+"""Data retention in the order service: which records of old, finished orders are purged and which remain."""
 
 from typing import Any
 
@@ -20,7 +20,7 @@ from tests.integration.order.harness import NOON, OrderHarness, shipment_booked,
 CLOCK = SystemClock()
 COORDINATIONS = (ORCHESTRATED, CHOREOGRAPHED, TCC, TWO_PHASE)
 SETTINGS: dict[str, Any] = {
-    "database_url": "postgresql://nobody@127.0.0.1/none",
+    "database_url": "postgresql://unused@127.0.0.1/none",
     "http_port": 1,
     "admin_http_port": 1,
     "card_public_key": PUBLIC_KEY,
@@ -34,18 +34,18 @@ SETTINGS |= {
 
 
 def make_order_id(name: str, days_ago: float = HISTORY_RETENTION_DAYS + 1) -> str:
-    """The id of an order that was placed so long ago."""
+    """Return an order id whose timestamp is `days_ago` days in the past."""
     return min_id_at("ord", CLOCK.unix_ms() - round(days_ago * 86_400_000)) + name
 
 
 async def append_log(orders: OrderHarness, saga_id: str, *entries: Any) -> None:
-    """The coordinator's lines."""
+    """Write `Started` and these entries to the saga log."""
     records = [LogRecord(seq, NOON, entry) for seq, entry in enumerate((Started(), *entries), 1)]
     assert not await PostgresSagaLog(orders.database, INPUT_TYPES).write([LogAppend(saga_id, records)])
 
 
 async def place_and_confirm(orders: OrderHarness, order_id: str, coordination: str) -> None:
-    """An order's whole life, up to where it could be shipped."""
+    """Place an order and complete its checkout, so that it is confirmed."""
     await orders.place(order_id, coordination)
     if coordination == CHOREOGRAPHED:
         await orders.consume(stock_deducted(order_id))
@@ -56,7 +56,7 @@ async def place_and_confirm(orders: OrderHarness, order_id: str, coordination: s
 
 
 async def backdate(orders: OrderHarness, days: float) -> None:
-    """So long ago was all that happened until now."""
+    """Set the timestamps of all existing barrier, saga and choreography rows to `days` days ago."""
     for table, column in (
         ("barrier", "created_at"),
         ("sagas", "updated_at"),
@@ -66,7 +66,7 @@ async def backdate(orders: OrderHarness, days: float) -> None:
 
 
 async def purge(orders: OrderHarness) -> int:
-    """By everything that the service deletes by itself."""
+    """Catch up the projection, run each purge task once, and return the total number purged."""
     while await orders.projector.step():
         pass
     jobs = build_purge_jobs(orders.database, OrderSettings(**SETTINGS), CLOCK)
@@ -74,7 +74,7 @@ async def purge(orders: OrderHarness) -> int:
 
 
 async def retained_ids(orders: OrderHarness) -> set[str]:
-    """The orders of whose checkout anything is kept."""
+    """Return the ids of the orders that still have saga or choreography rows."""
     rows = await orders.rows(
         "SELECT saga_id FROM sagas UNION SELECT saga_id FROM saga_log"
         " UNION SELECT order_id FROM choreographies UNION SELECT order_id FROM choreography_log"
@@ -84,15 +84,15 @@ async def retained_ids(orders: OrderHarness) -> set[str]:
 
 @pytest.mark.parametrize("coordination", COORDINATIONS)
 async def test_purge_deletes_old_checkout_data_but_keeps_the_order(coordination: str, orders: OrderHarness) -> None:
-    finished, unfinished = make_order_id("over"), make_order_id("going-on")
+    finished, unfinished = make_order_id("finished"), make_order_id("unfinished")
     await place_and_confirm(orders, finished, coordination)
     await orders.place(unfinished, coordination)
     await backdate(orders, HISTORY_RETENTION_DAYS + 1)
-    recent = make_order_id("young", 1)
+    recent = make_order_id("recent", 1)
     await place_and_confirm(orders, recent, coordination)
     if coordination != CHOREOGRAPHED:
         await orders.rows("UPDATE sagas SET updated_at = now() WHERE saga_id = $1", recent)
-    assert await purge(orders) == 2  # and the key under which it was placed
+    assert await purge(orders) == 2  # The checkout and the order's idempotency key.
     assert await retained_ids(orders) == {unfinished, recent}
     assert await orders.status(finished) == "confirmed"
     assert {row[0] for row in await orders.rows("SELECT order_id FROM order_view")} == {unfinished, finished, recent}
@@ -101,18 +101,18 @@ async def test_purge_deletes_old_checkout_data_but_keeps_the_order(coordination:
 async def test_parked_saga_is_never_purged(orders: OrderHarness) -> None:
     parked = make_order_id("parked")
     await orders.place(parked, TCC)
-    await append_log(orders, parked, Parked("nobody knows"))
+    await append_log(orders, parked, Parked("retries exhausted"))
     await backdate(orders, 10 * HISTORY_RETENTION_DAYS)
     assert await purge(orders) == 0
     assert await retained_ids(orders) == {parked}
 
 
 async def test_stale_owner_cannot_write_to_a_purged_saga(orders: OrderHarness) -> None:
-    finished = make_order_id("over")
+    finished = make_order_id("finished")
     await place_and_confirm(orders, finished, ORCHESTRATED)
     await backdate(orders, HISTORY_RETENTION_DAYS + 1)
     await purge(orders)
-    records = [LogRecord(seq, NOON, UndoDecided("charge", "timeout", "nobody answered")) for seq in (2, 3)]
+    records = [LogRecord(seq, NOON, UndoDecided("charge", "timeout", "no response")) for seq in (2, 3)]
     assert await PostgresSagaLog(orders.database, INPUT_TYPES).write([LogAppend(finished, records, owner_token=7)]) == {
         finished
     }
@@ -122,14 +122,14 @@ async def test_stale_owner_cannot_write_to_a_purged_saga(orders: OrderHarness) -
 async def test_idempotency_key_expires_only_if_its_order_is_decided(orders: OrderHarness) -> None:
     first, unfinished = (
         make_order_id("first", KEY_RETENTION_DAYS + 1),
-        make_order_id("going-on", KEY_RETENTION_DAYS + 1),
+        make_order_id("unfinished", KEY_RETENTION_DAYS + 1),
     )
     for order_id in (first, unfinished):
         await orders.place(order_id, TCC)
     await orders.confirm(first)
     await backdate(orders, KEY_RETENTION_DAYS - 1)
     assert await purge(orders) == 0
-    assert (await orders.place(first, TCC)).status == "confirmed"  # answered as before
+    assert (await orders.place(first, TCC)).status == "confirmed"  # The key is still recognised as a duplicate.
     await backdate(orders, KEY_RETENTION_DAYS + 1)
     assert await purge(orders) == 1
     assert await orders.rows("SELECT convert_from(result, 'UTF8') FROM barrier") == [(unfinished,)]
@@ -146,11 +146,11 @@ async def test_order_is_finished_when_decided_and_no_saga_is_active(orders: Orde
     await orders.place("rejected", ORCHESTRATED)
     await orders.execute(CloseUnconfirmedOrder("rejected", "card-declined", "", NOON))
     await append_log(orders, "rejected", Ended("undone"))
-    await place_and_confirm(orders, "danced", CHOREOGRAPHED)
-    await orders.place("dancing", CHOREOGRAPHED)
+    await place_and_confirm(orders, "choreographed", CHOREOGRAPHED)
+    await orders.place("running", CHOREOGRAPHED)
     await orders.cancel("cancelling")
     await purge(orders)
-    order_ids = ["confirmed", "cancelling", "pending", "unlogged", "rejected", "danced", "dancing", "nobody's"]
-    assert sorted(await lookup.list_ended(order_ids)) == ["confirmed", "danced", "rejected"]
+    order_ids = ["confirmed", "cancelling", "pending", "unlogged", "rejected", "choreographed", "running", "unknown"]
+    assert sorted(await lookup.list_ended(order_ids)) == ["choreographed", "confirmed", "rejected"]
     await append_log(orders, "cancelling/cancel/3", Ended("done"))
     assert await lookup.list_ended(["cancelling"]) == ["cancelling"]

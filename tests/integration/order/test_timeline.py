@@ -1,6 +1,6 @@
-"""The order service as its process builds it, over REST and gRPC: one order's timeline, in every style.
+"""The order timeline over REST and gRPC, in every coordination mode.
 
-Nobody runs its loops here: what a coordinator or a consumer would have written is written by the test.
+The service's background tasks do not run here. The tests write the rows that a coordinator or consumer would write.
 """
 
 import asyncio
@@ -40,13 +40,13 @@ from tests.integration.edge.servers import closed_port, serve_grpc, serve_http
 
 MIGRATIONS = Path(services.order.__path__[0]) / "migrations"
 ADDRESS = {"name": "Ada", "street": "Quay 1", "city": "Hamburg", "postcode": "20457", "zone": "DE"}
-# Longer ago than anything else that happens here.
+# Earlier than every other event in these tests.
 HELD_MS = 1_700_000_000_000
 HELD_AT = datetime.fromtimestamp(HELD_MS / 1000, UTC)
 
 
 class StubInventoryServicer(inventory_pb2_grpc.InventoryServiceServicer):
-    """Held stock, and let it go; asked to do anything it is not there."""
+    """Inventory stub whose audit trail reports a stock hold that was released after 250 ms."""
 
     async def GetTrail(self, request: inventory_pb2.GetTrailRequest, context: Any) -> inventory_pb2.GetTrailResponse:
         event = participant_pb2.TrailEvent(
@@ -59,7 +59,7 @@ class StubInventoryServicer(inventory_pb2_grpc.InventoryServiceServicer):
 
 
 class StubPaymentServicer(payment_pb2_grpc.PaymentServiceServicer):
-    """Still has the money authorised; and keeps whoever asks waiting, once it is told to."""
+    """Payment stub whose audit trail reports an open authorisation. Calls block while `gate` is cleared."""
 
     def __init__(self) -> None:
         self.gate = asyncio.Event()
@@ -76,12 +76,12 @@ class StubPaymentServicer(payment_pb2_grpc.PaymentServiceServicer):
 
 @dataclass(frozen=True, slots=True)
 class TimelineHarness:
-    """The service with its database; inventory and payment tell what they did, shipping is down."""
+    """The order service and its database. Inventory and payment are stubs, and shipping is unreachable."""
 
     url: str
     database: Database
     http: httpx.AsyncClient
-    # Known to type checkers only.
+    # Quoted because this class exists only in the type stubs.
     stub: "order_pb2_grpc.OrderServiceAsyncStub"
     payment: StubPaymentServicer
 
@@ -104,7 +104,7 @@ class TimelineHarness:
         return dict(response.json())
 
     async def append_saga_log(self, order_id: str, *entries: AnyEntry) -> datetime:
-        """Writes what the order's coordinator would have noted; when it noted the last of it."""
+        """Append entries to the order's saga log and return the timestamp of the last one."""
         log = PostgresSagaLog(self.database, INPUT_TYPES)
         existing = (await log.load([order_id]))[order_id].records
         at = SystemClock().now()
@@ -116,14 +116,14 @@ class TimelineHarness:
         return records[-1].at
 
     async def record_choreography_events(self, order_id: str, *events: str) -> None:
-        """Writes what the order would have heard; "Parked" leaves it to an operator."""
+        """Record these events in the order's choreography log. "Parked" parks the choreography instead."""
         for event in events:
             async with self.database.transaction() as connection:
                 repository = PostgresChoreographyRepository(connection, 30.0)
                 if event == "Parked":
-                    await repository.park([(order_id, "nothing followed")])
+                    await repository.park([(order_id, "timed out")])
                 else:
-                    await repository.record_events([ObservedEvent(order_id, event, "as it says")])
+                    await repository.record_events([ObservedEvent(order_id, event, "some detail")])
 
     async def rows(self, query: str, *values: Any) -> list[asyncpg.Record]:
         connection = await asyncpg.connect(self.url)
@@ -136,7 +136,7 @@ class TimelineHarness:
 @pytest_asyncio.fixture
 async def harness(make_database: MakeDatabase) -> AsyncIterator[TimelineHarness]:
     url = await make_database("timeline", MIGRATIONS)
-    payment = StubPaymentServicer()  # type: ignore[abstract]  # the other methods answer UNIMPLEMENTED
+    payment = StubPaymentServicer()  # type: ignore[abstract]  # GetTrail is enough here
     async with _serve_participants(payment) as addresses, AsyncExitStack() as stack:
         settings = OrderSettings(
             database_url=url,
@@ -166,7 +166,7 @@ async def harness(make_database: MakeDatabase) -> AsyncIterator[TimelineHarness]
 
 @asynccontextmanager
 async def _serve_participants(payment: StubPaymentServicer) -> AsyncIterator[dict[str, Any]]:
-    inventory = StubInventoryServicer()  # type: ignore[abstract]  # the other methods answer UNIMPLEMENTED
+    inventory = StubInventoryServicer()  # type: ignore[abstract]  # GetTrail is enough here
 
     def add_inventory(server: grpc.aio.Server) -> None:
         inventory_pb2_grpc.add_InventoryServiceServicer_to_server(inventory, server)
@@ -267,7 +267,7 @@ async def test_unfinished_coordinated_order_reports_its_blocker(
         ((), "running", "the first participant event"),
         (("StockDeducted",), "running", "the next event after StockDeducted"),
         (("StockDeducted", "PaymentRejected"), "compensating", "the next event after PaymentRejected"),
-        (("StockDeducted", "Parked"), "parked", "an operator: nothing followed"),
+        (("StockDeducted", "Parked"), "parked", "an operator: timed out"),
     ],
 )
 async def test_unfinished_choreographed_order_reports_its_blocker(
@@ -321,7 +321,7 @@ async def test_purged_history_appears_as_a_placeholder(harness: TimelineHarness,
 
 
 async def purged_services(harness: TimelineHarness, order_id: str) -> list[str]:
-    """Who does not know any more what it did."""
+    """Return the services whose history of the order is shown as purged in the timeline."""
     entries = (await harness.timeline(order_id))["entries"]
     return sorted(item["service"] for item in entries if item["kind"] == "purged")
 

@@ -1,4 +1,4 @@
-"""Every participant on a real database, asked and looked at in the same words."""
+"""Adapters that give inventory, payment and shipping one interface, so that the same tests run against each."""
 
 from collections.abc import AsyncIterator, Awaitable, Callable, Mapping, Sequence
 from contextlib import asynccontextmanager
@@ -34,24 +34,29 @@ TRACEPARENT = "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01"
 
 
 class EffectState(StrEnum):
-    """Where an effect has got to, as everybody else sees it."""
+    """The state of an action's effect, as other transactions see it."""
 
     NONE = "none"
     HELD = "held"
-    APPLIED = "stands"
-    UNDONE = "gone"
+    APPLIED = "applied"
+    UNDONE = "undone"
 
 
 async def _no_follow_up() -> None:
-    """Of most participants an event's effect is had within its transaction."""
+    """Do nothing. Most participants complete an event's action within the consumer's transaction."""
 
 
 @dataclass(frozen=True, slots=True)
 class ParticipantAdapter:
-    """A participant and what may be asked of it: something that can be had, something that is always refused, and the
-    end of either; and the events that ask for the first, and for its end.
+    """A participant's harness, with builders for the commands and events that the shared tests need.
 
-    `nothing` answers where there was nothing to end. `follow` does what is left to do after an event.
+    Attributes:
+        valid_command: Builds an action that succeeds.
+        rejected_command: Builds an action that is always rejected.
+        completion_command: Builds a confirm or a compensation.
+        empty_result: The result of a confirm or compensation that has nothing to change.
+        states: Maps the participant's own statuses to effect states.
+        run_follow_up: Runs the work that remains after an event has been consumed.
     """
 
     harness: ParticipantHarness
@@ -64,7 +69,7 @@ class ParticipantAdapter:
     service_rules: ServiceRules
     action_event: Callable[[str], Message]
     compensation_event: Callable[[str], Message]
-    # What is seen of an effect that is prepared, and what is left of one that was rolled back.
+    # The visible state while the action is prepared, and after the prepared transaction is rolled back.
     prepared: EffectState = EffectState.NONE
     rolled_back: EffectState = EffectState.NONE
     run_follow_up: Callable[[], Awaitable[None]] = _no_follow_up
@@ -79,7 +84,7 @@ class ParticipantAdapter:
         return await self.execute(self.completion_command(transaction_id, Operation.UNDO, mode))
 
     async def execute(self, command: Any) -> str:
-        """The answer in a word."""
+        """Execute a command and return "done", "nothing" for the empty result, or the error code."""
         result = await self.harness.try_execute(command)
         return "nothing" if result == self.empty_result else code(result)
 
@@ -87,12 +92,12 @@ class ParticipantAdapter:
         return self.states[await self.status(transaction_id)]
 
     async def consume(self, *events: Message) -> None:
-        """One batch of the consumer, and all that follows from it."""
+        """Consume the events as one batch, then run the follow-up work."""
         await self.harness.consume(*map(to_delivery, events))
         await self.run_follow_up()
 
     async def published_events(self) -> list[str]:
-        """The name and the reason of every event about a checkout in the outbox, in order."""
+        """Return the name and code of each checkout event in the outbox, oldest first."""
         events = [getattr(events_pb2, name).FromString(data) for name, _, data in await self.harness.published_events()]
         return [f"{event.DESCRIPTOR.name} {getattr(event, 'code', '')}".rstrip() for event in events]
 
@@ -143,7 +148,7 @@ async def open_inventory(make_database: MakeDatabase) -> AsyncIterator[Participa
             status=running.status,
             service_rules=inventory_choreography.RULES,
             action_event=action_event,
-            compensation_event=lambda order_id: events_pb2.PaymentRejected(order_id=order_id, code="why"),
+            compensation_event=lambda order_id: events_pb2.PaymentRejected(order_id=order_id, code="cause"),
         )
         await running.stock_levels("lamp")
 
@@ -174,7 +179,7 @@ async def open_shipping(make_database: MakeDatabase) -> AsyncIterator[Participan
             status=running.status,
             service_rules=shipping_choreography.RULES,
             action_event=lambda order_id: events_pb2.PaymentCharged(checkout=checkout(order_id), payment_id="pay_1"),
-            compensation_event=lambda order_id: events_pb2.CheckoutAborted(order_id=order_id, code="why"),
+            compensation_event=lambda order_id: events_pb2.CheckoutAborted(order_id=order_id, code="cause"),
         )
         await running.booked_parcels()
 
@@ -206,8 +211,8 @@ async def open_payment(make_database: MakeDatabase) -> AsyncIterator[Participant
             status=running.status_or_none,
             service_rules=payment_choreography.RULES,
             action_event=lambda order_id: events_pb2.StockDeducted(checkout=checkout(order_id)),
-            compensation_event=lambda order_id: events_pb2.ShipmentRejected(order_id=order_id, code="why"),
-            # The authorisation before it is there for all to see.
+            compensation_event=lambda order_id: events_pb2.ShipmentRejected(order_id=order_id, code="cause"),
+            # The card authorisation is committed before the prepare, so it is already visible.
             prepared=EffectState.HELD,
             rolled_back=EffectState.UNDONE,
             run_follow_up=running.process_pending,

@@ -1,4 +1,4 @@
-"""A coordinator for participants in processes of their own."""
+"""A stub gRPC coordinator for participants that run in their own processes."""
 
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
@@ -9,7 +9,7 @@ from tests.integration.edge.servers import serve_grpc
 
 
 class StubCoordinatorServicer(coordination_pb2_grpc.CoordinatorServiceServicer):
-    """Confirms the transactions whose name says so; all are over."""
+    """Coordinator that confirms ids starting with "yes", cancels all others, and reports all as finished."""
 
     async def Resolve(self, request: coordination_pb2.ResolveRequest, context: Any) -> coordination_pb2.ResolveResponse:
         outcomes = [

@@ -1,4 +1,4 @@
-"""What every participant promises, in whatever mode it is asked: an effect is had once, ended once, or never was."""
+"""Guarantees of every participant in every execution mode: an action or compensation applies at most once."""
 
 import asyncio
 from collections.abc import AsyncIterator
@@ -22,13 +22,13 @@ from tests.integration.participant.participant_adapters import (
 )
 
 every_mode = pytest.mark.parametrize("mode", ExecutionMode)
-# Where a second word makes it final.
+# The modes in which an action needs a confirm to become final.
 two_step_modes = pytest.mark.parametrize("mode", [RESERVE, PREPARE])
 
 
 @pytest_asyncio.fixture(params=PARTICIPANT_ADAPTERS, ids=lambda opened: opened.__name__.removeprefix("open_"))
 async def participant(request: pytest.FixtureRequest, make_database: MakeDatabase) -> AsyncIterator[ParticipantAdapter]:
-    """Its books are balanced when the test is over."""
+    """Open each participant in turn, and check its stock, ledger or capacity totals after the test."""
     async with request.param(make_database) as opened:
         yield opened
 
@@ -58,10 +58,8 @@ async def test_confirmed_action_is_applied_and_can_be_compensated(
     assert (await participant.state(), await has_nothing_prepared(participant)) == (EffectState.APPLIED, True)
     assert await participant.do(mode) == "done"
     assert (await participant.undo(), await participant.state()) == ("done", EffectState.UNDONE)
-    assert (await participant.confirm(mode), await participant.state()) == (
-        "done",
-        EffectState.UNDONE,
-    )  # answered as it was
+    # The duplicate confirm gets its stored result.
+    assert (await participant.confirm(mode), await participant.state()) == ("done", EffectState.UNDONE)
 
 
 @every_mode
@@ -75,7 +73,8 @@ async def test_duplicate_action_does_not_restore_a_compensated_effect(
         == await participant.undo(mode)
         == ("nothing" if expected_state is EffectState.NONE else "done")
     )
-    assert await participant.do(mode) == ("already-compensated" if mode is PREPARE else "done")  # answered as it was
+    # The duplicate gets its stored result, unless that was rolled back with the prepared transaction.
+    assert await participant.do(mode) == ("already-compensated" if mode is PREPARE else "done")
     assert (await participant.state(), await has_nothing_prepared(participant)) == (expected_state, True)
 
 
@@ -137,7 +136,7 @@ async def test_key_reused_with_another_request_is_rejected(participant: Particip
     assert await participant.execute(participant.rejected_command("t1", IMMEDIATE)) == "idempotency-key-reused"
 
 
-# Who kept something for too long asks.
+# Resolving expired holds.
 
 
 @two_step_modes
@@ -159,7 +158,7 @@ async def test_expired_hold_is_resolved_once_through_the_coordinator(
         else EffectState.UNDONE
     )
     assert await participant.state() == expected_state
-    # The coordinator's own command comes after all.
+    # The coordinator's own command arrives late.
     late_command = participant.confirm if outcome is Outcome.CONFIRM else participant.undo
     assert await late_command(mode) == ("nothing" if expected_state is EffectState.NONE else "done")
     assert (await participant.harness.resolve_holds(coordinator), coordinator.requested_ids) == (0, ["t1"])
@@ -185,7 +184,7 @@ async def test_expired_hold_remains_while_the_outcome_is_undecided(participant: 
     )
 
 
-# What it hears of checkouts that nobody coordinates.
+# Choreography events.
 
 
 async def test_duplicate_events_republish_the_result_without_a_second_effect(participant: ParticipantAdapter) -> None:
@@ -199,7 +198,7 @@ async def test_duplicate_events_republish_the_result_without_a_second_effect(par
     for _ in range(2):
         await participant.consume(compensation_event)
         assert await participant.state() == EffectState.UNDONE
-    assert await participant.published_events() == [step.then] * 2 + [f"{undo.then} why"] * 2
+    assert await participant.published_events() == [step.then] * 2 + [f"{undo.then} cause"] * 2
     rows = await participant.harness.rows("SELECT DISTINCT topic, traceparent, source FROM outbox WHERE subject = 't1'")
     assert rows == [("checkouts", TRACEPARENT, f"/services/{participant.service_rules.service}")]
 
@@ -210,7 +209,7 @@ async def test_empty_compensation_still_publishes_its_event(participant: Partici
         participant.service_rules.rule_for(event.DESCRIPTOR.name) for event in (action_event, compensation_event)
     )
     await participant.consume(compensation_event, action_event)
-    assert await participant.published_events() == [f"{undo.then} why", f"{step.on_rejection} already-compensated"]
+    assert await participant.published_events() == [f"{undo.then} cause", f"{step.on_rejection} already-compensated"]
     assert await participant.state() == EffectState.NONE
 
 
@@ -219,14 +218,14 @@ async def test_command_compensates_an_action_triggered_by_an_event(participant: 
     assert [await participant.undo(), await participant.state()] == ["done", EffectState.UNDONE]
     await participant.consume(participant.compensation_event("t1"))
     assert (await participant.published_events())[1:] == [
-        f"{participant.service_rules.rule_for(participant.compensation_event('t1').DESCRIPTOR.name).then} why"
+        f"{participant.service_rules.rule_for(participant.compensation_event('t1').DESCRIPTOR.name).then} cause"
     ]
 
 
 async def test_effect_and_outbox_event_commit_atomically(participant: ParticipantAdapter) -> None:
     await participant.consume(participant.action_event("t1"))
-    await participant.harness.rows("ALTER TABLE outbox ADD CONSTRAINT mute CHECK (subject <> 't2')")
-    with pytest.raises(IntegrityConstraintViolationError, match="mute"):
+    await participant.harness.rows("ALTER TABLE outbox ADD CONSTRAINT fail_publish CHECK (subject <> 't2')")
+    with pytest.raises(IntegrityConstraintViolationError, match="fail_publish"):
         await participant.consume(participant.compensation_event("t2"))
     assert (await participant.state("t2"), await participant.state("t1")) == (EffectState.NONE, EffectState.APPLIED)
     assert await participant.harness.rows("SELECT FROM barrier WHERE transaction_id = 't2'") == []

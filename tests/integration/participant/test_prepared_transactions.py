@@ -1,4 +1,4 @@
-"""Prepared transactions on a real PostgreSQL: a vote survives, an outcome comes once, what is forgotten is found."""
+"""Prepared transactions on a real PostgreSQL server: prepare, commit, rollback, lock waits and overdue votes."""
 
 import asyncio
 from collections.abc import AsyncIterator
@@ -77,7 +77,7 @@ async def test_no_vote_commits_immediately(database: Database, prepared: Prepare
 async def test_failed_work_is_rolled_back(database: Database, prepared: PreparedTransactions) -> None:
     async def reject(connection: Connection) -> tuple[str, bool]:
         await write(connection, "lamp")
-        raise RejectedError("none left")
+        raise RejectedError("out of stock")
 
     with pytest.raises(RejectedError):
         await prepared.prepare("o1", reject)
@@ -113,8 +113,8 @@ async def test_overdue_prepared_transactions_are_listed(database: Database, prep
 
 @pytest_asyncio.fixture
 async def database_without_2pc(server_directory: Path) -> AsyncIterator[Database]:
-    """A server as PostgreSQL comes: it allows no prepared transactions."""
-    with private_postgres(server_directory, "reluctant", max_prepared_transactions="0") as url:
+    """Start a server with prepared transactions disabled, which is PostgreSQL's default."""
+    with private_postgres(server_directory, "no-2pc", max_prepared_transactions="0") as url:
         database = Database.open(url, 1, "test")
         yield database
         await database.close()
@@ -142,7 +142,7 @@ async def test_orm_writes_are_prepared_with_the_transaction(database: Database, 
 
 
 class PrepareHarness:
-    """Prepares that want rows of one table; `name` begins with the row that it wants."""
+    """A `PrepareManager` whose commands each lock one row. The first character of a command names the row."""
 
     def __init__(self, database: Database, prepared: PreparedTransactions) -> None:
         self.clock = ManualClock()
@@ -150,7 +150,7 @@ class PrepareHarness:
         self.timed_out: list[str] = []
         self._database = database
         self.prepare_manager: PrepareManager[str, str] = PrepareManager(
-            prepared, "votes", self._vote, lambda _: "yes, again", str, 1, self.clock.monotonic
+            prepared, "votes", self._vote, lambda _: "already prepared", str, 1, self.clock.monotonic
         )
 
     async def _vote(self, connection: Connection, name: str, wait_for_locks: bool) -> tuple[str | DockyardError, bool]:
@@ -188,10 +188,10 @@ async def test_lock_waiters_do_not_block_the_holder_or_other_rows(harness: Prepa
     async with asyncio.TaskGroup() as group:
         waiting = [group.create_task(prepare_manager.prepare(name)) for name in ("a2", "a3")]
         await until(harness.has_lock_waiter)
-        # Its answer was lost, so it is asked again.
-        assert await prepare_manager.prepare("a1") == "yes, again"
+        # A retry of the prepare that holds the row, as after a lost response.
+        assert await prepare_manager.prepare("a1") == "already prepared"
         assert await prepare_manager.prepare("b1") == "yes"
-        assert not harness.timed_out, "they got their turn only after somebody had given up"
+        assert not harness.timed_out, "these prepares must not have to wait for a lock waiter to time out"
         for name in ("a1", "a2", "a3"):
             await prepare_manager.commit(name)
             await asyncio.wait(waiting, return_when=asyncio.FIRST_COMPLETED)
@@ -214,7 +214,7 @@ async def test_oldest_waiting_prepare_gets_the_row_first(harness: PrepareHarness
         for name in ("a4", "a2", "a3", "a1"):
             group.create_task(vote(name))
         await asyncio.sleep(0)
-        # One at a time is asked which row it wants: this one after those.
+        # First attempts run one at a time, so when this one returns, the others are all queued for their row.
         assert await prepare_manager.prepare("b1") == "yes"
         await prepare_manager.commit("a0")
     assert prepared_order == ["a5", "a1", "a2", "a3", "a4"]

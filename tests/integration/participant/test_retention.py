@@ -1,4 +1,4 @@
-"""What participants forget of orders that ended long ago, and what nobody notices of it."""
+"""Data retention in participants: purging old barrier records must not let a duplicate take effect again."""
 
 import asyncio
 from collections.abc import AsyncIterator, Collection, Sequence
@@ -29,7 +29,7 @@ every_mode = pytest.mark.parametrize("mode", ExecutionMode)
 
 
 class StubOrderCoordinator:
-    """A coordinator with whom these transactions are `open`, and all others over."""
+    """Coordinator stub that reports every transaction as finished except those in `open_ids`."""
 
     def __init__(self, *open_ids: str) -> None:
         self.open = open_ids
@@ -40,18 +40,18 @@ class StubOrderCoordinator:
 
 @pytest_asyncio.fixture(params=PARTICIPANT_ADAPTERS, ids=lambda opened: opened.__name__.removeprefix("open_"))
 async def participant(request: pytest.FixtureRequest, make_database: MakeDatabase) -> AsyncIterator[ParticipantAdapter]:
-    """Its books are balanced when the test is over."""
+    """Open each participant in turn, and check its stock, ledger or capacity totals after the test."""
     async with request.param(make_database) as opened:
         yield opened
 
 
 def order_id(name: str, days_ago: float = RETENTION_DAYS + 1) -> str:
-    """The id of an order that was placed so long ago."""
+    """Return an order id whose timestamp is `days_ago` days in the past."""
     return min_id_at("ord", CLOCK.unix_ms() - round(days_ago * 86_400_000)) + name
 
 
 async def age_barrier_rows(participant: ParticipantAdapter, days: float = RETENTION_DAYS + 1) -> None:
-    """So long ago was all that was asked for until now."""
+    """Make all existing barrier rows `days` days older."""
     await participant.harness.rows("UPDATE barrier SET created_at = created_at - $1 * interval '1 day'", days)
 
 
@@ -72,20 +72,20 @@ async def stored_ids(participant: ParticipantAdapter) -> set[str]:
 
 async def test_only_old_finished_transactions_are_purged(participant: ParticipantAdapter) -> None:
     finished, unfinished, recently_finished, non_order = (
-        order_id("over"),
-        order_id("going-on"),
-        order_id("ended-lately"),
+        order_id("finished"),
+        order_id("open"),
+        order_id("finished-recently"),
         "t1",
     )
     for transaction_id in (finished, unfinished, recently_finished, non_order):
         await participant.do(transaction_id=transaction_id)
     await age_barrier_rows(participant)
-    recent = order_id("young", 1)
+    recent = order_id("recent", 1)
     await participant.do(transaction_id=recent)
     await participant.undo(transaction_id=recently_finished)
     assert await purge(participant, unfinished) == 1
     assert await stored_ids(participant) == {unfinished, recently_finished, non_order, recent}
-    assert await participant.do(transaction_id=recently_finished) == "done"  # answered as it was
+    assert await participant.do(transaction_id=recently_finished) == "done"  # the stored result
     assert (await participant.state(finished), await participant.state(recently_finished)) == (
         EffectState.APPLIED,
         EffectState.UNDONE,
@@ -102,7 +102,7 @@ async def test_duplicate_within_the_retention_period_gets_the_stored_result(
     await age_barrier_rows(participant, RETENTION_DAYS - 1)
     assert await purge(participant) == 0
     after = [await participant.do(mode, done), await participant.do(mode, undone)]
-    after[1] = before[1] if mode is ExecutionMode.PREPARE else after[1]  # it was rolled back, and left no answer
+    after[1] = before[1] if mode is ExecutionMode.PREPARE else after[1]  # a rollback leaves no stored result
     after += [await participant.undo(mode, undone), await participant.undo(mode, never)]
     assert after == before
     assert await participant.do(mode, never) == "already-compensated"
@@ -128,7 +128,7 @@ async def test_unfinished_transaction_keeps_its_results_beyond_retention(partici
 async def test_action_after_the_purge_is_rejected_as_expired(
     participant: ParticipantAdapter, mode: ExecutionMode
 ) -> None:
-    """Not again, not after its undo, and not for the first time."""
+    """The action is rejected whether it is a duplicate, follows its compensation, or arrives for the first time."""
     never, done, undone = (order_id(name) for name in ("a-never", "b-done", "c-undone"))
     await participant.do(transaction_id=done)
     await participant.undo(transaction_id=undone)
@@ -147,7 +147,7 @@ async def test_action_after_the_purge_is_rejected_as_expired(
 
 
 async def test_effect_can_be_compensated_once_after_the_purge(participant: ParticipantAdapter) -> None:
-    """An order may be cancelled until its parcel has left, however long that takes."""
+    """An order can be cancelled until it is dispatched, which may be after the retention period."""
     never, done, confirmed, undone = (order_id(name) for name in ("a-never", "b-done", "c-confirmed", "d-undone"))
     for transaction_id in (done, undone):
         await participant.do(transaction_id=transaction_id)
@@ -183,7 +183,7 @@ async def test_duplicate_event_after_the_purge_publishes_nothing(participant: Pa
 
 
 async def test_duplicate_event_after_a_late_compensation_publishes_nothing(participant: ParticipantAdapter) -> None:
-    """The compensation may have been rejected, as it is for a dispatched parcel, and the order may still stand."""
+    """The compensation may have been rejected, as it is for a dispatched parcel, so the order may still be valid."""
     confirmed = order_id("confirmed")
     await participant.consume(participant.action_event(confirmed))
     published = await participant.published_events()
@@ -195,7 +195,7 @@ async def test_duplicate_event_after_a_late_compensation_publishes_nothing(parti
 
 
 async def test_duplicate_compensation_event_after_the_purge_compensates_once(participant: ParticipantAdapter) -> None:
-    """The `subject` fixture checks the stock, ledger and capacity totals afterwards."""
+    """The `participant` fixture checks the stock, ledger and capacity totals afterwards."""
     rejected = order_id("rejected")
     await participant.consume(participant.action_event(rejected))
     await participant.consume(participant.compensation_event(rejected))
@@ -221,7 +221,7 @@ async def test_late_first_delivery_is_dropped_and_can_be_compensated(participant
     await participant.consume(compensation)
     next_event = participant.service_rules.rule_for(compensation.DESCRIPTOR.name).then
     assert (await participant.published_events(), await participant.state(pending)) == (
-        [f"{next_event} why"],
+        [f"{next_event} cause"],
         EffectState.NONE,
     )
 
@@ -254,15 +254,15 @@ async def test_audit_trail_reports_a_purged_transaction(participant: Participant
     await participant.undo(transaction_id=done)
     trail = await participant.harness.get_trail(done)
     assert (trail.purged, len(trail.events), trail.active_effects) == (True, 1, [])
-    assert not (await participant.harness.get_trail(order_id("young", 1))).purged
+    assert not (await participant.harness.get_trail(order_id("recent", 1))).purged
 
 
-# The mechanism, on one of them: it is the same everywhere.
+# The purge mechanism is shared, so most of these tests use only one participant.
 
 
 @pytest_asyncio.fixture
 async def large_backlog(make_database: MakeDatabase) -> AsyncIterator[ParticipantAdapter]:
-    """It remembers two steps and a half of old orders."""
+    """Open the inventory participant with two and a half purge batches of old barrier records."""
     async with PARTICIPANT_ADAPTERS[0](make_database) as opened:
         await opened.harness.rows(
             "INSERT INTO barrier (transaction_id, step, operation, fingerprint, inserted_by)"
@@ -293,8 +293,8 @@ async def test_unfinished_transactions_do_not_block_the_purge(large_backlog: Par
 async def test_concurrent_purges_skip_locked_rows(large_backlog: ParticipantAdapter) -> None:
     (locked_id, *_) = sorted(await stored_ids(large_backlog))
     async with large_backlog.harness.database.transaction() as connection:
-        rows = text("SELECT FROM barrier WHERE transaction_id = :kept FOR UPDATE")
-        await connection.execute(rows, {"kept": locked_id})
+        rows = text("SELECT FROM barrier WHERE transaction_id = :locked FOR UPDATE")
+        await connection.execute(rows, {"locked": locked_id})
         await asyncio.gather(purge(large_backlog), purge(large_backlog))
         assert await stored_ids(large_backlog) == {locked_id}
     await purge(large_backlog)
@@ -303,13 +303,13 @@ async def test_concurrent_purges_skip_locked_rows(large_backlog: ParticipantAdap
 
 async def test_idempotency_keys_have_their_own_retention_period(large_backlog: ParticipantAdapter) -> None:
     keys = idempotency_key_purge(large_backlog.harness.database, 7, large_backlog.harness.no_effect_condition)
-    assert await PurgeTask("keys", keys, CLOCK, 60).run_once() == 1  # of whoever listed the products
+    assert await PurgeTask("keys", keys, CLOCK, 60).run_once() == 1  # the key of the request that created the products
     assert await PurgeTask("keys", keys, CLOCK, 60).run_once() == 0
     assert len(await stored_ids(large_backlog)) == 5 * BATCH_SIZE_MAX // 2
 
 
 async def test_old_idempotency_key_with_an_effect_can_still_be_compensated(participant: ParticipantAdapter) -> None:
-    """His request named no transaction, so the key is its name."""
+    """A request without a transaction id uses its idempotency key as the transaction id."""
     done, never = "key:done", "key:never"
     await participant.do(transaction_id=done)
     await participant.undo(transaction_id=never)
@@ -327,7 +327,7 @@ async def test_old_idempotency_key_with_an_effect_can_still_be_compensated(parti
 
 async def test_retained_keys_are_scanned_once_and_do_not_block_the_purge(participant: ParticipantAdapter) -> None:
     await participant.do(transaction_id="key:done")
-    for _ in range(3):  # each written at one moment
+    for _ in range(3):  # The rows of each insert share one timestamp.
         await participant.harness.rows(
             "INSERT INTO barrier (transaction_id, step, operation, fingerprint, inserted_by)"
             " SELECT 'key:done', gen_random_uuid()::text, 'do', '', 'do' FROM generate_series(1, $1::int)",

@@ -1,4 +1,4 @@
-"""The payment service as its process builds it, on real sockets."""
+"""Harness that serves the payment service on real sockets, wired as in production."""
 
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
@@ -13,22 +13,25 @@ from services.payment.main import PROCESS
 from tests.card_keys import PRIVATE_KEY
 from tests.integration.edge.servers import serve_components
 
-# How long the slow card lets everybody wait.
+# The payment provider's response delay for the card `tok_slow`.
 SLOW_CARD_DELAY_SECONDS = 0.6
-# After which some do not wait for it.
+# A batch response timeout that expires before the slow card's response arrives.
 SHORT_RESPONSE_TIMEOUT_SECONDS = 0.25
 
 
 @dataclass(frozen=True, slots=True)
 class PaymentClients:
     http: httpx.AsyncClient
-    # Known to type checkers only.
+    # Quoted because the async stub class exists only for type checkers.
     stub: "payment_pb2_grpc.PaymentServiceAsyncStub"
 
 
 @asynccontextmanager
 async def serve_payment(database_url: str, psp_url: str, **settings: Any) -> AsyncIterator[PaymentClients]:
-    """Both entrances of the service, and its loops; a batch is answered when all of it is, however busy the machine."""
+    """Run the payment service's REST API, gRPC API and background tasks, and yield clients for both APIs.
+
+    The batch response timeout defaults to 10 seconds, so that a busy machine still returns final results.
+    """
     overrides = {"batch_response_timeout_seconds": 10.0, **settings}
     payment_settings = PaymentSettings(
         database_url=database_url,

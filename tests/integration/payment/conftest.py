@@ -29,7 +29,7 @@ async def payments(make_database: MakeDatabase, provider: FakePaymentProvider) -
 
 @pytest_asyncio.fixture
 async def psp(make_database: MakeDatabase) -> AsyncIterator[httpx.AsyncClient]:
-    """The real processor."""
+    """Serve the real psp service and yield an HTTP client for it."""
     async with serve_psp(await make_database("psp", PSP_MIGRATIONS), SLOW_CARD_DELAY_SECONDS) as client:
         yield client
 
@@ -42,7 +42,7 @@ async def payment(make_database: MakeDatabase, psp: httpx.AsyncClient) -> AsyncI
 
 @pytest_asyncio.fixture
 async def short_timeout_payment(make_database: MakeDatabase, psp: httpx.AsyncClient) -> AsyncIterator[PaymentClients]:
-    """A slow card is answered "still running"."""
+    """Serve the payment service with a timeout so short that a slow card returns `request-in-progress`."""
     database = await make_database("payment", MIGRATIONS)
     async with serve_payment(
         database, str(psp.base_url), batch_response_timeout_seconds=SHORT_RESPONSE_TIMEOUT_SECONDS

@@ -1,4 +1,4 @@
-"""A cashier on a real database, and a card processor that does as it is told."""
+"""Harness for the payment service's application layer, with a real database and a fake payment provider."""
 
 import asyncio
 import math
@@ -42,7 +42,7 @@ DECLINED = ChargeDecline("card-declined", "the issuer declined the card")
 
 
 class AutoAdvancingClock(ManualClock):
-    """Time passes when somebody sleeps, and only then."""
+    """Clock that advances by the requested duration on `sleep` instead of waiting."""
 
     async def sleep(self, seconds: float) -> None:
         self.advance(seconds)
@@ -51,9 +51,12 @@ class AutoAdvancingClock(ManualClock):
 
 @dataclass(slots=True)
 class FakePaymentProvider:
-    """A card processor in memory. Answers in `lost` are lost after the money moved, errors in `failing` before.
+    """In-memory payment provider with injectable failures.
 
-    While `open` is not set nobody gets an answer.
+    Attributes:
+        errors_before: Errors to raise, one per call, before the call takes effect.
+        errors_after: Errors to raise, one per call, after the call takes effect. They simulate lost responses.
+        gate: Responses are blocked while this event is cleared.
     """
 
     errors_before: deque[DockyardError] = field(default_factory=deque)
@@ -91,7 +94,7 @@ class FakePaymentProvider:
     async def capture(self, payment: Payment) -> None:
         await self._record_call(f"capture {payment.payment_id}")
         assert self.verdicts[payment.payment_id] == ChargeApproval(payment.provider_reference)
-        assert payment.payment_id not in self.voids, "captured what was voided"
+        assert payment.payment_id not in self.voids, "captured a voided authorisation"
         if payment.payment_id not in self.captures:
             self.captures.add(payment.payment_id)
             self.net_charges[payment.payment_id] += 1
@@ -99,7 +102,7 @@ class FakePaymentProvider:
 
     async def void(self, payment: Payment) -> None:
         await self._record_call(f"void {payment.payment_id}")
-        assert payment.payment_id not in self.captures, "voided what was captured"
+        assert payment.payment_id not in self.captures, "voided a captured authorisation"
         self.voids.add(payment.payment_id)
         await self._respond()
 
@@ -130,9 +133,10 @@ class FakePaymentProvider:
 
 
 class PaymentHarness(ParticipantHarness):
-    """One payment process's insides; several may share a database, as the one after a crash does.
+    """The components of one payment process, without its servers or background tasks.
 
-    What events begin is carried on when the test says so.
+    Several harnesses can share a database to simulate a restart. Payments started by events stay in `pending` until the
+    test calls `process_pending`.
     """
 
     clock: ManualClock
@@ -168,12 +172,12 @@ class PaymentHarness(ParticipantHarness):
         return await self.application.refund(transaction_id, options=CommandOptions(mode))
 
     async def recover(self) -> None:
-        """As the next process does with what a dead one left behind."""
+        """Run one recovery pass over unfinished payments, as a restarted process does."""
         self.clock.advance(1)
         await self.flow.recover_once(self.queries, 0.0)
 
     async def process_pending(self) -> None:
-        """Carries on what events began."""
+        """Resume the payments that consumed events have queued, as the worker pool does."""
         while self.pending:
             await self.flow.resume(self.pending.pop(0).payment)
 
@@ -185,12 +189,12 @@ class PaymentHarness(ParticipantHarness):
         return payment.status.value
 
     async def status_or_none(self, transaction_id: str) -> str:
-        """The status of a payment that may not be there."""
+        """Return the status of the transaction's payment, or "none" if there is no payment."""
         rows = await self.rows("SELECT status FROM payments WHERE transaction_id = $1", transaction_id)
         return str(rows[0][0]) if rows else "none"
 
     async def ledger(self) -> dict[str, int]:
-        """What every account holds."""
+        """Return the balance of each ledger account, in minor units."""
         return dict(await self.rows("SELECT account, sum(amount_minor)::int FROM postings GROUP BY account"))
 
 
@@ -198,7 +202,7 @@ class PaymentHarness(ParticipantHarness):
 async def open_payment(
     url: str, provider: PaymentProvider, clock: ManualClock | None = None
 ) -> AsyncIterator[PaymentHarness]:
-    """Everything between the entrypoints and the processor, as the service's main wires it."""
+    """Yield a payment harness on the given database and provider, wired as in production."""
     settings = settings_for(PaymentSettings, url, psp_url="http://127.0.0.1:1", card_private_keys=PRIVATE_KEY)
     async with open_resources("payment", settings, clock or AutoAdvancingClock()) as resources:
         yield PaymentHarness(resources, provider)

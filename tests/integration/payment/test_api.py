@@ -1,4 +1,4 @@
-"""The service over REST and gRPC, with the real processor behind it."""
+"""Tests of the payment service's REST and gRPC APIs, against the real psp service."""
 
 from typing import Any
 
@@ -25,7 +25,7 @@ DO, UNDO, CONFIRM = (
 )
 
 
-# REST.
+# REST API.
 
 
 async def post(payment: PaymentClients, path: str, body: Any = None, key: str = "k") -> httpx.Response:
@@ -47,7 +47,7 @@ def parse_problem(response: httpx.Response) -> tuple[int, str]:
 
 
 async def provider_net_amounts(psp: httpx.AsyncClient) -> list[int]:
-    """What the processor took and kept of each charge."""
+    """Return the amount of each captured charge at the payment provider, net of refunds."""
     charges = (await psp.get("/v1/charges")).json()["charges"]
     return [item["amount_minor"] - item["refunded_minor"] for item in charges if item["status"] == "captured"]
 
@@ -164,7 +164,7 @@ async def test_account_name_with_control_character_is_rejected(payment: PaymentC
 
 
 async def test_unknown_account_or_payment_returns_404(payment: PaymentClients) -> None:
-    for path in ("/v1/accounts/nobody", "/v1/accounts/nobody/postings", "/v1/payments/pay_none"):
+    for path in ("/v1/accounts/unknown", "/v1/accounts/unknown/postings", "/v1/payments/pay_none"):
         assert parse_problem(await payment.http.get(path)) == (404, "not-found")
 
 
@@ -176,7 +176,7 @@ async def test_early_refund_blocks_a_later_charge(payment: PaymentClients) -> No
     )
 
 
-# gRPC, as people use it.
+# Public gRPC methods.
 
 EUR_49 = kernel_pb2.Money(minor_units=4900, currency="EUR")
 
@@ -243,7 +243,7 @@ async def test_grpc_errors_map_to_platform_errors(payment: PaymentClients) -> No
             await call_unary(getattr(payment.stub, method), message, WAIT_TIMEOUT_SECONDS)
 
 
-# gRPC, as coordinators use it.
+# The gRPC batch method that coordinators call.
 
 
 def build_command(
@@ -263,7 +263,7 @@ def build_command(
 
 
 async def execute_batch(payment: PaymentClients, *commands: payment_pb2.Command) -> list[str]:
-    """Each result in a word."""
+    """Call `ExecuteBatch` and return a short summary of each result, such as "charged"."""
     request = payment_pb2.ExecuteBatchRequest(commands=commands)
     return [
         _summarise_result(result)

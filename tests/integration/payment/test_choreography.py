@@ -1,4 +1,4 @@
-"""Payment's part of the choreographed checkout: what it hears, what it does about it, and what it says."""
+"""Tests of the events that the payment service consumes and publishes in a choreographed checkout."""
 
 import asyncio
 from typing import Any
@@ -35,7 +35,7 @@ def shipment_rejected(order_id: str) -> Delivery:
 
 
 async def outbox_summaries(payments: PaymentHarness) -> list[str]:
-    """Each event in the outbox in a few words."""
+    """Return a short summary of each event in the outbox, such as "PaymentCharged o1"."""
     return [_summarise_event(*item) for item in await payments.published_events()]
 
 
@@ -205,16 +205,16 @@ async def test_settlement_and_its_event_commit_atomically(
     payments: PaymentHarness, provider: FakePaymentProvider
 ) -> None:
     await payments.consume(stock_deducted("o1"))
-    await payments.rows("ALTER TABLE outbox ADD CONSTRAINT mute CHECK (topic <> 'checkouts')")
+    await payments.rows("ALTER TABLE outbox ADD CONSTRAINT fail_publish CHECK (topic <> 'checkouts')")
     await payments.process_pending()
     assert (await payments.status("o1"), await deferred_events(payments), await payments.ledger()) == (
         "charging",
         [("do o1", 1)],
         {},
     )
-    with pytest.raises(IntegrityConstraintViolationError, match="mute"):
+    with pytest.raises(IntegrityConstraintViolationError, match="fail_publish"):
         await payments.consume(shipment_cancelled("o2"))
-    await payments.rows("ALTER TABLE outbox DROP CONSTRAINT mute")
+    await payments.rows("ALTER TABLE outbox DROP CONSTRAINT fail_publish")
     await payments.recover()
     assert (await outbox_summaries(payments), await charged_totals(payments, provider)) == (
         ["PaymentCharged o1"],
@@ -222,7 +222,7 @@ async def test_settlement_and_its_event_commit_atomically(
     )
 
 
-# The queue between the commit and the processor.
+# The worker queue between the commit and the provider call.
 
 
 async def test_worker_queue_drops_overflow_and_expired_payments(
@@ -239,7 +239,7 @@ async def test_worker_queue_drops_overflow_and_expired_payments(
     clock = ManualClock()
     workers = PaymentWorkerPool(resume, clock, 5, queue_size_max=WORKER_COUNT + 1)
     names = [f"o{number}" for number in range(WORKER_COUNT + 3)]
-    # The loop may have asked the processor about this one meanwhile.
+    # This payment expires in the queue. By then, the recovery task may have called the provider for it.
     workers.enqueue([PendingPayment(payments.build_payment("old"), "")])
     clock.advance(5)
     workers.enqueue([PendingPayment(payments.build_payment(name), "") for name in names])

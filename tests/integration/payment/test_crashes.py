@@ -1,4 +1,7 @@
-"""The payment process is killed at every durable write and around every call; the end is always the undisturbed one."""
+"""Crash tests that kill the payment process around every commit and provider call.
+
+After a retry or recovery, the final state must be the same as without the crash.
+"""
 
 import asyncio
 from collections.abc import AsyncIterator, Iterator, Mapping, Sequence
@@ -31,7 +34,8 @@ from tests.waiting import WAIT_TIMEOUT_SECONDS
 
 RECOVERY_TIMEOUT_SECONDS = 60.0
 COMMIT_BEFORE, COMMIT_AFTER = commit_failpoints(PROCESS.name)
-# Begin, ask, settle: two commits with a call between them; and what to call them in an id.
+# A payment takes two commits with a provider call between them. Maps each failpoint to a name that is valid in a
+# transaction id.
 FAILPOINTS = {
     failpoint: failpoint.replace(",", "-")
     for failpoint in (
@@ -43,7 +47,7 @@ FAILPOINTS = {
         f"{COMMIT_AFTER},{COMMIT_AFTER}",
     )
 }
-# From here on the payment is written down: it goes on even when nobody asks.
+# At these failpoints the payment is already stored, so recovery finishes it even if the client does not retry.
 PROVIDER_CALL_FAILPOINTS = (BEFORE_PROVIDER_CALL, AFTER_PROVIDER_CALL)
 CHARGE_BODY = {"account_id": "ada", "amount": {"minor_units": 4900, "currency": "EUR"}, "card_token": "tok_ok"}
 SELECT_CAPTURED = "SELECT reference, amount_minor - refunded_minor FROM charges WHERE status = 'captured'"
@@ -65,14 +69,14 @@ RESERVE, PREPARE = participant_pb2.EXECUTION_MODE_RESERVE, participant_pb2.EXECU
 
 @dataclass(slots=True)
 class ServiceProcess:
-    """A service as a process of its own, which may be told where to die."""
+    """A service that runs in its own process and can be started with a failpoint."""
 
     process: ForkedService
     url: str
 
     @contextmanager
     def running(self, **settings: str) -> Iterator[ForkedService]:
-        """The process, with these settings besides its own; leaving kills it."""
+        """Start the process with the given extra settings, and kill it when the block exits."""
         self.process.start(**settings)
         try:
             yield self.process
@@ -82,7 +86,7 @@ class ServiceProcess:
 
 @dataclass(slots=True)
 class PaymentStack:
-    """Where money is taken: payment and the processor, each with its records."""
+    """The payment and psp services as separate processes, with access to both databases."""
 
     payment: ServiceProcess
     grpc_address: str
@@ -90,7 +94,7 @@ class PaymentStack:
     psp_database: str
 
     async def charge(self, *transaction_ids: str) -> list[int]:
-        """The statuses of charges made at once; 0 where there was no answer."""
+        """Charge the transactions concurrently and return the HTTP statuses, with 0 for no response."""
         return await self._post("/v1/payments", [CHARGE_BODY | {"transaction_id": item} for item in transaction_ids])
 
     async def refund(self, *transaction_ids: str) -> list[int]:
@@ -110,7 +114,7 @@ class PaymentStack:
         *transaction_ids: str,
         mode: participant_pb2.ExecutionMode.ValueType = RESERVE,
     ) -> list[str]:
-        """What coordinators hear of these commands, in a word each; nothing where there was no answer."""
+        """Send one command per transaction and return a summary of each result, or [] if the call fails."""
         commands = [_build_command(operation, item, mode) for item in transaction_ids]
         async with create_channel(self.grpc_address) as grpc_channel:
             execute = payment_pb2_grpc.PaymentServiceStub(grpc_channel).ExecuteBatch
@@ -125,7 +129,7 @@ class PaymentStack:
         ]
 
     async def open_authorisations(self) -> list[tuple[str, int]]:
-        """What is still set aside at the processor."""
+        """Return the provider's authorisations that are neither captured nor voided."""
         return await rows(self.psp_database, SELECT_AUTHORISED)
 
     async def statuses(self) -> dict[str, str]:
@@ -136,7 +140,7 @@ class PaymentStack:
         return len(await rows(self.payment_database, SELECT_UNFINISHED))
 
     async def charged_totals(self) -> dict[str, tuple[int, int]]:
-        """What was taken for each transaction in the end: by the processor, and by the ledger."""
+        """Return each transaction's net charge as (amount at the provider, amount in the ledger)."""
         unbalanced = await rows(self.payment_database, SELECT_UNBALANCED)
         assert unbalanced == []
         names = dict(await rows(self.payment_database, "SELECT payment_id, transaction_id FROM payments"))
@@ -185,9 +189,9 @@ async def stack(make_database: MakeDatabase, tmp_path: Path) -> AsyncIterator[Pa
         grpc_port=grpc_port,
         psp_url=psp.url,
         card_private_keys=PRIVATE_KEY,
-        # Nobody is to go on with what an earlier crash left behind, unless a test says so.
+        # Recovery must not resume payments from an earlier crash, unless a test overrides this setting.
         recovery_min_age_seconds="3600",
-        # Whoever asks hears how it ended, however slow the machine is.
+        # Long enough for a batch to return final results even on a slow machine.
         batch_response_timeout_seconds="10",
     )
     with psp.running():
@@ -210,17 +214,17 @@ def test_every_payment_failpoint_is_covered() -> None:
 
 async def test_charge_is_applied_once_or_refunded_after_any_crash(stack: PaymentStack) -> None:
     retried_ids, refunded_ids = (
-        [f"again-{item}" for item in FAILPOINTS.values()],
-        [f"back-{item}" for item in FAILPOINTS.values()],
+        [f"retry-{item}" for item in FAILPOINTS.values()],
+        [f"refund-{item}" for item in FAILPOINTS.values()],
     )
     for failpoint, name in FAILPOINTS.items():
         with stack.payment.running(failpoint=failpoint) as process:
-            assert 0 in await stack.charge(f"again-{name}", f"back-{name}"), failpoint
+            assert 0 in await stack.charge(f"retry-{name}", f"refund-{name}"), failpoint
             assert process.wait_killed(), failpoint
     with stack.payment.running():
         assert set(await stack.refund(*refunded_ids)) == {200}
         assert await stack.charge(*retried_ids) == await stack.charge(*retried_ids) == [201] * len(retried_ids)
-        # Each was made and taken back, or can never be made any more.
+        # Each charge was either made and refunded (201), or is now blocked by the refund (409).
         assert set(await stack.charge(*refunded_ids)) <= {201, 409}
     totals = await stack.charged_totals()
     assert {item: totals[item] for item in retried_ids} == dict.fromkeys(retried_ids, (4900, 4900))
@@ -255,35 +259,35 @@ async def test_recovery_finishes_charges_and_refunds_without_a_retry(stack: Paym
     assert await stack.count_unfinished() == len(PROVIDER_CALL_FAILPOINTS) + 1
     with stack.payment.running(recovery_min_age_seconds="1", recovery_interval_seconds="0.1"):
         async with asyncio.timeout(RECOVERY_TIMEOUT_SECONDS):
-            while await stack.count_unfinished():  # noqa: ASYNC110  (see below)
-                await asyncio.sleep(0.05)  # another process's database sets no event of ours
+            while await stack.count_unfinished():  # noqa: ASYNC110
+                await asyncio.sleep(0.05)  # poll: another process changes the database
     assert await stack.charged_totals() == {
         f"charge-{failpoint}": (4900, 4900) for failpoint in PROVIDER_CALL_FAILPOINTS
     } | {"refund": (0, 0)}
 
 
-# Charges that are held, or prepared.
+# Charges in the RESERVE and PREPARE modes.
 
 
 @pytest.mark.sweep
 async def test_hold_is_captured_or_voided_once_after_any_crash(stack: PaymentStack) -> None:
     confirmed_ids, undone_ids = (
-        [f"keep-{item}" for item in FAILPOINTS.values()],
-        [f"drop-{item}" for item in FAILPOINTS.values()],
+        [f"confirm-{item}" for item in FAILPOINTS.values()],
+        [f"undo-{item}" for item in FAILPOINTS.values()],
     )
     for failpoint, name in FAILPOINTS.items():
         with stack.payment.running(failpoint=failpoint) as process:
-            assert await stack.execute_batch(DO, f"keep-{name}", f"drop-{name}") == [], failpoint
+            assert await stack.execute_batch(DO, f"confirm-{name}", f"undo-{name}") == [], failpoint
             assert process.wait_killed(), failpoint
     with stack.payment.running():
         assert await stack.execute_batch(DO, *confirmed_ids) == ["charged"] * len(confirmed_ids)
     for failpoint, name in FAILPOINTS.items():
         with stack.payment.running(failpoint=failpoint) as process:
-            assert await stack.execute_batch(CONFIRM, f"keep-{name}") == [], failpoint
+            assert await stack.execute_batch(CONFIRM, f"confirm-{name}") == [], failpoint
             assert process.wait_killed(), failpoint
         with stack.payment.running(failpoint=failpoint) as process:
-            # What was never begun is given up without anything to ask.
-            results = await stack.execute_batch(UNDO, f"drop-{name}")
+            # If the action was never stored, the undo needs no provider call and may not reach the failpoint.
+            results = await stack.execute_batch(UNDO, f"undo-{name}")
             assert (results == [] and process.wait_killed()) or results == ["refunded"], failpoint
     with stack.payment.running():
         for _ in range(2):
@@ -299,13 +303,13 @@ async def test_hold_is_captured_or_voided_once_after_any_crash(stack: PaymentSta
 async def test_prepared_charge_is_captured_or_voided_once_after_any_crash(stack: PaymentStack) -> None:
     prepare_failpoints = (BEFORE_PREPARE, AFTER_PREPARE)
     for failpoint in prepare_failpoints:
-        for prefix in ("keep", "drop"):
+        for prefix in ("confirm", "undo"):
             with stack.payment.running(failpoint=failpoint) as process:
                 assert await stack.execute_batch(DO, f"{prefix}-{failpoint}", mode=PREPARE) == [], failpoint
                 assert process.wait_killed(), failpoint
     confirmed_ids, undone_ids = (
-        [f"keep-{failpoint}" for failpoint in prepare_failpoints],
-        [f"drop-{failpoint}" for failpoint in prepare_failpoints],
+        [f"confirm-{failpoint}" for failpoint in prepare_failpoints],
+        [f"undo-{failpoint}" for failpoint in prepare_failpoints],
     )
     with stack.payment.running():
         assert await stack.execute_batch(DO, *confirmed_ids, mode=PREPARE) == ["charged"] * 2
@@ -347,8 +351,8 @@ async def test_recovery_finishes_hold_operations_without_a_retry(stack: PaymentS
     assert await stack.statuses() == after_crash
     with stack.payment.running(recovery_min_age_seconds="1", recovery_interval_seconds="0.1"):
         async with asyncio.timeout(RECOVERY_TIMEOUT_SECONDS):
-            while await stack.count_unfinished():  # noqa: ASYNC110  (as above)
-                await asyncio.sleep(0.05)
+            while await stack.count_unfinished():  # noqa: ASYNC110
+                await asyncio.sleep(0.05)  # poll: another process changes the database
     after_recovery = {"authorising": "authorised", "capturing": "charged", "voiding": "voided", "prepared": "charged"}
     assert await stack.statuses() == after_recovery
     assert {name for name, money in (await stack.charged_totals()).items() if money == (4900, 4900)} == {

@@ -1,4 +1,4 @@
-"""The service as those use it who hold, prepare or choreograph, with the real processor behind it."""
+"""Tests of the payment service under TCC, two-phase commit and choreography, against the real psp service."""
 
 import asyncio
 
@@ -102,7 +102,7 @@ async def test_undo_without_a_mode_compensates_every_mode(
     if mode != IMMEDIATE:
         await execute_batch(payment, build_command("t1", CONFIRM, mode=mode))
     assert await execute_batch(payment, build_command("t1", UNDO)) == ["refunded"]
-    # The undo is the same one, whoever asks for it.
+    # An undo with the mode is a duplicate of the undo without it.
     assert await execute_batch(payment, build_command("t1", UNDO, mode=mode)) == ["refunded"]
     assert (await get_status(payment, T1_PAYMENT_ID), await provider_net_amounts(psp)) == ("refunded", [0])
 
@@ -146,11 +146,15 @@ async def test_batch_can_mix_execution_modes(payment: PaymentClients) -> None:
     ]
 
 
-# What happened.
+# Audit trail.
 
 
 async def get_trail(payment: PaymentClients, transaction_id: str = "t1") -> tuple[list[str], list[tuple[str, bool]]]:
-    """What was done, and what was kept and whether that has ended; the same over both entrances."""
+    """Return a transaction's audit trail, after checking that REST and gRPC agree.
+
+    Returns:
+        The event descriptions, and a (description, has ended) pair for each hold.
+    """
     rest_body = (await payment.http.get(f"/v1/transactions/{transaction_id}/trail")).json()
     summary = (
         [event["description"] for event in rest_body["events"]],
@@ -194,7 +198,7 @@ async def test_the_trail_of_a_rejection(payment: PaymentClients) -> None:
 
 
 async def get_active_effects(payment: PaymentClients, transaction_id: str = "t1") -> list[tuple[str, bool]]:
-    """What was not taken back, and whether it is final; the same over both entrances."""
+    """Return (description, is final) for each uncompensated action, after checking that REST and gRPC agree."""
     rest_body = (await payment.http.get(f"/v1/transactions/{transaction_id}/trail")).json()["active_effects"]
     grpc_trail = (
         await call_unary(
@@ -230,7 +234,7 @@ async def test_trail_requires_a_valid_transaction_id(payment: PaymentClients) ->
             )
 
 
-# Who kept something for too long asks.
+# Resolution of expired holds.
 
 
 async def test_expired_holds_are_resolved_through_the_coordinator(
@@ -255,7 +259,7 @@ async def test_expired_holds_are_resolved_through_the_coordinator(
             expected = ["charged", "voided", "charged", "voided"]
             async with asyncio.timeout(WAIT_TIMEOUT_SECONDS):
                 while [await get_status(payment, derive_payment_id(name, "charge")) for name in names] != expected:  # noqa: ASYNC110
-                    await asyncio.sleep(0.01)  # another process's decision sets no event of ours
+                    await asyncio.sleep(0.01)  # poll: a background task of the service resolves the holds
             assert await execute_batch(
                 payment,
                 build_command("yes-held", CONFIRM, mode=RESERVE),
@@ -264,7 +268,7 @@ async def test_expired_holds_are_resolved_through_the_coordinator(
             assert sorted(await provider_statuses(psp)) == ["captured", "captured", "voided", "voided"]
 
 
-# Who tells it what happened, and hears what came of it.
+# Choreography over the broker.
 
 
 async def test_a_checkout_is_charged_and_refunded_over_the_broker(
@@ -291,7 +295,7 @@ async def test_a_checkout_is_charged_and_refunded_over_the_broker(
 
 
 async def wait_for_event_types(broker: RedisStreamsBroker, count: int) -> list[str]:
-    """The types of what payment said about o1, once it said so much."""
+    """Wait until the payment service has published `count` events for order o1, and return their types."""
     stream = stream_for("checkouts", "payment", "o1")
     async with asyncio.timeout(WAIT_TIMEOUT_SECONDS):
         while True:

@@ -1,4 +1,7 @@
-"""The two transactions on a real database: claimed once, settled once, and nobody pays for a neighbour's mistake."""
+"""Tests of the payment service's begin and settle transactions, on a real database.
+
+Each command is claimed once and settled once, and a failing command does not affect the rest of its batch.
+"""
 
 import asyncio
 from collections.abc import Sequence
@@ -56,7 +59,7 @@ async def run_settle(payments: PaymentHarness, *commands: SettleCommand) -> list
 
 
 def summarise_outcomes(outcomes: Sequence[PaymentResult | ProviderCallRequired | DockyardError]) -> list[str]:
-    """Each outcome in a word."""
+    """Return a short label for each handler outcome, such as "done" or an error code."""
     return [_summarise_outcome(outcome) for outcome in outcomes]
 
 
@@ -67,15 +70,15 @@ def _summarise_outcome(outcome: PaymentResult | ProviderCallRequired | DockyardE
         case PaymentResult():
             return "done"
         case ProviderCallRequired(payment=Payment(status=PaymentStatus.CHARGING, refund_requested=True)):
-            return "ask charging wanted back"
+            return "pending charging, refund requested"
         case ProviderCallRequired(payment=payment):
-            return f"ask {payment.status}"
+            return f"pending {payment.status}"
         case DockyardError(code=code):
             return code
 
 
 async def test_settled_charge_is_replayed(payments: PaymentHarness) -> None:
-    assert await run_begin(payments, begin_charge(payments, "t1")) == ["ask charging"]
+    assert await run_begin(payments, begin_charge(payments, "t1")) == ["pending charging"]
     assert await run_settle(payments, SettleCharge(do_key("t1"), payments.build_payment("t1"), APPROVAL)) == ["done"]
     assert await run_begin(payments, begin_charge(payments, "t1")) == ["done"]
     assert await payments.ledger() == {"customer:ada": 4900, "merchant": -4900}
@@ -114,7 +117,7 @@ async def test_duplicate_settlement_is_posted_once(payments: PaymentHarness) -> 
 async def test_refund_is_posted_once(payments: PaymentHarness) -> None:
     await run_begin(payments, begin_charge(payments, "t1"))
     await run_settle(payments, SettleCharge(do_key("t1"), payments.build_payment("t1"), APPROVAL))
-    assert await run_begin(payments, begin_refund("t1")) == ["ask refunding"]
+    assert await run_begin(payments, begin_refund("t1")) == ["pending refunding"]
     assert (
         await run_settle(payments, SettleRefund(undo_key("t1"), payments.build_payment("t1")))
         == await run_settle(payments, SettleRefund(undo_key("t1"), payments.build_payment("t1")))
@@ -127,10 +130,10 @@ async def test_refund_is_posted_once(payments: PaymentHarness) -> None:
 
 async def test_refund_requested_while_charging_is_persisted(payments: PaymentHarness) -> None:
     await run_begin(payments, begin_charge(payments, "t1"))
-    assert await run_begin(payments, begin_refund("t1")) == ["ask charging wanted back"]
+    assert await run_begin(payments, begin_refund("t1")) == ["pending charging, refund requested"]
     assert await run_settle(payments, SettleCharge(do_key("t1"), payments.build_payment("t1"), APPROVAL)) == ["done"]
     assert await payments.status("t1") == "refunding"
-    assert await run_begin(payments, begin_refund("t1")) == ["ask refunding"]
+    assert await run_begin(payments, begin_refund("t1")) == ["pending refunding"]
     assert await run_settle(payments, SettleRefund(undo_key("t1"), payments.build_payment("t1"))) == ["done"]
     assert await payments.ledger() == {"customer:ada": 0, "merchant": 0}
 
@@ -191,7 +194,7 @@ async def test_each_command_in_a_batch_gets_its_own_result(payments: PaymentHarn
         begin_charge(payments, "unsettled-too", b""),
         begin_refund("never"),
         open_account("k", "grace", "Grace"),
-    ) == ["done", "nothing", "ask charging", "ask charging", "nothing", "nothing"]
+    ) == ["done", "nothing", "pending charging", "pending charging", "nothing", "nothing"]
 
 
 async def test_replayed_open_account_does_not_rename_the_account(payments: PaymentHarness) -> None:
@@ -247,8 +250,8 @@ async def test_invalid_page_token_is_rejected(payments: PaymentHarness, token: s
 
 async def test_unknown_account_or_payment_raises_not_found(payments: PaymentHarness) -> None:
     for query in (
-        payments.queries.get_account("nobody"),
-        payments.queries.list_postings("nobody", "", 2),
+        payments.queries.get_account("unknown"),
+        payments.queries.list_postings("unknown", "", 2),
         payments.queries.get_payment("pay_none"),
     ):
         with pytest.raises(NotFoundError):
@@ -273,7 +276,7 @@ async def test_unfinished_payments_are_paged_oldest_first(payments: PaymentHarne
 async def test_capture_concurrent_with_void_is_a_no_op(payments: PaymentHarness) -> None:
     await payments.authorise("t1")
     async with asyncio.TaskGroup() as group, payments.units.open() as unit:
-        assert summarise_outcomes(await begin(unit, [build_refund_command("t1", "charge")])) == ["ask voiding"]
+        assert summarise_outcomes(await begin(unit, [build_refund_command("t1", "charge")])) == ["pending voiding"]
         capture_task = group.create_task(run_begin(payments, build_capture_command("t1", "charge")))
         await payments.wait_for_lock_waiter(capture_task)
     assert capture_task.result() == ["nothing"]

@@ -1,4 +1,4 @@
-"""Charges that are held: authorised, captured when they are confirmed, given up when not; who holds too long asks."""
+"""Tests of payment holds (TCC): do authorises the card, confirm captures and undo voids."""
 
 import asyncio
 from collections.abc import Awaitable
@@ -21,7 +21,7 @@ LOST_RESPONSE = [InDoubtError("lost")]
 
 
 async def charged_totals(payments: PaymentHarness, provider: FakePaymentProvider) -> tuple[int, int]:
-    """What ada was charged: by the ledger, which must sum to zero, and by the processor, in charges."""
+    """Return (the customer's ledger balance, the provider's net number of charges); check the ledger balances."""
     ledger = await payments.ledger()
     assert sum(ledger.values()) == 0
     return ledger.get("customer:ada", 0), sum(provider.net_charges.values())
@@ -78,11 +78,11 @@ async def test_voided_authorisation_is_never_charged(payments: PaymentHarness, p
     assert (await payments.status("t1"), provider.calls[VOID_CALL]) == ("voided", 1)
     assert (await posting_memos(payments), await charged_totals(payments, provider)) == ([], (0, 0))
     assert await payments.confirm("t1") == PaymentResult()
-    assert await payments.authorise("t1") == RESULT  # a repeat is answered as it was, and holds nothing
+    assert await payments.authorise("t1") == RESULT  # a duplicate gets the stored result and authorises nothing
     assert provider.calls[AUTHORISE_CALL] == 1
 
 
-# Answers that are lost.
+# Lost responses.
 
 
 async def test_retry_after_lost_response_authorises_and_captures_once(
@@ -170,7 +170,7 @@ async def _outcome_code(operation: Awaitable[PaymentResult]) -> str:
     return "done"
 
 
-# What a dead process left behind.
+# Crash recovery.
 
 
 async def test_recovery_finishes_an_authorisation(payments: PaymentHarness, provider: FakePaymentProvider) -> None:
@@ -213,6 +213,3 @@ async def test_recovery_completes_a_refund_requested_during_capture(
     await payments.recover()
     assert (await payments.status("t1"), await charged_totals(payments, provider)) == ("refunded", (0, 0))
     assert await payments.refund("t1") == RESULT
-
-
-# Who held too long asks.

@@ -1,4 +1,4 @@
-"""Charging and refunding from end to end, with a processor that fails, dawdles and loses its answers."""
+"""Tests of charges and refunds with a payment provider that fails, responds slowly or loses responses."""
 
 import asyncio
 from collections.abc import Coroutine
@@ -36,7 +36,7 @@ RECOVERY_MIN_AGE_SECONDS = 10.0
 
 
 async def charged_totals(payments: PaymentHarness, provider: FakePaymentProvider) -> tuple[int, int]:
-    """What ada was charged: by the ledger, which must sum to zero, and by the processor, in charges."""
+    """Return (the customer's ledger balance, the provider's net number of charges); check the ledger balances."""
     ledger = await payments.ledger()
     assert sum(ledger.values()) == 0
     return ledger.get("customer:ada", 0), sum(provider.net_charges.values())
@@ -50,7 +50,7 @@ async def outcome_code(task: asyncio.Task[PaymentResult]) -> str:
 
 
 async def describe_outcome(operation: Coroutine[None, None, PaymentResult]) -> str:
-    """What came of it, in words: the kind of error and its code."""
+    """Await a payment operation and return "done", "nothing", or the class name and code of its error."""
     try:
         return "done" if (await operation).payment_id else "nothing"
     except DockyardError as error:
@@ -131,7 +131,7 @@ async def test_unavailable_provider_is_reported_as_in_doubt(
 async def test_charge_that_cannot_be_recorded_is_in_doubt(
     payments: PaymentHarness, provider: FakePaymentProvider
 ) -> None:
-    await payments.flow._settle_batcher.drain()  # it takes nothing any more, and says Unavailable
+    await payments.flow._settle_batcher.drain()  # a drained batcher raises UnavailableError
     assert (await describe_outcome(payments.charge("t1"))).startswith("InDoubtError")
     assert provider.net_charges[RESULT.payment_id] == 1
 
@@ -198,7 +198,7 @@ async def test_retry_after_lost_response_refunds_once(payments: PaymentHarness, 
 async def test_charge_is_an_active_effect_until_the_refund_settles(
     payments: PaymentHarness, provider: FakePaymentProvider
 ) -> None:
-    """Whoever proves that nothing is owed is checked against it."""
+    """The evidence for an admin action is checked against the active effects, so they must be accurate."""
     await payments.charge("t1")
     provider.errors_before.append(InDoubtError("lost"))
     with pytest.raises(InDoubtError):
@@ -270,7 +270,7 @@ async def test_rejected_refund_is_retried_with_backoff(payments: PaymentHarness,
 
 
 async def begin_charge(payments: PaymentHarness, transaction_id: str, card: str = "tok_ok") -> None:
-    """As a process does that dies before it hears from the processor."""
+    """Store a payment without settling it, like a process that crashes before the provider responds."""
     await payments.handlers.begin([build_charge_command(payments.build_payment(transaction_id, card))])
 
 
@@ -313,7 +313,7 @@ async def test_failing_payment_does_not_block_recovery_of_others(
 
 
 class CrashingProvider:
-    """A processor with which one payment runs into a mistake of ours."""
+    """Payment provider wrapper that simulates a bug by raising an unexpected exception for one payment."""
 
     def __init__(self, provider: FakePaymentProvider, payment_id: str) -> None:
         self._provider = provider

@@ -1,4 +1,4 @@
-"""What the port Processor promises, held by the HTTP client against the real processor, and by the tests' own."""
+"""Contract tests of the `PaymentProvider` port, for both the HTTP adapter and the in-memory fake."""
 
 import asyncio
 from collections.abc import AsyncIterator, Awaitable, Callable
@@ -60,7 +60,7 @@ def build_payment(transaction_id: str = "t1", card: str = "tok_ok") -> Payment:
 async def open_provider(
     url: str, *, timeout_seconds: float = WAIT_TIMEOUT_SECONDS, in_flight_max: int = 8
 ) -> AsyncIterator[HttpPaymentProvider]:
-    # Retries do not wait, and the breaker never forgets a call or ends its open period.
+    # Retries do not wait. The circuit breaker's clock is frozen, so its window and its open period never expire.
     breaker = CircuitBreaker("payment provider", BREAKER_CONFIG, ManualClock())
     policy = CallPolicy("payment provider", AutoAdvancingClock(), breaker=breaker, calls_max=in_flight_max)
     provider = HttpPaymentProvider(url, PRIVATE_KEY, timeout_seconds, policy)
@@ -76,16 +76,16 @@ async def psp(make_database: MakeDatabase) -> AsyncIterator[httpx.AsyncClient]:
         yield client
 
 
-@pytest_asyncio.fixture(params=["http", "scripted"])
+@pytest_asyncio.fixture(params=["http", "fake"])
 async def provider(request: pytest.FixtureRequest, psp: httpx.AsyncClient) -> AsyncIterator[PaymentProvider]:
-    if request.param == "scripted":
+    if request.param == "fake":
         yield FakePaymentProvider()
     else:
         async with open_provider(str(psp.base_url)) as http_provider:
             yield http_provider
 
 
-# What both promise.
+# The contract that both implementations must meet.
 
 
 async def test_charge_is_idempotent(provider: PaymentProvider) -> None:
@@ -111,7 +111,7 @@ async def test_refund_is_idempotent(provider: PaymentProvider) -> None:
 
 
 async def authorise_payment(provider: PaymentProvider, transaction_id: str = "t1") -> Payment:
-    """A payment as it is once its authorisation is known."""
+    """Authorise a payment at the provider and return it with its new status and provider reference."""
     pending = replace(build_payment(transaction_id), status=PaymentStatus.AUTHORISING)
     verdict = await provider.authorise(pending)
     assert isinstance(verdict, ChargeApproval)
@@ -148,11 +148,11 @@ async def test_early_void_blocks_a_later_authorisation(provider: PaymentProvider
     assert await provider.authorise(late) == VoidedBeforeAuthorisation()
 
 
-# What the cards do to the one over HTTP.
+# The HTTP adapter against the psp service's test cards.
 
 
 def find_flaky_transaction(first: SimulatedBehaviour) -> str:
-    """One whose flaky card begins like this, and then drops the connection or not, as it likes."""
+    """Return a transaction id for which the first attempt to charge `tok_flaky` has the given behaviour."""
     names = (f"t{number}" for number in range(99))
     return next(name for name in names if choose_behaviour("tok_flaky", derive_payment_id(name, "charge"), 0) is first)
 
@@ -226,12 +226,15 @@ async def test_malformed_card_is_declined(psp: httpx.AsyncClient, card: str) -> 
     assert (await psp.get("/v1/charges")).json()["charges"] == []
 
 
-# What it makes of answers that the real one does not give.
+# The HTTP adapter against responses that the psp service never sends.
 
 
 @asynccontextmanager
 async def serve_stub(responder: Responder, request_headers: list[bytes] | None = None) -> AsyncIterator[str]:
-    """A server that reads a request, adds its head to `heads` and then does this with its connection."""
+    """Serve HTTP with a stub that reads a request and passes the connection to `responder`; yield its URL.
+
+    The raw headers of each request are appended to `request_headers`.
+    """
 
     async def serve(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         header_block = await reader.readuntil(b"\r\n\r\n")
@@ -343,7 +346,7 @@ async def test_oversized_response_is_in_doubt() -> None:
 
 
 async def test_trace_context_is_propagated_without_baggage() -> None:
-    """It is somebody else's, and baggage may tell of customers."""
+    """The provider is a third party, and baggage may contain customer data."""
     request_headers: list[bytes] = []
     async with serve_stub(respond_with("201 Created", '{"charge_id": "ch_1"}'), request_headers) as url:
         with in_trace(f"00-{'a' * 32}-{'b' * 16}-01", "rojo=1", "customer=ada"):

@@ -1,4 +1,4 @@
-"""Charges that are prepared: authorised for all to see, captured when their transaction is committed."""
+"""Tests of charges under two-phase commit: prepare authorises the card, and commit captures."""
 
 import pytest
 from msgspec.structs import replace
@@ -67,7 +67,7 @@ async def test_decline_is_final_and_prepares_nothing(payments: PaymentHarness) -
     assert await payments.refund("t1", mode=PREPARE) == PaymentResult()
 
 
-# What a dead process left behind, between any two of the steps.
+# Recovery from a crash between any two steps.
 
 
 async def test_crash_during_authorisation_is_recovered(payments: PaymentHarness) -> None:

@@ -1,4 +1,4 @@
-"""The card processor over HTTP: every card, and a store that outlives the process."""
+"""Tests of the simulated payment provider's HTTP API: test cards, idempotency, refunds and authorisations."""
 
 import asyncio
 from collections.abc import AsyncIterator
@@ -45,7 +45,7 @@ async def capture_or_void(psp: httpx.AsyncClient, charge_id: str, action: str) -
 
 
 async def reverse(psp: httpx.AsyncClient, key: str, amount: int = 4900) -> httpx.Response:
-    """Voids whatever is, or will be, authorised under a key."""
+    """Void the authorisation with the given idempotency key, even if it has not arrived yet."""
     body = {"key": key, "amount_minor": amount, "currency": "EUR", "reference": key}
     return await psp.post("/v1/voids", json=body)
 
@@ -60,7 +60,7 @@ def parse_problem(response: httpx.Response) -> tuple[int, str]:
 
 
 def find_flaky_key(first: SimulatedBehaviour) -> str:
-    """A key whose flaky card begins like this."""
+    """Return an idempotency key for which the first attempt to charge `tok_flaky` has the given behaviour."""
     return next(key for number in range(99) if choose_behaviour("tok_flaky", key := f"pay_{number}", 0) is first)
 
 

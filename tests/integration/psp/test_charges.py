@@ -1,4 +1,4 @@
-"""What the card processor's store says of a batch of which a part is done already."""
+"""Tests of the simulated payment provider's repository with a batch that contains a duplicate request."""
 
 from contextlib import AbstractAsyncContextManager
 
@@ -19,7 +19,7 @@ async def test_read_failure_after_a_refund_is_written_is_in_doubt(
 ) -> None:
     def fail_after_write() -> AbstractAsyncContextManager[Connection]:
         if not remaining_reads:
-            raise UnavailableError("the database went away")
+            raise UnavailableError("the database is unavailable")
         return remaining_reads.pop()
 
     database = Database.open(await make_database("psp", MIGRATIONS), 1, "test")

@@ -1,4 +1,4 @@
-"""The reflection client against a server of the platform's own making."""
+"""Tests of the CLI's gRPC reflection client against a real server."""
 
 import asyncio
 from collections.abc import AsyncIterator, Iterator
@@ -29,14 +29,14 @@ class FakeInventoryServicer(inventory_pb2_grpc.InventoryServiceServicer):
             case "lamp":
                 return inventory_pb2.GetProductResponse(product=inventory_pb2.Product(sku="lamp", on_hand=3))
             case "chair":
-                raise OverloadedError("too many want chairs", retry_after_seconds=2.0)
+                raise OverloadedError("too many requests", retry_after_seconds=2.0)
             case _:
-                raise InvalidRequestError("there are lamps, and chairs")
+                raise InvalidRequestError("unknown sku")
 
 
 @asynccontextmanager
 async def run_server() -> AsyncIterator[str]:
-    servicer = FakeInventoryServicer()  # type: ignore[abstract]  # the other methods answer UNIMPLEMENTED
+    servicer = FakeInventoryServicer()  # type: ignore[abstract]  # the other methods return UNIMPLEMENTED
     server, set_serving = create_server(
         [SERVICE], lambda grpc_server: inventory_pb2_grpc.add_InventoryServiceServicer_to_server(servicer, grpc_server)
     )
@@ -79,7 +79,7 @@ async def test_an_error_keeps_its_code_and_its_details() -> None:
             await call(address, f"{SERVICE}/GetProduct", '{"sku": "chair"}')
     response = raised.value.status
     assert response["code"] == "RESOURCE_EXHAUSTED"
-    assert response["message"] == "too many want chairs"
+    assert response["message"] == "too many requests"
     assert response["details"][0]["reason"] == "overloaded"
     assert response["details"][1] == {"retry_delay": "2s"}
 
@@ -101,7 +101,10 @@ async def test_request_that_does_not_match_the_schema_is_not_sent(request_: str)
 def test_unreachable_server_raises_unavailable(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("dockyard.grpc_reflection_client.CONNECT_TIMEOUT_SECONDS", 0.2)
     address = f"127.0.0.1:{free_port()}"
-    with grpc.insecure_channel(address) as channel, pytest.raises(UnavailableError, match="no gRPC server is responding"):
+    with (
+        grpc.insecure_channel(address) as channel,
+        pytest.raises(UnavailableError, match="no gRPC server is responding"),
+    ):
         list(ReflectionClient(channel, address).list_methods())
 
 

@@ -1,4 +1,4 @@
-"""Every loop that a service registers outlives every error that its clients can raise, wherever it waits."""
+"""Tests that every background task of every service survives any client error, at any await point."""
 
 import asyncio
 import socket
@@ -40,7 +40,8 @@ from tests.waiting import WAIT_TIMEOUT_SECONDS
 
 IMMEDIATE_RESTART = RestartPolicy(initial_delay_seconds=0.001, delay_seconds_max=0.001)
 INJECTION_DELAY_SECONDS = 0.01
-# Nobody listens at the peers' address: their clients have errors of their own to add.
+# For each service: its main module, settings class and peer address settings. The addresses point to a closed port, so
+# the gRPC clients raise real errors too.
 SERVICE_CASES: dict[str, Any] = {
     "order": (order, OrderSettings, ("inventory_address", "payment_address", "shipping_address")),
     "inventory": (inventory, InventorySettings, ("coordinator_address",)),
@@ -51,7 +52,7 @@ SERVICE_CASES: dict[str, Any] = {
 
 
 def client_errors() -> list[BaseException]:
-    """One of every class that our clients raise, and of what bugs in them or in us raise."""
+    """Return one instance of each error that a client library, or a bug, can raise in a background task."""
     return [
         ConnectionResetError("Connection reset by peer"),
         BrokenPipeError("Broken pipe"),
@@ -80,19 +81,23 @@ def client_errors() -> list[BaseException]:
         grpc.aio.AioRpcError(grpc.StatusCode.UNAVAILABLE, grpc.aio.Metadata(), grpc.aio.Metadata()),
         grpc.aio.UsageError("Channel is closed."),
         asyncio.InvalidStateError("invalid state"),
-        asyncio.CancelledError("cancelled by a client, not by us"),
-        ExceptionGroup("from a group of tasks", [OSError(), RuntimeError()]),
-        UnavailableError("nobody is there"),
-        OverloadedError("everybody is busy"),
-        InDoubtError("the answer was lost"),
-        ConflictError("somebody was faster"),
-        AssertionError("a bug of ours"),
-        KeyError("another"),
+        asyncio.CancelledError("cancelled inside a client library"),
+        ExceptionGroup("task group failed", [OSError(), RuntimeError()]),
+        UnavailableError("the peer is down"),
+        OverloadedError("the peer is overloaded"),
+        InDoubtError("the response was lost"),
+        ConflictError("concurrent update"),
+        AssertionError("a bug"),
+        KeyError("another bug"),
     ]
 
 
 class ErrorInjector:
-    """A loop into which one error after the other is thrown where it waits: at once, or when it has waited a little."""
+    """A wrapper that throws a series of errors into a background task at its await points.
+
+    Each error is thrown either immediately or after a short wait. `survived` is set when the task is still running
+    after the last error.
+    """
 
     def __init__(self, target: BackgroundTask, errors: Sequence[BaseException]) -> None:
         self._target = target
@@ -112,22 +117,22 @@ class ErrorInjector:
             except StopIteration:
                 return
             try:
-                # Of each four waits one fails before anything could come of it.
+                # Every fourth await fails immediately, before its future has had time to complete.
                 self._await_count += 1
                 if self._await_count % 4 or not self._remaining_errors:
                     yield from self._wait_briefly(awaited)
                 is_done = awaited is None or awaited.done()
                 step = partial(steps.send, None) if is_done else partial(steps.throw, self._remaining_errors.pop())
-            except BaseException as cancelled:  # noqa: BLE001  (it is passed on, as a plain await would)
+            except BaseException as cancelled:  # noqa: BLE001  # thrown into the task, as a plain await would do
                 self._remaining_errors.clear()
                 step = partial(steps.throw, cancelled)
 
     def _wait_briefly(self, awaited: "asyncio.Future[Any] | None") -> Generator[Any, Any, None]:
-        """Waits until it is there, while there are errors left no longer than a moment."""
+        """Wait for the task's future, but only briefly while there are errors left to inject."""
         if awaited is None:
             yield
             return
-        # The future was handed over to be waited for; we do so in its place.
+        # The task yielded this future to the event loop. Reset its flag as the loop would, and wait for it here.
         awaited._asyncio_future_blocking = False
         if not self._remaining_errors:
             self.survived.set()

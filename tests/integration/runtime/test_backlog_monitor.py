@@ -1,4 +1,4 @@
-"""What a service has begun and not ended is seen in its metrics, however its tables are called."""
+"""Tests that each service reports the size and age of its backlog in the same metrics."""
 
 from typing import Any
 
@@ -29,7 +29,7 @@ CASES: dict[str, tuple[Any, Any, tuple[str, ...], ServiceHealth, dict[str, int]]
             INSERT INTO sagas (saga_id, saga, version, status, input, traceparent, started_at, updated_at,
                                parked_reason)
             VALUES ('ord_1', 'checkout', 1, 'running', '{}', '', now(), now() - interval '50 s', ''),
-                   ('ord_2', 'checkout', 1, 'parked', '{}', '', now(), now() - interval '99 s', 'why'),
+                   ('ord_2', 'checkout', 1, 'parked', '{}', '', now(), now() - interval '99 s', 'failed'),
                    ('ord_3', 'checkout', 1, 'ended', '{}', '', now(), now() - interval '99 s', '')
             """,
             """
@@ -80,7 +80,7 @@ CASES: dict[str, tuple[Any, Any, tuple[str, ...], ServiceHealth, dict[str, int]]
 @pytest.mark.parametrize("name", CASES)
 async def test_backlog_is_reported_in_metrics(name: str, make_database: MakeDatabase) -> None:
     module, queries, statements, expected, unfinished = CASES[name]
-    url = await make_database(f"look-{name}", module.MIGRATIONS)
+    url = await make_database(f"backlog-{name}", module.MIGRATIONS)
     await execute(url, *statements)
     database = Database.open(url, 1, "test")
     await BacklogMonitor(database, queries, SystemClock()).poll()

@@ -1,4 +1,4 @@
-"""A service with certificates serves who shows one of its authority, and takes what is renewed without a new start."""
+"""Tests of mTLS: a service accepts only clients of its CA, and reloads its certificates without a restart."""
 
 import os
 import subprocess
@@ -44,7 +44,7 @@ PORTS = ("http_port", "grpc_port", "admin_http_port", "admin_grpc_port")
 
 
 class TlsService:
-    """The service with order's certificate; who calls it has that of the tools."""
+    """A minimal mTLS service in a subprocess. It uses the order service's certificate; clients use the CLI's."""
 
     def __init__(self, directory: Path) -> None:
         self.secrets, self.client = SecretsDirectory(directory), directory / "tools/tls"
@@ -53,7 +53,7 @@ class TlsService:
         self.ports = {name: free_port() for name in PORTS}
         settings = {
             **self.ports,
-            "database_url": "postgresql://nobody@127.0.0.1:1/",
+            "database_url": "postgresql://unused@127.0.0.1:1/",
             "tls_directory": directory / "order/tls",
         }
         self._environ = {
@@ -78,7 +78,7 @@ class TlsService:
         self.secrets.issue_certificates()
 
     def can_fetch_metrics(self, certificates: CertificateStore | None) -> bool:
-        """Whether an operator gets them."""
+        """Return whether a client with these certificates, or with none, can read `/metrics` on the admin port."""
         verify = certificates.for_http_client() if certificates else False
         url = f"https://{HOST}:{self.ports['admin_http_port']}/metrics"
         return succeeds(lambda: httpx.get(url, trust_env=False, verify=verify))
@@ -136,8 +136,8 @@ async def test_rotated_certificates_are_reloaded_by_server_and_client(service: T
             port, CertificateStore(service.client).for_grpc_client()
         )
         url = f"https://{HOST}:{service.ports['admin_http_port']}/metrics"
-        assert not succeeds(lambda: httpx.get(url, trust_env=False, verify=old)), "nobody knows the old one any more"
-        # Its connection ends, and the next one needs the new certificate.
+        assert not succeeds(lambda: httpx.get(url, trust_env=False, verify=old)), "the old CA must not be trusted"
+        # The restart closes the channel's connection, and reconnecting requires the new certificate.
         service.stop()
         service.start()
         await check_health(long_lived)
@@ -149,7 +149,7 @@ def test_invalid_new_certificate_keeps_the_previous_one_in_use(tmp_path: Path) -
     before = certificates.current()
     key = tmp_path / "order/tls/tls.key"
     original = key.read_bytes()
-    replace_file(key, "half of it")
+    replace_file(key, "partially written")
     assert certificates.current() is before
     replace_file(key, original.decode())
     assert certificates.current().key == before.key

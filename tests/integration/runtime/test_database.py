@@ -1,4 +1,4 @@
-"""What callers hear when their database fails in the middle: whether to retry, to ask, or to mend a bug."""
+"""Tests of how `Database` classifies failures: safe to retry, in doubt, or a bug in the caller."""
 
 import asyncio
 from collections.abc import AsyncIterator, Callable
@@ -26,7 +26,7 @@ ADD = text("INSERT INTO lamps VALUES (:lit)")
 COUNT = text("SELECT count(*) FROM lamps")
 BACKEND_PID = text("SELECT pg_backend_pid()")
 TERMINATE_BACKEND = "SELECT pg_terminate_backend(pg_backend_pid())"
-# The connection ends in the middle of the commit, where the server runs what was put off until then.
+# A deferred trigger runs during the commit, so this ends the connection in the middle of it.
 TERMINATE_BACKEND_AT_COMMIT = (
     """
     CREATE FUNCTION hang_up() RETURNS trigger LANGUAGE plpgsql AS $$
@@ -41,7 +41,7 @@ TERMINATE_BACKEND_AT_COMMIT = (
 
 @pytest_asyncio.fixture
 async def database(make_database: MakeDatabase) -> AsyncIterator[Database]:
-    """With a single connection: whoever spoils it spoils it for everybody."""
+    """Yield a database with a pool of one connection, so that a broken connection would affect the next use."""
     database = Database.open(await make_database("lamps"), 1, "test")
     await execute_all(database, "CREATE TABLE lamps (lit integer)")
     yield database
@@ -77,7 +77,7 @@ async def test_autocommit_write_is_in_doubt_only_after_it_was_sent(database: Dat
     with pytest.raises(InDoubtError):
         await database.execute_write(text(TERMINATE_BACKEND), {})
     with closed_port() as port:
-        unreachable = Database.open(f"postgresql://nobody:nothing@127.0.0.1:{port}/none", 1, "test")
+        unreachable = Database.open(f"postgresql://unused:unused@127.0.0.1:{port}/none", 1, "test")
         with pytest.raises(UnavailableError) as raised:
             await unreachable.execute_write(text("INSERT INTO lamps VALUES (1)"), {})
         assert not isinstance(raised.value, InDoubtError)
@@ -108,7 +108,7 @@ async def test_connection_with_a_query_in_flight_is_discarded(database: Database
 
 async def test_idle_lock_holder_times_out_before_the_waiter(make_database: MakeDatabase) -> None:
     url = await make_database("lamps")
-    frozen, waiter = Database.open(url, 1, "stands still"), Database.open(url, 1, "waits")
+    frozen, waiter = Database.open(url, 1, "frozen"), Database.open(url, 1, "waiter")
     await execute_all(frozen, "CREATE TABLE lamps (lit integer)", "INSERT INTO lamps VALUES (0)")
     update = "UPDATE lamps SET lit = lit + 1"
 
@@ -227,7 +227,7 @@ async def test_a_full_pool_is_overloaded(make_database: MakeDatabase, monkeypatc
 
 
 async def test_a_connection_left_in_a_transaction_is_closed(database: Database) -> None:
-    """Whoever gets it next would write into somebody else's."""
+    """Otherwise the connection's next user would write inside the open transaction."""
     async with database.read() as connection:
         backend = await connection.scalar(BACKEND_PID)
         await connection.run("BEGIN")
@@ -250,7 +250,7 @@ async def test_cached_statements_recover_after_a_migration(database: Database) -
 async def test_listener_detects_an_unresponsive_server(
     make_database: MakeDatabase, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """A host that vanishes, or a gateway that forgets the connection, says nothing."""
+    """A crashed host, or a gateway that drops the connection, sends no error. Only a ping detects it."""
     monkeypatch.setattr(connections, "LISTEN_PING_INTERVAL_SECONDS", 0.05)
     monkeypatch.setattr(databases, "RESPONSE_TIMEOUT_SECONDS", 2.0)
     url = urlsplit(await make_database("lamps"))
@@ -273,7 +273,7 @@ async def test_listener_detects_an_unresponsive_server(
 
 
 async def listen(database: Database, notified: asyncio.Event) -> None:
-    """Until the database is known to be away."""
+    """Listen for notifications until the database is detected as unavailable."""
     with pytest.raises(UnavailableError):
         async with database.read() as connection:
             await connection.listen("lamps", lambda _: notified.set())

@@ -1,4 +1,4 @@
-"""A service's connections to its database are as secret as its URL says."""
+"""Tests that database connections use TLS and verify the server as the URL's `sslmode` specifies."""
 
 import os
 from collections.abc import Iterator
@@ -25,7 +25,7 @@ IS_ENCRYPTED = text("SELECT ssl FROM pg_stat_ssl WHERE pid = pg_backend_pid()")
 
 
 def write_self_signed_certificate(path: Path) -> Path:
-    """A new certificate for this machine, which is its own authority; its key is beside it."""
+    """Write a self-signed certificate for localhost to `path`, and its key to a `.key` file next to it."""
     key = ec.generate_private_key(ec.SECP256R1())
     name = x509.Name([x509.NameAttribute(x509.NameOID.COMMON_NAME, path.stem)])
     now = SystemClock().now()
@@ -52,7 +52,7 @@ def certificate(server_directory: Path) -> Path:
 @pytest.fixture(scope="module")
 def tls_server_url(server_directory: Path, certificate: Path) -> Iterator[str]:
     files = {"ssl_cert_file": str(certificate), "ssl_key_file": str(certificate.with_suffix(".key"))}
-    with private_postgres(server_directory, "secretive", ssl="on", **files) as url:
+    with private_postgres(server_directory, "tls", ssl="on", **files) as url:
         yield url
 
 
@@ -67,7 +67,7 @@ async def test_verify_full_connects_over_tls(tls_server_url: str, certificate: P
 
 
 async def test_untrusted_server_certificate_is_rejected(tls_server_url: str, tmp_path: Path) -> None:
-    untrusted = write_self_signed_certificate(tmp_path / "strange.crt")
+    untrusted = write_self_signed_certificate(tmp_path / "untrusted.crt")
     database = Database.open(f"{tls_server_url}?sslmode=verify-full&sslrootcert={untrusted}", 1, "test")
     with pytest.raises(UnavailableError) as raised:
         await database.ping()

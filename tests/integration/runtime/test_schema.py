@@ -1,4 +1,4 @@
-"""What runs before a migration goes on after it, and can be rolled back to, unless the migration says otherwise."""
+"""Tests of migrations and schema checks: older code accepts a newer schema unless a migration forbids it."""
 
 from pathlib import Path
 
@@ -25,7 +25,7 @@ def upgrade():
 
 
 def write_migrations(directory: Path, revisions: int, rule: str = "") -> Path:
-    """The migrations of a version of a service; the rule is its newest one's."""
+    """Write a migrations directory with this many revisions. `rule` is an extra line for the newest one."""
     (directory / "versions").mkdir(parents=True)
     for number in range(1, revisions + 1):
         text = SCRIPT.format(

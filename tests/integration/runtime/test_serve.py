@@ -1,4 +1,4 @@
-"""A service's process ends when it is asked to, and for what it cannot heal; then it says why."""
+"""Tests of a service process's lifecycle: graceful shutdown, port handover and exit on fatal errors."""
 
 import os
 import socket
@@ -14,7 +14,7 @@ from dockyard.local.ports import free_port
 from libs.runtime.clock import SystemClock
 from tests.waiting import WAIT_TIMEOUT_SECONDS
 
-# A service whose one loop ends as the test wants, and which asks itself to stop once the loop has ended often enough.
+# A service with one background task, whose body the test supplies. It sends itself SIGTERM on the task's third run.
 SERVICE_SCRIPT = """
 import asyncio, os, resource, signal, sys
 from contextlib import asynccontextmanager
@@ -49,7 +49,7 @@ sys.exit(main(ServiceDefinition("lamp", ServiceSettings, Path(), build), []))
 
 def environ(port: int, **overrides: str) -> dict[str, str]:
     settings = {
-        "DATABASE_URL": "postgresql://nobody@127.0.0.1:1/",
+        "DATABASE_URL": "postgresql://unused@127.0.0.1:1/",
         "HTTP_PORT": str(port),
         "ADMIN_HTTP_PORT": str(free_port()),
         **overrides,
@@ -58,7 +58,7 @@ def environ(port: int, **overrides: str) -> dict[str, str]:
 
 
 def run_failing_service(error: str, *, before: str = "true") -> "subprocess.CompletedProcess[str]":
-    """Runs the service, whose loop ends with an error, after what the shell does before."""
+    """Run a service whose background task raises `error`. `before` is a shell command that runs first."""
     return run_service(f"raise {error}", before)
 
 
@@ -86,7 +86,7 @@ def test_only_fatal_task_errors_exit_the_process(error: str, code: int, message:
     assert result.returncode == code, result.stderr
     output = [line for line in result.stderr.splitlines() if not line.startswith(("{", "noted:"))]
     assert output == ([message] if message else [])
-    assert '"message":"stopped"' in result.stderr, "it ended gently"
+    assert '"message":"stopped"' in result.stderr, "the service must shut down gracefully"
 
 
 def get(port: int, path: str) -> httpx.Response:
@@ -114,9 +114,9 @@ def test_stopping_process_fails_readiness_but_keeps_serving() -> None:
         assert wait_for_status(port, "/readyz", 503)
         assert get_status(port, "/healthz") == 200
         last = httpx.get(f"http://127.0.0.1:{port}/healthz", trust_env=False)
-        assert last.headers["Connection"] == "close", "the next request finds another process"
+        assert last.headers["Connection"] == "close", "the client must reconnect, to reach another process"
         service.terminate()
-        assert service.wait(WAIT_TIMEOUT_SECONDS) == 1, "who is asked twice goes at once"
+        assert service.wait(WAIT_TIMEOUT_SECONDS) == 1, "a second SIGTERM must exit immediately"
     finally:
         service.kill()
         service.wait()
@@ -142,7 +142,7 @@ def test_the_proxy_and_cors_settings_apply_to_the_public_port_only() -> None:
 
 def test_idle_connection_is_still_served_during_port_handover() -> None:
     port = free_port()
-    # It takes its time, so that this test need not hurry.
+    # A long handover delay keeps the test independent of timing.
     slow = "from libs.edge import serve\nserve.HANDOVER_DELAY_SECONDS = 300\n" + SERVICE_SCRIPT
     script = slow.format(loop="await __import__('asyncio').Event().wait()")
     environment = environ(port, SHUTDOWN_DELAY_SECONDS="300", REUSE_PORT="true")
@@ -159,7 +159,7 @@ def test_idle_connection_is_still_served_during_port_handover() -> None:
         service.wait()
 
 
-@pytest.mark.skipif(sys.platform != "linux", reason="only Linux can choose among the listeners of a port")
+@pytest.mark.skipif(sys.platform != "linux", reason="requires Linux: selects among the listeners of a shared port")
 def test_stopping_process_gets_no_new_connections_on_a_shared_port() -> None:
     """A connection that reached its accept queue would be reset when the listener closes."""
     port = free_port()
@@ -201,7 +201,7 @@ def test_drain_runs_after_background_task_cleanup() -> None:
     try:
         await asyncio.Event().wait()
     finally:
-        noted.append("its last words")
+        noted.append("task cleanup")
 """
     )
-    assert (result.returncode, "noted: its last words\n" in result.stderr) == (0, True), result.stderr
+    assert (result.returncode, "noted: task cleanup\n" in result.stderr) == (0, True), result.stderr

@@ -1,4 +1,4 @@
-"""Pooled connections that go stale, and servers that are not configured as the local one is."""
+"""Tests of the connection pool with stale connections, failovers, unusual server settings and PgBouncer."""
 
 import asyncio
 import shutil

@@ -1,4 +1,4 @@
-"""Application code uses SQLAlchemy as documented, in the same transaction as the libraries' fixed statements."""
+"""Tests that SQLAlchemy sessions work in the same transaction as the libraries' fixed statements."""
 
 from collections.abc import AsyncIterator
 from contextlib import suppress

@@ -1,4 +1,4 @@
-"""The shipping service as its process builds it, on real sockets."""
+"""Harness that serves the shipping service on real sockets, wired as in production."""
 
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
@@ -16,13 +16,13 @@ from tests.integration.edge.servers import serve_components
 @dataclass(frozen=True, slots=True)
 class ShippingClients:
     http: httpx.AsyncClient
-    # Known to type checkers only.
+    # Quoted because the async stub class exists only for type checkers.
     stub: "shipping_pb2_grpc.ShippingServiceAsyncStub"
 
 
 @asynccontextmanager
 async def serve_shipping(database_url: str, **settings: Any) -> AsyncIterator[ShippingClients]:
-    """Both entrances of the service, and its loops."""
+    """Run the shipping service's REST API, gRPC API and background tasks, and yield clients for both APIs."""
     async with (
         PROCESS.build(
             ShippingSettings(database_url=database_url, http_port=1, admin_http_port=1, **settings)

@@ -1,4 +1,4 @@
-"""Shipping on a real database: its handlers, what it prepares, what it hears, and the books to check them by."""
+"""Harness and command builders for testing the shipping service's handlers on a real database."""
 
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
@@ -41,12 +41,12 @@ class ShippingHarness(BatchParticipantHarness[Command[ShippingAction], ShippingR
         self.order_confirmed_handler = shipping.order_confirmed_handler
 
     async def booked_parcels(self) -> int:
-        """Places taken, by the counters and by the shipments alike."""
+        """Return the number of booked parcels, after checking the capacity counters against the shipments."""
         ((counter_total, shipment_total),) = await self.rows(
             "SELECT (SELECT coalesce(sum(booked), 0)::int FROM capacity_days),"
             " (SELECT coalesce(sum(parcels), 0)::int FROM shipments WHERE status <> 'cancelled')"
         )
-        assert counter_total == shipment_total, "the counters differ from the shipments"
+        assert counter_total == shipment_total, "the capacity counters do not match the shipments"
         return int(counter_total)
 
     async def status(self, transaction_id: str) -> str:
@@ -54,7 +54,7 @@ class ShippingHarness(BatchParticipantHarness[Command[ShippingAction], ShippingR
         return str(rows[0][0]) if rows else "none"
 
     async def confirm_orders(self, *transaction_ids: str) -> None:
-        """Shipping hears that these orders are confirmed."""
+        """Deliver an `OrderConfirmed` event to the shipping service for each of the given orders."""
         events = [
             Delivery("evt", "orders", ORDER_CONFIRMED, "test", transaction_id, "", "", b"", "stream", 1)
             for transaction_id in transaction_ids
@@ -65,7 +65,7 @@ class ShippingHarness(BatchParticipantHarness[Command[ShippingAction], ShippingR
 
 @asynccontextmanager
 async def open_shipping(url: str) -> AsyncIterator[ShippingHarness]:
-    """One carrier, one zone."""
+    """Yield a shipping harness that is seeded with one carrier serving one zone."""
     settings = settings_for(ShippingSettings, url, booking_window_days=BOOKING_WINDOW_DAYS)
     async with open_resources("shipping", settings) as resources:
         shipping = ShippingHarness(resources)

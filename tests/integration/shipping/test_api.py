@@ -1,4 +1,4 @@
-"""The service over REST and gRPC, as coordinators use it, and as those do who want to know what happened."""
+"""Tests of the shipping service's batch API in every execution mode, and of its audit trail."""
 
 from collections.abc import AsyncIterator
 from functools import partial
@@ -31,7 +31,6 @@ IMMEDIATE, RESERVE, PREPARE = (
 )
 MODES = [IMMEDIATE, RESERVE, PREPARE]
 T1_SHIPMENT_ID = derive_shipment_id("t1")
-# Who waits for a row that is locked gives up after five seconds, and asks again.
 
 
 @pytest_asyncio.fixture
@@ -67,7 +66,7 @@ def build_command(
 
 
 async def execute_batch(shipping: ShippingClients, *commands: shipping_pb2.Command) -> list[str]:
-    """Each result in a word or two."""
+    """Call `ExecuteBatch` and return a short summary of each result, such as "booked <shipment id>"."""
     request = shipping_pb2.ExecuteBatchRequest(commands=commands)
     return [
         _summarise_result(result)
@@ -132,7 +131,7 @@ async def test_undo_without_a_mode_compensates_every_mode(
     if mode != IMMEDIATE:
         await execute_batch(shipping, build_command("t1", CONFIRM, mode))
     assert await execute_batch(shipping, build_command("t1", UNDO)) == [f"cancelled {T1_SHIPMENT_ID}"]
-    # The undo is the same one, whoever asks for it.
+    # An undo with the mode is a duplicate of the undo without it.
     assert await execute_batch(shipping, build_command("t1", UNDO, mode)) == [f"cancelled {T1_SHIPMENT_ID}"]
     assert await get_status(shipping, T1_SHIPMENT_ID) == "cancelled"
 
@@ -171,11 +170,15 @@ async def test_invalid_command_does_not_fail_its_batch(shipping: ShippingClients
     ]
 
 
-# What happened.
+# Audit trail.
 
 
 async def get_trail(shipping: ShippingClients, transaction_id: str = "t1") -> tuple[list[str], list[tuple[str, bool]]]:
-    """What was done, and what was kept and whether that has ended; the same over both entrances."""
+    """Return a transaction's audit trail, after checking that REST and gRPC agree.
+
+    Returns:
+        The event descriptions, and a (description, has ended) pair for each hold.
+    """
     rest_body = (await shipping.http.get(f"/v1/transactions/{transaction_id}/trail")).json()
     summary = (
         [event["description"] for event in rest_body["events"]],
@@ -229,11 +232,11 @@ async def test_trail_requires_a_valid_transaction_id(shipping: ShippingClients) 
             )
 
 
-# Who kept something for too long asks.
+# Resolution of expired holds.
 
 
 async def try_booking(shipping: ShippingClients, booking: shipping_pb2.Command) -> list[str]:
-    """Whether it is; while the day's rows belong to a prepared booking it is to be asked for again."""
+    """Attempt a booking and return its summary in a list, or [] if a prepared booking has locked the day."""
     (summary,) = await execute_batch(shipping, booking)
     assert summary in {f"booked {derive_shipment_id(booking.context.transaction_id)}", "fault database-busy"}
     return [summary] if summary.startswith("booked") else []

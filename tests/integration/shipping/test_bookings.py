@@ -1,4 +1,4 @@
-"""Shipping's handlers on a real database: a place is given once, given back once, and never given twice."""
+"""Tests of the shipping service's handlers on a real database: capacity is booked and freed exactly once."""
 
 import asyncio
 
@@ -162,6 +162,6 @@ def set_capacity(key: str, parcels_per_day: int) -> Command[ShippingAction]:
 
 
 async def capacity_by_day(shipping: ShippingHarness) -> list[tuple[str, int, int]]:
-    """Each day with what is booked and what is promised."""
+    """Return (date, booked parcels, capacity) for each shipping day."""
     rows = await shipping.rows("SELECT ship_date::text, booked, capacity FROM capacity_days ORDER BY ship_date")
     return [tuple(row) for row in rows]

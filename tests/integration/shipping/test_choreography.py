@@ -1,4 +1,4 @@
-"""Shipping's part of the choreographed checkout: what it hears, what it does about it, and what it says."""
+"""Tests of the events that the shipping service consumes and publishes in a choreographed checkout."""
 
 import pytest
 
@@ -23,7 +23,7 @@ def checkout_aborted(order_id: str) -> Delivery:
 
 
 async def outbox_summaries(shipping: ShippingHarness) -> list[str]:
-    """Each event in the outbox in a few words."""
+    """Return a short summary of each event in the outbox, such as "ShipmentRejected o1 no-capacity"."""
     return [
         f"{name} {subject} {_event_detail(name, data)}".rstrip()
         for name, subject, data in await shipping.published_events()

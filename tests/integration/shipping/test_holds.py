@@ -1,4 +1,4 @@
-"""Places that are held: nobody else has them, nobody sees them as booked, and who held too long asks."""
+"""Tests of shipping holds (TCC): a held slot uses capacity but cannot be dispatched until it is confirmed."""
 
 import asyncio
 
@@ -86,6 +86,3 @@ async def test_concurrent_confirms_and_order_events_do_not_deadlock(shipping: Sh
     )
     assert results == ["done"] * 40
     assert {await shipping.status(name) for name in names} == {"released"}
-
-
-# Who held too long asks.

@@ -1,4 +1,4 @@
-"""Bookings that are prepared: nobody sees them before their commit, and an outcome comes once."""
+"""Tests of shipment bookings under two-phase commit, and of the row locks that they hold."""
 
 import asyncio
 from datetime import date

@@ -1,4 +1,4 @@
-"""The standard `OTEL_*` variables configure tracing, and spans are exported by OTLP over gRPC and HTTP."""
+"""Tests that the standard `OTEL_*` variables configure tracing and OTLP export over gRPC and HTTP."""
 
 import os
 import threading
@@ -28,7 +28,7 @@ def without_otel_variables(monkeypatch: pytest.MonkeyPatch) -> None:
 
 @pytest.fixture
 def export(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Export]:
-    """End one span with these variables set, shut down, and return what a gRPC collector received."""
+    """Yield a function that sets environment variables, exports one span and returns the collected requests."""
     requests = SpanStore(tmp_path)
 
     def run(**variables: str) -> list[ExportTraceServiceRequest]:

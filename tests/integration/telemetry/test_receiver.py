@@ -1,4 +1,4 @@
-"""Whatever somebody sends to the receiver of spans, it keeps what is one, and stays within its bounds."""
+"""Tests that the OTLP span receiver stores valid exports and rejects malformed or oversized ones."""
 
 from collections.abc import Callable, Iterator
 from pathlib import Path
@@ -17,7 +17,7 @@ Send = Callable[[bytes, grpc.Compression], bytes]
 
 @pytest.fixture
 def send(tmp_path: Path) -> Iterator[Send]:
-    # As a receiver leaves it that is killed while it writes.
+    # A partial record, as left by a receiver that was killed during a write.
     (tmp_path / "spans").write_bytes(b"\0\0\0\x40half")
     with (
         run_receiver(SpanStore(tmp_path)) as endpoint,
@@ -40,7 +40,7 @@ def export_request(name: str) -> bytes:
         (lambda: export_request("x" * 5 * MB), grpc.Compression.NoCompression, grpc.StatusCode.RESOURCE_EXHAUSTED),
         (lambda: export_request("x" * 200 * MB), grpc.Compression.Gzip, grpc.StatusCode.RESOURCE_EXHAUSTED),
     ],
-    ids=["no spans at all", "too many", "too many when unpacked"],
+    ids=["malformed", "too large", "too large after decompression"],
 )
 def test_invalid_export_is_rejected_and_the_next_one_is_stored(
     send: Send, tmp_path: Path, make: Callable[[], bytes], compression: grpc.Compression, code: grpc.StatusCode
@@ -48,6 +48,6 @@ def test_invalid_export_is_rejected_and_the_next_one_is_stored(
     with pytest.raises(grpc.RpcError) as raised:
         send(make(), compression)
     assert raised.value.code() is code
-    assert send(export_request("packed"), grpc.Compression.Gzip) == b""
+    assert send(export_request("compressed"), grpc.Compression.Gzip) == b""
     (stored,) = SpanStore(tmp_path).search(b"")
-    assert stored.resource_spans[0].scope_spans[0].spans[0].name == "packed"
+    assert stored.resource_spans[0].scope_spans[0].spans[0].name == "compressed"

@@ -1,4 +1,4 @@
-"""Each kind of violation is planted into clean records and must be reported, with the ids that find it."""
+"""Tests that inject each kind of violation into clean records and check that the audit rules report it."""
 
 import re
 from collections.abc import Callable
@@ -25,8 +25,8 @@ from dockyard.audit.records import (
 from dockyard.audit.rules import RULES, audit_records
 from dockyard.audit.transaction_index import build_index
 
-# In that order: confirmed, rejected and pending under the saga; pending under TCC with everything held, rejected under
-# two-phase commit, pending and choreographed.
+# Three orchestrated orders (confirmed, rejected, pending), a pending TCC order with all its holds, a rejected two-phase
+# commit order, and a pending choreographed order.
 ORDERS = (
     OrderRecord("ord_1", "confirmed", 2, 9800, "EUR", {"lamp": 2}, "orchestrated", "ada"),
     OrderRecord("ord_2", "rejected", 2, 250, "EUR", {"rope": 1}, "orchestrated", "bob"),
@@ -87,7 +87,7 @@ def test_clean_records_have_no_violation() -> None:
 
 
 def change_first(field: str, **changes: object) -> Mutation:
-    """Changes the first row of one kind of record."""
+    """Return a mutation that changes the first row of the given audit record collection."""
 
     def mutate(records: AuditRecords) -> AuditRecords:
         head, *rest = getattr(records, field)
@@ -105,7 +105,7 @@ def remove_first(field: str) -> Mutation:
 
 
 def change_row(field: str, index: int, **changes: object) -> Mutation:
-    """Changes the row at this place, counted from 0."""
+    """Return a mutation that changes the row at `index` of the given audit record collection."""
 
     def mutate(records: AuditRecords) -> AuditRecords:
         rows = list(getattr(records, field))
@@ -134,7 +134,7 @@ def compose(*mutations: Mutation) -> Mutation:
 
 
 def make_naive(*mutations: Mutation) -> Mutation:
-    """The third order becomes one whose calls were made in a row, by somebody who is gone."""
+    """Return a mutation that turns `ord_3` into an abandoned naive order and then applies `mutations`."""
     return compose(change_row("orders", 2, coordination="naive"), remove_row("sagas", 2), *mutations)
 
 
@@ -145,21 +145,21 @@ ADD_CHARGE = compose(
 
 
 VIOLATION_CASES: dict[str, tuple[Mutation, str]] = {
-    "a pending order that no saga knows": (remove_row("sagas", 2), "G1 abandoned ord_3"),
-    "a pending order whose saga ended": (change_row("sagas", 2, status="ended"), "G1 abandoned ord_3"),
-    "a saga parked without a reason": (
+    "pending order without a saga": (remove_row("sagas", 2), "G1 abandoned ord_3"),
+    "pending order with a finished saga": (change_row("sagas", 2, status="ended"), "G1 abandoned ord_3"),
+    "saga parked without a reason": (
         change_row("sagas", 2, status="parked"),
         "G1 parked-without-reason ord_3",
     ),
-    "a second charge": (
+    "duplicate charge": (
         add_row("charges", ChargeRecord("ch_9", "pay_1", 9800, "EUR", 0, "captured")),
         "G2 charged-twice ord_1",
     ),
-    "a second deduction": (
+    "duplicate deduction": (
         add_row("deductions", StockDeductionRecord("ord_1", "deducted", {"lamp": 2})),
         "G2 deducted-twice ord_1",
     ),
-    "a second shipment": (
+    "duplicate shipment": (
         add_row("shipments", ShipmentRecord("shp_9", "ord_1", "gull", "DE", "2026-02-01", "booked", 1)),
         "G2 shipped-twice ord_1",
     ),
@@ -167,137 +167,137 @@ VIOLATION_CASES: dict[str, tuple[Mutation, str]] = {
     "confirmed, never charged": (remove_first("charges"), "G3 not-paid-once ord_1"),
     "confirmed, charge refunded": (change_first("charges", refunded_minor=9800), "G3 not-paid-once ord_1"),
     "confirmed, wrong amount": (change_first("charges", amount_minor=1), "G3 wrong-amount ord_1"),
-    "confirmed, stock put back": (change_first("deductions", status="restocked"), "G3 stock-not-deducted ord_1"),
-    "confirmed, other stock taken": (change_first("deductions", lines={"lamp": 1}), "G3 wrong-stock ord_1"),
+    "confirmed, stock restocked": (change_first("deductions", status="restocked"), "G3 stock-not-deducted ord_1"),
+    "confirmed, wrong quantity deducted": (change_first("deductions", lines={"lamp": 1}), "G3 wrong-stock ord_1"),
     "confirmed, shipment cancelled": (change_first("shipments", status="cancelled"), "G3 no-live-shipment ord_1"),
-    "rejected, money kept": (change_row("charges", 1, refunded_minor=0), "G4 charge-not-refunded ord_2"),
-    "rejected, stock kept": (change_row("deductions", 1, status="deducted"), "G4 stock-not-released ord_2"),
-    "rejected, shipment kept": (change_row("shipments", 1, status="booked"), "G4 shipment-not-cancelled ord_2"),
-    "an effect of an order that does not exist": (
+    "rejected, charge not refunded": (change_row("charges", 1, refunded_minor=0), "G4 charge-not-refunded ord_2"),
+    "rejected, stock not restocked": (change_row("deductions", 1, status="deducted"), "G4 stock-not-released ord_2"),
+    "rejected, shipment not cancelled": (change_row("shipments", 1, status="booked"), "G4 shipment-not-cancelled ord_2"),
+    "deduction without an order": (
         add_row("deductions", StockDeductionRecord("ord_9", "restocked", {})),
         "G4 orphan-deduction ord_9",
     ),
-    "a charge that no payment knows": (
+    "charge without a payment": (
         add_row("charges", ChargeRecord("ch_9", "pay_9", 100, "EUR", 0, "captured")),
         "G4 orphan-charge ch_9",
     ),
-    "a choreographed order that nobody noted": (remove_first("choreographies"), "G1 abandoned ord_6"),
-    "a choreographed order whose checkout ended": (
+    "pending order without a choreography record": (remove_first("choreographies"), "G1 abandoned ord_6"),
+    "pending order with a finished choreography": (
         change_first("choreographies", status="ended"),
         "G1 abandoned ord_6",
     ),
-    "a choreography parked without a reason": (
+    "choreography parked without a reason": (
         change_first("choreographies", status="parked"),
         "G1 parked-without-reason ord_6",
     ),
-    "a choreography past its deadline": (
+    "choreography past its deadline": (
         change_first("choreographies", overdue_seconds=60.0),
         "G1 choreography-overdue ord_6",
     ),
-    "a choreography that never comes back": (
+    "aborted choreography past its deadline": (
         change_first("choreographies", status="aborted", overdue_seconds=60.0),
         "G1 choreography-overdue ord_6",
     ),
-    "calls in a row whose caller is gone": (make_naive(), "G1 abandoned ord_3"),
-    "calls in a row that took the money and no more": (make_naive(ADD_CHARGE), "G4 charge-not-refunded ord_3"),
-    "calls in a row that took the stock and no more": (
+    "abandoned naive order": (make_naive(), "G1 abandoned ord_3"),
+    "abandoned naive order with a charge": (make_naive(ADD_CHARGE), "G4 charge-not-refunded ord_3"),
+    "abandoned naive order with a deduction": (
         make_naive(add_row("deductions", StockDeductionRecord("ord_3", "deducted", {"rope": 1}))),
         "G4 stock-not-released ord_3",
     ),
-    "calls in a row that sent the goods and no more": (
+    "abandoned naive order with a shipment": (
         make_naive(add_row("shipments", ShipmentRecord("shp_3", "ord_3", "gull", "DE", "2026-02-01", "booked", 1))),
         "G4 shipment-not-cancelled ord_3",
     ),
-    "a second authorisation": (
+    "duplicate authorisation": (
         add_row("charges", ChargeRecord("ch_9", "pay_4", 750, "EUR", 0, "authorised")),
         "G2 charged-twice ord_4",
     ),
-    "a refund of what was only authorised": (change_row("charges", 2, refunded_minor=750), "G2 refunded-too-much ch_4"),
+    "refund of an uncaptured authorisation": (change_row("charges", 2, refunded_minor=750), "G2 refunded-too-much ch_4"),
     "confirmed, never captured": (change_first("charges", status="authorised"), "G3 not-paid-once ord_1"),
     "confirmed, stock still held": (change_first("deductions", status="held"), "G3 hold-not-released ord_1"),
     "confirmed, money still authorised": (change_first("charges", status="authorised"), "G3 hold-not-released ord_1"),
-    "confirmed, place still held": (change_first("shipments", status="held"), "G3 hold-not-released ord_1"),
+    "confirmed, shipping slot still held": (change_first("shipments", status="held"), "G3 hold-not-released ord_1"),
     "rejected, stock still held": (change_row("deductions", 1, status="held"), "G4 hold-not-released ord_2"),
     "rejected, payment still authorised": (
         change_row("payments", 3, status="authorised"),
         "G4 hold-not-released ord_5",
     ),
-    "rejected, the processor still keeps it": (
+    "rejected, still authorised at the provider": (
         change_row("charges", 3, status="authorised"),
         "G4 hold-not-released ord_5",
     ),
-    "rejected, captured all the same": (change_row("charges", 3, status="captured"), "G4 charge-not-refunded ord_5"),
-    "cancelled, place still held": (
+    "rejected, payment captured": (change_row("charges", 3, status="captured"), "G4 charge-not-refunded ord_5"),
+    "cancelled, shipping slot still held": (
         compose(change_row("orders", 1, status="cancelled"), change_row("shipments", 1, status="held")),
         "G4 hold-not-released ord_2",
     ),
-    "a hold that nobody will ever end": (remove_row("sagas", 3), "G4 hold-not-released ord_4"),
-    "an authorisation that no payment knows": (
+    "hold without a saga": (remove_row("sagas", 3), "G4 hold-not-released ord_4"),
+    "authorisation without a payment": (
         add_row("charges", ChargeRecord("ch_9", "pay_9", 100, "EUR", 0, "authorised")),
         "G4 orphan-charge ch_9",
     ),
-    "prepared past its bound": (change_first("prepared", age_seconds=90.0), "G4 prepared-not-resolved ord_4"),
-    "prepared, and rejected": (
+    "prepared transaction past its age limit": (change_first("prepared", age_seconds=90.0), "G4 prepared-not-resolved ord_4"),
+    "rejected, transaction still prepared": (
         change_first("prepared", gid="dockyard/payment/ord_5", transaction_id="ord_5"),
         "G4 prepared-not-resolved ord_5",
     ),
-    "prepared, and confirmed": (
+    "confirmed, transaction still prepared": (
         change_first("prepared", gid="dockyard/payment/ord_1", transaction_id="ord_1"),
         "G3 prepared-not-resolved ord_1",
     ),
-    "prepared by nobody we know": (
-        add_row("prepared", PreparedTransactionRecord("order", "somebody", "", 90.0)),
-        "G4 prepared-not-resolved somebody",
+    "prepared transaction of another application": (
+        add_row("prepared", PreparedTransactionRecord("order", "foreign-gid", "", 90.0)),
+        "G4 prepared-not-resolved foreign-gid",
     ),
-    "more reserved than is held": (change_row("products", 1, on_hand=6, reserved=4), "G5 reserved-mismatch rope"),
-    "a hold that nothing is reserved for": (
+    "reserved stock exceeds the holds": (change_row("products", 1, on_hand=6, reserved=4), "G5 reserved-mismatch rope"),
+    "hold without reserved stock": (
         change_row("products", 1, on_hand=10, reserved=0),
         "G5 reserved-mismatch rope",
     ),
-    "an authorisation in the ledger": (
+    "authorisation posted to the ledger": (
         add_row("balances", PaymentBalanceRecord("pay_4", 750)),
         "G5 ledger-mismatch pay_4",
     ),
-    "authorised here, captured there": (change_row("charges", 2, status="captured"), "G5 provider-mismatch pay_4"),
-    "charged here, voided there": (change_first("charges", status="voided"), "G5 provider-mismatch pay_1"),
-    "a held place that nobody counts": (change_first("capacities", booked=1), "G5 capacity-mismatch gull"),
-    "an entry that does not balance": (change_first("entries", sum_minor=1), "G5 entry-unbalanced ent_1"),
-    "a payment the ledger missed": (change_first("balances", charged_minor=0), "G5 ledger-mismatch pay_1"),
-    "a payment the processor never made": (remove_first("charges"), "G5 provider-mismatch pay_1"),
-    "stock that vanished": (change_first("products", on_hand=7), "G5 stock-lost lamp"),
+    "authorised payment captured at the provider": (change_row("charges", 2, status="captured"), "G5 provider-mismatch pay_4"),
+    "charged payment voided at the provider": (change_first("charges", status="voided"), "G5 provider-mismatch pay_1"),
+    "held shipping slot missing from the booked count": (change_first("capacities", booked=1), "G5 capacity-mismatch gull"),
+    "unbalanced ledger entry": (change_first("entries", sum_minor=1), "G5 entry-unbalanced ent_1"),
+    "payment missing from the ledger": (change_first("balances", charged_minor=0), "G5 ledger-mismatch pay_1"),
+    "payment missing at the provider": (remove_first("charges"), "G5 provider-mismatch pay_1"),
+    "stock totals do not add up": (change_first("products", on_hand=7), "G5 stock-lost lamp"),
     "stock below zero": (change_first("products", on_hand=-1, sold=11), "G5 stock-lost lamp"),
     "sold without a deduction": (change_first("products", sold=3, on_hand=7), "G5 sold-mismatch lamp"),
-    "a day oversold": (change_first("capacities", parcels_per_day=0), "G5 capacity-oversold gull"),
-    "a day miscounted": (change_first("capacities", booked=3), "G5 capacity-mismatch gull"),
-    "a booking on a day nobody counts": (remove_first("capacities"), "G5 capacity-mismatch gull"),
-    "a view that misses an order": (remove_first("read_model"), "G10 read-model-missing-order ord_1"),
-    "a checkout that goes on after its order": (
+    "carrier capacity oversold": (change_first("capacities", parcels_per_day=0), "G5 capacity-oversold gull"),
+    "wrong booked count": (change_first("capacities", booked=3), "G5 capacity-mismatch gull"),
+    "booking without a capacity row": (remove_first("capacities"), "G5 capacity-mismatch gull"),
+    "order missing from the read model": (remove_first("read_model"), "G10 read-model-missing-order ord_1"),
+    "running choreography of a finished order": (
         add_row("choreographies", ChoreographyRecord("ord_1", "running", "", -9.0)),
         "G1 choreography-unfinished ord_1",
     ),
-    "a view that lags": (change_first("read_model", status="pending", version=1), "G10 read-model-mismatch ord_1"),
-    "a view that gives it to somebody else": (
+    "stale read model": (change_first("read_model", status="pending", version=1), "G10 read-model-mismatch ord_1"),
+    "wrong customer in the read model": (
         change_first("read_model", customer_id="eve"),
         "G10 read-model-mismatch ord_1",
     ),
-    "a view of other lines": (change_first("read_model", lines={"lamp": 1}), "G10 read-model-mismatch ord_1"),
-    "a confirmation that shipping never heard": (
+    "wrong lines in the read model": (change_first("read_model", lines={"lamp": 1}), "G10 read-model-mismatch ord_1"),
+    "confirmation not applied by shipping": (
         change_first("shipments", status="booked"),
         "G8 shipment-not-released ord_1",
     ),
-    "a parcel that left unheard": (change_first("shipments", status="dispatched"), "G8 dispatch-not-applied ord_1"),
-    "an order shipped without a parcel": (
+    "dispatch not applied to the order": (change_first("shipments", status="dispatched"), "G8 dispatch-not-applied ord_1"),
+    "order shipped without a dispatch": (
         change_first("orders", status="shipped"),
         "G8 shipped-without-dispatch ord_1",
     ),
-    "a product that was never heard of": (remove_first("catalogue"), "G8 product-not-replicated lamp"),
-    "a price change that was never heard of": (
+    "product not replicated": (remove_first("catalogue"), "G8 product-not-replicated lamp"),
+    "price change not replicated": (
         change_first("catalogue", price_minor=4500, revision=0),
         "G8 price-mismatch lamp",
     ),
-    "another price at the same revision": (change_first("catalogue", price_minor=1), "G8 price-mismatch lamp"),
-    "a product that nobody sells": (remove_first("listings"), "G8 product-not-in-inventory lamp"),
-    "a view that invents an order": (
+    "different price at the same revision": (change_first("catalogue", price_minor=1), "G8 price-mismatch lamp"),
+    "catalogue product missing from inventory": (remove_first("listings"), "G8 product-not-in-inventory lamp"),
+    "unknown order in the read model": (
         add_row("read_model", replace(ORDERS[0], order_id="ord_9")),
         "G10 read-model-unknown-order ord_9",
     ),
@@ -315,7 +315,7 @@ def test_injected_violation_is_reported(mutate: Mutation, expected: str) -> None
 
 @pytest.mark.parametrize("mutate", [lambda records: records, *(mutate for mutate, _ in VIOLATION_CASES.values())])
 def test_purging_finished_checkouts_does_not_change_the_result(mutate: Mutation) -> None:
-    """Neither is anything found that is none, nor is anything missed that is wrong with what is left."""
+    """Check that purging finished sagas and choreographies neither adds nor hides an audit violation."""
     records = mutate(CLEAN_RECORDS)
     sagas = [item for item in records.sagas if item.status != "ended"]
     choreographies = [item for item in records.choreographies if item.status != "ended"]
@@ -324,7 +324,7 @@ def test_purging_finished_checkouts_does_not_change_the_result(mutate: Mutation)
 
 
 def test_amounts_are_formatted_as_money() -> None:
-    """Every violation about money has its cents behind a point."""
+    """Check that audit violation messages show every amount with two decimals and its currency."""
     messages = {
         violation.rule: violation.message
         for mutate, _ in VIOLATION_CASES.values()
@@ -350,15 +350,15 @@ def test_every_rule_is_triggered_by_some_case() -> None:
 
 
 COORDINATION_BY_CASE = {
-    "calls in a row whose caller is gone": "naive",
-    "a hold that nobody will ever end": "tcc",
-    "prepared, and rejected": "twophase",
-    "authorised here, captured there": "tcc",
-    "a refund of what was only authorised": "tcc",
-    "a choreography past its deadline": "choreographed",
+    "abandoned naive order": "naive",
+    "hold without a saga": "tcc",
+    "rejected, transaction still prepared": "twophase",
+    "authorised payment captured at the provider": "tcc",
+    "refund of an uncaptured authorisation": "tcc",
+    "choreography past its deadline": "choreographed",
     "confirmed, never charged": "orchestrated",
-    "stock that vanished": "",
-    "prepared by nobody we know": "",
+    "stock totals do not add up": "",
+    "prepared transaction of another application": "",
 }
 
 
@@ -379,7 +379,7 @@ def test_violation_carries_the_coordination_mode_of_its_order(case: str) -> None
 )
 def test_parked_or_slightly_late_choreography_is_not_overdue(status: str, overdue_seconds: float) -> None:
     mutate = change_first(
-        "choreographies", status=status, parked_reason="shipping is away", overdue_seconds=overdue_seconds
+        "choreographies", status=status, parked_reason="shipping is unavailable", overdue_seconds=overdue_seconds
     )
     assert "choreography-overdue" not in {violation.rule for violation in audit_records(mutate(CLEAN_RECORDS))}
 

@@ -1,4 +1,4 @@
-"""The audit waits for what moves by itself, and for nothing else."""
+"""Tests for which work the audit waits for, and for how it confirms violations with repeated scans."""
 
 from collections.abc import AsyncGenerator
 from dataclasses import replace
@@ -62,17 +62,17 @@ def test_choreography_is_in_flight_until_finished_or_parked(status: str, in_flig
 def test_replication_lag_counts_as_in_flight() -> None:
     confirmed = replace(ORDER, status="confirmed", version=2)
     booked = ShipmentRecord("shp_1", "ord_1", "gull", "DE", "2026-02-01", "booked", 1)
-    assert accumulate(replace(NAIVE_RECORDS, orders=(confirmed,))).in_flight == 1, "the view"
+    assert accumulate(replace(NAIVE_RECORDS, orders=(confirmed,))).in_flight == 1, "the read model lags"
     assert (
         accumulate(replace(NAIVE_RECORDS, orders=(confirmed,), read_model=(confirmed,), shipments=(booked,))).in_flight
         == 1
-    ), "the release"
+    ), "the shipment is not released yet"
 
 
 def test_parked_sagas_and_choreographies_are_counted() -> None:
     records = AuditRecords(
-        sagas=(SagaRecord("ord_1", "parked", "inventory is away"), SagaRecord("ord_2", "ended", "")),
-        choreographies=(ChoreographyRecord("ord_3", "parked", "shipping is away", 60.0),),
+        sagas=(SagaRecord("ord_1", "parked", "inventory is unavailable"), SagaRecord("ord_2", "ended", "")),
+        choreographies=(ChoreographyRecord("ord_3", "parked", "shipping is unavailable", 60.0),),
     )
     counts = accumulate(records).counts
     assert (counts["parked"], counts["sagas"], counts["choreographies"]) == (2, 2, 1)
@@ -88,12 +88,12 @@ def test_violations_are_counted_by_coordination_mode() -> None:
 
 
 def build_unbalanced_records(entry_id: str) -> AuditRecords:
-    """Read from one database a moment before the other half was there."""
+    """Build audit records with one unbalanced ledger entry, to simulate a scan that sees an incomplete change."""
     return AuditRecords(entries=(LedgerEntryRecord(entry_id, "EUR", 5),))
 
 
 async def audit_scans(*scans: AuditRecords) -> list[str]:
-    """The ids of what is reported after exactly these readings."""
+    """Run an audit that must consume exactly these scans, and return the first id of each reported violation."""
     remaining = iter(scans)
 
     async def read_next() -> AsyncGenerator[AuditRecords, None]:

@@ -1,4 +1,4 @@
-"""What breaks no promise by itself is told all the same."""
+"""Tests for audit warnings, which report dead letters and forced admin actions without failing the audit."""
 
 from dockyard.audit.records import AuditRecords, DeadLetterRecord, ForcedActionRecord
 from dockyard.audit.warnings import AuditWarning, collect_warnings

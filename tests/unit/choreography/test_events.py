@@ -1,4 +1,4 @@
-"""Which events call for something, and what is said of what came of it."""
+"""Tests of matching events to choreography rules, and of the result events that a service publishes."""
 
 from datetime import UTC, datetime
 
@@ -70,12 +70,12 @@ def test_checkout_deadline_is_propagated_to_the_next_event() -> None:
 
 
 def test_rejection_is_published_but_retriable_errors_are_raised() -> None:
-    """What may be tried again is no refusal: said, it would send the checkout back."""
+    """Publishing a retriable error as a rejection would compensate the checkout unnecessarily."""
     (rule_match,) = match_rules(
         RULES, [make_delivery(events_pb2.OrderPlaced(order_id="ord_1", coordination="choreographed"))]
     )
     rejected = result_event(rule_match, RejectedError("no lamps", code="out-of-stock"), NOON)
     assert isinstance(rejected, events_pb2.StockRejected) and rejected.code == "out-of-stock"
-    for error in (UnavailableError("away"), LockTimeoutError.for_row("lamp"), InDoubtError("lost")):
+    for error in (UnavailableError("unavailable"), LockTimeoutError.for_row("lamp"), InDoubtError("lost")):
         with pytest.raises(type(error)):
             result_event(rule_match, error, NOON)

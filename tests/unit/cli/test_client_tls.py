@@ -1,4 +1,4 @@
-"""Whom the command line believes."""
+"""Tests of which certificate authorities the CLI trusts."""
 
 import ssl
 

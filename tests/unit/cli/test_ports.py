@@ -1,4 +1,4 @@
-"""Ports are drawn for servers that are only about to listen."""
+"""A test of `free_port`, which picks ports for servers that are not listening yet."""
 
 from dockyard.local.ports import free_port
 

@@ -1,4 +1,4 @@
-"""Whatever the width, every word of a table is printed whole."""
+"""Tests that CLI tables fit the terminal without splitting words, and that they escape their cells."""
 
 from io import StringIO
 
@@ -21,7 +21,7 @@ def render(renderable: Table | TextLine, width: int, *, terminal: bool = True) -
 
 
 def orders_table(rows: int = 1) -> Table:
-    table = Table("order", "status", "total", "payment", title=f"what became of {ORDER}", right=("total",))
+    table = Table("order", "status", "total", "payment", title=f"the outcome of {ORDER}", right=("total",))
     for _ in range(rows):
         table.add_row(ORDER, "rejected: the card was declined by its bank", "49.99 EUR", PAYMENT)
     return table
@@ -47,7 +47,7 @@ def test_piped_output_has_one_line_per_row(width: int) -> None:
 
 
 def test_cells_are_escaped_and_not_parsed_as_markup() -> None:
-    table = Table("who", "why")
+    table = Table("operator", "reason")
     table.add_row("[red]olga", "because\x1b[2J\nof \u202ethis")
     for width in (20, 80):
         assert "[red]olga" in render(table, width)
@@ -56,7 +56,7 @@ def test_cells_are_escaped_and_not_parsed_as_markup() -> None:
 
 
 def test_numbers_are_aligned_to_the_right() -> None:
-    table = Table("what", "ms", right=("ms",))
+    table = Table("step", "ms", right=("ms",))
     table.add_row("placed", "7")
     table.add_row("ended", "1,250")
-    assert render(table, 80, terminal=False).splitlines() == ["what       ms", "placed      7", "ended   1,250"]
+    assert render(table, 80, terminal=False).splitlines() == ["step       ms", "placed      7", "ended   1,250"]

@@ -1,4 +1,4 @@
-"""What is printed is data: it commands no terminal, hides nothing, and is no markup."""
+"""Tests of CLI output and help: data is escaped, and never interpreted as control codes or markup."""
 
 import json
 import re
@@ -25,7 +25,7 @@ from dockyard.terminal import (
     ("raw", "escaped"),
     [
         ("ord_1", "ord_1"),
-        ("Zoë owes 5 € – now", "Zoë owes 5 € – now"),
+        ("Zoë paid 5 € – now", "Zoë paid 5 € – now"),
         ("\x1b[2Jgone", r"\x1b[2Jgone"),
         ("ada\nERROR lost", r"ada\nERROR lost"),
         ("a\x00b\x07c\x7fd\x9be", r"a\x00b\x07c\x7fd\x9be"),
@@ -66,7 +66,7 @@ def test_money_is_formatted_in_major_units() -> None:
 
 def test_pending_exit_code_is_listed_only_when_given() -> None:
     assert "; 4 " not in exit_codes_help()
-    assert exit_codes_help(pending="it has not ended yet").endswith("; 4 it has not ended yet.")
+    assert exit_codes_help(pending="still pending").endswith("; 4 still pending.")
 
 
 def test_json_flag_is_ignored_after_a_double_dash() -> None:
@@ -75,7 +75,7 @@ def test_json_flag_is_ignored_after_a_double_dash() -> None:
 
 
 def iter_command_paths(group: Any, *prefix: str) -> Iterator[tuple[str, ...]]:
-    """Every command and group below this one, as it is called."""
+    """Yield the argument path of a command group and of every command and group below it."""
     yield prefix
     for name, command in getattr(group, "commands", {}).items():
         yield from iter_command_paths(command, *prefix, name)

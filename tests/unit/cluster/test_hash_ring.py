@@ -1,4 +1,4 @@
-"""Shares of the ring are alike, and hardly anything moves when somebody comes or goes."""
+"""Tests of the consistent hash ring: keys are spread evenly, and few move when the membership changes."""
 
 from collections import Counter
 
@@ -37,5 +37,5 @@ def test_adding_a_member_moves_keys_only_to_that_member(members: set[int], newco
 
 @pytest.mark.parametrize("members", [[3, 1, 2], (2, 3, 1, 1), {1, 2, 3}])
 def test_every_process_sees_the_same_owners(members: list[int]) -> None:
-    # Fixed: another version of this code, beside this one, has to agree.
+    # The expected owners must never change: replicas on different versions have to agree.
     assert [HashRing(members).owner(f"ord_{number}") for number in range(8)] == OWNERS

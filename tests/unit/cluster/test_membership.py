@@ -1,4 +1,4 @@
-"""A process knows whether it holds its lease, without asking anybody, and who else is there."""
+"""Tests of leases and cluster membership: renewal, local detection of expiry, and discovery of peers."""
 
 import asyncio
 from collections.abc import AsyncIterator, Sequence
@@ -17,7 +17,10 @@ from tests.simulation.fake_participant import advance_time, run_until_idle
 
 @asynccontextmanager
 async def kept_alive(membership: ClusterMembership) -> AsyncIterator["asyncio.Future[str]"]:
-    """While the block lasts; what is yielded says why it was lost."""
+    """Join the cluster and renew the lease during the block.
+
+    Yields a future that receives the error code if the lease is lost.
+    """
     await membership.join()
     lost: asyncio.Future[str] = asyncio.get_running_loop().create_future()
 
@@ -74,7 +77,7 @@ async def test_member_loses_its_token_in_an_outage_and_rejoins_with_a_new_one() 
     async with kept_alive(member) as lost:
         leases.is_unavailable = True
         await advance_time(clock, LEASE_TTL_SECONDS - 1.5)
-        assert member.token == 1, "a renewal may fail"
+        assert member.token == 1, "a single failed renewal must not end the lease"
         await advance_time(clock, 2.5)
         assert member.token == 0 and lost.result() == LEASE_LOST
         leases.is_unavailable = False
@@ -83,7 +86,6 @@ async def test_member_loses_its_token_in_an_outage_and_rejoins_with_a_new_one() 
 
 
 async def test_lease_expiry_is_detected_without_contacting_the_store() -> None:
-    """Before it has asked anybody."""
     clock = ManualClock()
     member = ClusterMembership(MemoryLeaseStore(clock), clock)
     await member.join()
@@ -104,7 +106,7 @@ async def test_lease_of_a_dead_local_process_is_released_immediately(monkeypatch
 
 
 async def test_lease_ttl_is_measured_from_the_request() -> None:
-    """The store's answer may take long, and its count began before that."""
+    """The store starts the TTL before it responds, and the response may be slow."""
     clock = ManualClock()
 
     class SlowLeaseStore(MemoryLeaseStore):
@@ -121,7 +123,7 @@ async def test_lease_ttl_is_measured_from_the_request() -> None:
 
 
 async def test_rejoining_releases_the_previous_lease() -> None:
-    """Whatever ended what it did: nobody has to wait until that lease is over."""
+    """Other replicas must not have to wait for the previous lease to expire."""
     clock = ManualClock()
     member = ClusterMembership(MemoryLeaseStore(clock), clock)
     await member.join()

@@ -1,4 +1,4 @@
-"""Results to show and to draw, made up."""
+"""Factories for sample comparison results, used to test the table, JSON and chart output."""
 
 from dataclasses import replace
 
@@ -45,7 +45,7 @@ def make_mode_result(name: str, scale: int = 1) -> ModeResult:
 
 
 def with_violations(result: ModeResult) -> ModeResult:
-    """The same, with money kept."""
+    """Return a copy of a mode's result with unrefunded charges, unfinished orders and audit violations."""
     faults = replace(
         result.faults, finished=150, unfinished=50, violations=60, orders_violated=55, rules={"G1 abandoned": 60}
     )
@@ -69,7 +69,7 @@ def make_comparison(*modes: ModeResult) -> ComparisonResult:
         rounds=5,
         rejected_share=0.1,
         seconds=200.0,
-        machine={"cpu": "Slow 2000", "cores": 2, "postgres": "18.1", "load_average_at_start": 0.5},
+        machine={"cpu": "Test CPU", "cores": 2, "postgres": "18.1", "load_average_at_start": 0.5},
         idle_per_s={"cpu_ms": 20.0},
         modes=modes or tuple(make_mode_result(name, scale) for scale, name in enumerate(COORDINATION_MODES, 1)),
         unattributed_violations=0,

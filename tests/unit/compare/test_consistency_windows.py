@@ -1,4 +1,4 @@
-"""How long an order kept something, and how long it could be seen half done."""
+"""Tests for computing how long an order held stock and how long it was inconsistent across services."""
 
 from datetime import UTC, datetime, timedelta
 

@@ -1,4 +1,4 @@
-"""The lines of code of a style: the table is true, and lines are counted as it says."""
+"""Tests for counting each coordination mode's lines of code, and for the list of sources that are counted."""
 
 from pathlib import Path
 
@@ -13,11 +13,11 @@ from dockyard.compare.line_counts import (
 )
 from dockyard.compare.plan import COORDINATION_MODES
 
-SOURCE = '''"""What it is.
+SOURCE = '''"""A module docstring.
 
-In more words."""
+A second paragraph."""
 
-import os  # for nothing
+import os  # A trailing comment.
 
 # A comment.
 LIMIT: int = 3
@@ -27,10 +27,10 @@ LIMIT: int = 3
 def wait(
     seconds: float,
 ) -> str:
-    """Waits."""
+    """A function docstring."""
 
-    # Why.
-    return """a text
+    # An indented comment.
+    return """a string
     of two lines"""
 
 
@@ -69,5 +69,5 @@ def test_blank_lines_comments_and_docstrings_do_not_count(tmp_path: Path) -> Non
     assert count("LIMIT") == 1
     assert count("TABLE") == 3
     assert count("") == 11
-    assert count("nobody") == 0
+    assert count("missing") == 0
     assert count_lines(SourceUnit("two.py", "", frozenset()), tmp_path) == 0

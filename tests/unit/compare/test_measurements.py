@@ -1,4 +1,4 @@
-"""From counters, records and violations to the figures of a style."""
+"""Tests for computing a coordination mode's results from resource counters, ledger rows and audit violations."""
 
 from datetime import UTC, datetime
 
@@ -54,8 +54,8 @@ def test_statement_summary_counts_charges_and_refunds() -> None:
 
 def test_violation_is_attributed_to_the_mode_of_its_order() -> None:
     lifecycles = {"ord_1": OrderLifecycle("ord_1", "naive", NOON)}
-    unrefunded = Violation("G4", "charge-not-refunded", ("ord_1", "ch_1"), "kept 5 EUR")
-    mismatch = Violation("G5", "ledger-mismatch", ("pay_1",), "the processor kept 5", "naive")
+    unrefunded = Violation("G4", "charge-not-refunded", ("ord_1", "ch_1"), "5 EUR not refunded")
+    mismatch = Violation("G5", "ledger-mismatch", ("pay_1",), "the provider charged 5 EUR", "naive")
     stock_lost = Violation("G5", "stock-lost", ("SKU-0001",), "1 received")
 
     attributed = attribute_violations([unrefunded, mismatch, stock_lost], lifecycles, {"pay_1": "ord_1"})

@@ -1,4 +1,4 @@
-"""Who is measured when."""
+"""Tests for scheduling the coordination modes into rounds and slices for a comparison."""
 
 from collections import Counter
 
@@ -55,9 +55,9 @@ def test_split_sizes_differ_by_at_most_one(total: int, parts: int) -> None:
 
 def test_parse_modes_deduplicates_and_rejects_unknown_modes() -> None:
     assert parse_modes(" tcc,naive, tcc") == ("tcc", "naive")
-    with pytest.raises(InvalidRequestError, match="no style 'sagas'; the styles are orchestrated"):
+    with pytest.raises(InvalidRequestError, match="unknown coordination mode 'sagas': choose from orchestrated"):
         parse_modes("tcc,sagas")
-    with pytest.raises(InvalidRequestError, match="no style is named"):
+    with pytest.raises(InvalidRequestError, match="no coordination mode given"):
         parse_modes(" , ")
 
 

@@ -1,4 +1,4 @@
-"""The result as a table, as JSON and as a picture."""
+"""Tests for the table, JSON and chart output of `dockyard compare`."""
 
 import os
 from io import StringIO
@@ -9,9 +9,9 @@ from rich.console import Console
 
 from dockyard.compare import schema
 from dockyard.compare.plan import COORDINATION_MODES
-from dockyard.compare.plot import plot_comparison
 from dockyard.compare.result import ComparisonResult
 from dockyard.compare.table import render_comparison
+from dockyard.terminal import load_plotter
 from tests.unit.compare.result_factories import make_comparison, make_mode_result, with_violations
 
 
@@ -26,13 +26,13 @@ def test_table_shows_every_mode_and_its_customer_statements() -> None:
 
     assert all(name in text for name in COORDINATION_MODES)
     assert "charge, refund" in text and "1234.56" in text
-    assert "every style that promises something kept it" in text
+    assert "all guarantees hold" in text
 
 
 def test_failing_mode_is_reported_with_its_violated_rules() -> None:
     text = render_text(make_comparison(with_violations(make_mode_result("tcc"))))
 
-    assert "tcc broke its promise: G4 charge-not-refunded, G4 stock-not-released, G1 abandoned" in text
+    assert "tcc violated its guarantees: G4 charge-not-refunded, G4 stock-not-released, G1 abandoned" in text
 
 
 def test_mode_meets_its_guarantees_only_without_violations() -> None:
@@ -51,9 +51,9 @@ def test_json_names_its_schema_and_round_trips() -> None:
 
 
 def test_plot_is_a_png(tmp_path: Path) -> None:
-    plot_comparison(make_comparison(), tmp_path / "styles.png")
+    load_plotter("dockyard.compare.plot")(make_comparison(), tmp_path / "modes.png")
 
-    assert (tmp_path / "styles.png").read_bytes().startswith(b"\x89PNG")
+    assert (tmp_path / "modes.png").read_bytes().startswith(b"\x89PNG")
 
 
 def test_shipped_schema_matches_the_result_types() -> None:

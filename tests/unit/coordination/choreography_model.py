@@ -1,8 +1,8 @@
-"""The choreographed checkout: the services' own rules, their outboxes, the streams of each, and who reads them.
+"""Model of the choreographed checkout, with the services' production rules, outboxes, streams and consumers.
 
-An event goes from its service's outbox to the end of one of its streams whenever the relay gets to it, and each service
-reads each stream in order, at its own pace. Effect, inbox and what is said next are one transaction. What payment was
-asked to do it does later, with its processor, in any order, and says what came of it then.
+The relay moves an event from a service's outbox to a stream at any time. Each service consumes each stream in order, at
+its own pace. The effect, the inbox record and the resulting event commit in one transaction. The payment service is the
+exception: it calls its provider later, in any order, and only then publishes the result.
 """
 
 from collections.abc import Iterator, Mapping
@@ -31,10 +31,10 @@ RULE_SETS: tuple[ServiceRules, ...] = (order_service.RULES, inventory.RULES, pay
 ORDER, PAYMENT = 0, 2
 PARTICIPANTS = range(1, len(RULE_SETS))
 PLACED, ABORTED = order_service.PUBLISHED_EVENTS
-# Placed orders have a stream, and what each service says of checkouts has one.
+# Each service has one stream for its checkout events. Placed orders have an additional stream.
 ORDERS_STREAM = len(RULE_SETS)
 STREAMS = range(len(RULE_SETS) + 1)
-# What each effect asks of its service's barrier, or of the order.
+# The barrier operation that each effect performs.
 EFFECTS: Mapping[str, Operation] = {
     "deduct-stock": Operation.DO,
     "restock": Operation.UNDO,
@@ -46,8 +46,14 @@ EFFECTS: Mapping[str, Operation] = {
 
 
 class FaultBudget(NamedTuple):
-    """How often each may still happen: a customer cancels, the deadline passes, an operator says it again, an event
-    that was read is read again by a service whose inbox forgot it."""
+    """The number of times that each disruption may still occur in the choreography model.
+
+    Attributes:
+        cancels: The customer cancels the order.
+        deadlines: The checkout deadline expires.
+        republishes: An operator republishes the abort event.
+        redeliveries: A service consumes an event again, after its inbox record was purged.
+    """
 
     cancels: int = 0
     deadlines: int = 0
@@ -56,8 +62,10 @@ class FaultBudget(NamedTuple):
 
 
 class ChoreographyState(NamedTuple):
-    """The order and the other services' sites; what waits in each outbox; the streams; how far each service has read
-    each of them; what payment still owes."""
+    """One state of the choreography model: the order, participants, outboxes, streams and consumer offsets.
+
+    `deferred` contains the events that the payment service has consumed but not yet processed.
+    """
 
     order: Order
     participants: tuple[ParticipantState, ...]
@@ -70,7 +78,10 @@ class ChoreographyState(NamedTuple):
 
 @dataclass
 class ChoreographyModel:
-    """One order; `sorts` says how inventory, payment and shipping work."""
+    """A model of one choreographed checkout for the model checker.
+
+    `behaviour` applies to all participants, except that only the payment service calls a provider.
+    """
 
     budget: FaultBudget
     behaviour: ParticipantBehaviour = field(default_factory=ParticipantBehaviour)
@@ -103,7 +114,7 @@ class ChoreographyModel:
     def _consume(
         self, node: ChoreographyState, service: int, rule_set: ServiceRules, number: int
     ) -> Iterator[tuple[str, ChoreographyState]]:
-        """The next event, or one that came before."""
+        """Yield the states after a service consumes the next event of a stream, or a duplicate of an earlier one."""
         index, stream = node.offsets[number][service], node.streams[number]
         if index < len(stream):
             offsets = _replace_item(node.offsets, number, _replace_item(node.offsets[number], service, index + 1))
@@ -117,9 +128,9 @@ class ChoreographyModel:
         self, node: ChoreographyState, service: int, rule_set: ServiceRules, event: str
     ) -> Iterator[tuple[str, ChoreographyState]]:
         if event not in rule_set.consumed_events:
-            yield f"{rule_set.service} passes over {event}", node
+            yield f"{rule_set.service} ignores {event}", node
         elif service == PAYMENT:
-            yield f"payment hears {event}", node._replace(deferred=node.deferred | {event})
+            yield f"payment receives {event}", node._replace(deferred=node.deferred | {event})
         else:
             yield from self._apply_rule(node, service, rule_set.rule_for(event))
 
@@ -130,7 +141,7 @@ class ChoreographyModel:
         rule: ChoreographyRule,
         node_if_no_response: ChoreographyState | None = None,
     ) -> Iterator[tuple[str, ChoreographyState]]:
-        label = f"{RULE_SETS[service].service} has {rule.effect} on {rule.on}"
+        label = f"{RULE_SETS[service].service} runs {rule.effect} on {rule.on}"
         if service == ORDER:
             yield label, node._replace(order=order_model.handle_command(node.order, rule.effect)[0])
             return
@@ -144,12 +155,12 @@ class ChoreographyModel:
         ):
             before = node_if_no_response if result == NO_RESPONSE and node_if_no_response else node
             updated = before._replace(participants=_replace_item(before.participants, service - 1, participant))
-            assert result != REJECTED or rule.on_rejection, f"{rule.effect} was refused, and nobody is told"
+            assert result != REJECTED or rule.on_rejection, f"{rule.effect} was rejected, but has no rejection event"
             event = rule.on_rejection if result == REJECTED else rule.then
             yield f"{label}: {result}", updated if result == NO_RESPONSE else _add_to_outbox(updated, service, event)
 
     def _aborts(self, node: ChoreographyState) -> Iterator[tuple[str, ChoreographyState]]:
-        """The customer, the deadline, or an operator takes the checkout back, while it is not decided."""
+        """Yield the states after a cancel request, an expired deadline or an operator aborts an undecided checkout."""
         order, budget = node.order, node.budget
         if order.is_decided:
             return
@@ -161,16 +172,16 @@ class ChoreographyModel:
         if budget.deadlines and not is_aborted:
             spent = budget._replace(deadlines=budget.deadlines - 1)
             aborted = node._replace(order=order_model.abort(order), budget=spent)
-            yield "the deadline passes", _add_to_outbox(aborted, ORDER, ABORTED)
+            yield "the deadline expires", _add_to_outbox(aborted, ORDER, ABORTED)
         if budget.republishes and is_aborted:
             spent = budget._replace(republishes=budget.republishes - 1)
-            yield "an operator says it again", _add_to_outbox(node._replace(budget=spent), ORDER, ABORTED)
+            yield "an operator republishes the abort", _add_to_outbox(node._replace(budget=spent), ORDER, ABORTED)
 
     def find_violation(self, node: ChoreographyState) -> str:
         return self._find_violation(node.order, node.participants)
 
     def outcome(self, node: ChoreographyState) -> str:
-        """Nothing waits to be said, read or done."""
+        """Return the order's status if it is decided and every event is processed, or else an empty string."""
         is_idle = not any(node.outboxes) and not node.deferred
         all_read = all(
             set(offsets) == {len(stream)} for offsets, stream in zip(node.offsets, node.streams, strict=True)
@@ -188,14 +199,14 @@ class ChoreographyModel:
 def _relay_steps(
     node: ChoreographyState, service: int, rule_set: ServiceRules
 ) -> Iterator[tuple[str, ChoreographyState]]:
-    """A service's relay keeps the order in which it was said."""
+    """Yield the state after a service's relay publishes the oldest event in its outbox."""
     outbox = node.outboxes[service]
     if outbox:
         index = ORDERS_STREAM if outbox[0] == PLACED else service
         streams = _replace_item(node.streams, index, (*node.streams[index], outbox[0]))
         outboxes = _replace_item(node.outboxes, service, outbox[1:])
         yield (
-            f"{rule_set.service} announces {outbox[0]}",
+            f"{rule_set.service} publishes {outbox[0]}",
             _trim_streams(node._replace(streams=streams, outboxes=outboxes)),
         )
 
@@ -207,7 +218,10 @@ def _add_to_outbox(node: ChoreographyState, service: int, event: str) -> Choreog
 
 
 def _trim_streams(node: ChoreographyState) -> ChoreographyState:
-    """Readers pass over what does not concern them, and what all have read is forgotten unless it can be repeated."""
+    """Advance consumer offsets past irrelevant events, and drop events that every service has consumed.
+
+    This reduces the number of states. Events are retained while the budget allows a redelivery.
+    """
     offsets = [list(row) for row in node.offsets]
     streams = list(node.streams)
     for number, stream in enumerate(streams):
@@ -224,5 +238,5 @@ def _trim_streams(node: ChoreographyState) -> ChoreographyState:
     return node._replace(streams=tuple(streams), offsets=tuple(tuple(row) for row in offsets))
 
 
-def _replace_item(items: tuple, index: int, item: object) -> tuple:  # type: ignore[type-arg]  # of whatever it holds
+def _replace_item(items: tuple, index: int, item: object) -> tuple:  # type: ignore[type-arg]  # any item type
     return (*items[:index], item, *items[index + 1 :])

@@ -1,8 +1,8 @@
-"""Coordinators, their logs, the order, two participants, and everything that can happen to them.
+"""Model of a coordinated checkout: coordinators, their saga logs, the order and two participants.
 
-A coordinator does what `libs.saga.state_machine` says about the definitions that run in production, cut down to two
-participants and few tries, and writes its log as `libs.saga.executor` does: what must be durable is before it goes on,
-everything else may be lost with it. One that was slow may come back when another has taken over.
+A coordinator runs `libs.saga.state_machine` on the production saga definitions, reduced to two participants and few
+attempts. It writes its log like `libs.saga.executor`: decisions are durable before it continues, and other entries may
+be lost in a crash. A slow coordinator may continue after another one has taken over.
 """
 
 from collections.abc import Callable, Iterator, Sequence
@@ -61,7 +61,7 @@ STOPPED = PARKED | {SagaPhase.ENDED}
 
 @dataclass(frozen=True, slots=True)
 class ProtocolRules:
-    """Who may do what, and what must hold; a planted bug replaces one of them."""
+    """The protocol behaviour and the invariants of the coordinator model. A test injects a bug by replacing one."""
 
     next_actions: Callable[[Saga, SagaState], tuple[SagaAction, ...]] = state_machine.next_actions
     behaviour: ParticipantBehaviour = field(default_factory=ParticipantBehaviour)
@@ -77,9 +77,9 @@ def _state_key(state: SagaState) -> object:
 
 
 class CoordinatorModel:
-    """One order's checkout, and the cancellation that may follow it if there is one.
+    """A model of one order's coordinated checkout, and optionally of a later cancellation saga.
 
-    `sorts` says how each site works where they differ.
+    `behaviours` gives one behaviour per participant. By default, all participants use `rules.behaviour`.
     """
 
     def __init__(
@@ -109,7 +109,7 @@ class CoordinatorModel:
         self._violations = lru_cache(maxsize=None)(self._check_invariants)
         self._starts = lru_cache(maxsize=None)(self._start_calls)
 
-    # -- what happens next
+    # State transitions
 
     def initial_state(self) -> ModelState:
         started = self.states(state_machine.apply(SagaState(), Started()))
@@ -136,7 +136,7 @@ class CoordinatorModel:
             for call_index, call in enumerate(run.calls):
                 if call == WAITING:
                     yield (
-                        "a call gets no answer",
+                        "a call times out",
                         self._receive_result(
                             node, saga_index, index, call_index, self._timeout_entry(saga_index, run, call_index)
                         ),
@@ -149,7 +149,7 @@ class CoordinatorModel:
                 for bits, calls in self._starts(saga_index, run.state):
                     calling = run._replace(call_state=run.state, calls=calls)
                     yield (
-                        "it calls",
+                        "the coordinator sends its commands",
                         self._record_results(node._replace(sent=node.sent | bits), saga_index, index, calling),
                     )
         yield from self._crash_steps(node, saga_index, index)
@@ -157,7 +157,7 @@ class CoordinatorModel:
     def _log_step(self, node: ModelState, saga_index: int, index: int, action: LogAction) -> tuple[str, ModelState]:
         run = node.sagas[saga_index].runs[index]
         updated = run._replace(state=self.apply(run.state, self._entries(action.entry)))
-        label = f"it records {type(action.entry).__name__}"
+        label = f"the coordinator logs {type(action.entry).__name__}"
         if isinstance(action.entry, PivotDecided) and not self._rules.logs_the_decision:
             return label, replace_run(node, saga_index, index, updated)
         return label, self._write_log(node, saga_index, index, updated)
@@ -167,11 +167,11 @@ class CoordinatorModel:
         run = saga_node.runs[index]
         if budget.crashes:
             yield (
-                "a coordinator dies",
+                "a coordinator crashes",
                 replace_run(node._replace(budget=budget._replace(crashes=budget.crashes - 1)), saga_index, index),
             )
         if run.is_last_writer and run.state != saga_node.log and (budget.crashes or budget.rivals):
-            yield "its lines are saved", self._write_log(node, saga_index, index, run)
+            yield "the coordinator flushes its log", self._write_log(node, saga_index, index, run)
 
     def _takeover_steps(
         self, node: ModelState, saga_index: int, saga_node: SagaNode
@@ -180,7 +180,7 @@ class CoordinatorModel:
         if phase in PARKED and not saga_node.runs and budget.resumes:
             resumed = saga_node._replace(log=self.apply(saga_node.log, self._entries(Resumed("ops", "fixed"))))
             spent = node._replace(budget=budget._replace(resumes=budget.resumes - 1))
-            yield "an operator resumes it", replace_saga(spent, saga_index, resumed)
+            yield "an operator resumes the saga", replace_saga(spent, saga_index, resumed)
         if phase in STOPPED or len(saga_node.runs) > 1 or (saga_node.runs and not budget.rivals):
             return
         remaining_budget = budget._replace(rivals=budget.rivals - 1) if saga_node.runs else budget
@@ -188,10 +188,10 @@ class CoordinatorModel:
         joined = replace_saga(node, saga_index, saga_node._replace(runs=(*saga_node.runs, successor)))._replace(
             budget=remaining_budget
         )
-        yield "another takes over", self._write_log(joined, saga_index, len(saga_node.runs), successor)
+        yield "another coordinator takes over", self._write_log(joined, saga_index, len(saga_node.runs), successor)
 
     def _messages(self, node: ModelState) -> Iterator[tuple[str, ModelState]]:
-        """What was sent arrives; its sender hears what came of it, if it still waits, or does not."""
+        """Yield the states after a message arrives, with its response either lost or received by a waiting caller."""
         sagas, order, participants, sent, budget = node
         for label, order_after, participants_after, sent_after in self._moves(order, participants, sent):
             yield label, ModelState(sagas, order_after, participants_after, sent_after, budget)
@@ -201,12 +201,12 @@ class CoordinatorModel:
                     entry = self._result_entry(saga_index, sagas[saga_index].runs[index], call_index, result)
                     arrived = ModelState(sagas, order_after, participants_after, sent, budget)
                     yield (
-                        f"{label}, and its sender hears",
+                        f"{label}, and the coordinator receives the response",
                         self._receive_result(arrived, saga_index, index, call_index, entry),
                     )
 
     def _waiting(self, sagas: tuple[SagaNode, ...]) -> Iterator[tuple[int, int, int, int]]:
-        """Which call, of which run of which saga, waits for the answer to which message."""
+        """Yield (saga index, run index, call index, message bit) for each call that is waiting for a response."""
         for saga_index, saga_node in enumerate(sagas):
             for index, run in enumerate(saga_node.runs):
                 for call_index, call in enumerate(run.calls):
@@ -236,17 +236,20 @@ class CoordinatorModel:
                     spent._replace(sagas=(*node.sagas, SagaNode(started, (CoordinatorRun(started),)))),
                 )
             return
-        yield "the customer cancels, nobody is told", spent
+        yield "the customer cancels, and no coordinator is notified", spent
         for index, run in enumerate(node.sagas[CHECKOUT].runs):
             state: SagaState = self.states[run.state]
             if state.outcome is None:
                 notified = run._replace(state=self.apply(run.state, self._entries(CancelRequested("changed my mind"))))
                 yield "the customer cancels", replace_run(spent, CHECKOUT, index, notified)
 
-    # -- calls
+    # Calls
 
     def _start_calls(self, saga_index: int, state: int) -> list[tuple[int, tuple[int, ...]]]:
-        """Each call is sent, or is certain not to be."""
+        """Return every combination in which each of the next calls is either sent or fails as unavailable.
+
+        Each item is the bit set of the sent messages, and the initial state of each call.
+        """
         actions = self._attempts(saga_index, state)
         choices = [(WAITING, self._entries(self._unavailable_entry(action))) for action in actions]
         started = []
@@ -258,7 +261,8 @@ class CoordinatorModel:
         return started
 
     def _attempts(self, saga_index: int, state: int) -> Sequence[DoAction | UndoAction]:
-        return self.actions(saga_index, state)  # type: ignore[return-value]  # asked only where there is nothing to record
+        # called only in states without a LogAction
+        return self.actions(saga_index, state)  # type: ignore[return-value]
 
     def _receive_result(
         self, node: ModelState, saga_index: int, index: int, call_index: int, entry: AnyEntry
@@ -268,21 +272,22 @@ class CoordinatorModel:
         return self._record_results(node, saga_index, index, run._replace(calls=calls))
 
     def _record_results(self, node: ModelState, saga_index: int, index: int, run: CoordinatorRun) -> ModelState:
-        """A round of calls is noted when the last of them has come to something."""
+        """Apply the results of parallel calls to the coordinator's state once the last call has finished."""
         if WAITING not in run.calls:
             state = run.state
             for entry in run.calls:
                 state = self.apply(state, entry)
             run = CoordinatorRun(state, is_last_writer=run.is_last_writer)
             if run.is_last_writer and not (node.budget.crashes or node.budget.rivals):
-                return self._write_log(node, saga_index, index, run)  # nobody will ever read the difference
+                # Without crashes or takeovers, a lagging log makes no difference.
+                return self._write_log(node, saga_index, index, run)
         return replace_run(node, saga_index, index, run)
 
     def _result_entry(self, saga_index: int, run: CoordinatorRun, call_index: int, result: str) -> AnyEntry:
         action = self._attempts(saga_index, run.call_state)[call_index]
         if isinstance(action, UndoAction):
             return UndoDone(action.step) if result == DONE else UndoFailed(action.step, action.attempt, "failed")
-        return StepDone(action.step) if result == DONE else StepRejected(action.step, "refused", "no")
+        return StepDone(action.step) if result == DONE else StepRejected(action.step, "rejected", "no")
 
     def _timeout_entry(self, saga_index: int, run: CoordinatorRun, call_index: int) -> AnyEntry:
         action = self._attempts(saga_index, run.call_state)[call_index]
@@ -296,7 +301,7 @@ class CoordinatorModel:
         return StepFailed(action.step, action.attempt, FaultKind.UNAVAILABLE, "failed")
 
     def _bit(self, saga_index: int, action: DoAction | UndoAction) -> int:
-        """The message of a call, by the command that its definition makes."""
+        """Return the network bit of the command that the saga definition builds for an action."""
         saga = self._sagas[saga_index]
         assert saga is not None
         step = saga.step(action.step)
@@ -310,7 +315,10 @@ class CoordinatorModel:
         )
 
     def _write_log(self, node: ModelState, saga_index: int, index: int, run: CoordinatorRun) -> ModelState:
-        """The log takes the lines of a run that wrote last, which may rest then; any other finds out and stops."""
+        """Make a coordinator's entries durable, or stop the coordinator if another one has written in the meantime.
+
+        A coordinator that has nothing left to do is removed too.
+        """
         if not run.is_last_writer:
             return replace_run(node, saga_index, index)
         runs = node.sagas[saga_index].runs
@@ -321,7 +329,7 @@ class CoordinatorModel:
             node, saga_index, SagaNode(run.state, (*runs[:index], *(() if is_stopped else (run,)), *runs[index + 1 :]))
         )
 
-    # -- memoised: what each part does, by numbers
+    # Memoised transitions on interned values
 
     def _apply(self, state: int, entry: int) -> int:
         return self.states(state_machine.apply(self.states[state], self._entries[entry]))
@@ -345,7 +353,7 @@ class CoordinatorModel:
     def _arrive(
         self, bit: int, order: int, participants: tuple[int, ...]
     ) -> list[tuple[str, int, tuple[int, ...], str]]:
-        """Everything that may come of a message: the order and the sites after it, and the answer."""
+        """Return every outcome of delivering a message, as (label, order, participants, response)."""
         ((_, message),) = self._network.sent(bit)
         index = message.participant
         if index == ORDER:
@@ -360,7 +368,7 @@ class CoordinatorModel:
     def _move(
         self, order: int, participants: tuple[int, ...], sent: int
     ) -> list[tuple[str, int, tuple[int, ...], int]]:
-        """What may change without any coordinator: a message arrives, or a participant asks."""
+        """Return the transitions that need no coordinator: a message arrives, or a participant queries the outcome."""
         moves = [
             (label, changed, after, sent)
             for bit, _ in self._network.sent(sent)
@@ -369,11 +377,15 @@ class CoordinatorModel:
         for index, participant in enumerate(participants):
             if self.participants[participant].is_pending:
                 changed, bit, outcome = self._query_coordinator(order, index)
-                moves.append((f"{PARTICIPANTS[index]} asks and hears {outcome}", changed, participants, sent | bit))
+                label = f"{PARTICIPANTS[index]} queries the outcome: {outcome}"
+                moves.append((label, changed, participants, sent | bit))
         return [move for move in moves if move[1:] != (order, participants, sent)]
 
     def _query_coordinator(self, order: int, index: int) -> tuple[int, int, str]:
-        """The order after a participant asked, and what the participant then tells itself to do."""
+        """Resolve a participant's expired hold or prepared transaction by querying the order service.
+
+        Returns the updated order, the bit of the command that the participant sends to itself, and the outcome.
+        """
         outcome = Outcome.CANCEL
         resolved_order = self.orders[order]
         if self._rules.queries_coordinator_on_expiry:
@@ -387,7 +399,7 @@ class CoordinatorModel:
             self.orders[order], [self.participants[participant] for participant in participants], self._rules.invariants
         )
 
-    # -- what is looked at
+    # Inspection of a state
 
     def find_violation(self, node: ModelState) -> str:
         return self._violations(node.order, node.participants)
@@ -407,7 +419,7 @@ class CoordinatorModel:
         order: Order = self.orders[node.order]
         logs = [self.states[saga_node.log].phase.value for saga_node in node.sagas]
         running = [[self.states[run.state].phase.value for run in saga_node.runs] for saga_node in node.sagas]
-        requests = f"{order.cancel_requested}{order.withdrawn}" or "nothing asked"
+        requests = f"{order.cancel_requested}{order.withdrawn}" or "no cancel or abort"
         participants = "; ".join(
             f"{name} {_describe_participant(self.participants[participant])}"
             for name, participant in zip(PARTICIPANTS, node.participants, strict=True)

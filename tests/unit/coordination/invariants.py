@@ -1,4 +1,7 @@
-"""What must hold in every state, whatever the style: one function for each promise, which says what is wrong."""
+"""Invariants that must hold in every state of a checkout, in every coordination mode.
+
+Each function returns a description of the violation, or an empty string. G2 to G6 refer to docs/guarantees.md.
+"""
 
 from collections.abc import Callable, Sequence
 
@@ -10,7 +13,7 @@ Invariant = Callable[[Order, Sequence[ParticipantState]], str]
 
 
 def each_effect_happens_at_most_once(order: Order, participants: Sequence[ParticipantState]) -> str:
-    """G2."""
+    """Check that no action or compensation is applied more than once (G2)."""
     return _report_if_any(
         participants,
         lambda participant: participant.applied_count > 1 or participant.compensated_count > 1,
@@ -19,14 +22,16 @@ def each_effect_happens_at_most_once(order: Order, participants: Sequence[Partic
 
 
 def no_action_after_its_compensation(order: Order, participants: Sequence[ParticipantState]) -> str:
-    """G6: what was undone stays undone, also where there was nothing to undo."""
+    """Check that no action takes effect after its compensation, even after an empty compensation (G6)."""
     return _report_if_any(
-        participants, lambda participant: _was_undone(participant) and participant.is_live, "a do acted after its undo"
+        participants,
+        lambda participant: _was_undone(participant) and participant.is_live,
+        "an action ran after its compensation",
     )
 
 
 def confirmed_order_has_every_effect(order: Order, participants: Sequence[ParticipantState]) -> str:
-    """G3; until its customer cancels it."""
+    """Check that a confirmed order keeps its effect at every participant, unless its customer cancels it (G3)."""
     if order.status is not OrderStatus.CONFIRMED or order.cancel_requested:
         return ""
     return _report_if_any(
@@ -37,42 +42,43 @@ def confirmed_order_has_every_effect(order: Order, participants: Sequence[Partic
 
 
 def aborted_order_has_no_effect(order: Order, participants: Sequence[ParticipantState]) -> str:
-    """G4, from the moment it ended on. What is prepared is nothing yet, and never will be anything: see below."""
+    """Check that a rejected or cancelled order has no committed effect (G4).
+
+    `aborted_order_has_nothing_prepared` covers prepared transactions.
+    """
     return (
-        _report_if_any(participants, _has_committed_effect, f"something is left of an order that is {order.status}")
+        _report_if_any(participants, _has_committed_effect, f"a {order.status} order still has an effect")
         if _is_aborted(order)
         else ""
     )
 
 
 def aborted_order_has_nothing_prepared(order: Order, participants: Sequence[ParticipantState]) -> str:
-    """Nor is anything prepared that only its participant's own question will roll back."""
+    """Check that a rejected or cancelled order leaves no prepared transaction for its participant to resolve."""
     return (
-        _report_if_any(participants, lambda participant: participant.prepared is not None, "something stays prepared")
+        _report_if_any(
+            participants, lambda participant: participant.prepared is not None, "a transaction is still prepared"
+        )
         if _is_aborted(order)
         else ""
     )
 
 
 def nothing_is_final_before_the_decision(order: Order, participants: Sequence[ParticipantState]) -> str:
-    """A hold is used only for a confirmed order, and so never while it may be let go elsewhere."""
+    """Check that no hold is confirmed before its order is, because until then other holds may still be released."""
     decided = order.status in {OrderStatus.CONFIRMED, OrderStatus.SHIPPED, OrderStatus.CANCELLED}
-    return (
-        ""
-        if decided
-        else _report_if_any(participants, _was_made_final, "a hold was used before its order was confirmed")
-    )
+    return "" if decided else _report_if_any(participants, _was_made_final, "a hold was confirmed before its order")
 
 
 def holds_are_all_confirmed_or_all_released(order: Order, participants: Sequence[ParticipantState]) -> str:
-    """One side let go while another is used for good; of a confirmed order only its customer's cancellation does."""
+    """Check that no hold is released while another is confirmed, unless the customer cancels a confirmed order."""
     if order.status is OrderStatus.CONFIRMED and order.cancel_requested:
         return ""
     released = any(participant.undo is not None for participant in participants)
     confirmed = any(
         _was_made_final(participant) and participant.status is Record.RELEASED for participant in participants
     )
-    return "a hold was let go on one side and used on the other" if released and confirmed else ""
+    return "one hold was released and another was confirmed" if released and confirmed else ""
 
 
 INVARIANTS: Sequence[Invariant] = (
@@ -89,7 +95,7 @@ INVARIANTS: Sequence[Invariant] = (
 def find_violation(
     order: Order, participants: Sequence[ParticipantState], invariants: Sequence[Invariant] = INVARIANTS
 ) -> str:
-    """The first promise that does not hold; empty when all do."""
+    """Return the description of the first violated invariant, or an empty string if all invariants hold."""
     return next((problem for invariant in invariants if (problem := invariant(order, participants))), "")
 
 

@@ -1,4 +1,7 @@
-"""Visits every state a model can reach, breadth first, so that the first way to a broken promise is a shortest one."""
+"""Generic model checker that visits every reachable state of a model.
+
+The search is breadth-first, so a reported counterexample is a shortest one.
+"""
 
 from array import array
 from collections import Counter
@@ -6,7 +9,7 @@ from collections.abc import Hashable, Iterator
 from dataclasses import dataclass, field
 from typing import Protocol, TypeVar
 
-# A model that grows beyond this has lost a bound.
+# A model with more states than this is assumed to be unbounded.
 STATES_MAX = 2_000_000
 
 N = TypeVar("N", bound=Hashable)
@@ -16,27 +19,30 @@ class Model(Protocol[N]):
     def initial_state(self) -> N: ...
 
     def successors(self, node: N) -> Iterator[tuple[str, N]]:
-        """Everything the world may do next, in words, and what is then. An AssertionError is a broken promise."""
+        """Yield a description and the resulting state of every transition from a state.
+
+        An `AssertionError` counts as an invariant violation.
+        """
         ...
 
     def find_violation(self, node: N) -> str:
-        """The promise that does not hold here; empty when all do."""
+        """Return a description of the invariant that a state violates, or an empty string."""
         ...
 
     def outcome(self, node: N) -> str:
-        """How it ended; empty while something is to come."""
+        """Return the outcome of a terminal state, or an empty string if the state is not terminal."""
         ...
 
     def describe(self, node: N) -> str: ...
 
 
 class InvariantViolationError(AssertionError):
-    """A promise was broken; the message tells the shortest way there."""
+    """Raised when a model violates an invariant. The message lists the shortest path to the violation."""
 
 
 @dataclass(frozen=True, slots=True)
 class ExplorationResult:
-    """`ends` counts the states in which nothing is left to do, by how it ended."""
+    """The number of states that the model checker visited, and the number of terminal states by outcome."""
 
     states: int
     ends: Counter[str]
@@ -44,7 +50,7 @@ class ExplorationResult:
 
 @dataclass
 class _StateGraph:
-    """The nodes in the order they were found, each with the one it was found from, and all steps between them."""
+    """The explored state graph: its nodes in order of discovery, the parent of each node, and all edges."""
 
     numbers: dict[Hashable, int] = field(default_factory=dict)
     nodes: list[Hashable] = field(default_factory=list)
@@ -55,21 +61,25 @@ class _StateGraph:
     def add(self, node: Hashable, source: int) -> int:
         number = self.numbers.setdefault(node, len(self.nodes))
         if number == len(self.nodes):
-            assert number < STATES_MAX, "the model has no bound"
+            assert number < STATES_MAX, f"the model has more than {STATES_MAX} states and may be unbounded"
             self.nodes.append(node)
             self.parents.append(source)
         return number
 
 
 def explore(model: Model[N]) -> ExplorationResult:
-    """Every state, each checked. Raises Violation for the nearest broken promise, or a state that no end follows."""
+    """Visit every reachable state of a model and check its invariants.
+
+    Raises:
+        InvariantViolationError: If a state violates an invariant, or cannot reach a terminal state.
+    """
     graph = _StateGraph()
     graph.add(model.initial_state(), -1)
     ends: Counter[str] = Counter()
     leads_to_end = bytearray()
     index = 0
     while index < len(graph.nodes):
-        node: N = graph.nodes[index]  # type: ignore[assignment]  # what came in as N
+        node: N = graph.nodes[index]  # type: ignore[assignment]  # the graph holds only nodes of type N
         if problem := model.find_violation(node):
             raise InvariantViolationError(_format_counterexample(model, graph, index, problem))
         end = model.outcome(node)
@@ -84,7 +94,7 @@ def explore(model: Model[N]) -> ExplorationResult:
                     graph.targets.append(number)
         except AssertionError as error:
             raise InvariantViolationError(
-                _format_counterexample(model, graph, index, f"a part refused to go on: {error}")
+                _format_counterexample(model, graph, index, f"an assertion failed during a transition: {error}")
             ) from error
         index += 1
     _check_termination(model, graph, leads_to_end)
@@ -92,7 +102,7 @@ def explore(model: Model[N]) -> ExplorationResult:
 
 
 def _check_termination(model: Model[N], graph: _StateGraph, leads_to_end: bytearray) -> None:
-    """Backwards from the ends; what they do not reach is stuck, or goes round for ever without a way out."""
+    """Check that every state can reach a terminal state, by searching backwards from the terminal states."""
     changed = True
     while changed:
         changed = False
@@ -101,17 +111,17 @@ def _check_termination(model: Model[N], graph: _StateGraph, leads_to_end: bytear
                 leads_to_end[source] = changed = True
     stuck = leads_to_end.find(0)
     if stuck >= 0:
-        raise InvariantViolationError(_format_counterexample(model, graph, stuck, "from here it can never end"))
+        raise InvariantViolationError(_format_counterexample(model, graph, stuck, "no terminal state is reachable"))
 
 
 def _format_counterexample(model: Model[N], graph: _StateGraph, index: int, problem: str) -> str:
-    """The steps from the start, each with what it led to."""
+    """Format a violation with the transitions that lead to it from the initial state."""
     steps: list[str] = []
     while index > 0:
         source = graph.parents[index]
-        node: N = graph.nodes[source]  # type: ignore[assignment]  # what came in as N
+        node: N = graph.nodes[source]  # type: ignore[assignment]  # the graph holds only nodes of type N
         step = next(label for label, successor in model.successors(node) if successor == graph.nodes[index])
-        steps.append(f"{step}\n      {model.describe(graph.nodes[index])}")  # type: ignore[arg-type]  # what came in as N
+        steps.append(f"{step}\n      {model.describe(graph.nodes[index])}")  # type: ignore[arg-type]
         index = source
     trace = "\n".join(f"  {number}. {step}" for number, step in enumerate(reversed(steps), 1))
     return f"{problem}, after {len(steps)} steps:\n{trace}"

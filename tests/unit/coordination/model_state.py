@@ -1,15 +1,19 @@
-"""What a state of the model is made of: numbers and tuples, cheap to compare and to keep."""
+"""State types of the coordinator model, built from integers and tuples so that they are cheap to compare."""
 
 from collections.abc import Callable
 from typing import Any, NamedTuple
 
-# A call that has come to nothing yet; a run that has no calls out.
+# The state of a call that has no result yet.
 WAITING = -1
+# The `call_state` of a coordinator that has no calls in flight.
 NO_CALLS = -1
 
 
 class FaultBudget(NamedTuple):
-    """How often each may still happen; messages are lost, repeated and delayed without limit."""
+    """The number of times that each fault, cancel request or resume may still occur in the coordinator model.
+
+    Messages are lost, duplicated and delayed without limit.
+    """
 
     crashes: int = 0
     rivals: int = 0
@@ -18,9 +22,13 @@ class FaultBudget(NamedTuple):
 
 
 class CoordinatorRun(NamedTuple):
-    """One process at one saga: what it knows, and what the calls it began in an earlier state have come to so far.
+    """One coordinator's in-memory state for one saga.
 
-    `first`: nobody else wrote to the log since.
+    Attributes:
+        state: The interned saga state.
+        call_state: The interned saga state in which the current calls were started.
+        calls: For each current call, its interned log entry, or `WAITING`.
+        is_last_writer: No other coordinator has written to the log since this one did.
     """
 
     state: int
@@ -30,7 +38,7 @@ class CoordinatorRun(NamedTuple):
 
 
 class SagaNode(NamedTuple):
-    """One saga: what is durable of its log, and who runs it."""
+    """One saga in the model: the state of its durable log, and the coordinators that are running it."""
 
     log: int
     runs: tuple[CoordinatorRun, ...]
@@ -45,7 +53,7 @@ class ModelState(NamedTuple):
 
 
 class InternTable:
-    """Things by small numbers: a node of numbers is cheap to compare."""
+    """A table that maps values to small integers and back, which makes model states cheap to compare."""
 
     def __init__(self, key: Callable[[Any], Any] = lambda value: value) -> None:
         self._key = key
@@ -63,7 +71,7 @@ class InternTable:
 
 
 def replace_run(node: ModelState, saga_index: int, index: int, *run: CoordinatorRun) -> ModelState:
-    """The node with this run as it is now, or without it."""
+    """Return a model state with one coordinator run replaced, or removed if `run` is omitted."""
     log, runs = node.sagas[saga_index]
     return replace_saga(node, saga_index, SagaNode(log, (*runs[:index], *run, *runs[index + 1 :])))
 

@@ -1,8 +1,10 @@
-"""Messages between a coordinator and its participants. What was sent once may arrive at any later time, any number of
-times, or never; so the network is the set of what was ever sent, and a duplicate, a loss and a delay need no count.
+"""Model of the network between a coordinator and its participants.
 
-An answer belongs to its try: it arrives while the coordinator still waits, or is lost. One that takes its time is the
-same as a coordinator that takes its time, so it is not kept on its way.
+A sent message may arrive at any later time, any number of times, or never. The network's state is therefore the set of
+all messages ever sent, which covers duplicates, losses and delays.
+
+A response either arrives while the coordinator is waiting for that attempt, or is lost. A slow response is equivalent
+to a slow coordinator, so responses in flight are not modelled.
 """
 
 from collections.abc import Sequence
@@ -10,13 +12,13 @@ from typing import NamedTuple
 
 from libs.participant.barrier import ExecutionMode, Operation
 
-# The order itself, and the others by their place.
+# Values of `Message.participant`: `ORDER`, or an index into `PARTICIPANTS`.
 ORDER = -1
 PARTICIPANTS = ("payment", "shipping")
 
 
 class Message(NamedTuple):
-    """A command for one of the sites, or for the order itself (then `name` says which)."""
+    """A command to a participant or to the order service. For the order service, `name` selects the command."""
 
     participant: int
     operation: Operation
@@ -25,7 +27,7 @@ class Message(NamedTuple):
 
 
 class Network:
-    """Numbers messages, so that what was sent is one integer."""
+    """A registry that assigns a bit to each message, so that a set of sent messages is a single integer."""
 
     def __init__(self) -> None:
         self._bits: dict[Message, int] = {}
@@ -35,7 +37,7 @@ class Network:
         return self._bits.setdefault(message, 1 << len(self._bits))
 
     def sent(self, bits: int) -> Sequence[tuple[int, Message]]:
-        """What may arrive now."""
+        """Return the messages in a bit set, each with its bit."""
         if bits not in self._sent:
             self._sent[bits] = [(bit, message) for message, bit in self._bits.items() if bits & bit]
         return self._sent[bits]

@@ -1,4 +1,4 @@
-"""The order, by the domain's own decisions: what it answers to each command, to its customer, and to who asks."""
+"""Model of the order, which uses the production domain code to handle commands, cancels and outcome queries."""
 
 from datetime import UTC, datetime
 from functools import cache
@@ -27,13 +27,13 @@ PLACED = domain.create_order(
 
 
 def apply_event(order: Order, event: domain.OrderChangeEvent | None) -> Order:
-    """The order with one more event; it does not count them, or it would never be the same again."""
+    """Return the order with an event applied. The version stays 1, so that equivalent states compare equal."""
     return order if event is None else replace(domain.evolve(order, event), version=1)
 
 
 @cache
 def handle_command(order: Order, command: str) -> tuple[Order, bool]:
-    """The order after a command, and whether the answer is yes."""
+    """Return the order after a saga command, and whether the command was accepted."""
     try:
         return apply_event(order, _decide(order, command)), True
     except RejectedError:
@@ -47,18 +47,18 @@ def _decide(order: Order, command: str) -> domain.OrderChangeEvent | None:
         case "confirm-order":
             return domain.confirm(order, AT)
         case "reject-order":
-            return domain.close_unconfirmed(order, "refused", "", AT)
+            return domain.close_unconfirmed(order, "rejected", "", AT)
         case "mark-cancelled":
             return domain.cancel(order, AT)
         case "reject-cancel":
-            return domain.reject_cancel(order, "refused", AT)
+            return domain.reject_cancel(order, "rejected", AT)
         case unknown:
-            raise AssertionError(f"the order knows no {unknown}")
+            raise AssertionError(f"unknown order command {unknown}")
 
 
 @cache
 def request_cancel(order: Order) -> Order:
-    """The order after its customer changed their mind; the same when it is too late, or was asked before."""
+    """Return the order after a cancel request. It is unchanged if the request is too late or a duplicate."""
     try:
         return apply_event(order, domain.request_cancel(order, "changed my mind", AT))
     except ConflictError:
@@ -67,7 +67,7 @@ def request_cancel(order: Order) -> Order:
 
 @cache
 def resolve(order: Order) -> tuple[Order, Outcome]:
-    """What a participant hears that asks: asking fixes it."""
+    """Return the updated order and the outcome for a participant's query. The query aborts an undecided order."""
     if order.status in {OrderStatus.CONFIRMED, OrderStatus.SHIPPED}:
         return order, Outcome.CONFIRM
     if order.is_decided:
@@ -77,7 +77,7 @@ def resolve(order: Order) -> tuple[Order, Outcome]:
 
 @cache
 def abort(order: Order) -> Order:
-    """The order after its checkout was given up; the same when it has ended."""
+    """Return the order after its checkout is aborted. It is unchanged if the checkout has already finished."""
     try:
         return apply_event(order, domain.abort_checkout(order, "too-late", "", AT))
     except ConflictError:

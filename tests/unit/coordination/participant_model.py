@@ -1,10 +1,11 @@
-"""A participant as its barrier and its record make it: the claim, what a kept answer says, and what confirming and
-cancelling make of a record are those that run in production.
+"""Model of a participant, built on the production code for barrier claims, stored results and status changes.
 
-One command is one transaction, so a participant that dies in it has done either everything or nothing: the same as an
-answer, or a command, that was lost. What can be left in between is a state of its own here: a claim without an answer,
-because its participant asks a processor outside before it settles; a transaction that is prepared; one that was
-committed or rolled back by a participant that died before its barrier said so.
+A command is one transaction, so a crash during it is equivalent to a lost command or a lost response. The model has
+explicit states for the cases in which work is left unfinished:
+
+- A claim without a result, because the participant calls a payment provider before it stores the result.
+- A prepared transaction.
+- A prepared transaction that was committed or rolled back just before a crash, so the barrier does not show it.
 """
 
 from collections.abc import Iterator
@@ -30,7 +31,7 @@ from libs.participant.barrier import (
 from libs.participant.results import StoredResult, rejection_result, result_from_claim, should_store
 from services.shipping.domain import INITIAL_STATUS, ShipmentStatus, status_after
 
-DONE, REJECTED, NO_RESPONSE = "done", "refused", "no answer"
+DONE, REJECTED, NO_RESPONSE = "done", "rejected", "no response"
 CHARGED, DECLINED, REFUNDED = "charged", "declined", "refunded"
 LIVE = frozenset({ShipmentStatus.HELD, ShipmentStatus.BOOKED, ShipmentStatus.RELEASED})
 KEYS = {operation: BarrierKey("t1", "effect", operation) for operation in Operation}
@@ -38,14 +39,17 @@ FINGERPRINT = b""
 
 _decode = msgspec.json.Decoder(StoredResult[bool]).decode
 SUCCESS: StoredResult[bool] = StoredResult(done=True)
-REJECTION: StoredResult[bool] = rejection_result(RejectedError("not today"))
+REJECTION: StoredResult[bool] = rejection_result(RejectedError("rejected"))
 
 
 @dataclass(frozen=True, slots=True)
 class ParticipantBehaviour:
-    """How a participant works, and what a planted bug leaves out of it.
+    """Options for a modelled participant. A test injects a bug by turning a safeguard off.
 
-    `calls_provider`: between claiming and settling it asks a processor, which does it once and answers repeats alike.
+    Attributes:
+        calls_provider: The participant calls an idempotent payment provider between the claim and the result.
+        barrier: The participant uses the idempotency barrier.
+        suspends: An empty compensation blocks its action if the action arrives later.
     """
 
     calls_provider: bool = False
@@ -54,9 +58,9 @@ class ParticipantBehaviour:
 
 
 class ParticipantState(NamedTuple):
-    """What its database holds, how often the effect was had and taken back, what a processor knows, what is prepared.
+    """A modelled participant's barrier rows, record status, effect counts and state at the payment provider.
 
-    `prepared` is the whole site as it will be once that is committed.
+    `prepared` is the complete state that results if the prepared transaction commits, or None.
     """
 
     do: BarrierRow | None = None
@@ -70,12 +74,12 @@ class ParticipantState(NamedTuple):
 
     @property
     def is_live(self) -> bool:
-        """Something is kept for the order, or its money is."""
+        """True if the participant has a prepared transaction, a hold, a booking or a charge for the order."""
         return self.prepared is not None or self.status in LIVE or self.provider == CHARGED
 
     @property
     def is_pending(self) -> bool:
-        """Somebody has to say what becomes of it."""
+        """True if the participant has a hold or a prepared transaction that is waiting for a decision."""
         return self.prepared is not None or self.status is ShipmentStatus.HELD
 
     def row(self, key: BarrierKey) -> BarrierRow | None:
@@ -93,29 +97,32 @@ class ParticipantState(NamedTuple):
 
 
 Result = tuple[ParticipantState, str]
-"""What a command leaves behind, and what its sender hears."""
+"""A participant's state after a command, and the response that the caller receives."""
 WorkResult = tuple[ParticipantState, StoredResult[bool] | None]
-"""How far the work of a command came; no answer where it ended early."""
+"""A participant's state after a command's work, and the result, which is None if the work was interrupted."""
 
 
 @cache
 def deliver(
     state: ParticipantState, operation: Operation, mode: ExecutionMode, behaviour: ParticipantBehaviour
 ) -> tuple[Result, ...]:
-    """Everything that may come of one delivery."""
+    """Return every possible participant state and response after one delivery of a command."""
     if mode is ExecutionMode.PREPARE:
         results = (
             _prepare(state, behaviour) if operation is Operation.DO else _end_prepared(state, operation, behaviour)
         )
     elif state.prepared is not None:
-        results = [(state, NO_RESPONSE)]  # its rows are locked: who wants them waits in vain
+        results = [(state, NO_RESPONSE)]  # The prepared transaction holds the row locks, so the command times out.
     else:
         results = _execute(state, operation, mode, behaviour)
     return tuple(dict.fromkeys(results))
 
 
 def _prepare(state: ParticipantState, behaviour: ParticipantBehaviour) -> list[Result]:
-    """A yes is prepared, a no is final at once; what was said before is said again."""
+    """Run an action as a two-phase commit prepare.
+
+    A success stays prepared, a rejection is committed immediately, and a duplicate gets the earlier response.
+    """
     if state.prepared is not None:
         return [(state, DONE)]
     claim, _ = _claim(state, Operation.DO, ExecutionMode.PREPARE, behaviour)
@@ -129,7 +136,7 @@ def _prepare(state: ParticipantState, behaviour: ParticipantBehaviour) -> list[R
 
 
 def _committed_part(before: ParticipantState, prepared: ParticipantState) -> ParticipantState:
-    """What is committed while the rest is prepared: that the processor was asked, where there is one."""
+    """Return the state that is already committed during a prepare: the claim and the provider call, if any."""
     if not prepared.provider:
         return before
     assert prepared.do is not None
@@ -139,7 +146,7 @@ def _committed_part(before: ParticipantState, prepared: ParticipantState) -> Par
 
 
 def _end_prepared(state: ParticipantState, operation: Operation, behaviour: ParticipantBehaviour) -> list[Result]:
-    """Ends what is prepared, then commands like everybody else."""
+    """Commit or roll back a prepared transaction, then run the command normally or crash before that."""
     if state.prepared is None:
         return _execute(state, operation, ExecutionMode.PREPARE, behaviour)
     ended = state.prepared if operation is Operation.CONFIRM else state._replace(prepared=None)
@@ -149,7 +156,7 @@ def _end_prepared(state: ParticipantState, operation: Operation, behaviour: Part
 def _execute(
     state: ParticipantState, operation: Operation, mode: ExecutionMode, behaviour: ParticipantBehaviour
 ) -> list[Result]:
-    """One ordinary command: claim, work if there is any, keep the answer."""
+    """Return the outcomes of an ordinary command: claim it, do any remaining work, and store the result."""
     claim, claimed = _claim(state, operation, mode, behaviour)
     known = result_from_claim(claim, _decode, SUCCESS)
     if known is not None:
@@ -166,7 +173,7 @@ def _execute(
 def _claim(
     state: ParticipantState, operation: Operation, mode: ExecutionMode, behaviour: ParticipantBehaviour
 ) -> tuple[ClaimResult, ParticipantState]:
-    """As a barrier claims: inserts what is not there, then reads what was."""
+    """Claim a command like the real barrier: insert missing rows, then evaluate the rows that existed before."""
     request = ClaimRequest(KEYS[operation], FINGERPRINT, mode=mode)
     if not behaviour.barrier:
         return FirstAttempt(), state
@@ -194,7 +201,7 @@ def _store_result(
 
 
 def _local_work(state: ParticipantState, operation: Operation, mode: ExecutionMode) -> Iterator[WorkResult]:
-    """The work of a participant that needs nobody else."""
+    """Yield the outcomes of a command's work for a participant that calls no external service."""
     match operation:
         case Operation.DO:
             yield state._replace(status=INITIAL_STATUS[mode], applied_count=state.applied_count + 1), SUCCESS
@@ -219,7 +226,10 @@ def _confirm(state: ParticipantState) -> WorkResult:
 
 
 def _provider_work(state: ParticipantState, operation: Operation, mode: ExecutionMode) -> Iterator[WorkResult]:
-    """The work of one that asks outside; it may end after the claim, and after each question."""
+    """Yield the outcomes of a command's work for a participant that calls a payment provider.
+
+    The work may be interrupted after the claim and after each provider call.
+    """
     yield state, None
     if operation is Operation.CONFIRM:
         yield _confirm(state)
@@ -233,7 +243,7 @@ def _provider_work(state: ParticipantState, operation: Operation, mode: Executio
 
 
 def _provider_responses(state: ParticipantState) -> Iterator[ParticipantState]:
-    """What the processor may say; what it said before it says again."""
+    """Yield the possible states after a charge request to the provider. A duplicate request changes nothing."""
     if state.provider:
         yield state
     else:
@@ -250,7 +260,7 @@ def _finish_do(state: ParticipantState, mode: ExecutionMode) -> WorkResult:
 
 
 def _compensate(state: ParticipantState) -> Iterator[WorkResult]:
-    """Settles a do that was left open, and gives back what it took."""
+    """Yield the outcomes of a compensation, which stores the action's missing result and refunds any charge."""
     assert state.do is not None
     result = REJECTION if state.provider == DECLINED else SUCCESS
     known = state._replace(do=replace(state.do, result=state.do.result or msgspec.json.encode(result)))

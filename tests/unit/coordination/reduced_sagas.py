@@ -1,4 +1,4 @@
-"""The definitions that run in production, cut down to two participants and to tries that can be counted on one hand."""
+"""The production saga definitions, reduced to two participants and few attempts for model checking."""
 
 from collections.abc import Collection
 from dataclasses import replace
@@ -6,14 +6,14 @@ from dataclasses import replace
 from libs.saga.definition import RetryPolicy, Saga, StepKind
 from services.order.saga import CANCELLATION, CHECKOUT, CHECKOUT_TCC, CHECKOUT_TWO_PHASE
 
-# Inventory works as shipping does: one that asks outside and one that does not are enough.
+# Inventory behaves like shipping. One participant that calls a provider and one that does not are enough.
 OMITTED_STEPS = frozenset({"deduct-stock", "restock", "hold-stock", "confirm-stock", "prepare-stock", "commit-stock"})
 
 
 def reduce_saga(
     saga: Saga, attempts: int = 1, pivot_attempts: int = 2, without: Collection[str] = OMITTED_STEPS
 ) -> Saga:
-    """The saga without these steps; everything is tried so often."""
+    """Return a copy of a saga without the steps in `without`, and with the given attempt limits."""
     step_retry, pivot_retry = RetryPolicy(attempts_max=attempts), RetryPolicy(attempts_max=pivot_attempts)
     return Saga(
         saga.name,
@@ -26,12 +26,12 @@ def reduce_saga(
 
 
 def with_two_attempts(saga: Saga) -> Saga:
-    """The same, trying everything twice."""
+    """Return a reduced copy of a saga that allows two attempts for every step."""
     return reduce_saga(saga, attempts=2)
 
 
 def with_one_attempt(saga: Saga) -> Saga:
-    """The same, trying everything once, the pivot too."""
+    """Return a reduced copy of a saga that allows one attempt for every step, including the pivot."""
     return reduce_saga(saga, pivot_attempts=1)
 
 

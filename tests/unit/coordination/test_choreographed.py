@@ -1,4 +1,4 @@
-"""The choreographed checkout in every way it can go, by the rules that the services have in production."""
+"""Model checking of the choreographed checkout, using the services' production rules."""
 
 import pytest
 
@@ -17,14 +17,14 @@ def test_fault_free_checkout_is_confirmed_or_rejected(report: Report) -> None:
 @pytest.mark.parametrize(
     "behaviour",
     [ParticipantBehaviour(), ParticipantBehaviour(calls_provider=True)],
-    ids=["immediate", "asking-a-processor"],
+    ids=["immediate", "calls-provider"],
 )
 @pytest.mark.parametrize(
     "budget",
     [
         FaultBudget(cancels=1, deadlines=1),
         FaultBudget(deadlines=1, republishes=1),
-        # An inbox that forgot what it was told: the barrier alone keeps every promise.
+        # A redelivery bypasses the inbox, so the barrier alone must preserve the invariants.
         FaultBudget(cancels=1, redeliveries=1),
     ],
     ids=lambda budget: ",".join(f"{name}={count}" for name, count in budget._asdict().items() if count),
@@ -34,6 +34,6 @@ def test_invariants_hold_and_every_checkout_terminates(
 ) -> None:
     result = explore(ChoreographyModel(budget, behaviour))
     budget_label = ",".join(f"{name}={count}" for name, count in budget._asdict().items() if count)
-    report(f"choreographed{' asking a processor' * behaviour.calls_provider} {budget_label}", result)
+    report(f"choreographed{' with a provider' * behaviour.calls_provider} {budget_label}", result)
     assert {"confirmed", "rejected"} <= set(result.ends)
     assert ("cancelled" in result.ends) == bool(budget.cancels)

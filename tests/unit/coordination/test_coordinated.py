@@ -1,7 +1,7 @@
-"""A saga, try-confirm-cancel and two-phase commit over two participants, in every way they can go.
+"""Model checking of the orchestrated saga, try-confirm-cancel and two-phase commit with two participants.
 
-What goes through is the code that runs in production: definitions, machine, the barrier's claims, the order's and the
-participants' decisions. What must hold in each state is in `invariants.py`; from each state an end can be reached.
+The models run production code: the saga definitions, the state machine, the barrier's claim logic and the domain
+decisions. Every state must satisfy `invariants.py` and must be able to reach a terminal state.
 """
 
 import pytest
@@ -57,7 +57,7 @@ def test_invariants_hold_when_a_participant_calls_a_provider(coordination: str, 
             (CALLS_PROVIDER, LOCAL_ONLY),
         )
     )
-    report(f"{coordination} asking a processor, crashes=1", result)
+    report(f"{coordination} with a provider, crashes=1", result)
     assert {"confirmed", "rejected"} <= set(result.ends)
 
 
@@ -72,21 +72,21 @@ def test_invariants_hold_when_a_cancellation_races_the_confirms(coordination: st
             ProtocolRules(),
         )
     )
-    report(f"{coordination} and its cancellation, asking each once", result)
+    report(f"{coordination} with cancellation, one attempt", result)
     assert {"confirmed", "rejected", "cancelled"} <= set(result.ends)
 
 
 @pytest.mark.sweep
 def test_invariants_hold_with_a_stale_coordinator(report: Report) -> None:
-    """Two run one transaction; the one that was overtaken goes on calling until it writes."""
+    """After a takeover, the previous coordinator keeps sending commands until its next log write fails."""
     result = explore(CoordinatorModel(with_one_attempt(TCC), None, FaultBudget(rivals=1), ProtocolRules()))
-    report("tcc rivals=1, asking each once", result)
+    report("tcc rivals=1, one attempt", result)
     assert {"confirmed", "rejected"} <= set(result.ends)
 
 
 def test_invariants_hold_with_retries(report: Report) -> None:
     result = explore(CoordinatorModel(with_two_attempts(ORCHESTRATED), None, FaultBudget(resumes=1), ProtocolRules()))
-    report("orchestrated resumes=1, trying twice", result)
+    report("orchestrated resumes=1, two attempts", result)
     assert {"confirmed", "rejected"} <= set(result.ends)
 
 

@@ -1,4 +1,4 @@
-"""What each part is for: without it, or with a plausible mistake in it, the same search finds a broken promise."""
+"""Tests that the model checker finds a violation when a safeguard is removed or a plausible bug is injected."""
 
 from collections.abc import Callable, Sequence
 
@@ -21,7 +21,7 @@ NO_BARRIER, NO_SUSPENSION = ParticipantBehaviour(barrier=False), ParticipantBeha
 
 
 def _confirms_before_the_decision(saga: Saga, state: SagaState) -> tuple[SagaAction, ...]:
-    """Sends what follows the pivot together with it, so that nobody waits for the decision."""
+    """Inject a bug that sends the steps after the pivot together with the pivot, without waiting for its result."""
     actions = state_machine.next_actions(saga, state)
     if len(actions) == 1 and isinstance(actions[0], DoAction) and saga.step(actions[0].step).kind is StepKind.PIVOT:
         following = [
@@ -36,7 +36,7 @@ def _cancels_without_logging(order: Order) -> tuple[Order, Outcome]:
 
 
 def _expect_violation(run: Callable[[], object]) -> str:
-    """The shortest way to the broken promise, shown when it is not the one that was expected."""
+    """Run a model check that must fail, and return its counterexample. It is also printed, for debugging."""
     with pytest.raises(InvariantViolationError) as error:
         run()
     print(error.value)
@@ -52,10 +52,10 @@ def _case_ids(modes: Sequence[str], *bugs: str) -> list[str]:
     [
         (ORCHESTRATED, FaultBudget(), ProtocolRules(behaviour=NO_BARRIER), "an effect happened twice"),
         (TCC, FaultBudget(), ProtocolRules(behaviour=NO_BARRIER), "an effect happened twice"),
-        (TWO_PHASE, FaultBudget(), ProtocolRules(behaviour=NO_BARRIER), "a do acted after its undo"),
-        (ORCHESTRATED, FaultBudget(), ProtocolRules(behaviour=NO_SUSPENSION), "a do acted after its undo"),
-        (TCC, FaultBudget(), ProtocolRules(behaviour=NO_SUSPENSION), "a do acted after its undo"),
-        (TWO_PHASE, FaultBudget(), ProtocolRules(behaviour=NO_SUSPENSION), "a do acted after its undo"),
+        (TWO_PHASE, FaultBudget(), ProtocolRules(behaviour=NO_BARRIER), "an action ran after its compensation"),
+        (ORCHESTRATED, FaultBudget(), ProtocolRules(behaviour=NO_SUSPENSION), "an action ran after its compensation"),
+        (TCC, FaultBudget(), ProtocolRules(behaviour=NO_SUSPENSION), "an action ran after its compensation"),
+        (TWO_PHASE, FaultBudget(), ProtocolRules(behaviour=NO_SUSPENSION), "an action ran after its compensation"),
         (
             ORCHESTRATED,
             FaultBudget(crashes=1),
@@ -75,20 +75,20 @@ def _case_ids(modes: Sequence[str], *bugs: str) -> list[str]:
             TCC,
             FaultBudget(),
             ProtocolRules(_confirms_before_the_decision),
-            "a hold was used before its order was confirmed",
+            "a hold was confirmed before its order",
         ),
         (
             TWO_PHASE,
             FaultBudget(),
             ProtocolRules(_confirms_before_the_decision),
-            "a hold was used before its order was confirmed",
+            "a hold was confirmed before its order",
         ),
         (TCC, FaultBudget(), ProtocolRules(resolve=_cancels_without_logging), "a confirmed order lost an effect"),
         (TWO_PHASE, FaultBudget(), ProtocolRules(resolve=_cancels_without_logging), "a confirmed order lost an effect"),
     ],
     ids=[
         *_case_ids(("saga", "tcc", "two-phase"), "without-barrier", "without-suspension", "decides-unlogged"),
-        *_case_ids(("tcc", "two-phase"), "lets-go-unasked", "confirms-too-early", "forgets-what-it-said"),
+        *_case_ids(("tcc", "two-phase"), "releases-without-query", "confirms-too-early", "cancels-without-logging"),
     ],
 )
 def test_model_checker_detects_injected_bugs(
@@ -102,10 +102,10 @@ def test_model_checker_detects_injected_bugs(
     ("budget", "behaviour", "violation"),
     [
         (choreography_model.FaultBudget(redeliveries=1), NO_BARRIER, "an effect happened twice"),
-        (choreography_model.FaultBudget(cancels=1), NO_SUSPENSION, "a do acted after its undo"),
-        (choreography_model.FaultBudget(deadlines=1), NO_SUSPENSION, "a do acted after its undo"),
+        (choreography_model.FaultBudget(cancels=1), NO_SUSPENSION, "an action ran after its compensation"),
+        (choreography_model.FaultBudget(deadlines=1), NO_SUSPENSION, "an action ran after its compensation"),
     ],
-    ids=["without-barrier", "without-suspension-cancelled", "without-suspension-too-late"],
+    ids=["without-barrier", "without-suspension-cancelled", "without-suspension-deadline"],
 )
 def test_model_checker_detects_injected_choreography_bugs(
     budget: choreography_model.FaultBudget, behaviour: ParticipantBehaviour, violation: str

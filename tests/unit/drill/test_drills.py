@@ -1,4 +1,4 @@
-"""The rules by which a drill passes or fails."""
+"""Tests for the rules by which a drill passes or fails, and for the drill registry and chart."""
 
 from dataclasses import replace
 from pathlib import Path
@@ -8,9 +8,9 @@ import pytest
 from dockyard.commands.drill import SUMMARIES
 from dockyard.control_group import safeguards_without
 from dockyard.drill.definition import VIOLATIONS_METRIC
-from dockyard.drill.plot import plot_report
 from dockyard.drill.registry import DRILLS
 from dockyard.drill.report import ControlGroupComparison, DrillReport, DrillRunResult, LowerLimit, UpperLimit
+from dockyard.terminal import load_plotter
 
 DRILL = replace(
     DRILLS["overload"],
@@ -62,5 +62,5 @@ def test_a_drill_disables_only_safeguards_that_exist(name: str) -> None:
 
 
 def test_the_plot_is_a_png(tmp_path: Path) -> None:
-    plot_report(build_report({}), tmp_path / "drill.png")
+    load_plotter("dockyard.drill.plot")(build_report({}), tmp_path / "drill.png")
     assert (tmp_path / "drill.png").read_bytes().startswith(b"\x89PNG")

@@ -1,4 +1,4 @@
-"""What is made of the customers of an open loop, and that they come when they come."""
+"""Tests for the open-loop load generator and the statistics computed from its samples."""
 
 import asyncio
 from itertools import repeat
@@ -45,12 +45,12 @@ def test_recovery_starts_after_the_last_second_with_unserved_orders(served: list
 
 
 async def test_clients_do_not_wait_for_each_other_and_retry_when_rejected() -> None:
-    """The server answers nobody before the last one is there; then it refuses everybody's first order."""
+    """Check the open loop with a server that waits for all five clients and then rejects each one's first order."""
     received: list[asyncio.StreamWriter] = []
     all_arrived = asyncio.Event()
 
     async def serve(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-        for response in (b"HTTP/1.1 %d Later\r\nContent-Length: 2\r\n\r\n{}" % min(REJECTION_STATUSES), None):
+        for response in (b"HTTP/1.1 %d Rejected\r\nContent-Length: 2\r\n\r\n{}" % min(REJECTION_STATUSES), None):
             await reader.readuntil(b"\r\n\r\n")
             await reader.readexactly(len(b'{"coordination":"orchestrated"}'))
             received.append(writer)

@@ -1,23 +1,23 @@
-"""The error tree, and what of it a table forgets."""
+"""Helpers that walk the error class hierarchy and find classes missing from a mapping table."""
 
 from collections.abc import Iterator, Mapping
 from typing import Any
 
 from libs.kernel.errors import DockyardError
 
-# What is served. The workbench and the tests have errors of their own that no caller ever hears of.
+# The packages that run in servers. Errors defined by the CLI or the tests never reach a client.
 SERVER_PACKAGES = frozenset({"libs", "services"})
 
 
 def walk_subclasses(root: type[Exception]) -> Iterator[type[Exception]]:
-    """The class and everything derived from it, as far as it is imported."""
+    """Yield an exception class and all of its direct and indirect subclasses that have been imported."""
     yield root
     for error_class in root.__subclasses__():
         yield from walk_subclasses(error_class)
 
 
 def kernel_error_classes() -> Iterator[type[DockyardError]]:
-    """Every kind of error that everybody knows, whatever else this process has imported."""
+    """Yield the error classes of `libs.kernel.errors`, regardless of which other modules are imported."""
     return (
         error_class  # type: ignore[misc]
         for error_class in walk_subclasses(DockyardError)
@@ -26,7 +26,10 @@ def kernel_error_classes() -> Iterator[type[DockyardError]]:
 
 
 def unmapped_errors(root: type[Exception], table: Mapping[Any, object]) -> set[type[Exception]]:
-    """Served errors that the table knows neither themselves nor by what they derive from, the root apart."""
+    """Return the server-side error classes that have no entry in `table`, directly or through a base class.
+
+    An entry for `root` covers only `root` itself.
+    """
     server_errors = (
         error_class
         for error_class in walk_subclasses(root)

@@ -1,4 +1,4 @@
-"""Bodies are read strictly, and refusing one costs less than reading it."""
+"""Tests of strict JSON parsing of request bodies, including the limits on nesting and size."""
 
 import json
 
@@ -8,18 +8,18 @@ from libs.edge.bodies import JSON_KEYS_MAX, parse_json
 from libs.kernel.errors import InvalidRequestError
 
 INVALID_BODIES = {
-    "a name twice": b'{"quantity": 1, "quantity": 2}',
-    "a name twice, written otherwise": b'{"sku": 1, "s\\u006bu": 2}',
-    "a name twice, further inside": b'[{"a": {"b": 1, "b": 1}}]',
-    "no number": b'{"quantity": NaN}',
-    "endless": b'{"quantity": -Infinity}',
-    "nested without end": b"[" * 100_000,
-    "no UTF-8": b'"\xff"',
-    "half of it": b'{"quantity": ',
+    "duplicate key": b'{"quantity": 1, "quantity": 2}',
+    "duplicate key with an escape": b'{"sku": 1, "s\\u006bu": 2}',
+    "nested duplicate key": b'[{"a": {"b": 1, "b": 1}}]',
+    "NaN": b'{"quantity": NaN}',
+    "Infinity": b'{"quantity": -Infinity}',
+    "nested too deeply": b"[" * 100_000,
+    "invalid UTF-8": b'"\xff"',
+    "truncated": b'{"quantity": ',
     "two values": b"{} {}",
-    "nothing": b" ",
-    "more objects than anything has": b"[" + b"{}," * 80_000 + b"{}]",
-    "more fields than anything has": json.dumps(dict.fromkeys(map(str, range(27_000)), 1)).encode(),
+    "only whitespace": b" ",
+    "too many objects": b"[" + b"{}," * 80_000 + b"{}]",
+    "too many keys": json.dumps(dict.fromkeys(map(str, range(27_000)), 1)).encode(),
 }
 
 

@@ -45,7 +45,7 @@ CONNECTION_REFUSED_MESSAGE = (
 
 
 def rpc_error_from(status: status_pb2.Status) -> AioRpcError:
-    """What a caller's grpc raises for a status that a peer sent."""
+    """Build the `AioRpcError` that a gRPC client raises when the server sends the given status."""
     sent = rpc_status.to_status(status)
     return AioRpcError(sent.code, Metadata(), Metadata(*sent.trailing_metadata), sent.details)
 
@@ -64,7 +64,7 @@ def test_every_error_has_a_grpc_status_code() -> None:
 )
 def test_missing_status_code_mapping_is_detected(error_class: type[DockyardError]) -> None:
     table = {other: code for other, code in STATUS_CODES.items() if other is not error_class}
-    # With all that derive from it, wherever they are defined.
+    # Its subclasses become unmapped too, wherever they are defined.
     assert error_class in unmapped_errors(DockyardError, table)
     assert all(issubclass(subclass, error_class) for subclass in unmapped_errors(DockyardError, table))
 
@@ -73,11 +73,11 @@ def test_missing_status_code_mapping_is_detected(error_class: type[DockyardError
     "error_class", [error_class for error_class in STATUS_CODES if error_class is not DockyardError]
 )
 def test_error_round_trips_through_grpc_status(error_class: type[DockyardError]) -> None:
-    error = error_class("the bank says no", code="card-declined", details={"bank": "faulty", "kind": "of blue"})
+    error = error_class("the card was declined", code="card-declined", details={"bank": "acme", "kind": "reserved key"})
     restored = from_rpc_error(rpc_error_from(to_rich_status(error)))
     assert type(restored) is error_class
-    assert (restored.message, restored.code) == ("the bank says no", "card-declined")
-    assert restored.details == {"bank": "faulty"}
+    assert (restored.message, restored.code) == ("the card was declined", "card-declined")
+    assert restored.details == {"bank": "acme"}
     assert restored.retry_after_seconds == get_retry_after(error)
 
 
@@ -110,14 +110,14 @@ def test_invalid_request_has_bad_request_details() -> None:
 
 @pytest.mark.parametrize("character", ["x", "€", "😀", "\ud800"])
 def test_long_message_is_truncated_to_fit_the_header_limit(character: str) -> None:
-    error = InvalidRequestError(character * 100_000, details={"why": character * 100_000})
+    error = InvalidRequestError(character * 100_000, details={"reason": character * 100_000})
     status = to_rich_status(error)
     header_bytes = len(quote(status.message)) + len(base64.b64encode(status.SerializeToString()))
     assert header_bytes < 8 * 1024
     assert type(from_rpc_error(rpc_error_from(to_rich_status(error)))) is InvalidRequestError
 
 
-# What has no details of ours: a proxy, a mesh, grpc itself.
+# Statuses without Dockyard's error details, as sent by a proxy, a service mesh or gRPC itself.
 
 
 def test_connect_failure_is_unavailable() -> None:
@@ -135,7 +135,7 @@ def test_connect_failure_is_unavailable() -> None:
         (grpc.StatusCode.DEADLINE_EXCEEDED, "Deadline Exceeded"),
         (grpc.StatusCode.CANCELLED, "Cancelled"),
         (grpc.StatusCode.INTERNAL, "stream removed"),
-        (grpc.StatusCode.UNKNOWN, "my own peer failed to connect"),
+        (grpc.StatusCode.UNKNOWN, "an upstream peer failed to connect"),
         (grpc.StatusCode.RESOURCE_EXHAUSTED, "CLIENT: Received message larger than max (5000000 vs. 4194304)"),
         (grpc.StatusCode.ABORTED, ""),
         (grpc.StatusCode.FAILED_PRECONDITION, ""),
@@ -147,14 +147,14 @@ def test_a_call_that_may_have_arrived_is_in_doubt(code: grpc.StatusCode, message
 
 @pytest.mark.parametrize("code", list(grpc.StatusCode))
 def test_every_status_without_details_maps_to_an_error(code: grpc.StatusCode) -> None:
-    error = from_rpc_error(bare_rpc_error(code, "words"))
+    error = from_rpc_error(bare_rpc_error(code, "failed"))
     assert type(error) in {InvalidRequestError, NotFoundError, RejectedError, InDoubtError}
-    assert error.code == f"grpc-{code.name.lower().replace('_', '-')}" and error.message == "words"
+    assert error.code == f"grpc-{code.name.lower().replace('_', '-')}" and error.message == "failed"
 
 
 @pytest.mark.parametrize("trailer", [b"\xff\xff\xff", b""])
 def test_malformed_details_are_ignored(trailer: bytes) -> None:
-    error = from_rpc_error(bare_rpc_error(grpc.StatusCode.UNAVAILABLE, "words", [(STATUS_DETAILS_KEY, trailer)]))
+    error = from_rpc_error(bare_rpc_error(grpc.StatusCode.UNAVAILABLE, "failed", [(STATUS_DETAILS_KEY, trailer)]))
     assert type(error) is InDoubtError
 
 

@@ -1,4 +1,4 @@
-"""Messages are checked field by field, and refusing one costs less than reading it."""
+"""Tests of field validation and size limits for gRPC request messages."""
 
 import pytest
 from google.protobuf.message import Message
@@ -26,7 +26,7 @@ from services.order.domain import LINES_MAX
 def test_oversized_repeated_field_is_rejected_without_iterating(
     message: Message, field: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(grpc_validation, "enumerate", lambda _: pytest.fail("it was looked at"), raising=False)
+    monkeypatch.setattr(grpc_validation, "enumerate", lambda _: pytest.fail("the field was iterated"), raising=False)
     with pytest.raises(InvalidRequestError) as raised:
         validate_message(message)
     assert raised.value.fields.keys() == {field}

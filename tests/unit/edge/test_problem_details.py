@@ -8,7 +8,7 @@ from tests.unit.edge.error_hierarchy import unmapped_errors, walk_subclasses
 
 TRACEPARENT = "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-00"
 
-# What design and contracts promise to callers; a change here breaks them.
+# These statuses are part of the API contract. Changing one breaks clients.
 EXPECTED_STATUSES = {
     "InvalidRequestError": 400,
     "NotFoundError": 404,
@@ -55,7 +55,7 @@ def test_unmapped_error_class_is_detected() -> None:
 )
 def test_removing_any_status_mapping_is_detected(error_class: type[DockyardError]) -> None:
     table = {other: status for other, status in HTTP_STATUSES.items() if other is not error_class}
-    # With all that derive from it, wherever they are defined.
+    # Its subclasses become unmapped too, wherever they are defined.
     assert error_class in unmapped_errors(DockyardError, table)
     assert all(issubclass(subclass, error_class) for subclass in unmapped_errors(DockyardError, table))
 
@@ -74,7 +74,7 @@ def test_every_status_has_a_title() -> None:
 def test_problem_response_has_all_fields_and_the_trace_id() -> None:
     with in_trace(TRACEPARENT):
         response = problem_response(
-            409, "card-declined", "the bank says no", {"path": "/v1/orders/ord 1"}, details={"bank": "faulty"}
+            409, "card-declined", "the card was declined", {"path": "/v1/orders/ord 1"}, details={"bank": "acme"}
         )
     assert response.status_code == 409
     assert response.headers["content-type"] == "application/problem+json"
@@ -83,18 +83,18 @@ def test_problem_response_has_all_fields_and_the_trace_id() -> None:
         "type": "/problems/card-declined",
         "title": "The request conflicts with the current state",
         "status": 409,
-        "detail": "the bank says no",
+        "detail": "the card was declined",
         "instance": "/v1/orders/ord%201",
         "code": "card-declined",
         "trace_id": TRACEPARENT[3:35],
-        "details": {"bank": "faulty"},
+        "details": {"bank": "acme"},
     }
     Problem.model_validate(body, extra="forbid")
 
 
 @pytest.mark.parametrize("error_class", list(HTTP_STATUSES))
 def test_every_error_serialises_as_problem_details(error_class: type[DockyardError]) -> None:
-    error = error_class("sentence")
+    error = error_class("failed")
     response = problem_response(to_http_status(error), error.code, error.message, {"path": "/"}, details=error.details)
     problem = Problem.model_validate_json(bytes(response.body))
-    assert (problem.code, problem.detail, problem.status) == (error.code, "sentence", HTTP_STATUSES[error_class])
+    assert (problem.code, problem.detail, problem.status) == (error.code, "failed", HTTP_STATUSES[error_class])

@@ -1,4 +1,4 @@
-"""One table explains every problem; the code is read for problems that it lacks, and for those that nobody has."""
+"""Tests that the problem type table documents every error code in the source code, and no unused code."""
 
 import ast
 import re
@@ -20,10 +20,10 @@ from tests.architecture.sources import callee_name, modules
 from tests.unit.edge.error_hierarchy import walk_subclasses
 
 TABLE_PATH = "libs/edge/problem_types.py"
-# Here errors are told that no exception of ours stands behind.
+# These modules return error codes without raising a DockyardError.
 EDGE_MODULE_PATHS = ("libs/edge/problem_details.py", "libs/edge/http.py", "libs/edge/http_limits.py")
 KEBAB = re.compile(r"[a-z]+(-[a-z]+)+")
-# Codes that are put together, and what can come of it.
+# Codes that are built with an f-string, and their possible values.
 TEMPLATES: Mapping[str, Sequence[str]] = {
     "order-{}": [f"order-{status}" for status in OrderStatus],
     "charge-{}": [f"charge-{status}" for status in ChargeStatus],
@@ -32,7 +32,7 @@ TEMPLATES: Mapping[str, Sequence[str]] = {
 
 
 def raised_codes(module: ModuleType, source: ast.Module) -> Iterator[tuple[str, str]]:
-    """(code, name of what is called with it) of every `code=…` that does not merely pass one on."""
+    """Yield (error code, name of the callee) for each call in a module with a statically known `code=` argument."""
     for call in ast.walk(source):
         if isinstance(call, ast.Call):
             for keyword in call.keywords:
@@ -95,8 +95,12 @@ def test_every_default_and_decline_code_has_a_problem_type() -> None:
 
 
 def test_code_without_a_problem_type_is_detected() -> None:
-    source = 'raise RejectedError("", code="crane-taken")\nConflictError("", code=f"crane-{n}")\nConflictError("", code=SLACK)'
-    module = ModuleType("faulty")
+    source = (
+        'raise RejectedError("", code="crane-taken")\n'
+        'ConflictError("", code=f"crane-{n}")\n'
+        'ConflictError("", code=SLACK)'
+    )
+    module = ModuleType("example")
     module.SLACK = "slack-tide"  # type: ignore[attr-defined]
     found = list(raised_codes(module, ast.parse(source)))
     assert found == [("crane-taken", "RejectedError"), ("crane-{}", "ConflictError"), ("slack-tide", "ConflictError")]

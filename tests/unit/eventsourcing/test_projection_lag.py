@@ -1,4 +1,4 @@
-"""How far behind a view is, told by what it reads."""
+"""Projection lag, computed from the event pages that the projector reads."""
 
 from libs.eventsourcing.projection_lag import LagTracker
 from libs.eventsourcing.store import EventPage

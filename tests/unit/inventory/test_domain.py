@@ -36,7 +36,7 @@ def test_deduct_rejects_all_lines_if_one_is_out_of_stock() -> None:
     with pytest.raises(RejectedError) as exc_info:
         deduct(STOCK, [Line("lamp", 2), Line("rope", 2)])
     assert exc_info.value.code == "out-of-stock"
-    assert exc_info.value.details == {"sku": "rope", "wanted": "2", "on_hand": "1"}
+    assert exc_info.value.details == {"sku": "rope", "requested": "2", "on_hand": "1"}
 
 
 def test_unknown_product_is_rejected_with_its_sku() -> None:
@@ -61,7 +61,7 @@ def test_held_stock_cannot_be_deducted_or_held_again() -> None:
     for movement in (deduct, hold):
         with pytest.raises(RejectedError) as exc_info:
             movement(held, [Line("rope", 1)])
-        assert exc_info.value.details == {"sku": "rope", "wanted": "1", "on_hand": "0"}
+        assert exc_info.value.details == {"sku": "rope", "requested": "1", "on_hand": "0"}
 
 
 def test_hold_then_sell_equals_deduct() -> None:

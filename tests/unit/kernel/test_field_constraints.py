@@ -1,4 +1,4 @@
-"""What a text may be: the same to Python, to pydantic and to JSON Schema, for every field that callers can send."""
+"""Tests that every request field has a constraint, and that plain validation and pydantic agree on it."""
 
 from collections.abc import Iterator
 from datetime import UTC, datetime, timedelta, timezone
@@ -35,9 +35,10 @@ CONTRACTS = (
     projections_pb2,
 )
 
-# For any field, and for those whose texts people read.
+# Strings that no field accepts.
 INVALID_STRINGS = ("", "\0", "a\0b", "a\nb", "\x1b[31m", "\x7f", "\x85", "x" * 8193, " ", "\u00a0")
 PERSIAN = "\u0645\u06cc\u200c\u062e\u0648\u0627\u0647\u0645"
+# Strings that every free-text field accepts.
 FREE_TEXT_SAMPLES = (
     "Ada Lovelace, née Byron",
     "東京",
@@ -105,7 +106,7 @@ def test_out_of_range_version_is_rejected(version: int) -> None:
     [
         datetime(1, 1, 1, tzinfo=timezone(timedelta(hours=23))),
         datetime(9999, 12, 31, 23, 59, tzinfo=timezone(timedelta(hours=-23))),
-        datetime(2026, 1, 31),  # noqa: DTZ001  (without a zone, as callers send it)
+        datetime(2026, 1, 31),  # noqa: DTZ001  (naive on purpose)
     ],
 )
 def test_naive_or_out_of_range_timestamp_is_rejected(at: datetime) -> None:

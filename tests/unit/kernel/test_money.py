@@ -1,4 +1,4 @@
-"""Parsing and formatting amounts with the decimal places of their currency."""
+"""Tests of parsing and formatting money amounts with the decimal places of their currency."""
 
 import pytest
 

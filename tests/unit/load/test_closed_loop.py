@@ -1,4 +1,4 @@
-"""A customer waits for the end of an order, and knows how long that makes sense."""
+"""Tests for how the closed-loop load client polls pending orders, times out and probes for naive mode."""
 
 import asyncio
 from collections.abc import AsyncIterator, Callable
@@ -19,7 +19,7 @@ StubResponse = tuple[int, dict[str, str]]
 
 @asynccontextmanager
 async def stub_order_service(handler: Callable[[bytes], StubResponse]) -> AsyncIterator[int]:
-    """An order service of a few lines; its port. `answer` gets each request."""
+    """Run a stub order service that passes each raw HTTP request to `handler`, and yield its port."""
 
     closed_events: list[asyncio.Event] = []
 
@@ -103,7 +103,7 @@ async def test_naive_probe_orders_an_unknown_product() -> None:
     (request,) = requests
     body = msgspec.json.decode(request.partition(b"\r\n\r\n")[2])
     assert body["coordination"] == "naive"
-    assert [line["sku"] for line in body["lines"]] == [UNKNOWN_SKU], "it is rejected before anybody is called"
+    assert [line["sku"] for line in body["lines"]] == [UNKNOWN_SKU], "the probe must not reach a participant"
 
 
 async def test_only_naive_mode_is_probed() -> None:

@@ -1,4 +1,4 @@
-"""What `dockyard demo`, `bench` and `audit` say of each style."""
+"""Tests for how `dockyard demo`, `bench` and `audit` handle and report coordination modes."""
 
 import re
 
@@ -16,7 +16,7 @@ from dockyard.load.order_generator import CoordinationMode, OrderGenerator, Orde
 from dockyard.local.options import PlatformOptions, with_naive_allowed
 
 RECORD_COUNTS = {"orders": 2, "parked": 0}
-UNREFUNDED = Violation("G4", "charge-not-refunded", ("ord_1", "ch_1"), "pending, and kept 250 EUR", "naive")
+UNREFUNDED = Violation("G4", "charge-not-refunded", ("ord_1", "ch_1"), "250 EUR not refunded", "naive")
 STOCK_LOST = Violation("G5", "stock-lost", ("lamp",), "7 on hand")
 
 
@@ -49,7 +49,7 @@ def test_naive_demo_reports_expected_failure_and_lost_orders() -> None:
     output = render_demo(make_demo_result("naive", UNREFUNDED, STOCK_LOST))
     assert "2 violations (1 naive, 1 not tied to an order), as expected" in output
     assert "order failed: ord_1 is still pending after 15 s" in output
-    assert "ord_1 ch_1: pending, and kept 250 EUR" in output
+    assert "ord_1 ch_1: 250 EUR not refunded" in output
 
 
 @pytest.mark.parametrize("coordination", ["orchestrated", "choreographed", "tcc", "twophase"])
@@ -87,7 +87,7 @@ def test_audit_suggests_a_new_home_if_only_naive_orders_have_violations() -> Non
 
 @pytest.mark.parametrize("command", ["demo", "bench"])
 def test_unknown_coordination_mode_is_a_usage_error(command: str) -> None:
-    result = CliRunner().invoke(create_app(), [command, "--coordination", "sideways"])
+    result = CliRunner().invoke(create_app(), [command, "--coordination", "unknown"])
     assert result.exit_code == 2
     assert "twophase" in result.output
 

@@ -1,4 +1,4 @@
-"""A ladder's rounds become one column for each load, a picture, and JSON."""
+"""Tests for aggregating the rounds of a concurrency sweep and rendering them as a table, chart and JSON."""
 
 from dataclasses import replace
 from pathlib import Path
@@ -13,11 +13,11 @@ from dockyard.load.baseline import BaselineResult
 from dockyard.load.benchmark import BenchmarkMetrics
 from dockyard.load.concurrency_sweep import LOAD_LEVELS, SweepResult, recursive_median, summarise_level
 from dockyard.load.database_usage import DatabaseUsage
-from dockyard.load.plot import plot_sweep
 from dockyard.load.table import render_result
+from dockyard.terminal import load_plotter
 from libs.kernel.errors import InvalidRequestError
 
-MACHINE: dict[str, str | int | float] = {"cpu": "Z80", "cores": 2, "memory_gib": 4, "system": "CP/M", "python": "3.11"}
+MACHINE: dict[str, str | int | float] = {"cpu": "x86", "cores": 2, "memory_gib": 4, "system": "Linux", "python": "3.11"}
 
 
 def make_metrics(orders_per_s: float, commits: float = 9.0, failed: int = 0) -> BenchmarkMetrics:
@@ -74,23 +74,23 @@ def test_outcome_missing_from_a_round_counts_as_zero() -> None:
 
 def test_failed_order_in_any_round_is_reported() -> None:
     assert make_sweep(failed=1).failed == len(LOAD_LEVELS)
-    assert "without an end" in render_text(make_sweep(failed=1))
-    assert "without an end" not in render_text(make_sweep())
+    assert "failed orders" in render_text(make_sweep(failed=1))
+    assert "failed orders" not in render_text(make_sweep())
 
 
 def test_table_shows_every_load_level_and_the_baseline() -> None:
     output = render_text(make_sweep())
-    assert all(name in output for name in ("1 customer", "16 customers", "64 customers", "64 customers, tpcc lines"))
-    assert "commits per order" in output and "four bare commits" in output
+    assert all(name in output for name in ("1 client", "16 clients", "64 clients", "64 clients, tpcc lines"))
+    assert "commits per order" in output and "plain SQL baseline" in output
 
 
 def test_plot_is_a_png_and_json_round_trips(tmp_path: Path) -> None:
-    plot_sweep(make_sweep(), tmp_path / "ladder.png")
-    assert (tmp_path / "ladder.png").read_bytes().startswith(b"\x89PNG")
+    load_plotter("dockyard.load.plot")(make_sweep(), tmp_path / "sweep.png")
+    assert (tmp_path / "sweep.png").read_bytes().startswith(b"\x89PNG")
     assert msgspec.json.decode(msgspec.json.encode(make_sweep()), type=SweepResult) == make_sweep()
 
 
-@pytest.mark.parametrize("arguments", [["--sweep", "--lines", "one"], ["--rounds", "2"], ["--plot", "picture.png"]])
+@pytest.mark.parametrize("arguments", [["--sweep", "--lines", "one"], ["--rounds", "2"], ["--plot", "chart.png"]])
 def test_option_without_effect_is_rejected(arguments: list[str]) -> None:
     result = CliRunner().invoke(create_app(), ["bench", *arguments])
     assert isinstance(result.exception, InvalidRequestError)

@@ -1,4 +1,4 @@
-"""A disk without room, as far as this process is concerned."""
+"""A simulated full disk for the current process."""
 
 import resource
 from collections.abc import Iterator
@@ -7,7 +7,7 @@ from contextlib import contextmanager
 
 @contextmanager
 def simulate_full_disk(bytes_max: int = 10) -> Iterator[None]:
-    """No file can be written beyond so many bytes (setrlimit(2))."""
+    """Make writes fail beyond `bytes_max` bytes of any file during the block, using `RLIMIT_FSIZE`."""
     soft, hard = resource.getrlimit(resource.RLIMIT_FSIZE)
     resource.setrlimit(resource.RLIMIT_FSIZE, (bytes_max, hard))
     try:

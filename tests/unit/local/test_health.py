@@ -1,4 +1,4 @@
-"""What `dockyard status` reads out of a service's metrics."""
+"""Tests of the health information that `dockyard status` derives from a service's metrics."""
 
 from pathlib import Path
 
@@ -19,16 +19,16 @@ async def fail() -> None:
 
 
 async def test_breaker_states_are_parsed_and_open_ones_displayed() -> None:
-    quay, crane = (CircuitBreaker(peer, BreakerConfig(calls_min=1)) for peer in ("quay", "crane"))
-    assert quay.state == "closed"
+    healthy, failing = (CircuitBreaker(peer, BreakerConfig(calls_min=1)) for peer in ("healthy-peer", "failing-peer"))
+    assert healthy.state == "closed"
     with pytest.raises(UnavailableError):
-        await crane.call(fail)
+        await failing.call(fail)
     breakers = parse_health(metrics.render().decode()).breakers
-    assert (breakers["quay"], breakers["crane"]) == ("closed", "open")
+    assert (breakers["healthy-peer"], breakers["failing-peer"]) == ("closed", "open")
     process = ProcessStatus(
-        "berth", "ready", 1, (), 0.0, 0, "", None, None, {}, {}, {"quay": "closed", "crane": "open"}
+        "order", "ready", 1, (), 0.0, 0, "", None, None, {}, {}, {"healthy-peer": "closed", "failing-peer": "open"}
     )
-    assert list(_health_notes(process)) == ["berth: the circuit breaker for crane is open"]
+    assert list(_health_notes(process)) == ["order: the circuit breaker for failing-peer is open"]
 
 
 def test_stalled_sagas_are_reported_as_a_problem(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -1,4 +1,4 @@
-"""Homes, what they remember, and who may enter them."""
+"""Tests of a local platform's data directory: its location, lock, state file and permissions."""
 
 import json
 import os
@@ -63,7 +63,7 @@ def test_home_lock_is_exclusive_until_released(home: HomeDirectory) -> None:
 
 def test_state_round_trips_and_is_readable_only_by_its_owner(home: HomeDirectory) -> None:
     saved = PlatformState(persistent=PERSISTENT, phase="up").with_process(
-        "order", ProcessState("ready", ProcessIdentity(17, "born"), restarts=2)
+        "order", ProcessState("ready", ProcessIdentity(17, "start time"), restarts=2)
     )
     state.save(home, saved)
     assert state.load(home) == saved
@@ -116,7 +116,7 @@ def test_corrupt_state_raises_a_clear_error(home: HomeDirectory) -> None:
 def test_data_without_passwords_raises_a_clear_error(home: HomeDirectory) -> None:
     home.postgres.mkdir()
     (home.postgres / "PG_VERSION").write_text("15\n")
-    with pytest.raises(HostEnvironmentError, match="its passwords in .* are missing: restore that file"):
+    with pytest.raises(HostEnvironmentError, match=r"its passwords in .* are missing: restore that file"):
         check_secrets(home, PersistentState())
     check_secrets(home, PERSISTENT)
 

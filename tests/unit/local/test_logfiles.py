@@ -1,4 +1,4 @@
-"""Logs stay bounded, and are read from their end."""
+"""Tests of rotating, tailing, following, merging and formatting log files."""
 
 import json
 from pathlib import Path

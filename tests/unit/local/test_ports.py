@@ -1,4 +1,4 @@
-"""Which ports the processes of an instance get."""
+"""Tests of reserving ports for the processes of a local platform."""
 
 from collections import deque
 from collections.abc import Iterator
@@ -23,10 +23,10 @@ def port_reservations() -> Iterator[PortReservations]:
 def test_new_replica_gets_no_port_reserved_for_another_process(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    """Nobody listens before everybody has his ports."""
+    """All ports are assigned before any process listens, so only the reservation marks a port as taken."""
     taken, before, free = free_port(), [free_port() for _ in range(4)], [free_port() for _ in range(4)]
     candidates = iter([taken, *before, *free])
-    # These are known already, and would be passed over for that.
+    # `free_port` would skip the candidates because it has just returned them.
     monkeypatch.setattr(ports, "_recent_ports", deque())
     monkeypatch.setattr(ports, "_random_port", lambda: next(candidates))
     with port_reservations() as ours:

@@ -1,4 +1,4 @@
-"""What services are started with."""
+"""Tests of the ports and environment variables that a local platform gives its services."""
 
 import json
 from pathlib import Path

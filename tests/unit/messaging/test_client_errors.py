@@ -1,4 +1,4 @@
-"""Whatever the Redis client raises, wherever: a loop hears that the broker is away, and goes on later."""
+"""The broker translates every Redis client error to `UnavailableError`, so that its callers retry later."""
 
 import asyncio
 from collections.abc import Awaitable, Callable, Iterator
@@ -18,7 +18,7 @@ STREAM = "orders:order:0"
 
 
 class BrokenPool(ConnectionPool):
-    """Gives out no connection, but an error."""
+    """Connection pool that raises the given error instead of returning a connection."""
 
     def __init__(self, error: BaseException) -> None:
         super().__init__()
@@ -29,12 +29,12 @@ class BrokenPool(ConnectionPool):
 
 
 CALLS: dict[str, Callable[[RedisStreamsBroker], Awaitable[object]]] = {
-    "kept": lambda broker: broker.describe_streams([STREAM]),
-    "begin": lambda broker: broker.reset_stream(STREAM, "w", 0),
-    "add": lambda broker: broker.publish({STREAM: (0, [make_event("e1", "ord_1")])}),
-    "forget": lambda broker: broker.trim({STREAM: 1}),
+    "describe_streams": lambda broker: broker.describe_streams([STREAM]),
+    "reset_stream": lambda broker: broker.reset_stream(STREAM, "w", 0),
+    "publish": lambda broker: broker.publish({STREAM: (0, [make_event("e1", "ord_1")])}),
+    "trim": lambda broker: broker.trim({STREAM: 1}),
     "read": lambda broker: broker.read({STREAM: 0}, 1, 0.01),
-    "tell": lambda broker: broker.commit_offsets("g", {STREAM: 1}),
+    "commit_offsets": lambda broker: broker.commit_offsets("g", {STREAM: 1}),
 }
 
 
@@ -45,9 +45,9 @@ def _subclasses(error_type: type[Exception]) -> Iterator[type[Exception]]:
 
 
 def _errors() -> Iterator[Exception]:
-    """Every class of the client's own, and what was seen to come through it."""
+    """Yield an instance of every `RedisError` subclass, and other errors that the client has been seen to raise."""
     for error_type in dict.fromkeys(_subclasses(RedisError)):
-        yield error_type("1 127.0.0.1:1")  # as those about a cluster want it
+        yield error_type("1 127.0.0.1:1")  # the format that the cluster errors parse
     yield from (hiredis.ProtocolError("?"), hiredis.ReplyError("?"))
     yield from (ConnectionResetError(), BrokenPipeError(), TimeoutError(), OSError(), EOFError())
     yield RuntimeError("unable to perform operation on <TCPTransport closed=True>; the handler is closed")

@@ -1,4 +1,4 @@
-"""A relay is told at once of what somebody waits for, and soon of all else."""
+"""Waking the relay: immediately for urgent events, and after a short delay for all others."""
 
 import asyncio
 from typing import Any

@@ -1,4 +1,4 @@
-"""Who reads what is known in one place, and everybody who takes part is on the list."""
+"""Stream names, declared publishers and consumer groups, and gap detection."""
 
 import pytest
 

@@ -1,4 +1,4 @@
-"""Orders and sagas as an operator finds them."""
+"""Builders for the orders and sagas that the admin action tests use."""
 
 from datetime import UTC, datetime, timedelta
 
@@ -32,6 +32,6 @@ def make_saga_transaction(saga: Saga, state: SagaState, *records: LogRecord) -> 
 
 
 def saga_with_log(saga: Saga, *entries: AnyEntry) -> SagaTransaction:
-    """A saga whose log holds these lines."""
+    """Return a saga transaction whose log contains `Started` followed by the given entries."""
     records = [LogRecord(seq, NOON, entry) for seq, entry in enumerate((Started(), *entries), 1)]
     return make_saga_transaction(saga, fold(record.entry for record in records), *records)

@@ -1,4 +1,4 @@
-"""What operators may do, decided: each verb, each refusal, and every parked state of every saga."""
+"""Tests of the admin action decisions: each action type, each rejection, and every parked state of every saga."""
 
 import dataclasses
 from collections.abc import Iterator
@@ -54,15 +54,15 @@ CANCELLING = make_order(domain.OrderConfirmed(LATER), domain.CancelRequested("to
 
 
 def make_request(action_type: ActionType, step: str = "", evidence: str = "") -> AdminActionRequest:
-    return AdminActionRequest("key", action_type, "ord_1", "olga", "the bank is back", step, evidence)
+    return AdminActionRequest("key", action_type, "ord_1", "olga", "the bank recovered", step, evidence)
 
 
 def step_failures(step: str, attempts: int = 60) -> list[AnyEntry]:
-    return [StepFailed(step, n, FaultKind.IN_DOUBT, "no answer") for n in range(1, attempts + 1)]
+    return [StepFailed(step, n, FaultKind.IN_DOUBT, "no response") for n in range(1, attempts + 1)]
 
 
 def undo_failures(step: str) -> list[AnyEntry]:
-    return [UndoFailed(step, n, "no answer") for n in range(1, 61)]
+    return [UndoFailed(step, n, "no response") for n in range(1, 61)]
 
 
 def steps_done(*steps: str) -> list[AnyEntry]:
@@ -134,22 +134,24 @@ def decide(
     "target", [PARKED_AT_REFUND, PARKED_AT_PIVOT, PARKED_AT_CONFIRM], ids=["refund", "pivot", "confirm"]
 )
 def test_parked_saga_can_be_retried(target: SagaTransaction) -> None:
-    assert decide(make_request(ActionType.RETRY), target, make_order()) == (Resumed("olga", "the bank is back"), None)
+    assert decide(make_request(ActionType.RETRY), target, make_order()) == (Resumed("olga", "the bank recovered"), None)
 
 
 @pytest.mark.parametrize("action_type", [ActionType.RETRY, ActionType.SKIP, ActionType.CLOSE])
 def test_running_saga_rejects_retry_skip_and_close(action_type: ActionType) -> None:
-    assert rejection_code(make_request(action_type, evidence="seen"), RUNNING_SAGA, make_order()) == "not-parked"
+    assert rejection_code(make_request(action_type, evidence="ticket 7"), RUNNING_SAGA, make_order()) == "not-parked"
 
 
 @pytest.mark.parametrize("action_type", ActionType)
 def test_finished_saga_rejects_every_action(action_type: ActionType) -> None:
-    assert rejection_code(make_request(action_type, evidence="seen"), FINISHED_SAGA, make_order()) == "already-ended"
+    assert (
+        rejection_code(make_request(action_type, evidence="ticket 7"), FINISHED_SAGA, make_order()) == "already-ended"
+    )
 
 
 def test_stuck_compensation_can_be_skipped_with_evidence() -> None:
     assert PARKED_AT_REFUND.skippable_steps == ("charge", "deduct-stock")
-    skipped = Skipped("charge", "olga", "the bank is back", "bank statement 7")
+    skipped = Skipped("charge", "olga", "the bank recovered", "bank statement 7")
     assert decide(make_request(ActionType.SKIP, "", "bank statement 7"), PARKED_AT_REFUND, ABORTED) == (skipped, None)
 
 
@@ -157,7 +159,7 @@ def test_stuck_confirm_can_be_skipped_with_evidence() -> None:
     entry, event = decide(
         make_request(ActionType.SKIP, "confirm-payment", "captured by hand"), PARKED_AT_CONFIRM, CONFIRMED
     )
-    assert entry == Skipped("confirm-payment", "olga", "the bank is back", "captured by hand")
+    assert entry == Skipped("confirm-payment", "olga", "the bank recovered", "captured by hand")
     assert event is None
 
 
@@ -175,18 +177,18 @@ def test_stuck_confirm_can_be_skipped_with_evidence() -> None:
     ],
 )
 def test_pivot_and_local_steps_cannot_be_skipped(step: str, target: SagaTransaction, code: str) -> None:
-    assert rejection_code(make_request(ActionType.SKIP, step, "seen"), target, make_order()) == code
+    assert rejection_code(make_request(ActionType.SKIP, step, "ticket 7"), target, make_order()) == code
 
 
 def test_compensate_aborts_a_running_checkout_without_a_log_entry() -> None:
     entry, event = decide(make_request(ActionType.COMPENSATE), RUNNING_SAGA, make_order())
     assert entry is None
-    assert event == domain.CheckoutAborted(COMPENSATED_BY_OPERATOR, "the bank is back", LATER)
+    assert event == domain.CheckoutAborted(COMPENSATED_BY_OPERATOR, "the bank recovered", LATER)
 
 
 def test_compensate_aborts_the_order_and_retries_a_stuck_pivot() -> None:
     entry, event = decide(make_request(ActionType.COMPENSATE), PARKED_AT_PIVOT, make_order())
-    assert entry == Resumed("olga", "the bank is back")
+    assert entry == Resumed("olga", "the bank recovered")
     assert isinstance(event, domain.CheckoutAborted)
     assert decide(make_request(ActionType.COMPENSATE), PARKED_AT_PIVOT, ABORTED) == (entry, None)
 
@@ -241,10 +243,10 @@ def test_close_is_rejected_while_steps_are_outstanding(
         with pytest.raises(ConflictError, match=", ".join(outstanding)) as raised:
             decide_log_entry(make_request(ActionType.CLOSE), target, order)
         assert raised.value.code == "steps-outstanding"
-        assert raised.value.details == {"owed": ", ".join(outstanding)}
+        assert raised.value.details == {"outstanding": ", ".join(outstanding)}
     else:
         assert decide_log_entry(make_request(ActionType.CLOSE), target, order) == ForceClosed(
-            "olga", "the bank is back"
+            "olga", "the bank recovered"
         )
 
 
@@ -253,7 +255,7 @@ def test_close_gives_the_order_the_outcome_of_its_saga() -> None:
         return decide_saga_event(make_request(ActionType.CLOSE), target, order, LATER)
 
     assert close_event(PARKED_AT_LOCAL_STEP, make_order()) == domain.OrderRejected(
-        "no-capacity", "the bank is back", LATER
+        "no-capacity", "the bank recovered", LATER
     )
     assert close_event(PARKED_AT_PIVOT, CONFIRMED) is None
     assert close_event(PARKED_AT_MARK_CANCELLED, CANCELLING) == domain.OrderCancelled("too late", LATER)
@@ -262,7 +264,7 @@ def test_close_gives_the_order_the_outcome_of_its_saga() -> None:
 
 
 def _parked_sagas(saga: Saga) -> Iterator[SagaTransaction]:
-    """Parked at every step it can be parked at, after every way of having come there."""
+    """Yield the saga parked at each possible step, once for each point at which compensation could have started."""
     groups = saga.groups()
     for index, group in enumerate(groups):
         before: list[AnyEntry] = [StepDone(step.name) for earlier in groups[:index] for step in earlier]
@@ -290,7 +292,7 @@ def _committing_log(saga: Saga, before: list[AnyEntry], group: list[Step], stuck
 
 
 def _compensating_log(saga: Saga, index: int, reached: int, stuck_step: Step) -> list[AnyEntry]:
-    """Going back from before group `reached`, undone down to group `at`, where one is stuck."""
+    """Return the log of a saga that ran `reached` groups, and was parked while compensating group `index`."""
     groups = [group for group in saga.groups() if group[0].kind is StepKind.COMPENSATABLE][:reached]
     sent: list[AnyEntry] = [StepDone(step.name) for group in groups for step in group]
     undone: list[AnyEntry] = [UndoDone(step.name) for group in groups[index + 1 :] for step in group]
@@ -310,12 +312,12 @@ def test_no_action_leaves_partial_effects_in_any_parked_state() -> None:
         compensating = target.state.phase is SagaPhase.PARKED_COMPENSATING
         for step in target.skippable_steps:
             step_state = target.state.step_state(step)
-            assert not (step_state.undone if compensating else step_state.done), "what is known needs no proof"
-            assert target.saga.step(step).kind is not StepKind.PIVOT, "whoever decides must be asked"
-            assert not target.is_local(target.saga.step(step)), "the order knows that itself"
+            assert not (step_state.undone if compensating else step_state.done), "a finished step must not be skippable"
+            assert target.saga.step(step).kind is not StepKind.PIVOT, "the pivot must not be skippable"
+            assert not target.is_local(target.saga.step(step)), "a local step must not be skippable"
         pivot = next(step for step in target.saga.steps if step.kind is StepKind.PIVOT)
         if not compensating and not target.state.step_state(pivot.name).done:
-            assert target.skippable_steps == (), "nothing is proven before it is decided"
+            assert target.skippable_steps == (), "no step may be skippable before the pivot is done"
         outstanding = list_outstanding_steps(target, known_order)
         others = [step for step in target.saga.steps if not target.is_local(step)]
         if outstanding:
@@ -328,7 +330,7 @@ def test_no_action_leaves_partial_effects_in_any_parked_state() -> None:
 
 
 def uncoordinated(coordination: str, status: str = RUNNING, *, is_abandoned: bool = False) -> UncoordinatedTransaction:
-    return UncoordinatedTransaction("ord_1", coordination, status, "", "what follows", NOON, NOON, is_abandoned)
+    return UncoordinatedTransaction("ord_1", coordination, status, "", "the next event", NOON, NOON, is_abandoned)
 
 
 def pending_order(*events: domain.OrderChangeEvent, coordination: str = CHOREOGRAPHED) -> Order:
@@ -343,7 +345,7 @@ def test_compensate_aborts_a_choreography() -> None:
     event = decide_uncoordinated_event(
         make_request(ActionType.COMPENSATE), pending_order(), uncoordinated(CHOREOGRAPHED), LATER
     )
-    assert event == domain.CheckoutAborted(COMPENSATED_BY_OPERATOR, "the bank is back", LATER)
+    assert event == domain.CheckoutAborted(COMPENSATED_BY_OPERATOR, "the bank recovered", LATER)
 
 
 def test_retry_republishes_the_abort_of_a_parked_choreography() -> None:
@@ -355,7 +357,7 @@ def test_retry_republishes_the_abort_of_a_parked_choreography() -> None:
 
 
 def test_uncoordinated_checkout_can_be_closed_with_evidence() -> None:
-    rejected = domain.OrderRejected(FORCED_CLOSE, "the bank is back", LATER)
+    rejected = domain.OrderRejected(FORCED_CLOSE, "the bank recovered", LATER)
     request = make_request(ActionType.CLOSE, evidence="no trail in any service")
     naive = uncoordinated(NAIVE, PARKED, is_abandoned=True)
     assert decide_uncoordinated_event(request, pending_order(coordination=NAIVE), naive, LATER) == rejected
@@ -371,7 +373,7 @@ def test_uncoordinated_checkout_can_be_closed_with_evidence() -> None:
         (ActionType.RETRY, "", pending_order(), uncoordinated(CHOREOGRAPHED), "not-parked"),
         (ActionType.RETRY, "", pending_order(), uncoordinated(CHOREOGRAPHED, PARKED), "checkout-not-aborted"),
         (ActionType.RETRY, "", pending_order(coordination=NAIVE), uncoordinated(NAIVE, PARKED), "no-coordinator"),
-        (ActionType.SKIP, "seen", pending_order(), uncoordinated(CHOREOGRAPHED, PARKED), "no-coordinator"),
+        (ActionType.SKIP, "ticket 7", pending_order(), uncoordinated(CHOREOGRAPHED, PARKED), "no-coordinator"),
         (ActionType.COMPENSATE, "", pending_order(coordination=NAIVE), uncoordinated(NAIVE), "no-coordinator"),
         (
             ActionType.COMPENSATE,
@@ -380,11 +382,11 @@ def test_uncoordinated_checkout_can_be_closed_with_evidence() -> None:
             uncoordinated(CHOREOGRAPHED, COMPENSATING),
             "already-compensating",
         ),
-        (ActionType.CLOSE, "seen", pending_order(), uncoordinated(CHOREOGRAPHED), "transaction-active"),
-        (ActionType.CLOSE, "seen", pending_order(coordination=NAIVE), uncoordinated(NAIVE), "transaction-active"),
+        (ActionType.CLOSE, "ticket 7", pending_order(), uncoordinated(CHOREOGRAPHED), "transaction-active"),
+        (ActionType.CLOSE, "ticket 7", pending_order(coordination=NAIVE), uncoordinated(NAIVE), "transaction-active"),
         (
             ActionType.CLOSE,
-            "seen",
+            "ticket 7",
             pending_order(),
             uncoordinated(CHOREOGRAPHED, is_abandoned=True),
             "checkout-not-aborted",
@@ -434,14 +436,14 @@ def test_uncoordinated_checkout_rejects_inapplicable_actions(
 )
 def test_missing_or_oversized_request_fields_are_invalid(change: dict[str, Any], field: str) -> None:
     with pytest.raises(InvalidRequestError, match=field):
-        validate_request(dataclasses.replace(make_request(ActionType.SKIP, "charge", "seen"), **change))
+        validate_request(dataclasses.replace(make_request(ActionType.SKIP, "charge", "ticket 7"), **change))
 
 
 def test_valid_input_passes_validation_unchanged() -> None:
     for request in (
-        make_request(ActionType.SKIP, "charge", "seen"),
+        make_request(ActionType.SKIP, "charge", "ticket 7"),
         make_request(ActionType.CLOSE),
-        make_request(ActionType.CLOSE, evidence="seen"),
+        make_request(ActionType.CLOSE, evidence="ticket 7"),
     ):
         assert validate_request(request) == request
     assert validate_state_filter("parked") == "parked"
@@ -450,11 +452,11 @@ def test_valid_input_passes_validation_unchanged() -> None:
 
 
 def test_fingerprint_distinguishes_different_requests() -> None:
-    request = make_request(ActionType.SKIP, "charge", "seen")
-    assert request.fingerprint == make_request(ActionType.SKIP, "charge", "seen").fingerprint
+    request = make_request(ActionType.SKIP, "charge", "ticket 7")
+    assert request.fingerprint == make_request(ActionType.SKIP, "charge", "ticket 7").fingerprint
     others = [
-        make_request(ActionType.SKIP, "charge", "heard"),
-        make_request(ActionType.SKIP, "restock", "seen"),
-        make_request(ActionType.CLOSE, "charge", "seen"),
+        make_request(ActionType.SKIP, "charge", "ticket 8"),
+        make_request(ActionType.SKIP, "restock", "ticket 7"),
+        make_request(ActionType.CLOSE, "charge", "ticket 7"),
     ]
     assert len({request.fingerprint, *(other.fingerprint for other in others)}) == 4

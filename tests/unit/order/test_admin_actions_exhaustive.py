@@ -1,8 +1,7 @@
-"""The order's own sagas, gone through in every way they can go, with an operator who may do at any moment what he is
-not refused: nothing is ever left half done.
+"""Model checking of admin actions: no sequence of permitted actions leaves an order's saga with partial effects.
 
-The verbs are the service's own decisions; what the world may do next is `tests/unit/saga/model_checker.py`. Tries are cut
-short, and of many branches one is taken: all are treated alike.
+The order service's production code decides each action, and `tests/unit/saga/model_checker.py` explores the states.
+Each step has one attempt. Remote steps are all handled alike, so most of them are omitted.
 """
 
 from collections.abc import Callable, Iterator
@@ -36,7 +35,7 @@ SINGLE_ATTEMPT = RetryPolicy(attempts_max=1)
 
 
 def with_steps(saga: Saga, *names: str) -> Saga:
-    """The saga with these of its steps, each tried once."""
+    """Return a copy of a saga that has only the named steps, with one attempt each."""
     steps = tuple(replace(saga.step(name), retry=SINGLE_ATTEMPT, undo_retry=SINGLE_ATTEMPT) for name in names)
     return Saga(saga.name, steps)
 
@@ -50,7 +49,7 @@ SMALL_CANCELLATION = with_steps(CANCELLATION, "request-cancel", "cancel-booking"
 
 
 class AdminActionExploration(ModelChecker):
-    """Here the verbs are decided by the order service, and change its order as well."""
+    """A saga model checker in which the order service decides each admin action and also updates the order."""
 
     def _recovery_steps(self, node: Node) -> Iterator[Node]:
         log = self._states[node.log]
@@ -80,12 +79,15 @@ class AdminActionExploration(ModelChecker):
         yield Node(written, fenced, self._apply_event(node.world, event), spend_budget(node.budget, action_type))
 
     def _cancels(self, node: Node) -> Iterator[Node]:
-        """An operator compensates what runs: durably, and perhaps the coordinator hears of it."""
+        """Yield the states after an operator compensates a running saga.
+
+        The order's abort is durable, but the coordinator may or may not be notified.
+        """
         log = self._states[node.log]
         if not node.budget.cancels or log.phase in {*PARKED, SagaPhase.ENDED}:
             return
         entry, event = self._decide(node, ActionType.COMPENSATE, "")
-        assert entry is None, "what runs has its own writer"
+        assert entry is None, "only the owner of a running saga may write to its log"
         if event is None:
             return
         aborted = node._replace(
@@ -103,14 +105,14 @@ class AdminActionExploration(ModelChecker):
         self, node: Node, action_type: ActionType, step: str
     ) -> tuple[AdminLogEntry | None, domain.OrderChangeEvent | None]:
         target, order = make_saga_transaction(self.saga, self._states[node.log]), self._derive_order(node.world)
-        request = AdminActionRequest("k", action_type, "ord_1", "olga", "because", step, "seen")
+        request = AdminActionRequest("k", action_type, "ord_1", "olga", "test", step, "ticket 7")
         try:
             return decide_log_entry(request, target, order), decide_saga_event(request, target, order, LATER)
         except ConflictError:
             return None, None
 
     def _derive_order(self, world: ParticipantStates) -> Order:
-        """What the order knows: its own steps are events of it."""
+        """Rebuild the order from the model's state of the saga steps that run in the order service."""
         effects = dict(zip(self._names, world, strict=True))
         pivot = next(effects[step.name] for step in self.saga.steps if step.kind is StepKind.PIVOT)
         if self.saga.name == CANCELLATION.name:
@@ -130,7 +132,7 @@ class AdminActionExploration(ModelChecker):
         return make_order(*aborted, *([domain.OrderRejected("no", "", LATER)] if closed else []))
 
     def _apply_event(self, world: ParticipantStates, event: domain.OrderChangeEvent | None) -> ParticipantStates:
-        """An event of the order is the effect of the step of its own that would have made it."""
+        """Apply an order event to the model as the effect of the local saga step that would produce that event."""
         match event:
             case None:
                 return world
@@ -147,7 +149,7 @@ class AdminActionExploration(ModelChecker):
             case domain.OrderCancelled():
                 return self._with_effect(world, self._names.index("mark-cancelled"), ParticipantState(DONE))
             case _:
-                raise AssertionError(f"no verb makes {event}")
+                raise AssertionError(f"no admin action produces {event}")
 
     def _pivot_index(self) -> int:
         return next(index for index, step in enumerate(self.saga.steps) if step.kind is StepKind.PIVOT)
@@ -159,9 +161,9 @@ class AdminActionExploration(ModelChecker):
         super()._check_end(node)
         if self._states[node.log].outcome == FORCED:
             active = [effect.is_applied for effect in node.world]
-            self._expect(all(active) or not any(active), "ended, but half done", node)
+            self._expect(all(active) or not any(active), "ended, but with partial effects", node)
             has_late_command = any(effect.late and not effect.row for effect in node.world)
-            self._expect(not has_late_command, "ended, but a late message can still do something", node)
+            self._expect(not has_late_command, "ended, but a delayed action can still take effect", node)
 
 
 def spend_budget(budget: FaultBudget, action_type: ActionType) -> FaultBudget:

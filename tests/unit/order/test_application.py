@@ -1,4 +1,4 @@
-"""Requests as both entrances take them in."""
+"""Tests of the order application service, which handles requests for both the REST and the gRPC API."""
 
 import asyncio
 from collections.abc import Awaitable, Callable, Collection, Sequence
@@ -25,7 +25,7 @@ ORDER_INPUT = PlaceOrderInput(
 
 
 class StubCatalogueLoader:
-    """Every product is in the catalogue."""
+    """A catalogue loader stub that treats every product as already loaded."""
 
     async def ensure_loaded(self, skus: Collection[str]) -> None:
         return
@@ -41,18 +41,18 @@ async def test_duplicate_of_an_in_progress_request_is_rejected_immediately() -> 
         handled.extend(type(item).__name__ for item in items)
         started.set()
         await release.wait()
-        return [UnavailableError("over")] * len(items)
+        return [UnavailableError("stopped")] * len(items)
 
     application = make_application(blocking_handler)
-    options = RequestOptions("k", b"asked")
+    options = RequestOptions("k", b"request")
     async with asyncio.TaskGroup() as group:
         first = group.create_task(place_error_code(application, options))
         await started.wait()
         duplicate = group.create_task(place_error_code(application, options))
         await asyncio.sleep(0)
         await asyncio.sleep(0)
-        assert duplicate.done(), "it waits for nobody"
-        assert await place_error_code(application, RequestOptions("k", b"something else")) == "idempotency-key-reused"
+        assert duplicate.done(), "the duplicate must not wait for the first request"
+        assert await place_error_code(application, RequestOptions("k", b"other request")) == "idempotency-key-reused"
         release.set()
     assert (first.result(), duplicate.result(), handled) == (
         "unavailable",
@@ -67,7 +67,7 @@ async def test_request_cancelled_while_queued_releases_its_slot() -> None:
     async def blocking_handler(items: Sequence[PlaceOrderRequest]) -> Sequence[OrderWriteResult | DockyardError]:
         started.set()
         await release.wait()
-        return [UnavailableError("over")] * len(items)
+        return [UnavailableError("stopped")] * len(items)
 
     application = make_application(blocking_handler)
     slots = application._admission.in_flight
@@ -86,7 +86,7 @@ async def test_request_cancelled_while_queued_releases_its_slot() -> None:
 
 async def test_wait_timeout_returns_last_known_order_if_the_database_hangs() -> None:
     class HangingQueries:
-        async def fold(self, order_id: str) -> None:
+        async def load(self, order_id: str) -> None:
             await asyncio.Event().wait()
 
     async def accepting_handler(items: Sequence[PlaceOrderRequest]) -> Sequence[OrderWriteResult | DockyardError]:
@@ -94,7 +94,7 @@ async def test_wait_timeout_returns_last_known_order_if_the_database_hangs() -> 
 
     async with asyncio.timeout(WAIT_TIMEOUT_SECONDS):
         placed = await make_application(accepting_handler, HangingQueries()).place(
-            ORDER_INPUT, RequestOptions("k", b"asked", wait_seconds=0.01)
+            ORDER_INPUT, RequestOptions("k", b"request", wait_seconds=0.01)
         )
     assert placed.order.status is OrderStatus.PENDING
 

@@ -1,4 +1,4 @@
-"""Whatever its style, a checkout takes, charges and ships what its order says."""
+"""Tests that a checkout's stock, payment and shipping commands match its order in every saga-based mode."""
 
 from datetime import UTC, datetime
 
@@ -18,13 +18,13 @@ LINES = (OrderLine("lamp", 2), OrderLine("rope", 3))
 
 @pytest.mark.parametrize("coordination", CHECKOUT_SAGAS)
 def test_checkout_commands_match_the_order(coordination: str) -> None:
-    order = fold(place(PlaceOrder("ord_1", "ada", LINES, "sealed", ADDRESS, coordination, NOON), PRICES))
-    checkout = to_checkout_input(replace(order, card="sealed"))
+    order = fold(place(PlaceOrder("ord_1", "ada", LINES, "encrypted", ADDRESS, coordination, NOON), PRICES))
+    checkout = to_checkout_input(replace(order, card="encrypted"))
     saga: Saga = CHECKOUT_SAGAS[coordination]
     commands = [step.do(checkout, {}) for step in saga.steps]
     assert {command.transaction_id for command in commands} == {"ord_1"}
     assert [command.body for command in commands if command.body is not None] == [
         DeductStock(LINES),
-        ChargeCard("ada", Money(2 * 4900 + 3 * 250, "EUR"), "sealed"),
+        ChargeCard("ada", Money(2 * 4900 + 3 * 250, "EUR"), "encrypted"),
         BookShipment(ADDRESS),
     ]

@@ -81,7 +81,7 @@ def test_an_order_in_two_currencies_is_rejected() -> None:
         (place_command(OrderLine("lamp", 0)), "quantity of lamp"),
         (place_command(OrderLine("lamp", 10_001)), "quantity of lamp"),
         (place_command(OrderLine("lamp", 1), OrderLine("lamp", 2)), "one line only"),
-        (place_command(coordination="hopeful"), "coordination must be one of"),
+        (place_command(coordination="unknown"), "coordination must be one of"),
     ],
 )
 def test_invalid_order_fails_validation(command: PlaceOrder, message: str) -> None:

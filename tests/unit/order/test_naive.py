@@ -1,4 +1,4 @@
-"""Calls in a row: what goes well, what is lost, and that it is bounded."""
+"""Tests of the naive checkout, which calls the participants in sequence without retries or compensation."""
 
 import asyncio
 from collections.abc import AsyncIterator, Sequence
@@ -30,7 +30,7 @@ def make_order(order_id: str = "ord_1") -> Order:
 
 
 class FakeParticipants:
-    """All participants: what they were asked, in order; one of them may say no, fail, or keep silent."""
+    """A fake for all participants that records calls, blocks them on `gate`, and raises the configured errors."""
 
     def __init__(self, **errors: DockyardError) -> None:
         self.errors = errors
@@ -56,7 +56,7 @@ class FakeParticipants:
 
 
 class FakeOrderStore:
-    """What was decided about the orders."""
+    """A fake order store that records its commands and can reject `ConfirmOrder`."""
 
     def __init__(self, rejection: RejectedError | None = None) -> None:
         self.commands: list[OrderCommand] = []
@@ -118,7 +118,7 @@ async def test_no_participant_is_called_after_a_rejection() -> None:
     assert [name for _, name in participants.calls] == ["deduct-stock"]
 
 
-@pytest.mark.parametrize("error", [UnavailableError("down"), InDoubtError("no answer")])
+@pytest.mark.parametrize("error", [UnavailableError("down"), InDoubtError("no response")])
 async def test_error_is_not_retried_and_the_order_stays_pending(error: DockyardError) -> None:
     participants, store = FakeParticipants(payment=error), FakeOrderStore()
     await run_checkout(participants, store)
@@ -129,7 +129,7 @@ async def test_error_is_not_retried_and_the_order_stays_pending(error: DockyardE
 async def test_cancelled_order_is_closed_without_compensation() -> None:
     participants, store = (
         FakeParticipants(),
-        FakeOrderStore(RejectedError("the customer asked first", code="cancel-requested")),
+        FakeOrderStore(RejectedError("the customer has cancelled", code="cancel-requested")),
     )
     await run_checkout(participants, store)
     assert len(participants.calls) == 3

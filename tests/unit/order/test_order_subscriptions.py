@@ -1,4 +1,4 @@
-"""Who waits for an order is told of what became of it after they asked, in whatever order the news arrive."""
+"""Tests of order subscriptions: a waiter gets a current version even if updates arrive out of order."""
 
 import asyncio
 

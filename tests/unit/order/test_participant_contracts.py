@@ -1,4 +1,4 @@
-"""Commands as the participants' batch RPCs carry them: their keys and manners, who shares a call, what comes back."""
+"""Tests of how saga commands are sent to participants: keys, execution modes, batching, hedging and results."""
 
 import asyncio
 from collections.abc import Iterator, Sequence
@@ -61,7 +61,7 @@ EMPTY_RESULTS: dict[str, Any] = {
 
 
 class FakeParticipantServer:
-    """A participant behind its batch RPC: keeps what each call carried, and may be made to wait."""
+    """A fake participant batch RPC, with a real `RemoteParticipant` client. It records calls and can block them."""
 
     def __init__(self, name: str = "inventory", response: Any = None) -> None:
         self.name = name
@@ -70,7 +70,7 @@ class FakeParticipantServer:
         self.gate.set()
         self.response = response or EMPTY_RESULTS[name]
         self.failure: DockyardError | None = None
-        # Of the next calls, one each.
+        # Each of the next calls raises one of these errors.
         self.failures: list[DockyardError] = []
         self.locked_row = ""
         self.timeouts: list[float] = []
@@ -90,7 +90,7 @@ class FakeParticipantServer:
         return [self.response] * len(commands)
 
     def _respond_with_lock(self, command: Any) -> Any:
-        """Somebody keeps a row from every order that has its name."""
+        """Return a lock fault if the command's transaction id contains `locked_row`, or else the normal response."""
         if self.locked_row not in command.context.transaction_id:
             return self.response
         fault = participant_pb2.Fault(
@@ -117,7 +117,7 @@ class FakeParticipantServer:
 
 
 def make_command(participant: str, spec: str, order_id: str = "o1") -> Command:
-    """A command in two words: the operation, and its mode."""
+    """Build a command from a spec of the form "<operation> <execution mode>", such as "do reserve"."""
     operation, mode = spec.split()
     effect, body = STEPS[participant], BODIES[participant]
     return Command(participant, effect, order_id, body, Operation(operation), ExecutionMode(mode))
@@ -127,7 +127,7 @@ CONTEXT = CommandContext("o1", "step", "do", 3, Deadline(5.0))
 
 
 def remote_saga_commands() -> Iterator[tuple[str, str, Command]]:
-    """Every command to another service that any saga may send, with the part it plays there."""
+    """Yield (saga name, "do" or "undo", command) for every command that a saga can send to another service."""
     for saga in SAGAS.values():
         body: Any = CancellationInput("o1") if saga is CANCELLATION else CHECKOUT
         for step in saga.steps:
@@ -234,11 +234,11 @@ async def test_confirm_and_undo_do_not_queue_behind_actions(completion: str) -> 
     server.gate.clear()
     async with asyncio.TaskGroup() as group:
         for number, action in enumerate(("do immediate", "do reserve", "do prepare")):
-            group.create_task(server.execute(action, f"taking-{number}"))
+            group.create_task(server.execute(action, f"action-{number}"))
         await yield_to_loop()
-        group.create_task(server.execute(completion, "ending"))
+        group.create_task(server.execute(completion, "completion"))
         await yield_to_loop()
-        assert server.batched_ids()[-1] == ["ending"]
+        assert server.batched_ids()[-1] == ["completion"]
         server.gate.set()
 
 
@@ -324,7 +324,7 @@ async def test_commands_with_the_same_key_never_overlap(first: str, second: str)
 
 async def test_prepare_timeouts_do_not_open_the_circuit_breaker() -> None:
     server = FakeParticipantServer()
-    server.failure = InDoubtError("no answer within 5.0 s", code="timeout")
+    server.failure = InDoubtError("no response within 5.0 s", code="timeout")
     for number in range(50):
         assert await server.execute("do prepare", f"o{number}") is server.failure
     assert len(server.calls) == 50
@@ -338,7 +338,7 @@ async def test_circuit_breaker_opens_on_failures_but_lets_confirms_through() -> 
     for number in range(50):
         assert isinstance(await server.execute("do immediate", f"o{number}"), UnavailableError)
     assert len(server.calls) < 50
-    # Who releases something is refused by no breaker.
+    # Commands that release locks or holds bypass the circuit breaker.
     calls = len(server.calls)
     server.failure = None
     assert await server.execute("confirm prepare") == {"result": "empty"}
@@ -371,7 +371,7 @@ async def test_response_is_converted_to_a_step_result(
     assert await FakeParticipantServer(participant, response).execute("do immediate") == expected
 
 
-FAULT = participant_pb2.Fault(kind=participant_pb2.FAULT_KIND_IN_DOUBT, code="timeout", message="no answer")
+FAULT = participant_pb2.Fault(kind=participant_pb2.FAULT_KIND_IN_DOUBT, code="timeout", message="no response")
 
 
 @pytest.mark.parametrize(
@@ -412,18 +412,18 @@ async def test_drain_finishes_in_flight_commands_and_rejects_new_ones() -> None:
 
 async def test_commands_are_resent_after_a_lost_stream() -> None:
     server = FakeParticipantServer()
-    server.failures = [StreamLostError("the peer has left")]
+    server.failures = [StreamLostError("the peer closed the stream")]
     assert await server.execute("do immediate") == {"result": "empty"}
     assert server.batched_ids() == [["o1"], ["o1"]]
 
 
 async def test_in_doubt_command_stays_in_doubt_when_its_resend_fails() -> None:
     server = FakeParticipantServer()
-    server.failures = [StreamLostError("the peer has left"), UnavailableError("nobody is there")]
+    server.failures = [StreamLostError("the peer closed the stream"), UnavailableError("connection refused")]
     assert type(await server.execute("do immediate")) is StreamLostError
     server.response = inventory_pb2.Result(fault=participant_pb2.Fault(kind=participant_pb2.FAULT_KIND_UNAVAILABLE))
     assert type(await server.execute("do immediate")) is UnavailableError
-    server.failures = [StreamLostError("the peer has left")]
+    server.failures = [StreamLostError("the peer closed the stream")]
     assert type(await server.execute("do immediate")) is StreamLostError
     server.gate.clear()
     async with asyncio.TaskGroup() as group:
@@ -436,13 +436,13 @@ async def test_in_doubt_command_stays_in_doubt_when_its_resend_fails() -> None:
 
 
 async def yield_to_loop() -> None:
-    """Lets everybody who can go on do so."""
+    """Yield to the event loop a few times, so that ready tasks can run."""
     for _ in range(5):
         await asyncio.sleep(0)
 
 
 async def test_slow_command_is_hedged() -> None:
-    """The process that has the first call may stand still; another one gives the answer that both have."""
+    """The replica that received the first call may be frozen. Another replica returns the same result."""
     for spec in ("do immediate", "undo immediate"):
         server = FakeParticipantServer()
         server.gate.clear()

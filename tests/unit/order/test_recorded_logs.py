@@ -1,7 +1,8 @@
-"""Logs as released versions wrote them: a later one has to go on from wherever they stop, beside the earlier one.
+"""Compatibility tests: the current code must be able to resume saga logs that released versions wrote.
 
-Where a definition has to change, it gets a new version, and the one before stays until no saga of it is unfinished.
-`recorded_logs.jsonl` holds one saga a line, as the tables `sagas` and `saga_log` had it; add to it, and change nothing.
+If a saga definition has to change, give it a new version, and keep the old one until all of its sagas have finished.
+`recorded_logs.jsonl` has one saga per line, copied from the tables `sagas` and `saga_log`. Append new lines, but do not
+change existing ones.
 """
 
 from pathlib import Path
@@ -34,7 +35,7 @@ def test_recorded_saga_can_resume_from_every_entry(line: str) -> None:
     for length in range(len(recorded.entries)):
         state = fold(recorded.entries[:length])
         actions = next_actions(saga, state)
-        assert actions, f"nothing follows {recorded.entries[:length]}"
+        assert actions, f"the saga has no next action after {recorded.entries[:length]}"
         for action in actions:
             if isinstance(action, DoAction | UndoAction):
                 step = saga.step(action.step)

@@ -1,4 +1,4 @@
-"""`dockyard order show` for people: offsets in milliseconds, what is kept, and what an unfinished order waits for."""
+"""Tests of the human-readable output of `dockyard order show`: time offsets, holds and the current blocker."""
 
 import re
 from datetime import UTC, datetime
@@ -37,7 +37,7 @@ def make_timeline(**overrides: Any) -> dict[str, Any]:
         make_entry("00", "order", "OrderPlaced", "event"),
         make_entry("00.012345", "payment", "card authorised", "effect"),
         make_entry("01.500", "inventory", "hold-stock failed: unavailable", "log", attempt=2),
-        make_entry("05", "inventory", "unavailable", "unavailable", detail="refused"),
+        make_entry("05", "inventory", "unavailable", "unavailable", detail="timeout"),
     ]
     defaults: dict[str, Any] = {
         "trace_id": TRACE_ID,
@@ -51,7 +51,7 @@ def make_timeline(**overrides: Any) -> dict[str, Any]:
 
 
 def render(timeline: dict[str, Any]) -> list[list[str]]:
-    """Each line's cells, without those that are empty."""
+    """Render an order with its timeline, and return the non-empty cells of each output line."""
     output = StringIO()
     Console(file=output, width=120).print(_render_order(ORDER, timeline, NOW))
     return [re.split(r" {2,}", line.strip()) for line in output.getvalue().splitlines()]
@@ -62,7 +62,7 @@ def test_entries_show_their_offset_except_for_unavailable_services() -> None:
     assert ["tcc order, running; started 2026-01-31 12:00:00 UTC"] in lines
     assert ["12", "payment", "card authorised"] in [line[:3] for line in lines]
     assert ["1,500", "inventory", "hold-stock failed: unavailable", "2"] in [line[:4] for line in lines]
-    assert ["inventory", "unavailable", "refused"] in lines
+    assert ["inventory", "unavailable", "timeout"] in lines
 
 
 def test_output_includes_the_trace_id_and_command() -> None:

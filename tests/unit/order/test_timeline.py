@@ -1,4 +1,4 @@
-"""One order's story put together: in one line of time, with what an unfinished one waits for."""
+"""Tests of the order timeline, which merges events, saga logs and audit trails and reports the current blocker."""
 
 from datetime import UTC, datetime, timedelta
 from typing import Any
@@ -159,7 +159,7 @@ TWO_FAILURES = (
         (ORCHESTRATED, (StepDone("place-order"),), "running", "deduct-stock (attempt 1)"),
         (
             ORCHESTRATED,
-            (StepDone("place-order"), StepFailed("deduct-stock", 1, FaultKind.IN_DOUBT, "silence")),
+            (StepDone("place-order"), StepFailed("deduct-stock", 1, FaultKind.IN_DOUBT, "no response")),
             "running",
             "deduct-stock (attempt 2)",
         ),
@@ -205,7 +205,7 @@ def test_parked_cancellation_overrides_the_choreography_state() -> None:
 
 
 def test_cancel_request_shows_an_abort_message_only_while_pending() -> None:
-    cancel_request = CancelRequested("rain", at(9))
+    cancel_request = CancelRequested("changed my mind", at(9))
     pending = choreography_timeline(
         ChoreographyState(ChoreographyStage.ABORTED, "CheckoutAborted", at(9), ""), cancel_request
     )
@@ -227,7 +227,7 @@ def test_choreography_lists_published_and_consumed_events() -> None:
     messages = [
         ChoreographyLogEntry(at(30), "StockDeducted", ""),
         ChoreographyLogEntry(at(70), "PaymentRejected", "card-declined"),
-        ChoreographyLogEntry(at(90), "Parked", "nothing followed"),
+        ChoreographyLogEntry(at(90), "Parked", "no event followed"),
     ]
     aborted = CheckoutAborted("checkout-timed-out", "too long", at(60))
     timeline = choreography_timeline(
@@ -240,7 +240,7 @@ def test_choreography_lists_published_and_consumed_events() -> None:
         ("received StockDeducted", ""),
         ("published CheckoutAborted", ""),
         ("received PaymentRejected", "card-declined"),
-        ("parked", "nothing followed"),
+        ("parked", "no event followed"),
     ]
 
 
@@ -264,9 +264,9 @@ def test_choreography_lists_published_and_consumed_events() -> None:
             "the next event after StockDeducted",
         ),
         (
-            ChoreographyState(ChoreographyStage.PARKED, "StockDeducted", at(5), "nobody answers"),
+            ChoreographyState(ChoreographyStage.PARKED, "StockDeducted", at(5), "no response"),
             "parked",
-            "an operator: nobody answers",
+            "an operator: no response",
         ),
     ],
 )

@@ -1,4 +1,4 @@
-"""What a command says besides what it is about."""
+"""Tests of parsing a participant command's options: deadline, execution mode and lock waiting."""
 
 import math
 

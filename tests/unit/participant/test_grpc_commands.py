@@ -1,4 +1,4 @@
-"""Each command of a batch has an answer of its own, and an error that says whether anything can have happened."""
+"""Tests of gRPC command batches: each command gets its own result, error classification and request context."""
 
 from typing import Any
 
@@ -20,14 +20,14 @@ from libs.runtime.request_context import Priority, RequestContext, current_reque
 from libs.telemetry.tracing import save_context
 
 UNAVAILABLE, IN_DOUBT = "FAULT_KIND_UNAVAILABLE", "FAULT_KIND_IN_DOUBT"
-# What each of these commands runs into, and what its coordinator hears.
+# By step name: the error that the command raises, and the result that the coordinator receives.
 ERROR_CASES: dict[str, tuple[Exception, str]] = {
-    "away": (UnavailableError("come back later"), UNAVAILABLE),
+    "unavailable": (UnavailableError("retry later"), UNAVAILABLE),
     "locked": (LockTimeoutError.for_row("lamp"), UNAVAILABLE),
-    "lost": (InDoubtError("no answer"), IN_DOUBT),
+    "lost": (InDoubtError("no response"), IN_DOUBT),
     "broken": (ValueError("a bug"), IN_DOUBT),
     "declined": (RejectedError("no"), "rejected"),
-    "another's": (IdempotencyKeyReusedError("a new key, please"), "rejected"),
+    "key-reused": (IdempotencyKeyReusedError("use a new key"), "rejected"),
 }
 
 
@@ -58,12 +58,12 @@ async def test_each_command_in_a_batch_gets_its_own_result() -> None:
 
 async def test_sub_millisecond_retry_after_is_rounded_up() -> None:
     async def busy(_: Any, __: CommandOptions) -> str:
-        raise InDoubtError("others are asked", retry_after_seconds=0.0004)
+        raise InDoubtError("the provider is busy", retry_after_seconds=0.0004)
 
     def describe_retry_after(fault: participant_pb2.Fault) -> str:
         return f"in {fault.retry_after_ms} ms"
 
-    context = participant_pb2.CommandContext(transaction_id="t1", step="take", operation=participant_pb2.OPERATION_DO)
+    context = participant_pb2.CommandContext(transaction_id="t1", step="deduct", operation=participant_pb2.OPERATION_DO)
     assert await execute_batch([inventory_pb2.Command(context=context)], busy, describe_retry_after) == ["in 1 ms"]
 
 

@@ -1,4 +1,4 @@
-"""Asking about what is overdue: whoever cannot be settled is nobody else's problem."""
+"""Tests of the hold resolver, which queries the coordinator for the outcome of expired holds."""
 
 import asyncio
 from collections.abc import Sequence
@@ -15,7 +15,7 @@ from tests.waiting import WAIT_TIMEOUT_SECONDS
 
 TRANSACTION_IDS = ("t1", "broken", "t2", "t3")
 ERRORS = (
-    UnavailableError("away"),
+    UnavailableError("unavailable"),
     LockTimeoutError.for_row("lamp"),
     InDoubtError("lost"),
     RejectedError("no"),
@@ -25,7 +25,7 @@ ERRORS = (
 
 
 class StubCoordinator:
-    """Says yes to everybody but `t3`, about whom nothing is known yet."""
+    """A coordinator stub that reports transaction `t3` as undecided and all others as confirmed."""
 
     async def resolve(self, transaction_ids: Sequence[str]) -> Sequence[Outcome]:
         return [Outcome.UNDECIDED if transaction_id == "t3" else Outcome.CONFIRM for transaction_id in transaction_ids]
@@ -44,7 +44,7 @@ async def test_failure_to_resolve_one_hold_does_not_stop_the_others(error: Excep
         if transaction_id == "broken":
             failed.set()
             raise error
-        # Under way when the broken one fails, and not over before everybody has heard of that.
+        # Stay in flight until the failure of the other hold has had time to propagate.
         await failed.wait()
         for _ in range(5):
             await asyncio.sleep(0)
@@ -56,6 +56,6 @@ async def test_failure_to_resolve_one_hold_does_not_stop_the_others(error: Excep
 
 
 def test_unknown_outcome_is_parsed_as_undecided() -> None:
-    """A coordinator of a newer version may give one."""
+    """A coordinator on a newer version may send an outcome that this version does not define."""
     values = [coordination_pb2.OUTCOME_CONFIRM, coordination_pb2.OUTCOME_UNSPECIFIED, 99]
     assert [parse_outcome(value) for value in values] == [Outcome.CONFIRM, Outcome.UNDECIDED, Outcome.UNDECIDED]

@@ -1,4 +1,7 @@
-"""An undo that meets its prepare: it would find nothing prepared, and then wait for what the prepare has locked."""
+"""Tests of a rollback that races with its prepare.
+
+Without coordination, the rollback would find nothing prepared and then block on the prepare's row locks.
+"""
 
 import asyncio
 from typing import Any, cast
@@ -11,7 +14,7 @@ from libs.participant.prepared_transactions import PreparedTransactions
 
 
 class SlowDatabase:
-    """Prepares when it is let, and keeps what happened in order."""
+    """A fake database whose prepares block until `may_finish` is set. It records its operations in `events`."""
 
     def __init__(self) -> None:
         self.started, self.may_finish = asyncio.Event(), asyncio.Event()
@@ -29,7 +32,7 @@ class SlowDatabase:
 
 
 async def unused_work(connection: object, command: str, wait_for_locks: bool) -> Any:
-    raise AssertionError("the database does the work")
+    raise AssertionError("the fake database must not call the work function")
 
 
 @pytest.fixture

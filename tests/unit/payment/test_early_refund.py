@@ -1,4 +1,4 @@
-"""Money that is wanted back before it is known whether it was taken, and what may be asked for at all."""
+"""Tests of refunds that are requested before the charge has settled, and of card validation."""
 
 from datetime import UTC, datetime
 
@@ -52,7 +52,7 @@ def account_balance(entries: list[LedgerEntry], account: str) -> int:
 def test_refund_requested_while_charging_leads_to_refunding() -> None:
     payment, entry = apply_verdict(reverse(CHARGING).payment, ChargeApproval("ch_1"))
     assert (payment.status, payment.provider_reference) == (PaymentStatus.REFUNDING, "ch_1")
-    assert entry is not None, "what was taken is in the ledger, however short"
+    assert entry is not None, "the charge must be in the ledger even if it is refunded immediately"
 
 
 def test_declined_charge_needs_no_refund() -> None:

@@ -1,4 +1,4 @@
-"""The card processor with an in-memory store and a clock that the test controls."""
+"""Tests of the simulated payment provider, with an in-memory repository and a manual clock."""
 
 import asyncio
 from collections.abc import Sequence
@@ -92,7 +92,7 @@ async def test_attempt_counter_evicts_the_oldest_key(monkeypatch: pytest.MonkeyP
     for key in ("k1", "k2", "k3"):
         with pytest.raises(OverloadedError):
             await provider.charge(charge_request("tok_rate_limited", key))
-    # k3 is at its second try, k1 at its first again: after one more each, one is let through.
+    # k1 was evicted, so its attempt count restarts and k3 stays one attempt ahead.
     for _ in range(FAILING_ATTEMPTS - 1):
         for key in ("k3", "k1"):
             with pytest.raises(OverloadedError):

@@ -1,4 +1,4 @@
-"""How each card fares, try by try."""
+"""Tests of the simulated payment provider's rules: test card behaviour, idempotency, captures and voids."""
 
 import pytest
 from msgspec.structs import replace
@@ -28,7 +28,7 @@ CHARGE = Charge("ch_1", "pay_1", "pay_1", 4900, "EUR", 0)
 
 
 def behaviours_for(token: str, key: str = "pay_1", attempts: int = 4) -> list[SimulatedBehaviour]:
-    """What happens to one try after the other."""
+    """Return a test card's simulated behaviour for each of its first attempts."""
     return [choose_behaviour(token, key, number) for number in range(attempts)]
 
 

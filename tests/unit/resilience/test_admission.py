@@ -17,7 +17,7 @@ NO_LOAD_SECONDS = 0.001
 
 
 class SaturatedService(ConcurrentClients):
-    """A controller whose slots are all taken, by the keys 0, 1, 2, …"""
+    """An admission controller with simulated clients. `fill` takes all its slots, with the keys 0, 1, 2 and so on."""
 
     def __init__(self, queue_timeout_seconds: float = 3600) -> None:
         self.clock = ManualClock()

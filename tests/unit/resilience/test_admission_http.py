@@ -47,7 +47,7 @@ async def client(clock: ManualClock, controller: AdmissionController) -> AsyncIt
         "/by-tenant": [Depends(rate_limit("1/m", key=tenant))],
     }.items():
         routes.add_api_route(path, show_priority, dependencies=dependencies)
-    app = create_app("bank", "Keeps accounts.", routes)
+    app = create_app("bank", "Manages accounts.", routes)
     add_admission_control(app, LocalRateLimiter(clock), controller, reject_early=["GET /v1/transfers"])
     async with httpx.AsyncClient(transport=httpx.ASGITransport(app), base_url="http://bank/v1") as client:
         yield client

@@ -1,4 +1,4 @@
-"""One policy for every call to a peer: whether at all, how many at once, how often again, and how long."""
+"""The call policy for a peer: circuit breaker, bulkhead, retries, deadlines and hedging."""
 
 import asyncio
 
@@ -17,7 +17,7 @@ TIMEOUT_SECONDS = 5.0
 
 
 class FakeBank:
-    """Answers when it is told to, or fails in the way that comes next."""
+    """Fake peer that first raises the given failures, then returns each call's number once `gate` is set."""
 
     def __init__(self, *failures: DockyardError) -> None:
         self.failures = list(failures)
@@ -42,7 +42,7 @@ class FakeBank:
 
 
 class InstantClock(ManualClock):
-    """Time passes when somebody sleeps."""
+    """Manual clock whose `sleep` advances the time and returns immediately."""
 
     async def sleep(self, seconds: float) -> None:
         self.advance(seconds)
@@ -89,7 +89,7 @@ async def test_full_bulkhead_queues_by_priority_and_drops_abandoned_calls() -> N
         "OverloadedError overloaded",
         3,
     ]
-    assert await outcome(policy, bank, RequestContext(priority=Priority.SHEDDABLE)) == 5, "all places are free again"
+    assert await outcome(policy, bank, RequestContext(priority=Priority.SHEDDABLE)) == 5, "all slots must be free again"
 
 
 async def test_bulkhead_rejects_when_its_queue_is_full() -> None:
@@ -129,7 +129,7 @@ async def test_a_read_respects_the_request_deadline() -> None:
 
 
 async def warmed_up_policy(clock: ManualClock, bank: FakeBank, calls_max: int = 8) -> CallPolicy:
-    """A policy that knows that nearly all reads take ten milliseconds."""
+    """Return a policy that has enough 10 ms latency samples to start hedging."""
 
     async def read() -> int:
         clock.advance(0.01)

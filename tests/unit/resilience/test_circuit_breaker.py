@@ -19,7 +19,7 @@ CONFIG = BreakerConfig(calls_min=3, open_seconds=OPEN_SECONDS)
 
 
 class FakeBank:
-    """Answers "charged", or fails as it is told to."""
+    """Fake peer that returns "charged", or raises `failure` if it is set."""
 
     def __init__(self) -> None:
         self.failure: BaseException | None = None
@@ -214,8 +214,8 @@ async def test_a_cancelled_trial_leaves_the_breaker_half_open(
     "error",
     [
         asyncio.CancelledError(),
-        UnavailableError("too late to begin", code="deadline-exceeded"),
-        InDoubtError("no answer", code="grpc-deadline-exceeded"),
+        UnavailableError("the deadline has passed", code="deadline-exceeded"),
+        InDoubtError("no response", code="grpc-deadline-exceeded"),
     ],
     ids=lambda error: type(error).__name__,
 )
@@ -233,7 +233,7 @@ async def test_short_deadlines_and_cancellations_are_not_counted(
 async def test_long_timeouts_open_the_breaker(breaker: CircuitBreaker, bank: FakeBank, clock: ManualClock) -> None:
     async def time_out() -> str:
         clock.advance(CONCLUSIVE_TIMEOUT_SECONDS)
-        raise InDoubtError("no answer", code="grpc-deadline-exceeded")
+        raise InDoubtError("no response", code="grpc-deadline-exceeded")
 
     for _ in range(3):
         with pytest.raises(InDoubtError):
@@ -242,7 +242,7 @@ async def test_long_timeouts_open_the_breaker(breaker: CircuitBreaker, bank: Fak
 
 
 async def test_failures_of_a_single_key_do_not_open_the_breaker(breaker: CircuitBreaker, bank: FakeBank) -> None:
-    bank.failure = InDoubtError("the connection broke")
+    bank.failure = InDoubtError("connection lost")
     for _ in range(20):
         with pytest.raises(InDoubtError):
             await breaker.call(bank.charge, key="mallory")

@@ -17,7 +17,7 @@ from tests.fakes.manual_clock import ManualClock
 
 
 class InstantClock(ManualClock):
-    """Sleeping takes no time of ours, all of its own."""
+    """Manual clock whose `sleep` records its duration, advances the time and returns immediately."""
 
     def __init__(self) -> None:
         super().__init__()
@@ -29,7 +29,7 @@ class InstantClock(ManualClock):
 
 
 class FlakyPeer:
-    """Fails with each of these in turn, then answers "charged"."""
+    """Fake peer that raises each of the given failures in turn, and then returns "charged"."""
 
     def __init__(self, *failures: Exception) -> None:
         self._failures = list(failures)
@@ -69,7 +69,7 @@ async def test_unavailable_errors_are_retried() -> None:
 
 async def test_a_plain_function_that_returns_an_awaitable_is_retried() -> None:
     clock, peer = InstantClock(), FlakyPeer(UnavailableError("down"))
-    assert await run_with_retries(lambda: peer.charge(), clock) == "charged"  # noqa: PLW0108  (a lambda is the case)
+    assert await run_with_retries(lambda: peer.charge(), clock) == "charged"  # noqa: PLW0108  (tests a lambda)
 
 
 @pytest.mark.parametrize(
@@ -84,11 +84,11 @@ async def test_permanent_errors_are_not_retried(error: Exception) -> None:
 
 
 async def test_a_call_in_doubt_is_retried_only_if_idempotent() -> None:
-    clock, peer = InstantClock(), FlakyPeer(InDoubtError("no answer"))
+    clock, peer = InstantClock(), FlakyPeer(InDoubtError("no response"))
     with pytest.raises(InDoubtError):
         await run_with_retries(peer.charge, clock, idempotent=False)
     assert peer.calls == 1
-    assert await run_with_retries(FlakyPeer(InDoubtError("no answer")).charge, clock, idempotent=True) == "charged"
+    assert await run_with_retries(FlakyPeer(InDoubtError("no response")).charge, clock, idempotent=True) == "charged"
 
 
 async def test_a_call_stays_in_doubt_when_its_retry_is_unavailable() -> None:
@@ -100,7 +100,7 @@ async def test_a_call_stays_in_doubt_when_its_retry_is_unavailable() -> None:
 
 async def test_exhausted_retries_raise_the_last_error() -> None:
     clock, last = InstantClock(), UnavailableError("still down")
-    peer = FlakyPeer(UnavailableError("down"), UnavailableError("down"), last, UnavailableError("never asked"))
+    peer = FlakyPeer(UnavailableError("down"), UnavailableError("down"), last, UnavailableError("not reached"))
     with pytest.raises(UnavailableError) as raised:
         await run_with_retries(peer.charge, clock, attempts_max=3)
     assert raised.value is last
@@ -157,7 +157,7 @@ async def test_backoff_honours_retry_after() -> None:
 
 
 async def test_backoff_is_exponential_with_full_jitter() -> None:
-    """Full jitter: anything from nothing to 50, 100, 200 … ms, at most a second."""
+    """Each delay is uniform between zero and a bound that doubles from 50 ms up to one second."""
     samples: list[list[float]] = []
     for _ in range(60):
         clock = InstantClock()
@@ -166,7 +166,7 @@ async def test_backoff_is_exponential_with_full_jitter() -> None:
     for number, delays in enumerate(zip(*samples, strict=True)):
         highest = min(0.05 * 2**number, 1.0)
         assert max(delays) <= highest
-        # 60 draws that all miss a quarter of the range: once in 30 million runs.
+        # The chance that 60 samples all miss a given quarter of the range is about 1 in 30 million.
         assert min(delays) < highest / 4 and max(delays) > highest * 3 / 4
 
 

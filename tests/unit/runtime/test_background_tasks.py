@@ -1,4 +1,4 @@
-"""A loop that ends is started again, and says so; only what cannot heal ends the process."""
+"""Tests that a supervised background task is restarted and reported when it ends, unless the error is fatal."""
 
 import asyncio
 import logging
@@ -23,7 +23,10 @@ POLICY = RestartPolicy(initial_delay_seconds=1.0, delay_seconds_max=1.0, stable_
 
 
 class FlakyWorker:
-    """Fails in the given ways, one a start, then shines until it is put out."""
+    """Worker that raises the next given failure on each start, then runs until it is cancelled.
+
+    A failure of None makes it return instead.
+    """
 
     def __init__(self, *failures: BaseException | None) -> None:
         self.failures = list(failures)
@@ -42,13 +45,13 @@ class FlakyWorker:
 @asynccontextmanager
 async def supervised(worker: FlakyWorker, clock: ManualClock) -> AsyncIterator["asyncio.Task[None]"]:
     async with asyncio.TaskGroup() as group:
-        task = group.create_task(SupervisedTask("lighthouse", worker.run, clock, policy=POLICY).run())
+        task = group.create_task(SupervisedTask("flaky-worker", worker.run, clock, policy=POLICY).run())
         yield task
         task.cancel()
 
 
 async def advance_until(clock: ManualClock, is_done: Callable[[], bool]) -> None:
-    """Moves the clock a second at a time until it is done."""
+    """Advance the clock one second at a time until `is_done` returns true."""
     async with asyncio.timeout(WAIT_TIMEOUT_SECONDS):
         while not is_done():
             await asyncio.sleep(0)
@@ -84,20 +87,20 @@ async def test_cancelled_task_is_not_restarted() -> None:
 
 
 async def fail_to_clean_up() -> None:
-    """As a client whose connection was closed while it waited on it."""
+    """Wait forever and raise during cancellation, like a client that fails to release its connection."""
     try:
         await asyncio.Event().wait()
     finally:
-        raise UnavailableError("the connection cannot be given back")
+        raise UnavailableError("the connection cannot be released")
 
 
 @pytest.mark.parametrize(
     "target",
     [
-        SupervisedTask("stubborn", fail_to_clean_up, SystemClock()).run,
+        SupervisedTask("failing cleanup", fail_to_clean_up, SystemClock()).run,
         partial(retry_forever, fail_to_clean_up, SystemClock(), "waiting", {}),
     ],
-    ids=["kept", "again and again"],
+    ids=["SupervisedTask", "retry_forever"],
 )
 async def test_cancellation_masked_by_a_cleanup_error_still_stops_the_task(
     target: Callable[[], Coroutine[Any, Any, None]],
@@ -111,33 +114,31 @@ async def test_cancellation_masked_by_a_cleanup_error_still_stops_the_task(
 
 
 class FatalError(Exception):
-    """What no lighthouse can heal."""
+    """Error that the test declares fatal, so the supervised task is not restarted."""
 
 
-@pytest.mark.parametrize(
-    "failure", [FatalError(), ExceptionGroup("from a group of its own", [OSError(), FatalError()])]
-)
+@pytest.mark.parametrize("failure", [FatalError(), ExceptionGroup("nested task group", [OSError(), FatalError()])])
 async def test_fatal_error_is_raised(failure: Exception) -> None:
     with pytest.raises(FatalError):
         await SupervisedTask(
-            "lighthouse", FlakyWorker(failure).run, ManualClock(), (MemoryError, FatalError), POLICY
+            "flaky-worker", FlakyWorker(failure).run, ManualClock(), (MemoryError, FatalError), POLICY
         ).run()
 
 
 async def test_crash_looping_task_is_reported_as_stalled_until_stable(caplog: pytest.LogCaptureFixture) -> None:
-    worker, clock = FlakyWorker(*[OSError("no oil")] * 40), ManualClock()
-    labels = {"task": "lighthouse"}
+    worker, clock = FlakyWorker(*[OSError("disk failure")] * 40), ManualClock()
+    labels = {"task": "flaky-worker"}
     before = metrics.REGISTRY.get_sample_value(f"{names.METRIC_BACKGROUND_TASK_RESTARTS}_total", labels) or 0.0
     with caplog.at_level(logging.ERROR):
         async with supervised(worker, clock):
             await advance_until(clock, lambda: worker.starts == 40)
-            assert lag_registry.stalled_components()["task lighthouse"] >= 30
+            assert lag_registry.stalled_components()["task flaky-worker"] >= 30
             await advance_until(clock, lambda: worker.starts == 41)
             clock.advance(2 * POLICY.stable_seconds)
-            assert "task lighthouse" not in lag_registry.stalled_components()
+            assert "task flaky-worker" not in lag_registry.stalled_components()
     assert metrics.REGISTRY.get_sample_value(f"{names.METRIC_BACKGROUND_TASK_RESTARTS}_total", labels) == before + 40
     counts = [vars(record)["count"] for record in caplog.records]
-    assert counts == [1, 2, 4, 8, 16, 32], "ever fewer lines, each with the count"
+    assert counts == [1, 2, 4, 8, 16, 32], "a failure is logged only when the count is a power of two"
 
 
 def test_tasks_are_named_after_their_class_or_function() -> None:
@@ -152,5 +153,5 @@ def test_tasks_are_named_after_their_class_or_function() -> None:
 
 def test_task_can_set_its_own_name() -> None:
     named_worker = FlakyWorker()
-    named_worker.task_name = "custom name"  # type: ignore[attr-defined]  # as a class with many of a kind does
+    named_worker.task_name = "custom name"  # type: ignore[attr-defined]
     assert [*assign_task_names([FlakyWorker().run, named_worker.run])] == ["FlakyWorker", "custom name"]

@@ -1,4 +1,4 @@
-"""Natural batching: what collects, what is kept apart, and whose failure is whose."""
+"""Tests of `Batcher`: how batches form, ordering by key, isolation of failures, locked rows and draining."""
 
 import asyncio
 import gc
@@ -29,7 +29,7 @@ HOUR_SECONDS = 3600.0
 
 
 class DoublingHandler:
-    """Doubles numbers, a batch at a time, and lets the test decide when a batch may end."""
+    """Batch handler that doubles numbers and records its batches. A batch finishes only while `gate` is set."""
 
     def __init__(self, *, paused: bool = False) -> None:
         self.batches: list[list[int]] = []
@@ -74,7 +74,7 @@ async def test_items_queued_during_a_batch_form_the_next_batch_in_order() -> Non
 
 
 async def submit_one_by_one(batcher: Batcher[int, int], *items: int, then: Callable[[], object] = lambda: None) -> None:
-    """Submits each when the batcher has had time to begin with the one before; returns when all are answered."""
+    """Submit items one at a time, yielding to the batcher in between; then call `then` and await all results."""
     async with asyncio.timeout(WAIT_TIMEOUT_SECONDS), asyncio.TaskGroup() as group:
         for item in items:
             group.create_task(batcher.submit(item))
@@ -133,7 +133,7 @@ async def test_rejection_affects_only_its_own_item() -> None:
         return [RejectedError("odd") if item % 2 else item for item in items]
 
     outcomes = await submit_all(Batcher("test", reject_odd), 1, 2, 3, 4)
-    assert [outcome if isinstance(outcome, int) else "refused" for outcome in outcomes] == ["refused", 2, "refused", 4]
+    assert [item if isinstance(item, int) else "rejected" for item in outcomes] == ["rejected", 2, "rejected", 4]
 
 
 @pytest.mark.parametrize("error", [UnavailableError("down"), InDoubtError("lost")])
@@ -146,7 +146,7 @@ async def test_transient_error_fails_the_whole_batch_without_bisection(error: Do
 
     outcomes = await submit_all(Batcher("test", fail), 1, 2, 3)
     assert [type(outcome) for outcome in outcomes] == [type(error)] * 3
-    assert attempts == [[1, 2, 3]], "who is away is not asked once more for each"
+    assert attempts == [[1, 2, 3]], "a transient error must not be retried for each item"
 
 
 POISONS = [
@@ -170,7 +170,7 @@ async def test_poison_item_is_isolated_and_other_items_run_once(error: Exception
     outcomes = await submit_all(Batcher("test", fail_on_five), *range(8))
     assert outcomes == [0, 1, 2, 3, 4, error, 6, 7]
     assert sorted(processed) == [0, 1, 2, 3, 4, 6, 7]
-    assert len(attempts) <= 7  # halving finds one of eight in three steps, two tries each
+    assert len(attempts) <= 7  # the full batch, then three bisections with two attempts each
 
 
 @given(st.sets(st.integers(0, 40)), st.integers(1, 41))
@@ -317,7 +317,10 @@ async def test_failed_offer_calls_the_error_callback() -> None:
 
 
 class LockedRows:
-    """Rows that somebody keeps: who finds one locked waits for it here."""
+    """Fake batch handlers for a table in which another transaction has locked some rows.
+
+    An item's first character is its row, and the rest is its key. Setting a row's event in `locks` unblocks its items.
+    """
 
     def __init__(self, *locks: str) -> None:
         self.locks = {row: asyncio.Event() for row in locks}
@@ -464,7 +467,7 @@ async def test_item_of_an_expired_or_disconnected_request_is_not_started() -> No
 
 
 class PendingResultHandler:
-    """Doubles numbers, but the odd ones only when the test says so."""
+    """Batch handler that doubles even numbers at once and leaves odd ones pending until `resolve_pending`."""
 
     def __init__(self) -> None:
         self.batches: list[list[int]] = []
@@ -482,7 +485,7 @@ class PendingResultHandler:
         return ResultPendingError(outcome)
 
     def resolve_pending(self, error: DockyardError | None = None) -> None:
-        """Those that are coming are there."""
+        """Complete every pending item with its doubled value, or with `error` if one is given."""
         pending, self.pending = self.pending, []
         self.has_pending.clear()
         for item, outcome in pending:
@@ -497,7 +500,7 @@ async def test_pending_result_blocks_only_its_own_key() -> None:
         assert await submit_all(batcher, 2, 4) == [4, 8]
         retry = group.create_task(submit_all(batcher, 11))
         assert await submit_all(batcher, 6) == [12]
-        assert handler.batches[-1] == [6], "the key of what is coming is kept"
+        assert handler.batches[-1] == [6], "a key must stay blocked while its result is pending"
         handler.resolve_pending()
         assert await slow == 2
         await handler.has_pending.wait()
@@ -554,7 +557,7 @@ async def test_pending_item_that_becomes_blocked_releases_its_key() -> None:
 
 
 async def test_rejected_item_is_freed_without_the_garbage_collector() -> None:
-    """A command refers to the whole message it came in, and full collections are seconds apart under load."""
+    """A command keeps its whole gRPC message alive, and full collections are seconds apart under load."""
 
     class Parcel:
         pass

@@ -1,4 +1,4 @@
-"""New work waits until it is a fair part of all, never for long, and not at all where there is little to do."""
+"""Tests of `CohortScheduler`: new orders wait briefly to form larger batches, but not under light load."""
 
 import pytest
 from hypothesis import given
@@ -26,7 +26,7 @@ def make_scheduler(orders: int, replicas: int = 1) -> tuple[CohortScheduler, Man
 
 
 def next_cohort_size(scheduler: CohortScheduler) -> int:
-    """How many have come, one after the other, when they set out."""
+    """Return the smallest number of queued orders for which the scheduler starts a batch without waiting."""
     return next(queued for queued in range(1, 1000) if not scheduler.linger_seconds(queued, 0.0))
 
 

@@ -1,4 +1,4 @@
-"""What is sealed can be read by one reader, with what it belongs to, and by nobody else."""
+"""Tests of envelope encryption: decryption needs the right private key and the same associated data."""
 
 import pytest
 

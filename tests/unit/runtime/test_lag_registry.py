@@ -1,4 +1,4 @@
-"""What stands still is seen, whether it says so or says nothing."""
+"""Tests that a component's reported lag keeps growing until the component reports again."""
 
 from libs.runtime import lag_registry
 from libs.telemetry import metrics, names
@@ -11,10 +11,10 @@ def lag_gauge(component: str) -> float | None:
 
 def test_lag_grows_until_the_next_report() -> None:
     clock = ManualClock()
-    lag_registry.report_lag("a lamp", 2.0, clock)
+    lag_registry.report_lag("test component", 2.0, clock)
     clock.advance(40)
-    assert lag_gauge("a lamp") == 42.0
-    assert lag_registry.stalled_components()["a lamp"] == 42.0
-    lag_registry.report_lag("a lamp", 0, clock)
-    assert lag_gauge("a lamp") == 0
-    assert "a lamp" not in lag_registry.stalled_components()
+    assert lag_gauge("test component") == 42.0
+    assert lag_registry.stalled_components()["test component"] == 42.0
+    lag_registry.report_lag("test component", 0, clock)
+    assert lag_gauge("test component") == 0
+    assert "test component" not in lag_registry.stalled_components()

@@ -1,4 +1,4 @@
-"""A process can be seen to have ended by those that share its view of processes, and by nobody else."""
+"""Tests of detecting that a process has exited, which works only within the same PID namespace."""
 
 import subprocess
 import sys
@@ -9,7 +9,7 @@ from libs.runtime.processes import current_process_name, has_exited
 
 PRINT_NAME_SCRIPT = "from libs.runtime import processes; print(processes.current_process_name(), flush=True); input()"
 if sys.platform != "linux":
-    pytest.skip("read from /proc", allow_module_level=True)
+    pytest.skip("requires Linux: reads /proc", allow_module_level=True)
 
 
 def test_running_process_has_not_exited() -> None:
@@ -23,14 +23,14 @@ def test_killed_process_counts_as_exited_before_it_is_reaped() -> None:
         name = child.stdout.readline().strip()
         assert not has_exited(name)
         child.kill()
-        # Nobody has reaped it yet.
+        # The child is not reaped yet, so it remains a zombie.
         while not has_exited(name):
             pass
         child.wait()
         assert has_exited(name)
 
 
-@pytest.mark.parametrize("name", ["", "elsewhere-1 1 x-1", "4026531836 1", "somebody"])
+@pytest.mark.parametrize("name", ["", "elsewhere-1 1 x-1", "4026531836 1", "malformed"])
 def test_process_in_another_namespace_is_not_assumed_exited(name: str) -> None:
     assert not has_exited(name)
 

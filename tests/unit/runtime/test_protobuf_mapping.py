@@ -1,4 +1,4 @@
-"""Messages are filled by the names of their fields."""
+"""Tests of `to_message`, which fills a protobuf message from attributes with the same names."""
 
 from dataclasses import dataclass
 from datetime import UTC, datetime

@@ -1,4 +1,4 @@
-"""A purge goes on by itself, rests in between, and says so when it comes no further."""
+"""Tests that the retention purge task pauses between steps, reports lag while it fails, and recovers."""
 
 import asyncio
 from collections.abc import AsyncGenerator
@@ -13,7 +13,7 @@ INTERVAL_SECONDS = 60
 
 
 class FakeStore:
-    """Has so many old records, and takes two seconds to throw ten of them away."""
+    """Fake store of expired records. Each purge step deletes ten and takes two seconds on the manual clock."""
 
     def __init__(self, clock: ManualClock) -> None:
         self.clock = clock
@@ -22,7 +22,7 @@ class FakeStore:
 
     async def steps(self) -> AsyncGenerator[int, None]:
         if self.is_unavailable:
-            raise UnavailableError("nobody has the key")
+            raise UnavailableError("the store is unavailable")
         while self.records:
             self.clock.advance(2)
             self.records -= 10

@@ -1,4 +1,4 @@
-"""What a request takes along, and that nothing is begun for nobody."""
+"""Tests of the request context: priority parsing, header propagation and deadline checks."""
 
 import math
 

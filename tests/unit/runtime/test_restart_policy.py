@@ -1,4 +1,4 @@
-"""How long a crashed process is left down."""
+"""Tests of `RestartPolicy`: exponential backoff with jitter between restarts of a crashed process."""
 
 from hypothesis import given
 from hypothesis import strategies as st

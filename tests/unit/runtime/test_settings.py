@@ -1,4 +1,4 @@
-"""Settings come from variables or from the files they name. One message lists all problems, and no values."""
+"""Tests of loading settings from environment variables and files, and of the error for invalid settings."""
 
 from pathlib import Path
 

@@ -1,4 +1,4 @@
-"""A password that is not written as URLs want it never reaches a client, whose error would show it."""
+"""Tests that a URL with an unescaped password is rejected before a driver can leak it in an error message."""
 
 import pytest
 from pydantic import ValidationError

@@ -1,6 +1,6 @@
-"""Runs sagas that complete, are refused, parked, or taken over, once for each failpoint, and says which of them kill.
+"""Script that runs saga scenarios with each failpoint armed, and prints the failpoints that were reached.
 
-Each run is a forked process of its own: a failpoint ends it by SIGKILL.
+Each run is a forked process, because a failpoint kills its process with SIGKILL.
 """
 
 import asyncio
@@ -21,22 +21,22 @@ from tests.fakes.saga_log import MemorySagaLog
 from tests.simulation.fake_participant import Deliver, FakeParticipant, advance_time, run_until_idle
 from tests.unit.saga.step_builders import pivot, retriable, step
 
-CHECKOUT = Saga("checkout", (step("take"), step("charge"), pivot("confirm"), retriable("tell")))
-SCENARIOS = ("completes", "refused", "given-up", "parked", "taken-over")
+CHECKOUT = Saga("checkout", (step("deduct"), step("charge"), pivot("confirm"), retriable("notify")))
+SCENARIOS = ("completes", "rejected", "out-of-attempts", "parked", "taken-over")
 
 
 async def _network(_: Command, context: CommandContext, deliver: Deliver) -> Any:
-    if context.saga_id == "given-up" and context.step == "charge" and context.operation == "do":
-        raise InDoubtError("it broke")
-    if context.saga_id == "parked" and context.step == "tell":
-        raise InDoubtError("it broke")
+    if context.saga_id == "out-of-attempts" and context.step == "charge" and context.operation == "do":
+        raise InDoubtError("internal error")
+    if context.saga_id == "parked" and context.step == "notify":
+        raise InDoubtError("internal error")
     return await deliver()
 
 
 async def _run_scenario(scenario: str) -> None:
     clock, log = ManualClock(), MemorySagaLog()
     membership = single_member_cluster(clock)
-    shop = FakeParticipant(_network, frozenset({("refused", "confirm")}))
+    shop = FakeParticipant(_network, frozenset({("rejected", "confirm")}))
     executor = SagaExecutor({"checkout": CHECKOUT}, {"shop": shop}, log, membership, clock)
     instance = SagaInstance(scenario, "checkout", 1, {}, "", clock.now())
     async with asyncio.TaskGroup() as group:
@@ -49,7 +49,7 @@ async def _run_scenario(scenario: str) -> None:
         executor.start([instance])
         await advance_time(clock, 5)
         running.cancel()
-    assert not await log.list_unfinished("", 1), f"{scenario} is not at rest"
+    assert not await log.list_unfinished("", 1), f"scenario {scenario} left an unfinished saga"
 
 
 def _is_killed_at(failpoint_name: str, scenario: str) -> bool:
@@ -59,7 +59,7 @@ def _is_killed_at(failpoint_name: str, scenario: str) -> bool:
         asyncio.run(_run_scenario(scenario))
         os._exit(0)
     _, status = os.waitpid(child, 0)
-    assert os.WIFSIGNALED(status) or os.WEXITSTATUS(status) == 0, f"{scenario} failed by itself"
+    assert os.WIFSIGNALED(status) or os.WEXITSTATUS(status) == 0, f"scenario {scenario} failed without a failpoint"
     return os.WIFSIGNALED(status)
 
 

@@ -1,10 +1,12 @@
-"""Every way a small saga can go: each answer of each call, each crash, a rival coordinator, a cancel, late messages,
-and whatever an operator may do with one that is parked.
+"""Model checker that explores every execution of a small saga and checks its invariants.
 
-A node of the graph is what the log holds, what each running coordinator has in memory, and what the participants did.
-Coordinators follow the machine; participants follow the barrier's contract. The edges are everything the world may do
-next. A coordinator's lines are durable at once until the world decides that they lag; then they are lost if it dies
-before it writes again. Operators prove only what is true.
+It covers every result of every call, crashes, a competing coordinator, cancel requests, delayed commands, and admin
+actions on a parked saga.
+
+A node of the state graph consists of the durable log, the memory of each running coordinator, and the state of each
+participant. Coordinators follow the saga state machine, and participants follow the idempotency barrier's contract. A
+coordinator's log entries are durable immediately until the model makes its log lag. After that, a crash loses the
+entries since its last write. Operators supply only true evidence.
 """
 
 from collections.abc import Callable, Iterator, Mapping
@@ -33,12 +35,16 @@ from libs.saga.entries import (
 )
 from libs.saga.state_machine import DoAction, LogAction, SagaAction, SagaPhase, SagaState, UndoAction
 
-DONE, REJECTED, SUSPENDED = "done", "refused", "suspended"
+DONE, REJECTED, SUSPENDED = "done", "rejected", "suspended"
 PARKED = frozenset({SagaPhase.PARKED_COMMITTING, SagaPhase.PARKED_COMPENSATING})
 
 
 class ParticipantState(NamedTuple):
-    """What one participant holds of one step: the do's row, its undo, and a do that is still on its way."""
+    """A participant's state for one saga step.
+
+    `row` is the action's result in the barrier, `undone` is true once it is compensated, and `late` is true while a
+    delayed copy of the action is still in flight.
+    """
 
     row: str = ""
     undone: bool = False
@@ -53,7 +59,10 @@ ParticipantStates = tuple[ParticipantState, ...]
 
 
 class CoordinatorState(NamedTuple):
-    """One run of the saga. `first`: nobody wrote to the log since it last read or wrote it."""
+    """The in-memory state of one coordinator that runs the saga.
+
+    `is_last_writer` is true if no other coordinator has written to the log since this one last read or wrote it.
+    """
 
     state: int
     todo: tuple[SagaAction, ...] = ()
@@ -63,7 +72,7 @@ class CoordinatorState(NamedTuple):
 
 
 class FaultBudget(NamedTuple):
-    """How often each misfortune may still happen."""
+    """The number of times that each fault or admin action may still occur in the model."""
 
     crashes: int = 0
     rivals: int = 0
@@ -86,7 +95,7 @@ class Node(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class StateMachineUnderTest:
-    """The machine under test; a test plants a bug by replacing one of them."""
+    """The saga state machine functions that the model uses. A test injects a bug by replacing one of them."""
 
     apply: Callable[[SagaState, AnyEntry], SagaState] = state_machine.apply
     skippable: Callable[[Saga, SagaState], tuple[str, ...]] = state_machine.skippable_steps
@@ -95,14 +104,18 @@ class StateMachineUnderTest:
 
 
 class InvariantViolationError(AssertionError):
-    """Something the machine promises did not hold."""
+    """Raised when the model checker finds a state that violates a saga invariant."""
 
 
 @dataclass
 class ModelChecker:
-    """Visits every node once. `answers` fixes which steps are refused; None lets each go either way.
+    """A depth-first search over all reachable states of one saga.
 
-    `faults`: calls may fail. Raises Violation at the first broken promise.
+    `run` raises `InvariantViolationError` at the first violation.
+
+    Attributes:
+        fixed_results: The result of each step, by name. If None, both success and rejection are explored.
+        faults: If true, calls may also fail or lose their response.
     """
 
     saga: Saga
@@ -117,7 +130,7 @@ class ModelChecker:
         self._names = [step.name for step in self.saga.steps]
         self._states: list[SagaState] = []
         self._ids: dict[object, int] = {}
-        # Few states, each met in thousands of nodes.
+        # There are few distinct saga states, and each occurs in thousands of nodes.
         self._apply = lru_cache(maxsize=None)(self._apply_uncached)
         self._next_actions = lru_cache(maxsize=None)(self._next_actions_uncached)
 
@@ -135,7 +148,7 @@ class ModelChecker:
                 open_nodes.remove(node)
                 stack.pop()
             elif successor in open_nodes:
-                raise InvariantViolationError(f"it may go round for ever: {self._describe(successor)}")
+                raise InvariantViolationError(f"the saga can loop forever: {self._describe(successor)}")
             elif successor not in seen:
                 self._check(successor)
                 seen.add(successor)
@@ -173,12 +186,15 @@ class ModelChecker:
                 yield self._write_log(node, index, coordinator)
 
     def _is_outage(self, coordinator: CoordinatorState, entry: AnyEntry) -> bool:
-        """Whether nobody was there, at a time when that is no try: it may last, but not for ever."""
+        """Return whether an attempt failed because of an outage and does not count towards the retry limit.
+
+        Such attempts could repeat forever, so the fault budget bounds them.
+        """
         is_fault = isinstance(entry, StepFailed | UndoFailed) and entry.kind is not FaultKind.IN_DOUBT
         return is_fault and self._states[coordinator.state].phase is not SagaPhase.RUNNING
 
     def _record_results(self, node: Node, index: int, coordinator: CoordinatorState) -> Node:
-        """A round of tries is noted when the last of them is answered."""
+        """Apply the results of parallel attempts to the coordinator's state once the last result has arrived."""
         if coordinator.todo:
             return self._replace_coordinator(node, index, coordinator)
         state = coordinator.state
@@ -192,7 +208,7 @@ class ModelChecker:
         )
 
     def _write_log(self, node: Node, index: int, coordinator: CoordinatorState) -> Node:
-        """The log takes the lines of a coordinator that wrote last; any other finds out and stops."""
+        """Make a coordinator's entries durable, or stop the coordinator if another one has written in the meantime."""
         if not coordinator.is_last_writer:
             return self._remove_coordinator(node, index)
         others = tuple(
@@ -204,7 +220,7 @@ class ModelChecker:
     def _recovery_steps(self, node: Node) -> Iterator[Node]:
         log = self._states[node.log]
         if log.phase in PARKED:
-            # Who ran it and was overtaken may still be at it: its lines are not taken any more, its calls are made.
+            # A stale coordinator may still be running. Its log writes are fenced off, but it can still send commands.
             fenced = tuple(coordinator._replace(is_last_writer=False) for coordinator in node.coordinators)
             for entry, budget in self._admin_actions(node, log):
                 written = self._apply(node.log, entry)
@@ -213,25 +229,29 @@ class ModelChecker:
             yield self._take_over(node)
 
     def _admin_actions(self, node: Node, log: SagaState) -> Iterator[tuple[AnyEntry, FaultBudget]]:
-        """What an operator may write into the log of a parked saga."""
+        """Yield each entry that an operator may append to a parked saga's log, with the remaining budget."""
         budget = node.budget
         if budget.resumes:
             yield Resumed("ops", "fixed"), budget._replace(resumes=budget.resumes - 1)
         if budget.forced:
-            yield ForceClosed("ops", "enough"), budget._replace(forced=budget.forced - 1)
+            yield ForceClosed("ops", "cannot be fixed"), budget._replace(forced=budget.forced - 1)
         for step in self.rules.skippable(self.saga, log) if budget.skips else ():
             if self._has_evidence(node, step, log.phase):
-                yield Skipped(step, "ops", "by hand", "seen"), budget._replace(skips=budget.skips - 1)
+                yield Skipped(step, "ops", "done manually", "ticket 7"), budget._replace(skips=budget.skips - 1)
 
     def _has_evidence(self, node: Node, step: str, phase: SagaPhase) -> bool:
-        """Of a step to be done: it stands. Of a step to be undone: it does not, and nobody can still send it."""
+        """Return whether an operator can truthfully skip a step of a parked saga.
+
+        To skip an action, it must be in effect. To skip a compensation, the action must not be in effect and must be
+        unable to take effect later.
+        """
         effect = node.world[self._names.index(step)]
         if phase is SagaPhase.PARKED_COMMITTING:
             return effect.is_applied
         return not effect.is_applied and (bool(effect.row) or not (effect.late or node.coordinators))
 
     def _take_over(self, node: Node) -> Node:
-        """Who takes over says so in the log before doing anything: from then on nobody else can write to it."""
+        """Add a coordinator that takes over the saga. Its first log entry fences off all other coordinators."""
         successor = CoordinatorState(self._apply(node.log, TakenOver("another")))
         joined = node._replace(coordinators=(*node.coordinators, successor))
         return self._write_log(joined, len(node.coordinators), successor) if self.rules.logs_takeover else joined
@@ -269,13 +289,13 @@ class ModelChecker:
             undone = _replace_item(world, index, _undo(world[index]))
             yield undone, UndoDone(action.step)
             if self.faults:
-                lost = UndoFailed(action.step, action.attempt, "no answer")
+                lost = UndoFailed(action.step, action.attempt, "no response")
                 yield undone, lost
                 yield world, lost
                 yield undone, msgspec.structs.replace(lost, kind=FaultKind.NO_RESPONSE)
                 yield world, msgspec.structs.replace(lost, kind=FaultKind.UNAVAILABLE)
             return
-        in_doubt = StepFailed(action.step, action.attempt, FaultKind.IN_DOUBT, "no answer")
+        in_doubt = StepFailed(action.step, action.attempt, FaultKind.IN_DOUBT, "no response")
         for done in self._do(world, index):
             yield done, _result_entry(action.step, done[index])
             if self.faults:
@@ -297,27 +317,27 @@ class ModelChecker:
             yield _replace_item(world, index, effect._replace(row=row))
 
     def _check(self, node: Node) -> None:
-        """Once something that cannot be undone was done, nothing may be undone, nor the other way round."""
+        """Check that no step is compensated in a state in which the pivot or a retriable step is done."""
         decided = [index for index, step in enumerate(self.saga.steps) if step.kind is not StepKind.COMPENSATABLE]
         if any(node.world[index].row == DONE for index in decided) and any(effect.undone for effect in node.world):
-            raise InvariantViolationError(f"undone although the pivot is done: {self._describe(node)}")
+            raise InvariantViolationError(f"compensated although the pivot is done: {self._describe(node)}")
 
     def _check_end(self, node: Node) -> None:
         log = self._states[node.log]
         applied = tuple(effect.is_applied for effect in node.world)
         match log.phase:
             case SagaPhase.ENDED if log.outcome == state_machine.COMPLETED:
-                self._expect(all(applied), "completed, but something is missing", node)
+                self._expect(all(applied), "completed, but an effect is missing", node)
             case SagaPhase.ENDED if log.outcome == state_machine.FORCED:
-                pass  # whatever was done stays, and whatever was undone
+                pass  # A forced close guarantees nothing about the effects.
             case SagaPhase.ENDED:
-                self._expect(not any(applied), "undone, but something stands", node)
+                self._expect(not any(applied), "compensated, but an effect remains", node)
                 waiting = any(effect.late and not effect.row for effect in node.world)
-                self._expect(not waiting, "undone, but a late message can still do something", node)
+                self._expect(not waiting, "compensated, but a delayed action can still take effect", node)
             case SagaPhase.PARKED_COMMITTING | SagaPhase.PARKED_COMPENSATING:
                 self._expect(bool(log.parked), "parked without a reason", node)
             case _:
-                raise InvariantViolationError(f"it neither ended nor was it parked: {self._describe(node)}")
+                raise InvariantViolationError(f"the saga stopped without ending or parking: {self._describe(node)}")
         self.end_states.add((log.outcome or "parked", applied))
 
     def _expect(self, condition: bool, message: str, node: Node) -> None:
@@ -327,7 +347,7 @@ class ModelChecker:
     def _describe(self, node: Node) -> str:
         world = ", ".join(f"{name} {effect}" for name, effect in zip(self._names, node.world, strict=True))
         running = [self._states[coordinator.state] for coordinator in node.coordinators]
-        return f"log {self._states[node.log]}; running {running}; world {world}"
+        return f"log {self._states[node.log]}; running {running}; participants {world}"
 
     def _replace_coordinator(self, node: Node, index: int, coordinator: CoordinatorState) -> Node:
         return node._replace(coordinators=_replace_item(node.coordinators, index, coordinator))

@@ -1,4 +1,4 @@
-"""Sagas small enough to go through every way they can run."""
+"""Builders for the steps of small test sagas. All commands go to one participant, `shop`."""
 
 from collections.abc import Mapping
 from typing import Any

@@ -1,4 +1,4 @@
-"""A saga that could be left half-done, or never end, cannot be defined."""
+"""Validation of saga definitions: a saga that could stay half-finished or never end is rejected."""
 
 import math
 from dataclasses import replace
@@ -8,7 +8,7 @@ import pytest
 from libs.saga.definition import ATTEMPTS_MAX, NOTHING_TO_UNDO, InvalidSagaError, RetryPolicy, Saga, Step, StepKind
 from tests.unit.saga.step_builders import command, pivot, retriable, step
 
-VALID_STEPS = (step("take"), step("charge"), pivot("confirm"), retriable("tell"))
+VALID_STEPS = (step("deduct"), step("charge"), pivot("confirm"), retriable("notify"))
 
 
 def test_compensatable_pivot_retriable_order_is_valid() -> None:
@@ -18,7 +18,7 @@ def test_compensatable_pivot_retriable_order_is_valid() -> None:
 
 
 def test_adjacent_steps_with_the_same_group_run_together() -> None:
-    both = (step("take", group="reserve"), step("hold", group="reserve"))
+    both = (step("deduct", group="reserve"), step("hold", group="reserve"))
     assert Saga("checkout", (*both, pivot("confirm"))).groups()[0] == both
 
 
@@ -35,24 +35,24 @@ def test_nothing_to_undo_step_has_no_compensation() -> None:
     ("steps", "problem"),
     [
         ((), "at least one step is required"),
-        ((step("take"), step("take")), "step names must be unique"),
-        ((pivot("confirm"), step("take")), "must be in the order compensatable, pivot, retriable"),
-        ((retriable("tell"), pivot("confirm")), "must be in the order compensatable, pivot, retriable"),
+        ((step("deduct"), step("deduct")), "step names must be unique"),
+        ((pivot("confirm"), step("deduct")), "must be in the order compensatable, pivot, retriable"),
+        ((retriable("notify"), pivot("confirm")), "must be in the order compensatable, pivot, retriable"),
         ((pivot("confirm"), pivot("ship")), "at most one step may be the pivot"),
         ((step("a", group="g"), step("b"), step("c", group="g")), "the steps of a group must be adjacent"),
         ((step("a", group="g"), replace(pivot("b"), group="g")), "must have the same kind"),
-        ((Step("take", command("take")),), "step take is compensatable and needs an undo"),
-        ((Step("tell", command("tell"), command("untell"), StepKind.RETRIABLE),), "must not have an undo"),
-        ((replace(step("take"), name=""),), "must not be empty or contain a colon or dot"),
-        ((replace(step("take"), name="a.b"),), "must not be empty or contain a colon or dot"),
-        ((replace(step("take"), retry=RetryPolicy(attempts_max=0)),), "attempts_max must be"),
-        ((replace(step("take"), retry=RetryPolicy(attempts_max=ATTEMPTS_MAX + 1)),), "attempts_max must be"),
-        ((replace(step("take"), undo_retry=RetryPolicy(attempts_max=0)),), "attempts_max must be"),
-        ((replace(step("take"), retry=RetryPolicy(first_delay_seconds=math.inf)),), "retry delays must be"),
-        ((replace(step("take"), retry=RetryPolicy(delay_seconds_max=-1)),), "retry delays must be"),
-        ((replace(step("take"), timeout_seconds=math.inf),), "timeout_seconds must be"),
-        ((replace(step("take"), timeout_seconds=0),), "timeout_seconds must be"),
-        ((replace(step("take"), timeout_seconds=math.nan),), "timeout_seconds must be"),
+        ((Step("deduct", command("deduct")),), "step deduct is compensatable and needs an undo"),
+        ((Step("notify", command("notify"), command("undo-notify"), StepKind.RETRIABLE),), "must not have an undo"),
+        ((replace(step("deduct"), name=""),), "must not be empty or contain a colon or dot"),
+        ((replace(step("deduct"), name="a.b"),), "must not be empty or contain a colon or dot"),
+        ((replace(step("deduct"), retry=RetryPolicy(attempts_max=0)),), "attempts_max must be"),
+        ((replace(step("deduct"), retry=RetryPolicy(attempts_max=ATTEMPTS_MAX + 1)),), "attempts_max must be"),
+        ((replace(step("deduct"), undo_retry=RetryPolicy(attempts_max=0)),), "attempts_max must be"),
+        ((replace(step("deduct"), retry=RetryPolicy(first_delay_seconds=math.inf)),), "retry delays must be"),
+        ((replace(step("deduct"), retry=RetryPolicy(delay_seconds_max=-1)),), "retry delays must be"),
+        ((replace(step("deduct"), timeout_seconds=math.inf),), "timeout_seconds must be"),
+        ((replace(step("deduct"), timeout_seconds=0),), "timeout_seconds must be"),
+        ((replace(step("deduct"), timeout_seconds=math.nan),), "timeout_seconds must be"),
     ],
 )
 def test_invalid_definition_is_rejected(steps: tuple[Step, ...], problem: str) -> None:
@@ -67,8 +67,8 @@ def test_concurrency_limit_must_be_positive() -> None:
 
 
 def test_all_validation_problems_are_reported_together() -> None:
-    with pytest.raises(InvalidSagaError, match="step names must be unique; step take: timeout_seconds must be"):
-        Saga("checkout", (step("take"), replace(step("take"), timeout_seconds=0)))
+    with pytest.raises(InvalidSagaError, match="step names must be unique; step deduct: timeout_seconds must be"):
+        Saga("checkout", (step("deduct"), replace(step("deduct"), timeout_seconds=0)))
 
 
 def test_retry_delay_doubles_up_to_the_maximum() -> None:

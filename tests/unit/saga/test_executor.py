@@ -1,4 +1,4 @@
-"""The executor does what the machine says, writes down what must be durable, and can be stopped anywhere."""
+"""Tests of the saga executor: running steps, durable log writes, retries, limits and recovery."""
 
 import asyncio
 from collections.abc import AsyncIterator, Callable, Collection, Mapping, Sequence
@@ -31,12 +31,12 @@ from tests.simulation.local_committer import MemoryLocalCommitter
 from tests.unit.saga.step_builders import command, pivot, retriable, step
 from tests.waiting import WAIT_TIMEOUT_SECONDS
 
-CHECKOUT = Saga("checkout", (step("take"), step("charge"), pivot("confirm"), retriable("tell")))
+CHECKOUT = Saga("checkout", (step("deduct"), step("charge"), pivot("confirm"), retriable("notify")))
 SAGAS = {"checkout": CHECKOUT}
 
 
 class GatedLog:
-    """A log whose writes wait for a gate, fail on demand, and are remembered in order."""
+    """A saga log wrapper whose writes wait until `gate` is set, and raise the errors queued in `failures`."""
 
     def __init__(self, log: MemorySagaLog) -> None:
         self._log = log
@@ -59,7 +59,7 @@ class GatedLog:
 
 @dataclass
 class ExecutorHarness:
-    """An executor on a clock that stands still, with all its surroundings."""
+    """A saga executor with a manual clock and in-memory fakes for its log, participant and lease store."""
 
     clock: ManualClock
     memory_log: MemorySagaLog
@@ -143,7 +143,7 @@ async def test_completed_saga_logs_every_step() -> None:
         steps = ["StepDone", "StepDone", "PivotDecided", "StepDone", "StepDone"]
         assert await harness.entry_types("o1") == ["Started", *steps, "Ended"]
         assert (await harness.load("o1")).status == ENDED
-        assert harness.shop.calls == ["o1 take.do", "o1 charge.do", "o1 confirm.do", "o1 tell.do"]
+        assert harness.shop.calls == ["o1 deduct.do", "o1 charge.do", "o1 confirm.do", "o1 notify.do"]
         assert [(saga_id, state.outcome) for saga_id, state in harness.stopped] == [("o1", "completed")]
 
 
@@ -151,7 +151,7 @@ async def test_rejection_compensates_in_reverse_order_with_the_reason() -> None:
     async with running_executor(sold_out=[("o1", "confirm")]) as harness:
         harness.start("o1")
         await run_until_idle()
-        assert harness.shop.calls[-3:] == ["o1 confirm.do", "o1 charge.undo", "o1 take.undo"]
+        assert harness.shop.calls[-3:] == ["o1 confirm.do", "o1 charge.undo", "o1 deduct.undo"]
         reasons = [(context.undo_code, context.undo_message) for context in harness.shop.contexts[-2:]]
         assert reasons == [("sold-out", "none left")] * 2
         assert harness.stopped[0][1].outcome == "undone"
@@ -162,7 +162,7 @@ async def test_pivot_waits_for_a_durable_write_but_other_steps_do_not() -> None:
         harness.log.gate.clear()
         harness.start("o1")
         await run_until_idle()
-        assert harness.shop.calls == ["o1 take.do", "o1 charge.do"]
+        assert harness.shop.calls == ["o1 deduct.do", "o1 charge.do"]
         assert await harness.entry_types("o1") == []
         harness.log.gate.set()
         await run_until_idle()
@@ -174,20 +174,20 @@ async def test_compensation_starts_only_after_its_decision_is_durable() -> None:
         harness.log.gate.clear()
         harness.start("o1")
         await run_until_idle()
-        assert harness.shop.calls == ["o1 take.do", "o1 charge.do"]
+        assert harness.shop.calls == ["o1 deduct.do", "o1 charge.do"]
         harness.log.gate.set()
         await run_until_idle()
-        assert harness.shop.calls[-1] == "o1 take.undo"
+        assert harness.shop.calls[-1] == "o1 deduct.undo"
         assert (await harness.entry_types("o1"))[:4] == ["Started", "StepDone", "StepRejected", "UndoDecided"]
 
 
 async def test_stop_hook_runs_only_after_the_end_is_durable() -> None:
-    only_take = Saga("checkout", (step("take"),))
-    async with running_executor(sagas={"checkout": only_take}) as harness:
+    single_step = Saga("checkout", (step("deduct"),))
+    async with running_executor(sagas={"checkout": single_step}) as harness:
         harness.log.gate.clear()
-        harness.start("o1", saga=only_take)
+        harness.start("o1", saga=single_step)
         await run_until_idle()
-        assert harness.shop.calls == ["o1 take.do"] and harness.stopped == []
+        assert harness.shop.calls == ["o1 deduct.do"] and harness.stopped == []
         harness.log.gate.set()
         await run_until_idle()
         assert [saga_id for saga_id, _ in harness.stopped] == ["o1"]
@@ -216,7 +216,7 @@ async def test_periodic_flush_skips_recently_started_sagas() -> None:
 
 
 async def test_timed_out_step_is_retried_then_compensated() -> None:
-    saga = Saga("checkout", (step("take"), replace(step("charge"), timeout_seconds=0.001)))
+    saga = Saga("checkout", (step("deduct"), replace(step("charge"), timeout_seconds=0.001)))
     async with running_executor(network=_hang_at_charge, sagas={"checkout": saga}) as harness:
         harness.start("o1", saga=saga)
         async with asyncio.timeout(WAIT_TIMEOUT_SECONDS):
@@ -226,11 +226,11 @@ async def test_timed_out_step_is_retried_then_compensated() -> None:
         decided = next(entry for entry in await harness.entries("o1") if isinstance(entry, UndoDecided))
         assert (decided.step, decided.code) == ("charge", "unavailable")
         assert decided.message == "timeout: no response within 0.001 s"
-        assert harness.shop.calls[-2:] == ["o1 charge.undo", "o1 take.undo"]
+        assert harness.shop.calls[-2:] == ["o1 charge.undo", "o1 deduct.undo"]
 
 
 async def test_each_attempt_has_its_own_backoff_and_deadline() -> None:
-    slow = Step("take", command("take"), command("untake"), retry=RetryPolicy(3, 10.0, 60.0), timeout_seconds=5)
+    slow = Step("deduct", command("deduct"), command("restock"), retry=RetryPolicy(3, 10.0, 60.0), timeout_seconds=5)
     saga = Saga("checkout", (slow,))
     async with running_executor(network=_reject_actions_as_unavailable, sagas={"checkout": saga}) as harness:
         harness.start("o1", saga=saga)
@@ -250,7 +250,7 @@ async def _reject_actions_as_unavailable(_: Command, context: CommandContext, de
 
 
 async def test_saga_waits_out_an_outage_up_to_its_limit() -> None:
-    saga = Saga("checkout", (step("take"), step("charge")), outage_wait_seconds=100)
+    saga = Saga("checkout", (step("deduct"), step("charge")), outage_wait_seconds=100)
     unavailable = {"o1", "o2"}
 
     async def network(_: Command, context: CommandContext, deliver: Deliver) -> Any:
@@ -263,7 +263,7 @@ async def test_saga_waits_out_an_outage_up_to_its_limit() -> None:
             harness.start(saga_id, saga=saga)
         await advance_time(harness.clock, 90, tick_seconds=0.5)
         assert harness.stopped == []
-        assert (await harness.entry_types("o1")).count("StepFailed") == 2, "that somebody is still away is no news"
+        assert (await harness.entry_types("o1")).count("StepFailed") == 2, "a continuing outage must add no entries"
         unavailable.remove("o1")
         await advance_time(harness.clock, 5, tick_seconds=0.5)
         assert [state.outcome for _, state in harness.stopped] == ["completed"]
@@ -273,7 +273,7 @@ async def test_saga_waits_out_an_outage_up_to_its_limit() -> None:
 
 @pytest.mark.parametrize("outage_seconds", [0.05, 25])
 async def test_first_failure_after_an_outage_is_retried(outage_seconds: float) -> None:
-    saga = Saga("checkout", (step("take"), step("charge", attempts=2)), outage_wait_seconds=100)
+    saga = Saga("checkout", (step("deduct"), step("charge", attempts=2)), outage_wait_seconds=100)
     errors = [InDoubtError("the row is busy")]
 
     async def network(_: Command, context: CommandContext, deliver: Deliver) -> Any:
@@ -296,8 +296,9 @@ async def test_compensation_gets_a_fresh_deadline() -> None:
         await advance_time(harness.clock, 3)
         undo = harness.shop.contexts[-1]
         assert undo.operation == "undo"
-        assert undo.deadline == harness.shop.contexts[-2].deadline  # at the same moment, in full
-        assert harness.stopped[0][1].undo == UndoDecided("take", "unavailable", "closed")
+        # The compensation starts at the same instant and gets the full timeout.
+        assert undo.deadline == harness.shop.contexts[-2].deadline
+        assert harness.stopped[0][1].undo == UndoDecided("deduct", "unavailable", "closed")
 
 
 async def test_participant_bug_fails_only_its_own_saga() -> None:
@@ -314,12 +315,12 @@ async def test_participant_bug_fails_only_its_own_saga() -> None:
 
 async def test_step_result_is_the_same_in_memory_and_in_the_log() -> None:
     @dataclass
-    class TakeResult:
+    class DeductResult:
         lot: int
 
     async def network(_: Command, context: CommandContext, deliver: Deliver) -> Any:
         await deliver()
-        return TakeResult(7) if context.step == "take" else object()
+        return DeductResult(7) if context.step == "deduct" else object()
 
     seen_results: list[Mapping[str, Any]] = []
 
@@ -327,17 +328,17 @@ async def test_step_result_is_the_same_in_memory_and_in_the_log() -> None:
         seen_results.append(results)
         return Command("shop", "charge", "t1")
 
-    saga = Saga("checkout", (step("take"), Step("charge", charge, command("refund"), retry=RetryPolicy(1))))
+    saga = Saga("checkout", (step("deduct"), Step("charge", charge, command("refund"), retry=RetryPolicy(1))))
     async with running_executor(network=network, sagas={"checkout": saga}) as harness:
         harness.start("o1", saga=saga)
         await advance_time(harness.clock, 1)
-        assert seen_results == [{"take": {"lot": 7}}]
-        # What the log could not hold is no answer: in doubt, and undone.
+        assert seen_results == [{"deduct": {"lot": 7}}]
+        # A result that cannot be serialised leaves the step in doubt, so it is compensated.
         assert "o1 charge.undo" in harness.shop.calls
 
 
 async def test_steps_of_a_group_run_concurrently() -> None:
-    both = Saga("checkout", (step("take", group="g"), step("hold", group="g"), pivot("confirm")))
+    both = Saga("checkout", (step("deduct", group="g"), step("hold", group="g"), pivot("confirm")))
     waiting = 0
     both_started = asyncio.Event()
 
@@ -357,7 +358,7 @@ async def test_steps_of_a_group_run_concurrently() -> None:
 
 
 async def test_log_shows_finished_steps_of_an_unfinished_group() -> None:
-    both = Saga("checkout", (step("take", group="g"), step("hold", group="g"), pivot("confirm")))
+    both = Saga("checkout", (step("deduct", group="g"), step("hold", group="g"), pivot("confirm")))
     proceed = asyncio.Event()
 
     async def network(_: Command, context: CommandContext, deliver: Deliver) -> Any:
@@ -368,7 +369,7 @@ async def test_log_shows_finished_steps_of_an_unfinished_group() -> None:
     async with running_executor(network=network, sagas={"checkout": both}) as harness:
         harness.start("o1", saga=both)
         await advance_time(harness.clock, 2 * FLUSH_INTERVAL_SECONDS)
-        assert [entry.step for entry in await harness.entries("o1") if isinstance(entry, StepDone)] == ["take"]
+        assert [entry.step for entry in await harness.entries("o1") if isinstance(entry, StepDone)] == ["deduct"]
         proceed.set()
         await run_until_idle()
         assert harness.stopped[0][1].outcome == "completed"
@@ -386,8 +387,8 @@ async def test_a_cancel_request_stops_a_saga_before_its_pivot() -> None:
         harness.start("o1")
         await run_until_idle()
         harness.executor.request_cancel("o1", "changed my mind")
-        harness.executor.request_cancel("o1", "it was said already")
-        harness.executor.request_cancel("o2", "who is that?")
+        harness.executor.request_cancel("o1", "duplicate request")
+        harness.executor.request_cancel("o2", "unknown saga")
         proceed.set()
         await run_until_idle()
         assert harness.stopped[0][1].undo == UndoDecided("confirm", "cancel-requested", "changed my mind")
@@ -396,14 +397,14 @@ async def test_a_cancel_request_stops_a_saga_before_its_pivot() -> None:
 
 async def test_failure_after_the_pivot_parks_the_saga_with_a_reason() -> None:
     async def network(_: Command, context: CommandContext, deliver: Deliver) -> Any:
-        if context.step == "tell":
-            raise InDoubtError("it makes no sense", code="nonsense")
+        if context.step == "notify":
+            raise InDoubtError("unexpected response", code="bad-response")
         return await deliver()
 
     async with running_executor(network=network) as harness:
         harness.start("o1")
         await advance_time(harness.clock, 1)
-        assert harness.stopped[0][1].parked == "step tell failed 2 times: nonsense: it makes no sense"
+        assert harness.stopped[0][1].parked == "step notify failed 2 times: bad-response: unexpected response"
         assert (await harness.load("o1")).status == PARKED
         await advance_time(harness.clock, 2 * SWEEP_INTERVAL_SECONDS)
         assert len(harness.stopped) == 1
@@ -412,9 +413,9 @@ async def test_failure_after_the_pivot_parks_the_saga_with_a_reason() -> None:
 @pytest.mark.parametrize(
     "error",
     [
-        UnavailableError("not asking it for a moment", code="breaker-open"),
-        InDoubtError("no answer", code="grpc-deadline-exceeded"),
-        InDoubtError("it has not answered yet", code="request-in-progress", retry_after_seconds=0.25),
+        UnavailableError("the circuit breaker is open", code="breaker-open"),
+        InDoubtError("no response", code="grpc-deadline-exceeded"),
+        InDoubtError("still processing", code="request-in-progress", retry_after_seconds=0.25),
     ],
     ids=lambda error: error.code,
 )
@@ -422,7 +423,7 @@ async def test_long_outage_parks_no_saga_and_all_finish_afterwards(error: Dockya
     unavailable = True
 
     async def network(_: Command, context: CommandContext, deliver: Deliver) -> Any:
-        if unavailable and (context.step == "tell" or context.operation == "undo"):
+        if unavailable and (context.step == "notify" or context.operation == "undo"):
             raise error
         return await deliver()
 
@@ -431,7 +432,7 @@ async def test_long_outage_parks_no_saga_and_all_finish_afterwards(error: Dockya
         await advance_time(harness.clock, 200)
         assert harness.stopped == []
         records = await harness.entries("o1")
-        assert len(records) == 6, "that nobody is there is written down once"
+        assert len(records) == 6, "an outage must be logged only once"
         unavailable = False
         await advance_time(harness.clock, 5.1)
         assert {saga_id: state.outcome for saga_id, state in harness.stopped} == {"o1": "completed", "o2": "undone"}
@@ -439,13 +440,13 @@ async def test_long_outage_parks_no_saga_and_all_finish_afterwards(error: Dockya
 
 async def test_timeouts_of_a_single_saga_do_not_count_as_an_outage() -> None:
     async def network(_: Command, context: CommandContext, deliver: Deliver) -> Any:
-        if context.saga_id == "odd" and context.step == "tell":
+        if context.saga_id == "odd" and context.step == "notify":
             await clock_sleep(0.2)
-            raise InDoubtError("no answer", code="grpc-deadline-exceeded")
+            raise InDoubtError("no response", code="grpc-deadline-exceeded")
         return await deliver()
 
     async with running_executor(network=network) as harness:
-        # The manual clock's: it passes when the test says so.
+        # Sleeps on the manual clock, not in real time.
         clock_sleep = harness.clock.sleep
         harness.start("odd")
         await run_until_idle()
@@ -459,8 +460,8 @@ async def test_resumed_saga_continues_without_waiting_for_a_sweep() -> None:
     is_failing = True
 
     async def network(_: Command, context: CommandContext, deliver: Deliver) -> Any:
-        if is_failing and context.step == "tell":
-            raise InDoubtError("it broke")
+        if is_failing and context.step == "notify":
+            raise InDoubtError("internal error")
         return await deliver()
 
     async with running_executor(network=network) as harness:
@@ -469,12 +470,12 @@ async def test_resumed_saga_continues_without_waiting_for_a_sweep() -> None:
         parked = await harness.load("o1")
         assert parked.status == PARKED
         is_failing = False
-        record = LogRecord(parked.records[-1].seq + 1, harness.clock.now(), Resumed("ops", "it is open again"))
+        record = LogRecord(parked.records[-1].seq + 1, harness.clock.now(), Resumed("ops", "fixed"))
         await harness.memory_log.write([LogAppend("o1", [record])])
         await harness.executor.resume("o1")
         await run_until_idle()
         assert (await harness.load("o1")).status == ENDED
-        assert harness.shop.active_effects("o1", "tell") == 1
+        assert harness.shop.active_effects("o1", "notify") == 1
 
 
 async def test_executor_without_a_lease_resumes_nothing() -> None:
@@ -494,7 +495,7 @@ async def test_sagas_over_the_in_flight_limit_are_started_by_a_sweep() -> None:
         assert len(harness.stopped) == 2
         await advance_time(harness.clock, 4 * SWEEP_INTERVAL_SECONDS)
         assert len(harness.stopped) == 7
-        assert all(harness.shop.dos[f"o{number}", "tell"] == 1 for number in range(7))
+        assert all(harness.shop.dos[f"o{number}", "notify"] == 1 for number in range(7))
 
 
 async def test_sagas_over_the_concurrency_limit_wait_before_the_first_step() -> None:
@@ -508,7 +509,7 @@ async def test_sagas_over_the_concurrency_limit_wait_before_the_first_step() -> 
     async with running_executor(network=network, sagas={"checkout": limited}) as harness:
         harness.start(*(f"o{number}" for number in range(5)), saga=limited)
         await run_until_idle()
-        assert harness.shop.calls == ["o0 take.do", "o1 take.do"]
+        assert harness.shop.calls == ["o0 deduct.do", "o1 deduct.do"]
         harness.executor.request_cancel("o4", "changed my mind")
         proceed.set()
         await advance_time(harness.clock, SWEEP_INTERVAL_SECONDS)
@@ -528,13 +529,11 @@ async def test_recovered_saga_in_progress_bypasses_the_concurrency_limit() -> No
     async with running_executor(network=network, sagas={"checkout": limited}) as harness:
         harness.start("slow", "next", saga=limited)
         await run_until_idle()
-        harness.memory_log.start(
-            [harness.instance("placed elsewhere", limited), harness.instance("begun elsewhere", limited)]
-        )
-        records = (LogRecord(1, harness.clock.now(), Started()), LogRecord(2, harness.clock.now(), StepDone("take")))
-        await harness.memory_log.write([LogAppend("begun elsewhere", records)])
+        harness.memory_log.start([harness.instance("not started", limited), harness.instance("in progress", limited)])
+        records = (LogRecord(1, harness.clock.now(), Started()), LogRecord(2, harness.clock.now(), StepDone("deduct")))
+        await harness.memory_log.write([LogAppend("in progress", records)])
         await advance_time(harness.clock, 2 * SWEEP_INTERVAL_SECONDS)
-        assert [saga_id for saga_id, _ in harness.stopped] == ["begun elsewhere"]
+        assert [saga_id for saga_id, _ in harness.stopped] == ["in progress"]
         proceed.set()
         await advance_time(harness.clock, SWEEP_INTERVAL_SECONDS)
         assert len(harness.stopped) == 4
@@ -576,7 +575,7 @@ async def test_a_saga_that_ends_while_the_sweep_reads_is_not_run_again() -> None
         memory_log.start([harness.instance("o1")])
         await advance_time(harness.clock, 2 * SWEEP_INTERVAL_SECONDS)
         assert len(harness.stopped) == 1
-        assert harness.shop.calls.count("o1 take.do") == 1
+        assert harness.shop.calls.count("o1 deduct.do") == 1
 
 
 async def test_saga_with_an_unknown_definition_does_not_block_others() -> None:
@@ -590,13 +589,13 @@ async def test_saga_with_an_unknown_definition_does_not_block_others() -> None:
 
 
 async def test_saga_uses_the_definition_version_it_started_with() -> None:
-    newer = Saga("checkout", (step("take"),), version=2)
+    newer = Saga("checkout", (step("deduct"),), version=2)
     async with running_executor(sagas={"old": CHECKOUT, "new": newer}) as harness:
         harness.start("o1")
         harness.start("o2", saga=newer)
         await run_until_idle()
-        assert [call for call in harness.shop.calls if call.startswith("o2")] == ["o2 take.do"]
-        assert "o1 tell.do" in harness.shop.calls
+        assert [call for call in harness.shop.calls if call.startswith("o2")] == ["o2 deduct.do"]
+        assert "o1 notify.do" in harness.shop.calls
 
 
 async def test_run_stops_on_a_log_conflict_and_recovers_from_the_log() -> None:
@@ -611,7 +610,7 @@ async def test_run_stops_on_a_log_conflict_and_recovers_from_the_log() -> None:
         harness.start("o1")
         await run_until_idle()
         now = harness.clock.now()
-        rival_entries: list[AnyEntry] = [Started(), TakenOver("rival"), UndoDecided("take", "unavailable", "closed")]
+        rival_entries: list[AnyEntry] = [Started(), TakenOver("rival"), UndoDecided("deduct", "unavailable", "closed")]
         records = [LogRecord(seq, now, entry) for seq, entry in enumerate(rival_entries, 1)]
         assert await harness.memory_log.write([LogAppend("o1", records)]) == set()
         proceed.set()
@@ -619,13 +618,13 @@ async def test_run_stops_on_a_log_conflict_and_recovers_from_the_log() -> None:
         assert "o1 confirm.do" not in harness.shop.calls
         await advance_time(harness.clock, 2 * SWEEP_INTERVAL_SECONDS)
         assert harness.stopped[-1][1].outcome == "undone"
-        assert harness.shop.active_effects("o1", "take") == harness.shop.active_effects("o1", "charge") == 0
+        assert harness.shop.active_effects("o1", "deduct") == harness.shop.active_effects("o1", "charge") == 0
 
 
 async def test_saga_is_recovered_by_a_sweep_after_a_failed_log_write() -> None:
     for failure in (
-        UnavailableError("database gone"),
-        InDoubtError("lost in the commit"),
+        UnavailableError("database unavailable"),
+        InDoubtError("connection lost during commit"),
         ConflictError("no"),
         ValueError("a bug"),
     ):
@@ -660,14 +659,14 @@ async def test_drain_flushes_entries_and_another_executor_resumes() -> None:
         harness.start("o1")
         await run_until_idle()
     await harness.executor.drain()
-    assert await harness.entries("o1") == [Started(), StepDone("take", {"done": "take"})]
+    assert await harness.entries("o1") == [Started(), StepDone("deduct", {"done": "deduct"})]
     async with running_executor(memory_log=memory_log) as harness:
         assert harness.stopped[0][1].outcome == "completed"
         assert (await harness.entries("o1"))[-1] == Ended("completed")
 
 
 async def test_saga_started_during_lease_loss_is_recovered_later() -> None:
-    """Whoever has committed it must not hear of an error."""
+    """`start` must not raise, because its caller has already committed the saga."""
     harnesses: list[ExecutorHarness] = []
     late: list[str] = []
 

@@ -1,8 +1,13 @@
-"""Small sagas, gone through in every way they can go: all answers, crashes, lost lines, rivals, cancels, late messages.
+"""Model checking of small sagas under failures, crashes, lost log entries, takeovers and cancel requests.
 
-What must hold is in `exploration.py`: nothing is undone once the pivot is done, a completed saga has every effect, an
-undone one has none and cannot get one later, and every saga ends or is parked. Each machine with a planted bug must be
-caught by the same search.
+`model_checker.py` checks these invariants:
+
+- No step is compensated once the pivot is done.
+- A completed saga has every effect.
+- A compensated saga has no effect, and cannot get one later.
+- Every saga ends or is parked.
+
+The same search must also detect each bug that is injected into the state machine.
 """
 
 from itertools import product
@@ -24,17 +29,17 @@ from tests.unit.saga.model_checker import (
 )
 from tests.unit.saga.step_builders import pivot, retriable, step
 
-THREE_ATTEMPTS = Saga("stubborn", (step("take", attempts=3), pivot("confirm", 3), retriable("tell", 3)))
-TWO_UNDOS = Saga("two undos", (step("take", attempts=1), step("charge"), pivot("confirm", 1)))
+THREE_ATTEMPTS = Saga("three attempts", (step("deduct", attempts=3), pivot("confirm", 3), retriable("notify", 3)))
+TWO_UNDOS = Saga("two undos", (step("deduct", attempts=1), step("charge"), pivot("confirm", 1)))
 SINGLE_ATTEMPT = Saga(
-    "brief", (step("take", attempts=1), step("charge", attempts=1, undo_attempts=1), pivot("confirm", 1))
+    "single attempt", (step("deduct", attempts=1), step("charge", attempts=1, undo_attempts=1), pivot("confirm", 1))
 )
-SHORT = Saga("short", (step("take", attempts=2), pivot("confirm", 2)))
+SHORT = Saga("short", (step("deduct", attempts=2), pivot("confirm", 2)))
 PARALLEL = Saga(
-    "together", (step("take", attempts=1, group="g"), step("hold", attempts=1, group="g"), pivot("confirm", 1))
+    "parallel", (step("deduct", attempts=1, group="g"), step("hold", attempts=1, group="g"), pivot("confirm", 1))
 )
-NO_PIVOT = Saga("no pivot", (step("take"), retriable("tell")))
-ALL_UNDOABLE = Saga("all undoable", (step("take"), step("charge", attempts=1)))
+NO_PIVOT = Saga("no pivot", (step("deduct"), retriable("notify")))
+ALL_UNDOABLE = Saga("all undoable", (step("deduct"), step("charge", attempts=1)))
 PIVOT_FIRST = Saga("pivot first", (pivot("cancel-booking"), retriable("refund", 1), retriable("restock", 1)))
 
 
@@ -183,7 +188,7 @@ CRASH_AND_CANCEL = FaultBudget(crashes=1, cancels=1)
             StateMachineUnderTest(apply=_ignores_takeover),
             ALL_UNDOABLE,
             CRASH_AND_CANCEL,
-            "undone, but something stands",
+            "an effect remains",
         ),
         (
             StateMachineUnderTest(apply=_ignores_takeover_while_committing),
@@ -191,18 +196,18 @@ CRASH_AND_CANCEL = FaultBudget(crashes=1, cancels=1)
             CRASH_AND_CANCEL,
             "although the pivot is done",
         ),
-        (StateMachineUnderTest(apply=_caps_failure_count_at_one), SHORT, FaultBudget(), "it may go round for ever"),
+        (StateMachineUnderTest(apply=_caps_failure_count_at_one), SHORT, FaultBudget(), "can loop forever"),
         (
             StateMachineUnderTest(apply=_clears_in_doubt_on_resume),
             SINGLE_ATTEMPT,
             FaultBudget(resumes=1),
-            "undone, but something stands",
+            "an effect remains",
         ),
         (
             StateMachineUnderTest(apply=_skips_all_steps_at_once),
             PARALLEL,
             FaultBudget(skips=1),
-            "undone, but something stands",
+            "an effect remains",
         ),
         (
             StateMachineUnderTest(next_actions=_sends_pivot_without_logging),
@@ -214,13 +219,13 @@ CRASH_AND_CANCEL = FaultBudget(crashes=1, cancels=1)
             StateMachineUnderTest(next_actions=_skips_in_doubt_compensations),
             TWO_UNDOS,
             FaultBudget(),
-            "undone, but something stands",
+            "an effect remains",
         ),
         (
             StateMachineUnderTest(next_actions=_never_retries_compensation),
             SHORT,
             FaultBudget(),
-            "undone, but something stands",
+            "an effect remains",
         ),
         (
             StateMachineUnderTest(next_actions=_cancels_while_in_doubt),
@@ -232,7 +237,7 @@ CRASH_AND_CANCEL = FaultBudget(crashes=1, cancels=1)
             StateMachineUnderTest(next_actions=_stops_after_cancel),
             SHORT,
             FaultBudget(cancels=1),
-            "neither ended nor was it parked",
+            "stopped without ending or parking",
         ),
         (
             StateMachineUnderTest(logs_takeover=False),

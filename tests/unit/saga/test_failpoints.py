@@ -1,4 +1,4 @@
-"""Every place where a saga can be killed is listed, and some run passes it."""
+"""Tests that every saga failpoint is declared, and is reached by at least one scenario."""
 
 import subprocess
 import sys
@@ -25,7 +25,7 @@ def test_failpoints_surround_each_call_and_durable_write() -> None:
 
 
 def test_step_without_compensation_has_no_undo_failpoint() -> None:
-    check = Saga("check", (Step("look", command("look"), NOTHING_TO_UNDO),))
+    check = Saga("check", (Step("check", command("check"), NOTHING_TO_UNDO),))
     assert not any("undo:" in name or name.endswith(".undo") for name in saga_failpoints(check))
 
 

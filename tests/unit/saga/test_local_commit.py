@@ -1,4 +1,7 @@
-"""A pivot or a last undo that is done and written down in one commit leaves what one does that goes step by step."""
+"""Tests of the local commit, which stores a pivot or last compensation and its log entries in one transaction.
+
+The result must be the same as when the step and the log write run separately.
+"""
 
 import asyncio
 from collections.abc import Callable, Sequence
@@ -17,8 +20,8 @@ from tests.simulation.fake_participant import Deliver, advance_time, run_until_i
 from tests.unit.saga.step_builders import pivot, retriable, step
 from tests.unit.saga.test_executor import ExecutorHarness, running_executor
 
-SHORT = Saga("checkout", (step("take"), pivot("confirm")))
-LONG = Saga("checkout", (step("take"), pivot("confirm"), retriable("tell")))
+SHORT = Saga("checkout", (step("deduct"), pivot("confirm")))
+LONG = Saga("checkout", (step("deduct"), pivot("confirm"), retriable("notify")))
 
 
 @pytest.mark.parametrize("saga", [SHORT, LONG], ids=["short", "long"])
@@ -43,7 +46,7 @@ async def test_rejected_local_commit_falls_back_to_separate_steps() -> None:
         harness.start("o1", "o2", saga=SHORT)
         await run_until_idle()
         assert harness.committer.committed == ["o2"]
-        assert harness.shop.active_effects("o1", "take") == 0
+        assert harness.shop.active_effects("o1", "deduct") == 0
         assert {saga_id: state.outcome for saga_id, state in harness.stopped} == {"o1": "undone", "o2": "completed"}
 
 
@@ -55,33 +58,33 @@ async def test_last_compensation_commits_with_the_end_entry() -> None:
             await run_until_idle()
             assert harness.committer.committed == (["o1"] if local_commit else [])
             assert [(saga_id, state.outcome) for saga_id, state in harness.stopped] == [("o1", "undone")]
-            assert harness.shop.active_effects("o1", "take") == 0
+            assert harness.shop.active_effects("o1", "deduct") == 0
             logs.append(await harness.entry_types("o1"))
     assert logs[0] == logs[1]
 
 
 async def test_earlier_compensation_does_not_end_the_saga() -> None:
-    long = Saga("checkout", (step("take"), step("charge"), step("book"), pivot("confirm")))
+    long = Saga("checkout", (step("deduct"), step("charge"), step("book"), pivot("confirm")))
     async with running_executor(sagas={"checkout": long}, local_commit=True, sold_out=[("o1", "book")]) as harness:
         harness.start("o1", saga=long)
         await run_until_idle()
         assert harness.shop.calls[-1] == "o1 charge.undo"
         assert harness.committer.committed == ["o1"]
-        assert harness.shop.active_effects("o1", "take") == harness.shop.active_effects("o1", "charge") == 0
+        assert harness.shop.active_effects("o1", "deduct") == harness.shop.active_effects("o1", "charge") == 0
 
 
 async def test_failed_local_commit_does_not_lose_other_sagas_entries() -> None:
     def inject_failure(harness: ExecutorHarness) -> None:
-        harness.committer._before = fail_once(UnavailableError("gone"))
+        harness.committer._before = fail_once(UnavailableError("database unavailable"))
 
-    sold_out = [("o1", "take"), ("o3", "take")]
+    sold_out = [("o1", "deduct"), ("o3", "deduct")]
     async with running_executor(
         sagas={"checkout": LONG}, local_commit=True, sold_out=sold_out, setup=inject_failure
     ) as harness:
         harness.log.gate.clear()
         harness.start("o1", saga=LONG)
         await run_until_idle()
-        # While that writes, the next two wait for each other's company.
+        # While the write for o1 is blocked, the writes for the next two sagas join one batch.
         harness.start("o2", "o3", saga=LONG)
         await run_until_idle()
         harness.log.gate.set()
@@ -91,7 +94,7 @@ async def test_failed_local_commit_does_not_lose_other_sagas_entries() -> None:
 
 
 async def test_saga_flushed_during_a_failed_local_commit_does_not_retry_it() -> None:
-    """A flush queues whoever has something unsaved; a second try beside the steps would do both."""
+    """A flush queues every saga with unsaved entries. Retrying the local commit would run the pivot twice."""
     gate = asyncio.Event()
     attempted: list[str] = []
 
@@ -114,7 +117,7 @@ async def test_saga_flushed_during_a_failed_local_commit_does_not_retry_it() -> 
 
 
 def raise_bug(*_: object) -> NoReturn:
-    raise AssertionError("its effects must not be undone")
+    raise AssertionError("injected bug in the compensation")
 
 
 async def test_saga_is_parked_when_its_local_compensation_keeps_failing() -> None:
@@ -133,7 +136,7 @@ async def test_saga_is_parked_when_its_local_compensation_keeps_failing() -> Non
 
 
 async def test_saga_is_parked_when_its_compensation_cannot_be_built() -> None:
-    saga = Saga("checkout", (replace(step("take"), undo=raise_bug), step("charge"), pivot("confirm")))
+    saga = Saga("checkout", (replace(step("deduct"), undo=raise_bug), step("charge"), pivot("confirm")))
     async with running_executor(sagas={"checkout": saga}, local_commit=True, sold_out=[("o1", "charge")]) as harness:
         harness.start("o1", saga=saga)
         await advance_time(harness.clock, 10 * SWEEP_INTERVAL_SECONDS)
@@ -141,7 +144,7 @@ async def test_saga_is_parked_when_its_compensation_cannot_be_built() -> None:
 
 
 def fail_once(error: DockyardError) -> Callable[[], None]:
-    """Raises it the first time."""
+    """Return a function that raises the given error on its first call only."""
     errors = [error]
 
     def fail() -> None:
@@ -154,7 +157,11 @@ def fail_once(error: DockyardError) -> Callable[[], None]:
 @pytest.mark.parametrize("when", ["before", "after"])
 async def test_lost_local_commit_is_recovered_from_the_log(when: str) -> None:
     def inject_failure(harness: ExecutorHarness) -> None:
-        error = UnavailableError("gone") if when == "before" else InDoubtError("lost in the commit")
+        error = (
+            UnavailableError("database unavailable")
+            if when == "before"
+            else InDoubtError("connection lost during commit")
+        )
         setattr(harness.committer, f"_{when}", fail_once(error))
 
     async with running_executor(sagas={"checkout": LONG}, local_commit=True, setup=inject_failure) as harness:
@@ -179,7 +186,7 @@ async def test_cancel_request_during_the_local_commit_has_no_effect(saga: Saga) 
 
 
 async def test_flush_concurrent_with_a_local_commit_writes_entries_once() -> None:
-    """The log is flushed now and then; a flush that is under way must not be overtaken by the end of its saga."""
+    """The local commit of a saga must wait for a periodic flush of that saga that is in flight."""
     async with running_executor(sagas={"checkout": SHORT}, local_commit=True) as harness:
         harness.log.gate.clear()
         harness.start("o1", saga=SHORT)

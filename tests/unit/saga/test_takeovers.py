@@ -1,4 +1,4 @@
-"""Several processes run the sagas of one log: each its own, and those of who is lost are shared."""
+"""Tests of saga takeover: each replica runs its own sagas, and the others share those of a failed replica."""
 
 import asyncio
 import sys
@@ -25,7 +25,7 @@ from tests.simulation.fake_participant import Deliver, FakeParticipant, advance_
 from tests.simulation.freezable_process import FreezableParticipantClient, FreezableProcess
 from tests.unit.saga.step_builders import pivot, retriable, step
 
-CHECKOUT = Saga("checkout", (step("take"), step("charge"), pivot("confirm"), retriable("tell")))
+CHECKOUT = Saga("checkout", (step("deduct"), step("charge"), pivot("confirm"), retriable("notify")))
 SAGAS = {"checkout": CHECKOUT}
 SAGA_IDS = [f"o{number}" for number in range(60)]
 
@@ -40,7 +40,10 @@ class Replica:
 
 
 class ReplicaCluster:
-    """Processes beside each other. The shop answers charges once `may_charge` is set."""
+    """Several saga executors that share a log, a lease store and a participant.
+
+    The participant blocks the `charge` step until `may_charge` is set.
+    """
 
     def __init__(self, group: asyncio.TaskGroup) -> None:
         self.clock = ManualClock()
@@ -117,7 +120,7 @@ async def test_sagas_of_a_crashed_replica_are_shared_among_the_others() -> None:
         crashed.task.cancel()
         await advance_time(cluster.clock, LEASE_TTL_SECONDS / 2)
         assert Counter((await cluster.owner_tokens()).values()) == {crashed.membership.token: len(SAGA_IDS)}, (
-            "its lease still lasts"
+            "sagas must keep their owner until its lease expires"
         )
         await advance_time(cluster.clock, LEASE_TTL_SECONDS)
         shares = Counter((await cluster.owner_tokens()).values())
@@ -129,7 +132,7 @@ async def test_sagas_of_a_crashed_replica_are_shared_among_the_others() -> None:
         assert set(cluster.shop.dos.values()) == {1}
         entries = [record.entry for stored in (await cluster.log.load(SAGA_IDS)).values() for record in stored.records]
         assert sum(isinstance(entry, TakenOver) for entry in entries) == len(SAGA_IDS), (
-            "nobody took up what another had"
+            "each saga must be taken over exactly once"
         )
 
 
@@ -157,7 +160,7 @@ async def test_replica_frozen_beyond_its_lease_is_fenced_off() -> None:
         written = {name: list(stored.records) for name, stored in (await cluster.log.load(["o1", "o2"])).items()}
         frozen.process.thaw()
         await run_until_idle()
-        # It has heard the answers to its charges, and would confirm.
+        # The thawed replica has received its charge responses and tried to log the pivot decision.
         assert fenced_writes._value.get() > before
         await advance_time(cluster.clock, LEASE_TTL_SECONDS)
         assert {
@@ -165,7 +168,7 @@ async def test_replica_frozen_beyond_its_lease_is_fenced_off() -> None:
         } == written
         assert frozen.ended == []
         await cluster.start_sagas(frozen, "o3")
-        assert frozen.ended == ["o3"], "it has joined again"
+        assert frozen.ended == ["o3"], "the thawed replica must rejoin the cluster"
         assert set(cluster.shop.dos.values()) == {1}
 
 
@@ -173,7 +176,7 @@ async def test_sagas_of_the_newest_replica_are_taken_over_without_delay() -> Non
     async with running_cluster() as cluster:
         first, newest = await cluster.start_replica(), await cluster.start_replica()
         await advance_time(cluster.clock, LEASE_TTL_SECONDS / 2)
-        assert first.membership.peer_tokens, "they know each other"
+        assert first.membership.peer_tokens, "the first replica must have discovered its peer"
         await cluster.start_sagas(newest, *SAGA_IDS)
         newest.task.cancel()
         await run_until_idle()
@@ -183,7 +186,7 @@ async def test_sagas_of_the_newest_replica_are_taken_over_without_delay() -> Non
 
 
 async def test_sweep_does_not_take_sagas_from_a_replica_that_just_joined() -> None:
-    """Others know him when they renew their leases, and may look for what is left before."""
+    """A replica discovers new peers when it renews its lease, but it may sweep before that."""
     async with running_cluster() as cluster:
         old = await cluster.start_replica()
         new = await cluster.start_replica()
@@ -195,11 +198,11 @@ async def test_sweep_does_not_take_sagas_from_a_replica_that_just_joined() -> No
         new.task.cancel()
         await advance_time(cluster.clock, LEASE_TTL_SECONDS + ORPHAN_GRACE_SECONDS + 2 * SWEEP_INTERVAL_SECONDS)
         assert Counter((await cluster.owner_tokens()).values()) == {old.membership.token: len(SAGA_IDS)}, (
-            "he never came to be known"
+            "the sagas of a replica that was never discovered must be taken over"
         )
 
 
-@pytest.mark.skipif(sys.platform != "linux", reason="elsewhere nobody sees that a process has ended")
+@pytest.mark.skipif(sys.platform != "linux", reason="requires Linux: reads /proc")
 async def test_new_replica_keeps_its_sagas_while_a_dead_member_is_removed() -> None:
     async with running_cluster() as cluster:
         old = await cluster.start_replica()
@@ -221,7 +224,7 @@ async def test_new_replica_keeps_its_sagas_while_a_dead_member_is_removed() -> N
 
 
 async def test_sagas_unknown_to_one_replica_are_taken_over_by_another() -> None:
-    """It is of a version that knows nothing of these sagas, and is not told apart by the ring."""
+    """The hash ring also assigns sagas to a replica whose version lacks their definition."""
     async with running_cluster() as cluster:
         crashed, capable = await cluster.start_replica(), await cluster.start_replica()
         await cluster.start_replica(sagas={})
@@ -252,7 +255,7 @@ async def test_saga_started_under_an_expired_lease_is_recovered() -> None:
 
 
 async def test_replica_without_a_lease_does_not_run_unowned_sagas() -> None:
-    """It has not noticed yet that others may go on with everything."""
+    """The lease has expired, but the replica's renewal task has not noticed yet."""
     async with running_cluster() as cluster:
         first = await cluster.start_replica()
         cluster.may_charge.set()

@@ -1,4 +1,4 @@
-"""A saga's log in words, and what an unfinished saga waits for since when."""
+"""Tests of the human-readable saga timeline, and of the description of what a saga is waiting for."""
 
 from datetime import UTC, datetime, timedelta
 from typing import get_args
@@ -29,9 +29,9 @@ from libs.saga.entries import (
 from libs.saga.log import LogRecord
 from tests.unit.saga.step_builders import pivot, retriable, step
 
-CHECKOUT = Saga("checkout", (step("take", group="g"), step("hold", group="g"), pivot("confirm"), retriable("tell")))
+CHECKOUT = Saga("checkout", (step("deduct", group="g"), step("hold", group="g"), pivot("confirm"), retriable("notify")))
 NOON = datetime(2026, 3, 1, 12, tzinfo=UTC)
-HELD: tuple[AnyEntry, ...] = (Started(), StepDone("take"), StepDone("hold"))
+HELD: tuple[AnyEntry, ...] = (Started(), StepDone("deduct"), StepDone("hold"))
 
 
 def records(*entries: AnyEntry) -> list[LogRecord]:
@@ -42,30 +42,40 @@ def test_every_entry_type_maps_to_a_timeline_event() -> None:
     expected: dict[AnyEntry, tuple[str, str, int, str]] = {
         Started(): ("saga started", "", 0, ""),
         TakenOver("run_2"): ("taken over by another process", "", 0, "run_2"),
-        StepDone("take", "lot-7"): ("take done", "take", 0, "lot-7"),
-        StepDone("take"): ("take done", "take", 0, ""),
-        StepRejected("take", "out-of-stock", "no lamp left"): (
-            "take rejected: out-of-stock",
-            "take",
+        StepDone("deduct", "lot-7"): ("deduct done", "deduct", 0, "lot-7"),
+        StepDone("deduct"): ("deduct done", "deduct", 0, ""),
+        StepRejected("deduct", "out-of-stock", "no lamp left"): (
+            "deduct rejected: out-of-stock",
+            "deduct",
             0,
             "no lamp left",
         ),
-        StepFailed("take", 3, FaultKind.IN_DOUBT, "no answer"): ("take failed: in-doubt", "take", 3, "no answer"),
+        StepFailed("deduct", 3, FaultKind.IN_DOUBT, "no response"): (
+            "deduct failed: in-doubt",
+            "deduct",
+            3,
+            "no response",
+        ),
         PivotDecided("confirm"): ("pivot decided: confirm", "confirm", 0, "no step is compensated while"),
-        UndoDecided("take", "out-of-stock", "no lamp"): ("compensation started: out-of-stock", "take", 0, "no lamp"),
-        UndoDone("take"): ("take compensated", "take", 0, ""),
-        UndoFailed("take", 2, "closed"): ("compensation of take failed", "take", 2, "closed"),
+        UndoDecided("deduct", "out-of-stock", "no lamp"): (
+            "compensation started: out-of-stock",
+            "deduct",
+            0,
+            "no lamp",
+        ),
+        UndoDone("deduct"): ("deduct compensated", "deduct", 0, ""),
+        UndoFailed("deduct", 2, "closed"): ("compensation of deduct failed", "deduct", 2, "closed"),
         CancelRequested("changed my mind"): ("cancel requested", "", 0, "changed my mind"),
-        Parked("step tell failed"): ("parked", "", 0, "step tell failed"),
+        Parked("step notify failed"): ("parked", "", 0, "step notify failed"),
         CancelRequested("wrong price", "compensated-by-operator"): ("compensated by operator", "", 0, "wrong price"),
         Resumed("ops", "fixed"): ("resumed by ops", "", 0, "fixed"),
-        Skipped("tell", "ops", "by phone", "ticket 7"): (
-            "tell skipped by ops",
-            "tell",
+        Skipped("notify", "ops", "by phone", "ticket 7"): (
+            "notify skipped by ops",
+            "notify",
             0,
             "by phone; evidence: ticket 7",
         ),
-        ForceClosed("ops", "enough"): ("closed by ops", "", 0, "enough"),
+        ForceClosed("ops", "cannot be fixed"): ("closed by ops", "", 0, "cannot be fixed"),
         Ended("completed"): ("saga ended: completed", "", 0, ""),
     }
     assert {type(entry) for entry in expected} == set(get_args(AnyEntry))
@@ -81,19 +91,19 @@ def test_every_entry_type_maps_to_a_timeline_event() -> None:
 
 
 def test_step_result_is_shown_as_the_event_detail() -> None:
-    (event,) = timeline.to_events(records(StepDone("take", {"lot": 7, "shelf": "b"})))
+    (event,) = timeline.to_events(records(StepDone("deduct", {"lot": 7, "shelf": "b"})))
     assert event.detail == "lot=7 shelf=b"
 
 
 @pytest.mark.parametrize(
     ("entries", "state", "expected_wait"),
     [
-        ((), "running", "take (attempt 1) and hold (attempt 1)"),
-        ((Started(),), "running", "take (attempt 1) and hold (attempt 1) since 2026-03-01T12:00:01.000+00:00"),
+        ((), "running", "deduct (attempt 1) and hold (attempt 1)"),
+        ((Started(),), "running", "deduct (attempt 1) and hold (attempt 1) since 2026-03-01T12:00:01.000+00:00"),
         (
-            (Started(), StepDone("hold"), StepFailed("take", 1, FaultKind.UNAVAILABLE, "closed")),
+            (Started(), StepDone("hold"), StepFailed("deduct", 1, FaultKind.UNAVAILABLE, "closed")),
             "running",
-            "take (attempt 2) since 2026-03-01T12:00:03.000+00:00",
+            "deduct (attempt 2) since 2026-03-01T12:00:03.000+00:00",
         ),
         (HELD, "running", "a saga log write since 2026-03-01T12:00:03.000+00:00"),
         (
@@ -102,14 +112,14 @@ def test_step_result_is_shown_as_the_event_detail() -> None:
             "confirm (attempt 1) since 2026-03-01T12:00:04.000+00:00",
         ),
         (
-            (Started(), StepDone("take"), StepRejected("hold", "full", ""), UndoDecided("hold", "full", "")),
+            (Started(), StepDone("deduct"), StepRejected("hold", "full", ""), UndoDecided("hold", "full", "")),
             "compensating",
-            "the compensation of take (attempt 1) since 2026-03-01T12:00:04.000+00:00",
+            "the compensation of deduct (attempt 1) since 2026-03-01T12:00:04.000+00:00",
         ),
         (
-            (*HELD, PivotDecided("confirm"), Parked("step tell failed 2 times: closed")),
+            (*HELD, PivotDecided("confirm"), Parked("step notify failed 2 times: closed")),
             "parked",
-            "an operator since 2026-03-01T12:00:05.000+00:00: step tell failed 2 times: closed",
+            "an operator since 2026-03-01T12:00:05.000+00:00: step notify failed 2 times: closed",
         ),
         (
             (
@@ -122,7 +132,7 @@ def test_step_result_is_shown_as_the_event_detail() -> None:
             "confirm (attempt 1) since 2026-03-01T12:00:05.000+00:00: closed",
         ),
         ((*HELD, Ended("undone")), "undone", ""),
-        ((*HELD, PivotDecided("confirm"), Parked("stuck"), ForceClosed("ops", "enough")), "forced", ""),
+        ((*HELD, PivotDecided("confirm"), Parked("stuck"), ForceClosed("ops", "cannot be fixed")), "forced", ""),
     ],
 )
 def test_timeline_describes_the_state_and_the_current_wait(

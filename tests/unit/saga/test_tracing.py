@@ -1,4 +1,4 @@
-"""A saga's spans: one for each step over all its attempts, failed only if the saga gave the step up."""
+"""Tests of saga tracing: a step has one span for all attempts, with an error status only if it finally failed."""
 
 import asyncio
 from typing import Any
@@ -53,27 +53,27 @@ async def test_a_step_that_succeeds_on_retry_is_one_span_without_error(
         network=failing_network("charge", UnavailableError("open", code="breaker-open"), 1), local_commit=local_commit
     ) as harness:
         await run_saga(harness)
-    assert span_names(spans) == ["saga checkout", "take", "charge", "confirm", "tell"]
+    assert span_names(spans) == ["saga checkout", "deduct", "charge", "confirm", "notify"]
     assert span_events(spans, "charge") == [names.BREAKER_OPEN, names.RETRY]
 
 
 async def test_a_rejected_step_is_marked_and_its_compensations_are_not(spans: InMemorySpanExporter) -> None:
     async with running_executor(sold_out=[("o1", "charge")]) as harness:
         await run_saga(harness)
-    assert span_names(spans) == ["saga checkout!", "take", "charge!", "compensate take"]
+    assert span_names(spans) == ["saga checkout!", "deduct", "charge!", "compensate deduct"]
     assert span_events(spans, "charge") == [names.REJECTED]
 
 
 async def test_a_step_that_runs_out_of_attempts_is_marked(spans: InMemorySpanExporter) -> None:
     async with running_executor(network=failing_network("charge", InDoubtError("response lost"), 100)) as harness:
         await run_saga(harness)
-    assert span_names(spans) == ["saga checkout!", "take", "charge!", "compensate charge", "compensate take"]
+    assert span_names(spans) == ["saga checkout!", "deduct", "charge!", "compensate charge", "compensate deduct"]
 
 
 async def test_a_parked_saga_is_marked_with_the_step_that_needs_an_operator(spans: InMemorySpanExporter) -> None:
-    async with running_executor(network=failing_network("tell", InDoubtError("nonsense"), 100)) as harness:
+    async with running_executor(network=failing_network("notify", InDoubtError("internal error"), 100)) as harness:
         await run_saga(harness)
-    assert span_names(spans) == ["saga checkout!", "take", "charge", "confirm", "tell!"]
+    assert span_names(spans) == ["saga checkout!", "deduct", "charge", "confirm", "notify!"]
 
 
 async def test_takeover_exports_the_span_of_the_interrupted_run(
@@ -97,7 +97,7 @@ async def test_takeover_exports_the_span_of_the_interrupted_run(
         children.setdefault(parent, []).append(span.name)
     assert children == {
         "request": ["saga checkout (interrupted)", "saga checkout (resumed)"],
-        "saga checkout (interrupted)": ["take", "charge"],
-        "saga checkout (resumed)": ["charge", "confirm", "tell"],
+        "saga checkout (interrupted)": ["deduct", "charge"],
+        "saga checkout (resumed)": ["charge", "confirm", "notify"],
     }
     assert span_events(spans, "saga checkout (resumed)") == [names.TAKEOVER]

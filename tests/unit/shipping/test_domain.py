@@ -24,7 +24,7 @@ TODAY = date(2026, 1, 31)
 DAYS = bookable_dates(TODAY, 3)
 GULL = CarrierZone("gull", "DE", 2)
 TIDE = CarrierZone("tide", "DE", 2)
-# Two places left with each of them on each day.
+# Each carrier has capacity for two more parcels on each day.
 FREE_CAPACITY: dict[CapacityKey, int] = {(carrier, "DE", day): 2 for carrier in ("gull", "tide") for day in DAYS}
 
 

@@ -26,7 +26,7 @@ class CapturedLogs:
 
 @pytest.fixture
 def logs() -> Iterator[CapturedLogs]:
-    """What is logged at INFO and above; logging is as it was afterwards."""
+    """Capture log records at INFO and above, and restore the logging configuration afterwards."""
     root = logging.getLogger()
     handlers, level = root.handlers[:], root.level
     stream = io.StringIO()

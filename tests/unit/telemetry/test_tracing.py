@@ -1,4 +1,4 @@
-"""Trace contexts survive storage and batching, and only final failures mark a span as failed."""
+"""Tests that trace contexts survive storage and batching, and that only final failures mark a span as failed."""
 
 import asyncio
 from collections.abc import Sequence

@@ -1,4 +1,4 @@
-"""Requests are kept as they came, in bounded files, and found by what is in them."""
+"""Tests of `SpanStore`, which appends OTLP export requests to size-limited files and searches them."""
 
 from pathlib import Path
 

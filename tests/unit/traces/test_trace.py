@@ -1,4 +1,4 @@
-"""A trace is put together of what services told, whatever order it came in and whoever sent it."""
+"""Tests of building a trace tree from unordered or malformed spans, and of rendering it as a waterfall."""
 
 from io import StringIO
 
@@ -15,12 +15,13 @@ MS = 1_000_000
 
 
 def span(span_id: str, parent_id: str = "", start_ms: int = 0, duration_ms: int = 10, **overrides: object) -> Span:
-    """A span of these milliseconds; its ids are short."""
+    """Build a span with short ids and times in milliseconds."""
     fields = {
         "service": "order", "name": span_id, "trace_id": TRACE, "state": "", "attributes": {}, "links": {},
         "failure": "", "start_ns": start_ms * MS, "end_ns": (start_ms + duration_ms) * MS,
     }  # fmt: skip
-    return Span(span_id=span_id, parent_id=parent_id, **(fields | overrides))  # type: ignore[arg-type]  # its fields
+    # overrides are Span fields
+    return Span(span_id=span_id, parent_id=parent_id, **(fields | overrides))  # type: ignore[arg-type]
 
 
 def tree(trace: Trace) -> list[tuple[int, str]]:
@@ -52,7 +53,7 @@ def render(trace: Trace, width: int) -> str:
 @pytest.mark.parametrize(("width", "has_bars"), [(60, False), (80, True), (200, True)])
 def test_timings_always_appear_and_bars_only_when_wide(width: int, has_bars: bool) -> None:
     trace = build_tree(
-        TRACE, [span("place", start_ms=100, duration_ms=40), span("charge", "place", 120, 20, failure="no answer " * 9)]
+        TRACE, [span("place", start_ms=100, duration_ms=40), span("charge", "place", 120, 20, failure="timed out " * 9)]
     )
     lines = render(trace, width).splitlines()
     assert max(map(len, lines)) <= width
@@ -60,7 +61,7 @@ def test_timings_always_appear_and_bars_only_when_wide(width: int, has_bars: boo
     assert (BAR in "".join(lines)) == has_bars
     if has_bars:
         assert lines[1].count(BAR) > lines[2].count(BAR) and lines[2].index(BAR) > lines[1].index(BAR)
-    assert " ".join(" ".join(lines).split()).count("no answer") == 9
+    assert " ".join(" ".join(lines).split()).count("timed out") == 9
 
 
 def test_huge_span_is_truncated() -> None:

@@ -1,4 +1,4 @@
-# Go code of Dockyard's contracts, as packages of this module.
+# Generates Go packages in this module from Dockyard's protobuf files.
 version: v2
 managed:
   enabled: true

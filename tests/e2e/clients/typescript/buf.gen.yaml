@@ -1,4 +1,4 @@
-# TypeScript of Dockyard's contracts.
+# Generates TypeScript from Dockyard's protobuf files.
 version: v2
 plugins:
   - local: protoc-gen-es

@@ -1,4 +1,4 @@
-// Places, reads, lists and cancels an order over gRPC, with a client that is generated from Dockyard's contracts.
+// Places, reads, lists and cancels an order over gRPC, with a client generated from Dockyard's protobuf files.
 //
 //   export DOCKYARD=/path/to/dockyard ORDERS=http://127.0.0.1:8101 ORDERS_GRPC=127.0.0.1:9101
 //   npm install && npm run generate && npm run build
@@ -11,7 +11,7 @@ import { OrderService, OrderStatus } from "./dockyard/order/v1/order_pb.js";
 
 const client = createClient(OrderService, createGrpcTransport({ baseUrl: `http://${process.env.ORDERS_GRPC}` }));
 
-// The answer comes when the order has ended, or after 20 seconds.
+// The server responds when the order has finished, or after 20 seconds.
 const { order, position } = await client.placeOrder({
   idempotencyKey: randomUUID(),
   customerId: "typescript-grpc",
@@ -20,10 +20,10 @@ const { order, position } = await client.placeOrder({
   shipTo: { name: "Ada", street: "Quay 1", city: "Hamburg", postcode: "20457", zone: "DE" },
   waitSeconds: 20,
 });
-if (!order) throw new Error("the answer has no order");
+if (!order) throw new Error("the response has no order");
 console.log("placed", OrderStatus[order.status], Number(order.total?.minorUnits), order.total?.currency);
 
-// Reads lag a little, unless they are asked to show at least what was just written.
+// Reads are eventually consistent. Pass the position of a write to read your own write.
 const read = await client.getOrder({ orderId: order.orderId, after: position });
 console.log("read", OrderStatus[read.order?.status ?? 0]);
 
@@ -33,5 +33,5 @@ console.log("listed", listed.orders[0]?.orderId === order.orderId);
 const cancelled = await client.cancelOrder({ idempotencyKey: randomUUID(), orderId: order.orderId, waitSeconds: 20 });
 console.log("cancelled", OrderStatus[cancelled.order?.status ?? 0]);
 
-const missing = await client.getOrder({ orderId: "ord_nowhere" }).catch(ConnectError.from);
-console.log("refused", missing instanceof ConnectError && Code[missing.code]);
+const missing = await client.getOrder({ orderId: "ord_unknown" }).catch(ConnectError.from);
+console.log("error", missing instanceof ConnectError && Code[missing.code]);

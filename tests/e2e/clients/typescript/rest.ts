@@ -1,4 +1,4 @@
-// Places, reads, lists and cancels an order over REST, with types that are generated from the service's OpenAPI document.
+// Places, reads, lists and cancels an order over REST, with types generated from the service's OpenAPI document.
 //
 //   export DOCKYARD=/path/to/dockyard ORDERS=http://127.0.0.1:8101 ORDERS_GRPC=127.0.0.1:9101
 //   npm install && npm run generate && npm run build
@@ -10,7 +10,7 @@ import type { paths } from "./orders.js";
 
 const client = createClient<paths>({ baseUrl: process.env.ORDERS });
 
-// The answer comes when the order has ended, or after 20 seconds.
+// The server responds when the order has finished, or after 20 seconds.
 const prefer = "wait=20";
 const placed = await client.POST("/v1/orders", {
   params: { header: { "Idempotency-Key": randomUUID(), prefer } },
@@ -21,12 +21,12 @@ const placed = await client.POST("/v1/orders", {
     ship_to: { name: "Ada", street: "Quay 1", city: "Hamburg", postcode: "20457", zone: "DE" },
   },
 });
-// Every error is a problem with a code that stays the same, and a detail for people.
+// Every error is a problem details object (RFC 9457) with a stable `code` and a human-readable `detail`.
 if (placed.error) throw new Error(placed.error.detail);
 const order = placed.data;
 console.log("placed", order.status, order.total.minor_units, order.total.currency);
 
-// Reads lag a little, unless they are asked to show at least what was just written.
+// Reads are eventually consistent. Pass the position of a write to read your own write.
 const header = { "Dockyard-After": placed.response.headers.get("Dockyard-Position") ?? "" };
 const read = await client.GET("/v1/orders/{order_id}", { params: { path: { order_id: order.order_id }, header } });
 console.log("read", read.data?.status);
@@ -39,5 +39,5 @@ const cancelled = await client.POST("/v1/orders/{order_id}/cancel", {
 });
 console.log("cancelled", cancelled.data?.status);
 
-const missing = await client.GET("/v1/orders/{order_id}", { params: { path: { order_id: "ord_nowhere" } } });
-console.log("refused", missing.error?.code);
+const missing = await client.GET("/v1/orders/{order_id}", { params: { path: { order_id: "ord_unknown" } } });
+console.log("error", missing.error?.code);

@@ -1,4 +1,4 @@
-// Places, reads, lists and cancels an order over gRPC, with a client that is generated from Dockyard's contracts.
+// Places, reads, lists and cancels an order over gRPC, with a client generated from Dockyard's protobuf files.
 //
 //	export DOCKYARD=/path/to/dockyard ORDERS_GRPC=127.0.0.1:9101
 //	go generate ./grpc  # needs buf
@@ -30,7 +30,7 @@ func main() {
 	defer connection.Close()
 	client := orders.NewOrderServiceClient(connection)
 
-	// The answer comes when the order has ended, or after 20 seconds.
+	// The server responds when the order has finished, or after 20 seconds.
 	placed, err := client.PlaceOrder(ctx, &orders.PlaceOrderRequest{
 		IdempotencyKey: rand.Text(),
 		CustomerId:     "go-grpc",
@@ -43,7 +43,7 @@ func main() {
 	order := placed.Order
 	fmt.Println("placed", order.Status, order.Total.MinorUnits, order.Total.Currency)
 
-	// Reads lag a little, unless they are asked to show at least what was just written.
+	// Reads are eventually consistent. Pass the position of a write to read your own write.
 	read, err := client.GetOrder(ctx, &orders.GetOrderRequest{OrderId: order.OrderId, After: placed.Position})
 	check(err)
 	fmt.Println("read", read.Order.Status)
@@ -58,11 +58,11 @@ func main() {
 	check(err)
 	fmt.Println("cancelled", cancelled.Order.Status)
 
-	_, err = client.GetOrder(ctx, &orders.GetOrderRequest{OrderId: "ord_nowhere"})
-	fmt.Println("refused", reason(err))
+	_, err = client.GetOrder(ctx, &orders.GetOrderRequest{OrderId: "ord_unknown"})
+	fmt.Println("error", reason(err))
 }
 
-// The error's stable code: every error has one, beside its message.
+// reason returns the stable error code that Dockyard attaches to every gRPC error.
 func reason(err error) string {
 	for _, detail := range status.Convert(err).Details() {
 		if info, ok := detail.(*errdetails.ErrorInfo); ok {
