@@ -43,7 +43,7 @@ PlotOption = Annotated[Path | None, typer.Option(dir_okay=False, help="Save a ch
 
 
 def load_plotter(module: str) -> Callable[[Any, Path], None]:
-    """Import a module and return its function for plotting a result to a file.
+    """Import a plot module and return its `save_chart` function, which plots a result to a file.
 
     Call this before a long measurement, so that a missing dependency is reported at the start.
 
@@ -53,10 +53,10 @@ def load_plotter(module: str) -> Callable[[Any, Path], None]:
     from dockyard.local.errors import HostEnvironmentError
 
     try:
-        draw: Callable[[Any, Path], None] = import_module(module).draw
+        save_chart: Callable[[Any, Path], None] = import_module(module).save_chart
     except ModuleNotFoundError as error:
         raise HostEnvironmentError(f"--plot requires {error.name}: run `pip install matplotlib`") from None
-    return draw
+    return save_chart
 
 
 def exit_codes_help(failed: str = "failure", pending: str = "") -> str:

@@ -1,8 +1,7 @@
-"""How long an order kept something from others, and how long it could be seen half done: from the records alone.
+"""Durations for which an order held stock and was inconsistent across services, computed from stored records.
 
-Every effect left a row in its service's barrier with the time at which its transaction began; the order's events have
-their times as well, and all databases are of one server, so of one clock. An effect becomes visible at the end of its
-transaction, so each time is early by the length of one transaction, some milliseconds.
+Each barrier row and each order event has the start time of its transaction. All databases are on one server, so they
+share one clock. A change becomes visible at commit, so each timestamp is early by one transaction (a few milliseconds).
 """
 
 import math
@@ -19,7 +18,10 @@ CONFIRMED = "confirmed"
 
 @dataclass(frozen=True, slots=True)
 class StepOperation:
-    """A barrier row. `refused`: its answer was no, so it changed nothing."""
+    """An action, confirmation or compensation of a checkout step, as recorded in a participant's barrier table.
+
+    A `rejected` operation changed nothing.
+    """
 
     step: str
     operation: str
@@ -30,7 +32,10 @@ class StepOperation:
 
 @dataclass(slots=True)
 class OrderLifecycle:
-    """One order: when it was decided and how ("confirmed", "unconfirmed", or "" while it is open), and its effects."""
+    """The history of one order: when it was placed and decided, and the participants' operations for it.
+
+    `decision` is "confirmed", "unconfirmed" (rejected or cancelled), or "" while the order is pending.
+    """
 
     order_id: str
     coordination: str
@@ -40,13 +45,13 @@ class OrderLifecycle:
     operations: list[StepOperation] = field(default_factory=list)
 
     def find_action(self, step: str) -> StepOperation | None:
-        """The effect of this step that was had, held or prepared, or None."""
+        """Return the successful `do` operation of a checkout step, in any execution mode, or None."""
         return next(
             (item for item in self.operations if item.step == step and item.operation == DO and not item.rejected), None
         )
 
     def find_operation(self, step: str, operation: str) -> StepOperation | None:
-        """What was said of the step afterwards, or None."""
+        """Return the first successful operation of the given kind for a checkout step, or None."""
         matches = (
             item for item in self.operations if item.step == step and item.operation == operation and not item.rejected
         )
@@ -54,9 +59,9 @@ class OrderLifecycle:
 
 
 def measure_stock_held_ms(lifecycle: OrderLifecycle) -> float | None:
-    """How long stock was held, or locked in a prepared transaction; 0 when it was taken at once.
+    """Return how long an order's stock was reserved or locked, in milliseconds; 0 if it was deducted immediately.
 
-    None when no record tells: nothing was kept, it still is, or it was prepared and rolled back, which leaves no row.
+    Returns None if the stock was never held, is still held, or was prepared and rolled back, which leaves no row.
     """
     action = lifecycle.find_action(STOCK_STEP)
     if action is None:
@@ -72,10 +77,10 @@ def measure_stock_held_ms(lifecycle: OrderLifecycle) -> float | None:
 
 
 def measure_inconsistency_ms(lifecycle: OrderLifecycle) -> float | None:
-    """How long services told different things of the order; None when they still do.
+    """Return how long the services disagreed about an order, in milliseconds, or None if they still do.
 
-    The first thing that anybody can see of the outcome (stock that is gone, a charge, a booking, or the decision)
-    begins it; the last one that makes them agree ends it. What is only held or prepared shows no outcome yet.
+    The window runs from the first to the last visible change: a deduction, charge, booking, compensation or the
+    decision. Holds and prepared transactions are not visible changes.
     """
     if lifecycle.decided_at is None or not all(_matches_decision(lifecycle, step) for step in STEPS):
         return None
@@ -84,7 +89,7 @@ def measure_inconsistency_ms(lifecycle: OrderLifecycle) -> float | None:
 
 
 def _matches_decision(lifecycle: OrderLifecycle, step: str) -> bool:
-    """Whether the step's last state is what the decision says."""
+    """Return whether a checkout step is in the final state that the order's decision requires."""
     action = lifecycle.find_action(step)
     if lifecycle.decision == CONFIRMED:
         return action is not None and (action.mode == IMMEDIATE or lifecycle.find_operation(step, CONFIRM) is not None)
@@ -92,7 +97,7 @@ def _matches_decision(lifecycle: OrderLifecycle, step: str) -> bool:
 
 
 def _get_visible_times(lifecycle: OrderLifecycle, step: str) -> Iterable[datetime]:
-    """When something final of this step became visible, and when it was taken back."""
+    """Yield the times at which a checkout step's effect became final and at which it was compensated."""
     action = lifecycle.find_action(step)
     if action is None:
         return
@@ -110,7 +115,7 @@ def _elapsed_ms(start: datetime, end: datetime) -> float:
 
 
 def quantile(values: Sequence[float], fraction: float) -> float:
-    """The smallest value that this share of the values does not exceed (nearest rank); 0 when there are none."""
+    """Return a quantile of the values by the nearest-rank method, or 0 if there are no values."""
     if not values:
         return 0.0
     ordered = sorted(values)

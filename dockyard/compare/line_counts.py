@@ -1,9 +1,8 @@
-"""How much code a style is: which files, functions and tables exist for it, and how many lines these have.
+"""Line counts of the code that each coordination mode needs.
 
-Counted are lines that are neither blank, nor comment, nor docstring. What every style needs (domain, barrier, outbox,
-event store, databases, entrances) is nobody's; what only some need is counted as shared for each of them. Branches
-inside a function that serves every style (the saga of a hold or of a charge at once, say) cannot be told apart by name
-and are not counted, nor is SQL in migrations.
+Blank lines, comments and docstrings are not counted. Code that several modes need counts as shared for each of them.
+Code that all modes need (domain, barrier, outbox, event store, APIs) is left out, including its mode-specific branches.
+So are SQL migrations.
 """
 
 import ast
@@ -15,7 +14,7 @@ from pathlib import Path
 
 from dockyard.compare.plan import CHOREOGRAPHED, COORDINATION_MODES, NAIVE, ORCHESTRATED, TCC, TWO_PHASE
 
-# Beside this package, whether it is installed or a checkout.
+# The directory that contains this package, in an installation or in a checkout.
 ROOT = Path(__file__).parents[2]
 
 SAGA_ENGINE_MODES = (ORCHESTRATED, TCC, TWO_PHASE)
@@ -101,7 +100,7 @@ SOURCES_BY_MODES: tuple[tuple[tuple[str, ...], tuple[str, ...]], ...] = (
 
 @dataclass(frozen=True, slots=True)
 class SourceUnit:
-    """A whole file, or one top-level name in it; and the styles that need it."""
+    """A source file, or one top-level definition in it, and the coordination modes that need it."""
 
     path: str
     name: str
@@ -109,7 +108,7 @@ class SourceUnit:
 
 
 def list_source_units() -> list[SourceUnit]:
-    """The table, one row for each file or name."""
+    """Expand `SOURCES_BY_MODES` into one entry per file or top-level definition."""
     units = []
     for modes, entries in SOURCES_BY_MODES:
         for entry in entries:
@@ -119,21 +118,21 @@ def list_source_units() -> list[SourceUnit]:
 
 
 def count_mode_lines(coordination: str, root: Path = ROOT) -> tuple[int, int]:
-    """Lines that only this style needs, and lines that it shares with some of the others."""
+    """Return the lines of code that only this coordination mode needs, and those it shares with other modes."""
     counts = [(unit, count_lines(unit, root)) for unit in list_source_units() if coordination in unit.modes]
     own = sum(lines for unit, lines in counts if len(unit.modes) == 1)
     return own, sum(lines for _, lines in counts) - own
 
 
 def find_missing_units(root: Path = ROOT) -> list[str]:
-    """What the table names and the code does not have: it must be empty."""
+    """Return the files and definitions that are listed in `SOURCES_BY_MODES` but do not exist."""
     return [
         f"{unit.path}::{unit.name}".removesuffix("::") for unit in list_source_units() if not count_lines(unit, root)
     ]
 
 
 def count_lines(unit: SourceUnit, root: Path = ROOT) -> int:
-    """The lines of one piece; 0 when there is no such file or name."""
+    """Count the lines of code in a file or top-level definition; return 0 if it does not exist."""
     path = root / unit.path
     if not path.exists():
         return 0
@@ -145,7 +144,7 @@ def count_lines(unit: SourceUnit, root: Path = ROOT) -> int:
 
 
 def find_code_lines(source: str) -> set[int]:
-    """The numbers of the lines that hold code."""
+    """Return the line numbers of Python source that are not blank, comments or docstrings."""
     skipped = {tokenize.COMMENT, tokenize.NL, tokenize.NEWLINE, tokenize.INDENT, tokenize.DEDENT, tokenize.ENDMARKER}
     lines = {
         line
@@ -169,7 +168,7 @@ def _find_docstring_spans(tree: ast.AST) -> Iterator[range]:
 
 
 def _find_definition_spans(source: str, name: str) -> Iterator[range]:
-    """Where a top-level name is defined, decorators included."""
+    """Yield the line ranges that define a top-level name, including decorators."""
     for node in ast.parse(source).body:
         match node:
             case (

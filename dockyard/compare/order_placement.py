@@ -1,4 +1,4 @@
-"""Places a given number of orders with so many customers, each of whom waits for the end, but not for ever."""
+"""Placement of a fixed list of orders by concurrent clients, with a timeout for each order."""
 
 import asyncio
 from collections.abc import Callable, Sequence
@@ -13,7 +13,10 @@ from libs.runtime.clock import Clock
 
 @dataclass(slots=True)
 class PlacementResults(LoadResults):
-    """What came of the orders; `unended` are those whose customers gave up, `last_finished_at` is by the monotonic clock."""
+    """The finished, failed and timed-out orders of a load run.
+
+    `last_finished_at` is the monotonic time at which the most recent order finished.
+    """
 
     timed_out: list[GeneratedOrder] = field(default_factory=list)
     last_finished_at: float = 0.0
@@ -39,7 +42,10 @@ async def place_orders(
     clock: Clock,
     results: PlacementResults,
 ) -> None:
-    """Places them all, tells `told` of each as it ends, and returns when every customer knows or has given up."""
+    """Place all orders from `concurrency` clients, and return when each has finished, failed or timed out.
+
+    Each outcome is added to `results` as soon as it is known.
+    """
     remaining = iter(orders)
 
     async def run_client() -> None:
@@ -72,7 +78,7 @@ async def _place_with_timeout(
 
 
 async def wait_until(condition: Callable[[], bool], clock: Clock, should_stop: Callable[[], bool]) -> bool:
-    """Returns True once `done`, False when `until` came first; looks often, it costs nothing."""
+    """Poll until `condition` is true and return True, or return False if `should_stop` becomes true first."""
     while not condition():
         if should_stop():
             return False

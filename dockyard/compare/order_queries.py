@@ -1,4 +1,4 @@
-"""Reads what became of each order from the services' own records: its life, and its customer's statement."""
+"""Queries that read order histories and customers' account statements from the services' databases."""
 
 import asyncio
 from collections import Counter
@@ -13,10 +13,10 @@ from libs.kernel.errors import UnavailableError
 from libs.runtime.postgres import connect
 from libs.topology import PARTICIPANTS
 
-# Some hundred thousand rows are read in well under this.
+# Ample for several hundred thousand rows.
 QUERY_TIMEOUT_SECONDS = 120.0
 
-# Every order with its style, and the first event that decided it.
+# Each order with its coordination mode and the first event that decided it.
 LIFECYCLES_SQL = """
     SELECT placed.stream_id, placed.data->>'coordination', placed.recorded_at, decided.recorded_at,
            CASE WHEN decided.type = 'OrderConfirmed' THEN 'confirmed'
@@ -30,7 +30,7 @@ LIFECYCLES_SQL = """
            ) AS decided ON true
      WHERE placed.version = 1
 """
-# What was done for each order; a do that its undo ruled out never happened.
+# The barrier rows of all orders, except the `do` rows that an empty compensation inserted to block a late action.
 OPERATIONS_SQL = """
     SELECT transaction_id, step, operation, mode, created_at,
            coalesce(convert_from(result, 'UTF8')::jsonb->>'code', '') <> ''
@@ -38,10 +38,10 @@ OPERATIONS_SQL = """
      WHERE transaction_id LIKE 'ord%' AND NOT (operation = 'do' AND inserted_by = 'undo')
      ORDER BY created_at
 """
-# Other names under which an order's things are known.
+# The order that each payment and shipment belongs to.
 PAYMENT_IDS_SQL = "SELECT payment_id, transaction_id FROM payments"
 SHIPMENT_IDS_SQL = "SELECT shipment_id, transaction_id FROM shipments"
-# What the customers' accounts show of these orders, oldest first.
+# The postings of the given orders on customer accounts, oldest first.
 POSTINGS_SQL = """
     SELECT transaction_id, memo, postings.amount_minor
       FROM postings JOIN payments USING (payment_id)
@@ -52,7 +52,10 @@ POSTINGS_SQL = """
 
 @dataclass(frozen=True, slots=True)
 class AccountStatementSummary:
-    """What customers see of orders that shipping refused: the lines of each, as a text, and how many orders show it."""
+    """A summary of what a set of orders left on the customers' account statements.
+
+    `statements` counts the orders by their sequence of memos, such as "charge, refund".
+    """
 
     orders: int
     statements: Mapping[str, int]
@@ -61,7 +64,11 @@ class AccountStatementSummary:
 
 
 async def fetch_lifecycles(database_urls: Mapping[str, str]) -> dict[str, OrderLifecycle]:
-    """Every order that was placed, by its id. Raises Unavailable."""
+    """Fetch the history of every order from the services' databases, keyed by order id.
+
+    Raises:
+        UnavailableError: If a database cannot be read.
+    """
     results = await asyncio.gather(
         _fetch_rows("order", database_urls, LIFECYCLES_SQL),
         *(_fetch_rows(name, database_urls, OPERATIONS_SQL) for name in PARTICIPANTS),
@@ -79,7 +86,11 @@ async def fetch_lifecycles(database_urls: Mapping[str, str]) -> dict[str, OrderL
 
 
 async def fetch_owning_order_ids(database_urls: Mapping[str, str]) -> dict[str, str]:
-    """The order that each payment and each shipment is of. Raises Unavailable."""
+    """Fetch a mapping from each payment id and shipment id to the id of its order.
+
+    Raises:
+        UnavailableError: If a database cannot be read.
+    """
     payments, shipments = await asyncio.gather(
         _fetch_rows("payment", database_urls, PAYMENT_IDS_SQL), _fetch_rows("shipping", database_urls, SHIPMENT_IDS_SQL)
     )
@@ -89,13 +100,17 @@ async def fetch_owning_order_ids(database_urls: Mapping[str, str]) -> dict[str, 
 async def fetch_statement_summary(
     database_urls: Mapping[str, str], order_ids: Collection[str]
 ) -> AccountStatementSummary:
-    """What the customers of these orders see. Raises Unavailable."""
+    """Fetch and summarise the account statement entries of the given orders.
+
+    Raises:
+        UnavailableError: If the payment database cannot be read.
+    """
     rows = await _fetch_rows("payment", database_urls, POSTINGS_SQL, sorted(order_ids))
     return summarise_statements(order_ids, rows)
 
 
 def summarise_statements(order_ids: Collection[str], rows: list[tuple[str, str, int]]) -> AccountStatementSummary:
-    """The same from its rows: order, memo, amount."""
+    """Summarise the orders' account statements from ledger rows of (order id, memo, amount in minor units)."""
     lines: dict[str, list[str]] = {order_id: [] for order_id in order_ids}
     for order_id, memo, _ in rows:
         lines[order_id].append(memo)
@@ -116,4 +131,4 @@ async def _fetch_rows(service: str, urls: Mapping[str, str], query: str, *values
         finally:
             await connection.close()
     except (OSError, TimeoutError, asyncpg.PostgresError) as error:
-        raise UnavailableError(f"the database of {service} cannot be read ({error}); try `dockyard status`") from error
+        raise UnavailableError(f"cannot read the {service} database ({error}): run `dockyard status`") from error

@@ -1,6 +1,7 @@
-"""Who is measured when: every style places the same orders, in slices that take turns.
+"""The schedule of `dockyard compare`: every coordination mode places the same orders, in interleaved slices.
 
-A noisy minute of the machine then falls on all styles, and each of them stands in each place of a round equally often.
+Interleaving spreads background load on the machine over all modes. Each mode runs in each position of a round equally
+often.
 """
 
 from collections.abc import Sequence
@@ -11,23 +12,23 @@ from libs.kernel.errors import InvalidRequestError
 
 COORDINATION_MODES = tuple(mode.value for mode in CoordinationMode)
 ORCHESTRATED, CHOREOGRAPHED, TCC, TWO_PHASE, NAIVE = COORDINATION_MODES
-# Those that promise something; naive is the control that must fail.
+# The modes that guarantee a consistent outcome. Naive mode is the control and is expected to fail.
 GUARANTEED_MODES = frozenset(COORDINATION_MODES) - {NAIVE}
 
 DEFAULT_CONCURRENCY = 64
-# Several times as many orders as there are customers: else a slice would be little but its first and its last ones.
+# Several times the number of clients, so that ramp-up and ramp-down are a small part of a slice.
 ORDERS_PER_SLICE = 400
 WARM_UP_ORDERS = 128
-# Of the orders of a style, so many more are placed while services are killed.
+# The number of extra orders placed while services are killed, as a share of the measured orders.
 FAULT_SHARE = 0.1
 FAULT_ORDERS_MIN, FAULT_ORDERS_MAX = 40, 400
-# How long a customer waits for one order. A style that promises an end is believed for long; naive never ends.
+# How long a client waits for one order. An abandoned naive order never finishes, so its timeout is short.
 ORDER_TIMEOUT_SECONDS, NAIVE_ORDER_TIMEOUT_SECONDS = 90.0, 15.0
 
 
 @dataclass(frozen=True, slots=True)
 class ComparisonPlan:
-    """A comparison: which styles, how many measured orders of each, drawn from which seed, by how many customers."""
+    """The parameters of a comparison: coordination modes, orders per mode, random seed and concurrent clients."""
 
     modes: tuple[str, ...]
     orders: int
@@ -36,24 +37,24 @@ class ComparisonPlan:
 
     @property
     def warm_up_orders(self) -> int:
-        """Orders of each style before anything is measured: connections open, statements are prepared."""
+        """The number of unmeasured orders per mode, placed first to open connections and prepare statements."""
         return min(WARM_UP_ORDERS, self.orders)
 
     @property
     def fault_orders(self) -> int:
-        """Orders of each style that are placed while services are killed."""
+        """The number of orders per coordination mode that are placed while services are killed."""
         return min(max(int(self.orders * FAULT_SHARE), FAULT_ORDERS_MIN), FAULT_ORDERS_MAX)
 
     @property
     def rounds(self) -> int:
-        """A multiple of the number of styles, so that each stands in each place equally often."""
+        """The number of measurement rounds: a multiple of the number of modes, so that their rotation is complete."""
         cycles = max(round(self.orders / (ORDERS_PER_SLICE * len(self.modes))), 1)
         return cycles * len(self.modes)
 
 
 @dataclass(frozen=True, slots=True)
 class MeasurementSlice:
-    """One style's turn in a round: so many orders."""
+    """The number of orders that one coordination mode places in one measurement round."""
 
     round_number: int
     coordination: str
@@ -61,17 +62,21 @@ class MeasurementSlice:
 
 
 def parse_modes(text: str) -> tuple[str, ...]:
-    """The styles of a comma-separated list, each once, in the order given. Raises Invalid."""
+    """Parse a comma-separated list of coordination modes, preserving their order and dropping duplicates.
+
+    Raises:
+        InvalidRequestError: If the list is empty or contains an unknown mode.
+    """
     modes = tuple(dict.fromkeys(part.strip() for part in text.split(",") if part.strip()))
     unknown = [mode for mode in modes if mode not in COORDINATION_MODES]
     if unknown or not modes:
-        problem = f"there is no style {unknown[0]!r}" if unknown else "no style is named"
-        raise InvalidRequestError(f"{problem}; the styles are {', '.join(COORDINATION_MODES)}")
+        problem = f"unknown coordination mode {unknown[0]!r}" if unknown else "no coordination mode given"
+        raise InvalidRequestError(f"{problem}: choose from {', '.join(COORDINATION_MODES)}")
     return modes
 
 
 def plan_slices(plan: ComparisonPlan) -> list[MeasurementSlice]:
-    """Every slice in the order in which they run; a style's slices add up to the plan's orders."""
+    """Return a comparison's measurement slices in running order. Each mode's slices add up to `plan.orders`."""
     sizes = split_evenly(plan.orders, plan.rounds)
     slices = []
     for round_number, size in enumerate(sizes):
@@ -82,15 +87,16 @@ def plan_slices(plan: ComparisonPlan) -> list[MeasurementSlice]:
 
 
 def split_evenly(total: int, parts: int) -> list[int]:
-    """`total` in so many parts that differ by one at most, the larger ones first."""
+    """Split `total` into `parts` integers that differ by at most one, largest first."""
     size, remainder = divmod(total, parts)
     return [size + (index < remainder) for index in range(parts)]
 
 
 def rotate_modes(modes: Sequence[str], round_number: int) -> list[str]:
-    """The styles, beginning with another one in every round; every other cycle of rounds runs backwards.
+    """Return the order in which the coordination modes run in the given measurement round.
 
-    So no style always comes after the same one.
+    Each round starts with a different mode, and every second cycle of rounds is reversed, so that a mode does not
+    always follow the same one.
     """
     cycle, start = divmod(round_number, len(modes))
     order = list(modes[start:]) + list(modes[:start])
@@ -98,5 +104,5 @@ def rotate_modes(modes: Sequence[str], round_number: int) -> list[str]:
 
 
 def get_order_timeout_seconds(coordination: str) -> float:
-    """How long a customer waits for the end of an order of this style."""
+    """Return how long a client waits for an order in this coordination mode to finish."""
     return ORDER_TIMEOUT_SECONDS if coordination in GUARANTEED_MODES else NAIVE_ORDER_TIMEOUT_SECONDS

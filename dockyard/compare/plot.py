@@ -1,4 +1,4 @@
-"""The comparison as one picture: throughput, latency, CPU, and what others see meanwhile."""
+"""The chart of `dockyard compare --plot`: throughput, latency, CPU and consistency by coordination mode."""
 
 from collections.abc import Sequence
 from pathlib import Path
@@ -20,7 +20,8 @@ from dockyard.compare.result import ComparisonResult, ModeResult
 LATENCY_MS_MIN = 10.0
 
 
-def plot_comparison(comparison: ComparisonResult, path: Path) -> None:
+def save_chart(comparison: ComparisonResult, path: Path) -> None:
+    """Plot a comparison of the coordination modes and save the chart as a PNG file."""
     figure = create_figure(11.0, 7.5)
     ((throughput, latency), (cpu_usage, consistency)) = figure.subplots(2, 2)
     modes = comparison.modes
@@ -34,8 +35,8 @@ def plot_comparison(comparison: ComparisonResult, path: Path) -> None:
         set_categories(axes, [mode.coordination for mode in modes])
     machine = comparison.machine
     figure.suptitle(
-        f"One checkout, {len(modes)} styles: {comparison.orders_per_mode} orders each, "
-        f"{comparison.customers} customers, {machine.get('cores', '?')} cores ({machine.get('cpu', 'unknown')})",
+        f"{len(modes)} coordination modes: {comparison.orders_per_mode} orders each, "
+        f"{comparison.customers} clients, {machine.get('cores', '?')} cores ({machine.get('cpu', 'unknown')})",
         fontsize=10,
     )
     save_figure(figure, path)
@@ -46,7 +47,7 @@ def _plot_consistency(axes: Axes, modes: Sequence[ModeResult]) -> None:
     for index, mode in enumerate(modes):
         if mode.never_consistent:
             axes.annotate(
-                f"{mode.never_consistent} for ever",
+                f"{mode.never_consistent} never\nconsistent",
                 (index + 0.2, mode.inconsistent_ms.p50),
                 xytext=(0, 14),
                 textcoords="offset points",
@@ -55,5 +56,5 @@ def _plot_consistency(axes: Axes, modes: Sequence[ModeResult]) -> None:
                 color=RED,
             )
     axes.margins(y=0.2)
-    axes.set_title("stock kept from others, and seen half done: p50, ms", fontsize=10)
-    axes.legend(["stock kept", "half done"], fontsize=8, frameon=False)
+    axes.set_title("stock hold time and inconsistency window: p50, ms", fontsize=10)
+    axes.legend(["stock held", "inconsistent"], fontsize=8, frameon=False)

@@ -1,7 +1,7 @@
-"""What the platform has used so far: read before and after a slice, the difference is what its orders cost.
+"""Cumulative resource counters of a platform. The difference between two readings is the cost of a load.
 
-Every counter is exact at the moment it is read. (PostgreSQL's own count of commits is not: a backend hands it in up to
-ten seconds later. So transactions are counted by the ids that the server gave them.)
+Every counter is exact when it is read. PostgreSQL's commit statistics can lag by ten seconds, so transactions are
+counted by the transaction ids that the server has assigned.
 """
 
 import time
@@ -21,11 +21,11 @@ from libs.telemetry import names
 STATEMENT_TIMEOUT_SECONDS = 10.0
 NET_DEV_PATH = Path("/proc/net/dev")
 LOAD_GENERATOR = "load"
-# Nobody else's calls: the health checks of the platform itself are not an order's.
+# Health checks and reflection calls are not part of an order's cost.
 IGNORED_GRPC_SERVICES = ("Health", "Reflection")
 
-# The next transaction id: the server gives one to every transaction that writes, in whatever database, also to a
-# prepared one. And how far the write-ahead log has got.
+# The next transaction id and the current write-ahead log position. The server assigns an id to every transaction that
+# writes, in any database, including prepared transactions.
 SERVER_COUNTERS_SQL = """
     SELECT pg_snapshot_xmax(pg_current_snapshot())::text::bigint,
            pg_wal_lsn_diff(pg_current_wal_insert_lsn(), '0/0')::bigint
@@ -34,7 +34,7 @@ SERVER_COUNTERS_SQL = """
 
 @dataclass(frozen=True, slots=True)
 class ResourceUsage:
-    """Everything counted since the platform started, or the difference of two such readings."""
+    """A reading of a platform's CPU, database, Redis and network counters, or the difference of two readings."""
 
     cpu_seconds: Mapping[str, float] = field(default_factory=dict)
     transactions: int = 0
@@ -64,7 +64,7 @@ class ResourceUsage:
 
 
 class ResourceMeter:
-    """Reads the counters of a platform; keeps a connection to each server open meanwhile."""
+    """A reader of a platform's resource counters that keeps its PostgreSQL and Redis connections open."""
 
     def __init__(self, target: BenchmarkTarget, redis_url: str) -> None:
         self._target = target
@@ -89,7 +89,7 @@ class ResourceMeter:
         return str((await self._redis.info("server"))["redis_version"])
 
     async def read(self) -> ResourceUsage:
-        """All of them now."""
+        """Return the current values of the platform's CPU, database, Redis and network counters."""
         transactions, wal_bytes = await self._database.fetchrow(SERVER_COUNTERS_SQL)
         commands = await self._redis.info("commandstats")
         stats = await self._redis.info("stats")
@@ -108,7 +108,10 @@ class ResourceMeter:
 
 
 def count_grpc_calls(metrics: str) -> int:
-    """The gRPC calls that a service has answered, from its metrics; a batch of commands is one call."""
+    """Count the gRPC calls in a service's Prometheus metrics, excluding health checks and reflection.
+
+    A batch of commands counts as one call.
+    """
     return int(
         sum_counter(
             metrics,
@@ -119,12 +122,15 @@ def count_grpc_calls(metrics: str) -> int:
 
 
 def read_loopback_bytes() -> int:
-    """What the loopback interface has carried so far; 0 where the kernel does not say. Reads no disk."""
+    """Return the total bytes carried by the loopback interface, or 0 if /proc/net/dev does not exist."""
     return parse_loopback_bytes(NET_DEV_PATH.read_text()) if NET_DEV_PATH.exists() else 0
 
 
 def parse_loopback_bytes(net_dev: str) -> int:
-    """What the loopback interface has carried, headers included (proc_net(5)); each byte is counted once."""
+    """Extract the loopback interface's byte count from the text of /proc/net/dev; see proc_net(5).
+
+    The count includes packet headers. Only received bytes are read, so each byte counts once.
+    """
     for line in net_dev.splitlines():
         name, _, numbers = line.partition(":")
         if name.strip() == "lo":

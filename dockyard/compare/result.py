@@ -1,4 +1,4 @@
-"""The result of a comparison: what `--json` prints. Fields are only ever added under the same `schema`."""
+"""The result types of `dockyard compare --json`. Within one `schema` version, fields are only ever added."""
 
 from collections.abc import Mapping
 from dataclasses import dataclass
@@ -8,7 +8,7 @@ SCHEMA = "dockyard.compare/1"
 
 @dataclass(frozen=True, slots=True)
 class Percentiles:
-    """A quantity that every order has for itself: how many orders, median, 99th percentile and largest."""
+    """The median, 99th percentile and maximum of a per-order measurement, and the number of orders measured."""
 
     orders: int
     p50: float
@@ -18,15 +18,19 @@ class Percentiles:
 
 @dataclass(frozen=True, slots=True)
 class OrderCost:
-    """What an order cost: everything from the start of a slice until nothing of it moves any more, by its orders.
+    """The average resource usage per finished order, measured until the platform is quiet again after the load.
 
-    `cpu_ms` is user and system time of every process, `cpu_ms_by_process` adds up to it; `load` is the load generator,
-    `postgres` and `redis` are whole servers. `writing_transactions`: transaction ids that the server gave out, all
-    databases together; one that commits, aborts or is prepared counts once, one that only reads does not count.
-    `wal_bytes`: growth of the write-ahead log. `messages`: entries added to Redis streams. `redis_bytes`: in and out of
-    Redis, without TCP's headers. `grpc_calls`: calls that the services answered; a batch of commands is one call.
-    `loopback_bytes`: everything that the machine's loopback interface carried, each byte once, headers included: HTTP
-    from the load, gRPC, HTTP to the card processor, the databases' and Redis' protocols, and whatever else ran then.
+    Attributes:
+        cpu_ms: User and system time of all processes.
+        cpu_ms_by_process: The same time by process. `load` is the load generator; `postgres` and `redis` are the whole
+            servers.
+        writing_transactions: Transaction ids assigned in all databases. A transaction that writes counts once, even if
+            it aborts or is prepared. Read-only transactions do not count.
+        wal_bytes: Growth of the write-ahead log.
+        messages: Entries added to Redis streams.
+        redis_bytes: Redis input and output, without TCP headers.
+        grpc_calls: Calls that the services handled. A batch of commands is one call.
+        loopback_bytes: All traffic on the loopback interface, including headers and the traffic of unrelated processes.
     """
 
     cpu_ms: float
@@ -41,10 +45,11 @@ class OrderCost:
 
 @dataclass(frozen=True, slots=True)
 class RejectedOrders:
-    """What the customers of orders that shipping refused see on their statements.
+    """A summary of the customers' account statements for orders that the shipping service rejected.
 
-    `statements` counts orders by the memos of their lines, in order ("charge, refund"; "nothing"); `unrefunded_minor_units` is
-    money that was not given back.
+    Attributes:
+        statements: The number of orders for each sequence of memos, such as "charge, refund" or "nothing".
+        unrefunded_minor_units: The total amount that was charged and not refunded.
     """
 
     orders: int
@@ -55,7 +60,10 @@ class RejectedOrders:
 
 @dataclass(frozen=True, slots=True)
 class FaultResult:
-    """Orders placed while services were killed. `unfinished`: no end while their customers waited."""
+    """The outcomes and audit violations of the orders that were placed while services were killed.
+
+    `unfinished` counts the orders that were still pending when their client timed out.
+    """
 
     orders: int
     finished: int
@@ -71,9 +79,11 @@ class FaultResult:
 
 @dataclass(frozen=True, slots=True)
 class LineCounts:
-    """Lines that are neither blank, nor comment, nor docstring.
+    """The lines of code that a coordination mode needs, excluding blank lines, comments and docstrings.
 
-    `own`: what exists for this style alone; `shared`: what it shares with some of the others, but not with all.
+    Attributes:
+        own: Lines that only this mode needs.
+        shared: Lines that some other modes, but not all, need as well.
     """
 
     own: int
@@ -82,14 +92,19 @@ class LineCounts:
 
 @dataclass(frozen=True, slots=True)
 class ModeResult:
-    """One style. Undisturbed, unless under `faults`; orders of the warm-up count nowhere but in `warm_up_violations`.
+    """The performance, consistency and audit results of one coordination mode.
 
-    `orders_per_s` is ended orders by the time from a slice's first request to the last end in it, added up over the
-    slices; `orders_per_s_by_slice` shows how far they differ. `latency_ms` is from the request to the end of the order,
-    as its customer sees it (`Prefer: wait`). `stock_held_ms`: how long an order's stock was held for it (tcc) or locked
-    (twophase); 0 for what is taken at once, which locks it for its own transaction only; a prepared transaction that is
-    rolled back leaves no record and is left out. `inconsistent_ms`: from the first visible effect of the outcome to the
-    last one that makes all services agree; orders for which they never did are counted in `never_consistent`.
+    Only `faults` covers the phase in which services are killed, and only `warm_up_violations` covers the warm-up.
+
+    Attributes:
+        orders_per_s: Finished orders divided by the total duration of the slices. A slice lasts from its first request
+            until its last order finishes.
+        orders_per_s_by_slice: The throughput of each slice, which shows the variation.
+        latency_ms: Time from the request until the client sees the final status (`Prefer: wait`).
+        stock_held_ms: Time for which stock was reserved (tcc) or locked (twophase); 0 for an immediate deduction.
+            Prepared transactions that were rolled back leave no record and are excluded.
+        inconsistent_ms: Time from an order's first visible effect until all services agree on its outcome.
+        never_consistent: The number of orders on which the services never agreed.
     """
 
     coordination: str
@@ -115,7 +130,7 @@ class ModeResult:
 
     @property
     def meets_guarantees(self) -> bool:
-        """Every order ended, and the audit found nothing."""
+        """True if every order of this coordination mode finished and the audit found no violation."""
         return not (
             self.unfinished
             or self.failed
@@ -129,7 +144,10 @@ class ModeResult:
 
 @dataclass(frozen=True, slots=True)
 class ComparisonResult:
-    """All of it. `unattributed_violations` cannot be said to be one style's (a product's totals, for instance)."""
+    """The complete result of `dockyard compare`: its parameters, the machine, and one result per coordination mode.
+
+    `unattributed_violations` counts the audit violations that belong to no single mode, such as a wrong stock total.
+    """
 
     schema: str
     seed: int

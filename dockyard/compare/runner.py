@@ -1,4 +1,4 @@
-"""A whole comparison on a platform that is up: warm up, measure in turns, kill services, audit, read the records."""
+"""The runner of `dockyard compare`: it warms up, measures each mode, kills services, and audits the result."""
 
 import asyncio
 import os
@@ -46,10 +46,10 @@ from libs.runtime.postgres import connect
 
 IDLE_MEASUREMENT_SECONDS = 3.0
 SETTLE_TIMEOUT_SECONDS = 60.0
-# After a slice, nothing has moved for as long as this; one whose orders never come to rest is not waited for longer.
+# The platform counts as quiet after this period without progress. The wait for that ends at the timeout.
 QUIET_PERIOD_SECONDS, QUIET_TIMEOUT_SECONDS = 0.3, 10.0
 POLL_INTERVAL_SECONDS = 0.1
-# A slice of which no order ended took no less.
+# A lower bound that prevents a division by zero if no order of a slice finishes.
 SLICE_SECONDS_MIN = 0.001
 SERVERS = ("postgres", "redis")
 UNATTRIBUTED = ""
@@ -63,7 +63,7 @@ ProgressCallback = Callable[[str], None]
 
 @dataclass(slots=True)
 class ModeMeasurements:
-    """One style so far."""
+    """The raw measurements collected so far for one coordination mode."""
 
     results: PlacementResults = field(default_factory=PlacementResults)
     seconds: float = 0.0
@@ -75,7 +75,7 @@ class ModeMeasurements:
 
 
 class ComparisonRunner:
-    """One run of a plan against a platform that nobody else uses."""
+    """One comparison of the coordination modes, run against a local platform that has no other clients."""
 
     def __init__(
         self, plan: ComparisonPlan, platform: LocalPlatform, clock: Clock, on_progress: ProgressCallback
@@ -90,10 +90,14 @@ class ComparisonRunner:
         self._meter = ResourceMeter(self._target, platform.redis_url)
 
     async def run(self) -> ComparisonResult:
-        """Raises Unavailable when the platform cannot be measured."""
+        """Measure every coordination mode with and without crashes, audit the databases, and return the results.
+
+        Raises:
+            UnavailableError: If a service or database cannot be reached.
+        """
         started_at = self._clock.monotonic()
         load_average = os.getloadavg()[0]
-        self._on_progress("preparing 1,000 products and two carriers")
+        self._on_progress("loading 1,000 products and two carriers")
         await seed_platform(
             self._target.addresses,
             self._clock,
@@ -127,10 +131,10 @@ class ComparisonRunner:
             unattributed_violations=unattributed,
         )
 
-    # What is measured.
+    # Measurement
 
     async def _measure_idle(self) -> Mapping[str, float]:
-        """What the platform uses each second when nobody orders anything: part of every cost below."""
+        """Measure the platform's resource usage per second without load. The per-order costs include this usage."""
         self._on_progress(f"measuring the idle platform for {IDLE_MEASUREMENT_SECONDS:.0f} s")
         before, started_at = await self._meter.read(), self._clock.monotonic()
         await self._clock.sleep(IDLE_MEASUREMENT_SECONDS)
@@ -144,13 +148,13 @@ class ComparisonRunner:
         }
 
     async def _measure_slices(self) -> datetime:
-        """Warms every style up, then runs the slices; the time at which these began."""
+        """Warm up each coordination mode, run the measured slices, and return the time at which the first started."""
         generators = {
             coordination: iter(self._create_generator(coordination, {FailureScenario.UNSERVED_ZONE: REJECTED_SHARE}, 0))
             for coordination in self._measurements
         }
         for coordination, generator in generators.items():
-            self._on_progress(f"warming {coordination} up with {self._plan.warm_up_orders} orders")
+            self._on_progress(f"{coordination}: warming up with {self._plan.warm_up_orders} orders")
             await self._place_orders(
                 coordination, list(islice(generator, self._plan.warm_up_orders)), PlacementResults()
             )
@@ -162,7 +166,8 @@ class ComparisonRunner:
                 next_slice, list(islice(generators[next_slice.coordination], next_slice.orders))
             )
             self._on_progress(
-                f"[{number}/{len(slices)}] {next_slice.coordination}: {next_slice.orders} orders, {orders_per_s:.0f} a second"
+                f"[{number}/{len(slices)}] {next_slice.coordination}: {next_slice.orders} orders, "
+                f"{orders_per_s:.0f} orders/s"
             )
         return measured_from
 
@@ -179,10 +184,10 @@ class ComparisonRunner:
         return len(results.finished) / seconds
 
     async def _run_fault_phase(self) -> datetime:
-        """Places further orders of each style while services are killed; the time at which this began."""
+        """Place orders in each coordination mode while killing services, and return the phase's start time."""
         started_at = self._clock.now()
         for coordination, measurements in self._measurements.items():
-            self._on_progress(f"{coordination}: {self._plan.fault_orders} orders while services are killed")
+            self._on_progress(f"{coordination}: placing {self._plan.fault_orders} orders while killing services")
             orders = list(islice(self._create_generator(coordination, SCENARIO_SHARES, 1), self._plan.fault_orders))
             mode_started_at = self._clock.monotonic()
             async with asyncio.TaskGroup() as group:
@@ -192,7 +197,9 @@ class ComparisonRunner:
             await asyncio.to_thread(self._wait_all_ready)
             await self._wait_until_quiet()
             timed_out = len(measurements.fault_results.timed_out)
-            self._on_progress(f"{coordination}: {len(measurements.fault_results.finished)} ended, {timed_out} did not")
+            self._on_progress(
+                f"{coordination}: {len(measurements.fault_results.finished)} orders finished, {timed_out} timed out"
+            )
         return started_at
 
     async def _kill_services(self, measurements: ModeMeasurements, is_finished: Callable[[], bool]) -> None:
@@ -205,9 +212,9 @@ class ComparisonRunner:
             try:
                 self._platform.kill(service, signal.SIGKILL)
             except NotFoundError:
-                continue  # it is starting again: nothing there to kill
+                continue  # The service is restarting and has no process to kill.
             measurements.killed.append(service)
-            self._on_progress(f"  SIGKILL to {service}")
+            self._on_progress(f"  killed the {service} service with SIGKILL")
 
     def _wait_all_ready(self) -> None:
         for name in self._platform.services:
@@ -216,7 +223,7 @@ class ComparisonRunner:
     def _create_generator(
         self, coordination: str, shares: Mapping[FailureScenario, float], phase: int
     ) -> OrderGenerator:
-        """The same orders for every style; only their keys and their style differ."""
+        """Create an order generator that yields the same orders for every coordination mode, with distinct keys."""
         return OrderGenerator(
             self._plan.seed + phase, shares, OrderSize.ONE, f"{self._run_id}-{coordination}-{phase}", coordination
         )
@@ -230,7 +237,10 @@ class ComparisonRunner:
         )
 
     async def _wait_until_quiet(self) -> None:
-        """Returns when no order moves any more: what a slice left for later is part of its cost."""
+        """Wait, up to a timeout, until no checkout is in flight and no new order events appear.
+
+        The background work that follows a slice then counts towards its cost.
+        """
         connection = await connect(self._target.database_urls["order"])
         try:
             has_choreographies = await connection.fetchval("SELECT to_regclass('choreographies') IS NOT NULL")
@@ -252,12 +262,12 @@ class ComparisonRunner:
         finally:
             await connection.close()
 
-    # What came of it.
+    # Results
 
     async def _build_results(
         self, measured_from: datetime, faults_from: datetime
     ) -> tuple[tuple[ModeResult, ...], int]:
-        self._on_progress("auditing")
+        self._on_progress("auditing the databases")
         urls = self._target.database_urls
         report = await audit_databases(urls, self._clock, SETTLE_TIMEOUT_SECONDS, self._on_progress)
         lifecycles = await fetch_lifecycles(urls)
@@ -299,7 +309,7 @@ class ComparisonRunner:
 
 @dataclass(frozen=True, slots=True)
 class ModeAuditSummary:
-    """What the records and the audit say of one style: its measured orders, and violations of these and of others."""
+    """The measured orders' histories for one coordination mode, and its audit violations by phase of the run."""
 
     lifecycles: Sequence[OrderLifecycle]
     violations: Sequence[Violation]
@@ -310,9 +320,10 @@ class ModeAuditSummary:
 def attribute_violations(
     violations: Sequence[Violation], lifecycles: Mapping[str, OrderLifecycle], owning_order_ids: Mapping[str, str]
 ) -> Mapping[str, list[tuple[Violation, OrderLifecycle | None]]]:
-    """The violations by the style of the order that they are about, with that order; "" for those about no order.
+    """Group audit violations by coordination mode, pairing each with the history of its order, if any.
 
-    `names` says of which order a payment or a shipment is.
+    Violations that belong to no mode are under the key "". `owning_order_ids` maps payment and shipment ids to order
+    ids.
     """
     attributed: dict[str, list[tuple[Violation, OrderLifecycle | None]]] = defaultdict(list)
     for violation in violations:
@@ -327,7 +338,7 @@ def attribute_violations(
 def build_mode_result(
     coordination: str, measurements: ModeMeasurements, audit: ModeAuditSummary, rejected: RejectedOrders
 ) -> ModeResult:
-    """The figures of one style."""
+    """Compute the reported result of one coordination mode from its raw measurements and audit findings."""
     results, windows_ms = measurements.results, [measure_inconsistency_ms(lifecycle) for lifecycle in audit.lifecycles]
     return ModeResult(
         coordination=coordination,
@@ -380,14 +391,14 @@ def _count_by_rule(violations: Sequence[Violation]) -> dict[str, int]:
 
 
 def compute_percentiles(values: Sequence[float]) -> Percentiles:
-    """Median, 99th percentile and largest of these values."""
+    """Return the count, median, 99th percentile and maximum of the values."""
     return Percentiles(
         len(values), round(quantile(values, 0.5), 1), round(quantile(values, 0.99), 1), round(max(values, default=0), 1)
     )
 
 
 def compute_cost(usage: ResourceUsage, divisor: float) -> OrderCost:
-    """What was used, divided."""
+    """Divide total resource usage by a number of orders or seconds."""
     cpu = {name: round(seconds * 1000 / divisor, 2) for name, seconds in usage.cpu_seconds.items()}
     return OrderCost(
         cpu_ms=round(sum(usage.cpu_seconds.values()) * 1000 / divisor, 2),
@@ -402,14 +413,14 @@ def compute_cost(usage: ResourceUsage, divisor: float) -> OrderCost:
 
 
 def build_target(platform: LocalPlatform) -> BenchmarkTarget:
-    """A platform all of whose servers are its own."""
+    """Build the benchmark target for a local platform that started its own PostgreSQL and Redis."""
     addresses = {name: (address.host, address.http_port) for name, address in platform.addresses.items()}
     pids = {name: platform.pid(name) for name in (*platform.services, *SERVERS)}
     return BenchmarkTarget(addresses, platform.database_urls, pids, platform.admin_urls)
 
 
 def get_filesystem_type(path: Path) -> str:
-    """The kind of file system that a commit waits for ("ext4", "overlay", "tmpfs"), or "unknown"."""
+    """Return the type of the file system that contains `path`, such as "ext4" or "tmpfs", or "unknown"."""
     mounts = Path("/proc/mounts")
     if not mounts.exists():
         return "unknown"

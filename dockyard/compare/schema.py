@@ -1,4 +1,4 @@
-"""What `--json` prints as a JSON Schema, drawn from the result's own types; `schema.json` beside this is a copy."""
+"""The JSON Schema of `dockyard compare --json`, generated from the result types and stored in `schema.json`."""
 
 import msgspec
 
@@ -6,6 +6,6 @@ from dockyard.compare.result import ComparisonResult
 
 
 def encode_schema() -> bytes:
-    """The schema (JSON Schema 2020-12), the same bytes for the same types."""
+    """Encode the JSON Schema (draft 2020-12) of the comparison result. The output is deterministic."""
     schema = {"$schema": "https://json-schema.org/draft/2020-12/schema"} | msgspec.json.schema(ComparisonResult)
     return msgspec.json.format(msgspec.json.encode(schema), indent=2) + b"\n"

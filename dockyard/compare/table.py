@@ -1,4 +1,4 @@
-"""The comparison as a table for a terminal: a column for each style."""
+"""The terminal output of `dockyard compare`: a table with one column per coordination mode."""
 
 from collections.abc import Callable, Mapping, Sequence
 from functools import partial
@@ -17,57 +17,57 @@ RowSpec = tuple[str, Callable[[ModeResult], str]]
 
 
 def _format_common_statement(mode: ModeResult) -> str:
-    """What most of them see."""
+    """Return the most common account statement among the orders that the shipping service rejected."""
     return next(iter(mode.rejected_by_shipping.statements), "–")
 
 
 COST_ROWS: Sequence[RowSpec] = (
-    ("orders ended", lambda mode: f"{mode.finished}/{mode.orders}"),
+    ("orders finished", lambda mode: f"{mode.finished}/{mode.orders}"),
     ("orders per second", lambda mode: f"{mode.orders_per_s:.0f}"),
     ("  slowest to fastest slice", lambda mode: _format_range(mode.orders_per_s_by_slice)),
     ("latency p50/p99, ms", lambda mode: _format_percentiles(mode.latency_ms)),
     ("CPU per order, ms", lambda mode: f"{mode.cost_per_order.cpu_ms:.1f}"),
-    ("transactions that write", lambda mode: f"{mode.cost_per_order.writing_transactions:.2f}"),
+    ("write transactions", lambda mode: f"{mode.cost_per_order.writing_transactions:.2f}"),
     ("write-ahead log, KiB", lambda mode: f"{mode.cost_per_order.wal_bytes / 1024:.1f}"),
     ("messages", lambda mode: f"{mode.cost_per_order.messages:.2f}"),
     ("gRPC calls", lambda mode: f"{mode.cost_per_order.grpc_calls:.2f}"),
-    ("Redis in and out, KiB", lambda mode: f"{mode.cost_per_order.redis_bytes / 1024:.1f}"),
-    ("loopback, KiB", lambda mode: f"{mode.cost_per_order.loopback_bytes / 1024:.1f}"),
+    ("Redis traffic, KiB", lambda mode: f"{mode.cost_per_order.redis_bytes / 1024:.1f}"),
+    ("loopback traffic, KiB", lambda mode: f"{mode.cost_per_order.loopback_bytes / 1024:.1f}"),
 )
 CONSISTENCY_ROWS: Sequence[RowSpec] = (
-    ("stock kept p50/p99, ms", lambda mode: _format_percentiles(mode.stock_held_ms)),
-    ("half done p50/p99, ms", lambda mode: _format_percentiles(mode.inconsistent_ms)),
-    ("half done for ever, orders", lambda mode: str(mode.never_consistent)),
-    ("refused: statement shows", _format_common_statement),
-    ("  money kept", lambda mode: str(Money(mode.rejected_by_shipping.unrefunded_minor_units, CURRENCY))),
+    ("stock held p50/p99, ms", lambda mode: _format_percentiles(mode.stock_held_ms)),
+    ("inconsistent p50/p99, ms", lambda mode: _format_percentiles(mode.inconsistent_ms)),
+    ("orders never consistent", lambda mode: str(mode.never_consistent)),
+    ("statement after rejection", _format_common_statement),
+    ("  not refunded", lambda mode: str(Money(mode.rejected_by_shipping.unrefunded_minor_units, CURRENCY))),
     ("violations (orders)", lambda mode: f"{mode.violations} ({mode.orders_violated})"),
 )
 FAULT_ROWS: Sequence[RowSpec] = (
-    ("orders ended", lambda mode: f"{mode.faults.finished}/{mode.faults.orders}"),
-    ("never ended", lambda mode: str(mode.faults.unfinished)),
-    ("kills", lambda mode: str(len(mode.faults.killed))),
+    ("orders finished", lambda mode: f"{mode.faults.finished}/{mode.faults.orders}"),
+    ("orders timed out", lambda mode: str(mode.faults.unfinished)),
+    ("processes killed", lambda mode: str(len(mode.faults.killed))),
     ("violations (orders)", lambda mode: f"{mode.faults.violations} ({mode.faults.orders_violated})"),
 )
 LINE_COUNT_ROWS: Sequence[RowSpec] = (
-    ("of its own", lambda mode: str(mode.lines_of_code.own)),
-    ("shared with some", lambda mode: str(mode.lines_of_code.shared)),
+    ("this mode only", lambda mode: str(mode.lines_of_code.own)),
+    ("shared with other modes", lambda mode: str(mode.lines_of_code.shared)),
 )
 
 
 def render_comparison(comparison: ComparisonResult) -> RenderableType:
-    """Everything that `--json` says, short."""
+    """Render a comparison of the coordination modes as a table, followed by the machine details and the verdict."""
     modes = comparison.modes
     title = (
-        f"{comparison.orders_per_mode} orders a style in {comparison.rounds} turns, {comparison.customers} customers"
+        f"{comparison.orders_per_mode} orders per mode in {comparison.rounds} rounds, {comparison.customers} clients"
     )
     table = Table(title=title, title_justify="left", box=SIMPLE_HEAD, pad_edge=False)
     table.add_column("", no_wrap=True)
     for mode in modes:
         table.add_column(mode.coordination, justify="right", overflow="fold")
     sections = (
-        ("undisturbed, costs per order", COST_ROWS),
+        ("speed and cost per order", COST_ROWS),
         ("CPU by process, ms per order", _build_cpu_rows(modes)),
-        ("what others see", CONSISTENCY_ROWS),
+        ("consistency", CONSISTENCY_ROWS),
         ("while services are killed", FAULT_ROWS),
         ("lines of code", LINE_COUNT_ROWS),
     )
@@ -80,7 +80,7 @@ def render_comparison(comparison: ComparisonResult) -> RenderableType:
 
 
 def _build_cpu_rows(modes: Sequence[ModeResult]) -> Sequence[RowSpec]:
-    """CPU by process, the first style's most expensive one first."""
+    """Build one table row of CPU time per process, sorted by usage in the first mode, highest first."""
     names = dict.fromkeys(name for mode in modes for name in mode.cost_per_order.cpu_ms_by_process)
     return [(name, partial(_format_cpu, name)) for name in names]
 
@@ -105,8 +105,8 @@ def _render_verdicts(comparison: ComparisonResult) -> list[Text]:
     failures = []
     for mode in comparison.modes:
         if mode.coordination in GUARANTEED_MODES and not mode.meets_guarantees:
-            rules = ", ".join([*mode.rules, *mode.faults.rules]) or "not every order ended"
-            failures.append(Text(f"{mode.coordination} broke its promise: {rules}", "bold red"))
+            rules = ", ".join([*mode.rules, *mode.faults.rules]) or "not every order finished"
+            failures.append(Text(f"{mode.coordination} violated its guarantees: {rules}", "bold red"))
     if comparison.unattributed_violations:
-        failures.append(Text(f"{comparison.unattributed_violations} violations belong to no order", "bold red"))
-    return failures or [Text("every style that promises something kept it", "bold green")]
+        failures.append(Text(f"{comparison.unattributed_violations} violations are not tied to an order", "bold red"))
+    return failures or [Text("all guarantees hold (naive mode gives none)", "bold green")]

@@ -1,4 +1,4 @@
-"""Drill: the payment provider accepts every request and never responds."""
+"""The circuit breaker drill, in which the payment provider accepts every request and never responds."""
 
 from dockyard.drill.definition import Drill
 from dockyard.drill.environment import DrillEnvironment

@@ -1,4 +1,4 @@
-"""Thousands of orders are under way when the only process of the order service is killed."""
+"""The crash recovery drill, which kills the only order process while thousands of orders are in flight."""
 
 import asyncio
 
@@ -14,13 +14,13 @@ from libs.runtime.postgres import connect
 
 ORDERS_MAX = 10_000
 CONCURRENCY = 64
-# All of them wait for it.
+# Stopping this service keeps every order in flight.
 STOPPED_SERVICE = "payment"
 RECOVERY_TIMEOUT_SECONDS = 600.0
 POLL_INTERVAL_SECONDS = 0.25
 REQUEST_TIMEOUT_SECONDS = 10.0
-IN_FLIGHT_METRIC, RESUMED_METRIC, FINISHED_METRIC = "orders in flight", "all resumed after, s", "all ended after, s"
-# How many have not ended, and how many of those nobody has gone on with since a moment.
+IN_FLIGHT_METRIC, RESUMED_METRIC, FINISHED_METRIC = "orders in flight", "all resumed after, s", "all finished after, s"
+# The number of unfinished sagas, and how many of them have no log entry after the time $1.
 UNFINISHED_SAGAS_SQL = """
     SELECT count(*), count(*) FILTER (WHERE NOT EXISTS (
                SELECT FROM saga_log WHERE saga_log.saga_id = sagas.saga_id AND saga_log.at > $1))
@@ -29,9 +29,9 @@ UNFINISHED_SAGAS_SQL = """
 
 
 async def run(env: DrillEnvironment, seconds: float, *, protected: bool) -> DrillRunResult:
-    """`seconds` is how long orders may be placed until there are enough."""
+    """Accumulate pending orders for up to `seconds`, kill the order service, and time their recovery."""
     await env.prepare()
-    env.on_progress(f"{STOPPED_SERVICE} is stopped, and up to {ORDERS_MAX:,} orders are placed")
+    env.on_progress(f"stopping {STOPPED_SERVICE} and placing up to {ORDERS_MAX:,} orders")
     await asyncio.to_thread(env.platform.stop, STOPPED_SERVICE)
     await _place_orders(env, seconds)
     database = await connect(env.platform.database_urls["order"])
@@ -40,7 +40,7 @@ async def run(env: DrillEnvironment, seconds: float, *, protected: bool) -> Dril
         in_flight, _ = await database.fetchrow(UNFINISHED_SAGAS_SQL, killed_at)
         unfinished = in_flight
         env.on_progress(
-            f"{in_flight:,} orders are under way: the order service is killed, and {STOPPED_SERVICE} comes back"
+            f"{in_flight:,} orders are in flight; killing the order service and restarting {STOPPED_SERVICE}"
         )
         pid = env.platform.kill("order")
         async with asyncio.TaskGroup() as group:
@@ -68,7 +68,7 @@ async def run(env: DrillEnvironment, seconds: float, *, protected: bool) -> Dril
 
 
 async def _place_orders(env: DrillEnvironment, seconds: float) -> None:
-    """Nobody waits for an order's end."""
+    """Submit orders without waiting for their outcome, until `ORDERS_MAX` are accepted or `seconds` have passed."""
     orders, deadline, accepted = env.generate_orders(), env.clock.monotonic() + seconds, 0
 
     async def run_client() -> None:
@@ -97,7 +97,7 @@ RECOVERY_DRILL = Drill(
     run,
     objectives=[LowerLimit(IN_FLIGHT_METRIC, 1)],
     budgets=[UpperLimit(RESUMED_METRIC, 10), UpperLimit(FINISHED_METRIC, 60)],
-    # Admission control would not let this many orders in.
+    # Admission control would reject most of these orders.
     disabled_in_protected={"order": "concurrency-limit"},
     environ={"order": {"DOCKYARD_ORDER_SAGAS_IN_FLIGHT_MAX": str(2 * ORDERS_MAX)}},
 )

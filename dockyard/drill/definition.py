@@ -8,12 +8,12 @@ from dockyard.drill.environment import DrillEnvironment
 from dockyard.drill.report import ControlGroupComparison, DrillReport, DrillRunResult, LowerLimit, UpperLimit
 from dockyard.local.options import PlatformOptions
 
-# None if some orders never reach a final state.
+# The value is None if some orders never reach a final state.
 VIOLATIONS_METRIC = "audit violations"
 
 
 class DrillScenario(Protocol):
-    """Applies load and faults to a platform for about `seconds`, and returns the measurements."""
+    """A function that applies load and faults to a platform for about `seconds` and returns the measurements."""
 
     def __call__(
         self, env: DrillEnvironment, seconds: float, *, protected: bool
@@ -22,16 +22,18 @@ class DrillScenario(Protocol):
 
 @dataclass(frozen=True, slots=True)
 class Drill:
-    """A drill. It passes if the audit is clean, it meets its objectives, and it beats its control group.
+    """The definition of a failure or overload drill: its scenario, pass criteria and platform configuration.
+
+    A drill passes if the audit is clean, it meets its objectives, and it does better than its control group.
 
     Attributes:
-        objectives: Limits that hold whatever the machine's speed, such as "no order fails".
+        objectives: Limits that must hold on any machine, such as "no order fails".
         budgets: Targets for latency, goodput and memory. They depend on the machine, so a miss is only reported.
-        comparison: The figure to compare with the control group. A drill without one has no control group.
-        without: Per service, the safeguards that the control group lacks (see `dockyard.control_group`).
-        always_without: Per service, the safeguards that the protected platform lacks.
+        comparison: The metric to compare with the control group. A drill without one has no control group.
+        disabled_in_control: Per service, the safeguards that the control group lacks (see `dockyard.control_group`).
+        disabled_in_protected: Per service, the safeguards that the protected platform lacks.
         replicas: Processes per service on the protected platform. The control group has one each.
-        environ: Per service, further settings of the protected platform.
+        environ: Per service, additional settings of the protected platform.
     """
 
     name: str
@@ -46,7 +48,7 @@ class Drill:
     environ: Mapping[str, Mapping[str, str]] = field(default_factory=dict)
 
     def build_options(self, *, protected: bool) -> PlatformOptions:
-        """Return the options of the protected platform or of the control group."""
+        """Return the platform options for a drill's protected run or for its control group."""
         if protected:
             return PlatformOptions(
                 replicas=self.replicas, environ=self.environ, disabled_safeguards=self.disabled_in_protected
@@ -54,12 +56,12 @@ class Drill:
         return PlatformOptions(disabled_safeguards=self.disabled_in_control)
 
     async def run(self, env: DrillEnvironment, seconds: float, *, protected: bool) -> DrillRunResult:
-        """Run the scenario, wait until every order has ended, and audit the platform."""
+        """Run the drill's scenario, wait until every order has finished, and audit the platform."""
         result = await self.scenario(env, seconds, protected=protected)
         return replace(result, metrics={**result.metrics, VIOLATIONS_METRIC: await env.count_violations()})
 
     def build_report(self, protected: DrillRunResult, control: DrillRunResult | None) -> DrillReport:
-        """Check the measurements against the objectives and the budgets."""
+        """Check a drill's measurements against its objectives, its budgets and its control group."""
         objectives = [limit.check(protected) for limit in (UpperLimit(VIOLATIONS_METRIC, 0), *self.objectives)]
         if self.comparison is not None and control is not None:
             objectives.append(self.comparison.check(protected, control))

@@ -1,4 +1,4 @@
-"""A platform that nobody else uses, with a shop that never runs out, and the customers of a drill."""
+"""The environment in which a drill runs: a dedicated platform, sample data and load generators."""
 
 import asyncio
 from collections.abc import AsyncIterator, Callable, Iterator
@@ -16,7 +16,7 @@ from libs.runtime.clock import Clock, IdGenerator
 
 INITIAL_STOCK = 10**9
 PARCELS_PER_DAY = 10**6
-# With more of them at once each would only wait.
+# Enough clients to saturate the platform. More would only increase latency.
 FULL_LOAD_CONCURRENCY = 64
 WARM_UP_SECONDS, CAPACITY_MEASUREMENT_SECONDS = 3.0, 10.0
 SETTLE_TIMEOUT_SECONDS = 300.0
@@ -26,7 +26,7 @@ ProgressCallback = Callable[[str], None]
 
 
 def generate_orders(key_prefix: str, customer_id: str = "") -> Iterator[GeneratedOrder]:
-    """Orders of thousands of customers, or of this one."""
+    """Yield an endless stream of valid one-line orders, all from `customer_id` if it is given."""
     for order in OrderGenerator(1, {}, OrderSize.ONE, key_prefix):
         if customer_id:
             order.body["customer_id"] = customer_id
@@ -34,6 +34,8 @@ def generate_orders(key_prefix: str, customer_id: str = "") -> Iterator[Generate
 
 
 class DrillEnvironment:
+    """A drill's dedicated platform, with methods to seed it, put it under load and audit it."""
+
     def __init__(self, platform: LocalPlatform, clock: Clock, on_progress: ProgressCallback) -> None:
         self.platform = platform
         self.clock = clock
@@ -45,7 +47,7 @@ class DrillEnvironment:
 
     async def prepare(self) -> float:
         """Load the sample data, measure `full_load_p99_ms`, and return the capacity in orders per second."""
-        self.on_progress("preparing 1,000 products and two carriers")
+        self.on_progress("loading 1,000 products and two carriers")
         await seed_platform(
             self.addresses, self.clock, run_id=self._run_id, stock=INITIAL_STOCK, parcels_per_day=PARCELS_PER_DAY
         )
@@ -54,7 +56,7 @@ class DrillEnvironment:
         results = await self._run_full_load(CAPACITY_MEASUREMENT_SECONDS)
         self.full_load_p99_ms = results.latency_ms(0.99)
         capacity = len(results.finished) / CAPACITY_MEASUREMENT_SECONDS
-        self.on_progress(f"{capacity:.0f} orders/s")
+        self.on_progress(f"capacity: {capacity:.0f} orders/s")
         return capacity
 
     async def _run_full_load(self, seconds: float) -> LoadResults:
@@ -65,7 +67,7 @@ class DrillEnvironment:
         return results
 
     def new_key_prefix(self) -> str:
-        """A name for one series of orders; no two have the same keys."""
+        """Return a unique prefix for the idempotency keys of one series of orders."""
         return f"{self._run_id}-{next(self._prefix_counter)}"
 
     def generate_orders(self) -> Iterator[GeneratedOrder]:
@@ -75,8 +77,8 @@ class DrillEnvironment:
         return OpenLoopGenerator(self.addresses["order"], self.generate_orders(), self.clock, profile)
 
     async def count_violations(self) -> int | None:
-        """Of the guarantees, once every order has ended; None when some do not end."""
-        self.on_progress("auditing")
+        """Audit the platform and return the number of violations, or None if some orders do not finish in time."""
+        self.on_progress("auditing the databases")
         report = await audit_databases(
             self.platform.database_urls, self.clock, SETTLE_TIMEOUT_SECONDS, self.on_progress
         )
@@ -84,7 +86,7 @@ class DrillEnvironment:
 
     @asynccontextmanager
     async def monitor_memory(self, service: str) -> AsyncIterator["MemoryMonitor"]:
-        """The memory of a service while the block lasts."""
+        """Track the peak memory usage of a service's process for the duration of the `async with` block."""
         monitor = MemoryMonitor(self.platform.pid(service))
         async with asyncio.TaskGroup() as group:
             task = group.create_task(monitor.run(self.clock))
@@ -93,7 +95,7 @@ class DrillEnvironment:
 
 
 class MemoryMonitor:
-    """How much a process grows while it is watched."""
+    """A monitor of how far a process's resident memory grows above its initial size."""
 
     def __init__(self, pid: int) -> None:
         self._pid = pid
@@ -104,7 +106,7 @@ class MemoryMonitor:
         return round(100 * (self._peak_bytes / self._initial_bytes - 1), 1)
 
     async def run(self, clock: Clock) -> None:
-        """Until it is cancelled."""
+        """Sample the process's resident memory and record the peak until the task is cancelled."""
         while True:
             self._peak_bytes = max(self._peak_bytes, read_resident_bytes(self._pid))
             await clock.sleep(SAMPLE_INTERVAL_SECONDS)

@@ -1,4 +1,4 @@
-"""Customers of a service that has several processes: who gets no answer from one asks the next, under the same key."""
+"""A load client that fails over between replicas: it retries on the next one with the same idempotency key."""
 
 import asyncio
 from collections.abc import Iterator, Mapping
@@ -12,7 +12,7 @@ from dockyard.load.order_generator import GeneratedOrder
 from libs.kernel.errors import InDoubtError, UnavailableError
 from libs.runtime.clock import Clock
 
-# An order takes less than a second; who hears nothing for so long asks somebody else.
+# An order normally takes less than a second. After this wait, the client tries the next replica.
 PREFER_WAIT_SECONDS = 2
 ATTEMPTS_MAX = 60
 RETRY_DELAY_SECONDS = 0.1
@@ -20,7 +20,7 @@ RETRY_DELAY_SECONDS = 0.1
 
 @dataclass(frozen=True, slots=True)
 class OrderTiming:
-    """One order: which process was asked first, when, for how long it took, and how often it was asked for."""
+    """The start time, latency and attempt count of one order, and the replica that it was first sent to."""
 
     first_replica: str
     started_at: float
@@ -34,14 +34,17 @@ class OrderTiming:
 
 @dataclass(slots=True)
 class FailoverLoadResults:
-    """What came of the orders so far; `failed` says why."""
+    """The timings of the orders that have finished so far, and an error message for each order that failed."""
 
     finished: list[OrderTiming] = field(default_factory=list)
     failed: list[str] = field(default_factory=list)
 
 
 class FailoverLoadClient:
-    """`addresses` are the processes, by their names."""
+    """A closed-loop load generator whose clients retry on the next replica of the order service after a failure.
+
+    `addresses` maps each replica's name to its host and HTTP port.
+    """
 
     def __init__(
         self, addresses: Mapping[str, tuple[str, int]], orders: Iterator[GeneratedOrder], clock: Clock
@@ -50,11 +53,11 @@ class FailoverLoadClient:
         self._orders = orders
         self._clock = clock
         self.results = FailoverLoadResults()
-        # When something was done to the platform.
+        # The monotonic times at which the drill injected a fault.
         self.fault_times: list[float] = []
 
     async def run(self, clients_per_replica: int, stop: asyncio.Event) -> None:
-        """So many customers at each process, each placing the next order when the last one has ended, until `over`."""
+        """Run concurrent clients against every replica until `stop` is set. Each places one order at a time."""
         async with asyncio.TaskGroup() as group:
             for first_replica in self._addresses:
                 for _ in range(clients_per_replica):

@@ -1,4 +1,4 @@
-"""A network that fails on demand: a TCP proxy for each edge between two processes, in a thread of its own."""
+"""TCP proxies that inject network faults between processes: refused connections, resets and stalls."""
 
 import asyncio
 import socket
@@ -14,12 +14,12 @@ R = TypeVar("R")
 HOST = "127.0.0.1"
 CHUNK_BYTES = 64 * 1024
 OPERATION_TIMEOUT_SECONDS = 30.0
-# Closed with this, a connection ends with a reset instead of a farewell.
+# With this SO_LINGER value, closing a socket sends RST instead of FIN.
 LINGER_RESET = struct.pack("ii", 1, 0)
 
 
 class FaultProxy:
-    """One way from a service to a peer: open, cut (refused, as if nobody were there) or frozen (silence)."""
+    """A TCP proxy to one target that can be open (forwards data), cut (refuses connections) or frozen (stalls)."""
 
     def __init__(self, target: tuple[str, int]) -> None:
         self._target = target
@@ -45,10 +45,10 @@ class FaultProxy:
         self._forwarding.clear()
 
     async def reset(self) -> None:
-        """Ends every connection; new ones are as welcome as before."""
+        """Abort all current connections with a TCP reset. The proxy still accepts new ones."""
         for writer in tuple(self._writers):
             sock: socket.socket = writer.get_extra_info("socket")
-            # One side of a connection may have ended while the other has not noticed yet.
+            # One side of a proxied connection may already be closed.
             if not writer.is_closing():
                 sock.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, LINGER_RESET)
             writer.transport.abort()
@@ -71,7 +71,7 @@ class FaultProxy:
                 stream.transport.abort()
 
     async def _forward(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-        """Until either side ends."""
+        """Copy bytes from `reader` to `writer` until either side closes, pausing while the proxy is frozen."""
         try:
             while data := await reader.read(CHUNK_BYTES):
                 await self._forwarding.wait()
@@ -84,7 +84,7 @@ class FaultProxy:
 
 
 class FaultProxyNetwork:
-    """Every edge by (service, peer). What is done to a peer happens on all the ways to it, or on those from some."""
+    """A set of fault-injecting TCP proxies, one per (service, peer) pair, that run in a background thread."""
 
     def __init__(self, targets: Mapping[tuple[str, str], tuple[str, int]]) -> None:
         self._loop = asyncio.new_event_loop()
@@ -95,23 +95,26 @@ class FaultProxyNetwork:
             self._run(proxy.open())
 
     def get_port(self, service: str, peer: str) -> int:
-        """Where the service finds its peer."""
+        """Return the port of the proxy through which `service` connects to `peer`."""
         return self._proxies[service, peer].port
 
     @contextmanager
     def cut(self, peer: str, *, sources: Collection[str] = ()) -> Iterator[None]:
-        """Nobody of these services, by default none at all, reaches the peer in this block."""
+        """Reset and refuse connections to `peer` inside the `with` block, from `sources` or by default from all."""
         with self._inject_fault(peer, sources, FaultProxy.cut):
             yield
 
     @contextmanager
     def freeze(self, peer: str, *, sources: Collection[str] = ()) -> Iterator[None]:
-        """What is said to the peer, and what it says, is held back in this block and delivered after it."""
+        """Stall traffic to and from `peer` inside the `with` block, and deliver it afterwards.
+
+        `sources` limits the fault to the connections from those services.
+        """
         with self._inject_fault(peer, sources, FaultProxy.freeze):
             yield
 
     def reset(self, peer: str) -> None:
-        """Every connection to the peer ends at once."""
+        """Abort every proxied connection to `peer` with a TCP reset."""
         for proxy in self._find_proxies(peer, ()):
             self._run(proxy.reset())
 
@@ -140,7 +143,7 @@ class FaultProxyNetwork:
             for (source, destination), proxy in self._proxies.items()
             if destination == peer and (not sources or source in sources)
         ]
-        assert proxies, f"nobody talks to {peer}"
+        assert proxies, f"no proxy forwards to {peer}"
         return proxies
 
     def _run(self, coroutine: Coroutine[Any, Any, R]) -> R:
@@ -149,7 +152,7 @@ class FaultProxyNetwork:
 
 
 async def _wait_for_tasks() -> None:
-    """Returns when every connection's task has ended."""
+    """Wait, up to a timeout, for all other tasks on the event loop to finish."""
     pending = asyncio.all_tasks() - {asyncio.current_task()}
     if pending:
         await asyncio.wait(pending, timeout=OPERATION_TIMEOUT_SECONDS)

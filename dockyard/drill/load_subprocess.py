@@ -1,4 +1,4 @@
-"""Load that another process makes: what it costs to make delays nobody whose waiting is measured here."""
+"""Load generation in a separate process, so that it does not distort the latencies measured in this one."""
 
 import asyncio
 import os
@@ -13,15 +13,16 @@ import uvloop
 R = TypeVar("R")
 AsyncFunction = Callable[..., Coroutine[Any, Any, R]]
 
-# Such callers have machines of their own: here they get what the platform leaves of this one.
+# The lowest CPU priority. Real clients run on other machines, so these get only the CPU that the platform leaves.
 NICENESS = 19
 
 
 @asynccontextmanager
 async def run_in_subprocess(function: AsyncFunction[R], *arguments: object) -> AsyncIterator["asyncio.Future[R]"]:
-    """Does the work in a new process beside the block, which ends when both have. Raises what the work raises.
+    """Run an async function in a new low-priority process, concurrently with the `async with` block.
 
-    Both begin when that process has started: its imports take a core for a second or more, and are no part of the load.
+    Yields a future for the result. Leaving the block waits for the function and re-raises its exception. The block
+    starts only after the process has finished its imports, which use a core for a second or more.
     """
     loop = asyncio.get_running_loop()
     with ProcessPoolExecutor(1, get_context("spawn")) as pool:
@@ -32,7 +33,7 @@ async def run_in_subprocess(function: AsyncFunction[R], *arguments: object) -> A
 
 
 def _init_worker(function: AsyncFunction[R]) -> None:
-    """To receive the `work` has imported all that it needs."""
+    """Lower the worker process's CPU priority. Unpickling the unused `function` argument imports its modules."""
     os.nice(NICENESS)
 
 

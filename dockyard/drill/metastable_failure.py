@@ -1,4 +1,4 @@
-"""Drill: after a short load spike, customers' retries can keep the platform overloaded.
+"""The metastable failure drill: after a short load spike, customers' retries can sustain the overload.
 
 Bronson et al., "Metastable Failures in Distributed Systems", HotOS 2021.
 """
@@ -32,11 +32,12 @@ UNSERVED_METRIC = "customers not served in time after the spike, %"
 
 
 async def run(env: DrillEnvironment, seconds: float, *, protected: bool) -> DrillRunResult:
-    """Apply the spike, and then the steady load until `seconds` after the last retry of the spike."""
+    """Apply a load spike, then continue the steady load until `seconds` after the spike's last retry."""
     capacity = await env.prepare()
     generator = env.create_load_generator(profile=CLIENT_PROFILE)
     env.on_progress(
-        f"sending {STEADY_FACTOR * capacity:.0f} customers/s, and {SPIKE_FACTOR * capacity:.0f} more for {SPIKE_SECONDS:g} s"
+        f"sending {STEADY_FACTOR * capacity:.0f} customers/s, "
+        f"and {SPIKE_FACTOR * capacity:.0f} more for {SPIKE_SECONDS:g} s"
     )
     async with asyncio.TaskGroup() as group:
         spike = group.create_task(generator.run(SPIKE_FACTOR * capacity, SPIKE_SECONDS))

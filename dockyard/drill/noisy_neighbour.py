@@ -1,4 +1,4 @@
-"""Drill: one customer sends more orders than the platform can handle, while the others keep ordering."""
+"""The rate limit drill: one customer sends more orders than the platform can handle while others keep ordering."""
 
 from dockyard.drill.definition import Drill
 from dockyard.drill.environment import DrillEnvironment, generate_orders
@@ -24,7 +24,7 @@ UNSERVED_METRIC = "other customers not served, %"
 
 
 async def run(env: DrillEnvironment, seconds: float, *, protected: bool) -> DrillRunResult:
-    """Measure the other customers for `seconds` without the noisy one, and for `seconds` after its onset."""
+    """Measure ordinary customers' latency for `seconds` without a noisy customer, and again with one."""
     capacity = await env.prepare()
     bystanders = env.create_load_generator()
     quiet_samples = await bystanders.run(BYSTANDER_FACTOR * capacity, seconds)

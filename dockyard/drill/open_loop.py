@@ -1,7 +1,7 @@
-"""Open-loop load: customers come when they come, whether the ones before them were served or not.
+"""An open-loop load generator, which sends orders at a fixed rate regardless of how fast they complete.
 
-A closed loop waits with the next order for the answer to the last one, and so asks least of a platform when it is
-slowest ("coordinated omission", Tene 2013). Here each customer has a moment, and latency counts from there.
+A closed loop waits for each response before it sends the next request, so it reduces the load exactly when the platform
+is slow ("coordinated omission", Tene 2013). Here, latency is measured from each customer's scheduled arrival time.
 """
 
 import asyncio
@@ -21,23 +21,26 @@ from dockyard.load.order_generator import GeneratedOrder
 from libs.kernel.errors import InDoubtError, UnavailableError
 from libs.runtime.clock import Clock
 
-# More callers than that do not get through to the platform: the machines before it have no more connections.
+# Simulates the connection limit of a load balancer. Requests beyond it fail without being sent.
 CONNECTIONS_MAX = 4000
 REJECTION_STATUSES = frozenset({429, 503})
-# Longer than any answer takes that says how an order is when the wait is over.
+# Added to the `Prefer: wait` time, so that a "pending" response arrives before the client times out.
 RESPONSE_GRACE_SECONDS = 5.0
-# An order that has not ended by then is no use to its customer.
+# An order that takes longer than this does not count as served.
 SERVED_LATENCY_SECONDS_MAX = 5.0
-# The share of customers who have to be served before all is well.
+# The share of customers that must be served in time for the platform to count as recovered.
 RECOVERED_SHARE_MIN = 0.95
 RECOVERY_TIME_METRIC = "recovered after, s"
-# Customers of one such moment come together. The load shares its cores with the platform: to wake up for each of 600
-# a second by itself took a fifth of one.
+# Arrivals are grouped into ticks to save CPU, which the generator shares with the platform. Waking up separately for
+# 600 arrivals per second used a fifth of a core.
 TICKS_PER_SECOND = 100
 
 
 def raise_open_file_limit() -> None:
-    """Lets this process, and those that it starts, have a descriptor for each of them, as far as the machine allows."""
+    """Set the open file limit of this process and its children high enough for the drill's connections.
+
+    The hard limit is not exceeded.
+    """
     _, hard_limit = resource.getrlimit(resource.RLIMIT_NOFILE)
     resource.setrlimit(resource.RLIMIT_NOFILE, (min(hard_limit, 3 * CONNECTIONS_MAX), hard_limit))
 
@@ -49,9 +52,9 @@ class RequestOutcome(StrEnum):
     FAILED = "failed"
 
 
-# Hidden from the garbage collector: to look at thousands of them takes it so long that it would show as latency.
+# Not tracked by the garbage collector: scanning thousands of samples would cause pauses that count as latency.
 class RequestSample(msgspec.Struct, frozen=True, gc=False):
-    """One customer: when he came, in seconds since the load began, and how long he stayed."""
+    """One customer's arrival time (seconds since the load started), latency including retries, and outcome."""
 
     offset_seconds: float
     latency_seconds: float
@@ -62,13 +65,13 @@ class RequestSample(msgspec.Struct, frozen=True, gc=False):
         return self.outcome is RequestOutcome.FINISHED and self.latency_seconds <= SERVED_LATENCY_SECONDS_MAX
 
     def shift(self, seconds: float) -> "RequestSample":
-        """The same, where another load went before."""
+        """Return a copy of the sample with its arrival time moved later, to append one load phase to another."""
         return replace(self, offset_seconds=self.offset_seconds + seconds)
 
 
 @dataclass(frozen=True, slots=True)
 class ClientProfile:
-    """How long customers look at the screen, how often they order, each time anew, and how soon after the last time."""
+    """The timeout and retry behaviour of simulated customers. Each retry places a new order."""
 
     timeout_seconds: int = 10
     attempts_max: int = 1
@@ -76,7 +79,7 @@ class ClientProfile:
 
 
 class OpenLoopGenerator:
-    """Places orders on one platform; its connections stay open from one load to the next."""
+    """A load generator that places orders at a fixed rate and reuses its connections between runs."""
 
     def __init__(
         self,
@@ -93,7 +96,7 @@ class OpenLoopGenerator:
         self._connection_count = 0
 
     async def run(self, orders_per_s: float, seconds: float) -> Sequence[RequestSample]:
-        """So many customers a second, evenly; returns when each was served or has left."""
+        """Start customers at a constant rate for `seconds`, wait for all of them, and return one sample for each."""
         started_at = self._clock.monotonic()
         samples: list[RequestSample] = []
         async with asyncio.TaskGroup() as group:
@@ -143,14 +146,14 @@ class OpenLoopGenerator:
 
 
 def count_outcomes(samples: Sequence[RequestSample]) -> dict[str, int]:
-    """How many customers had each outcome."""
+    """Count the request samples by outcome, omitting outcomes that did not occur."""
     return {
         outcome: count for outcome in RequestOutcome if (count := sum(sample.outcome is outcome for sample in samples))
     }
 
 
 def count_served_by_second(samples: Sequence[RequestSample]) -> tuple[int, ...]:
-    """How many of those who came in each second were served in time."""
+    """Count the customers that were served in time, grouped by the second in which they arrived."""
     served = [0] * _duration_seconds(samples)
     for sample in samples:
         served[int(sample.offset_seconds)] += sample.is_served
@@ -163,7 +166,10 @@ def unserved_percent(samples: Sequence[RequestSample]) -> float:
 
 
 def find_recovery_second(samples: Sequence[RequestSample]) -> int | None:
-    """The first second from which on nearly everybody is served in time; None when there is none."""
+    """Return the first second from which at least 95% of arrivals in every second are served in time.
+
+    Returns None if the platform has not recovered by the last second.
+    """
     arrivals = [0] * _duration_seconds(samples)
     for sample in samples:
         arrivals[int(sample.offset_seconds)] += 1
@@ -176,7 +182,7 @@ def find_recovery_second(samples: Sequence[RequestSample]) -> int | None:
 
 
 def p99_ms(samples: Sequence[RequestSample], *outcomes: RequestOutcome) -> float:
-    """Of those with one of these outcomes."""
+    """Return the 99th percentile latency, in milliseconds, of the samples that have one of the given outcomes."""
     return round(1000 * quantile([sample.latency_seconds for sample in samples if sample.outcome in outcomes], 0.99), 1)
 
 

@@ -1,4 +1,4 @@
-"""Drill: orders arrive at three times the platform's capacity."""
+"""The load shedding drill, in which orders arrive at three times the platform's capacity."""
 
 import asyncio
 
@@ -40,7 +40,7 @@ async def run(env: DrillEnvironment, seconds: float, *, protected: bool) -> Dril
         sum(sample.is_served and sample.offset_seconds + sample.latency_seconds <= seconds for sample in samples)
         / seconds
     )
-    # Requests that timed out count too: leaving them out would flatter an overloaded platform.
+    # Requests that timed out count too: leaving them out would understate the latency under overload.
     accepted_ms = p99_ms(samples, RequestOutcome.FINISHED, RequestOutcome.PENDING, RequestOutcome.FAILED)
     return DrillRunResult(
         protected,

@@ -1,4 +1,4 @@
-"""A drill as a picture: how many customers were served, by the second of arrival."""
+"""The chart of `dockyard drill --plot`: customers served in time, by the second of their arrival."""
 
 from pathlib import Path
 
@@ -6,7 +6,8 @@ from dockyard.charts import BLUE, RED, create_figure, save_figure
 from dockyard.drill.report import DrillReport
 
 
-def plot_report(report: DrillReport, path: Path) -> None:
+def save_chart(report: DrillReport, path: Path) -> None:
+    """Plot the customers served per second in a drill and its control group, and save the chart as a PNG file."""
     figure = create_figure(9.0, 4.0)
     axes = figure.subplots()
     for run in report.runs:

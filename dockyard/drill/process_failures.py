@@ -1,4 +1,4 @@
-"""Processes are killed, or stand still, while customers order at all processes of the order service."""
+"""Drills that kill, freeze or partition a process while clients send orders to every order service replica."""
 
 import asyncio
 import signal
@@ -18,14 +18,15 @@ from dockyard.drill.report import ControlGroupComparison, DrillRunResult, UpperL
 from dockyard.local.health import LeaseStatus, fetch_health
 from libs.topology import HOST, MESSAGING_SERVICES
 
-# Who was killed is known to be gone at once on one machine, and elsewhere when its lease is over.
+# The default lease duration. A killed replica is detected at once on the same machine, and otherwise when its lease
+# expires.
 LEASE_SECONDS = 4.0
 OUTAGE_SECONDS = 3 * LEASE_SECONDS
-# At each process of the order service: far from what they can do, so that who waits waits for the fault.
+# Far below a replica's capacity, so that delays come from the fault and not from the load.
 CLIENTS_PER_REPLICA = 4
 STEADY_STATE_SECONDS = 3.0
 DATABASE_PROCESS = "postgres"
-TAKEOVER_METRIC = "the lost replica's last order ended after, s"
+TAKEOVER_METRIC = "the lost replica's last order finished after, s"
 GAP_METRIC = "longest time without a completed order, s"
 FAILED_METRIC = "failed orders"
 SLOWDOWN_METRIC = "median latency during a restart / normal median"
@@ -33,7 +34,7 @@ SLOWDOWN_METRIC = "median latency during a restart / normal median"
 
 @asynccontextmanager
 async def background_load(env: DrillEnvironment) -> AsyncIterator[FailoverLoadClient]:
-    """Customers order while the block lasts, after a calm beginning and before a calm end."""
+    """Keep placing orders during the `async with` block, and for a few fault-free seconds before and after it."""
     await env.prepare()
     addresses = {name: (HOST, replica.http_port) for name, replica in env.platform.replicas("order").items()}
     client, stop = FailoverLoadClient(addresses, env.generate_orders(), env.clock), asyncio.Event()
@@ -49,7 +50,7 @@ async def background_load(env: DrillEnvironment) -> AsyncIterator[FailoverLoadCl
 
 @dataclass(frozen=True, slots=True)
 class _ProcessRestart:
-    """A process was killed, another one took its place, and then nothing happened for a moment."""
+    """The monotonic times at which a process was killed, its replacement was ready, and the pause after it ended."""
 
     name: str
     killed_at: float
@@ -58,7 +59,7 @@ class _ProcessRestart:
 
 
 async def run_kill(env: DrillEnvironment, seconds: float, *, protected: bool) -> DrillRunResult:
-    """One after the other, of each service in turn; the next when the last one has been back for a moment."""
+    """Kill each replica of each service in turn under load, waiting for it to restart before killing the next."""
     restarts: list[_ProcessRestart] = []
     async with background_load(env) as client:
         deadline = env.clock.monotonic() + seconds
@@ -66,7 +67,7 @@ async def run_kill(env: DrillEnvironment, seconds: float, *, protected: bool) ->
         for name in cycle(names):
             if len(restarts) >= len(names) and env.clock.monotonic() >= deadline:
                 break
-            env.on_progress(f"{name} is killed")
+            env.on_progress(f"killing {name}")
             pid, killed_at = env.platform.kill(name), env.clock.monotonic()
             client.fault_times.append(killed_at)
             await asyncio.to_thread(env.platform.wait_ready, name, not_pid=pid)
@@ -81,7 +82,10 @@ async def run_kill(env: DrillEnvironment, seconds: float, *, protected: bool) ->
 
 
 def _compute_slowdown(finished: Sequence[OrderTiming], restarts: Sequence[_ProcessRestart]) -> float | None:
-    """How much longer orders took at the others while a process started than when nothing happened."""
+    """Return the ratio of median order latency during process restarts to that between them, or None without data.
+
+    Orders that were first sent to the killed replica are excluded.
+    """
     normal_latencies = [
         order.latency_seconds
         for restart in restarts
@@ -102,7 +106,7 @@ def _compute_slowdown(finished: Sequence[OrderTiming], restarts: Sequence[_Proce
 
 
 async def run_freeze(env: DrillEnvironment, seconds: float, *, protected: bool) -> DrillRunResult:
-    """The busiest process of the order service stands still for three leases, then another one."""
+    """Repeatedly freeze the busiest order service replica with SIGSTOP for three lease periods, under load."""
 
     @asynccontextmanager
     async def freeze(name: str) -> AsyncIterator[None]:
@@ -121,10 +125,10 @@ async def run_freeze(env: DrillEnvironment, seconds: float, *, protected: bool) 
 
 
 async def run_partition(env: DrillEnvironment, seconds: float, *, protected: bool) -> DrillRunResult:
-    """One process of the order service cannot reach its database; callers and the other services can reach it."""
+    """Cut one order service replica off from its database, while clients and other services can still reach it."""
     name = [*env.platform.replicas("order")][-1]
     url = urlsplit(env.platform.database_urls["order"])
-    assert url.hostname and url.port, "the platform says where its database is"
+    assert url.hostname and url.port, "the order database URL must have a host and a port"
     proxy = FaultProxy((url.hostname, url.port))
     await proxy.open()
     proxied_url = url._replace(netloc=f"{url.netloc.rpartition('@')[0]}@{HOST}:{proxy.port}")
@@ -143,7 +147,7 @@ async def run_partition(env: DrillEnvironment, seconds: float, *, protected: boo
 
     async with background_load(env) as client:
         metrics = await _run_outages(env, client, seconds, pick_replica, cut_off)
-    # It has to end like the others.
+    # Reconnect the replica directly to the database before the proxy closes, so that it can shut down cleanly.
     await asyncio.to_thread(env.platform.restart, name, {})
     await proxy.cut()
     return _build_result(client, protected, metrics)
@@ -156,13 +160,13 @@ async def _run_outages(
     pick_replica: Callable[[], Awaitable[str]],
     inject_fault: Callable[[str], AbstractAsyncContextManager[None]],
 ) -> dict[str, float | None]:
-    """Loses one process after the other for three leases each: what became of the orders that they held."""
+    """Disable one replica at a time for three lease periods, and measure how soon its in-flight orders finish."""
     takeover_seconds: list[float] = []
     outages = 0
     deadline = env.clock.monotonic() + seconds
     while outages == 0 or env.clock.monotonic() < deadline:
         name = await pick_replica()
-        env.on_progress(f"{name} is lost for {OUTAGE_SECONDS:.0f} s")
+        env.on_progress(f"making {name} unavailable for {OUTAGE_SECONDS:.0f} s")
         started_at = env.clock.monotonic()
         client.fault_times.append(started_at)
         async with inject_fault(name):
@@ -183,12 +187,12 @@ async def _run_outages(
 
 
 async def run_failover(env: DrillEnvironment, seconds: float, *, protected: bool) -> DrillRunResult:
-    """The database server is killed, and again when it is back."""
+    """Kill the PostgreSQL server under load, and kill it again after each restart until `seconds` have passed."""
     kills = 0
     async with background_load(env) as client:
         deadline = env.clock.monotonic() + seconds
         while kills == 0 or env.clock.monotonic() < deadline:
-            env.on_progress("PostgreSQL is killed")
+            env.on_progress("killing PostgreSQL")
             pid = env.platform.kill(DATABASE_PROCESS)
             client.fault_times.append(env.clock.monotonic())
             kills += 1
@@ -202,7 +206,7 @@ def _was_in_flight(order: OrderTiming, process: str, failed_at: float) -> bool:
 
 
 async def _fetch_leases(env: DrillEnvironment) -> Sequence[tuple[str, LeaseStatus]]:
-    """Of the processes that hold one."""
+    """Fetch the name and lease status of each order service replica that reports a lease."""
     urls = {name: with_admin_scheme(replica.admin_url) for name, replica in env.platform.replicas("order").items()}
     results = await asyncio.gather(*(asyncio.to_thread(fetch_health, url) for url in urls.values()))
     return [(name, health.lease) for name, health in zip(urls, results, strict=True) if health and health.lease]

@@ -1,4 +1,4 @@
-"""All drills, by their names."""
+"""The registry of all failure and overload drills, keyed by name."""
 
 from collections.abc import Mapping
 

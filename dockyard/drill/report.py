@@ -1,4 +1,4 @@
-"""The results of a drill: measured figures, and the limits that they are checked against."""
+"""The results of a drill: measured metrics, and the limits that they are checked against."""
 
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
@@ -24,7 +24,7 @@ class DrillRunResult:
 
 @dataclass(frozen=True, slots=True)
 class MetricCheck:
-    """A measured figure beside its target."""
+    """The result of checking one drill metric against its target, formatted for display."""
 
     metric: str
     measured: str
@@ -46,13 +46,13 @@ class DrillReport:
 
 @dataclass(frozen=True, slots=True)
 class UpperLimit:
-    """An upper limit for a figure."""
+    """The highest acceptable value of a drill metric."""
 
     metric: str
     limit: float
 
     def check(self, run: DrillRunResult) -> MetricCheck:
-        """Compare the run's figure with the limit."""
+        """Check that the metric of a drill run does not exceed the limit. A value of None fails."""
         value = run.metrics[self.metric]
         return MetricCheck(
             self.metric, format_metric(value), f"≤ {self.limit:g}", value is not None and value <= self.limit
@@ -61,13 +61,13 @@ class UpperLimit:
 
 @dataclass(frozen=True, slots=True)
 class LowerLimit:
-    """A lower limit for a figure."""
+    """The lowest acceptable value of a drill metric."""
 
     metric: str
     limit: float
 
     def check(self, run: DrillRunResult) -> MetricCheck:
-        """Compare the run's figure with the limit."""
+        """Check that the metric of a drill run reaches the limit. A value of None fails."""
         value = run.metrics[self.metric]
         return MetricCheck(
             self.metric, format_metric(value), f"≥ {self.limit:g}", value is not None and value >= self.limit
@@ -76,17 +76,17 @@ class LowerLimit:
 
 @dataclass(frozen=True, slots=True)
 class ControlGroupComparison:
-    """The figure in which the protected platform must do better than the control group."""
+    """The drill metric that must be lower on the protected platform than in the control group."""
 
     metric: str
 
     def check(self, run: DrillRunResult, control: DrillRunResult) -> MetricCheck:
-        """Compare the figures of the two runs."""
+        """Check that the metric is lower in the protected run than in the control run. None counts as infinite."""
         value, limit = run.metrics[self.metric], control.metrics[self.metric]
         met = value is not None and (limit is None or value < limit)
         return MetricCheck(self.metric, format_metric(value), f"< {format_metric(limit)} (control group)", met)
 
 
 def format_metric(value: float | None) -> str:
-    """Format a figure for display."""
+    """Format the value of a drill metric for display, showing None as "never"."""
     return "never" if value is None else f"{value:g}"

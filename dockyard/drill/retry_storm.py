@@ -1,4 +1,4 @@
-"""Drill: every call to the payment provider fails and is retried."""
+"""The retry storm drill, in which every call to the payment provider fails and is retried."""
 
 from dockyard.drill.definition import Drill
 from dockyard.drill.environment import DrillEnvironment

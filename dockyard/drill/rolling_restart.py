@@ -1,4 +1,4 @@
-"""Every service gets a new process while customers order."""
+"""The rolling restart drill, which replaces every service's process while orders are being placed."""
 
 import asyncio
 
@@ -13,11 +13,14 @@ FAILED_METRIC = "failed requests"
 
 
 async def run(env: DrillEnvironment, seconds: float, *, protected: bool) -> DrillRunResult:
-    """The control group's next process begins when the last one has gone, as anywhere else."""
+    """Restart every service under load, and count the failed requests.
+
+    The protected run starts each new process before it stops the old one. The control group stops the old one first.
+    """
     capacity = await env.prepare()
     generator = env.create_load_generator()
     restart = env.platform.rolling_restart if protected else env.platform.restart
-    env.on_progress(f"{LOAD_FACTOR * capacity:.0f} orders a second, and a new process for each service")
+    env.on_progress(f"restarting every service; sending {LOAD_FACTOR * capacity:.0f} orders/s")
     started_at, restarted = env.clock.monotonic(), asyncio.Event()
     samples: list[RequestSample] = []
 

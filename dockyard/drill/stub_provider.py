@@ -1,4 +1,4 @@
-"""Somebody else in the card processor's place, who counts what is asked."""
+"""A stub that temporarily replaces the payment provider in a drill, fails on purpose and counts requests."""
 
 import asyncio
 from collections.abc import AsyncIterator, Awaitable, Callable
@@ -12,7 +12,7 @@ PROVIDER_SERVICE = "psp"
 
 
 class StubPaymentProvider:
-    """`asked`: how many requests came; `peak_concurrency`: how many of them waited together."""
+    """A fake payment provider that responds with `behaviour` and records its request count and peak concurrency."""
 
     def __init__(self, behaviour: Callable[[], Awaitable[web.Response]]) -> None:
         self._behaviour = behaviour
@@ -31,11 +31,11 @@ class StubPaymentProvider:
 
 
 async def respond_unavailable() -> web.Response:
-    return web.json_response({"status": 503, "detail": "not today"}, status=503)
+    return web.json_response({"status": 503, "detail": "simulated provider outage"}, status=503)
 
 
 async def never_respond() -> web.Response:
-    """Until the caller has gone."""
+    """Block the request handler until the client disconnects and the handler is cancelled."""
     response: asyncio.Future[web.Response] = asyncio.get_running_loop().create_future()
     return await response
 
@@ -44,7 +44,7 @@ async def never_respond() -> web.Response:
 async def replace_provider(
     env: DrillEnvironment, behaviour: Callable[[], Awaitable[web.Response]]
 ) -> AsyncIterator[StubPaymentProvider]:
-    """While the block lasts the processor does only this; then it is itself again."""
+    """Replace the payment provider with a stub inside the `async with` block, then restart the real one."""
     await asyncio.to_thread(env.platform.stop, PROVIDER_SERVICE)
     provider = StubPaymentProvider(behaviour)
     runner = web.ServerRunner(web.Server(provider.handle, handler_cancellation=True), shutdown_timeout=1.0)

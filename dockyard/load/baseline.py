@@ -30,8 +30,8 @@ SCHEMA = "dockyard_baseline"
 
 DDL_BY_SERVICE = {
     "inventory": """
-        CREATE TABLE stock (sku int PRIMARY KEY, left_over int NOT NULL) WITH (fillfactor = 50);
-        CREATE TABLE taken (order_id int PRIMARY KEY, sku int NOT NULL);
+        CREATE TABLE stock (sku int PRIMARY KEY, on_hand int NOT NULL) WITH (fillfactor = 50);
+        CREATE TABLE deductions (order_id int PRIMARY KEY, sku int NOT NULL);
         INSERT INTO stock SELECT number, 1000000 FROM generate_series(0, 999) AS number;
     """,
     "payment": "CREATE TABLE payments (order_id int PRIMARY KEY, amount_minor int NOT NULL)",
@@ -39,10 +39,10 @@ DDL_BY_SERVICE = {
     "order": "CREATE TABLE orders (order_id int PRIMARY KEY, customer text NOT NULL, total_minor int NOT NULL)",
 }
 DEDUCT_SQL = """
-    WITH taken AS (INSERT INTO taken VALUES ($1, $2)) UPDATE stock SET left_over = left_over - 1 WHERE sku = $2
+    WITH added AS (INSERT INTO deductions VALUES ($1, $2)) UPDATE stock SET on_hand = on_hand - 1 WHERE sku = $2
 """
 RESTOCK_SQL = """
-    WITH back AS (DELETE FROM taken WHERE order_id = $1) UPDATE stock SET left_over = left_over + 1 WHERE sku = $2
+    WITH removed AS (DELETE FROM deductions WHERE order_id = $1) UPDATE stock SET on_hand = on_hand + 1 WHERE sku = $2
 """
 CHARGE_SQL, REFUND_SQL = "INSERT INTO payments VALUES ($1, 1990)", "DELETE FROM payments WHERE order_id = $1"
 SHIP_SQL = "INSERT INTO shipments VALUES ($1, 'Quay 1')"

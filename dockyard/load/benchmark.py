@@ -1,4 +1,4 @@
-"""A platform under load, and what an order costs it: time, CPU of every process, and what its databases have to do."""
+"""Benchmark measurements of a platform under load: throughput, latency, CPU by process and database usage."""
 
 import time
 from collections.abc import Callable, Iterator, Mapping, Sequence
@@ -14,7 +14,7 @@ from dockyard.load.process_stats import read_tree_cpu_seconds
 from dockyard.load.seed import ServiceAddresses, seed_platform
 from libs.runtime.clock import Clock, IdGenerator
 
-# Connections open, pools fill, statements are prepared: none of it is measured.
+# Unmeasured load that opens connections, fills pools and prepares statements.
 WARM_UP_SECONDS = 3.0
 IDLE_MEASUREMENT_SECONDS = 3.0
 SETTLE_TIMEOUT_SECONDS = 60.0
@@ -28,10 +28,11 @@ POSTGRES = "postgres"
 
 @dataclass(frozen=True, slots=True)
 class BenchmarkTarget:
-    """The platform under load: where it listens, what it keeps, and its processes by name.
+    """The platform that a benchmark measures: its service addresses, database URLs and process ids.
 
-    `entrances` are the host and HTTP port of each process of the order service, where it has several and they are
-    known. `admin_urls` is where each process has its metrics; nothing where nobody knows that these are all.
+    Attributes:
+        admin_urls: The metrics endpoint of each process. Empty if the full set of processes is unknown.
+        order_addresses: The host and HTTP port of each order service replica, if known.
     """
 
     addresses: ServiceAddresses
@@ -43,10 +44,12 @@ class BenchmarkTarget:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class BenchmarkMetrics:
-    """Of a stretch of load. `cpu_ms_by_process` adds up to `cpu_ms_per_order`.
+    """The throughput, latency and resource usage measured during one period of load.
 
-    `databases_per_order` is what each process had of its database, the loops that also run when nobody orders included.
-    It is empty where that cannot be counted.
+    Attributes:
+        cpu_ms_by_process: CPU time per order for each process. The values add up to `cpu_ms_per_order`.
+        databases_per_order: Database usage per order for each process, including background polling. Empty if the
+            processes' metrics are not available.
     """
 
     seconds: float
@@ -61,12 +64,12 @@ class BenchmarkMetrics:
     failed: int
 
     def to_dict(self) -> dict[str, Any]:
-        """For a result that says more about them."""
+        """Return the fields as a shallow dictionary, for passing to the constructor of a subclass."""
         return {item.name: getattr(self, item.name) for item in fields(self)}
 
 
 class BenchmarkRunner:
-    """Has customers order from a platform that never runs out of anything, all in one style."""
+    """A runner that seeds a platform, places orders in one coordination mode, and measures their cost."""
 
     def __init__(
         self,
@@ -85,13 +88,14 @@ class BenchmarkRunner:
         self._generators: dict[OrderSize, Iterator[GeneratedOrder]] = {}
 
     async def prepare(self) -> DatabaseUsage:
-        """Fills the shop; what the databases of an idle platform have to do each second.
+        """Load the sample data, and return the idle platform's database usage per second.
 
-        Raises Invalid when the platform does not take orders of this style.
+        Raises:
+            InvalidRequestError: If the platform does not accept orders in this coordination mode.
         """
         await check_coordination_allowed(*self._target.addresses["order"], self._coordination, self._clock)
         idle = await self._measure_idle()
-        self._on_progress("preparing 1,000 products and two carriers")
+        self._on_progress("loading 1,000 products and two carriers")
         addresses = self._target.addresses
         await seed_platform(
             addresses, self._clock, run_id=self._run_id, stock=INITIAL_STOCK, parcels_per_day=PARCELS_PER_DAY
@@ -108,7 +112,7 @@ class BenchmarkRunner:
         return sum(rates.values(), DatabaseUsage())
 
     async def run_load(self, concurrency: int, lines: OrderSize, seconds: float) -> LoadResults:
-        """So many customers at once, spread over the entrances; each places an order when the last one has ended."""
+        """Place orders for `seconds` from `concurrency` closed-loop clients, spread over all order replicas."""
         results = LoadResults()
         deadline = self._clock.monotonic() + seconds
         orders = self._get_generator(lines)
@@ -125,7 +129,10 @@ class BenchmarkRunner:
         return self._generators[lines]
 
     async def measure(self, concurrency: int, lines: OrderSize, seconds: float) -> BenchmarkMetrics:
-        """The same, measured. The metrics are read outside of what is measured."""
+        """Place orders for `seconds`, and return their throughput, latency, CPU time and database usage.
+
+        The services' metrics are scraped outside the timed period.
+        """
         pids = self._target.pids
         usage_before = await self._fetch_database_usage()
         cpu_before, own_before, started_at = (
@@ -157,26 +164,29 @@ class BenchmarkRunner:
         return await fetch_database_usage(self._target.admin_urls) if self._target.admin_urls else {}
 
     async def measure_commits_before_response(self) -> float | None:
-        """How many commits there are when a customer who is alone has the answer; None where others may commit."""
+        """Count the commits between a single client's order request and its response.
+
+        Returns None for an external PostgreSQL server, where other applications may commit too.
+        """
         if POSTGRES not in self._target.pids:
             return None
-        self._on_progress("counting the commits before an answer")
+        self._on_progress("counting the commits before a response")
         host, port = self._target.addresses["order"]
         orders = iter(OrderGenerator(self._random_seed, {}, OrderSize.ONE, f"{self._run_id}-alone", self._coordination))
         return await count_commits_before_response(host, port, orders, self._target.database_urls["order"], self._clock)
 
     async def run_baseline(self, concurrency: int, seconds: float = BASELINE_SECONDS) -> BaselineResult:
-        """What four bare commits an order cost, on the PostgreSQL that `dockyard up` has started."""
+        """Measure the baseline of four plain SQL commits per order, on the PostgreSQL that `dockyard up` started."""
         postgres_pid = self._target.pids[POSTGRES]
         return await measure_baseline(self._target.database_urls, postgres_pid, concurrency, seconds, self._clock)
 
     async def audit(self) -> AuditReport:
-        self._on_progress("auditing")
+        self._on_progress("auditing the databases")
         return await audit_databases(self._target.database_urls, self._clock, SETTLE_TIMEOUT_SECONDS, self._on_progress)
 
 
 def compute_usage_rates(
     after: Mapping[str, DatabaseUsage], before: Mapping[str, DatabaseUsage], divisor: float
 ) -> dict[str, DatabaseUsage]:
-    """What came between two readings, for each of so many orders or seconds."""
+    """Return each process's database usage between two readings, divided by a number of orders or seconds."""
     return {name: usage.rate_since(before[name], divisor) for name, usage in after.items()}

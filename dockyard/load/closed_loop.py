@@ -1,4 +1,4 @@
-"""Closed-loop load: so many customers, each placing the next order when the last one has ended."""
+"""A closed-loop load generator, in which each client places its next order when the previous one has finished."""
 
 import asyncio
 from collections import Counter
@@ -12,25 +12,25 @@ from dockyard.load.order_generator import CoordinationMode, GeneratedOrder, buil
 from libs.kernel.errors import DockyardError, InDoubtError, InvalidRequestError, UnavailableError
 from libs.runtime.clock import Clock, IdGenerator
 
-# An order that has not ended by then is asked for again under the same key.
+# If the order is still pending after this wait, the client repeats the request with the same idempotency key.
 PREFER_WAIT_SECONDS = 20
 ATTEMPTS_MAX = 60
 RETRY_DELAY_SECONDS = 0.25
 NAIVE_NOT_ALLOWED = "naive-not-allowed"
 SUCCESS_STATUSES = frozenset({200, 201, 202})
-# Statuses that say "later": too many requests, still running, unavailable, timed out on the way.
+# Request still in progress, rate limited, bad gateway, unavailable and gateway timeout.
 RETRYABLE_STATUSES = frozenset({409, 429, 502, 503, 504})
 
 
 class OrderTimeoutError(DockyardError):
-    """The order is still pending, and its customer's patience has ended."""
+    """An order was still pending when the load client's timeout expired."""
 
     def __init__(self, order_id: str, seconds: float) -> None:
-        super().__init__(f"{order_id} is still pending after {seconds:.0f} s", code="no-end")
+        super().__init__(f"{order_id} is still pending after {seconds:.0f} s", code="order-timeout")
 
 
 class OrderResponseBody(msgspec.Struct, frozen=True):
-    """As much of an order's representation, or of a problem, as the load looks at."""
+    """The fields that the load generator reads from an order response or from a problem details response."""
 
     order_id: str = ""
     status: str | int = ""
@@ -40,7 +40,7 @@ class OrderResponseBody(msgspec.Struct, frozen=True):
 
 @dataclass(frozen=True, slots=True)
 class FinishedOrder:
-    """One order from its first request to its end."""
+    """A generated order that reached a final status, with its total latency and number of attempts."""
 
     order: GeneratedOrder
     order_id: str
@@ -52,19 +52,19 @@ class FinishedOrder:
 
 @dataclass(slots=True)
 class LoadResults:
-    """What came of the orders so far."""
+    """The orders of a load run that have finished so far, and those that failed, each with its error message."""
 
     finished: list[FinishedOrder] = field(default_factory=list)
     failed: list[tuple[GeneratedOrder, str]] = field(default_factory=list)
 
     def count_outcomes(self) -> Counter[str]:
-        """How many orders ended how: "confirmed", "rejected: card-declined", …"""
+        """Count the finished orders by status and reason, such as "confirmed" or "rejected: card-declined"."""
         return Counter(
             f"{result.status}: {result.reason}" if result.reason else result.status for result in self.finished
         )
 
     def latency_ms(self, quantile: float) -> float:
-        """The latency below which this share of the orders ended, in milliseconds; 0 when there are none."""
+        """Return a quantile (0 to 1) of the finished orders' latency in milliseconds, or 0 if there are none."""
         latencies = sorted(result.latency_seconds for result in self.finished)
         return round(latencies[min(int(len(latencies) * quantile), len(latencies) - 1)] * 1000, 1) if latencies else 0.0
 
@@ -72,7 +72,13 @@ class LoadResults:
 async def place_over_http(
     connection: HttpConnection, host: str, order: GeneratedOrder, clock: Clock, *, traced: bool = False
 ) -> FinishedOrder:
-    """Places an order and waits for its end, asking again under the same key for as long as that makes sense."""
+    """Place an order over HTTP and wait for its final status, retrying with the same idempotency key.
+
+    Raises:
+        OrderTimeoutError: If the order is still pending after its timeout.
+        InDoubtError: If all attempts are used without a final status.
+        DockyardError: If the response is an error that cannot be retried.
+    """
     body = msgspec.json.encode(order.body)
     request = encode_post(host, "/v1/orders", body, key=order.key, wait_seconds=get_wait_seconds(order), traced=traced)
     started_at = clock.monotonic()
@@ -92,13 +98,16 @@ async def place_over_http(
             raise OrderTimeoutError(parsed.order_id, elapsed)
         if response.status in RETRYABLE_STATUSES:
             await asyncio.sleep(RETRY_DELAY_SECONDS)
-    raise InDoubtError(f"no end after {ATTEMPTS_MAX} tries")
+    raise InDoubtError(f"the order has no final status after {ATTEMPTS_MAX} attempts")
 
 
 async def check_coordination_allowed(host: str, port: int, coordination: str, clock: Clock) -> None:
-    """Raises Invalid when the platform does not take orders of this style. Only the naive one can be refused.
+    """Check that the platform accepts orders in a coordination mode. Only naive mode can be disabled.
 
-    The order that is placed to find out is for nothing that exists: it is rejected before anybody is called.
+    The check orders an unknown product, which is rejected before any participant is called.
+
+    Raises:
+        InvalidRequestError: If the mode is naive and the platform does not allow it.
     """
     if coordination != CoordinationMode.NAIVE:
         return
@@ -110,7 +119,7 @@ async def check_coordination_allowed(host: str, port: int, coordination: str, cl
         if error.code != NAIVE_NOT_ALLOWED:
             raise
         raise InvalidRequestError(
-            "this platform refuses naive orders, because they lose money: "
+            "this platform rejects naive orders, because they lose money: "
             "allow them with `dockyard up --allow-naive`, or stop it and start a new one with --home",
             code=NAIVE_NOT_ALLOWED,
         ) from error
@@ -119,12 +128,12 @@ async def check_coordination_allowed(host: str, port: int, coordination: str, cl
 
 
 def get_wait_seconds(order: GeneratedOrder) -> int:
-    """How long one request may wait for the order's end."""
+    """Return the number of seconds for which one request asks the server to wait for the order to finish."""
     return min(PREFER_WAIT_SECONDS, int(order.timeout_seconds))
 
 
 def has_timed_out(order: GeneratedOrder, elapsed_seconds: float) -> bool:
-    """Whether the customer stops asking after so long; an answer that comes a moment early is not asked for again."""
+    """Return whether the client should stop polling a pending order, because its timeout has (almost) expired."""
     return elapsed_seconds + RETRY_DELAY_SECONDS >= order.timeout_seconds
 
 
@@ -145,9 +154,9 @@ async def run_closed_loop(
     *,
     traced: bool = False,
 ) -> None:
-    """Keeps `concurrency` orders under way until the clock's monotonic time `until`, then lets the last ones end.
+    """Keep `concurrency` orders in flight until the monotonic `deadline`, then wait for the last ones to finish.
 
-    The customers are spread over the `entrances`: hosts and ports.
+    The clients are spread evenly over `addresses`, which are (host, port) pairs.
     """
 
     async def run_client(host: str, port: int) -> None:

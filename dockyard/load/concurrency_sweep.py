@@ -1,4 +1,7 @@
-"""From one customer to many: they take turns, so that whatever else the machine does falls on all of them."""
+"""The benchmark of `dockyard bench --sweep`, which measures several concurrency levels in interleaved rounds.
+
+Interleaving spreads background load on the machine over all levels.
+"""
 
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, fields, replace
@@ -14,16 +17,16 @@ from libs.runtime.clock import Clock
 
 T = TypeVar("T")
 
-# How many customers there are, and what they order.
+# The number of concurrent clients and the order size at each level.
 LOAD_LEVELS = ((1, OrderSize.ONE), (16, OrderSize.ONE), (64, OrderSize.ONE), (64, OrderSize.TPCC))
-# Of each rung before the first round.
+# Per level, before the first round.
 WARM_UP_SECONDS = 1.5
 BASELINE_SECONDS = 1.0
 
 
 @dataclass(frozen=True, slots=True)
 class SweepPlan:
-    """How the orders are coordinated, how often each rung has its turn, and for how long."""
+    """The parameters of a concurrency sweep: coordination mode, rounds, seconds per measurement and random seed."""
 
     coordination: str
     rounds: int
@@ -33,9 +36,11 @@ class SweepPlan:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class SweepLevelResult(BenchmarkMetrics):
-    """Each figure is the median of all rounds; `failed` is how many orders had no end in any of them.
+    """The benchmark result of one concurrency level, in which each metric is the median of all rounds.
 
-    `baseline` is what four bare commits cost in between, where that can be measured.
+    Attributes:
+        failed: The total number of failed orders in all rounds, not a median.
+        baseline: The plain SQL baseline at the same concurrency, or None for an external PostgreSQL server.
     """
 
     concurrency: int
@@ -46,7 +51,10 @@ class SweepLevelResult(BenchmarkMetrics):
 
 @dataclass(frozen=True, slots=True)
 class SweepResult:
-    """`databases_idle_per_s` is what all databases do for nobody: part of what they did for the orders."""
+    """The result of a concurrency sweep: metrics for each level, audit violations and machine details.
+
+    `databases_idle_per_s` is the database usage without load. The per-order usage includes it.
+    """
 
     coordination: str
     rounds: int
@@ -65,9 +73,10 @@ class SweepResult:
 async def run_sweep(
     plan: SweepPlan, target: BenchmarkTarget, clock: Clock, on_progress: Callable[[str], None]
 ) -> SweepResult:
-    """Measures a platform that is up, and audits it afterwards.
+    """Benchmark a running platform at each concurrency level, then audit it.
 
-    Raises Invalid when it does not take orders of this style.
+    Raises:
+        InvalidRequestError: If the platform does not accept orders in the plan's coordination mode.
     """
     benchmark = BenchmarkRunner(target, plan.coordination, plan.seed, clock, on_progress)
     idle = await benchmark.prepare()
@@ -85,7 +94,7 @@ async def run_sweep(
         if POSTGRES in target.pids:
             baselines[index].append(await benchmark.run_baseline(concurrency, BASELINE_SECONDS))
         counter = f"[{step + 1}/{plan.rounds * len(LOAD_LEVELS)}]"
-        on_progress(f"{counter} {format_level(concurrency, lines)}: {metrics.orders_per_s:.0f} orders a second")
+        on_progress(f"{counter} {format_level(concurrency, lines)}: {metrics.orders_per_s:.0f} orders/s")
     report = await benchmark.audit()
     return SweepResult(
         plan.coordination,
@@ -100,16 +109,14 @@ async def run_sweep(
 
 
 def format_level(concurrency: int, lines: str) -> str:
-    """A rung in words."""
-    return (
-        f"{concurrency} customer{'s' if concurrency > 1 else ''}{'' if lines == OrderSize.ONE else f', {lines} lines'}"
-    )
+    """Format a load level as a label, such as "64 clients, tpcc lines"."""
+    return f"{concurrency} client{'s' if concurrency > 1 else ''}{'' if lines == OrderSize.ONE else f', {lines} lines'}"
 
 
 def summarise_level(
     concurrency: int, lines: str, rounds: Sequence[BenchmarkMetrics], baselines: Sequence[BaselineResult]
 ) -> SweepLevelResult:
-    """From what each round showed."""
+    """Combine the benchmark rounds of one concurrency level into medians and a total of failed orders."""
     medians = recursive_median(rounds).to_dict() | {"failed": sum(item.failed for item in rounds)}
     return SweepLevelResult(
         **medians,
@@ -121,7 +128,10 @@ def summarise_level(
 
 
 def recursive_median(values: Sequence[T]) -> T:
-    """The median of numbers; of mappings and records the median of each of their values, absent ones being 0."""
+    """Return the median of numbers, or the median of each key or field of mappings and dataclasses.
+
+    A key that is missing from a mapping counts as 0.
+    """
     first: Any = values[0]
     if isinstance(first, int | float):
         return cast(T, round(median(cast(Sequence[float], values)), 3))

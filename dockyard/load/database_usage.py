@@ -15,13 +15,13 @@ from libs.runtime.clock import Clock
 from libs.runtime.postgres import connect
 from libs.telemetry import names
 
-# Enough for a median.
+# The number of orders over which the median is taken.
 SAMPLE_ORDERS = 7
-# Nothing moves any more when nothing was committed for so long; an order is not waited for longer than the second.
+# The server counts as quiet after this period without a commit. The wait for that ends at the timeout.
 QUIET_PERIOD_SECONDS, QUIET_TIMEOUT_SECONDS = 0.3, 10.0
 POLL_INTERVAL_SECONDS = 0.05
 
-# Transactions that wrote something and have ended, in whatever database of the server.
+# The number of completed write transactions in all databases of the server.
 COMMIT_COUNT_SQL = """
     SELECT pg_snapshot_xmax(now)::text::bigint - (SELECT count(*) FROM pg_snapshot_xip(now))
       FROM pg_current_snapshot() AS now
@@ -42,7 +42,7 @@ class DatabaseUsage:
         )
 
     def rate_since(self, earlier: "DatabaseUsage", divisor: float) -> "DatabaseUsage":
-        """What came since then, divided."""
+        """Return the database usage since an earlier reading, divided by a number of orders or seconds."""
         return DatabaseUsage(
             round((self.commits - earlier.commits) / divisor, 2),
             round((self.statements - earlier.statements) / divisor, 2),
@@ -50,7 +50,11 @@ class DatabaseUsage:
 
 
 async def fetch_database_usage(admin_urls: Mapping[str, str]) -> Mapping[str, DatabaseUsage]:
-    """By service, since its process began. Raises Unavailable."""
+    """Fetch the number of commits and statements that each service process has run since it started.
+
+    Raises:
+        UnavailableError: If a service's metrics cannot be read.
+    """
     return {
         name: DatabaseUsage(
             sum_counter(metrics, names.METRIC_DATABASE_COMMITS),
@@ -63,10 +67,9 @@ async def fetch_database_usage(admin_urls: Mapping[str, str]) -> Mapping[str, Da
 async def count_commits_before_response(
     host: str, port: int, orders: Iterator[GeneratedOrder], database_url: str, clock: Clock
 ) -> float:
-    """How many commits of the whole server lie between a customer's request and its answer: the median of some orders.
+    """Return the median number of commits on the database server between an order request and its response.
 
-    Each is placed when nothing of the last one moves any more. What goes on beside the customer's way and ends before
-    it counts as well.
+    Each sample order is placed when the server is quiet. Background commits that happen before the response count too.
     """
     connection, database = HttpConnection(host, port), await connect(database_url)
     try:
@@ -82,7 +85,7 @@ async def count_commits_before_response(
 
 
 async def _wait_until_quiet(database: "asyncpg.Connection[asyncpg.Record]", clock: Clock) -> int:
-    """The number of commits when there are no more."""
+    """Wait, up to a timeout, until the database server stops committing, and return its total commit count."""
     commits, quiet_since = int(await database.fetchval(COMMIT_COUNT_SQL)), clock.monotonic()
     deadline = quiet_since + QUIET_TIMEOUT_SECONDS
     while (now := clock.monotonic()) < min(quiet_since + QUIET_PERIOD_SECONDS, deadline):

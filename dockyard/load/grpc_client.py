@@ -1,4 +1,4 @@
-"""Places orders over gRPC, as `drive` does over HTTP."""
+"""A load client that places orders through the order service's gRPC API."""
 
 from typing import TYPE_CHECKING
 
@@ -31,14 +31,19 @@ STATUS_NAMES = {
     order_pb2.ORDER_STATUS_CANCELLED: "cancelled",
 }
 
-# What says "later": ask again under the same key.
+# After these errors, the client retries with the same idempotency key.
 RETRYABLE_ERRORS = (UnavailableError, OverloadedError, InDoubtError, RequestInProgressError)
 
 
 async def place_over_grpc(
     stub: "order_pb2_grpc.OrderServiceAsyncStub", order: GeneratedOrder, clock: Clock
 ) -> FinishedOrder:
-    """Places an order and waits for its end, asking again under the same key for as long as that makes sense."""
+    """Place an order over gRPC and wait for its final status, retrying with the same idempotency key.
+
+    Raises:
+        OrderTimeoutError: If the order is still pending after its timeout.
+        DockyardError: If an error cannot be retried, or all attempts are used without a final status.
+    """
     request = _build_request(order)
     started_at = clock.monotonic()
     for attempt in range(1, ATTEMPTS_MAX + 1):
@@ -56,7 +61,7 @@ async def place_over_grpc(
             return FinishedOrder(order, response.order.order_id, status, response.order.reason, elapsed, attempt)
         if has_timed_out(order, elapsed):
             raise OrderTimeoutError(response.order.order_id, elapsed)
-    raise DockyardError(f"no end after {ATTEMPTS_MAX} tries", code="no-end")
+    raise DockyardError(f"the order has no final status after {ATTEMPTS_MAX} attempts", code="order-timeout")
 
 
 def _build_request(order: GeneratedOrder) -> order_pb2.PlaceOrderRequest:

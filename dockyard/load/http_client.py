@@ -1,7 +1,7 @@
-"""A lean HTTP/1.1 client for load: one request at a time on each kept-alive connection.
+"""A minimal HTTP/1.1 client for load generation, with one request at a time on each keep-alive connection.
 
-The load generator's own CPU counts in every figure it reports, so it spends as little as it can: requests are
-prepared bytes and answers are read by httptools (the parser that uvicorn uses).
+The load generator's CPU time is part of the reported cost, so the client does little work: requests are pre-encoded
+bytes, and responses are parsed by httptools (the parser that uvicorn uses).
 """
 
 import asyncio
@@ -14,7 +14,7 @@ from libs.kernel.errors import InDoubtError, UnavailableError
 from libs.telemetry.tracing import UNTRACED_TRACEPARENT
 
 UNSAMPLED_TRACE_HEADER = f"traceparent: {UNTRACED_TRACEPARENT}\r\n"
-# A larger answer is not one of ours.
+# No Dockyard service sends a larger response.
 BODY_BYTES_MAX = 4 * 1024 * 1024
 
 
@@ -24,7 +24,7 @@ class HttpResponse(msgspec.Struct, frozen=True):
 
 
 class _HttpClientProtocol(asyncio.Protocol):
-    """Feeds what arrives to the parser and completes the answer that is waited for."""
+    """An asyncio protocol that parses an HTTP response and resolves the future of the pending request."""
 
     def __init__(self) -> None:
         self.response_future: asyncio.Future[HttpResponse] | None = None
@@ -34,23 +34,23 @@ class _HttpClientProtocol(asyncio.Protocol):
         self._body_size = 0
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
-        # uvloop's transports are not subclasses of asyncio's, but keep their promises.
+        # uvloop's transports implement asyncio's interface but do not subclass it.
         self.transport = cast(asyncio.Transport, transport)
 
     def data_received(self, data: bytes) -> None:
         try:
             self._parser.feed_data(data)
         except httptools.HttpParserError as error:
-            self._fail(InDoubtError(f"the answer is not HTTP: {error}"))
+            self._fail(InDoubtError(f"the response is not valid HTTP: {error}"))
 
     def connection_lost(self, exc: Exception | None) -> None:
         self.transport = None
-        self._fail(InDoubtError("the connection was lost before the answer"))
+        self._fail(InDoubtError("the connection was lost before the response arrived"))
 
     def on_body(self, body: bytes) -> None:
         self._body_size += len(body)
         if self._body_size > BODY_BYTES_MAX:
-            self._fail(InDoubtError("the answer is too large"))
+            self._fail(InDoubtError(f"the response body exceeds {BODY_BYTES_MAX} bytes"))
             return
         self._body.append(body)
 
@@ -66,7 +66,7 @@ class _HttpClientProtocol(asyncio.Protocol):
             response_future.set_result(response)
 
     def time_out(self, seconds: float) -> None:
-        self._fail(InDoubtError(f"no answer within {seconds} s"))
+        self._fail(InDoubtError(f"no response within {seconds} s"))
 
     def _fail(self, error: InDoubtError) -> None:
         response_future, self.response_future = self.response_future, None
@@ -78,7 +78,7 @@ class _HttpClientProtocol(asyncio.Protocol):
 
 
 class HttpConnection:
-    """One kept-alive connection; reconnects when the server closed it."""
+    """A keep-alive HTTP connection that connects on first use and reconnects after the server closes it."""
 
     def __init__(self, host: str, port: int) -> None:
         self._host = host
@@ -86,7 +86,12 @@ class HttpConnection:
         self._protocol: _HttpClientProtocol | None = None
 
     async def send(self, request: bytes, timeout_seconds: float) -> HttpResponse:
-        """Sends one whole request. Raises Unavailable when nothing was sent, InDoubt when the answer was lost."""
+        """Send a pre-encoded HTTP request and return the response.
+
+        Raises:
+            UnavailableError: If connecting failed, so the request was not sent.
+            InDoubtError: If the request was sent and no valid response arrived in time.
+        """
         protocol = await self._connect()
         assert protocol.transport is not None
         loop = asyncio.get_running_loop()
@@ -107,7 +112,7 @@ class HttpConnection:
                 _HttpClientProtocol, self._host, self._port
             )
         except OSError as error:
-            raise UnavailableError(f"nobody listens on {self._host}:{self._port}") from error
+            raise UnavailableError(f"cannot connect to {self._host}:{self._port}") from error
         return self._protocol
 
     def close(self) -> None:

@@ -1,4 +1,4 @@
-"""What machine a figure was measured on."""
+"""Hardware and software details of the machine, which are included in benchmark results."""
 
 import os
 import platform
@@ -7,7 +7,7 @@ from pathlib import Path
 
 
 def describe_machine() -> dict[str, str | int | float]:
-    """Processor, cores, memory in GiB, operating system, Python: written into every measured result."""
+    """Return this machine's CPU model, usable cores, memory in GiB, operating system and Python version."""
     return {
         "cpu": _read_field(Path("/proc/cpuinfo"), "model name") or platform.processor() or "unknown",
         "cores": len(os.sched_getaffinity(0)),
@@ -18,7 +18,7 @@ def describe_machine() -> dict[str, str | int | float]:
 
 
 def format_machine(machine: Mapping[str, object]) -> str:
-    """Format the result of `describe` as one line."""
+    """Format the machine details from `describe_machine` as one line."""
     return "{cpu}, {cores} cores, {memory_gib} GiB, {system}, Python {python}".format(**machine)
 
 

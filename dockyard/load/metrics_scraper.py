@@ -1,4 +1,4 @@
-"""What services count themselves, as Prometheus reads it: read before and after a load, the difference is its own."""
+"""Functions that scrape the services' Prometheus metrics and sum their counters."""
 
 import asyncio
 from collections.abc import Callable, Mapping
@@ -13,7 +13,11 @@ SCRAPE_TIMEOUT_SECONDS = 10.0
 
 
 async def scrape_metrics(admin_urls: Mapping[str, str]) -> Mapping[str, str]:
-    """The metrics of each of these services now. Raises Unavailable."""
+    """Fetch the Prometheus metrics text of each service, keyed by service name.
+
+    Raises:
+        UnavailableError: If a service's metrics cannot be read.
+    """
     trusted = tls_verify(next(iter(admin_urls.values()), ""))
     async with httpx.AsyncClient(timeout=SCRAPE_TIMEOUT_SECONDS, trust_env=False, verify=trusted) as client:
         responses = await asyncio.gather(*(_scrape(client, name, url) for name, url in admin_urls.items()))
@@ -24,13 +28,13 @@ async def _scrape(client: httpx.AsyncClient, name: str, url: str) -> str:
     try:
         return (await client.get(f"{url}/metrics")).raise_for_status().text
     except httpx.HTTPError as error:
-        raise UnavailableError(f"the metrics of {name} cannot be read: {error!r}") from error
+        raise UnavailableError(f"cannot read the metrics of {name}: {error!r}") from error
 
 
 def sum_counter(
     metrics: str, counter: str, label_filter: Callable[[Mapping[str, str]], bool] = lambda _: True
 ) -> float:
-    """A counter of a service: the sum over all labels that count."""
+    """Sum the samples of a counter in Prometheus metrics text, over all label sets that pass `label_filter`."""
     return sum(
         sample.value
         for family in text_string_to_metric_families(metrics)

@@ -1,4 +1,4 @@
-"""Orders drawn as TPC-C's New-Order draws them (TPC-C v5.11, §2.1.6 and §2.4.1), for a catalogue of 1,000 products."""
+"""A generator of random orders for 1,000 products, modelled on New-Order in TPC-C v5.11 (§2.1.6, §2.4.1)."""
 
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
@@ -11,12 +11,12 @@ CURRENCY = "EUR"
 CUSTOMER_COUNT = 3000
 LINES_MIN, LINES_MAX = 5, 15
 QUANTITY_MAX = 10
-# NURand's A for a range of this size; C is drawn once per run.
+# The constant A of TPC-C's NURand function for ranges of these sizes. Its constant C is drawn once per run.
 ITEM_A = 255
 CUSTOMER_A = 1023
 
-# A naive order whose caller is gone stays pending for ever: who waits for it longer than its calls can take waits in
-# vain. Any other ends, sooner or later.
+# A naive order stays pending forever after a crash, so the client waits only as long as the order's calls can take.
+# Orders in all other modes eventually finish.
 NAIVE_ORDER_TIMEOUT_SECONDS = 15.0
 ORDER_TIMEOUT_SECONDS = 1200.0
 
@@ -27,14 +27,17 @@ SOLD_OUT_SKU = "SKU-SOLD-OUT"
 
 
 class OrderSize(StrEnum):
-    """How many lines an order has: one, or 5 to 15 as in TPC-C."""
+    """The number of lines in a generated order: one, or 5 to 15 as in TPC-C."""
 
     ONE = "one"
     TPCC = "tpcc"
 
 
 class CoordinationMode(StrEnum):
-    """How an order is coordinated. The naive way has neither a log nor an undo: it is there to fail."""
+    """The protocol that coordinates an order's checkout across the services.
+
+    `NAIVE` has no log and no compensation, and is expected to fail.
+    """
 
     ORCHESTRATED = "orchestrated"
     CHOREOGRAPHED = "choreographed"
@@ -44,7 +47,7 @@ class CoordinationMode(StrEnum):
 
 
 class FailureScenario(StrEnum):
-    """What is wrong with an order, and so how it must end."""
+    """The failure that is built into a generated order, which determines the order's expected outcome."""
 
     NONE = "none"
     UNKNOWN_ITEM = "unknown-item"
@@ -64,7 +67,7 @@ CARD_TOKENS: Mapping[FailureScenario, str] = {
 
 @dataclass(frozen=True, slots=True)
 class GeneratedOrder:
-    """One order request and the twist it was given."""
+    """A generated order request: its idempotency key, failure scenario and JSON body."""
 
     key: str
     scenario: FailureScenario
@@ -72,7 +75,7 @@ class GeneratedOrder:
 
     @property
     def timeout_seconds(self) -> float:
-        """How long its customer waits for its end."""
+        """The time for which a client waits for this order to finish, which is shorter in naive mode."""
         return (
             NAIVE_ORDER_TIMEOUT_SECONDS
             if self.body["coordination"] == CoordinationMode.NAIVE
@@ -85,7 +88,7 @@ def format_sku(number: int) -> str:
 
 
 def build_catalogue(random: Random, stock: int) -> list[dict[str, Any]]:
-    """1,000 products priced 1.00 to 100.00 (§4.3.3.1), and one that is sold out."""
+    """Build 1,000 products priced from 1.00 to 100.00 (TPC-C §4.3.3.1), plus one that is sold out."""
     products = [
         _build_product(format_sku(number), random.randint(100, 10_000), stock) for number in range(1, PRODUCT_COUNT + 1)
     ]
@@ -102,7 +105,7 @@ def _build_product(sku: str, price_minor: int, on_hand: int) -> dict[str, Any]:
 
 
 def build_unknown_product_order(key: str, coordination: str) -> GeneratedOrder:
-    """An order for what no catalogue has: rejected as soon as it is placed, whatever its style."""
+    """Build an order for a product that does not exist, which every coordination mode rejects immediately."""
     body = {
         "customer_id": "probe",
         "lines": [{"sku": UNKNOWN_SKU, "quantity": 1}],
@@ -124,12 +127,12 @@ def build_address(number: int, zone: str) -> dict[str, str]:
 
 
 def nurand(random: Random, a: int, c: int, low: int, high: int) -> int:
-    """A non-uniform choice from low..high: some values are much more popular than others (§2.1.6)."""
+    """Draw a skewed random integer from `low` to `high` inclusive, using TPC-C's NURand function (§2.1.6)."""
     return ((random.randint(0, a) | random.randint(low, high)) + c) % (high - low + 1) + low
 
 
 class OrderGenerator:
-    """An endless, reproducible stream of orders; `shares` says how often each twist comes."""
+    """An endless, reproducible stream of random orders. `shares` gives the probability of each failure scenario."""
 
     def __init__(
         self,
@@ -179,7 +182,7 @@ class OrderGenerator:
         while len(items) < count:
             item = format_sku(nurand(self._random, ITEM_A, self._item_c, 1, PRODUCT_COUNT))
             items[item] = self._random.randint(1, QUANTITY_MAX)
-        # As in §2.4.1.4 the bad item comes last, after the good ones were asked for.
+        # As in TPC-C §2.4.1.4, the invalid item is the last line of the order.
         invalid_sku = {FailureScenario.UNKNOWN_ITEM: UNKNOWN_SKU, FailureScenario.SOLD_OUT: SOLD_OUT_SKU}.get(scenario)
         if invalid_sku:
             items.popitem()

@@ -1,4 +1,4 @@
-"""A ladder as one picture: throughput, latency, CPU, and what an order costs in databases."""
+"""The chart of `dockyard bench --sweep --plot`: throughput, latency, CPU and database usage by load level."""
 
 from pathlib import Path
 
@@ -17,19 +17,20 @@ from dockyard.load.database_usage import DatabaseUsage
 LATENCY_MS_MIN = 1.0
 
 
-def plot_sweep(sweep: SweepResult, path: Path) -> None:
+def save_chart(sweep: SweepResult, path: Path) -> None:
+    """Plot the result of a concurrency sweep and save the chart as a PNG file."""
     figure = create_figure(11.0, 7.5)
     ((throughput, latency), (cpu_usage, databases)) = figure.subplots(2, 2)
     levels = sweep.levels
     plot_rates(throughput, [level.orders_per_s for level in levels], [level.orders_per_s_by_round for level in levels])
     throughput.set_title("orders per second (dots: rounds)", fontsize=10)
     if baselines := [f"{level.baseline.orders_per_s:.0f}" for level in levels if level.baseline]:
-        throughput.set_xlabel(f"four bare commits an order: {', '.join(baselines)} a second", fontsize=8)
+        throughput.set_xlabel(f"plain SQL baseline: {', '.join(baselines)} orders/s", fontsize=8)
     plot_latencies(latency, [level.p50_ms for level in levels], [level.p99_ms for level in levels], LATENCY_MS_MIN)
     plot_cpu(cpu_usage, [level.cpu_ms_by_process for level in levels])
     usages = [sum(level.databases_per_order.values(), DatabaseUsage()) for level in levels]
     plot_paired_bars(databases, [usage.commits for usage in usages], [usage.statements for usage in usages], "%.1f")
-    databases.set_title("databases, per order", fontsize=10)
+    databases.set_title("database usage per order", fontsize=10)
     databases.legend(["commits", "statements"], fontsize=8, frameon=False)
     for axes in (throughput, latency, cpu_usage, databases):
         set_categories(axes, [format_level(level.concurrency, level.lines).replace(", ", ",\n") for level in levels])

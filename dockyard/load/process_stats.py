@@ -1,4 +1,4 @@
-"""CPU seconds of whole process trees, and memory, read from /proc: what an order costs, all of it."""
+"""CPU time of process trees and memory usage of processes, read from /proc on Linux."""
 
 import os
 from collections.abc import Collection, Mapping
@@ -12,7 +12,7 @@ _PARENT, _USER, _SYSTEM, _CHILDREN_USER, _CHILDREN_SYSTEM = 1, 11, 12, 13, 14
 
 
 def read_resident_bytes(pid: int) -> int:
-    """The memory that a process has now. Linux only."""
+    """Return the current resident memory of a process in bytes. Linux only."""
     return int(Path(f"/proc/{pid}/statm").read_text().split()[1]) * _PAGE_BYTES
 
 
@@ -24,7 +24,10 @@ class _ProcessStat:
 
 
 def read_tree_cpu_seconds(roots: Collection[int]) -> Mapping[int, float]:
-    """User and system seconds of each root with all its descendants, those that ended included. Linux only."""
+    """Return the user and system CPU seconds of each root process plus its descendants, including exited ones.
+
+    Works on Linux only.
+    """
     processes = _read_processes()
     children: dict[int, list[int]] = {}
     for pid, process in processes.items():

@@ -1,4 +1,4 @@
-"""What the load needs to be there: a catalogue with stock, and carriers that serve the served zones."""
+"""Sample data for load tests: a product catalogue with stock, and carriers for the served shipping zones."""
 
 import asyncio
 from collections.abc import Mapping, Sequence
@@ -16,22 +16,22 @@ PRODUCTS_PER_REQUEST = 250
 CARRIERS = (("gull-post", "Gull Post"), ("tide-freight", "Tide Freight"))
 CATALOGUE_SYNC_TIMEOUT_SECONDS = 30.0
 REQUEST_TIMEOUT_SECONDS = 30.0
-# Containers that were told to start a moment ago still wait for their schemas.
+# Containers that have just started may still be waiting for their schema migrations.
 STARTUP_TIMEOUT_SECONDS = 120.0
 RETRY_DELAY_SECONDS = 0.25
 
 ServiceAddresses = Mapping[str, tuple[str, int]]
-"""Host and HTTP port of each service, by its name."""
+"""The host and HTTP port of each service, keyed by service name."""
 
 
 async def seed_platform(
     addresses: ServiceAddresses, clock: Clock, *, run_id: str, stock: int, parcels_per_day: int
 ) -> None:
-    """Creates the catalogue and the carriers, then waits until the order service knows every price.
+    """Create the sample products and carriers, and wait until the catalogue has reached the order service.
 
-    Safe to repeat: every request carries an idempotency key, and what exists already stays.
+    Repeating the call is safe: every request has an idempotency key, and existing data is not changed.
     """
-    products = build_catalogue(Random(0), stock)  # the same catalogue every time
+    products = build_catalogue(Random(0), stock)  # A fixed seed gives the same catalogue on every run.
     async with asyncio.TaskGroup() as group:
         group.create_task(_create_products(addresses["inventory"], products, run_id, clock))
         group.create_task(_create_carriers(addresses["shipping"], run_id, parcels_per_day, clock))
@@ -71,16 +71,17 @@ async def _send_with_retries(connection: HttpConnection, request: bytes, clock: 
             continue
         if response.status in {200, 201, 202}:
             return response
-        raise DockyardError(f"preparing the platform failed with HTTP {response.status}: {response.body[:300]!r}")
+        raise DockyardError(f"loading the sample data failed with HTTP {response.status}: {response.body[:300]!r}")
     raise UnavailableError(
-        f"the platform has not answered for {STARTUP_TIMEOUT_SECONDS:.0f} s; is it up? try `dockyard status`"
+        f"the platform did not respond within {STARTUP_TIMEOUT_SECONDS:.0f} s: check it with `dockyard status`"
     )
 
 
 async def _wait_for_catalogue(address: tuple[str, int], run_id: str, clock: Clock) -> None:
-    """Orders of a product that is not in the local copy yet are rejected as unknown: try with the last one listed.
+    """Wait until the order service's copy of the catalogue contains the last product that was created.
 
-    The probe is an order for the sold-out product, so it can never take anything.
+    Probe orders are rejected as `unknown-product` until then. The last product is sold out, so a probe never deducts
+    stock.
     """
     connection = HttpConnection(*address)
     deadline = clock.monotonic() + CATALOGUE_SYNC_TIMEOUT_SECONDS
@@ -95,7 +96,7 @@ async def _wait_for_catalogue(address: tuple[str, int], run_id: str, clock: Cloc
             return
         await clock.sleep(RETRY_DELAY_SECONDS)
     raise UnavailableError(
-        "the catalogue did not reach the order service; look at `dockyard logs order` and `logs inventory`"
+        "the catalogue did not reach the order service: see `dockyard logs order` and `dockyard logs inventory`"
     )
 
 

@@ -1,4 +1,4 @@
-"""Finished orders per second, their latency, and what one of them costs, load generator included."""
+"""The default benchmark of `dockyard bench`, which measures throughput, latency and cost at one concurrency."""
 
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass
@@ -19,7 +19,7 @@ from libs.runtime.clock import Clock
 
 @dataclass(frozen=True, slots=True)
 class BenchmarkPlan:
-    """A run: how the orders are coordinated, how many customers at once, for how long, with how many lines each."""
+    """The parameters of a single benchmark run, such as coordination mode, concurrent clients and duration."""
 
     coordination: str
     concurrency: int
@@ -31,9 +31,11 @@ class BenchmarkPlan:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class BenchmarkResult(BenchmarkMetrics):
-    """The figures of a run, and what the audit found after it; `baseline` is what four commits cost.
+    """The result of a single benchmark run: its metrics, audit violations and machine details.
 
-    `databases_idle_per_s` is what all databases do for nobody: part of what they did for the orders.
+    Attributes:
+        databases_idle_per_s: The database usage without load. The per-order usage includes it.
+        baseline: The plain SQL baseline, if the plan requested it.
     """
 
     coordination: str
@@ -50,20 +52,21 @@ class BenchmarkResult(BenchmarkMetrics):
 async def run_benchmark(
     plan: BenchmarkPlan, target: BenchmarkTarget, clock: Clock, on_progress: Callable[[str], None]
 ) -> BenchmarkResult:
-    """One run of the plan against a platform that is up, and the audit after it.
+    """Warm up a running platform, benchmark it at one concurrency level, and audit it.
 
-    Raises Invalid when the platform does not take orders of this style.
+    Raises:
+        InvalidRequestError: If the platform does not accept orders in the plan's coordination mode.
     """
     benchmark = BenchmarkRunner(target, plan.coordination, plan.seed, clock, on_progress)
     idle = await benchmark.prepare()
     on_progress(f"warming up for {WARM_UP_SECONDS:.0f} s")
     await benchmark.run_load(plan.concurrency, plan.lines, WARM_UP_SECONDS)
-    on_progress(f"measuring for {plan.seconds:.0f} s with {plan.concurrency} customers")
+    on_progress(f"measuring for {plan.seconds:.0f} s with {plan.concurrency} clients")
     metrics = await benchmark.measure(plan.concurrency, plan.lines, plan.seconds)
     commits = await benchmark.measure_commits_before_response()
     baseline = None
     if plan.baseline:
-        on_progress(f"measuring four bare commits an order for {BASELINE_SECONDS:.0f} s")
+        on_progress(f"measuring the plain SQL baseline for {BASELINE_SECONDS:.0f} s")
         baseline = await benchmark.run_baseline(plan.concurrency)
     report = await benchmark.audit()
     return BenchmarkResult(

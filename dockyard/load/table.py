@@ -1,4 +1,4 @@
-"""What was measured, for people."""
+"""The terminal output of `dockyard bench`: tables for a single run and for a concurrency sweep."""
 
 from collections.abc import Mapping, Sequence
 
@@ -13,27 +13,27 @@ from dockyard.tables import Table
 
 
 def render_result(result: BenchmarkResult | SweepResult) -> RenderableType:
-    """One load, or a column for each of a ladder's."""
+    """Render a benchmark result as a table, with one column per load level for a concurrency sweep."""
     return Group(*_render_sweep(result)) if isinstance(result, SweepResult) else _render_single_run(result)
 
 
 def _render_single_run(result: BenchmarkResult) -> Table:
-    table = Table("", "", title=f"{result.coordination}, {result.concurrency} customers, {result.seconds} s")
+    table = Table("", "", title=f"{result.coordination}, {result.concurrency} clients, {result.seconds} s")
     table.add_row("orders per second", f"{result.orders_per_s} ({result.orders} finished)")
     table.add_row("latency", f"p50 {result.p50_ms} ms, p99 {result.p99_ms} ms")
     if len(result.cpu_ms_by_process) > 1:
         table.add_row("CPU per order", f"{result.cpu_ms_per_order} ms")
     table.add_row("", "  ".join(f"{name} {ms}" for name, ms in result.cpu_ms_by_process.items()))
     if result.databases_per_order:
-        table.add_row("databases, per order", _format_usage(sum_database_usage(result)))
+        table.add_row("database usage per order", _format_usage(sum_database_usage(result)))
         for name, usage in result.databases_per_order.items():
             table.add_row("", f"{name}: {_format_usage(usage)}")
     _add_idle_rows(table, result)
     if result.baseline:
         baseline = result.baseline
-        table.add_row("four bare commits", f"{baseline.orders_per_s} a second, p50 {baseline.p50_ms} ms")
+        table.add_row("plain SQL baseline", f"{baseline.orders_per_s} orders/s, p50 {baseline.p50_ms} ms")
         ratio = round(result.cpu_ms_per_order / baseline.cpu_ms_per_order, 1)
-        table.add_row("", f"{baseline.cpu_ms_per_order} ms of CPU: an order costs {ratio} times as much")
+        table.add_row("", f"{baseline.cpu_ms_per_order} ms of CPU per order; the platform uses {ratio} times as much")
     table.add_row("outcomes", ", ".join(f"{count} {outcome}" for outcome, count in result.outcomes.items()))
     _add_verdict_rows(table, result)
     return table
@@ -67,10 +67,10 @@ def _build_rows(levels: Sequence[SweepLevelResult]) -> Mapping[str, Sequence[str
         rows["commits per order"] = [f"{usage.commits:.1f}" for usage in usages]
         rows["statements per order"] = [f"{usage.statements:.1f}" for usage in usages]
     if baselines := [level.baseline for level in levels if level.baseline]:
-        rows["four bare commits: a second"] = [f"{baseline.orders_per_s:.0f}" for baseline in baselines]
+        rows["plain SQL baseline, orders/s"] = [f"{baseline.orders_per_s:.0f}" for baseline in baselines]
         rows["  latency p50, ms"] = [f"{baseline.p50_ms:.1f}" for baseline in baselines]
-        rows["  CPU, ms"] = [f"{baseline.cpu_ms_per_order:.2f}" for baseline in baselines]
-        rows["  an order's CPU, times as much"] = [
+        rows["  CPU per order, ms"] = [f"{baseline.cpu_ms_per_order:.2f}" for baseline in baselines]
+        rows["  platform CPU / baseline CPU"] = [
             f"{level.cpu_ms_per_order / baseline.cpu_ms_per_order:.0f}"
             for level, baseline in zip(levels, baselines, strict=True)
         ]
@@ -78,7 +78,7 @@ def _build_rows(levels: Sequence[SweepLevelResult]) -> Mapping[str, Sequence[str
 
 
 def sum_database_usage(metrics: BenchmarkMetrics) -> DatabaseUsage:
-    """What an order costs in all databases together."""
+    """Return the commits and statements per order, summed over all services."""
     return sum(metrics.databases_per_order.values(), DatabaseUsage())
 
 
@@ -88,14 +88,16 @@ def _format_usage(usage: DatabaseUsage) -> str:
 
 def _add_idle_rows(table: Table, result: BenchmarkResult | SweepResult) -> None:
     if result.databases_idle_per_s != DatabaseUsage():
-        table.add_row("  idle, per second", _format_usage(result.databases_idle_per_s))
+        table.add_row("idle usage per second", _format_usage(result.databases_idle_per_s))
     if result.commits_before_response is not None:
-        table.add_row("  before an answer", f"{result.commits_before_response:g} commits, for a customer who is alone")
+        table.add_row("commits before response", f"{result.commits_before_response:g} (with a single client)")
 
 
 def _add_verdict_rows(table: Table, result: BenchmarkResult | SweepResult) -> None:
-    by_mode = ", ".join(f"{count} {mode or 'of no order'}" for mode, count in result.violations_by_coordination.items())
+    by_mode = ", ".join(
+        f"{count} {mode or 'not tied to an order'}" for mode, count in result.violations_by_coordination.items()
+    )
     table.add_row("violations", f"{result.violations} ({by_mode})" if by_mode else "0")
     if result.failed:
-        table.add_row("without an end", f"{result.failed} orders")
+        table.add_row("failed orders", f"{result.failed}")
     table.add_row("machine", format_machine(result.machine))

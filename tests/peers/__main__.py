@@ -30,7 +30,7 @@ from tests.peers.engines import EngineLauncher
 from tests.peers.steps import SCHEMA
 
 CUSTOMERS = (1, 16, 64)
-BASELINE, RESTATE, DOCKYARD = "four bare commits", "Restate", "**Dockyard**"
+BASELINE, RESTATE, DOCKYARD = "plain SQL baseline", "Restate", "**Dockyard**"
 
 # Measures one engine, given the number of concurrent customers and the duration in seconds.
 Measure = Callable[[int, float], Awaitable[BaselineResult]]
@@ -99,8 +99,8 @@ def format_table(results: Results) -> str:
         ["---"] * (1 + len(CUSTOMERS)),
         *([name, *(format_medians(loads[item]) for item in CUSTOMERS)] for name, loads in results.items()),
         ["throughput, Dockyard / Restate", *ratios("orders_per_s", RESTATE, 2)],
-        ["CPU, Dockyard / four bare commits", *ratios("cpu_ms_per_order", BASELINE, 1)],
-        ["latency, Dockyard / four bare commits", *ratios("p50_ms", BASELINE, 1)],
+        ["CPU, Dockyard / plain SQL baseline", *ratios("cpu_ms_per_order", BASELINE, 1)],
+        ["latency, Dockyard / plain SQL baseline", *ratios("p50_ms", BASELINE, 1)],
     ]
     return "".join(f"| {' | '.join(row)} |\n" for row in rows)
 

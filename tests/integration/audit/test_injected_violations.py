@@ -88,14 +88,26 @@ VIOLATION_CASES: Mapping[str, tuple[str, str, str]] = {
         "UPDATE events SET data = jsonb_set(data, '{total,minor_units}', '1') WHERE version = 1",
         "G3 wrong-amount ord_1",
     ),
-    "confirmed, stock restocked": ("inventory", "UPDATE deductions SET status = 'restocked'", "G3 stock-not-deducted ord_1"),
-    "confirmed, shipment cancelled": ("shipping", "UPDATE shipments SET status = 'cancelled'", "G3 no-live-shipment ord_1"),
+    "confirmed, stock restocked": (
+        "inventory",
+        "UPDATE deductions SET status = 'restocked'",
+        "G3 stock-not-deducted ord_1",
+    ),
+    "confirmed, shipment cancelled": (
+        "shipping",
+        "UPDATE shipments SET status = 'cancelled'",
+        "G3 no-live-shipment ord_1",
+    ),
     "rejected, nothing compensated": (
         "order",
         "UPDATE events SET type = 'OrderRejected' WHERE version = 2",
         "G4 charge-not-refunded ord_1",
     ),
-    "confirmed, still authorised at the provider": ("psp", "UPDATE charges SET status = 'authorised'", "G3 hold-not-released ord_1"),
+    "confirmed, still authorised at the provider": (
+        "psp",
+        "UPDATE charges SET status = 'authorised'",
+        "G3 hold-not-released ord_1",
+    ),
     "confirmed, payment still authorised": (
         "payment",
         "UPDATE payments SET status = 'authorised', lease_until = now()",

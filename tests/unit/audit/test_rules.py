@@ -172,7 +172,10 @@ VIOLATION_CASES: dict[str, tuple[Mutation, str]] = {
     "confirmed, shipment cancelled": (change_first("shipments", status="cancelled"), "G3 no-live-shipment ord_1"),
     "rejected, charge not refunded": (change_row("charges", 1, refunded_minor=0), "G4 charge-not-refunded ord_2"),
     "rejected, stock not restocked": (change_row("deductions", 1, status="deducted"), "G4 stock-not-released ord_2"),
-    "rejected, shipment not cancelled": (change_row("shipments", 1, status="booked"), "G4 shipment-not-cancelled ord_2"),
+    "rejected, shipment not cancelled": (
+        change_row("shipments", 1, status="booked"),
+        "G4 shipment-not-cancelled ord_2",
+    ),
     "deduction without an order": (
         add_row("deductions", StockDeductionRecord("ord_9", "restocked", {})),
         "G4 orphan-deduction ord_9",
@@ -212,7 +215,10 @@ VIOLATION_CASES: dict[str, tuple[Mutation, str]] = {
         add_row("charges", ChargeRecord("ch_9", "pay_4", 750, "EUR", 0, "authorised")),
         "G2 charged-twice ord_4",
     ),
-    "refund of an uncaptured authorisation": (change_row("charges", 2, refunded_minor=750), "G2 refunded-too-much ch_4"),
+    "refund of an uncaptured authorisation": (
+        change_row("charges", 2, refunded_minor=750),
+        "G2 refunded-too-much ch_4",
+    ),
     "confirmed, never captured": (change_first("charges", status="authorised"), "G3 not-paid-once ord_1"),
     "confirmed, stock still held": (change_first("deductions", status="held"), "G3 hold-not-released ord_1"),
     "confirmed, money still authorised": (change_first("charges", status="authorised"), "G3 hold-not-released ord_1"),
@@ -236,7 +242,10 @@ VIOLATION_CASES: dict[str, tuple[Mutation, str]] = {
         add_row("charges", ChargeRecord("ch_9", "pay_9", 100, "EUR", 0, "authorised")),
         "G4 orphan-charge ch_9",
     ),
-    "prepared transaction past its age limit": (change_first("prepared", age_seconds=90.0), "G4 prepared-not-resolved ord_4"),
+    "prepared transaction past its age limit": (
+        change_first("prepared", age_seconds=90.0),
+        "G4 prepared-not-resolved ord_4",
+    ),
     "rejected, transaction still prepared": (
         change_first("prepared", gid="dockyard/payment/ord_5", transaction_id="ord_5"),
         "G4 prepared-not-resolved ord_5",
@@ -258,9 +267,15 @@ VIOLATION_CASES: dict[str, tuple[Mutation, str]] = {
         add_row("balances", PaymentBalanceRecord("pay_4", 750)),
         "G5 ledger-mismatch pay_4",
     ),
-    "authorised payment captured at the provider": (change_row("charges", 2, status="captured"), "G5 provider-mismatch pay_4"),
+    "authorised payment captured at the provider": (
+        change_row("charges", 2, status="captured"),
+        "G5 provider-mismatch pay_4",
+    ),
     "charged payment voided at the provider": (change_first("charges", status="voided"), "G5 provider-mismatch pay_1"),
-    "held shipping slot missing from the booked count": (change_first("capacities", booked=1), "G5 capacity-mismatch gull"),
+    "held shipping slot missing from the booked count": (
+        change_first("capacities", booked=1),
+        "G5 capacity-mismatch gull",
+    ),
     "unbalanced ledger entry": (change_first("entries", sum_minor=1), "G5 entry-unbalanced ent_1"),
     "payment missing from the ledger": (change_first("balances", charged_minor=0), "G5 ledger-mismatch pay_1"),
     "payment missing at the provider": (remove_first("charges"), "G5 provider-mismatch pay_1"),
@@ -285,7 +300,10 @@ VIOLATION_CASES: dict[str, tuple[Mutation, str]] = {
         change_first("shipments", status="booked"),
         "G8 shipment-not-released ord_1",
     ),
-    "dispatch not applied to the order": (change_first("shipments", status="dispatched"), "G8 dispatch-not-applied ord_1"),
+    "dispatch not applied to the order": (
+        change_first("shipments", status="dispatched"),
+        "G8 dispatch-not-applied ord_1",
+    ),
     "order shipped without a dispatch": (
         change_first("orders", status="shipped"),
         "G8 shipped-without-dispatch ord_1",
@@ -332,8 +350,8 @@ def test_amounts_are_formatted_as_money() -> None:
     }
     amounts = re.compile(r"-?\d+\.\d\d EUR")
     money_rules = (
-        "wrong-amount", "charge-not-refunded", "refunded-too-much", "entry-unbalanced", "ledger-mismatch", "provider-mismatch",
-        "price-mismatch",
+        "wrong-amount", "charge-not-refunded", "refunded-too-much", "entry-unbalanced", "ledger-mismatch",
+        "provider-mismatch", "price-mismatch",
     )  # fmt: skip
     assert [rule for rule in money_rules if not amounts.search(messages[rule])] == []
     assert [message for message in messages.values() if "EUR" in amounts.sub("", message)] == []

@@ -20,7 +20,6 @@ StubResponse = tuple[int, dict[str, str]]
 @asynccontextmanager
 async def stub_order_service(handler: Callable[[bytes], StubResponse]) -> AsyncIterator[int]:
     """Run a stub order service that passes each raw HTTP request to `handler`, and yield its port."""
-
     closed_events: list[asyncio.Event] = []
 
     async def serve(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
