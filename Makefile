@@ -1,10 +1,10 @@
-# The only way in: people, hooks and CI call the same targets. `make` alone lists them.
+# Entry point for developers, hooks and CI. Run `make` to list the targets.
 
 PYTHON ?= python3
 VENV := .venv
 BIN := $(VENV)/bin
-# .venv is filled in three stages, and a target asks only for the stage it needs. Each file is touched when its stage is
-# complete: the installer; the services and the command line; the development tools.
+# .venv is installed in three stages: uv, then the services and the CLI, then the development tools. Each stage touches
+# a stamp file when it is complete, and a target depends only on the stage that it needs.
 UV := $(VENV)/.uv
 CLI := $(VENV)/.cli
 STAMP := $(VENV)/.installed
@@ -12,13 +12,14 @@ STAMP := $(VENV)/.installed
 UV_PIP := $(BIN)/python -m dockyard.local.uv_pip
 INSTALL := $(UV_PIP) install --quiet --require-hashes
 LOCK := $(UV_PIP) compile --quiet --universal --python-version 3.11 --generate-hashes --no-emit-index-url --no-header
-# Installs the named servers, unless the machine has them.
+# Installs the named servers if they are missing.
 INSTALL_SERVERS := $(BIN)/python -m dockyard.local.install requirements/servers.txt
 
-# Makes clients of the OpenAPI documents for a test; it does not go with the versions that we run.
+# The OpenAPI client generator, used by one test. It has its own environment because its dependencies conflict with
+# ours.
 GENERATOR := $(VENV)/generator/bin/openapi-python-client
 
-# Look at images and at the manifests of k8s/; they want other versions as well.
+# Tools that check the images and the Kubernetes manifests. They also need their own environment.
 DEPLOY_TOOLS := $(VENV)/deploy/bin/kubectl
 
 # Restate and DBOS, for `make bench-peers`. The Restate server comes from npm.
@@ -29,14 +30,14 @@ RESTATE_VERSION := 1.8.1
 MINIMUM := $(VENV)/minimum
 
 SOURCES := libs services dockyard dockyard_contracts proto tests
-# The tests start processes while gRPC runs in theirs: its fork handlers may abort a child before it becomes a server.
+# The tests start subprocesses while gRPC is running. gRPC's fork handlers can abort a child before it calls exec.
 export GRPC_ENABLE_FORK_SUPPORT := false
-# They start hundreds of them: where Python may not keep its bytecode, each would compile everything again.
+# The tests start hundreds of processes. Without cached bytecode, each one would compile every module again.
 export PYTHONDONTWRITEBYTECODE :=
-# The contracts that callers were promised; a later change may add to them and take nothing away.
+# The protobuf baseline for `buf breaking`. Later changes must stay compatible with it.
 ACCEPTED := proto/accepted.binpb
 
-# The scripts of an environment name its directory: one that was moved, or copied with its checkout, is made anew.
+# A virtual environment's scripts contain its absolute path, so recreate it if the checkout was moved or copied.
 IS_HERE := grep -qF '$(CURDIR)/$(VENV)/' $(BIN)/pip 2>/dev/null
 $(shell $(IS_HERE) || rm -f $(UV))
 
@@ -44,22 +45,22 @@ $(shell $(IS_HERE) || rm -f $(UV))
 .DELETE_ON_ERROR:
 
 .PHONY: help
-help: ## This list
-	@echo 'Dockyard. ARGS="…" adds arguments to demo, bench, up, audit and the tests.'
+help: ## List the targets
+	@echo 'Dockyard. Use ARGS="…" to pass arguments to demo, bench, up, audit and the tests.'
 	@echo
 	@awk -F ':.*## ' '/^[a-z0-9-]+:.*## / { printf "  make %-18s %s\n", $$1, $$2 }' Makefile
 
 .PHONY: install
-install: $(CLI) ## Install the services and the dockyard command into .venv, checked against their hashes
+install: $(CLI) ## Install the services and the dockyard command into .venv, with hash checking
 	@$(INSTALL_SERVERS) postgres redis-server
 
 .PHONY: setup
-setup: $(STAMP) ## Install the development tools as well
+setup: $(STAMP) ## Install everything, including the development tools
 	@$(INSTALL_SERVERS) postgres redis-server etcd
 
 $(UV): requirements/uv.txt
 	@$(PYTHON) -c 'import sys; sys.exit(sys.version_info < (3, 11))' 2>/dev/null || { \
-	  echo "Dockyard needs Python 3.11 or newer: install it, or name it with make PYTHON=/path/to/python3." >&2; exit 1; }
+	  echo "Dockyard needs Python 3.11 or newer: install it, or select it with make PYTHON=/path/to/python3." >&2; exit 1; }
 	@$(PYTHON) -c 'import ensurepip, venv' 2>/dev/null || { \
 	  echo "This Python has no venv module: install it (Debian: apt-get install python3-venv)." >&2; exit 1; }
 	@echo "Installing uv into $(VENV)." >&2
@@ -103,12 +104,12 @@ fmt: $(STAMP) ## Format the code and sort its imports
 	$(BIN)/ruff format .
 
 .PHONY: lint
-lint: $(STAMP) ## Check format and lint rules
+lint: $(STAMP) ## Check formatting and lint rules
 	$(BIN)/ruff format --check .
 	$(BIN)/ruff check .
 
 .PHONY: types
-types: $(STAMP) ## Check types, strictly
+types: $(STAMP) ## Check types with mypy in strict mode
 	$(BIN)/mypy $(SOURCES)
 
 .PHONY: arch
@@ -116,7 +117,7 @@ arch: $(STAMP) ## Check the import contracts
 	$(BIN)/lint-imports --no-logo
 
 .PHONY: smells
-smells: $(STAMP) ## Report long files, long functions, many parameters; fails nothing
+smells: $(STAMP) ## Report long files, long functions and long parameter lists (never fails)
 	@$(BIN)/python -m tests.architecture.size_report
 
 .PHONY: proto
@@ -124,77 +125,77 @@ proto: $(STAMP) ## Regenerate the stubs from proto/
 	PATH="$(CURDIR)/$(BIN):$$PATH" $(BIN)/python proto/compile.py
 
 .PHONY: proto-check
-proto-check: proto ## Fail unless the stubs are fresh, the contracts lint clean and break no caller
+proto-check: proto ## Check the protobuf files for stale stubs, lint errors and breaking changes
 	@git diff --exit-code -- proto dockyard_contracts && \
 	  test -z "$$(git ls-files --others --exclude-standard proto dockyard_contracts)" || { \
-	  echo "The stubs in dockyard_contracts/ are not those of the contracts: run make proto and commit what changed." >&2; exit 1; }
+	  echo "The stubs in dockyard_contracts/ are out of date: run make proto and commit the changes." >&2; exit 1; }
 	$(BIN)/buf lint
 	$(BIN)/buf breaking --against $(ACCEPTED)
 
 .PHONY: proto-accept
-proto-accept: $(STAMP) ## Promise callers the contracts as they are now: for a release
+proto-accept: $(STAMP) ## Make the current protobuf files the compatibility baseline (for a release)
 	$(BIN)/buf build --exclude-source-info -o $(ACCEPTED)
 
 .PHONY: test
-test: $(STAMP) ## Run the tests
+test: $(STAMP) ## Run the tests, except the slow ones of `make sweep`
 	$(BIN)/python -m pytest --numprocesses auto --dist loadfile --no-loadscope-reorder -m 'not sweep' $(ARGS)
 
 .PHONY: sweep
-sweep: $(STAMP) $(GENERATOR) ## Try what takes long: every fault, place to be killed at, interleaving, and command of the README
+sweep: $(STAMP) $(GENERATOR) ## Run the slow tests: every fault, crash point, interleaving and README command
 	$(BIN)/python -m pytest --numprocesses auto --dist loadgroup -m sweep $$(grep -rl --include='*.py' pytest.mark.sweep tests) $(ARGS)
 
 .PHONY: mutants
-mutants: $(STAMP) ## Plant bugs one by one; the tests of their part must notice each
+mutants: $(STAMP) ## Run mutation tests: inject bugs one at a time and check that the tests fail
 	$(BIN)/python -m tests.mutants $(ARGS)
 
 .PHONY: simulate
-simulate: $(STAMP) ## Run sagas in thousands of simulated worlds; DOCKYARD_SEED and DOCKYARD_SEEDS say which
+simulate: $(STAMP) ## Run thousands of seeded saga simulations; DOCKYARD_SEED and DOCKYARD_SEEDS select the seeds
 	$(BIN)/python -m pytest --numprocesses auto --quiet tests/simulation/seed_sweep.py $(ARGS)
 
 .PHONY: soak
-soak: $(STAMP) ## The faults again, each of them for three minutes
+soak: $(STAMP) ## Run each fault injection test for three minutes
 	DOCKYARD_FAULT_SECONDS=180 $(BIN)/python -m pytest --numprocesses 4 --dist worksteal tests/faults $(ARGS)
 
 .PHONY: fuzz
-fuzz: $(STAMP) ## Send every service many requests, drawn from its contracts; DOCKYARD_FUZZ_SEED=2 draws others
+fuzz: $(STAMP) ## Fuzz the REST and gRPC APIs; DOCKYARD_FUZZ_SEED=2 selects another seed
 	DOCKYARD_FUZZ_EXAMPLES=$${DOCKYARD_FUZZ_EXAMPLES:-100} DOCKYARD_FUZZ_CALLS=$${DOCKYARD_FUZZ_CALLS:-200} \
 	  $(BIN)/python -m pytest tests/e2e/test_openapi_conformance.py tests/e2e/test_grpc_input.py $(ARGS)
 
 .PHONY: test-clients
-test-clients: $(STAMP) ## Make clients of the contracts in Go and TypeScript, where these are installed, and use them
+test-clients: $(STAMP) ## Generate and test Go and TypeScript clients; needs those toolchains
 	$(BIN)/python -m pytest tests/e2e/clients/examples.py $(ARGS)
 
 .PHONY: test-drills
-test-drills: $(STAMP) ## Run every drill with its control group, in its shortest form
+test-drills: $(STAMP) ## Run a short version of every drill, with its control group
 	$(BIN)/python -m pytest tests/e2e/drills.py $(ARGS)
 
 .PHONY: test-observability
-test-observability: $(STAMP) ## Watch a real platform with a real Jaeger and Prometheus, where Go and Prometheus are installed
+test-observability: $(STAMP) ## Test tracing, dashboards and alerts with Jaeger and Prometheus; needs Go and Prometheus
 	$(BIN)/python -m pytest tests/deploy/observability/stack_checks.py $(ARGS)
 
 .PHONY: images
-images: ## Build the images of the services and of the command line
+images: ## Build the service image and the CLI image
 	deploy/images
 
 .PHONY: sbom
-sbom: $(DEPLOY_TOOLS) ## Print the bill of materials of the services' image, as SPDX
+sbom: $(DEPLOY_TOOLS) ## Print the software bill of materials of the service image, as SPDX
 	@$(dir $(DEPLOY_TOOLS))syft scan --quiet --output spdx-json \
 	  "docker:$${DOCKYARD_IMAGE:-dockyard}:$${DOCKYARD_VERSION:-local}"
 
 .PHONY: compose-demo
-compose-demo: $(STAMP) ## Start the platform in containers, place 500 orders, kill two processes, audit the outcome
+compose-demo: $(STAMP) ## Start the platform in containers, place 500 orders, kill two processes, run the audit
 	$(BIN)/python -m tests.deploy.compose_demo
 
 .PHONY: k8s-check
-k8s-check: $(STAMP) $(DEPLOY_TOOLS) ## Build every overlay of k8s/; schemas, pod security, edges and limits must hold
+k8s-check: $(STAMP) $(DEPLOY_TOOLS) ## Build the Kubernetes overlays and check schemas, pod security, network policies and limits
 	PATH="$(CURDIR)/$(dir $(DEPLOY_TOOLS)):$$PATH" $(BIN)/python -m pytest tests/deploy/kubernetes_checks.py $(ARGS)
 
 .PHONY: k8s-live
-k8s-live: $(STAMP) $(DEPLOY_TOOLS) ## Apply the overlays to a real API server, upgrade and roll back, where Go is installed
+k8s-live: $(STAMP) $(DEPLOY_TOOLS) ## Apply, upgrade and roll back the overlays on a real API server; needs Go
 	PATH="$(CURDIR)/$(dir $(DEPLOY_TOOLS)):$$PATH" $(BIN)/python -m pytest tests/deploy/kubernetes_live.py $(ARGS)
 
 .PHONY: compose-test
-compose-test: $(STAMP) $(DEPLOY_TOOLS) ## Upgrade and roll back every service in containers while customers order
+compose-test: $(STAMP) $(DEPLOY_TOOLS) ## Test Docker Compose under load: upgrade, rollback, backup and restore
 	$(BIN)/python -m pytest tests/deploy/compose_checks.py $(ARGS)
 
 .PHONY: test-unit
@@ -209,11 +210,11 @@ test-minimum: $(UV) ## Run the unit tests with the lowest versions that pyprojec
 	$(MINIMUM)/bin/python -m pytest tests/unit $(ARGS)
 
 .PHONY: transcripts
-transcripts: $(STAMP) ## Rewrite the expected parts of tests/transcripts; the diff is the review
+transcripts: $(STAMP) ## Regenerate the expected output in tests/transcripts; review the diff afterwards
 	DOCKYARD_REWRITE_TRANSCRIPTS=1 $(BIN)/python -m pytest tests/transcripts $(ARGS)
 
 .PHONY: demo
-demo: $(CLI) ## Start the platform, place 500 orders, kill services on the way, audit the outcome
+demo: $(CLI) ## Start the platform, place 500 orders, kill two services, run the audit
 	$(BIN)/dockyard demo $(ARGS)
 
 .PHONY: bench
@@ -221,15 +222,15 @@ bench: $(CLI) ## Measure finished orders per second, latency and CPU per order
 	$(BIN)/dockyard bench $(ARGS)
 
 .PHONY: bench-attacks
-bench-attacks: $(STAMP) ## Measure what an ordinary caller notices of a hostile one; ARGS=headers names some attacks
+bench-attacks: $(STAMP) ## Measure how hostile requests affect other clients; ARGS=headers selects attacks by name
 	$(BIN)/python -m tests.attacks $(ARGS)
 
 .PHONY: bench-traces
-bench-traces: $(STAMP) ## Measure what it costs to record every order's trace, or a tenth of them
+bench-traces: $(STAMP) ## Measure the cost of tracing all orders, and 10% of them
 	$(BIN)/python -m tests.ab_benchmark traces $(ARGS)
 
 .PHONY: bench-replicas
-bench-replicas: $(STAMP) ## Measure what an order costs with three processes of the order service, beside one
+bench-replicas: $(STAMP) ## Compare the cost per order with one and with three replicas of the order service
 	$(BIN)/python -m tests.ab_benchmark replicas $(ARGS)
 
 .PHONY: bench-peers
@@ -238,7 +239,7 @@ bench-peers: $(STAMP) ## Measure the same checkout on Dockyard, Restate and DBOS
 	else echo "bench-peers skipped: install npm, which is needed to get the Restate server."; fi
 
 .PHONY: compare
-compare: $(STAMP) ## Measure every coordination style in turns: same orders, same faults, one table
+compare: $(STAMP) ## Compare the coordination modes under the same orders and faults
 	$(BIN)/dockyard compare $(ARGS)
 
 .PHONY: up
@@ -250,11 +251,11 @@ down: $(CLI) ## Stop the platform
 	$(BIN)/dockyard down $(ARGS)
 
 .PHONY: audit
-audit: $(CLI) ## Recompute the guarantees from every service's records
+audit: $(CLI) ## Check all databases for lost money, stock or orders
 	$(BIN)/dockyard audit $(ARGS)
 
 .PHONY: lock
-lock: $(UV) ## Pin the requirements again; UPGRADE=--upgrade moves them to the newest versions
+lock: $(UV) ## Regenerate the pinned requirements; UPGRADE=--upgrade selects the newest versions
 	$(LOCK) $(UPGRADE) pyproject.toml -o requirements/runtime.txt
 	$(LOCK) $(UPGRADE) --extra cli --extra plots --extra dev -c requirements/runtime.txt pyproject.toml -o requirements/dev.txt
 	$(LOCK) $(UPGRADE) --extra cli -c requirements/dev.txt pyproject.toml -o requirements/tools.txt
@@ -266,5 +267,5 @@ lock: $(UV) ## Pin the requirements again; UPGRADE=--upgrade moves them to the n
 	$(LOCK) $(UPGRADE) requirements/uv.in -o requirements/uv.txt
 
 .PHONY: ci
-ci: ## Everything a change must pass
+ci: ## Run every CI check
 	.ci/run

@@ -7,7 +7,7 @@ lint:
 breaking:
   use:
     - WIRE_JSON
-    # What WIRE_JSON takes for harmless and no caller does.
+    # WIRE_JSON allows these deletions, but they break clients.
     - RPC_NO_DELETE
     - PACKAGE_SERVICE_NO_DELETE
     - PACKAGE_MESSAGE_NO_DELETE

@@ -1,9 +1,9 @@
-# With certificates at both ends of what services, operators and Prometheus say to each other:
+# Enables mutual TLS (mTLS) between the services, and for the CLI and Prometheus on the admin ports:
 #
 #   export COMPOSE_FILE=docker-compose.yml:docker-compose.tls.yml
 #   docker compose up --build --detach
 #
-# `docker compose up secrets` renews them while everything runs.
+# `docker compose up secrets` renews the certificates without a restart.
 
 services:
   secrets:

@@ -5,7 +5,7 @@
 #   http://127.0.0.1:16686                   Jaeger
 #
 # `--profile observability` adds tail sampling, metrics, alerts and dashboards (docs/observability.md). `--profile replicas`
-# adds a second process of each service (docs/replicas.md). docs/deployment.md lists the variables.
+# adds a second replica of each service (docs/replicas.md). docs/deployment.md lists the variables.
 
 x-service: &service
   image: &service-image ${DOCKYARD_IMAGE:-dockyard}:${DOCKYARD_VERSION:-local}
@@ -16,7 +16,7 @@ x-service: &service
   cap_drop: [ALL]
   security_opt: ["no-new-privileges:true"]
   restart: unless-stopped
-  # A service tells callers that it leaves, and finishes what it has begun.
+  # Time for a graceful shutdown: the service fails its readiness check and finishes the work in flight.
   stop_grace_period: 30s
   logging: &logging
     options: {max-size: 10m, max-file: "3"}
@@ -78,7 +78,7 @@ x-healthy: &healthy
   start_period: 30s
 
 services:
-  # What must be there first.
+  # Infrastructure and setup jobs.
 
   # Builds the image of the services, and exits.
   service-image:
@@ -110,12 +110,12 @@ services:
       - postgres
       - --listen_addresses=*
       - --max_connections=200
-      # Two-phase commit: one for each participant of each order that is being decided.
+      # Two-phase commit needs one per participant for each order in flight.
       - --max_prepared_transactions=256
       - --shared_buffers=128MB
-      # Plans do not depend on fine statistics (ADR 29), and ANALYZE takes a core for seconds to gather them.
+      # Query plans do not depend on detailed statistics (ADR 29), and collecting them takes seconds of CPU time.
       - --default_statistics_target=10
-      # What is written while a backup is taken is a part of it.
+      # A backup needs the WAL that is written while it runs.
       - --wal_keep_size=1GB
     environment:
       POSTGRES_PASSWORD_FILE: /secrets/password
@@ -140,7 +140,7 @@ services:
 
   redis:
     image: ${REDIS_IMAGE:-docker.io/library/redis:7.2-bookworm}
-    # A broker: what it loses is published again. When it is full it says so, and never forgets by itself.
+    # No persistence: the outboxes publish lost events again. When memory is full, writes fail and no key is evicted.
     command: [redis-server, /secrets/redis.conf, --save, "", --maxmemory, 128mb, --maxmemory-policy, noeviction]
     user: "999:999"
     read_only: true
@@ -153,7 +153,7 @@ services:
     depends_on: {secrets: {condition: service_completed_successfully}}
     healthcheck:
       <<: *healthy
-      # Without a password it says NOAUTH: it answers.
+      # Without a password the response is NOAUTH, which still shows that the server is up.
       test: [CMD, redis-cli, ping]
       interval: 3s
     volumes: ["redis-secrets:/secrets:ro"]
@@ -315,7 +315,7 @@ services:
       shipping-data: {aliases: [shipping-admin]}
       order-shipping: {aliases: [shipping-grpc]}
 
-  # Another process of each: whichever is asked does the same, and any may be lost.
+  # `--profile replicas`: a second replica of each service. Either replica can serve any request.
 
   order-2:
     <<: *order
@@ -375,7 +375,7 @@ services:
       psp-data: {aliases: [psp-admin]}
       payment-psp: {aliases: [psp-http]}
 
-  # `docker compose run --rm dockyard audit`: the command line, beside the services.
+  # The CLI, inside the services' networks: `docker compose run --rm dockyard audit`.
 
   dockyard:
     <<: *tool
@@ -477,7 +477,7 @@ services:
     <<: *observer
     profiles: [observability]
     image: ${GRAFANA_IMAGE:-docker.io/grafana/grafana:12.2.0}
-    # It keeps nothing: data sources and dashboards are files, and whoever reaches its port may look at them.
+    # Grafana is stateless: data sources and dashboards come from files. Anonymous users have read access.
     environment:
       GF_PATHS_PROVISIONING: /etc/dockyard/grafana
       GF_DASHBOARDS_DEFAULT_HOME_DASHBOARD_PATH: /etc/dockyard/dashboards/overview.json
@@ -494,8 +494,9 @@ services:
     volumes: *observing
     networks: [front, observers]
 
-# One for each pair that has something to say to each other; nobody gets out of them. Peers have a name of their own in
-# them (order-grpc): by its plain name a service may be found in `front`, where nobody is let through.
+# One internal network for each pair that communicates. Services call each other by aliases that exist only in these
+# networks, such as order-grpc, because the plain name could resolve to `front`, which blocks traffic between
+# containers.
 networks:
   order-data: {internal: true}
   payment-data: {internal: true}
@@ -507,7 +508,7 @@ networks:
   order-shipping: {internal: true}
   payment-psp: {internal: true}
   observers: {internal: true}
-  # How this machine reaches the services; they do not reach each other by it.
+  # Publishes ports on the host. Containers cannot reach each other through this network.
   front:
     driver_opts: {com.docker.network.bridge.enable_icc: "false"}
 

@@ -1,18 +1,18 @@
-# One image for every service: `docker run IMAGE order`, and `docker run IMAGE order migrate` for its schema.
-# The target `tools` has the command line as well. BASE is a Debian with Python 3.11 or newer and its venv module.
+# One image for all services: `docker run IMAGE order` starts a service, and `docker run IMAGE order migrate` migrates its
+# database. The `tools` target adds the CLI. BASE must be a Debian image with Python 3.11 or newer and the venv module.
 ARG BASE=docker.io/library/python:3.11-slim-bookworm
 
 # hadolint ignore=DL3006
 FROM ${BASE} AS packages
 ENV PIP_DISABLE_PIP_VERSION_CHECK=1 PIP_NO_CACHE_DIR=1
 COPY requirements/runtime.txt /tmp/
-# The secret `ca` is for registries with a certificate authority of their own; without it pip trusts who it always does.
+# The optional secret `ca` is the CA certificate of a private package registry. Without it, pip uses its default CAs.
 RUN --mount=type=secret,id=ca,target=/tmp/ca.pem \
     if [ -s /tmp/ca.pem ]; then export PIP_CERT=/tmp/ca.pem; fi \
  && python3 -m venv /opt/dockyard \
  && /opt/dockyard/bin/pip install --quiet --only-binary :all: --require-hashes -r /tmp/runtime.txt
 
-# The packages without what installed them, and without what only their authors need.
+# Remove the installers, tests, type stubs, C sources and unused SQL dialects, then add the application.
 FROM packages AS runtime
 RUN /opt/dockyard/bin/pip uninstall --quiet --yes setuptools pip \
  && find /opt/dockyard -type d \( -name tests -o -path '*/sqlalchemy/testing' -o -path '*/sqlalchemy/dialects/m*sql' \
@@ -26,7 +26,7 @@ RUN find /srv -name '*.pyi' -delete \
  && /opt/dockyard/bin/python -m compileall -q /srv \
  && /opt/dockyard/bin/python /tmp/register_package.py
 
-FROM packages AS workbench
+FROM packages AS cli
 COPY requirements/tools.txt /tmp/
 RUN --mount=type=secret,id=ca,target=/tmp/ca.pem \
     if [ -s /tmp/ca.pem ]; then export PIP_CERT=/tmp/ca.pem; fi \
@@ -49,9 +49,9 @@ LABEL org.opencontainers.image.title="Dockyard" \
 WORKDIR /srv
 
 FROM bare AS tools
-COPY --from=workbench /opt/dockyard /opt/dockyard
-COPY --from=workbench /srv /srv
-# Volumes that are mounted here for the first time belong to whom these directories belong.
+COPY --from=cli /opt/dockyard /opt/dockyard
+COPY --from=cli /srv /srv
+# A new volume inherits the owner of the directory on which it is first mounted.
 RUN mkdir -p /secrets/order /secrets/payment /secrets/inventory /secrets/shipping /secrets/psp \
              /secrets/postgres /secrets/redis /secrets/prometheus /secrets/tools \
  && chown -R 65532:65532 /secrets && chmod 700 /secrets

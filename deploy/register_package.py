@@ -1,4 +1,4 @@
-"""Makes the sources in /srv known to this Python, under the name and version that they have: for images."""
+"""Image build step that puts /srv on the import path and registers Dockyard's package name and version."""
 
 import site
 import tomllib

@@ -1,5 +1,5 @@
-# Takes the spans of all services, keeps the traces that tell something, and hands them to Jaeger. It needs an
-# OpenTelemetry Collector with the processor tail_sampling: Jaeger's own program is one, and so is the contrib distribution.
+# Receives the spans of all services, applies tail sampling, and exports the sampled traces to Jaeger. It needs an
+# OpenTelemetry Collector with the tail_sampling processor, such as the Jaeger binary or the contrib distribution.
 receivers:
   otlp:
     protocols:
@@ -9,12 +9,12 @@ receivers:
 processors:
   memory_limiter:
     check_interval: 1s
-    # Half a minute of 400 orders a second, at 26 KB each.
+    # Enough for 30 seconds of traces at 400 orders per second and 26 KB per order.
     limit_mib: 400
-  # One policy that says yes is enough.
+  # A trace is sampled if any policy matches.
   tail_sampling:
-    # A span is sent when it has ended. What is slow shows late, and what will be parked has
-    # failed for the first time by then; whatever comes later shares the fate of its trace.
+    # A span is exported only when it ends, so slow spans arrive late. A saga that will be parked has had its first
+    # failure by this time. Spans that arrive after the decision follow the decision for their trace.
     decision_wait: 30s
     num_traces: 50000
     decision_cache:
@@ -26,18 +26,18 @@ processors:
       - name: slow
         type: latency
         latency: {threshold_ms: 1000}
-      # The order succeeded in the end, but not at the first attempt.
+      # Includes orders that succeeded, but not on the first attempt.
       - name: retried
         type: ottl_condition
         ottl_condition:
           error_mode: ignore
           spanevent: ['name == "attempt failed" or name == "circuit breaker open" or name == "takeover"']
-      # The same in every style: what the other services were told.
+      # Every coordination mode publishes this event for a rejected order.
       - name: rejected
         type: string_attribute
         string_attribute: {key: cloudevents.event_type, values: [dockyard.events.v1.OrderRejected]}
-      # The caller wants to see this one: tracestate: dockyard=keep
-      - name: asked for
+      # The client forces sampling with the header `tracestate: dockyard=keep`.
+      - name: forced
         type: trace_state
         trace_state: {key: dockyard, values: [keep]}
       - name: a tenth of the rest

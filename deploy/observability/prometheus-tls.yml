@@ -1,4 +1,4 @@
-# prometheus.yml for services that ask who comes (docker-compose.tls.yml).
+# The variant of prometheus.yml for services that require mTLS (docker-compose.tls.yml).
 global:
   scrape_interval: 15s
   evaluation_interval: 15s

@@ -1,4 +1,4 @@
-# Where docker-compose.yml has the services.
+# The admin ports of the services in docker-compose.yml.
 - targets: ["order-admin:8121"]
   labels: {service: order}
 - targets: ["payment-admin:8122"]

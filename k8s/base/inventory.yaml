@@ -4,7 +4,7 @@ metadata:
   name: inventory
   labels: {app.kubernetes.io/name: inventory, app.kubernetes.io/component: service}
 spec:
-  # Callers have found the new process by its name before an old one leaves: names are remembered for up to 30 seconds.
+  # gRPC clients cache DNS results for up to 30 seconds. Let them discover the new pod before an old one stops.
   minReadySeconds: 30
   selector: {matchLabels: {app.kubernetes.io/name: inventory}}
   template:
@@ -47,7 +47,7 @@ spec:
     - {name: http, port: 8103, targetPort: http}
     - {name: grpc, port: 9103, targetPort: grpc, appProtocol: kubernetes.io/h2c}
 ---
-# For other services: it names every process, and they share out their calls among them.
+# Headless Service for calls between services. It resolves to every pod, and the client balances the load.
 apiVersion: v1
 kind: Service
 metadata: {name: inventory-grpc}
@@ -57,7 +57,7 @@ spec:
   ports:
     - {name: grpc, port: 9103, targetPort: grpc, appProtocol: kubernetes.io/h2c}
 ---
-# For operators, and for nobody else.
+# The admin API and metrics. Do not expose this Service to clients.
 apiVersion: v1
 kind: Service
 metadata: {name: inventory-admin}

@@ -1,4 +1,4 @@
-# The four services. Their databases, their broker, the card processor and every secret come from an overlay.
+# The four services. An overlay provides PostgreSQL, Redis, the payment provider and the secrets.
 apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization
 resources: [namespace.yaml, order.yaml, payment.yaml, inventory.yaml, shipping.yaml]

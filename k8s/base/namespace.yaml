@@ -4,6 +4,6 @@ metadata:
   name: dockyard
   labels:
     pod-security.kubernetes.io/enforce: restricted
-    # Says so when a Deployment is applied, and not only when its pods are refused.
+    # Warn when a Deployment is applied, not only later when its pods are rejected.
     pod-security.kubernetes.io/warn: restricted
     pod-security.kubernetes.io/audit: restricted

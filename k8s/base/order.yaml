@@ -45,7 +45,7 @@ spec:
     - {name: http, port: 8101, targetPort: http}
     - {name: grpc, port: 9101, targetPort: grpc, appProtocol: kubernetes.io/h2c}
 ---
-# For other services: it names every process, and they share out their calls among them.
+# Headless Service for calls between services. It resolves to every pod, and the client balances the load.
 apiVersion: v1
 kind: Service
 metadata: {name: order-grpc}
@@ -55,7 +55,7 @@ spec:
   ports:
     - {name: grpc, port: 9101, targetPort: grpc, appProtocol: kubernetes.io/h2c}
 ---
-# For operators, and for nobody else.
+# The admin API and metrics. Do not expose this Service to clients.
 apiVersion: v1
 kind: Service
 metadata: {name: order-admin}

@@ -1,4 +1,4 @@
-# The simulated card processor, which stands outside the platform as a real one would.
+# The simulated payment provider. Like a real one, it is not part of the base.
 apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization
 resources: [psp.yaml]

@@ -42,7 +42,7 @@ spec:
   ports:
     - {name: http, port: 8109, targetPort: http}
 ---
-# For operators, and for nobody else.
+# Metrics. Do not expose this Service to clients.
 apiVersion: v1
 kind: Service
 metadata: {name: psp-admin}

@@ -1,4 +1,4 @@
-"""Kubernetes without nodes: its own database, API server and controllers, on this machine."""
+"""A local Kubernetes control plane for tests: etcd, the API server and the controllers, without nodes."""
 
 import json
 import secrets
@@ -17,7 +17,7 @@ from dockyard.local.ports import free_port
 from libs.topology import HOST
 from tests.deploy.external_tools import cache_directory, listening_probe, run_go, run_process
 
-# The newest that requirements/deploy.in asks kubectl for.
+# Matches the kubectl version in requirements/deploy.in.
 VERSION = "1.37.2"
 PACKAGES = (
     "go.etcd.io/etcd/server/v3",
@@ -29,7 +29,7 @@ Manifest = dict[str, Any]
 
 
 def build_binaries() -> Path:
-    """The directory with the three programs. The first time they are built, which takes up to an hour."""
+    """Return the directory with the control plane binaries. The first call builds them, in up to an hour."""
     module = cache_directory(f"kubernetes-{VERSION}")
     bin_dir = module / "bin"
     if not bin_dir.exists():
@@ -44,7 +44,10 @@ def build_binaries() -> Path:
 
 
 def _write_module(directory: Path) -> None:
-    """Kubernetes is no library: its parts are beside it in its own repository, and have to be named to others."""
+    """Write a go.mod file that can build Kubernetes as a dependency.
+
+    Kubernetes replaces its staging modules with local paths, so a dependent module must map them to released versions.
+    """
     (directory / "go.mod").write_text("module scratch\n")
     go_mod = json.loads(run_go(directory, "mod", "download", "-json", f"k8s.io/kubernetes@v{VERSION}"))["GoMod"]
     parts = [entry["Old"]["Path"] for entry in json.loads(run_go(directory, "mod", "edit", "-json", go_mod))["Replace"]]
@@ -54,12 +57,15 @@ def _write_module(directory: Path) -> None:
 
 @dataclass(frozen=True, slots=True)
 class KubernetesCluster:
-    """What its administrator does with kubectl. Nothing runs in it: `serve` and `finish` say that pods did."""
+    """A kubectl client for a test cluster that has no nodes.
+
+    No pod ever runs. `mark_pods_ready` and `complete_job` set the status that a kubelet would report.
+    """
 
     kubeconfig: Path
 
     def kubectl(self, *command: str | Path, warning: str = "") -> str:
-        """What it printed. A warning is a failure, unless it is the one that is expected."""
+        """Run kubectl and return its output. Fail on any warning, unless `warning` names the expected one."""
         argv = ["kubectl", f"--kubeconfig={self.kubeconfig}", "--namespace=dockyard", *command]
         result = subprocess.run(argv, capture_output=True, text=True, check=False)
         warned_as_expected = warning in result.stderr if warning else not result.stderr
@@ -70,12 +76,12 @@ class KubernetesCluster:
         return list(json.loads(self.kubectl("get", kinds, "--output=json"))["items"])
 
     def mark_pods_ready(self) -> None:
-        """The pods that wait for a node are ready, and have been for longer than anybody wants to wait."""
+        """Mark all pending pods as ready since long ago, so that `minReadySeconds` has already passed."""
         ready = {"type": "Ready", "status": "True", "lastTransitionTime": "2000-01-01T00:00:00Z"}
         self._patch_pod_status({"phase": "Running", "conditions": [ready]}, "status.phase=Pending")
 
     def complete_job(self, job: str) -> None:
-        """The pods of this Job have done their work."""
+        """Mark the pods of a Kubernetes Job as succeeded."""
         self._patch_pod_status({"phase": "Succeeded"}, "status.phase!=Succeeded", f"batch.kubernetes.io/job-name={job}")
 
     def _patch_pod_status(self, status: Manifest, field_selector: str, labels: str = "") -> None:
@@ -88,7 +94,7 @@ class KubernetesCluster:
 
 @contextmanager
 def run_cluster(bin_dir: Path, directory: Path) -> Iterator[KubernetesCluster]:
-    """An empty one until the block ends."""
+    """Run an empty Kubernetes control plane for the duration of a `with` block."""
     database, peers, api, controllers = (free_port() for _ in range(4))
     kubeconfig = _write_credentials(directory, f"https://{HOST}:{api}")
     etcd = [
@@ -111,7 +117,7 @@ def run_cluster(bin_dir: Path, directory: Path) -> Iterator[KubernetesCluster]:
         f"--service-account-key-file={directory}/key.pem",
         f"--service-account-signing-key-file={directory}/key.pem",
         "--service-cluster-ip-range=10.0.0.0/24",
-        # Pods would find it here, and this machine's own address is of no use to them.
+        # Do not publish the API server's endpoint: pods could not use a loopback address.
         "--endpoint-reconciler-type=none",
     ]
     manager = [
@@ -132,7 +138,7 @@ def run_cluster(bin_dir: Path, directory: Path) -> Iterator[KubernetesCluster]:
 
 
 def _write_credentials(directory: Path, server: str) -> Path:
-    """The key that signs for service accounts, and the administrator's token; returns his configuration of kubectl."""
+    """Write the service account signing key, an admin token and a kubeconfig, and return the kubeconfig's path."""
     key = ec.generate_private_key(ec.SECP256R1())
     (directory / "key.pem").write_bytes(
         key.private_bytes(Encoding.PEM, PrivateFormat.TraditionalOpenSSL, NoEncryption())
@@ -142,7 +148,7 @@ def _write_credentials(directory: Path, server: str) -> Path:
     config = {
         "apiVersion": "v1",
         "kind": "Config",
-        # The API server makes its certificate itself.
+        # The API server generates a self-signed certificate.
         "clusters": [
             {"name": "test", "cluster": {"server": server, "certificate-authority": f"{directory}/apiserver.crt"}}
         ],

@@ -1,4 +1,4 @@
-"""The platform in containers: an instance of docker-compose.yml with a name and ports of its own."""
+"""Test helpers that run docker-compose.yml as a project with its own name and ports."""
 
 import json
 import os
@@ -20,29 +20,27 @@ from libs.topology import SERVICE_NAMES, SERVICES
 ROOT = Path(__file__).parents[2]
 UP_TIMEOUT_SECONDS = 300.0
 TRACE_TIMEOUT_SECONDS = 60.0
-# What is in docker-compose.yml and is no job.
+# The long-running containers that have a health check.
 LONG_RUNNING_SERVICES = ("postgres", "redis", *(service.name for service in SERVICES))
 
 
 class DockerUnavailableError(Exception):
-    """There is no Docker engine here; the message says what was asked."""
+    """Error raised when no Docker engine is reachable or Compose is not installed."""
 
 
 @dataclass(frozen=True, slots=True)
 class DockerClient:
-    """A client that reaches an engine, and compose in whichever version is there."""
+    """The commands that run the Docker client and the installed version of Compose."""
 
     client: str
     compose: tuple[str, ...]
 
     @classmethod
     def find(cls) -> "DockerClient":
-        """Raises NoEngine."""
+        """Find a working Docker client and Compose command, or raise `DockerUnavailableError`."""
         client = os.environ.get("DOCKER") or shutil.which("docker")
         if client is None or _fails([client, "info"]):
-            raise DockerUnavailableError(
-                "no Docker engine answers: start one, or name its client with DOCKER and DOCKER_HOST"
-            )
+            raise DockerUnavailableError("cannot reach a Docker engine: start one, or set DOCKER and DOCKER_HOST")
         sibling = str(Path(client).with_name("docker-compose"))
         for compose in ((client, "compose"), (sibling,), ("docker-compose",)):
             if shutil.which(compose[0]) and not _fails([*compose, "version"]):
@@ -53,13 +51,17 @@ class DockerClient:
         return _check_output([self.client, *arguments], environ)
 
     def build(self, version: str = "local", tree: Path = ROOT) -> None:
-        """Both images from a checkout."""
+        """Build the service image and the CLI image from a checkout."""
         _check_output([str(tree / "deploy" / "images")], {"DOCKER": self.client, "DOCKYARD_VERSION": version})
 
 
 @dataclass(slots=True)
 class ComposeProject:
-    """`ports` are the first two digits of the ports for HTTP and gRPC on this machine."""
+    """One instance of the platform in Docker Compose.
+
+    Attributes:
+        ports: The first two digits of the HTTP and gRPC ports on the host.
+    """
 
     docker: DockerClient
     name: str
@@ -84,13 +86,13 @@ class ComposeProject:
             subprocess.run([ROOT / "deploy" / "backup"], env={**os.environ, **self._environ}, stdout=out, check=True)
 
     def restore(self, file: Path) -> None:
-        """Returns when every service is healthy again."""
+        """Restore the databases from a backup file, and wait until every service is healthy."""
         with file.open("rb") as backup:
             subprocess.run([ROOT / "deploy" / "restore"], env={**os.environ, **self._environ}, stdin=backup, check=True)
         self.up()
 
     def up(self, *services: str) -> None:
-        """Starts what is missing and returns when every service is healthy."""
+        """Start the containers that are not running, and wait until every service is healthy."""
         self.compose("up", "--detach", "--no-build", *services)
         assert wait_until(self._is_all_healthy, SystemClock(), UP_TIMEOUT_SECONDS), (
             f"not healthy:\n{self.compose('ps')}"
@@ -119,7 +121,7 @@ class ComposeProject:
             return str(jaeger.base_url.join(f"/trace/{traces[0]['traceID']}"))
 
     def replace(self, job: str, service: str) -> None:
-        """Runs a job to its end, then starts the service anew; both as the settings say now."""
+        """Run a Compose job to completion, then recreate a service with the current image version and settings."""
         self.compose("up", "--no-deps", "--no-build", "--exit-code-from", job, job)
         self.compose("up", "--detach", "--no-deps", "--no-build", service)
         assert wait_until(lambda: self.is_healthy(service), SystemClock(), UP_TIMEOUT_SECONDS), (
@@ -142,13 +144,16 @@ class ComposeProject:
         return dict(json.loads(self.docker.run("inspect", "--format", "{{json .State}}", self.container(service))))
 
     def kill(self, service: str) -> int:
-        """Its process dies; what restarts it is the engine."""
+        """Kill a container's process with SIGKILL and return its pid. Docker restarts the container."""
         pid = int(self.state(service)["Pid"])
         os.kill(pid, signal.SIGKILL)
         return pid
 
     def write_target(self, directory: Path) -> Path:
-        """The file by which commands find it from this machine; its databases cannot be reached from here."""
+        """Write a `--target` file for a CLI on the host, and return its path.
+
+        The file has no database URLs, because the host cannot reach the databases.
+        """
         http, grpc = self.ports
         services = {
             item.name: {
@@ -163,11 +168,11 @@ class ComposeProject:
         return path
 
     def run_cli(self, *arguments: str) -> dict[str, Any]:
-        """What a command of the tools' image answers, beside the services."""
+        """Run a `dockyard` command in the tools container, and return its JSON output."""
         return dict(json.loads(self.compose("run", "--rm", "-T", "dockyard", *arguments, "--json")))
 
     def peak_memory_mib(self) -> dict[str, float]:
-        """The peak of each container so far."""
+        """Return the peak memory usage of each long-running container so far, in MiB."""
         peaks = {}
         for name in LONG_RUNNING_SERVICES:
             container = self.docker.run("inspect", "--format", "{{.Id}}", self.container(name)).strip()
@@ -179,7 +184,7 @@ class ComposeProject:
 def compose_project(
     docker: DockerClient, name: str, ports: tuple[int, int], **environ: str
 ) -> Iterator[ComposeProject]:
-    """Up as long as the block lasts; nothing of it stays."""
+    """Run a Compose project for the duration of a `with` block, then delete its containers and volumes."""
     project = ComposeProject(docker, name, ports, environ)
     try:
         project.up()
@@ -189,7 +194,7 @@ def compose_project(
 
 
 def _peak_bytes(container: str) -> int:
-    """As the kernel counted it, whichever version of control groups it has, without the cache of files."""
+    """Return a container's peak memory usage from cgroup v1 or v2, or 0 if it is not available."""
     for pattern in (f"memory/**/{container}/memory.max_usage_in_bytes", f"**/*{container}*/memory.peak"):
         for path in Path("/sys/fs/cgroup").glob(pattern):
             return int(path.read_text())
@@ -201,10 +206,10 @@ def _fails(command: Sequence[str]) -> bool:
 
 
 def _check_output(command: Sequence[str], environ: Mapping[str, str] | None = None) -> str:
-    """What it wrote; an error has all of it."""
+    """Run a command and return its standard output. If it fails, raise `RuntimeError` with all its output."""
     result = subprocess.run(
         command, cwd=ROOT, env={**os.environ, **(environ or {})}, capture_output=True, text=True, check=False
     )
     if result.returncode != 0:
-        raise RuntimeError(f"{' '.join(command)} ended with {result.returncode}:\n{result.stdout}{result.stderr}")
+        raise RuntimeError(f"{' '.join(command)} exited with {result.returncode}:\n{result.stdout}{result.stderr}")
     return result.stdout

@@ -1,6 +1,6 @@
-"""What people do to a deployment while customers order: start a second one, upgrade every service, roll it back.
+"""Tests of the Docker Compose deployment: first start, upgrade, rollback, backup, restore and replicas.
 
-`make compose-test` runs this, and `make test` does not: it builds images and needs a Docker engine.
+They build images and need a Docker engine, so `make compose-test` runs them and `make test` does not.
 """
 
 import json
@@ -35,7 +35,7 @@ from tests.e2e.test_readme import quick_start_commands
 
 ORDERS = 200
 NEXT_VERSION = "next"
-# A migration as the next version of each service may bring one: it adds, and takes nothing away.
+# A backward-compatible migration, as the next version of a service might have.
 MIGRATION = """
 from alembic import op
 
@@ -44,7 +44,7 @@ down_revision = "{before}"
 
 
 def upgrade():
-    op.execute("CREATE TABLE of_the_next_version (id int)")
+    op.execute("CREATE TABLE added_in_next_version (id int)")
 """
 
 
@@ -60,7 +60,7 @@ def docker() -> DockerClient:
 
 def test_image_contains_exactly_the_pinned_packages(docker: DockerClient) -> None:
     sbom = subprocess.run(["make", "--silent", "sbom"], cwd=ROOT, stdout=subprocess.PIPE, check=True).stdout
-    # The base has some of its own.
+    # Ignore the packages of the base image.
     packages = [item for item in json.loads(sbom)["packages"] if "/opt/dockyard/" in item.get("sourceInfo", "")]
     installed: dict[str, str] = {canonicalize_name(item["name"]): item["versionInfo"] for item in packages}
     del installed["dockyard"]
@@ -72,7 +72,7 @@ def test_image_contains_exactly_the_pinned_packages(docker: DockerClient) -> Non
 
 
 def test_readme_docker_commands_work(docker: DockerClient) -> None:
-    """With images that are there: how these are built where no registry of images answers, compose cannot be told."""
+    """Run the README's Docker commands with prebuilt images, because Compose cannot build the offline base images."""
     project = ComposeProject(docker, "dockyard-readme", (88, 98))
     try:
         for command in quick_start_commands("docker"):
@@ -99,7 +99,7 @@ def test_seeding_can_be_skipped(docker: DockerClient) -> None:
 
 @pytest.fixture(scope="module")
 def next_version(docker: DockerClient, tmp_path_factory: pytest.TempPathFactory) -> str:
-    """The version of images whose schemas are newer than this checkout's."""
+    """Build images that have one more migration per service than this checkout, and return their version tag."""
     tree = tmp_path_factory.mktemp("next") / "tree"
     listed = subprocess.run(["git", "ls-files", "-z"], cwd=ROOT, capture_output=True, check=True).stdout
     for name in listed.decode().split("\0")[:-1]:
@@ -117,7 +117,7 @@ def next_version(docker: DockerClient, tmp_path_factory: pytest.TempPathFactory)
 
 @contextmanager
 def background_orders(project: ComposeProject, directory: Path) -> Iterator[list[dict[str, Any]]]:
-    """They order from this machine as long as the block lasts; see `ordering`."""
+    """Place orders from the host for the duration of a `with` block, and yield the list of demo summaries."""
     target = project.write_target(directory)
 
     def order() -> dict[str, Any]:
@@ -137,7 +137,10 @@ def _has_at_least(items: Sequence[object], count: int) -> bool:
 
 @contextmanager
 def repeat_in_background(order: Callable[[], dict[str, Any]]) -> Iterator[list[dict[str, Any]]]:
-    """Orders again and again; what became of all orders is in the list when the block has ended."""
+    """Call `order` repeatedly in a thread for the duration of a `with` block.
+
+    The yielded list has every call's summary once the block has ended.
+    """
     summaries: list[dict[str, Any]] = []
     stop = threading.Event()
 
@@ -155,14 +158,14 @@ def repeat_in_background(order: Callable[[], dict[str, Any]]) -> Iterator[list[d
 
 
 def roll_out(project: ComposeProject, version: str) -> None:
-    """Every service in turn to this version, its schema first."""
+    """Migrate and replace each service in turn with the given image version."""
     project.environ["DOCKYARD_VERSION"] = version
     for service in SERVICES:
         project.replace(f"{service.name}-schema", service.name)
 
 
 def find_failures(summary: Mapping[str, Any]) -> list[str]:
-    """Requests without an answer, and orders that ended otherwise than they had to."""
+    """Return the failed requests and the unexpected order outcomes of a demo summary."""
     return [*summary["failed"], *summary["unexpected_outcomes"]]
 
 
@@ -184,13 +187,13 @@ def test_backup_taken_under_load_can_be_restored(docker: DockerClient, tmp_path:
         ordered = project.run_cli("audit")["checked"]["orders"]
 
         archive = (tmp_path / "backup.tar").read_bytes()
-        # PostgreSQL's own state comes last of its files, and after that what makes them agree.
+        # pg_control is the last data file in the archive. The WAL that makes the files consistent comes after it.
         without_log = archive[: archive.index(b"global/pg_control") + 8 * 1024 + 512]
         for truncated in (b"", b"no backup", archive[: len(archive) // 2], without_log):
             (tmp_path / "half.tar").write_bytes(truncated)
             with pytest.raises(subprocess.CalledProcessError):
                 project.restore(tmp_path / "half.tar")
-        assert project.run_cli("audit")["checked"]["orders"] == ordered, "half a backup has changed something"
+        assert project.run_cli("audit")["checked"]["orders"] == ordered, "a truncated backup changed the databases"
 
         project.restore(tmp_path / "backup.tar")
 
@@ -211,7 +214,7 @@ def test_killing_one_replica_of_each_service_loses_no_order(docker: DockerClient
                 project.kill(service)
                 target_count = len(summaries) + 2
                 assert wait_until(partial(_has_at_least, summaries, target_count), SystemClock(), UP_TIMEOUT_SECONDS), (
-                    f"{service} was missed"
+                    f"orders stopped after a replica of {service} was killed"
                 )
         assert {(*item["failed"], *item["unexpected_outcomes"], item["finished"]) for item in summaries} == {(ORDERS,)}
         assert project.run_cli("audit", "--settle-seconds", "90")["violations"] == 0
@@ -226,6 +229,6 @@ def test_two_instances_run_side_by_side(docker: DockerClient, tmp_path: Path) ->
             with background_orders(project, tmp_path) as summaries:
                 pass
             assert [(summary["finished"], summary["unexpected_outcomes"]) for summary in summaries] == [(ORDERS, [])]
-            # Its own, and the few by which the load finds out whether prices are known; none of the other's.
+            # Its own orders, plus a few that check whether prices have been replicated, but none of the other instance.
             assert ORDERS <= project.run_cli("audit")["checked"]["orders"] < 2 * ORDERS
             assert sum(project.peak_memory_mib().values()) < 1024

@@ -1,6 +1,7 @@
-"""`make compose-demo`: the platform in containers, one order found in Jaeger, then 500 orders, two kills and the audit.
+"""The `make compose-demo` script, which places 500 orders in containers, kills two services and runs the audit.
 
-Exit codes: 0 every order ended as it must and the audit found nothing, 1 otherwise, 3 there is no Docker engine.
+It first places one order and finds its trace in Jaeger. The exit code is 0 if every order had the expected outcome and
+the audit passed, 1 otherwise, and 3 if there is no Docker engine.
 """
 
 import json
@@ -15,7 +16,7 @@ from typing import Any
 from tests.deploy.compose import ComposeProject, DockerClient, DockerUnavailableError, compose_project
 
 ORDERS = 500
-# When so many orders have ended, this one dies.
+# The service to kill at each number of finished orders.
 KILLS = {150: "payment", 300: "order"}
 PROGRESS = re.compile(r"^\[(\d+)/\d+\]")
 
@@ -25,7 +26,7 @@ def report(message: str) -> None:
 
 
 def run_demo(project: ComposeProject, directory: Path) -> dict[str, Any]:
-    """The summary of the orders, with what the audit beside them found."""
+    """Run the demo while killing services, and return its summary together with the audit's results."""
     arguments = ("demo", "--orders", str(ORDERS), "--json", "--target", str(project.write_target(directory)))
     demo = subprocess.Popen(
         [sys.executable, "-m", "dockyard", *arguments], stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True
@@ -34,14 +35,14 @@ def run_demo(project: ComposeProject, directory: Path) -> dict[str, Any]:
     killed = list(_kill_on_progress(project, demo.stderr))
     output = demo.stdout.read()
     if demo.wait() not in (0, 1) or not output:
-        raise SystemExit("the orders could not be placed, see above")
+        raise SystemExit("the demo could not place the orders; see its output above")
     summary = dict(json.loads(output))
     audit = project.run_cli("audit", "--settle-seconds", "90")
     return {**summary, "killed": killed, "violations": audit["violations"], "parked": audit["checked"]["parked"]}
 
 
 def _kill_on_progress(project: ComposeProject, progress: "Iterator[str]") -> Iterator[str]:
-    """Follows the orders, and kills on the way."""
+    """Forward the demo's progress lines, kill each service in `KILLS` when it is due, and yield its name."""
     pending_kills = dict(KILLS)
     for line in progress:
         sys.stderr.write(line)
@@ -60,15 +61,16 @@ def main() -> int:
         return 3
     report("building the images")
     docker.build()
-    report("starting")
+    report("starting the platform")
     with tempfile.TemporaryDirectory() as directory, compose_project(docker, "dockyard-demo", (83, 93)) as project:
-        report(f"Jaeger has the trace of a first order: {project.trace_an_order()}")
+        report(f"trace of the first order in Jaeger: {project.trace_an_order()}")
         summary = run_demo(project, Path(directory))
         memory = project.peak_memory_mib()
-    report(f"{summary['finished']} of {ORDERS} orders ended; killed: {', '.join(summary['killed'])}")
+    report(f"{summary['finished']} of {ORDERS} orders finished; killed: {', '.join(summary['killed'])}")
     report(f"peak memory {sum(memory.values()):.0f} MiB: " + ", ".join(f"{n} {mib:.0f}" for n, mib in memory.items()))
     report(
-        f"{summary['violations']} violations, {summary['parked']} parked, {len(summary['unexpected_outcomes'])} surprises"
+        f"{summary['violations']} violations, {summary['parked']} parked, "
+        f"{len(summary['unexpected_outcomes'])} unexpected outcomes"
     )
     succeeded = summary["finished"] == ORDERS and summary["killed"] == list(KILLS.values())
     return int(not succeeded or bool(summary["violations"] or summary["parked"] or summary["unexpected_outcomes"]))

@@ -1,4 +1,4 @@
-"""The manifests of k8s/, with secrets."""
+"""Fixtures for the tests of the Kubernetes manifests."""
 
 import shutil
 from pathlib import Path
@@ -12,7 +12,7 @@ ROOT = Path(__file__).parents[2]
 
 @pytest.fixture(scope="session")
 def k8s(tmp_path_factory: pytest.TempPathFactory) -> Path:
-    """A copy of k8s/ in which `dev` can be built."""
+    """Return a temporary copy of k8s/ with the generated secrets that the dev overlay needs."""
     copy = tmp_path_factory.mktemp("kubernetes") / "k8s"
     shutil.copytree(ROOT / "k8s", copy, ignore=shutil.ignore_patterns("secrets"))
     SecretsDirectory(copy / "overlays/dev/secrets").generate(ServerAddresses("postgres:5432", "redis:6379"))

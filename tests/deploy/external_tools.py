@@ -1,4 +1,4 @@
-"""Programs of others that tests build, and run until they are done with them."""
+"""Helpers that build and run third-party programs for the deployment tests."""
 
 import os
 import subprocess
@@ -16,14 +16,14 @@ CLOCK = SystemClock()
 
 
 def cache_directory(name: str) -> Path:
-    """A directory that is still there the next time."""
+    """Create and return a cache directory that persists between test runs."""
     directory = Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache") / "dockyard" / name
     directory.mkdir(parents=True, exist_ok=True)
     return directory
 
 
 def run_go(directory: Path, *command: str) -> str:
-    """What Go printed, which lets everybody else on this machine go first."""
+    """Run a Go command at the lowest CPU priority and return its output."""
     command = ("nice", "-n", "19", "go", *command)
     return subprocess.run(command, cwd=directory, stdout=subprocess.PIPE, text=True, check=True).stdout
 
@@ -36,7 +36,7 @@ def listening_probe(port: int) -> Callable[[], bool]:
 def run_process(
     command: Sequence[str | Path], log: Path, is_ready: Callable[[], bool], environ: Mapping[str, str] | None = None
 ) -> Iterator[None]:
-    """A program until the block ends; the block begins when it is ready."""
+    """Start a program, wait until it is ready, and terminate it when the `with` block ends."""
     with log.open("wb") as output:
         process = subprocess.Popen(command, env={**os.environ, **(environ or {})}, stdout=output, stderr=output)
     try:

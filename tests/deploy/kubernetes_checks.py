@@ -1,4 +1,4 @@
-"""`make k8s-check`: every overlay as kustomize builds it, looked at without a cluster."""
+"""Static checks of the built Kubernetes overlays, which need no cluster. Run them with `make k8s-check`."""
 
 import json
 import shutil
@@ -19,25 +19,25 @@ from tests.transcripts.test_settings import SERVICES as SETTINGS
 ROOT = Path(__file__).parents[2]
 VERSIONS = ("1.35", "1.36", "1.37")
 OVERLAYS = ("dev", "prod", "dev-with-all")
-# Every component, on top of what `dev` has already.
+# The dev overlay plus all components that it does not include.
 ALL_COMPONENTS_OVERLAY = {
     "namespace": "dockyard",
     "resources": ["../dev"],
     "components": [f"../../components/{name}" for name in ("tls", "hpa", "observability")],
 }
-# Peaks in MiB, measured under load until nothing more was gained by more of it.
+# Measured under a load that saturated the platform.
 PEAK_MEMORY_MIB = {"order": 93, "payment": 97, "inventory": 85, "shipping": 85, "psp": 69, "postgres": 335, "redis": 7}
 MIGRATION_PEAK_MEMORY_MIB = 121
 PEAK_SHARE_MAX = 0.7
-# Where nobody made the Secret: production's come from outside.
+# The Secrets that the prod overlay expects but does not generate.
 EXTERNAL_SECRETS = {f"{name}-secrets" for name in ("order", "payment", "inventory", "shipping")}
 CERTIFICATES = {f"{name}-tls" for name in SERVICE_NAMES}
-# What checkov asks for and is not so, with the reason.
+# The checkov findings that are accepted, with the reason for each.
 ACCEPTED_FINDINGS = {
-    "CKV_K8S_11": "no CPU limits: they stop an event loop in the middle of an answer, while the node may be idle",
-    "CKV_K8S_15": "a tag is never moved to another image, so it need not be pulled again",
-    "CKV_K8S_40": "any user will do, also one that the platform chooses; the image's own is 65532",
-    "CKV_K8S_43": "digests are those of your registry: `kustomize edit set image` puts them in",
+    "CKV_K8S_11": "no CPU limits: throttling pauses the event loop during a request, even if the node is idle",
+    "CKV_K8S_15": "tags are immutable, so images need not be pulled again",
+    "CKV_K8S_40": "any user id works, including one that the cluster assigns; the image's default is 65532",
+    "CKV_K8S_43": "digests depend on your registry: add them with `kustomize edit set image`",
 }
 
 Manifest = dict[str, Any]
@@ -52,7 +52,7 @@ def run(*command: str, cwd: Path = ROOT) -> str:
 
 @pytest.fixture(scope="session")
 def tree(k8s: Path) -> Path:
-    """The manifests, and each overlay as it was built: OVERLAY.yaml."""
+    """Build each overlay into OVERLAY.yaml in the copy of k8s/, and return that directory."""
     (k8s / "overlays/dev-with-all").mkdir()
     (k8s / "overlays/dev-with-all/kustomization.yaml").write_text(yaml.safe_dump(ALL_COMPONENTS_OVERLAY))
     for overlay in OVERLAYS:
@@ -80,7 +80,7 @@ def filter_by_kind(manifests: Sequence[Manifest], *kinds: str) -> Mapping[str, M
 
 
 def pod_templates(manifests: Sequence[Manifest]) -> Mapping[str, Manifest]:
-    """The template of each workload's pods, by the workload's name."""
+    """Return the pod template of each workload, by workload name."""
     templates = {}
     for name, item in filter_by_kind(manifests, "Deployment", "StatefulSet", "Job", "CronJob").items():
         spec = item["spec"]["jobTemplate"]["spec"] if item["kind"] == "CronJob" else item["spec"]
@@ -101,7 +101,7 @@ def app_name(pod: Manifest) -> str:
 
 
 def test_readme_kubernetes_commands_work(tmp_path: Path) -> None:
-    """Up to what would be applied; what its first command makes is there already."""
+    """Run the README's Kubernetes commands, but skip `make` and only build the overlay instead of applying it."""
     shutil.copytree(ROOT / "k8s", tmp_path / "k8s", ignore=shutil.ignore_patterns("secrets"))
     (tmp_path / ".venv").symlink_to(ROOT / ".venv")
     prepare, make_secrets, apply = quick_start_commands("kubectl")
@@ -164,7 +164,7 @@ def test_grace_period_covers_graceful_shutdown(manifests: Sequence[Manifest]) ->
     for name, item in service_deployments(manifests).items():
         environ = environment(manifests, name)
         shutdown_delay, drain = (
-            float(environ[f"DOCKYARD_{name.upper()}_{setting}_SECONDS"]) for setting in ("LEAVE", "DRAIN")
+            float(environ[f"DOCKYARD_{name.upper()}_{setting}_SECONDS"]) for setting in ("SHUTDOWN_DELAY", "DRAIN")
         )
         assert shutdown_delay > 0
         assert item["spec"]["template"]["spec"]["terminationGracePeriodSeconds"] > shutdown_delay + 2 * drain, name
@@ -184,7 +184,7 @@ def test_deployments_leave_the_replica_count_to_the_autoscaler(manifests: Sequen
         item["spec"]["scaleTargetRef"]["name"] for item in filter_by_kind(manifests, "HorizontalPodAutoscaler").values()
     }
     assert scaled in (set(), {"order", "payment", "inventory", "shipping"})
-    # A number here would undo the autoscaler's, or somebody's own, with each `kubectl apply`.
+    # With `replicas` set, each `kubectl apply` would override the autoscaler or a manual scaling.
     assert [
         name for name in MESSAGING_SERVICES if "replicas" in filter_by_kind(manifests, "Deployment")[name]["spec"]
     ] == []
@@ -210,7 +210,7 @@ def test_every_service_targets_existing_container_ports(manifests: Sequence[Mani
 
 
 def environment(manifests: Sequence[Manifest], service: str) -> dict[str, str]:
-    """The variables of its container, as the kubelet would put them together."""
+    """Return the environment variables of a service's container, resolved as the kubelet would resolve them."""
     maps = filter_by_kind(manifests, "ConfigMap")
     (container,) = filter_by_kind(manifests, "Deployment")[service]["spec"]["template"]["spec"]["containers"]
     variables = {
@@ -268,7 +268,7 @@ def test_referenced_secrets_accounts_and_volumes_exist(manifests: Sequence[Manif
 
 
 def expected_edges() -> set[Edge]:
-    """Who talks to whom by the services' settings."""
+    """Return the connections that the platform needs, as (source, destination, port)."""
     ports = {service.name: service for service in SERVICES}
     edges = {(name, "postgres", 5432) for name in (*SERVICE_NAMES, "tools")}
     edges |= {(service.name, "redis", 6379) for service in SERVICES if service.uses_redis}
@@ -281,13 +281,16 @@ def expected_edges() -> set[Edge]:
 
 
 def selects(selector: Manifest, name: str) -> bool:
-    """Whether it selects the pods with this name; by name is the only way there is here."""
+    """Return whether a label selector matches the pods of an app. The manifests select by app name only."""
     selected = selector.get("matchLabels", {}).get("app.kubernetes.io/name", name)
     return selected == name and all(name in item["values"] for item in selector.get("matchExpressions", ()))
 
 
 def allowed_ports(policies: Sequence[Manifest], side: str, pod: str, peer: str) -> Iterator[tuple[int, int]]:
-    """The ranges of ports by which policies let a pod of this namespace meet another, seen from one `side`."""
+    """Yield the port ranges that network policies allow between a pod and a peer in the same namespace.
+
+    `side` is "ingress" or "egress", from the point of view of `pod`.
+    """
     for policy in policies:
         if selects(policy["spec"]["podSelector"], pod):
             for rule in policy["spec"].get(side, ()):
@@ -303,7 +306,7 @@ def allowed_ports(policies: Sequence[Manifest], side: str, pod: str, peer: str) 
 def test_network_policies_allow_only_the_required_traffic(tree: Path, overlay: str) -> None:
     manifests = load_manifests(tree / f"{overlay}.yaml")
     policies = list(filter_by_kind(manifests, "NetworkPolicy").values())
-    default_deny = filter_by_kind(manifests, "NetworkPolicy")["nobody"]["spec"]
+    default_deny = filter_by_kind(manifests, "NetworkPolicy")["default-deny"]["spec"]
     assert default_deny == {"podSelector": {}, "policyTypes": ["Ingress", "Egress"]}
     names = {app_name(pod) for pod in pod_templates(manifests).values()}
     egress = {(a, b, ports) for a in names for b in names for ports in allowed_ports(policies, "egress", a, b)}

@@ -1,6 +1,6 @@
-"""The overlays applied to a real API server, whose controllers make of them what they make anywhere. Nothing runs.
+"""Tests that apply the Kubernetes overlays to a real API server with controllers but no nodes.
 
-`make k8s-live` runs this, and `make test` does not: Kubernetes has to be built once, which takes up to an hour.
+The first run builds Kubernetes, which takes up to an hour, so `make k8s-live` runs them and `make test` does not.
 """
 
 import re
@@ -16,8 +16,8 @@ from libs.topology import SERVICE_NAMES
 from tests.deploy.cluster import KubernetesCluster, build_binaries, run_cluster
 from tests.deploy.external_tools import eventually
 
-# How many pods there are of each name when everything has settled. The autoscaler wants two of each participant;
-# the tools' make databases, and audit.
+# The number of pods per app after a rollout. The autoscaler keeps two of each participant. The `tools` pods are the
+# `databases` Job and the audit.
 EXPECTED_PODS = {
     "dev": {**dict.fromkeys((*SERVICE_NAMES, "postgres", "redis", "jaeger", "seed"), 1), "tools": 2},
     "prod": {"order": 1, "payment": 2, "inventory": 2, "shipping": 2},
@@ -32,7 +32,7 @@ def overlay(request: pytest.FixtureRequest, k8s: Path) -> Path:
 
 @pytest.fixture(scope="module")
 def applied(overlay: Path, tmp_path_factory: pytest.TempPathFactory) -> Iterator[KubernetesCluster]:
-    """A cluster to which the overlay was applied, without a warning."""
+    """Yield a cluster to which the overlay has been applied without warnings."""
     if not shutil.which("go"):
         pytest.skip("Go is not installed")
     with run_cluster(build_binaries(), tmp_path_factory.mktemp("cluster")) as started:
@@ -45,7 +45,7 @@ def applied(overlay: Path, tmp_path_factory: pytest.TempPathFactory) -> Iterator
 
 
 def create_secrets(cluster: KubernetesCluster, directory: Path) -> None:
-    """As k8s/README.md tells for production."""
+    """Create the production Secrets as k8s/README.md describes."""
     SecretsDirectory(directory).generate(ServerAddresses("db.example.com:5432", "redis.example.com:6379"))
     cluster.kubectl("apply", "-f", directory / "../../../base/namespace.yaml")
     for name in ("order", "payment", "inventory", "shipping"):
@@ -53,7 +53,7 @@ def create_secrets(cluster: KubernetesCluster, directory: Path) -> None:
 
 
 def wait_for_pods(cluster: KubernetesCluster, pods: dict[str, int]) -> None:
-    """Returns when there are these pods and no others, all of them ready and of the newest version."""
+    """Wait until the cluster has exactly the given pods, all ready and up to date."""
 
     def is_settled() -> bool:
         cluster.mark_pods_ready()
@@ -68,7 +68,7 @@ def wait_for_pods(cluster: KubernetesCluster, pods: dict[str, int]) -> None:
 
 
 def pod_versions(cluster: KubernetesCluster, service: str) -> set[tuple[str, str]]:
-    """The image and the settings of its pods."""
+    """Return the distinct pairs of image and ConfigMap name among a service's pods."""
     containers = [
         pod["spec"]["containers"][0] for pod in cluster.get_all("pods") if pod["metadata"]["name"].startswith(service)
     ]
@@ -81,7 +81,7 @@ def test_pods_are_admitted_and_apply_is_idempotent(applied: KubernetesCluster, o
 
 
 def upgrade(cluster: KubernetesCluster, overlay: Path) -> None:
-    """Applies it once the Job of the version before is done, and so gone: a Job cannot be changed."""
+    """Apply an overlay after removing the Jobs of the previous version, because a Job is immutable."""
     cluster.complete_job("databases")
     cluster.kubectl("wait", "--for=delete", "job/databases", "--timeout=2m")
     cluster.kubectl("delete", "job/seed", "--ignore-not-found", "--cascade=foreground")

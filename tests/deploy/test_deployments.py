@@ -1,4 +1,4 @@
-"""What docker-compose.yml and k8s/ tell the services is what their settings ask for, and the ports are theirs."""
+"""Checks that docker-compose.yml and k8s/ match the services' settings, ports and secrets, and each other."""
 
 import os
 import re
@@ -33,7 +33,7 @@ def compose_service(service: str) -> dict[str, Any]:
 
 
 def manifest_directory(service: str) -> str:
-    """Where its manifests are: the card processor's stand-in is no part of the platform."""
+    """Return the directory of a service's manifests. The simulated payment provider is outside the base."""
     return "k8s/psp" if service == "psp" else "k8s/base"
 
 
@@ -44,7 +44,7 @@ def find_manifest(service: str, kind: str, name: str = "") -> dict[str, Any]:
 
 
 def kubernetes_environ(service: str, overlay: str) -> dict[str, str]:
-    """The variables of its file, and what the overlay adds to them."""
+    """Return a service's environment variables from its .env file and from the overlay."""
     lines = (ROOT / manifest_directory(service) / f"{service}.env").read_text().splitlines()
     for generator in load_yaml(f"k8s/overlays/{overlay}/kustomization.yaml")[0]["configMapGenerator"]:
         if generator["name"] == service:
@@ -53,7 +53,7 @@ def kubernetes_environ(service: str, overlay: str) -> dict[str, str]:
 
 
 def iter_service_environs() -> Iterator[tuple[str, str, dict[str, str]]]:
-    """(where, service, its variables)"""
+    """Yield (deployment, service, environment variables) for each service in Compose and in each overlay."""
     for service in SERVICE_NAMES:
         yield "docker-compose.yml", service, {k: str(v) for k, v in compose_service(service)["environment"].items()}
         for overlay in OVERLAYS:
@@ -124,7 +124,7 @@ def test_compose_builds_each_image_once() -> None:
                 key for key, item in services.items() if item["image"] == service["image"] and "build" in item
             )
             if name != builder:
-                assert service.get("pull_policy") == "never", f"{name} looks for a local image in a registry"
+                assert service.get("pull_policy") == "never", f"{name} would try to pull a locally built image"
                 assert name == "dockyard" or builder in transitive_dependencies(name), (
                     f"{name} can start without its image"
                 )
@@ -146,14 +146,14 @@ def test_jaeger_has_the_same_configuration_in_compose_and_kubernetes() -> None:
     assert load_yaml("k8s/components/jaeger/config.yaml") == load_yaml("deploy/observability/jaeger.yaml")
 
 
-# A client whose registry has every image, under a digest that tells which one it was asked for.
+# A fake Docker client for which every pull succeeds. The digest is the SHA-256 of the image name.
 FAKE_DOCKER_SCRIPT = """#!/bin/sh
 [ "$1" = pull ] && echo "Digest: sha256:$(printf %s "$2" | sha256sum | cut -d' ' -f1)"
 """
 
 
 def third_party_images() -> dict[str, str]:
-    """By the variable that names another."""
+    """Return the default third-party images in docker-compose.yml, by the variable that overrides each one."""
     return dict(re.findall(r"\$\{(\w+_IMAGE):-(docker\.io/[^}]+)\}", (ROOT / "docker-compose.yml").read_text()))
 
 
@@ -219,7 +219,7 @@ def test_tls_overlays_cover_every_service() -> None:
     assert set(patched) == set(SERVICE_NAMES)
     for service in SERVICES:
         variable = f"{service.env_prefix}TLS_DIRECTORY"
-        # Of most there is a second process.
+        # Every service except psp has a second replica.
         for name in {service.name, f"{service.name}-2"} & all_services.keys():
             assert tls_services[name]["environment"] == {variable: "/secrets/tls"}
         assert f"{{name: {variable}, value: /tls}}" in patched[service.name]

@@ -6,7 +6,7 @@ spec:
   concurrencyPolicy: Forbid
   jobTemplate:
     spec:
-      # What it finds the first time it would find again.
+      # Do not retry: a second run would find the same violations.
       backoffLimit: 0
       activeDeadlineSeconds: 3600
       template:

@@ -1,5 +1,5 @@
-# Recomputes the guarantees from all databases every night, the simulated card processor's included, which is its witness.
-# A Job that failed has found something, or could not look.
+# Runs `dockyard audit` every night. It reads all databases, including that of the simulated payment provider. A failed
+# Job means that the audit found a violation or could not run.
 apiVersion: kustomize.config.k8s.io/v1alpha1
 kind: Component
 resources: [audit.yaml]

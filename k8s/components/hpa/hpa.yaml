@@ -3,7 +3,7 @@ kind: HorizontalPodAutoscaler
 metadata: {name: order}
 spec:
   scaleTargetRef: {apiVersion: apps/v1, kind: Deployment, name: order}
-  # A process has one core at most. Each has up to 12 connections to its database.
+  # A replica uses at most one core, and opens up to 12 database connections.
   minReplicas: 2
   maxReplicas: 4
   metrics:

@@ -1,4 +1,4 @@
-# More processes of each service when they have much to do.
+# Scales each service from two to four replicas by CPU usage.
 apiVersion: kustomize.config.k8s.io/v1alpha1
 kind: Component
 resources: [hpa.yaml]

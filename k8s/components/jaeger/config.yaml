@@ -1,4 +1,4 @@
-# Keeps the newest traces in memory, and shows them.
+# Jaeger with in-memory storage for the newest traces, and its query API and UI.
 extensions:
   jaeger_storage:
     backends:

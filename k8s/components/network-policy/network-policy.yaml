@@ -1,14 +1,14 @@
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
-metadata: {name: nobody}
+metadata: {name: default-deny}
 spec:
   podSelector: {}
   policyTypes: [Ingress, Egress]
 ---
-# Everybody may ask for names.
+# Every pod may query DNS.
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
-metadata: {name: names}
+metadata: {name: allow-dns}
 spec:
   podSelector: {}
   policyTypes: [Egress]
@@ -16,7 +16,7 @@ spec:
     - to: [{namespaceSelector: {matchLabels: {kubernetes.io/metadata.name: kube-system}}}]
       ports: [{protocol: UDP, port: 53}, {protocol: TCP, port: 53}]
 ---
-# The order service calls the participants, and they ask it what became of an order.
+# The order service calls the participants, and they query it for the outcome of an order.
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata: {name: order}
@@ -76,7 +76,7 @@ spec:
     - to: [{podSelector: {matchLabels: {app.kubernetes.io/name: order}}}]
       ports: [{port: 9101}]
 ---
-# Whoever places orders, such as an ingress: pods of namespaces with the label dockyard=callers.
+# Namespaces labelled dockyard=callers, such as that of an ingress controller, may reach the public ports.
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata: {name: callers}
@@ -90,7 +90,7 @@ spec:
         - {port: 8101, endPort: 8104}
         - {port: 9101, endPort: 9104}
 ---
-# Whoever operates the services: pods of namespaces with the label dockyard=operators.
+# Namespaces labelled dockyard=operators may reach the admin ports.
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata: {name: operators}
@@ -104,7 +104,7 @@ spec:
         - {port: 8121, endPort: 8124}
         - {port: 9121, endPort: 9124}
 ---
-# Whoever watches: pods of namespaces with the label dockyard=observers read metrics and are told of spans.
+# Namespaces labelled dockyard=observers may scrape metrics and receive spans.
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata: {name: observers}

@@ -1,4 +1,4 @@
-# Metrics are found by the usual annotations; spans go where `otlp_endpoint` says, by OTLP over gRPC.
+# Adds the Prometheus scrape annotations, and exports spans to `otlp_endpoint` with OTLP over gRPC.
 apiVersion: kustomize.config.k8s.io/v1alpha1
 kind: Component
 configMapGenerator:

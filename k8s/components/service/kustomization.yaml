@@ -1,4 +1,4 @@
-# What every service has in common, whichever it is.
+# The Deployment settings that all services share.
 apiVersion: kustomize.config.k8s.io/v1alpha1
 kind: Component
 patches:

@@ -3,22 +3,22 @@ kind: Deployment
 metadata: {name: any}
 spec:
   revisionHistoryLimit: 5
-  # A new process answers before an old one is told to leave; one that cannot start leaves the old ones alone.
+  # An old pod stops only after its replacement is ready. If the new version cannot start, the old pods keep running.
   strategy: {type: RollingUpdate, rollingUpdate: {maxSurge: 1, maxUnavailable: 0}}
   template:
     spec:
       automountServiceAccountToken: false
       enableServiceLinks: false
-      # Longer than a process takes at most: SHUTDOWN_DELAY_SECONDS, then DRAIN_SECONDS, and a moment to end.
+      # Longer than a graceful shutdown: SHUTDOWN_DELAY_SECONDS, then DRAIN_SECONDS, plus a margin.
       terminationGracePeriodSeconds: 40
-      # The image's user has a number; any other will do.
+      # The image has a numeric user id, but runs as any non-root user.
       securityContext: {runAsNonRoot: true, seccompProfile: {type: RuntimeDefault}}
       initContainers:
-        # In the pod and not a Job: nobody starts before the schema is there, whoever rolls out what in whichever order.
-        # Of several at once one works and the others wait; older code leaves a newer schema as it is.
+        # An init container, not a Job, so that no pod starts before its migration, in any rollout order. Concurrent
+        # migrations run one at a time, and older code leaves a newer schema unchanged.
         - name: schema
           image: dockyard
-          securityContext: &nothing
+          securityContext: &restricted
             allowPrivilegeEscalation: false
             readOnlyRootFilesystem: true
             capabilities: {drop: [ALL]}
@@ -29,10 +29,10 @@ spec:
       containers:
         - name: service
           image: dockyard
-          securityContext: *nothing
+          securityContext: *restricted
           startupProbe: {httpGet: {path: /healthz, port: http}, periodSeconds: 2, timeoutSeconds: 2, failureThreshold: 60}
           readinessProbe: {httpGet: {path: /readyz, port: http}, periodSeconds: 5, timeoutSeconds: 5, failureThreshold: 2}
-          # 200 seconds of silence: to end a process that would have gone on costs more than to wait for one that does not.
+          # Tolerates 200 seconds without a response. Killing a slow process costs more than waiting for one that hangs.
           livenessProbe: {httpGet: {path: /healthz, port: http}, periodSeconds: 10, timeoutSeconds: 5, failureThreshold: 20}
           volumeMounts: *files
       volumes:

@@ -1,6 +1,6 @@
-# Whoever calls a service by gRPC, or comes to its ports for operators, shows a certificate, and so does the service. Each
-# has a Secret, order-tls and so on, with tls.crt, tls.key and ca.crt, from cert-manager or from `dockyard secrets create
-# --tls` (README.md). What is renewed there is used from the next connection on.
+# Enables mutual TLS (mTLS) on the gRPC and admin ports. Each service needs a Secret, such as order-tls, with tls.crt,
+# tls.key and ca.crt, from cert-manager or `dockyard secrets create --tls` (see k8s/README.md). New connections use
+# renewed certificates without a restart.
 apiVersion: kustomize.config.k8s.io/v1alpha1
 kind: Component
 patches:
@@ -74,7 +74,7 @@ patches:
                 env: [{name: DOCKYARD_PSP_TLS_DIRECTORY, value: /tls}]
                 volumeMounts: [{name: tls, mountPath: /tls, readOnly: true}]
             volumes: [{name: tls, secret: {secretName: psp-tls}}]
-  # They are no plain HTTP/2 any more.
+  # The gRPC ports no longer use cleartext HTTP/2 (h2c).
   - target: {kind: Service, name: "(order|payment|inventory|shipping)(-admin)?"}
     patch: "- {op: remove, path: /spec/ports/1/appProtocol}"
   - target: {kind: Service, name: ".*-grpc"}

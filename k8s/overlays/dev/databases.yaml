@@ -1,9 +1,10 @@
-# Makes the roles and databases that the secrets name; until then the services' pods try again.
+# Creates the roles and databases named in the secrets. The services' pods restart until it has finished.
 apiVersion: batch/v1
 kind: Job
 metadata: {name: databases}
 spec:
-  # PostgreSQL may take its time. A Job that is done must be gone before the next version of it can be applied.
+  # PostgreSQL may be slow to start. A Job is immutable, so it is deleted when it finishes and can then be applied
+  # again.
   backoffLimit: 1000
   ttlSecondsAfterFinished: 0
   template:

@@ -1,4 +1,4 @@
-# Everything in one namespace, to try it out. The secrets are made first:
+# The whole platform in one namespace, for evaluation. Create the secrets first:
 #   dockyard secrets create k8s/overlays/dev/secrets
 apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization
@@ -7,7 +7,7 @@ resources: [../../base, ../../psp, postgres.yaml, redis.yaml, databases.yaml, ne
 components:
   - ../../components/network-policy
   - ../../components/audit
-  # Remove a line to do without Jaeger, or without the sample catalogue.
+  # Remove a line to run without Jaeger or without the sample catalogue.
   - ../../components/jaeger
   - ../../components/seed
 images:

@@ -19,10 +19,10 @@ spec:
             - postgres
             - --listen_addresses=*
             - --max_connections=300
-            # Two-phase commit: one for each participant of each order that is being decided.
+            # Two-phase commit needs one per participant for each order in flight.
             - --max_prepared_transactions=256
             - --shared_buffers=128MB
-            # Plans do not depend on fine statistics (ADR 29), and ANALYZE takes a core for seconds to gather them.
+            # Query plans do not depend on detailed statistics (ADR 29), and collecting them takes seconds of CPU time.
             - --default_statistics_target=10
           env:
             - {name: POSTGRES_PASSWORD_FILE, value: /secrets/password}
@@ -33,11 +33,11 @@ spec:
             readOnlyRootFilesystem: true
             capabilities: {drop: [ALL]}
           resources: {requests: {cpu: 500m, memory: 512Mi}, limits: {memory: 512Mi}}
-          readinessProbe: &answers
+          readinessProbe: &probe
             exec: {command: [pg_isready, --quiet, --host=127.0.0.1, --username=postgres]}
             timeoutSeconds: 5
-          # Longer than it takes to recover after a crash.
-          livenessProbe: {<<: *answers, periodSeconds: 10, failureThreshold: 60}
+          # Allows enough time for crash recovery.
+          livenessProbe: {<<: *probe, periodSeconds: 10, failureThreshold: 60}
           volumeMounts:
             - {name: data, mountPath: /var/lib/postgresql/data}
             - {name: secrets, mountPath: /secrets, readOnly: true}

@@ -2,7 +2,7 @@ apiVersion: apps/v1
 kind: Deployment
 metadata: {name: redis}
 spec:
-  # Never two: half of the services would talk to each.
+  # Never run two pods at once: the services would be split between two brokers.
   strategy: {type: Recreate}
   selector: {matchLabels: {app.kubernetes.io/name: redis}}
   template:
@@ -14,7 +14,8 @@ spec:
       containers:
         - name: redis
           image: docker.io/library/redis:7.2-bookworm
-          # A broker: what it loses is published again. When it is full it says so, and never forgets by itself.
+          # No persistence: the outboxes publish lost events again. When memory is full, writes fail and no key is
+          # evicted.
           args: [redis-server, /secrets/redis.conf, --save, "", --maxmemory, 128mb, --maxmemory-policy, noeviction]
           ports: [{name: redis, containerPort: 6379}]
           securityContext:
@@ -22,9 +23,9 @@ spec:
             readOnlyRootFilesystem: true
             capabilities: {drop: [ALL]}
           resources: {requests: {cpu: 100m, memory: 192Mi}, limits: {memory: 192Mi}}
-          # Without a password it says NOAUTH: it answers.
-          readinessProbe: &answers {exec: {command: [redis-cli, ping]}, timeoutSeconds: 5}
-          livenessProbe: {<<: *answers, periodSeconds: 10, failureThreshold: 6}
+          # Without a password the response is NOAUTH, which still shows that the server is up.
+          readinessProbe: &probe {exec: {command: [redis-cli, ping]}, timeoutSeconds: 5}
+          livenessProbe: {<<: *probe, periodSeconds: 10, failureThreshold: 6}
           volumeMounts:
             - {name: secrets, mountPath: /secrets, readOnly: true}
             - {name: data, mountPath: /data}

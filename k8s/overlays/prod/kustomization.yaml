@@ -1,5 +1,5 @@
-# PostgreSQL, Redis and the card processor are yours and outside; so are the secrets: order-secrets, payment-secrets,
-# inventory-secrets and shipping-secrets, with the files that `dockyard secrets create` makes as keys.
+# PostgreSQL, Redis and the payment provider are external. Create the Secrets order-secrets, payment-secrets,
+# inventory-secrets and shipping-secrets yourself, from the files of `dockyard secrets create` (see k8s/README.md).
 apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization
 namespace: dockyard
@@ -11,4 +11,4 @@ components:
 images:
   - {name: dockyard, newName: registry.example.com/dockyard, newTag: 0.1.0}
 configMapGenerator:
-  - {name: payment, behavior: merge, literals: ["DOCKYARD_PAYMENT_PSP_URL=https://processor.example.com"]}
+  - {name: payment, behavior: merge, literals: ["DOCKYARD_PAYMENT_PSP_URL=https://provider.example.com"]}

@@ -1,4 +1,4 @@
-# To what is outside of the cluster. Narrow `to` down to where your servers are.
+# Egress to the servers outside the cluster. Restrict each `to` to the addresses of your servers.
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata: {name: to-postgres}

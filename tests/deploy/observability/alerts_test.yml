@@ -1,9 +1,9 @@
-# `promtool test rules`: each alert with what sets it off, beside the same that does not.
+# Input for `promtool test rules`: series that fire each alert, and similar ones that must not.
 rule_files: [../../../deploy/observability/alerts.yml]
 evaluation_interval: 1m
 
 tests:
-  - name: a service that is away for longer than a minute
+  - name: a service is down for more than a minute
     interval: 1m
     input_series:
       - {series: 'up{job="dockyard", service="psp", instance="a"}', values: "1 1 0 0 0 0 1 1"}
@@ -14,10 +14,10 @@ tests:
         eval_time: 4m
         exp_alerts:
           - exp_labels: {severity: page, job: dockyard, service: psp, instance: a}
-            exp_annotations: {summary: psp does not answer at a}
+            exp_annotations: {summary: psp is not responding at a}
       - {alertname: ServiceDown, eval_time: 6m, exp_alerts: []}
 
-  - name: all orders end in time, until none does any more
+  - name: all orders meet the SLO, then none does
     interval: 1m
     input_series:
       - {series: 'dockyard_orders_placed_total{coordination="tcc"}', values: "0+60x360"}
@@ -29,14 +29,14 @@ tests:
         eval_time: 5h30m
         exp_alerts:
           - exp_labels: {severity: page}
-            exp_annotations: {summary: "50% of the last hour's orders did not end in time"}
+            exp_annotations: {summary: "50% of the orders in the last hour missed the latency SLO"}
       - alertname: OrderLatencySlowBurn
         eval_time: 6h
         exp_alerts:
           - exp_labels: {severity: ticket}
-            exp_annotations: {summary: "16.67% of the last six hours' orders did not end in time"}
+            exp_annotations: {summary: "16.67% of the orders in the last six hours missed the latency SLO"}
 
-  - name: one order in two hundred is late, which the objective allows
+  - name: 0.5% of the orders are late, which is within the SLO
     interval: 1m
     input_series:
       - {series: 'dockyard_orders_placed_total{coordination="tcc"}', values: "0+200x360"}
@@ -45,7 +45,7 @@ tests:
       - {alertname: OrderLatencyFastBurn, eval_time: 6h, exp_alerts: []}
       - {alertname: OrderLatencySlowBurn, eval_time: 6h, exp_alerts: []}
 
-  - name: requests that fail, and requests that are refused
+  - name: server errors count, but client errors and readiness checks do not
     interval: 1m
     input_series:
       - {series: 'dockyard_http_requests_total{service="order", route="/v1/orders", status="201"}', values: "0+90x20"}
@@ -57,9 +57,9 @@ tests:
         eval_time: 15m
         exp_alerts:
           - exp_labels: {severity: page, service: order}
-            exp_annotations: {summary: order fails 10% of its requests}
+            exp_annotations: {summary: order returns 5xx for 10% of its requests}
 
-  - name: what is behind, what fails and what is parked
+  - name: lag, a failing task and parked sagas
     interval: 1m
     input_series:
       - {series: 'dockyard_lag_seconds{service="order", component="outbox"}', values: "0 4 70 130 190 0"}
@@ -72,22 +72,22 @@ tests:
         eval_time: 4m
         exp_alerts:
           - exp_labels: {severity: ticket, service: order, component: outbox}
-            exp_annotations: {summary: "order: outbox is 3m 10s behind"}
+            exp_annotations: {summary: "order: outbox lags by 3m 10s"}
       - alertname: BackgroundTaskFailing
         eval_time: 4m
         exp_alerts:
           - exp_labels: {severity: ticket, service: order, component: task Relay}
-            exp_annotations: {summary: "order: task Relay has failed again and again for 2m 40s"}
+            exp_annotations: {summary: "order: task Relay has been failing for 2m 40s"}
       - alertname: ParkedItemsPresent
         eval_time: 4m
         exp_alerts:
           - exp_labels: {severity: ticket, service: order, component: sagas}
-            exp_annotations: {summary: "order: 2 sagas wait for an operator"}
+            exp_annotations: {summary: "order: 2 sagas need an operator"}
       - {alertname: ProcessingLagHigh, eval_time: 5m, exp_alerts: []}
       - {alertname: BackgroundTaskFailing, eval_time: 5m, exp_alerts: []}
       - {alertname: ParkedItemsPresent, eval_time: 5m, exp_alerts: []}
 
-  - name: a peer that is away, connections that are used up, and clocks
+  - name: an open circuit breaker, an exhausted pool and clock skew
     interval: 1m
     input_series:
       - {series: 'dockyard_circuit_breaker_open{service="order", peer="payment"}', values: "0x4 1x15"}
@@ -103,14 +103,14 @@ tests:
         eval_time: 15m
         exp_alerts:
           - exp_labels: {severity: ticket, service: order, peer: payment}
-            exp_annotations: {summary: order has given up calling payment for now}
+            exp_annotations: {summary: "order: the circuit breaker for payment is open"}
       - alertname: DatabasePoolExhausted
         eval_time: 15m
         exp_alerts:
           - exp_labels: {severity: ticket, service: order, pool: ordinary}
-            exp_annotations: {summary: order uses nearly all of its ordinary connections to its database}
+            exp_annotations: {summary: "order: the ordinary database connection pool is nearly exhausted"}
       - alertname: ClockSkewHigh
         eval_time: 15m
         exp_alerts:
           - exp_labels: {severity: ticket, service: order, peer: payment}
-            exp_annotations: {summary: "payment's clock is 1m 0s from that of order"}
+            exp_annotations: {summary: the clocks of order and payment differ by 1m 0s}

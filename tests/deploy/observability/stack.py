@@ -1,4 +1,4 @@
-"""The programs that watch the platform, run with the files of deploy/observability."""
+"""Helpers that run the collector, Jaeger and Prometheus with the configuration in deploy/observability."""
 
 import re
 import shutil
@@ -34,18 +34,18 @@ class Span:
 
 @dataclass(frozen=True, slots=True)
 class JaegerClient:
-    """What Jaeger shows of the spans that are sent to `endpoint`, the collector."""
+    """A client of Jaeger's query API. `endpoint` is the OTLP URL of the collector in front of Jaeger."""
 
     endpoint: str
     api: httpx.Client
 
     def get_spans(self, trace_id: str) -> list[Span]:
-        """The spans of a trace; none when it was not kept."""
+        """Return the spans of a trace, or an empty list if Jaeger does not have it."""
         response = self.api.get(f"/api/traces/{trace_id}")
         return [] if response.status_code == 404 else _parse_spans(response.raise_for_status().json()["data"][0])
 
     def count_traces(self, service: str) -> int:
-        """How many traces have a span of this service, of the newest 1,500."""
+        """Return the number of traces from the last hour that have a span of this service, up to 1,500."""
         response = self.api.get("/api/traces", params={"service": service, "limit": "1500", "lookback": "1h"})
         return len(response.raise_for_status().json()["data"])
 
@@ -64,7 +64,7 @@ def _parse_spans(trace: Mapping[str, Any]) -> list[Span]:
 
 @contextmanager
 def run_tracing_stack(program: Path, logs: Path) -> Iterator[JaegerClient]:
-    """The collector and Jaeger, as docker-compose.yml starts them."""
+    """Run the collector and Jaeger as docker-compose.yml configures them, and yield a Jaeger client."""
     collector_port, otlp_port, query_port, grpc_port = (free_port() for _ in range(4))
     jaeger_env = {
         "OTLP_LISTEN": f"{HOST}:{otlp_port}",
@@ -98,7 +98,7 @@ class PrometheusClient:
         return self.api.get(f"/api/v1/{path}", params=parameters).raise_for_status().json()["data"]
 
     def firing_alerts(self) -> set[tuple[str, str]]:
-        """The alerts that fire, each with the service that it is about."""
+        """Return the firing alerts as pairs of alert name and service."""
         alerts = self.get("alerts")["alerts"]
         return {
             (item["labels"]["alertname"], item["labels"].get("service", ""))
@@ -109,7 +109,10 @@ class PrometheusClient:
 
 @contextmanager
 def run_prometheus(addresses: Mapping[str, str], directory: Path) -> Iterator[PrometheusClient]:
-    """Prometheus with our rules, at these services; it looks every second and waits for nothing before it alerts."""
+    """Run Prometheus with the platform's alert rules against the given services, and yield a client.
+
+    To keep the tests short, it scrapes every second and alerts fire without a pending period.
+    """
     files = Path(shutil.copytree(CONFIG_DIR, directory / "prometheus"))
     _rewrite(files / "prometheus.yml", lambda text: text.replace("interval: 15s", "interval: 1s"))
     _rewrite(files / "alerts.yml", lambda text: re.sub(r"for: \w+", "for: 0s", text))
@@ -131,5 +134,5 @@ def run_prometheus(addresses: Mapping[str, str], directory: Path) -> Iterator[Pr
 
 def _rewrite(path: Path, change: Callable[[str], str]) -> None:
     before = path.read_text()
-    assert change(before) != before, f"{path.name} is written otherwise"
+    assert change(before) != before, f"{path.name} no longer contains the text to replace"
     path.write_text(change(before))

@@ -1,6 +1,6 @@
-"""The platform is watched as deploy/observability says: by a real collector, Jaeger and Prometheus.
+"""Tests of deploy/observability with a running platform, collector, Jaeger and Prometheus.
 
-`make test-observability` runs this, and `make test` does not: Jaeger has to be built once, which takes many minutes.
+The first run builds Jaeger, which is slow, so `make test-observability` runs them and `make test` does not.
 """
 
 import json
@@ -42,7 +42,7 @@ from tests.e2e.shop import ShopClient
 HERE = Path(__file__).parent
 CALLER_SPAN_ID = "00f067aa0ba902b7"
 COORDINATION_MODES = ("orchestrated", "choreographed", "tcc", "twophase")
-# Of 1,000 traces that tell nothing a tenth is kept, within five standard deviations.
+# 10% of the ordinary traces are sampled. The range is five standard deviations on each side.
 ORDINARY_TRACE_COUNT, SAMPLED_RANGE = 1_000, range(53, 148)
 
 
@@ -78,7 +78,7 @@ def prometheus(platform: LocalPlatform, tmp_path_factory: pytest.TempPathFactory
 
 
 def place_order(shop: ShopClient, coordination: str, card: str = "tok_ok", tracestate: str = "") -> str:
-    """The trace of an order that has ended."""
+    """Place an order, wait until it is confirmed or rejected, and return its trace id."""
     trace_id = secrets.token_hex(16)
     response = shop.place(
         coordination=coordination, card=card, traceparent=f"00-{trace_id}-{CALLER_SPAN_ID}-01", tracestate=tracestate
@@ -94,7 +94,7 @@ def find_orphans(spans: list[Span]) -> list[Span]:
 
 @dataclass(frozen=True, slots=True)
 class OrderTraceIds:
-    """The traces of one style's orders."""
+    """The trace ids of the test orders of one coordination mode."""
 
     force_sampled: str
     rejected: tuple[str, ...]
@@ -102,7 +102,7 @@ class OrderTraceIds:
 
 @pytest.fixture(scope="module")
 def trace_ids(shop: ShopClient) -> dict[str, OrderTraceIds]:
-    """Orders of every style, all before the collector decides on the first of them."""
+    """Place orders in every coordination mode up front, so that the tests wait only once for tail sampling."""
     return {
         coordination: OrderTraceIds(
             place_order(shop, coordination, tracestate="dockyard=keep"),
@@ -142,7 +142,7 @@ def send_traces(
     attributes: Mapping[str, AttributeValue] | None = None,
     event: str = "",
 ) -> None:
-    """So many traces of one span each, from a service that is called after their kind."""
+    """Send `count` single-span traces to the collector, with `kind` as the service name."""
     provider = TracerProvider(resource=Resource({names.SERVICE_NAME: kind}))
     provider.add_span_processor(BatchSpanProcessor(OTLPSpanExporter(traces.endpoint, insecure=True)))
     tracer, start_ns = provider.get_tracer("test"), SystemClock().unix_ms() * 1_000_000
@@ -156,7 +156,7 @@ def send_traces(
 
 
 def test_tail_sampling_retains_all_anomalies_and_a_tenth_of_the_rest(traces: JaegerClient) -> None:
-    """Made by hand, so that nothing is slow or fails by itself."""
+    """Use synthetic traces, because a real order could be slow or fail by accident."""
     send_traces(traces, "ordinary", ORDINARY_TRACE_COUNT)
     send_traces(traces, "failed", 20, status=StatusCode.ERROR)
     send_traces(traces, "slow", 20, seconds=1.1)
@@ -168,7 +168,7 @@ def test_tail_sampling_retains_all_anomalies_and_a_tenth_of_the_rest(traces: Jae
 
     for kind in ("failed", "slow", "retried", "rejected"):
         assert eventually(partial(all_sampled, kind)), kind
-    # They were decided on in the order in which they came.
+    # The ordinary traces were sent first, so the collector has already decided on them.
     assert traces.count_traces("ordinary") in SAMPLED_RANGE
 
 
