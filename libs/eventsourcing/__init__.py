@@ -1,1 +1,4 @@
-"""Event sourcing and CQRS on PostgreSQL: the event store, projections and read model rebuilds."""
+"""Event sourcing and CQRS on PostgreSQL: the event store, projections and read model rebuilds.
+
+See docs/patterns.md.
+"""

@@ -1,1 +1,4 @@
-"""Reliable messaging between services: transactional outbox, idempotent consumers and dead letters."""
+"""Reliable messaging between services: transactional outbox, idempotent consumers and dead letters.
+
+See docs/patterns.md.
+"""

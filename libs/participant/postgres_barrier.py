@@ -1,6 +1,6 @@
 """The PostgreSQL idempotency barrier: the table `barrier` in the participant's own database.
 
-`libs.participant.barrier` describes the algorithm.
+`libs.participant.barrier` describes the algorithm. See docs/patterns.md.
 """
 
 from collections.abc import Sequence
