@@ -1,3 +1,3 @@
-"""What `files` holds is tested where it is planted."""
+"""Pytest configuration that skips `files/`, whose tests run only after installation into a repository copy."""
 
 collect_ignore = ["files"]

@@ -1,4 +1,4 @@
-"""What a fifth step changes in files that exist: loyalty, which awards points between payment and shipping."""
+"""Edits to existing files that add the example loyalty service to the checkout, between payment and shipping."""
 
 from dataclasses import dataclass
 from pathlib import Path
@@ -6,17 +6,18 @@ from pathlib import Path
 
 @dataclass(frozen=True, slots=True)
 class SourceEdit:
-    """In the file at `path` what stands there exactly once, `old`, becomes `new`."""
+    """A replacement of the text `old` with `new` in the file at `path`. `old` must occur exactly once."""
 
     path: str
     old: str
     new: str
 
     def apply(self, root: Path) -> None:
-        """Raises AssertionError when the code has changed since: then write the edit anew."""
+        """Apply the edit to the repository at `root`. Raise `AssertionError` if `old` does not match once."""
         file = root / self.path
         text = file.read_text(encoding="utf-8")
-        assert text.count(self.old) == 1, f"{self.old!r} stands {text.count(self.old)} times in {self.path}"
+        count = text.count(self.old)
+        assert count == 1, f"{self.old!r} occurs {count} times in {self.path}, not once; update the edit"
         file.write_text(text.replace(self.old, self.new), encoding="utf-8")
 
 
@@ -26,18 +27,19 @@ def insert_after(path: str, line: str, new: str) -> SourceEdit:
 
 SAGA, PARTICIPANTS = "services/order/saga.py", "services/order/adapters/participant_contracts.py"
 ORDER_RULES, PAYMENT_RULES = "services/order/choreography.py", "services/payment/choreography.py"
-AUDIT_RECORDS, AUDIT_READ = "dockyard/audit/records.py", "dockyard/audit/snapshot_reader.py"
+AUDIT_RECORDS, AUDIT_READER = "dockyard/audit/records.py", "dockyard/audit/snapshot_reader.py"
 AUDIT_ORDERS, AUDIT_RULES = "dockyard/audit/order_checks.py", "dockyard/audit/rules.py"
-G3_RULE_LINE = "    g3_confirmed_orders_are_paid_taken_and_shipped,\n"
+G3_RULE_LINE = "    check_g3_points_match_orders,\n"
+G4_RULE_LINES = "    check_g4_failed_orders_compensated,\n    check_g4_holds_released,\n"
 
 EDITS = (
-    # Who is there.
+    # The service and its ports.
     insert_after(
         "libs/topology.py",
-        '    _participant("payment", 2, {"psp_url": ("psp", False)}, card_key="card_private_keys"),\n',
+        '    _participant("payment", 2, {"psp_url": ("psp", False)}, card_key_setting="card_private_keys"),\n',
         '    _participant("loyalty", 5),\n',
     ),
-    # The coordinated styles.
+    # The modes with a coordinator: orchestrated saga, TCC and two-phase commit.
     insert_after(
         SAGA,
         "class BookShipment(msgspec.Struct, frozen=True):\n    address: Address\n",
@@ -45,25 +47,26 @@ EDITS = (
     ),
     SourceEdit(
         SAGA,
-        "EFFECTS = (DEDUCT_STOCK, CHARGE, BOOK_SHIPMENT)\n",
-        "EFFECTS = (DEDUCT_STOCK, CHARGE, AWARD_POINTS, BOOK_SHIPMENT)\n",
-    ),
-    SourceEdit(
-        SAGA,
-        "# In this order they are had one after another:",
-        """AWARD_POINTS = Effect(
+        "BOOK_SHIPMENT = RemoteAction(\n",
+        """AWARD_POINTS = RemoteAction(
     "award-points",
     "points",
     "loyalty",
     lambda checkout: AwardPoints(checkout.customer_id, checkout.amount),
-    _order_id,
+    _get_order_id,
 )
-# In this order they are had one after another:""",
+BOOK_SHIPMENT = RemoteAction(
+""",
+    ),
+    SourceEdit(
+        SAGA,
+        "REMOTE_ACTIONS = (DEDUCT_STOCK, CHARGE, BOOK_SHIPMENT)\n",
+        "REMOTE_ACTIONS = (DEDUCT_STOCK, CHARGE, AWARD_POINTS, BOOK_SHIPMENT)\n",
     ),
     SourceEdit(
         SAGA,
         '        Step("refund", do=CHARGE.undo()',
-        '        Step("take-back-points", do=AWARD_POINTS.undo(), kind=Kind.RETRIABLE, retry=PATIENT),\n'
+        '        Step("revoke-points", do=AWARD_POINTS.undo(), kind=StepKind.RETRIABLE, retry=LONG_RETRY),\n'
         '        Step("refund", do=CHARGE.undo()',
     ),
     insert_after(
@@ -74,23 +77,23 @@ EDITS = (
     SourceEdit(PARTICIPANTS, "import BookShipment, ChargeCard", "import AwardPoints, BookShipment, ChargeCard"),
     SourceEdit(
         PARTICIPANTS,
-        "CONTRACTS: Mapping[str, Contract] = {\n",
-        """def _award_points(body: AwardPoints) -> Mapping[str, Any]:
+        "CONTRACTS: Mapping[str, ParticipantContract] = {\n",
+        """def _encode_award_points(body: AwardPoints) -> Mapping[str, Any]:
     amount = kernel_pb2.Money(minor_units=body.amount.minor_units, currency=body.amount.currency)
     return {"award": loyalty_pb2.AwardPoints(customer_id=body.customer_id, amount=amount)}
 
 
-CONTRACTS: Mapping[str, Contract] = {
-    "loyalty": Contract(
+CONTRACTS: Mapping[str, ParticipantContract] = {
+    "loyalty": ParticipantContract(
         loyalty_pb2_grpc.LoyaltyServiceStub,
         loyalty_pb2.ExecuteBatchRequest,
         loyalty_pb2.ExecuteRequest,
         loyalty_pb2.Command,
         loyalty_pb2.GetTrailRequest,
         {
-            Operation.DO: _award_points,
+            Operation.DO: _encode_award_points,
             Operation.CONFIRM: lambda _: {"confirm": loyalty_pb2.ConfirmAward()},
-            Operation.UNDO: lambda _: {"take_back": loyalty_pb2.TakeBackPoints()},
+            Operation.UNDO: lambda _: {"revoke": loyalty_pb2.RevokePoints()},
         },
     ),
 """,
@@ -106,7 +109,7 @@ CONTRACTS: Mapping[str, Contract] = {
         '    loyalty_address: str = Field(description="`host:port` of the loyalty service\'s gRPC API.")\n'
         "    shipping_address: str",
     ),
-    # The choreographed style: the neighbours in its chain listen to the new step instead of to each other.
+    # Choreography: payment and shipping consume the loyalty events instead of each other's.
     SourceEdit(
         "proto/dockyard/events/v1/events.proto",
         "message ShipmentBooked {\n",
@@ -120,7 +123,7 @@ message PointsRejected {
   string message = 3;
   google.protobuf.Timestamp at = 4;
 }
-message PointsTakenBack {
+message PointsRevoked {
   string order_id = 1;
   string code = 2;
   string message = 3;
@@ -132,61 +135,58 @@ message ShipmentBooked {
     SourceEdit(
         ORDER_RULES, '"PaymentCharged", "ShipmentBooked")', '"PaymentCharged", "PointsAwarded", "ShipmentBooked")'
     ),
-    insert_after(ORDER_RULES, '    "ShipmentCancelled",\n', '    "PointsRejected",\n    "PointsTakenBack",\n'),
+    insert_after(ORDER_RULES, '    "ShipmentCancelled",\n', '    "PointsRejected",\n    "PointsRevoked",\n'),
     SourceEdit(PAYMENT_RULES, 'on="ShipmentRejected"', 'on="PointsRejected"'),
-    SourceEdit(PAYMENT_RULES, 'on="ShipmentCancelled"', 'on="PointsTakenBack"'),
+    SourceEdit(PAYMENT_RULES, 'on="ShipmentCancelled"', 'on="PointsRevoked"'),
     SourceEdit("services/shipping/choreography.py", 'on="PaymentCharged"', 'on="PointsAwarded"'),
-    # What the audit holds it to.
+    # The audit.
     SourceEdit(
         AUDIT_RECORDS,
-        "@dataclass(frozen=True, slots=True)\nclass Records:\n",
+        "@dataclass(frozen=True, slots=True)\nclass AuditRecords:\n",
         '''@dataclass(frozen=True, slots=True)
 class AwardRecord:
-    """`status` is held, awarded or taken-back."""
+    """Loyalty points of one transaction. `status` is "held", "awarded" or "revoked"."""
 
     transaction_id: str
     status: str
 
 
 @dataclass(frozen=True, slots=True)
-class Records:
+class AuditRecords:
 ''',
     ),
     insert_after(
         AUDIT_RECORDS,
-        "    forced: Sequence[ForcedRecord] = field(default_factory=tuple)\n",
+        "    forced_actions: Sequence[ForcedActionRecord] = field(default_factory=tuple)\n",
         "    awards: Sequence[AwardRecord] = field(default_factory=tuple)\n",
     ),
-    SourceEdit(
-        AUDIT_READ, "from dockyard.audit.records import (\n", "from dockyard.audit.records import (\n    AwardRecord,\n"
-    ),
+    insert_after(AUDIT_READER, "from dockyard.audit.records import (\n    AuditRecords,\n", "    AwardRecord,\n"),
     insert_after(
-        AUDIT_READ,
-        '    Table("shipping", "shipments", ShipmentRecord, SHIPMENTS, "transaction_id"),\n',
-        '    Table("loyalty", "awards", AwardRecord, "SELECT transaction_id, status FROM awards", "transaction_id"),\n',
+        AUDIT_READER,
+        '    TableQuery("shipping", "shipments", ShipmentRecord, SHIPMENTS_SQL, "transaction_id"),\n',
+        '    TableQuery("loyalty", "awards", AwardRecord, "SELECT transaction_id, status FROM awards", '
+        '"transaction_id"),\n',
     ),
     SourceEdit(
         AUDIT_ORDERS,
-        "def g4_failed_orders_keep_nothing(records: Records, evidence: Evidence) -> Iterator[Violation]:\n",
-        '''def g3_orders_have_their_points(records: Records, evidence: Evidence) -> Iterator[Violation]:
-    """Who has an order has its points, and nobody else."""
+        "def check_g4_failed_orders_compensated(",
+        '''def check_g3_points_match_orders(records: AuditRecords, index: TransactionIndex) -> Iterator[Violation]:
+    """Check that confirmed orders have their loyalty points, and that rejected and cancelled orders have none."""
     awards = {award.transaction_id: award.status for award in records.awards}
     for order in records.orders:
-        status = awards.get(order.order_id, "none")
-        if order.status in KEPT and status != "awarded":
-            yield Violation("G3", "no-points", (order.order_id,), f"{order.status}, and its points are {status}")
-        if order.status in ENDED_EMPTY and status in {"held", "awarded"}:
-            yield Violation("G4", "points-kept", (order.order_id,), f"{order.status}, and its points are {status}")
+        status = awards.get(order.order_id, "missing")
+        message = f"{order.status}, but its points are {status}"
+        if order.status in SUCCESSFUL_ORDER_STATUSES and status != "awarded":
+            yield Violation("G3", "points-not-awarded", (order.order_id,), message)
+        if order.status in FAILED_ORDER_STATUSES and status in {"held", "awarded"}:
+            yield Violation("G4", "points-not-revoked", (order.order_id,), message)
 
 
-def g4_failed_orders_keep_nothing(records: Records, evidence: Evidence) -> Iterator[Violation]:
-''',
+def check_g4_failed_orders_compensated(''',
     ),
-    # In the import, and in the list.
+    # The new rule is added twice: to the imports, and to the list of rules.
     *(
-        SourceEdit(
-            AUDIT_RULES, f"{G3_RULE_LINE}{next_line}", f"{G3_RULE_LINE}    g3_orders_have_their_points,\n{next_line}"
-        )
-        for next_line in ("    g4_effects_belong_to_orders,\n", "    g4_failed_orders_keep_nothing,\n")
+        SourceEdit(AUDIT_RULES, G4_RULE_LINES + next_line, G3_RULE_LINE + G4_RULE_LINES + next_line)
+        for next_line in ("    check_g4_no_orphan_effects,\n", "    check_g4_prepared_transactions_resolved,\n")
     ),
 )

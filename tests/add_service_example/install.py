@@ -1,4 +1,7 @@
-"""A copy of the tree in which a fifth service takes part in every order."""
+"""Installation of the example loyalty service into a copy of the repository.
+
+To inspect the result, run `python -m tests.add_service_example.install DIRECTORY`.
+"""
 
 import os
 import shutil
@@ -13,7 +16,7 @@ EXAMPLE_FILES = Path(__file__).parent / "files"
 
 
 def install_example(root: Path) -> None:
-    """Writes the tree with the new files and the edits, and generates its stubs."""
+    """Copy the repository to `root`, add the loyalty service's files and edits, and generate the gRPC stubs."""
     for file in files():
         target = root / file.relative_to(ROOT)
         target.parent.mkdir(parents=True, exist_ok=True)
@@ -21,7 +24,7 @@ def install_example(root: Path) -> None:
     shutil.copytree(EXAMPLE_FILES, root, dirs_exist_ok=True)
     for edit in EDITS:
         edit.apply(root)
-    # protoc finds its plugins beside the interpreter.
+    # protoc searches PATH for its plugins, which are installed next to the interpreter.
     path = f"{Path(sys.executable).parent}{os.pathsep}{os.environ['PATH']}"
     subprocess.run([sys.executable, "proto/compile.py"], cwd=root, env={**os.environ, "PATH": path}, check=True)
 

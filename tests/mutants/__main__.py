@@ -1,6 +1,7 @@
-"""`make mutants`: plants every bug of the list, one at a time, and expects the tests of its part to notice.
+"""Mutation test runner (`make mutants`): apply each mutant in turn and check that one of its tests fails.
 
-Exit codes: 0 all were noticed, 1 some were not, 2 the list or the tests themselves are in disorder.
+Exits with 0 if all mutants were caught, 1 if some were not, and 2 if a mutant is stale or the tests fail on the
+unmutated code.
 """
 
 import argparse
@@ -19,16 +20,19 @@ from tests.mutants.mutant import Mutant, StaleMutantError
 from tests.mutants.worktrees import Worktree, create_worktrees
 from tests.servers import running_postgres
 
-CAUGHT, SURVIVED, HUNG, ERRORED = "caught", "SURVIVED", "HUNG", "DISORDER"
-# pytest's exit codes: 0 all passed, 1 some failed; whatever else happened says nothing about the bug.
+CAUGHT, SURVIVED, HUNG, ERRORED = "caught", "SURVIVED", "HUNG", "ERROR"
+# Verdicts by pytest's exit code, which is None after a timeout. Any other code means that the run itself failed.
 VERDICTS = {0: SURVIVED, 1: CAUGHT, None: HUNG}
 
 
 @dataclass(frozen=True, slots=True)
 class MutantResult:
-    """What became of one bug; `output` is what noticed it, or pytest's last words where nothing did."""
+    """The result of running the tests of one mutant.
 
-    bug: str
+    `output` names the failed test if the mutant was caught, and is the end of pytest's output otherwise.
+    """
+
+    name: str
     verdict: str
     seconds: float
     output: str
@@ -36,9 +40,9 @@ class MutantResult:
 
 def main(arguments: Sequence[str]) -> int:
     parser = argparse.ArgumentParser(prog="python -m tests.mutants", description=__doc__)
-    parser.add_argument("only", nargs="*", help="plant only bugs whose name or path contains one of these")
-    parser.add_argument("--jobs", type=int, default=os.cpu_count() or 1, help="how many at once")
-    parser.add_argument("--json", action="store_true", help="one JSON object a bug, and nothing else")
+    parser.add_argument("only", nargs="*", help="run only mutants whose name or path contains one of these terms")
+    parser.add_argument("--jobs", type=int, default=os.cpu_count() or 1, help="number of mutants to run in parallel")
+    parser.add_argument("--json", action="store_true", help="print only one JSON object per mutant")
     options = parser.parse_args(arguments)
     mutants = [
         mutant
@@ -46,7 +50,7 @@ def main(arguments: Sequence[str]) -> int:
         if not options.only or any(term in f"{mutant.name} {mutant.path}" for term in options.only)
     ]
     if not mutants:
-        parser.error(f"no bug is called like {' or '.join(options.only)}")
+        parser.error(f"no mutant's name or path contains {' or '.join(options.only)}")
     try:
         for mutant in mutants:
             mutant.check(ROOT)
@@ -61,11 +65,11 @@ def main(arguments: Sequence[str]) -> int:
 
 
 def _passes_unmutated(worktree: Worktree, mutants: Sequence[Mutant]) -> bool:
-    """Whether the tests pass without any bug: otherwise their failures would say nothing."""
+    """Return whether the mutants' tests pass on the unmutated code. Otherwise a failure proves nothing."""
     tests = sorted({test for mutant in mutants for test in mutant.tests})
     run = worktree.run_all(tests)
     if run.code != 0:
-        sys.stderr.write(f"the tests fail without any bug:\n{run.output}\n")
+        sys.stderr.write(f"the tests fail on the unmutated code; fix them first:\n{run.output}\n")
     return run.code == 0
 
 
@@ -89,7 +93,9 @@ def _run_all(worktrees: Sequence[Worktree], mutants: Sequence[Mutant], *, as_jso
             if as_json:
                 print(json.dumps(asdict(result)), flush=True)
             else:
-                print(f"{number:4}/{len(mutants)} {result.verdict:8} {result.seconds:5.1f} s  {result.bug}", flush=True)
+                print(
+                    f"{number:4}/{len(mutants)} {result.verdict:8} {result.seconds:5.1f} s  {result.name}", flush=True
+                )
     return results
 
 
@@ -108,8 +114,8 @@ def _print_summary(results: Sequence[MutantResult], *, as_json: bool) -> int:
     missed = [result for result in results if result.verdict != CAUGHT]
     if not as_json:
         for result in missed:
-            print(f"\n{result.verdict} {result.bug}\n{result.output}")
-        print(f"{len(results) - len(missed)} of {len(results)} planted bugs were caught")
+            print(f"\n{result.verdict} {result.name}\n{result.output}")
+        print(f"{len(results) - len(missed)} of {len(results)} mutants were caught")
     return 1 if missed else 0
 
 

@@ -1,4 +1,7 @@
-"""All mutants. They cover only the pure cores and the barrier, because each one depends on the text of its source."""
+"""List of all mutants for mutation testing.
+
+Each mutant quotes source code and needs updating when that code changes, so only the core logic is covered.
+"""
 
 from tests.mutants.mutant import Mutant
 from tests.mutants.parts import barrier, domains, resilience, sagas

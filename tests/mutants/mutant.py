@@ -1,4 +1,4 @@
-"""A planted bug: one edit that breaks a promise, and the tests whose work it is to notice."""
+"""Definition of a mutant: a source edit that introduces a bug, and the tests that must detect it."""
 
 import ast
 from dataclasses import dataclass
@@ -6,15 +6,20 @@ from pathlib import Path
 
 
 class StaleMutantError(ValueError):
-    """The code that the bug was written for has changed: write the bug anew."""
+    """A mutant no longer applies because its source code has changed, and must be updated."""
 
 
 @dataclass(frozen=True, slots=True)
 class Mutant:
-    """`old`, which stands in the file exactly once, becomes `new`; then one of `tests` must fail.
+    """A deliberate bug for mutation testing, defined as a text replacement in one source file.
 
-    `tests` are pytest's names (files, or single tests), of the part that the bug is in: a bug that only the whole
-    platform notices far away is found too late and explained by nobody.
+    Attributes:
+        name: A description of the bug.
+        path: The file to change, relative to the repository root.
+        old: The text to replace, which must occur exactly once.
+        new: The replacement.
+        tests: Pytest node ids, of which at least one must fail. Choose tests of the mutated component, because an
+            end-to-end failure is slow and does not point to the cause.
     """
 
     name: str
@@ -24,17 +29,21 @@ class Mutant:
     tests: tuple[str, ...]
 
     def apply(self, text: str) -> str:
-        """The file's text with the bug. Raises Stale."""
+        """Return the source text with the mutation applied.
+
+        Raises:
+            StaleMutantError: If `old` does not occur exactly once, or the result is not valid Python.
+        """
         count = text.count(self.old)
         if count != 1:
-            raise StaleMutantError(f"{self.name}: its code stands {count} times in {self.path}, not once")
+            raise StaleMutantError(f"mutant {self.name!r} matches {count} times in {self.path}, not once; update it")
         mutated = text.replace(self.old, self.new)
         try:
             ast.parse(mutated)
         except SyntaxError as error:
-            raise StaleMutantError(f"{self.name}: with it {self.path} is no program any more: {error}") from error
+            raise StaleMutantError(f"mutant {self.name!r} causes a syntax error in {self.path}: {error}") from error
         return mutated
 
     def check(self, root: Path) -> None:
-        """Raises Stale when it cannot be planted any more."""
+        """Raise `StaleMutantError` if the mutant no longer applies to the checkout at `root`."""
         self.apply((root / self.path).read_text(encoding="utf-8"))

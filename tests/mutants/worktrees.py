@@ -1,4 +1,7 @@
-"""Where bugs are planted: copies of the checkout, one for each worker, on servers that all of them share."""
+"""Temporary copies of the checkout in which mutants are applied and tested, one for each worker.
+
+The copies share one PostgreSQL server, and each has its own Redis.
+"""
 
 import os
 import shutil
@@ -16,41 +19,41 @@ from dockyard.local.redis import RedisConfig, find_redis, start_redis, stop_redi
 from tests.architecture.sources import ROOT
 from tests.mutants.mutant import Mutant
 
-# A test that a bug lets hang has not told anybody what is wrong. All tests together take a few minutes.
-# A test that waits in vain says so after a minute (`tests/waiting.py`).
+# A mutant that makes its tests hang does not count as caught. Its timeout exceeds the 60 seconds after which a wait in
+# `tests/waiting.py` fails. The baseline runs the tests of all mutants, which takes a few minutes.
 MUTANT_TIMEOUT_SECONDS, BASELINE_TIMEOUT_SECONDS = 90.0, 1200.0
 OUTPUT_LENGTH_MAX = 4000
 
 
 @dataclass(frozen=True, slots=True)
 class PytestResult:
-    """What pytest said: its exit code, None when it had to be stopped, and the last of its output."""
+    """The exit code of a pytest run (None after a timeout) and the end of its output."""
 
     code: int | None
     output: str
 
     @property
     def failure(self) -> str:
-        """The test that failed, and by what."""
+        """The summary line of the first failed test, or an empty string if no test failed."""
         lines = self.output.splitlines()
         return next((line for line in lines if line.startswith(("FAILED tests/", "ERROR tests/"))), "")
 
 
 @dataclass(frozen=True, slots=True)
 class Worktree:
-    """One copy of the checkout, in which one bug at a time is planted and taken out again."""
+    """A copy of the checkout in which one mutant at a time is applied, tested and reverted."""
 
     root: Path
     environ: Mapping[str, str]
 
     @contextmanager
     def mutated(self, mutant: Mutant) -> Iterator[None]:
-        """Raises Stale."""
+        """Apply a mutant for the duration of the block. Raise `StaleMutantError` if it no longer applies."""
         path = self.root / mutant.path
         original = path.read_text(encoding="utf-8")
-        broken = mutant.apply(original)
+        mutated = mutant.apply(original)
         try:
-            self._write(path, broken)
+            self._write(path, mutated)
             yield
         finally:
             self._write(path, original)
@@ -78,7 +81,10 @@ class Worktree:
         return PytestResult(result.returncode, _output_tail(result.stdout))
 
     def _write(self, path: Path, text: str) -> None:
-        """An edit within the same second and of the same length would be overlooked by Python's cache."""
+        """Write a source file and delete its cached bytecode.
+
+        Python would reuse the bytecode after an edit in the same second that does not change the file's size.
+        """
         path.write_text(text, encoding="utf-8")
         Path(cache_from_source(str(path))).unlink(missing_ok=True)
 
@@ -89,9 +95,9 @@ def _output_tail(output: bytes | None) -> str:
 
 @contextmanager
 def create_worktrees(postgres_url: str, count: int) -> Iterator[list[Worktree]]:
-    """So many copies, each with a Redis of its own; all of them are gone afterwards."""
-    with ExitStack() as closing:
-        yield [closing.enter_context(_create_worktree(postgres_url)) for _ in range(count)]
+    """Create `count` copies of the checkout, each with its own Redis server, and remove them on exit."""
+    with ExitStack() as stack:
+        yield [stack.enter_context(_create_worktree(postgres_url)) for _ in range(count)]
 
 
 @contextmanager
@@ -100,13 +106,13 @@ def _create_worktree(postgres_url: str) -> Iterator[Worktree]:
         directory = Path(temp_directory)
         root = directory / "checkout"
         _copy_checkout(root)
-        plan = RedisConfig(directory=directory, log=directory / "redis.log", port=free_port(), password="mutants")
-        process = start_redis(find_redis(os.environ.get("PATH", "")), plan)
+        config = RedisConfig(directory=directory, log=directory / "redis.log", port=free_port(), password="mutants")
+        process = start_redis(find_redis(os.environ.get("PATH", "")), config)
         environ = os.environ | {
             "DOCKYARD_POSTGRES_URL": postgres_url,
-            "DOCKYARD_REDIS_URL": plan.url,
+            "DOCKYARD_REDIS_URL": config.url,
             "PYTHONPATH": str(root),
-            "COLUMNS": "240",  # pytest says why a test failed where there is room for it
+            "COLUMNS": "240",  # pytest truncates failure summaries to this width
         }
         try:
             yield Worktree(root, environ)
@@ -115,7 +121,7 @@ def _create_worktree(postgres_url: str) -> Iterator[Worktree]:
 
 
 def _copy_checkout(root: Path) -> None:
-    """What git knows of, as it is now."""
+    """Copy the current content of all tracked and untracked files to `root`, except those that Git ignores."""
     listed = subprocess.run(
         ["git", "ls-files", "--cached", "--others", "--exclude-standard", "-z"],
         cwd=ROOT,

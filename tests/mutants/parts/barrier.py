@@ -6,37 +6,37 @@ MUTANTS = (
     Mutant(
         "the barrier checks before it inserts",
         "libs/participant/postgres_barrier.py",
-        "        inserted = await self._insert(wanted)\n",
-        "\n"
-        "        known = await self._existing([entry.key for entry, _ in wanted])\n"
-        "        inserted = dict.fromkeys({entry.key for entry, _ in wanted} - known.keys(), False)\n"
-        "        await self._insert([(entry, by) for entry, by in wanted if entry.key in inserted])\n",
+        "        inserted = await self._insert(new_rows)\n",
+        "        stored = await self._load_existing([request.key for request, _ in new_rows])\n"
+        "        inserted = dict.fromkeys({request.key for request, _ in new_rows} - stored.keys(), False)\n"
+        "        await self._insert([row for row in new_rows if row[0].key in inserted])\n",
         ("tests/conformance/test_barrier.py::test_concurrent_duplicate_waits_and_replays_the_result",),
     ),
     Mutant(
         "a compensation does not block its late action",
         "libs/participant/postgres_barrier.py",
-        "        inserted = await self._insert(wanted)\n",
-        "\n"
-        "        undone = [entry.key for entry, _ in wanted[len(entries) :]]\n"
-        "        inserted = await self._insert(wanted[: len(entries)])\n"
-        "        inserted |= dict.fromkeys(set(undone) - (await self._existing(undone)).keys(), False)\n",
+        "        inserted = await self._insert(new_rows)\n",
+        "        do_keys = [request.key for request, _ in new_rows[len(requests) :]]\n"
+        "        inserted = await self._insert(new_rows[: len(requests)])\n"
+        "        inserted |= dict.fromkeys(set(do_keys) - (await self._load_existing(do_keys)).keys(), False)\n",
         ("tests/conformance/test_barrier.py::test_empty_compensation_suspends_its_action",),
     ),
     Mutant(
         "an action runs after its compensation",
         "libs/participant/barrier.py",
-        "        return Expired() if own.is_old else Suspended()\n",
-        "        return Unfinished()\n",
+        "return ExpiredAction() if own_row.may_be_purged else SuspendedAction()",
+        "return InProgress()",
         ("tests/conformance/test_barrier.py::test_empty_compensation_suspends_its_action",),
     ),
     Mutant(
         "a result is replayed for a different request",
         "libs/participant/barrier.py",
-        "    if own.fingerprint != entry.fingerprint:\n        return Mismatch()\n    return Unfinished()",
-        "    if own.answer is None and own.fingerprint != entry.fingerprint:\n"
-        "        return Mismatch()\n"
-        "    return Unfinished()",
+        "    if own_row.fingerprint != request.fingerprint:\n"
+        "        return FingerprintMismatch()\n"
+        "    return InProgress()",
+        "    if own_row.result is None and own_row.fingerprint != request.fingerprint:\n"
+        "        return FingerprintMismatch()\n"
+        "    return InProgress()",
         ("tests/conformance/test_barrier.py::test_same_key_with_another_fingerprint_is_a_mismatch",),
     ),
     Mutant(
@@ -49,29 +49,29 @@ MUTANTS = (
     Mutant(
         "a compensation does not get the result of its action",
         "libs/participant/barrier.py",
-        "return First(do.answer) if inserted and do.answer is not None else Unfinished(do.answer)",
-        "return First()",
+        "return FirstAttempt(do_row.result) if inserted and do_row.result is not None else InProgress(do_row.result)",
+        "return FirstAttempt()",
         ("tests/conformance/test_barrier.py::test_undo_claim_carries_the_result_of_its_do",),
     ),
     Mutant(
         "an unused claim is not released",
         "libs/participant/postgres_barrier.py",
-        "            await self._connection.execute(FORGET, _key_columns(keys))",
-        "            await self._existing(keys)",
+        "await self._connection.execute(DELETE_CLAIMS, _key_columns(keys))",
+        "await self._load_existing(keys)",
         ("tests/conformance/test_barrier.py::test_released_claim_leaves_no_record",),
     ),
     Mutant(
         "a purged action runs again",
         "libs/participant/barrier.py",
-        "return Expired() if is_old and entry.key.operation is Operation.DO else First()",
-        "return First()",
+        "return ExpiredAction() if may_be_purged and request.key.operation is Operation.DO else FirstAttempt()",
+        "return FirstAttempt()",
         ("tests/integration/participant/test_retention.py::test_action_after_the_purge_is_rejected_as_expired",),
     ),
     Mutant(
         "a purged action cannot be compensated",
         "libs/participant/barrier.py",
-        "return Unfinished() if is_old else Empty()",
-        "return Empty()",
+        "return InProgress() if may_be_purged else EmptyCompensation()",
+        "return EmptyCompensation()",
         ("tests/integration/participant/test_retention.py::test_effect_can_be_compensated_once_after_the_purge",),
     ),
 )

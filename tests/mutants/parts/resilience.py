@@ -1,4 +1,4 @@
-"""Mutants of the circuit breaker, retries and admission control."""
+"""Mutants of the circuit breaker, retries, the HTTP connection pool and admission control."""
 
 from tests.mutants.mutant import Mutant
 
@@ -34,7 +34,7 @@ MUTANTS = (
     Mutant(
         "a call in doubt is retried without an idempotency key",
         "libs/resilience/retry.py",
-        "return idempotent or isinstance(error, Unavailable)",
+        "return idempotent or isinstance(error, UnavailableError)",
         "return True",
         ("tests/unit/resilience/test_retry.py::test_a_call_in_doubt_is_retried_only_if_idempotent",),
     ),
@@ -55,7 +55,7 @@ MUTANTS = (
     Mutant(
         "a disconnect after the request counts as not sent",
         "libs/edge/http_connection_pool.py",
-        "isinstance(error.__cause__, NOT_SENT)",
+        "isinstance(error.__cause__, NOT_SENT_ERRORS)",
         "isinstance(error, httpx.ConnectError)",
         ("tests/integration/test_http_client.py::test_a_lost_response_is_in_doubt_and_not_retried_without_a_key",),
     ),

@@ -1,4 +1,4 @@
-"""What loyalty can be asked for, over whichever protocol: the list of its use cases."""
+"""Application layer of the loyalty service: the use cases shared by the REST and gRPC APIs."""
 
 from libs.kernel.field_constraints import validate_field
 from libs.kernel.money import Money
@@ -18,7 +18,11 @@ from services.loyalty.ports import Queries
 
 
 class LoyaltyApplicationService:
-    """`lease_ms` is how long points are held before we ask, unless the command says otherwise."""
+    """Use cases of the loyalty service: award, confirm or revoke points, and read balances.
+
+    `lease_ms` is the default lease of a hold. When a lease expires, the service queries the coordinator for the
+    transaction's outcome. A command can set its own lease.
+    """
 
     def __init__(
         self, dispatcher: CommandDispatcher[Command[LoyaltyAction], LoyaltyResult], queries: Queries, lease_ms: int
@@ -30,21 +34,26 @@ class LoyaltyApplicationService:
     async def award(
         self, transaction_id: str, customer_id: str, amount: Money, options: CommandOptions
     ) -> LoyaltyResult:
+        """Award, hold or prepare the points for a transaction, depending on `options.mode`."""
         action = AwardPoints(validate_field("customer_id", customer_id), amount, options.lease_ms or self._lease_ms)
         return await self._dispatcher.execute(build_award_command(transaction_id, action, options.mode), options)
 
-    async def confirm_or_undo(
-        self, transaction_id: str, operation: Operation, options: CommandOptions
-    ) -> LoyaltyResult:
-        """Makes final what is held or prepared, or takes back what is there."""
+    async def confirm(self, transaction_id: str, options: CommandOptions) -> LoyaltyResult:
+        """Confirm a transaction's held points. A prepared award must be confirmed in prepare mode."""
         return await self._dispatcher.execute(
-            build_completion_command(transaction_id, operation, options.mode), options
+            build_completion_command(transaction_id, Operation.CONFIRM, options.mode), options
+        )
+
+    async def revoke(self, transaction_id: str, options: CommandOptions) -> LoyaltyResult:
+        """Revoke a transaction's awarded or held points. A prepared award needs prepare mode."""
+        return await self._dispatcher.execute(
+            build_completion_command(transaction_id, Operation.UNDO, options.mode), options
         )
 
     async def get_balance(self, customer_id: str) -> int:
-        """The customer's points; what is only held is none yet."""
-        return await self._queries.balance(validate_field("customer_id", customer_id))
+        """Return a customer's loyalty points, not counting those that are only held."""
+        return await self._queries.get_balance(validate_field("customer_id", customer_id))
 
     async def get_trail(self, transaction_id: str) -> AuditTrail:
-        """What was done for a transaction."""
-        return await self._queries.trail(validate_field("transaction_id", transaction_id))
+        """Return the audit trail of the loyalty service for a transaction."""
+        return await self._queries.get_trail(validate_field("transaction_id", transaction_id))

@@ -1,4 +1,4 @@
-"""Loyalty's part of the choreographed checkout: between payment and shipping."""
+"""Choreography rules of the loyalty service: the checkout events that it consumes and publishes."""
 
 from libs.choreography.rules import ChoreographyRule, ServiceRules
 
@@ -8,7 +8,7 @@ RULES = ServiceRules(
         ChoreographyRule(
             on="PaymentCharged", effect="award-points", then="PointsAwarded", on_rejection="PointsRejected"
         ),
-        ChoreographyRule(on="ShipmentRejected", effect="take-back-points", then="PointsTakenBack"),
-        ChoreographyRule(on="ShipmentCancelled", effect="take-back-points", then="PointsTakenBack"),
+        ChoreographyRule(on="ShipmentRejected", effect="revoke-points", then="PointsRevoked"),
+        ChoreographyRule(on="ShipmentCancelled", effect="revoke-points", then="PointsRevoked"),
     ),
 )

@@ -7,8 +7,8 @@ from libs.runtime.settings import ParticipantSettings
 
 
 class LoyaltySettings(ParticipantSettings):
-    """Read once, when the process starts."""
+    """Settings of the loyalty service, read from the environment at startup."""
 
     model_config = SettingsConfigDict(env_prefix="DOCKYARD_LOYALTY_")
 
-    points_max: int = Field(default=10_000, ge=1, le=10**9, description="how many points one order may earn")
+    points_max: int = Field(default=10_000, ge=1, le=10**9, description="Maximum number of points for one order.")

@@ -1,4 +1,4 @@
-"""How many points an order earns, and what becomes of them."""
+"""Domain rules of the loyalty service: the points that an order earns, and the status changes of an award."""
 
 from collections.abc import Mapping
 from enum import StrEnum
@@ -10,17 +10,17 @@ from libs.kernel.errors import RejectedError
 from libs.kernel.money import Money
 from libs.participant.barrier import ExecutionMode, Operation
 
-# An order earns one point for so much.
+# An order earns one point per 100 minor units of its total, such as one point per euro.
 MINOR_UNITS_PER_POINT = 100
 
 
 class AwardStatus(StrEnum):
     HELD = "held"
     AWARDED = "awarded"
-    TAKEN_BACK = "taken-back"
+    REVOKED = "revoked"
 
 
-# What is prepared is seen only when its order is confirmed.
+# A prepared award can be stored as awarded, because it is invisible until its transaction commits.
 INITIAL_STATUS: Mapping[ExecutionMode, AwardStatus] = {
     ExecutionMode.IMMEDIATE: AwardStatus.AWARDED,
     ExecutionMode.RESERVE: AwardStatus.HELD,
@@ -29,14 +29,16 @@ INITIAL_STATUS: Mapping[ExecutionMode, AwardStatus] = {
 
 
 class Award(msgspec.Struct, frozen=True):
+    """The loyalty points that a customer earns in one transaction."""
+
     transaction_id: str
     customer_id: str
     points: int
     status: AwardStatus
 
 
-def new_award(transaction_id: str, customer_id: str, amount: Money, mode: ExecutionMode, points_max: int) -> Award:
-    """Raises Refused when it would be more than an order may earn."""
+def create_award(transaction_id: str, customer_id: str, amount: Money, mode: ExecutionMode, points_max: int) -> Award:
+    """Create the award of loyalty points for an amount. Raise `RejectedError` if it exceeds `points_max`."""
     points = amount.minor_units // MINOR_UNITS_PER_POINT
     if points > points_max:
         raise RejectedError(f"an order earns at most {points_max} points, not {points}", code="too-many-points")
@@ -44,9 +46,13 @@ def new_award(transaction_id: str, customer_id: str, amount: Money, mode: Execut
 
 
 def confirm_or_undo(award: Award | None, operation: Operation) -> Award | None:
-    """What confirming, or taking back, makes of an award; None where there is none any more. Raises Refused."""
+    """Return an award after it is confirmed or revoked, or None if it is missing or already revoked.
+
+    Raises:
+        RejectedError: If the operation is a confirm and there is no award.
+    """
     if award is None and operation is Operation.CONFIRM:
-        raise RejectedError("there is nothing held or prepared to confirm", code="hold-not-found")
-    if award is None or award.status is AwardStatus.TAKEN_BACK:
+        raise RejectedError("the transaction has no held or prepared points to confirm", code="hold-not-found")
+    if award is None or award.status is AwardStatus.REVOKED:
         return None
-    return replace(award, status=AwardStatus.AWARDED if operation is Operation.CONFIRM else AwardStatus.TAKEN_BACK)
+    return replace(award, status=AwardStatus.AWARDED if operation is Operation.CONFIRM else AwardStatus.REVOKED)

@@ -1,4 +1,4 @@
-"""What loyalty's commands do: whatever arrived together is decided together, and each is answered on its own."""
+"""Loyalty commands and their batch handler, which runs them in one transaction with separate results."""
 
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass
@@ -10,7 +10,7 @@ from libs.kernel.money import Money
 from libs.participant.barrier import BarrierKey, ExecutionMode, Operation
 from libs.participant.commands import Command, build_claim_request, get_transaction_id
 from libs.participant.results import StoredResult, rejection_result
-from services.loyalty.domain import Award, AwardStatus, confirm_or_undo, new_award
+from services.loyalty.domain import Award, AwardStatus, confirm_or_undo, create_award
 from services.loyalty.ports import UnitOfWork
 
 AWARD_POINTS = "award-points"
@@ -18,7 +18,10 @@ AWARD_POINTS = "award-points"
 
 @dataclass(frozen=True, slots=True)
 class AwardPoints:
-    """Points that are only held ask after `lease_ms` what became of their order."""
+    """Action that awards or holds loyalty points for an order.
+
+    `lease_ms` is how long points are held before the service queries the transaction's outcome.
+    """
 
     customer_id: str
     amount: Money
@@ -27,14 +30,14 @@ class AwardPoints:
 
 @dataclass(frozen=True, slots=True)
 class ConfirmOrUndo:
-    """Makes an award final, or takes it back: its key's operation says which."""
+    """Action that confirms or revokes an award of points, depending on the operation in its barrier key."""
 
 
 LoyaltyAction = AwardPoints | ConfirmOrUndo
 
 
 class LoyaltyResult(msgspec.Struct, frozen=True):
-    """The answer; no points where there was nothing to end."""
+    """Result of a loyalty command. `points` is 0 if there was nothing to confirm or revoke."""
 
     points: int = 0
 
@@ -45,7 +48,7 @@ CommandOutcome = StoredResult[LoyaltyResult] | DockyardError
 def build_award_command(
     transaction_id: str, action: AwardPoints, mode: ExecutionMode = ExecutionMode.IMMEDIATE
 ) -> Command[LoyaltyAction]:
-    """The command to award points. Raises Invalid."""
+    """Build the command to award points. Raise `InvalidRequestError` for a malformed transaction id."""
     payload = msgspec.json.encode((action.customer_id, action.amount.minor_units, action.amount.currency))
     return Command(build_claim_request(BarrierKey(transaction_id, AWARD_POINTS, Operation.DO), payload, mode), action)
 
@@ -53,18 +56,22 @@ def build_award_command(
 def build_completion_command(
     transaction_id: str, operation: Operation, mode: ExecutionMode = ExecutionMode.IMMEDIATE
 ) -> Command[LoyaltyAction]:
-    """The command to make final what is held or prepared, or to take points back, however they were awarded."""
+    """Build the command that confirms or revokes a transaction's award of points."""
     return Command(build_claim_request(BarrierKey(transaction_id, AWARD_POINTS, operation), b"", mode), ConfirmOrUndo())
 
 
 def build_prepared_result(command: Command[LoyaltyAction]) -> LoyaltyResult:
-    """The answer to an award that an earlier try has prepared."""
+    """Build the result for a retry of an award that an earlier attempt has already prepared.
+
+    The prepared row cannot be read, so the result is empty.
+    """
     return LoyaltyResult()
 
 
 async def handle_batch(
     unit: UnitOfWork, commands: Sequence[Command[LoyaltyAction]], points_max: int
 ) -> list[CommandOutcome]:
+    """Apply a batch of loyalty commands in one unit of work, and return their outcomes in order."""
     transaction_ids = {get_transaction_id(command) for command in commands if isinstance(command.effect, ConfirmOrUndo)}
     awards, contended = await unit.awards.lock(transaction_ids)
     decisions = [_handle_command(command, awards, contended, points_max) for command in commands]
@@ -76,8 +83,8 @@ async def handle_batch(
 def _handle_command(
     command: Command[LoyaltyAction], awards: Mapping[str, Award], contended: Collection[str], points_max: int
 ) -> tuple[CommandOutcome, Award | None, int | None]:
-    """The answer, the award to save, and its lease."""
-    key, transaction_id = command.entry.key, get_transaction_id(command)
+    """Return a loyalty command's outcome, the award to save (if any), and its lease in ms if it is a hold."""
+    key, transaction_id = command.claim_request.key, get_transaction_id(command)
     if transaction_id in contended:
         return LockTimeoutError.for_row(transaction_id), None, None
     try:
@@ -85,7 +92,7 @@ def _handle_command(
             award = confirm_or_undo(awards.get(transaction_id), key.operation)
             return StoredResult(LoyaltyResult(award.points if award else 0)), award, None
         action = command.effect
-        award = new_award(transaction_id, action.customer_id, action.amount, command.entry.mode, points_max)
+        award = create_award(transaction_id, action.customer_id, action.amount, command.claim_request.mode, points_max)
     except RejectedError as error:
         return rejection_result(error), None, None
     return (

@@ -1,4 +1,4 @@
-"""The loyalty service's process: the only file that knows all of it."""
+"""Composition root of the loyalty service, which wires its adapters, handlers and APIs together."""
 
 from functools import partial
 from pathlib import Path
@@ -21,18 +21,20 @@ MIGRATIONS = Path(__file__).parent / "migrations"
 
 
 class LoyaltyService:
-    """The service without its entrances and loops."""
+    """The wired components of the loyalty service, without its HTTP and gRPC servers."""
 
     def __init__(self, resources: ParticipantResources[LoyaltySettings]) -> None:
-        units = resources.units(LoyaltyUnitOfWork)
+        units = resources.create_unit_factory(LoyaltyUnitOfWork)
         points_max = resources.settings.points_max
         self.handlers = IdempotentBatchHandler(
             units, partial(handle_batch, points_max=points_max), StoredResult[LoyaltyResult], LoyaltyResult()
         )
-        self.dispatcher = resources.role(self.handlers, build_completion_command, build_prepared_result)
+        self.dispatcher = resources.create_dispatcher(self.handlers, build_completion_command, build_prepared_result)
         self.queries = LoyaltyQueries(resources.database, resources.prepared)
         self.application = LoyaltyApplicationService(self.dispatcher, self.queries, resources.lease_ms)
-        self.event_handlers = [resources.create_choreography_handler(RULES, COMMAND_BUILDERS, self.handlers.join)]
+        self.event_handlers = [
+            resources.create_choreography_handler(RULES, COMMAND_BUILDERS, self.handlers.execute_in_transaction)
+        ]
 
 
 PROCESS = ParticipantDefinition(

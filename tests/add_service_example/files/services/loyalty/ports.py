@@ -1,4 +1,7 @@
-"""What loyalty's handlers and readers need from the world, in their own words; each has one adapter, a database."""
+"""Ports of the loyalty service: the interfaces to its database.
+
+Each port has one PostgreSQL adapter. The ports separate the business rules from SQL.
+"""
 
 from collections.abc import Collection, Mapping, Sequence
 from typing import Protocol
@@ -9,19 +12,21 @@ from services.loyalty.domain import Award
 
 class AwardRepository(Protocol):
     async def lock(self, transaction_ids: Collection[str]) -> tuple[Mapping[str, Award], Collection[str]]:
-        """Those that there are, held until the transaction ends.
+        """Lock the awards of these transactions until the unit of work ends, in key order.
 
-        And the transactions whose award somebody else keeps, in a unit of work that does not wait for them.
+        Returns:
+            The existing awards by transaction id, and the ids that were skipped because another database transaction
+                has locked them. Only a no-wait unit of work skips rows.
         """
         ...
 
     async def save(self, awards: Sequence[Award], leases_ms: Sequence[int | None]) -> None:
-        """Adds what is new and changes what was locked; only what is held has a lease."""
+        """Insert new awards and update locked ones. `leases_ms` has a lease for each hold, and None otherwise."""
         ...
 
 
 class UnitOfWork(Protocol):
-    """The tables of one transaction."""
+    """Access to the award repository within one database transaction."""
 
     @property
     def awards(self) -> AwardRepository: ...

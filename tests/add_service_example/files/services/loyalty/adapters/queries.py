@@ -1,4 +1,4 @@
-"""What is read from loyalty's database outside of its transactions."""
+"""Read-only queries on the loyalty database that run outside a unit of work."""
 
 from collections.abc import Mapping
 
@@ -18,7 +18,7 @@ TRAIL_LABELS: Mapping[str, TrailLabels] = {
             (Operation.DO, ExecutionMode.RESERVE): "points held",
             (Operation.DO, ExecutionMode.PREPARE): "points prepared",
             (Operation.CONFIRM, ExecutionMode.IMMEDIATE): "award confirmed",
-            (Operation.UNDO, ExecutionMode.IMMEDIATE): "points taken back",
+            (Operation.UNDO, ExecutionMode.IMMEDIATE): "points revoked",
         },
         holds={ExecutionMode.RESERVE: "points held", ExecutionMode.PREPARE: "rows locked by a prepared transaction"},
     )
@@ -30,6 +30,8 @@ HOLDS = HoldQueries("awards")
 
 
 class LoyaltyQueries(ParticipantQueries):
+    """PostgreSQL queries for loyalty point balances and audit trails."""
+
     def __init__(self, database: Database, prepared: PreparedTransactions) -> None:
         super().__init__(database, TRAIL_LABELS, HOLDS, prepared)
 

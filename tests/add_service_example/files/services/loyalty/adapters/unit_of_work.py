@@ -1,4 +1,4 @@
-"""Loyalty's one table, inside one transaction."""
+"""PostgreSQL unit of work of the loyalty service, which stores awards of points."""
 
 from collections.abc import Collection, Mapping, Sequence
 
@@ -10,7 +10,7 @@ from libs.runtime.connection import Connection
 from libs.runtime.sql import LockingQuery, integer_arrays, text_arrays
 from services.loyalty.domain import Award, AwardStatus
 
-# In order, so that nobody waits in a circle.
+# Locks the rows in key order, to prevent deadlocks.
 LOCK_AWARDS = LockingQuery(
     """
     SELECT transaction_id, customer_id, points, status FROM awards
@@ -19,7 +19,7 @@ LOCK_AWARDS = LockingQuery(
     text_arrays("transaction_ids"),
     of="awards",
 )
-# The lease of what is held begins now, by the database's clock.
+# The lease of a hold starts now, by the database's clock.
 UPSERT_AWARDS = text(
     """
     INSERT INTO awards (transaction_id, customer_id, points, status, lease_until)
@@ -40,7 +40,7 @@ class PostgresAwardRepository:
     async def lock(self, transaction_ids: Collection[str]) -> tuple[Mapping[str, Award], Collection[str]]:
         if not transaction_ids:
             return {}, ()
-        rows, contended = await LOCK_AWARDS.rows(
+        rows, contended = await LOCK_AWARDS.lock_rows(
             self._connection, {"transaction_ids": sorted(transaction_ids)}, wait_for_locks=self._wait_for_locks
         )
         return {row[0]: Award(row[0], row[1], row[2], AwardStatus(row[3])) for row in rows}, contended
@@ -60,6 +60,8 @@ class PostgresAwardRepository:
 
 
 class LoyaltyUnitOfWork(PostgresUnitOfWork):
+    """Unit of work for the loyalty database."""
+
     def __init__(self, connection: Connection, barrier: Barrier, wait_for_locks: bool) -> None:
         super().__init__(connection, barrier)
         self.awards = PostgresAwardRepository(connection, wait_for_locks=wait_for_locks)

@@ -1,4 +1,4 @@
-"""What loyalty does when it hears of a checkout: the effects that its part's rules name."""
+"""Mapping from checkout events to loyalty commands in the choreographed checkout."""
 
 from libs.choreography.event_handler import CommandBuilders
 from libs.choreography.events import RuleMatch
@@ -20,5 +20,5 @@ def _revoke_points(rule_match: RuleMatch) -> Command[LoyaltyAction]:
 
 COMMAND_BUILDERS: CommandBuilders[Command[LoyaltyAction]] = {
     "award-points": _award_points,
-    "take-back-points": _revoke_points,
+    "revoke-points": _revoke_points,
 }

@@ -1,4 +1,4 @@
-"""The loyalty service over gRPC."""
+"""The gRPC API of the loyalty service: the REST operations, plus command batches for coordinators."""
 
 from collections.abc import AsyncIterator
 from typing import Any
@@ -12,22 +12,16 @@ from libs.kernel.money import Money
 from libs.participant.audit_trail_schema import trail_to_proto
 from libs.participant.command_options import CommandOptions
 from libs.participant.command_stream import CommandStreamHandler
-from libs.participant.grpc_commands import OPERATIONS_FROM_PROTO, execute_batch
+from libs.participant.grpc_commands import execute_batch
 from libs.runtime.clock import Clock
 from services.loyalty.application import LoyaltyApplicationService
 from services.loyalty.handlers import AWARD_POINTS
 
 Context = grpc.aio.ServicerContext[Any, Any]
-# What each operation is called.
-COMMAND_FIELDS = {
-    participant_pb2.OPERATION_DO: "award",
-    participant_pb2.OPERATION_CONFIRM: "confirm",
-    participant_pb2.OPERATION_UNDO: "take_back",
-}
 
 
 class LoyaltyServicer(loyalty_pb2_grpc.LoyaltyServiceServicer):
-    """Translates messages to and from the application."""
+    """The gRPC servicer that maps protobuf requests to the loyalty use cases."""
 
     def __init__(self, application: LoyaltyApplicationService, clock: Clock) -> None:
         self._application = application
@@ -39,10 +33,12 @@ class LoyaltyServicer(loyalty_pb2_grpc.LoyaltyServiceServicer):
     async def GetBalance(
         self, request: loyalty_pb2.GetBalanceRequest, context: Context
     ) -> loyalty_pb2.GetBalanceResponse:
-        return loyalty_pb2.GetBalanceResponse(points=await self._application.balance(request.customer_id))
+        return loyalty_pb2.GetBalanceResponse(points=await self._application.get_balance(request.customer_id))
 
     async def GetTrail(self, request: loyalty_pb2.GetTrailRequest, context: Context) -> loyalty_pb2.GetTrailResponse:
-        return loyalty_pb2.GetTrailResponse(trail=trail_to_proto(await self._application.trail(request.transaction_id)))
+        return loyalty_pb2.GetTrailResponse(
+            trail=trail_to_proto(await self._application.get_trail(request.transaction_id))
+        )
 
     async def ExecuteBatch(
         self, request: loyalty_pb2.ExecuteBatchRequest, context: Context
@@ -55,14 +51,17 @@ class LoyaltyServicer(loyalty_pb2_grpc.LoyaltyServiceServicer):
 
     async def _execute(self, command: loyalty_pb2.Command, options: CommandOptions) -> loyalty_pb2.Result:
         key = command.context
-        if key.step != AWARD_POINTS or command.WhichOneof("command") != COMMAND_FIELDS[key.operation]:
-            raise InvalidRequestError(
-                f"a command is award to do, confirm to confirm, or take_back to undo {AWARD_POINTS}"
-            )
-        if key.operation == participant_pb2.OPERATION_DO:
-            award = command.award
-            amount = Money(award.amount.minor_units, award.amount.currency)
-            result = await self._application.award(key.transaction_id, award.customer_id, amount, options)
-        else:
-            result = await self._application.end(key.transaction_id, OPERATIONS_FROM_PROTO[key.operation], options)
+        if key.step != AWARD_POINTS:
+            raise InvalidRequestError(f"step must be {AWARD_POINTS} for every loyalty command")
+        match command.WhichOneof("command"), key.operation:
+            case "award", participant_pb2.OPERATION_DO:
+                award = command.award
+                amount = Money(award.amount.minor_units, award.amount.currency)
+                result = await self._application.award(key.transaction_id, award.customer_id, amount, options)
+            case "confirm", participant_pb2.OPERATION_CONFIRM:
+                result = await self._application.confirm(key.transaction_id, options)
+            case "revoke", participant_pb2.OPERATION_UNDO:
+                result = await self._application.revoke(key.transaction_id, options)
+            case _:
+                raise InvalidRequestError("command must be award (do), confirm (confirm) or revoke (undo)")
         return loyalty_pb2.Result(done=loyalty_pb2.Done(points=result.points))

@@ -1,4 +1,4 @@
-"""The loyalty service over REST."""
+"""The REST API of the loyalty service."""
 
 from typing import Annotated
 
@@ -15,17 +15,17 @@ class BalanceOut(ResponseBody):
 
 
 def create_router(application: LoyaltyApplicationService) -> APIRouter:
-    """The routes of the loyalty service."""
+    """Create the router with the REST routes of the loyalty service."""
     routes = APIRouter(prefix="/v1", tags=["loyalty"], route_class=StrictJsonRoute)
 
     @routes.get("/customers/{customer_id}/points")
     async def get_balance(customer_id: Annotated[str, field_constraints("customer_id")]) -> BalanceOut:
-        """The points that a customer has."""
-        return BalanceOut(customer_id=customer_id, points=await application.balance(customer_id))
+        """Get a customer's loyalty points, not counting those that are only held."""
+        return BalanceOut(customer_id=customer_id, points=await application.get_balance(customer_id))
 
     @routes.get("/transactions/{transaction_id:path}/trail")
     async def get_trail(transaction_id: Annotated[str, field_constraints("transaction_id")]) -> AuditTrailOut:
-        """What loyalty did for a transaction."""
-        return trail_to_response(transaction_id, await application.trail(transaction_id))
+        """Get the loyalty audit trail of a transaction, including how long points were held or locked."""
+        return trail_to_response(transaction_id, await application.get_trail(transaction_id))
 
     return routes

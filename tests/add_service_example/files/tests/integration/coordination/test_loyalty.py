@@ -1,4 +1,4 @@
-"""What loyalty adds to the contract of every style: it can refuse, and what it did is taken back."""
+"""Tests that loyalty points are awarded, revoked and limited in every safe coordination mode."""
 
 import pytest
 
@@ -10,29 +10,29 @@ from tests.integration.coordination.harness import SAFE_COORDINATIONS, ContractH
 COMPLETION_TIMEOUT_SECONDS = 60.0
 
 
-def get_points(trial: ContractHarness, customer: str) -> int:
-    return int(trial.shop.get("loyalty", f"/v1/customers/{customer}/points").json()["points"])
+def get_points(harness: ContractHarness, customer: str) -> int:
+    return int(harness.shop.get("loyalty", f"/v1/customers/{customer}/points").json()["points"])
 
 
 @pytest.mark.parametrize("coordination", SAFE_COORDINATIONS)
-def test_points_are_awarded_and_revoked_on_cancellation(coordination: str, trial: ContractHarness) -> None:
+def test_points_are_awarded_and_revoked_on_cancellation(coordination: str, harness: ContractHarness) -> None:
     customer = fresh_key("customer")
-    order = trial.shop.place(customer=customer, lines={"lamp": 2}, coordination=coordination).json()
-    trial.check(coordination, order["order_id"])
-    assert (order["status"], get_points(trial, customer)) == ("confirmed", 98)
-    trial.cancel(order["order_id"])
-    trial.wait_for_status(order["order_id"], "cancelled")
+    order = harness.shop.place(customer=customer, lines={"lamp": 2}, coordination=coordination).json()
+    harness.check(coordination, order["order_id"])
+    assert (order["status"], get_points(harness, customer)) == ("confirmed", 98)
+    harness.cancel(order["order_id"])
+    harness.wait_for_status(order["order_id"], "cancelled")
     expect(
-        wait_until(lambda: get_points(trial, customer) == 0, SystemClock(), COMPLETION_TIMEOUT_SECONDS),
-        "it keeps its points",
+        wait_until(lambda: get_points(harness, customer) == 0, SystemClock(), COMPLETION_TIMEOUT_SECONDS),
+        "the points of the cancelled order were not revoked",
     )
-    trial.check(coordination, order["order_id"])
+    harness.check(coordination, order["order_id"])
 
 
 @pytest.mark.parametrize("coordination", SAFE_COORDINATIONS)
-def test_order_rejected_by_loyalty_is_fully_compensated(coordination: str, trial: ContractHarness) -> None:
+def test_order_rejected_by_loyalty_is_fully_compensated(coordination: str, harness: ContractHarness) -> None:
     customer = fresh_key("customer")
-    order = trial.shop.place(customer=customer, lines={"buoy": 80}, coordination=coordination).json()
+    order = harness.shop.place(customer=customer, lines={"buoy": 80}, coordination=coordination).json()
     assert (order["status"], order["reason"]) == ("rejected", "too-many-points")
-    trial.check(coordination, order["order_id"])
-    assert get_points(trial, customer) == 0
+    harness.check(coordination, order["order_id"])
+    assert get_points(harness, customer) == 0

@@ -1,4 +1,4 @@
-"""Awards, outbox, inbox, barrier."""
+"""The initial schema: awards, outbox, inbox and barrier."""
 
 from alembic import op
 
@@ -14,13 +14,13 @@ LOYALTY_DDL = (
         transaction_id text COLLATE "C" PRIMARY KEY,
         customer_id text COLLATE "C" NOT NULL,
         points bigint NOT NULL CHECK (points >= 0),
-        status text COLLATE "C" NOT NULL CHECK (status IN ('held', 'awarded', 'taken-back')),
+        status text COLLATE "C" NOT NULL CHECK (status IN ('held', 'awarded', 'revoked')),
         lease_until timestamptz,
         CHECK ((status = 'held') = (lease_until IS NOT NULL))
     ) WITH (fillfactor = 85)
     """,
     "CREATE INDEX awards_held ON awards (lease_until) WHERE lease_until IS NOT NULL",
-    "CREATE INDEX awards_of ON awards (customer_id)",
+    "CREATE INDEX awards_by_customer ON awards (customer_id)",
 )
 
 
