@@ -38,7 +38,7 @@ AfterOption = Annotated[str, typer.Option("--after", help="Page token, as printe
 
 
 class ApiError(DockyardError):
-    """An error response from a service, with the service's error code and message.
+    """Exception for an HTTP error response from a service, with the service's error code and message.
 
     `details` holds the HTTP status under "status", and any details that the service sent, such as invalid fields.
     """

@@ -25,14 +25,14 @@ from libs.resilience.retry_budget import RetryBudget
 
 
 class NullBarrier(PostgresBarrier):
-    """A barrier that treats every command as new."""
+    """A null participant barrier that treats every saga command as new, so duplicates are executed again."""
 
     async def claim(self, requests: Sequence[ClaimRequest]) -> Sequence[ClaimResult]:
         return [FirstAttempt() for _ in requests]
 
 
 class NullInbox(Inbox):
-    """An inbox that treats every message as new."""
+    """A null inbox that treats every message as new, so duplicates are processed again."""
 
     async def load_offsets(self, streams: Sequence[str]) -> dict[str, int]:
         return dict.fromkeys(streams, 0)
@@ -79,7 +79,10 @@ class NullRateLimiter:
 
 
 async def cancel_without_logging(log: DecisionLog, transaction_ids: Sequence[str]) -> Mapping[str, Outcome]:
-    """Return "cancel" for each transaction without logging it, so the coordinator may still confirm it."""
+    """Return "cancel" for each transaction without writing to the decision log.
+
+    This deliberately unsafe replacement lets the coordinator confirm a transaction that a participant has cancelled.
+    """
     return dict.fromkeys(transaction_ids, Outcome.CANCEL)
 
 

@@ -22,7 +22,7 @@ STATUS_DETAILS_KEY = "grpc-status-details-bin"
 
 
 class GrpcCallError(DockyardError):
-    """An error returned by a gRPC server. `status` holds its code, message and details as a dictionary."""
+    """Exception for an error status from a gRPC server. `status` is a dictionary of its code, message and details."""
 
     def __init__(self, status: Mapping[str, Any]) -> None:
         details = {"details": json.dumps(status["details"])} if "details" in status else {}

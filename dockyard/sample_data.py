@@ -37,7 +37,7 @@ CARRIERS = (
 
 @dataclass(frozen=True, slots=True)
 class SeedResult:
-    """The SKUs and carrier ids that were missing and have been created."""
+    """The result of loading the sample data: the SKUs and carrier ids that were missing and have been created."""
 
     products: list[str]
     carriers: list[str]

@@ -1,8 +1,8 @@
 """Generation of a deployment's secrets: one directory per service, with one file per secret setting.
 
-Existing secrets are never overwritten, so generation is safe to repeat. The container platform mounts each directory
-only into its own service, which reads it through settings such as `DOCKYARD_ORDER_DATABASE_URL_FILE`. See
-docs/deployment.md.
+Existing passwords and card keys are kept, so generation is safe to repeat. Only the TLS certificates and their keys are
+replaced, whenever they are issued. The container platform mounts each directory only into its own service, which reads
+it through settings such as `DOCKYARD_ORDER_DATABASE_URL_FILE`. See docs/deployment.md.
 """
 
 import fcntl

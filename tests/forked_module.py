@@ -17,7 +17,7 @@ def run(
     """Run a module in a forked process, and return its exit code and output as `subprocess.run` does.
 
     Raises:
-        subprocess.TimeoutExpired: If the process is still running after `timeout_seconds`.
+        subprocess.TimeoutExpired: If the process is still running after `timeout_seconds`. It is killed first.
     """
     with TemporaryDirectory() as directory:
         output_paths = [Path(directory) / name for name in ("out", "err")]

@@ -1,6 +1,6 @@
-"""The forkserver's last import, which freezes all objects so that the children keep sharing their memory.
+"""A module that the forkserver imports last, to exempt all existing objects from garbage collection.
 
-Otherwise a garbage collection in a child would touch every page and cause it to be copied.
+Otherwise a garbage collection in a forked child would touch every shared memory page and cause it to be copied.
 """
 
 import gc

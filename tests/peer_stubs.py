@@ -43,7 +43,7 @@ def make_event(event: Message, id_: str = "") -> OutgoingEvent:
 
 
 async def publish(redis_url: str, *events: OutgoingEvent) -> None:
-    """Publish events directly to Redis, as the outbox relays of their services would."""
+    """Publish events directly to Redis, as an outbox relay would, and create any stream that is missing."""
     broker = RedisStreamsBroker.open(redis_url, NAMESPACE)
     try:
         for event in events:

@@ -1,3 +1,3 @@
-"""The Redis namespace of tests that run a broker or a service without a whole platform."""
+"""The Redis key namespace for tests that run a broker or a service without a whole platform."""
 
 NAMESPACE = "test"

@@ -18,6 +18,8 @@ from libs.telemetry.tracing import restore_context, use_context
 
 
 class _Recorder(Sampler, SpanProcessor):
+    """A sampler and span processor that records spans only while `exporter` is set."""
+
     exporter: InMemorySpanExporter | None = None
 
     def should_sample(self, *args: Any, **kwargs: Any) -> SamplingResult:

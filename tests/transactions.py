@@ -1,4 +1,4 @@
-"""A transaction that never commits."""
+"""A test helper that runs a block in a database transaction and then rolls it back."""
 
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager, suppress
@@ -8,7 +8,7 @@ from libs.runtime.database import Database
 
 
 class RollbackError(Exception):
-    """Raised inside a transaction to roll it back."""
+    """An exception that is raised inside a transaction only to roll it back."""
 
 
 @asynccontextmanager

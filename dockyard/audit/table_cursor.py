@@ -40,7 +40,7 @@ class TableQuery:
 
 
 class TableCursor:
-    """Cursor that buffers the rows of one query, and returns them in whole transactions."""
+    """Database cursor that buffers a query's rows, so that all rows with one transaction id are returned together."""
 
     def __init__(self, table: TableQuery) -> None:
         self.table = table

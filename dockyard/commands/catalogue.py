@@ -60,7 +60,7 @@ def add_product(
 
 
 def _fetch_product_name(url: str, sku: str) -> str:
-    """Return a product's current display name, or its SKU if the product does not exist yet."""
+    """Return a product's current display name, or its SKU if inventory responds with an error, such as 404."""
     try:
         return str(request_json(url, "GET", f"/v1/products/{quote(sku, safe='')}")["name"])
     except ApiError:

@@ -40,7 +40,10 @@ def create_secrets(
     ] = False,
     as_json: JsonOption = False,
 ) -> None:
-    """Generate missing secrets without changing existing ones."""
+    """Generate a deployment's missing passwords and keys.
+
+    Existing secrets are kept, except that --tls replaces the TLS certificates.
+    """
     from dockyard.secrets import SecretsDirectory, ServerAddresses
 
     secrets = SecretsDirectory(directory)
@@ -57,7 +60,10 @@ def create_secrets(
 
 
 def create_databases(directory: DirectoryArgument, as_json: JsonOption = False) -> None:
-    """Create the roles and databases named in the secrets, if they are missing."""
+    """Create the roles and databases named in the secrets, if they are missing.
+
+    Also sets up the audit's read-only role, and checks that every login works.
+    """
     import asyncio
 
     from dockyard.secrets import SecretsDirectory

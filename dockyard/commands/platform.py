@@ -84,8 +84,9 @@ def up(
 ) -> None:
     """Start PostgreSQL, Redis and the services.
 
-    Restarts crashed processes until you press Ctrl-C or run `dockyard down`. If the platform is already running,
-    nothing changes, except that --allow-naive restarts the order service with that setting.
+    Migrates the databases and, by default, loads the sample data. Restarts crashed processes until you press Ctrl-C or
+    run `dockyard down`. If the platform is already running, nothing changes, except that --allow-naive restarts the
+    order service with that setting.
     """
     import asyncio
 
@@ -131,7 +132,11 @@ def _parse_replicas(text: str) -> dict[str, int]:
 
 
 def _run_foreground(platform: "LocalPlatform", options: "PlatformOptions", as_json: bool, *, seed: bool) -> None:
-    """Run the process supervisor in the foreground until it is stopped, and print the URLs once it is ready."""
+    """Run the process supervisor in the foreground until it is stopped.
+
+    Once the platform is ready, load the sample data if `seed` is set, and print the URLs. If another supervisor is
+    already running, only wait for that one to be ready and print the URLs.
+    """
     import asyncio
 
     from dockyard.local.errors import translate_write_errors

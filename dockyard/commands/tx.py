@@ -83,7 +83,10 @@ def retry(  # noqa: PLR0913, PLR0917  # (one parameter per CLI option)
     url: AdminUrlOption = "",
     as_json: JsonOption = False,
 ) -> None:
-    """Retry a parked transaction."""
+    """Retry a parked transaction.
+
+    A saga resumes at its stuck step. For a choreographed checkout, the participants retry their compensations.
+    """
     scope = ActionScope(transaction_id, where or [], dry_run, limit, key)
     _apply_action(
         "retry", url or order_admin_url(home), scope, {"operator": operator, "justification": reason}, as_json
@@ -105,10 +108,10 @@ def skip(  # noqa: PLR0913, PLR0917  # (one parameter per CLI option)
     url: AdminUrlOption = "",
     as_json: JsonOption = False,
 ) -> None:
-    """Skip a stuck step of a parked transaction.
+    """Skip a stuck step of a parked saga.
 
-    Marks the step as completed, or as compensated if the transaction is compensating, and sends no more commands for
-    it. The claim is checked against the services' records.
+    Marks the step as completed, or as compensated if the saga is compensating, and sends no more commands for it. The
+    request is rejected if the participant's records contradict this, unless you pass --force.
     """
     body = {"operator": operator, "justification": reason, "step": step, "evidence": evidence, "force": force}
     scope = ActionScope(transaction_id, where or [], dry_run, limit, key)
@@ -150,9 +153,13 @@ def close(  # noqa: PLR0913, PLR0917  # (one parameter per CLI option)
     url: AdminUrlOption = "",
     as_json: JsonOption = False,
 ) -> None:
-    """Close a parked transaction that has no outstanding steps.
+    """Close a parked or stalled transaction without running its remaining steps.
 
-    The services' records must show that nothing is left to complete or compensate.
+    A pending order is rejected or cancelled. Unless you pass --force, the request is rejected if the saga log or the
+    services' records show something left to complete or compensate.
+
+    A choreographed or naive checkout needs --evidence, and a choreographed one must be aborted first with `dockyard tx
+    compensate`.
     """
     scope = ActionScope(transaction_id, where or [], dry_run, limit, key)
     _apply_action(

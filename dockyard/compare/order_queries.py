@@ -52,7 +52,7 @@ POSTINGS_SQL = """
 
 @dataclass(frozen=True, slots=True)
 class AccountStatementSummary:
-    """A summary of what a set of orders left on the customers' account statements.
+    """A summary of the charges and refunds that a set of orders left on their customers' account statements.
 
     `statements` counts the orders by their sequence of memos, such as "charge, refund".
     """

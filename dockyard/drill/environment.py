@@ -34,7 +34,7 @@ def generate_orders(key_prefix: str, customer_id: str = "") -> Iterator[Generate
 
 
 class DrillEnvironment:
-    """A drill's dedicated platform, with methods to seed it, put it under load and audit it."""
+    """The environment of a failure drill: a dedicated platform, with methods to seed, load-test and audit it."""
 
     def __init__(self, platform: LocalPlatform, clock: Clock, on_progress: ProgressCallback) -> None:
         self.platform = platform

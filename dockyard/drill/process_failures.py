@@ -50,7 +50,10 @@ async def background_load(env: DrillEnvironment) -> AsyncIterator[FailoverLoadCl
 
 @dataclass(frozen=True, slots=True)
 class _ProcessRestart:
-    """The monotonic times at which a process was killed, its replacement was ready, and the pause after it ended."""
+    """The monotonic timestamps of one process kill in a drill.
+
+    They mark the kill, the readiness of the replacement, and the end of the fault-free period that follows.
+    """
 
     name: str
     killed_at: float
@@ -59,7 +62,10 @@ class _ProcessRestart:
 
 
 async def run_kill(env: DrillEnvironment, seconds: float, *, protected: bool) -> DrillRunResult:
-    """Kill each replica of each service in turn under load, waiting for it to restart before killing the next."""
+    """Kill each replica of each service except psp in turn under load, waiting for each to restart.
+
+    Every replica is killed at least once. The cycle repeats until `seconds` have passed.
+    """
     restarts: list[_ProcessRestart] = []
     async with background_load(env) as client:
         deadline = env.clock.monotonic() + seconds

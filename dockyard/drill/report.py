@@ -6,7 +6,7 @@ from dataclasses import dataclass, field
 
 @dataclass(frozen=True, slots=True)
 class DrillRunResult:
-    """The measurements from one platform: the protected one or the control group.
+    """The measurements of one drill run, either on the protected platform or on the control group.
 
     Attributes:
         metrics: Values by name. A name includes its unit. None means "never".

@@ -23,14 +23,14 @@ RETRYABLE_STATUSES = frozenset({409, 429, 502, 503, 504})
 
 
 class OrderTimeoutError(DockyardError):
-    """An order was still pending when the load client's timeout expired."""
+    """Exception raised when an order is still pending at the end of the load client's timeout."""
 
     def __init__(self, order_id: str, seconds: float) -> None:
         super().__init__(f"{order_id} is still pending after {seconds:.0f} s", code="order-timeout")
 
 
 class OrderResponseBody(msgspec.Struct, frozen=True):
-    """The fields that the load generator reads from an order response or from a problem details response."""
+    """The parsed body of an order response or problem details response, with the fields the load generator needs."""
 
     order_id: str = ""
     status: str | int = ""

@@ -30,7 +30,10 @@ COMMIT_COUNT_SQL = """
 
 @dataclass(frozen=True, slots=True)
 class DatabaseUsage:
-    """Committed transactions and fixed statements of one service or of all: in total, per order or per second."""
+    """Counts of commits and SQL statements, for one service or for all: in total, per order or per second.
+
+    `statements` covers only those that run directly on the database driver.
+    """
 
     commits: float = 0.0
     statements: float = 0.0

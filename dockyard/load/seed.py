@@ -27,9 +27,10 @@ ServiceAddresses = Mapping[str, tuple[str, int]]
 async def seed_platform(
     addresses: ServiceAddresses, clock: Clock, *, run_id: str, stock: int, parcels_per_day: int
 ) -> None:
-    """Create the sample products and carriers, and wait until the catalogue has reached the order service.
+    """Create the load test's products and carriers, and wait until the catalogue has reached the order service.
 
-    Repeating the call is safe: every request has an idempotency key, and existing data is not changed.
+    Repeating the call is safe. Existing products keep their stock. With a new `run_id`, their prices and the carriers'
+    capacities are set again.
     """
     products = build_catalogue(Random(0), stock)  # A fixed seed gives the same catalogue on every run.
     async with asyncio.TaskGroup() as group:

@@ -1,4 +1,4 @@
-"""Launching of child processes that terminate when their parent exits, even if the parent is killed."""
+"""Launching of child processes that, on Linux, terminate when their parent exits or is killed."""
 
 import ctypes
 import os

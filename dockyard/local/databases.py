@@ -41,7 +41,10 @@ def database_name(service: str, suffix: str) -> str:
 async def provision_databases(
     admin_url: str, specs: Sequence[DatabaseSpec], hint: str = DEFAULT_HINT
 ) -> dict[str, str]:
-    """Create the missing roles and databases, and return the database URLs by service.
+    """Create the services' missing PostgreSQL roles and databases, and return the database URLs by service.
+
+    An existing role that cannot connect gets the password in its spec. If the admin user may not create roles, the
+    returned URL has the admin's credentials instead.
 
     Raises:
         HostEnvironmentError: If the server cannot be used. The message includes `hint` as advice.

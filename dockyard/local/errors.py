@@ -9,7 +9,7 @@ DISK_FULL_ERRNOS = (errno.ENOSPC, errno.EDQUOT)
 
 
 class HostEnvironmentError(Exception):
-    """Problem with the host machine, such as a port in use, a missing directory or an unreachable server.
+    """Exception for a problem with the host, such as a port in use, a missing directory or an unreachable server.
 
     The CLI prints the message and exits with code 3.
     """

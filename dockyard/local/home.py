@@ -13,7 +13,10 @@ ROOT_HOME = Path("/var/lib/dockyard")
 
 
 def default_home(environ: Mapping[str, str] = os.environ, uid: int | None = None) -> Path:
-    """Return the default data directory: /var/lib/dockyard for root, otherwise $XDG_STATE_HOME/dockyard."""
+    """Return the default data directory: /var/lib/dockyard for root, otherwise $XDG_STATE_HOME/dockyard.
+
+    If XDG_STATE_HOME is unset or relative, ~/.local/state is used in its place.
+    """
     if (os.geteuid() if uid is None else uid) == 0:
         return ROOT_HOME
     state = environ.get("XDG_STATE_HOME", "")

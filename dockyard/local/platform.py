@@ -142,7 +142,10 @@ class LocalPlatform:
             )
 
     def down(self) -> bool:
-        """Stop the instance and wait for all its processes to exit. Return False if none was running."""
+        """Stop the local instance and wait for all its processes to exit. Return False if none was running.
+
+        A supervisor that does not stop in time is killed. Processes left by a crashed supervisor are terminated too.
+        """
         supervisor = self.state.supervisor
         signalled = supervisor is not None and send_signal(supervisor, signal.SIGTERM)
         if supervisor is not None and wait_for_exit([supervisor], self._clock, STOP_TIMEOUT_SECONDS):

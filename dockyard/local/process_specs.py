@@ -233,7 +233,10 @@ def service_spec(
 
 
 def inherited_environ(environ: Mapping[str, str]) -> dict[str, str]:
-    """Return the environment for a child process, without the server admin URLs and OTEL_SERVICE_NAME."""
+    """Return the environment for a child process, without the server admin URLs and OTEL_SERVICE_NAME.
+
+    The loopback addresses are added to `no_proxy`.
+    """
     hidden = (POSTGRES_URL_ENV, REDIS_URL_ENV, "OTEL_SERVICE_NAME")
     visible = {name: value for name, value in environ.items() if name not in hidden}
     # The trace exporter must reach the local receiver directly.

@@ -66,7 +66,7 @@ ProgressCallback = Callable[[str], None]
 
 
 class AlreadyRunningError(Exception):
-    """Another supervisor is already running in the same data directory."""
+    """Exception raised when another supervisor is already running in the same data directory."""
 
 
 class Supervisor:

@@ -15,7 +15,7 @@ ORDER_ID_ATTRIBUTES = (names.ORDER_ID, names.SAGA_ID, names.TRANSACTION_ID, name
 
 @dataclass(frozen=True, slots=True)
 class SpanRow:
-    """A span and its depth in the tree."""
+    """One row of a trace's span tree: a span and its nesting depth."""
 
     depth: int
     span: Span

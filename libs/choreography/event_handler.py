@@ -29,7 +29,10 @@ CommandBuilders = Mapping[str, Callable[[RuleMatch], C]]
 
 
 class CompensationRejectedError(Exception):
-    """A service rejected a compensation in a choreographed checkout, so the earlier action remains in effect."""
+    """Error raised when a service rejects a compensation in a choreographed checkout.
+
+    The action that was to be compensated remains in effect.
+    """
 
 
 class EventFactory:

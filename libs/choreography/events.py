@@ -73,7 +73,10 @@ def _is_expired(event: Any, age_seconds: float) -> bool:
 
 
 def result_event(rule_match: RuleMatch, outcome: object, at: datetime, **fields: Any) -> Message | None:
-    """Build the event that a choreography rule publishes for a command's outcome, or None if there is none.
+    """Build the success or rejection event that a choreography rule publishes for a command's outcome.
+
+    The rule's redacted fields are cleared in a success event. Returns None if the rule has no event for the outcome, or
+    if the outcome is a `TransactionExpiredError`.
 
     Raises:
         DockyardError: The outcome itself, if it is an error other than a rejection. The event must be redelivered.

@@ -88,6 +88,8 @@ class ClusterMembership:
     async def keep_alive(self) -> NoReturn:
         """Renew this replica's lease periodically until it is lost.
 
+        Each renewal also refreshes the list of live replicas, and releases the leases of exited processes on this host.
+
         Raises:
             UnavailableError: With the code `lease-lost`, once the lease has expired or was released.
         """

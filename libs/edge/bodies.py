@@ -35,7 +35,7 @@ class ResponseBody(BaseModel):
 
     @classmethod
     def from_objects(cls, objects: Iterable[object]) -> list[Self]:
-        """Convert each object to this response model by reading its attributes."""
+        """Build one instance of this response body class from the attributes of each given object."""
         return [cls.model_validate(item) for item in objects]
 
 

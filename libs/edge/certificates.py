@@ -43,7 +43,10 @@ class CertificateStore:
         self._credentials = load_credentials(directory)
 
     def current(self) -> TlsCredentials:
-        """Return the latest valid TLS credentials, reloading the files first if they have changed."""
+        """Return the latest valid TLS credentials, reloading the files first if they have changed.
+
+        If the changed files are invalid, a warning is logged and the previous credentials are returned.
+        """
         versions = self._file_versions()
         if versions != self._loaded_versions:
             self._loaded_versions = versions

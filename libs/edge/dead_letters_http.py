@@ -29,7 +29,7 @@ PageSize = Annotated[int, Query(ge=1, le=PAGE_SIZE_MAX)]
 
 
 class RetryMessageIn(RequestBody):
-    """A request to retry a dead letter, with the operator's name and justification for the audit log."""
+    """A request body for retrying a dead letter, with the operator's name and justification for the audit log."""
 
     operator: Annotated[
         str,
@@ -44,7 +44,7 @@ class RetryMessageIn(RequestBody):
 
 
 class SkipMessageIn(RetryMessageIn):
-    """A request to discard a dead letter, with evidence that doing so loses nothing."""
+    """A request body for discarding a dead letter, with evidence that doing so loses nothing."""
 
     evidence: Annotated[
         str,
@@ -56,7 +56,7 @@ class SkipMessageIn(RetryMessageIn):
 
 
 class MessageOut(ResponseBody):
-    """A message that the service has received but not yet applied.
+    """A response body that describes a broker message that the service has received but not yet applied.
 
     A `deferred` message is retried automatically or is queued behind another one. A `dead-lettered` message needs an
     operator.
@@ -75,7 +75,7 @@ class MessageOut(ResponseBody):
 
 
 class MessageActionOut(ResponseBody):
-    """An audit log entry that records an operator's retry or skip of a dead letter."""
+    """A response body with the audit log entry for an operator's retry or skip of a dead letter."""
 
     action_id: str
     action_type: Literal["retry", "skip"]
@@ -90,14 +90,20 @@ class MessageActionOut(ResponseBody):
 
 
 class MessagePageOut(ResponseBody):
-    """A page of deferred and dead-lettered messages. `next_page_token` is empty on the last page."""
+    """A response body with a page of deferred and dead-lettered messages.
+
+    `next_page_token` is empty on the last page.
+    """
 
     messages: list[MessageOut]
     next_page_token: str
 
 
 class MessageActionPageOut(ResponseBody):
-    """A page of operators' actions on dead letters. `next_page_token` is empty on the last page."""
+    """A response body with a page of the audit log of operators' actions on dead letters.
+
+    `next_page_token` is empty on the last page.
+    """
 
     actions: list[MessageActionOut]
     next_page_token: str

@@ -26,7 +26,10 @@ StreamFactory = Callable[[], Any]
 
 
 class StreamLostError(InDoubtError):
-    """The gRPC stream closed before the response arrived. The command can be retried on another stream."""
+    """An error raised when a gRPC stream closes before a command's response arrives.
+
+    The command may have run. It can be retried on another stream.
+    """
 
     default_code = "stream-lost"
 

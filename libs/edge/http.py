@@ -94,7 +94,8 @@ def create_admin_app(
 ) -> FastAPI:
     """Create a service's admin FastAPI application, which serves the given routers, health checks and `/metrics`.
 
-    Admin requests have critical priority, so they are never shed.
+    Admin requests have critical priority by default, so their outgoing calls bypass circuit breakers and bulkheads.
+    They can still fail under overload, for example if all database connections are busy.
     """
     links = {**LINKS, "metrics": ("/metrics", "Prometheus metrics")}
     description = f"The admin API of the {service} service, for operators."
@@ -149,7 +150,7 @@ def _health_router(readiness_checks: Sequence[ReadinessCheck]) -> APIRouter:
 
     @routes.get("/readyz")
     async def is_ready(request: Request) -> dict[str, Any]:
-        """Report whether the service can handle requests (readiness check).
+        """Return the service's readiness, or 503 if it is shutting down or a dependency is unavailable.
 
         `pid` is the id of the responding process. `stalled` maps each stalled background component to its lag in
         seconds. A stalled component does not fail the check, because the other replicas would have the same lag.
@@ -219,9 +220,9 @@ class _RequestMiddleware:
 
 
 def _build_request_context(scope: Scope, priority: Priority, now: float) -> RequestContext:
-    """Build the request context from the `Priority` and `Prefer: wait` headers.
+    """Build an HTTP request's context from its `Priority` and `Prefer: wait` headers.
 
-    Only reads get a deadline. An accepted write is completed however long it takes.
+    The client can lower the given priority but not raise it. Only GET and HEAD requests get a deadline.
     """
     extensions = scope.get("extensions")
     default: RequestContext = (

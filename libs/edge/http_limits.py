@@ -1,4 +1,4 @@
-"""ASGI middleware for what uvicorn leaves to the application: size limits, a body timeout and client disconnects."""
+"""ASGI middleware that enforces header size limits and a body timeout, and detects client disconnects."""
 
 import asyncio
 

@@ -104,6 +104,9 @@ class Projector:
     async def step(self) -> bool:
         """Apply the next batch of events to the read model, and return whether this replica read any.
 
+        A replica that is not the leader and has no waiting request only loads the checkpoint, if another replica has
+        advanced it. Either way, the lag is reported and requests that wait for a position are notified.
+
         An error caused by one event quarantines its stream. All other errors propagate.
         """
         started_at = self._clock.monotonic()

@@ -183,9 +183,12 @@ class ProjectionRebuilder:
                 )
 
     async def _claim(self, database: Database, run_id: str) -> bool:
-        """Claim the read model rebuild for this run, and return True if the run has already completed.
+        """Claim a read model rebuild for the run with the given id, and return True if that run has completed.
 
-        Creates the rebuild schema if it is missing or outdated.
+        Creates the rebuild schema if it is missing or outdated, and takes over the work of an expired run.
+
+        Raises:
+            ConflictError: If another run is active.
         """
         async with database.transaction() as connection:
             await connection.execute(LOCK_LIVE_CHECKPOINT, {"view": self._projection})
@@ -248,6 +251,9 @@ class ProjectionRebuilder:
 
     async def _swap_tables(self, connection: Connection, updater: ProjectionUpdater, run_id: str) -> bool:
         """Replace the live read model table with the rebuilt one, or return False if the rebuilt one still lags.
+
+        One more batch of events is applied first. The swap also replaces the live checkpoint and quarantine, and drops
+        the rebuild schema.
 
         Raises:
             LockTimeoutError: If running queries hold a lock on the live table.

@@ -57,7 +57,7 @@ class DockyardError(Exception):
 
 
 class InvalidRequestError(DockyardError):
-    """A malformed request, which the client must correct before sending it again.
+    """An error for a malformed request, which the client must correct before sending it again.
 
     Attributes:
         fields: Maps the path of each invalid field, such as "lines.0.sku", to the requirement that it violates.
@@ -71,19 +71,19 @@ class InvalidRequestError(DockyardError):
 
 
 class NotFoundError(DockyardError):
-    """A request for a resource that does not exist. The caller should not retry."""
+    """An error for a request whose resource does not exist. The caller should not retry."""
 
     default_code = "not-found"
 
 
 class ConflictError(DockyardError):
-    """A request that the resource's current state does not allow. The caller should read the state again."""
+    """An error for a request that the resource's current state forbids. The caller should read the state again."""
 
     default_code = "conflict"
 
 
 class RequestInProgressError(ConflictError):
-    """A duplicate of a request that is still being processed. The caller should retry later."""
+    """An error for a duplicate of a request that is still being processed. The caller should retry later."""
 
     default_code = "request-in-progress"
 
@@ -109,46 +109,46 @@ def ceil_ms(seconds: float) -> int:
 
 
 class IdempotencyKeyReusedError(DockyardError):
-    """An idempotency key that was already used for a different request. The client must use a new key."""
+    """An error for an idempotency key already used with a different request. The client must use a new key."""
 
     default_code = "idempotency-key-reused"
 
 
 class RejectedError(DockyardError):
-    """A final business rejection, such as a declined card. A retry would be rejected too."""
+    """An error for a final business rejection, such as a declined card. A retry would be rejected too."""
 
     default_code = "rejected"
 
 
 class TransactionExpiredError(RejectedError):
-    """A command for a transaction that is older than the participant's retention period.
+    """An error for a command whose transaction is older than the participant's retention period.
 
-    The participant may have purged the idempotency records, so it cannot determine whether the action already ran.
+    The participant may have purged the idempotency records, so it cannot determine whether the command already ran.
     """
 
     default_code = "transaction-expired"
 
 
 class UnavailableError(DockyardError):
-    """A temporary failure in which the request had no effect, so it is safe to retry."""
+    """An error for a temporary failure in which the request had no effect, so it is safe to retry."""
 
     default_code = "unavailable"
 
 
 class OverloadedError(UnavailableError):
-    """A request that was shed because too much work is queued. It had no effect and can be retried later."""
+    """An error for a request that was shed because too much work is queued. It had no effect; retry later."""
 
     default_code = "overloaded"
 
 
 class RateLimitedError(OverloadedError):
-    """A request from a client that exceeded its rate limit. `details` holds the `RateLimit` headers."""
+    """An error for a client that exceeded its rate limit. `details` holds the `RateLimit` headers."""
 
     default_code = "rate-limited"
 
 
 class LockTimeoutError(UnavailableError):
-    """A database lock that was not granted in time. The request had no effect and can be retried."""
+    """An error for a database lock that was not granted in time. The request had no effect and can be retried."""
 
     default_code = "database-busy"
 
@@ -164,7 +164,7 @@ class LockTimeoutError(UnavailableError):
 
 
 class InDoubtError(DockyardError):
-    """A failure after which it is unknown whether the request took effect, such as a lost response.
+    """An error after which it is unknown whether the request took effect, as when the response was lost.
 
     The caller should query the outcome, or retry with the same idempotency key.
     """
@@ -173,4 +173,4 @@ class InDoubtError(DockyardError):
 
 
 class StartupError(Exception):
-    """A problem in the environment that prevents the process from starting. The message explains the fix."""
+    """An error for an environment in which the process cannot start. The message explains the fix."""

@@ -116,6 +116,9 @@ class Consumer:
     async def step(self, timeout_seconds: float) -> int:
         """Read one batch of events from the broker, apply it, and return the number of events read.
 
+        A batch that fails is deferred to the retry queue. Events after a gap in their stream are not applied or
+        counted, and are read again later. The offsets are committed to the broker when that is due.
+
         Raises:
             UnavailableError: If the database or the broker is unavailable.
             InDoubtError: If the outcome of a commit is unknown. The call is safe to retry.
@@ -160,7 +163,7 @@ class Consumer:
         return True
 
     async def _apply_batch(self, deliveries: Sequence[Delivery]) -> None:
-        """Claim and apply the deliveries in one database transaction.
+        """Claim message deliveries in the inbox, and apply or defer them, in one database transaction.
 
         Raises:
             AlreadyConsumedError: If another replica has claimed any of them first.

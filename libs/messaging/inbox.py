@@ -58,7 +58,7 @@ SKIP = text(
 
 
 class AlreadyConsumedError(Exception):
-    """Another replica of the consumer group has consumed the messages first."""
+    """Error raised when another replica of the consumer group has consumed the messages first."""
 
 
 class Inbox:

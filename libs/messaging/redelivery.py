@@ -77,6 +77,8 @@ class RedeliveryWorker:
     async def step(self) -> int:
         """Retry the deferred messages that are due, and return how many were attempted.
 
+        A message that fails again is rescheduled with backoff, or becomes a dead letter at its failure limit.
+
         Raises:
             UnavailableError: If the database is unavailable.
             InDoubtError: If the outcome of a commit is unknown.

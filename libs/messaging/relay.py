@@ -241,7 +241,10 @@ class Relay:
             await connection.execute(ASSIGN_NUMBERS, {"limit": NUMBERING_BATCH_SIZE_MAX})
 
     async def _reconcile(self) -> None:
-        """Compare the broker's streams with the outbox, and purge what every group has read."""
+        """Repair the broker's streams that disagree with the outbox, and purge events that every group has read.
+
+        First numbers the newly committed events and reports the lag.
+        """
         await self._assign_numbers()  # First, so that lag can be measured even while the broker is down.
         await self._report_lag()
         # Read the broker before the database. Events are numbered before they are published, so a concurrent relay
@@ -257,7 +260,11 @@ class Relay:
     async def _reconcile_stream(
         self, stream: str, state: OutboxStreamState, info: StreamInfo | None
     ) -> tuple[int, int]:
-        """Compare one broker stream with the outbox, and reset it for republishing if it has lost events.
+        """Compare one broker stream with the outbox, and repair whichever side has lost events.
+
+        If the broker or a consumer has seen events that the outbox lacks, as after a database restore, the outbox's
+        numbering is fast-forwarded past them. If the stream is then missing or disagrees with the outbox, it is reset
+        so that the unread events are published again.
 
         Returns:
             The stream's last number at the broker, and the offset that every consumer group has reached.

@@ -110,9 +110,11 @@ class RetryQueue:
             )
 
     async def find_due(self, exclude: Collection[int], limit: int) -> Sequence[int]:
-        """Return the row IDs of the deferred messages that are first in line for their subject, oldest first.
+        """Return the row IDs of the deferred messages that can be retried now, at most one per subject.
 
-        Dead letters and the IDs in `exclude` are omitted.
+        Only the first message of a subject (ordering key) is eligible. If it is a dead letter or its ID is in
+        `exclude`, it blocks the subject, and none of that subject's messages is returned. The IDs are ordered oldest
+        first.
         """
         params = {"consumer_group": self._group, "later": sorted(exclude), "limit": limit}
         return (await self._connection.execute(SELECT_DUE, params)).column()
@@ -125,7 +127,7 @@ class RetryQueue:
         return dead_lettered, deferred, oldest_age_seconds
 
     async def dequeue(self, row_ids: Sequence[int], lock_timeout_ms: int) -> list[Delivery]:
-        """Remove messages from the retry queue and return them in order, skipping those that are locked.
+        """Remove messages from the retry queue and return them in order, skipping locked ones and dead letters.
 
         Also sets the lock timeout for the rest of the transaction.
         """

@@ -37,7 +37,7 @@ def _unix_ms(at: datetime) -> int:
 
 
 class TrailEventOut(ResponseBody):
-    """One action, confirm or compensation in a transaction's audit trail."""
+    """The part of a response body that describes one action, confirm or compensation in an audit trail."""
 
     at: datetime
     description: str
@@ -46,7 +46,10 @@ class TrailEventOut(ResponseBody):
 
 
 class HoldIntervalOut(ResponseBody):
-    """The period in which a transaction held or locked a resource. `until` is null while it still does."""
+    """The part of a response body that gives the period in which a transaction held or locked a resource.
+
+    `until` is null while it still does.
+    """
 
     description: str
     since: datetime
@@ -54,7 +57,7 @@ class HoldIntervalOut(ResponseBody):
 
 
 class ActiveEffectOut(ResponseBody):
-    """An action that has not been compensated.
+    """The part of a response body that describes a transaction's action that has not been compensated.
 
     `final` is false while the action is only held, authorised or prepared, or is still in progress.
     """
@@ -65,7 +68,7 @@ class ActiveEffectOut(ResponseBody):
 
 
 class AuditTrailOut(ResponseBody):
-    """The history of one transaction at this service.
+    """The response body with the audit trail of one distributed transaction at this service.
 
     `purged` is true if the transaction is so old that its records may have been deleted.
     """

@@ -74,7 +74,8 @@ class CommandDispatcher(Generic[C, R]):
     async def apply_outcome(self, transaction_id: str, outcome: Outcome) -> None:
         """Confirm or cancel a held or prepared transaction according to the coordinator's decision.
 
-        If the coordinator's own command arrives later, it is treated as a duplicate.
+        Any outcome other than `CONFIRM` cancels, so do not pass `UNDECIDED`. If the coordinator's own command arrives
+        later, it is treated as a duplicate.
         """
         operation = Operation.CONFIRM if outcome is Outcome.CONFIRM else Operation.UNDO
         await self.execute(self._make_completion(transaction_id, operation, ExecutionMode.PREPARE))

@@ -28,10 +28,10 @@ class CoordinatorClient:
         self._stub = peer.stub(coordination_pb2_grpc.CoordinatorServiceStub)
 
     async def resolve(self, transaction_ids: Sequence[str]) -> Sequence[Outcome]:
-        """Request the coordinator's final outcome of each transaction, in order.
+        """Request each transaction's outcome, in order, from the coordinator, which cancels undecided ones.
 
-        The call bypasses the circuit breaker, because its result releases locks and holds. The caller does its own
-        backoff.
+        `UNDECIDED` means that no decision could be made now. The call bypasses the circuit breaker, because its result
+        releases locks and holds. The caller does its own backoff.
         """
         request = coordination_pb2.ResolveRequest(transaction_ids=transaction_ids)
         response = await self._peer.send(self._stub.Resolve, request, RESOLVE_TIMEOUT_SECONDS)

@@ -11,14 +11,14 @@ from libs.participant.outcomes import Outcome
 
 
 class DecisionLog(Protocol):
-    """The durable record of a coordinator's decisions."""
+    """The interface of the durable record of a coordinator's decisions to confirm or cancel transactions."""
 
     async def get_outcomes(self, transaction_ids: Sequence[str]) -> Mapping[str, Outcome | None]:
         """Return the committed outcome of each transaction, or None if its record cannot be read."""
         ...
 
     async def cancel(self, transaction_id: str) -> None:
-        """Try to commit a decision to cancel. A concurrent decision to confirm may win."""
+        """Try to commit the decision to cancel a distributed transaction. A concurrent confirm may win."""
         ...
 
 

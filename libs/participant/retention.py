@@ -99,7 +99,11 @@ def idempotency_key_purge(
 def barrier_purge(
     database: Database, coordinator: FinishedTransactions, retention_days: float, clock: Clock
 ) -> PurgeSteps:
-    """Create the purge job that deletes the barrier rows of finished orders after the retention period."""
+    """Create the purge job that deletes the barrier rows of finished orders after the retention period.
+
+    The job asks the coordinator which orders have finished. It advances the purge watermark before it deletes their
+    rows, so that the barrier rejects late actions for them.
+    """
     seconds = retention_days * SECONDS_PER_DAY
 
     async def steps() -> AsyncGenerator[int, None]:

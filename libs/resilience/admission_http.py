@@ -109,10 +109,10 @@ def rate_limit(
 
 
 def priority(level: Priority) -> Dependency:
-    """Create a dependency that declares a route's priority. Routes without one are `NORMAL` and are never shed.
+    """Create a FastAPI dependency that sets a route's priority and sheds low-priority requests under overload.
 
-    The priority travels with the request's calls to other services. A client can lower it with the `Priority` header
-    (RFC 9218), but cannot raise it.
+    Routes without it are `NORMAL` by default. The priority travels with the request's calls to other services. A client
+    can lower it with the `Priority` header (RFC 9218), but cannot raise it.
 
     Raises:
         OverloadedError: At request time, if the request is sheddable and the application's controller is overloaded.

@@ -74,10 +74,11 @@ class CallPolicy:
         timeout_seconds: float,
         breaker_key: Hashable = None,
     ) -> R:
-        """Run `work` through the bulkhead and the circuit breaker, with retries.
+        """Run a call to a dependency with retries, through the bulkhead and the circuit breaker.
 
-        The current request's deadline applies if it is earlier than the timeout. See `call_with_retries` for the
-        arguments and errors, and `CircuitBreaker.call` for `breaker_key`.
+        A critical request bypasses the bulkhead and the breaker. The current request's deadline applies if it is
+        earlier than the timeout. See `call_with_retries` for the arguments and errors, and `CircuitBreaker.call` for
+        `breaker_key`.
         """
         return await self._retry(lambda: self.attempt(work, breaker_key), idempotent, attempts_max, timeout_seconds)
 
@@ -92,7 +93,11 @@ class CallPolicy:
         )
 
     async def command(self, work: Callable[[], Awaitable[R]]) -> R:
-        """Run an idempotent command, and hedge it if it is slow: another replica of the peer may respond sooner."""
+        """Run an idempotent command, and send it a second time (hedge it) if it is slow and the retry budget allows.
+
+        Another replica of the peer may respond sooner. This method applies neither the bulkhead nor the circuit
+        breaker.
+        """
         return await self._command_hedger.run(work)
 
     async def _retry(

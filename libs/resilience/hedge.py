@@ -39,7 +39,11 @@ class RequestHedger:
         self._delay_seconds = delay_seconds_min or None
 
     async def run(self, work: Callable[[], Awaitable[R]]) -> R:
-        """Run `work`, start it a second time if it is slow, and return the first result or raise if both fail."""
+        """Run a call, and start it a second time if it is slow and the retry budget allows.
+
+        The first result is returned, or the first rejection raised, and the other call is cancelled. A transient error
+        is raised only if all started calls fail.
+        """
         started_at = self._clock.monotonic()
         result = await (work() if self._delay_seconds is None else self._run_hedged(work, self._delay_seconds))
         self._record(self._clock.monotonic() - started_at)

@@ -29,11 +29,11 @@ RESPONSE_BYTES_MAX = 16 * 1024 * 1024
 
 
 class HttpUnavailableError(UnavailableError, httpx.TransportError):
-    """An HTTP request failed without a response, and the server did not process it."""
+    """An error raised when an HTTP request failed without a response and the server did not process it."""
 
 
 class HttpInDoubtError(InDoubtError, httpx.TransportError):
-    """An HTTP request got no complete response, and the server may have processed it."""
+    """An error raised when an HTTP request got no complete response and the server may have processed it."""
 
 
 class ResilientClient(httpx.AsyncClient):

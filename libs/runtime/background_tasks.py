@@ -23,7 +23,7 @@ log = get_logger(__name__)
 
 
 class TaskExitedError(Exception):
-    """The failure recorded when a background task returns or is cancelled unexpectedly."""
+    """An error that records that a background task returned or was cancelled unexpectedly."""
 
 
 class SupervisedTask:

@@ -35,7 +35,7 @@ TIMER_SECONDS_MIN = 0.001
 
 
 class ResultPendingError(InDoubtError):
-    """A placeholder that a batch handler returns for an item whose result will arrive after the batch.
+    """An error that a batch handler returns as a placeholder for an item whose result arrives after the batch.
 
     Attributes:
         outcome: A future that resolves to the item's result or error.

@@ -1,4 +1,4 @@
-"""Clocks, id generation and random numbers. Other modules get time and randomness only from this one."""
+"""Injectable clocks, and the id generator and random numbers that application code uses."""
 
 import asyncio
 import os

@@ -117,9 +117,9 @@ class Database:
 
     @classmethod
     def open_short_lock_pool(cls, url: str, application_name: str) -> "Database":
-        """Create a small, separate connection pool with a short lock timeout.
+        """Create a small, separate database connection pool with a short lock timeout.
 
-        Its connections are never tied up waiting for locks, so work that releases locks can always get one.
+        Its connections wait only briefly for locks, so one is soon free for work that releases locks.
         """
         return cls.open(
             url, SHORT_LOCK_POOL_SIZE, application_name, lock_timeout_ms=SHORT_LOCK_TIMEOUT_MS, pool="short_lock"
@@ -174,7 +174,10 @@ class Database:
         return rows
 
     async def ping(self) -> None:
-        """Check that the database is reachable and accepts writes, and raise `UnavailableError` if not."""
+        """Check that the database is reachable and accepts writes, and raise `UnavailableError` if not.
+
+        If the server is read-only, the pooled connections are also marked for replacement.
+        """
         async with self.read() as connection:
             if await connection.scalar(IS_READ_ONLY):
                 self._mark_stale()

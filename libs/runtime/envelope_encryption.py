@@ -34,7 +34,7 @@ _HPKE_INFO = b"dockyard sealed text 1"
 
 
 class DecryptionError(Exception):
-    """A ciphertext that is malformed, was modified, or needs a different key or associated data."""
+    """An error for a ciphertext that is malformed, was modified, or needs another key or associated data."""
 
 
 def generate_key_pair() -> tuple[str, str]:

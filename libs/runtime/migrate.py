@@ -37,15 +37,15 @@ _PREPARED = text("SELECT string_agg(gid, ', ') FROM pg_prepared_xacts WHERE data
 
 
 class SchemaMismatchError(StartupError):
-    """A database schema that this version of the service cannot run on."""
+    """An error raised when the running service's code is incompatible with its database's schema revision."""
 
 
 class PreReleaseSchemaError(SchemaMismatchError):
-    """A database schema from before the first release, which cannot be migrated to the current one."""
+    """An error for a database schema from before Dockyard's first release, which cannot be migrated."""
 
 
 async def check_schema(database: Database, directory: Path) -> None:
-    """Check that this version of a service can run on the database's schema.
+    """Check that the running service's code is compatible with its database's schema revision.
 
     Args:
         database: The service's database.

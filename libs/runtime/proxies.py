@@ -1,4 +1,4 @@
-"""Proxy variables (`http_proxy`, `https_proxy`, `no_proxy`). Only calls that leave the platform use them."""
+"""Selection of the outbound HTTP proxy for external calls, from `http_proxy`, `https_proxy` and `no_proxy`."""
 
 from collections.abc import Mapping
 from ipaddress import ip_address

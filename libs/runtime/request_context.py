@@ -31,7 +31,7 @@ _monotonic = SystemClock().monotonic
 class Priority(IntEnum):
     """A request's priority for load shedding, as an RFC 9218 §4.1 urgency: lower values are more urgent."""
 
-    # Admin actions, health checks, confirmations and compensations. These are never shed.
+    # Admin actions, health checks, confirmations and compensations. These bypass circuit breakers and bulkheads.
     CRITICAL = 0
     NORMAL = 3
     # Lists, exports and timelines. These are shed first.

@@ -91,7 +91,7 @@ class Settings(BaseSettings):
 
 
 class DatabaseSettings(Settings):
-    """The database connection settings, which are all that a schema migration needs."""
+    """A settings class with only the database URL, which is all that a schema migration needs."""
 
     database_url: str = Field(
         pattern=r"^postgres(ql)?://",

@@ -518,7 +518,10 @@ class SagaExecutor:
             self._append(run, entry)
 
     async def _append_durably(self, run: _SagaRun, entry: AnyEntry) -> None:
-        """Append an entry to the saga's log, and wait until it and all earlier entries are durable."""
+        """Append an entry to the saga's log, and wait until it and all earlier entries are durable.
+
+        If the entry ends or parks the saga, this also logs that, counts it in the metrics and calls `on_stop`.
+        """
         entry_type = entry.wire_name
         self._append(run, entry)
         failpoint(f"saga.before-write:{entry_type}")
@@ -638,7 +641,10 @@ class SagaExecutor:
         ]
 
     def _is_fenced_off(self, run: _SagaRun) -> bool:
-        """Return whether the lease of a saga run has expired, so that another replica may own the saga now."""
+        """Return whether the lease of a saga run has expired, so that another replica may own the saga now.
+
+        If it has, and the run has unsaved log entries, this also counts a fenced write in the metrics.
+        """
         if run.owner_token == self._membership.token:
             return False
         if run.unsaved:
@@ -648,10 +654,10 @@ class SagaExecutor:
     async def _try_local_commits(
         self, commits: Sequence[LocalCommit], appends: Sequence[LogAppend]
     ) -> tuple[DockyardError | None, Collection[str] | None]:
-        """Attempt a batch of local commits, and return the error and the ids of the committed sagas.
+        """Commit a batch of saga steps with their log entries, and return the error and the committed saga ids.
 
-        The error is None unless the database was unavailable or the commit is in doubt. The ids are None if no
-        transaction is known to have committed.
+        The error is None unless the database was unavailable or the commit is in doubt; an unexpected exception is only
+        logged. The ids are None if no transaction is known to have committed.
         """
         if not commits:
             return None, None

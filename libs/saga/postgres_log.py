@@ -173,7 +173,9 @@ async def insert_sagas(connection: Connection, instances: Sequence[SagaInstance]
 
 
 async def append_records(connection: Connection, appends: Sequence[LogAppend]) -> None:
-    """Append records to saga logs and update each saga's status, in the caller's transaction.
+    """Append records to saga logs and update each saga's status and owner, in the caller's transaction.
+
+    When a saga ends, the payment card is removed from its stored input.
 
     Raises:
         LogConflictError: If another writer owns a saga or has used a sequence number. The caller must roll back.

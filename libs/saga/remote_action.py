@@ -27,7 +27,7 @@ class RemoteAction:
     get_transaction_id: Callable[[Any], str]
 
     def do(self, mode: ExecutionMode = ExecutionMode.IMMEDIATE) -> CommandFactory:
-        """Return a factory for the command that applies, holds or prepares the action, depending on `mode`."""
+        """Return a factory for the saga command that makes a participant apply, hold or prepare this action."""
 
         def make_command(saga_input: Any, _: Mapping[str, Any]) -> Command:
             return Command(
@@ -37,11 +37,11 @@ class RemoteAction:
         return make_command
 
     def confirm(self, mode: ExecutionMode) -> CommandFactory:
-        """Return a factory for the command that makes the held or prepared action final."""
+        """Return a factory for the saga command that makes a participant's held or prepared action final."""
         return self._finalise(Operation.CONFIRM, mode)
 
     def undo(self, mode: ExecutionMode = ExecutionMode.IMMEDIATE) -> CommandFactory:
-        """Return a factory for the command that compensates the action, or cancels its hold or prepare."""
+        """Return a factory for the saga command that compensates this action, or cancels its hold or prepare."""
         return self._finalise(Operation.UNDO, mode)
 
     def _finalise(self, operation: Operation, mode: ExecutionMode) -> CommandFactory:

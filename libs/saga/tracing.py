@@ -100,7 +100,7 @@ class SagaTrace:
             yield
 
     def record(self, entry: entries.AnyEntry) -> None:
-        """Update the spans for a new entry of the saga's log."""
+        """Update a saga's trace spans for a new log entry: end them, add events or mark them as failed."""
         match entry:
             case entries.StepDone() | entries.UndoDone() | entries.StepRejected():
                 self._step_spans.pop(entry.step, INVALID_SPAN).end()

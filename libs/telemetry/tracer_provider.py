@@ -24,7 +24,7 @@ EXPORT_DELAY_MS = 250
 
 
 class TracingConfigError(Exception):
-    """An `OTEL_*` variable has a value that the service cannot use."""
+    """An error raised when an `OTEL_*` environment variable has a value that tracing cannot use."""
 
 
 class SpanIdGenerator(RandomIdGenerator):

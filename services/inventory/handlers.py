@@ -29,7 +29,7 @@ DEDUCT_STOCK = "deduct-stock"
 
 
 class DeductStock(msgspec.Struct, frozen=True):
-    """Action that deducts or holds stock for a transaction.
+    """Command payload that deducts or holds stock for a transaction.
 
     `lease_ms` is how long stock is held before the service queries the transaction's outcome.
     """
@@ -39,7 +39,7 @@ class DeductStock(msgspec.Struct, frozen=True):
 
 
 class ConfirmOrUndo(msgspec.Struct, frozen=True):
-    """Action that confirms or compensates a stock deduction, depending on the operation in its barrier key."""
+    """Command payload that confirms or compensates a stock deduction, as the barrier key's operation says."""
 
 
 class CreateProducts(msgspec.Struct, frozen=True):
@@ -154,7 +154,7 @@ def _handle_command(batch: _BatchState, command: Command[InventoryAction]) -> Co
 
 
 def _apply_action(batch: _BatchState, claim_request: ClaimRequest, effect: InventoryAction) -> InventoryResult:
-    """Apply one action to the batch's in-memory state. An action that raises leaves the state unchanged."""
+    """Apply one inventory command to the batch's in-memory state, or raise and leave the state unchanged."""
     match effect:
         case DeductStock():
             return _deduct(batch, claim_request, effect)
@@ -191,7 +191,7 @@ def _confirm_or_undo(batch: _BatchState, deduction: Deduction | None, operation:
 
 
 def _upsert_product(batch: _BatchState, requested: Product, traceparent: str) -> None:
-    """Add a product to the batch, or update the name and price of an existing one."""
+    """Add a product to the batch or update its name and price, and queue a catalogue event if it changed."""
     existing = batch.stock.get(requested.sku)
     product = requested if existing is None else update_listing(existing, requested)
     if product is not existing:

@@ -64,10 +64,10 @@ class AdminActionRequest:
 
 @dataclass(frozen=True, slots=True)
 class AdminActionRecord:
-    """An entry in the audit log of admin actions, for an executed or a rejected action.
+    """An entry in the audit log of admin actions, which records both executed and rejected requests.
 
     Attributes:
-        outcome: The result of the action, or "rejected: <error code>".
+        outcome: The result of the admin action, or "rejected: <error code>".
         forced: True if the operator used `force` to bypass the safety checks.
         records: The participants' states that were fetched to check the evidence.
     """

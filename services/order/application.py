@@ -93,7 +93,10 @@ class OrderApplicationService:
     async def place(self, order_input: PlaceOrderInput, options: RequestOptions) -> OrderWriteResult:
         """Store a new order, wait up to `options.wait_seconds` for its decision, and return its latest state.
 
+        A retry with the same idempotency key returns the original order.
+
         Raises:
+            InvalidRequestError: If the order is invalid, or uses the naive mode while that is disabled.
             OverloadedError: If admission control rejects the request. Nothing was stored.
         """
         self._admission.check()

@@ -386,7 +386,11 @@ def reject_cancel(order: Order, reason: str, at: datetime) -> CancelRejected | N
 
 
 def ship(order: Order, shipment_id: str, at: datetime) -> OrderShipped | None:
-    """Return the event that marks a confirmed order as shipped, or None if it is already shipped."""
+    """Return the event that marks a confirmed order as shipped, or None if it is already shipped.
+
+    Raises:
+        RejectedError: If the order is pending, rejected or cancelled.
+    """
     if order.status is OrderStatus.SHIPPED:
         return None
     if order.status is not OrderStatus.CONFIRMED:

@@ -192,7 +192,11 @@ def _build_placed_order(events: Sequence[domain.OrderEvent], command: PlaceOrder
 
 
 async def execute_commands(uow: UnitOfWork, commands: Sequence[OrderCommand]) -> list[ResultOrError]:
-    """Apply each command to its order, and return one result or error per command. Duplicates have no effect."""
+    """Apply each command to its order, and return one result or error per command. Duplicates have no effect.
+
+    This also updates the stages of choreographed checkouts, and starts a cancellation saga for each confirmed order
+    whose cancellation is requested.
+    """
     cancel_requests = [command for command in commands if isinstance(command, RequestCancel)]
     claims = dict(
         zip(

@@ -99,7 +99,7 @@ class OrderRepository(Protocol):
         ...
 
     async def find_unreadable(self, order_ids: Collection[str]) -> Collection[str]:
-        """Return the ids of the given orders whose events this version cannot decode."""
+        """Return the ids of the given orders whose stored events this replica cannot decode."""
         ...
 
     async def append(self, appends: Sequence[OrderAppend]) -> Sequence[Order | None]:

@@ -203,6 +203,7 @@ class OrderListeners:
         return cls(OrderSubscriptionRegistry(), admission)
 
     def on_commit(self, orders: Iterable[Order]) -> None:
+        """Wake the requests that wait for the committed orders, and free the admission slots of decided ones."""
         for order in orders:
             self.subscriptions.publish(order)
             if order.is_decided:

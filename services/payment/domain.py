@@ -98,7 +98,7 @@ ProviderVerdict = ChargeApproval | ChargeDecline | VoidedBeforeAuthorisation
 
 
 class DecisionOutcome(Enum):
-    """Outcome of a payment command that is known without calling the payment provider."""
+    """The result of a payment command when the payment's status decides it without a provider call."""
 
     DONE = auto()
     # There is nothing left to capture or refund.
@@ -167,7 +167,7 @@ def transition(payment: Payment, status: PaymentStatus) -> Payment:
 
 
 def retry_charge(payment: Payment) -> PaymentDecision:
-    """Decide how to handle a retry of an unfinished charge: call the provider again unless it was voided."""
+    """Decide how to handle a retry of an unfinished charge: call the provider again unless voiding has begun."""
     return PaymentDecision(
         payment,
         DecisionOutcome.ALREADY_COMPENSATED
@@ -233,7 +233,7 @@ def prepare(payment: Payment) -> PaymentDecision:
 def apply_verdict(payment: Payment, verdict: ProviderVerdict) -> tuple[Payment, LedgerEntry | None]:
     """Apply the provider's verdict on a charge or authorisation, and return the payment and any ledger entry.
 
-    A duplicate verdict changes nothing.
+    A verdict changes nothing unless the payment is still charging or authorising.
     """
     if payment.status not in {PaymentStatus.CHARGING, PaymentStatus.AUTHORISING}:
         return payment, None

@@ -207,9 +207,13 @@ class PaymentFlow:
             return await self._settle_batcher.submit(SettleCharge(command.claim_request.key, payment, verdict))
 
     async def _request_verdict(self, payment: Payment, timeout_seconds: float, *, in_doubt: bool) -> ProviderVerdict:
-        """Send a charge or authorisation to the provider and return its verdict.
+        """Send a charge or authorisation to the payment provider and return its verdict, such as a decline.
 
-        A rejected request counts as a decline only if no earlier call may have charged the card.
+        If the provider rejects the request itself, that also counts as a decline, unless an earlier call may have
+        charged the card (`in_doubt`).
+
+        Raises:
+            ManualActionRequiredError: If the provider rejects the request and the card may already have been charged.
         """
         call = self._provider.authorise if payment.status is PaymentStatus.AUTHORISING else self._provider.charge
         try:
@@ -265,7 +269,7 @@ class PaymentFlow:
             await self._resume_operation(payment, Operation.DO, is_retry=True)
 
     async def _call_required(self, payment: Payment, call: Callable[[Payment], Awaitable[None]]) -> None:
-        """Make a provider call that must succeed (capture, void or refund).
+        """Send a capture, void or refund to the payment provider, treating a rejection as a case for an operator.
 
         Raises:
             ManualActionRequiredError: If the provider rejects the call. The payment stays unfinished.

@@ -18,9 +18,9 @@ from services.payment.domain import LedgerEntry, Payment, ProviderVerdict
 
 
 class ManualActionRequiredError(InDoubtError):
-    """Error for a provider rejection that an operator must check.
+    """Exception raised when the payment provider rejects a request and an operator must check the payment.
 
-    The rejected request either must succeed or may already have moved money.
+    The request was a capture, void or refund, which is not expected to fail, or it may already have moved money.
     """
 
 

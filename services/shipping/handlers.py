@@ -34,7 +34,7 @@ BOOK_SHIPMENT = "book-shipment"
 
 
 class BookShipment(msgspec.Struct, frozen=True):
-    """Action that books or holds carrier capacity for a shipment.
+    """Command payload that books or holds carrier capacity for a shipment.
 
     `lease_ms` is how long a slot is held before the service queries the transaction's outcome.
     """
@@ -46,7 +46,7 @@ class BookShipment(msgspec.Struct, frozen=True):
 
 
 class ConfirmOrUndo(msgspec.Struct, frozen=True):
-    """Action that confirms or cancels a shipment booking, depending on the operation in its barrier key."""
+    """Command payload that confirms or cancels a shipment booking, as the barrier key's operation says."""
 
 
 class DispatchShipment(msgspec.Struct, frozen=True):
@@ -130,7 +130,7 @@ async def handle_batch(
 def _select_commands(
     commands: Sequence[Command[ShippingAction]], action_type: type[E]
 ) -> dict[int, tuple[ClaimRequest, E]]:
-    """Return the commands that have the given action type, keyed by their index in the batch."""
+    """Return the commands whose payload is an instance of `action_type`, keyed by their index in the batch."""
     return {
         index: (command.claim_request, command.effect)
         for index, command in enumerate(commands)

@@ -37,7 +37,10 @@ class NewShipment(msgspec.Struct, frozen=True):
 
 class ShippingRepository(Protocol):
     async def get_carrier_zones(self, zones: Collection[str]) -> Sequence[CarrierZone]:
-        """Return the daily capacity of every carrier that serves one of these zones."""
+        """Return the configured parcels-per-day limit of each carrier for each of the given destination zones.
+
+        There is one item per carrier and zone that it serves. Existing bookings are not subtracted.
+        """
         ...
 
     async def lock_capacity(

@@ -78,7 +78,7 @@ class SourceTree:
         path.write_text(text)
 
     def inject(self, imports: Iterable[Import]) -> None:
-        """Append each import to its importing module, and create missing `injected` modules."""
+        """Append each import to its importing module. Missing importers and `injected` modules are created."""
         for injected in imports:
             path = self.path.joinpath(*injected.importer.split(".")).with_suffix(".py")
             text = path.read_text() if path.exists() else ""

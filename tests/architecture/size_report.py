@@ -1,4 +1,4 @@
-"""A report of long files, long functions and long parameter lists. It is advisory and never fails."""
+"""A script that lists long files, long functions and long parameter lists without failing the build."""
 
 import ast
 from collections.abc import Iterator

@@ -1,4 +1,4 @@
-"""A lint rule: libraries and services must not use another package's private names, which can disappear."""
+"""A lint test: libraries and services may not use private names of third-party packages, which can disappear."""
 
 import ast
 from collections.abc import Iterator

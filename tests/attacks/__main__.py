@@ -104,7 +104,7 @@ def running_attack(attack: str, host: str, port: int) -> Iterator[None]:
 
 
 async def measure(client: ProbeClient, address: tuple[str, int], attack: str, rounds: int, seconds: float) -> list[str]:
-    """Measure quiet and attacked periods in alternation, and return the table cells for this attack."""
+    """Measure the normal client with and without an attack, in alternation, and return the table cells."""
     quiet, during = [], []
     for _ in range(rounds):
         await asyncio.sleep(SETTLE_SECONDS)

@@ -33,7 +33,7 @@ CONFIRM = BarrierKey("ord_1", "charge", Operation.CONFIRM)
 
 
 class AutocommitBarrier(Protocol):
-    """An idempotency barrier that commits each call in a separate transaction."""
+    """The interface of an idempotency barrier under test, which commits each call in a separate transaction."""
 
     async def claim(self, requests: Sequence[ClaimRequest]) -> Sequence[ClaimResult]: ...
 
@@ -157,7 +157,10 @@ async def test_a_do_and_its_undo_never_share_a_batch(barrier: AutocommitBarrier)
 async def test_concurrent_duplicate_waits_and_replays_the_result(
     postgres: AutocommitPostgresBarrier,
 ) -> None:
-    """The duplicate arrives before the first claim commits, so a check-then-insert barrier would miss it."""
+    """Check that a duplicate claim waits for the uncommitted first claim, and then gets its stored result.
+
+    A barrier that checks for a row and then inserts it would miss this duplicate.
+    """
     async with asyncio.TaskGroup() as group, postgres.database.transaction() as connection:
         barrier = PostgresBarrier(connection)
         assert await barrier.claim([ClaimRequest(DO, b"request")]) == [FirstAttempt()]

@@ -21,7 +21,7 @@ TRACEPARENT = "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01"
 
 
 class Broker(Publisher, Subscriber, Protocol):
-    """A message broker that implements both the publisher and the subscriber interface."""
+    """The interface of a message broker under test, which is both a publisher and a subscriber."""
 
 
 @pytest_asyncio.fixture(params=["memory", "redis"])
@@ -77,7 +77,10 @@ async def test_repeated_publish_adds_no_duplicates(broker: Broker) -> None:
 
 
 async def test_blocking_read_returns_a_multi_stream_publish_together(broker: Broker) -> None:
-    """A consumer that woke once per stream would process several small batches instead of one."""
+    """Check that a blocked broker read returns all events of one publish together, even across streams.
+
+    A consumer that woke once per stream would process several small batches instead of one.
+    """
     for stream in (STREAM, OTHER):
         await broker.reset_stream(stream, "w", 0)
     for after in range(20):

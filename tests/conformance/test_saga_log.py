@@ -181,7 +181,10 @@ async def test_writing_nothing_is_allowed(backend: SagaLogBackend) -> None:
 
 
 async def test_writing_the_same_entries_again_is_idempotent(backend: SagaLogBackend) -> None:
-    """A write is retried if the outcome of its commit is unknown."""
+    """Check that writing the same saga log entries twice neither conflicts nor stores duplicates.
+
+    A write is retried if the outcome of its commit is unknown.
+    """
     await backend.start([instance("o1"), instance("o2")])
     appends = [log_append("o1", *EVERY_ENTRY), log_append("o2", Started(), Ended("completed"))]
     assert not await backend.log.write(appends)
@@ -357,7 +360,10 @@ async def test_a_forced_end_has_an_outcome(database: Database) -> None:
 
 
 async def test_concurrent_writers_do_not_deadlock(database: Database) -> None:
-    """Two writers get the same sagas in opposite order, while a third transaction blocks both in the middle."""
+    """Check that two saga log writers do not deadlock when they write the same sagas in opposite order.
+
+    A third transaction blocks both writers in the middle.
+    """
     log = PostgresSagaLog(database, {"checkout": SagaInput})
     names = [f"o{number:02}" for number in range(50)]
     await _make_starter(database)([instance(name) for name in names])
@@ -395,7 +401,7 @@ async def test_starting_no_saga_is_allowed_and_starts_none(database: Database) -
 
 
 async def test_a_write_whose_commit_was_lost_is_in_doubt_and_may_be_repeated(database: Database) -> None:
-    """The server drops the connection during the commit, so the writer cannot know whether the write succeeded."""
+    """Check that a saga log write raises `InDoubtError` if its connection drops during commit, and can be retried."""
     log = PostgresSagaLog(database, {"checkout": SagaInput})
     await _make_starter(database)([instance("o1")])
     async with database.transaction() as connection:

@@ -30,7 +30,7 @@ class DockerUnavailableError(Exception):
 
 @dataclass(frozen=True, slots=True)
 class DockerClient:
-    """The commands that run the Docker client and the installed version of Compose."""
+    """A wrapper around the Docker command-line client and the installed version of Compose."""
 
     client: str
     compose: tuple[str, ...]
@@ -57,7 +57,7 @@ class DockerClient:
 
 @dataclass(slots=True)
 class ComposeProject:
-    """One instance of the platform in Docker Compose.
+    """A handle that controls one instance of the platform in Docker Compose.
 
     Attributes:
         ports: The first two digits of the HTTP and gRPC ports on the host.
@@ -121,7 +121,10 @@ class ComposeProject:
             return str(jaeger.base_url.join(f"/trace/{traces[0]['traceID']}"))
 
     def replace(self, job: str, service: str) -> None:
-        """Run a Compose job to completion, then recreate a service with the current image version and settings."""
+        """Run a one-off Compose job, then recreate a service and wait until it is healthy.
+
+        The new container uses the image version and settings in `environ`.
+        """
         self.compose("up", "--no-deps", "--no-build", "--exit-code-from", job, job)
         self.compose("up", "--detach", "--no-deps", "--no-build", service)
         assert wait_until(lambda: self.is_healthy(service), SystemClock(), UP_TIMEOUT_SECONDS), (

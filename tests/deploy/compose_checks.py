@@ -137,9 +137,9 @@ def _has_at_least(items: Sequence[object], count: int) -> bool:
 
 @contextmanager
 def repeat_in_background(order: Callable[[], dict[str, Any]]) -> Iterator[list[dict[str, Any]]]:
-    """Call `order` repeatedly in a thread for the duration of a `with` block.
+    """Call `order` repeatedly in a thread for the duration of a `with` block, and yield the list of results.
 
-    The yielded list has every call's summary once the block has ended.
+    The list is complete once the block has ended.
     """
     summaries: list[dict[str, Any]] = []
     stop = threading.Event()

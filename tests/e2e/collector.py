@@ -14,7 +14,7 @@ from dockyard.traces.trace import load_trace
 
 @dataclass(frozen=True, slots=True)
 class Collector:
-    """The spans received so far.
+    """A handle to a test OTLP collector, with its endpoint and the spans that it has received so far.
 
     Each process exports on its own timer, so a span of one process implies nothing about those of another. Make all
     assertions on a trace inside `tests.waiting.eventually`.

@@ -1,4 +1,4 @@
-"""Runs every drill, with its control group, in its shortest form.
+"""Tests that run every drill, with its control group, in its shortest form.
 
 Each drill saturates the machine for minutes, so `make test-drills` runs this file and `make test` does not.
 """

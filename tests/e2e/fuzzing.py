@@ -1,6 +1,7 @@
-"""A Schemathesis check that the API accepts every request that its OpenAPI document allows.
+"""A Schemathesis check that the API accepts the requests that its OpenAPI document allows.
 
-The exceptions are requests that break a rule that JSON Schema cannot express. `test_openapi_conformance.py` loads it.
+A rejection is tolerated if it depends on the server's state or on a rule that JSON Schema cannot express.
+`test_openapi_conformance.py` loads the check.
 """
 
 from collections.abc import Mapping

@@ -1,4 +1,4 @@
-"""The requests that Swagger UI's "Try it out" builds from an OpenAPI document."""
+"""Helpers that build the requests that Swagger UI's "Try it out" would send for an OpenAPI document."""
 
 import json
 from collections.abc import Iterator, Mapping
@@ -11,7 +11,7 @@ GENERATED_IDS = frozenset({"order_id", "payment_id", "shipment_id", "charge_id"}
 
 @dataclass(frozen=True, slots=True)
 class ExampleRequest:
-    """One operation, filled in with its documented examples."""
+    """An HTTP request for one OpenAPI operation, filled in with the documented example values."""
 
     operation_id: str
     method: str

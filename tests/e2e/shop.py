@@ -25,6 +25,8 @@ def fresh_key(prefix: str = "test") -> str:
 
 @dataclass(slots=True)
 class ShopClient:
+    """An HTTP client that seeds a local platform, places orders on it and calls its services."""
+
     platform: LocalPlatform
     client: httpx.Client
 
@@ -33,7 +35,10 @@ class ShopClient:
         self.client = httpx.Client(timeout=REQUEST_TIMEOUT_SECONDS, trust_env=False)
 
     def open(self) -> None:
-        """Create the products and a carrier, and wait until the order service has received the prices."""
+        """Create the products and a carrier, and wait until the order service has received the prices.
+
+        The wait places probe orders, which remain on the platform as rejected orders.
+        """
         products = [
             {"sku": sku, "name": sku.title(), "price": {"minor_units": price, "currency": "EUR"}, "on_hand": STOCK}
             for sku, price in PRODUCTS.items()

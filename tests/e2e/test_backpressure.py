@@ -1,4 +1,4 @@
-"""Backpressure: while a participant stalls, new orders are rejected, but cancellations are still accepted."""
+"""A backpressure test: while a participant stalls, new orders are rejected, but cancellations are accepted."""
 
 import signal
 from collections.abc import Iterator

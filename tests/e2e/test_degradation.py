@@ -1,4 +1,4 @@
-"""Graceful degradation: while inventory is down, products are served as stale and new orders stay pending."""
+"""A graceful degradation test: while inventory is down, products are served stale and orders stay pending."""
 
 import signal
 from collections.abc import Iterator

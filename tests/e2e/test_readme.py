@@ -52,7 +52,7 @@ PATTERN_OUTPUT: Mapping[str, Sequence[str]] = {
 
 @dataclass(frozen=True, slots=True)
 class Block:
-    """An `sh` block of a page, and the lines of the `text` block directly below it."""
+    """A shell code block from a Markdown page, and the expected output in the `text` block below it."""
 
     commands: list[str]
     output: list[str]
@@ -90,14 +90,17 @@ class Shell:
         return result.stdout
 
     def follow(self, page: str) -> None:
-        """Run and check a page's blocks in order."""
+        """Run a Markdown page's shell blocks in order and check their output, skipping Docker and kubectl blocks."""
         local = [block for block in blocks(page) if not any(map(block.calls, DEPLOYMENT_PROGRAMS))]
         assert local, f"{page} has no commands"
         for block in local:
             self.check(block.commands, [line.replace("ORDER_ID", self.order_id) for line in block.output])
 
     def check(self, commands: Sequence[str], expected: Sequence[str]) -> None:
-        """Run the commands, and check that their output contains the expected lines."""
+        """Run shell commands, and check that their output contains the expected lines.
+
+        If the last command reads traces, logs or an order, it is repeated until the lines appear.
+        """
         earlier = "".join(self.run(command) for command in commands[:-1])
 
         def check_last() -> None:

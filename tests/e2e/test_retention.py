@@ -1,4 +1,4 @@
-"""Data retention: with a retention period of seconds, everything except the business records is purged."""
+"""A data retention test: with a retention period of seconds, everything but the business records is purged."""
 
 import asyncio
 from collections.abc import Iterator

@@ -1,4 +1,4 @@
-"""The platform that all fault tests share, so that damage left by one fault shows up in later tests."""
+"""The platform fixture that the fault tests share, so that damage left by one fault shows up in later tests."""
 
 from collections.abc import Iterator
 

@@ -33,7 +33,7 @@ FAST_RECOVERY_SETTINGS: Mapping[str, Mapping[str, str]] = {
 
 @dataclass(slots=True)
 class OrderTraffic:
-    """The orders that were requested during a fault, and the final state of those that finished."""
+    """A record of the orders requested during a fault test, and of the final state of those that finished."""
 
     requested: list[OrderRequest] = field(default_factory=list)
     finished: list[dict[str, Any]] = field(default_factory=list)

@@ -142,7 +142,7 @@ async def test_charges_are_paged_by_id(make_database: MakeDatabase) -> None:
 
 @pytest.mark.parametrize("service", SERVICE_NAMES)
 async def test_every_text_column_declares_byte_order(shared_database: MakeDatabase, service: str) -> None:
-    """Pages, cursors and lock order rely on it. Write `text COLLATE "C"` in the migration."""
+    """Check that every text column is declared `COLLATE "C"`, which pages, cursors and lock order rely on."""
     connection = await asyncpg.connect(await shared_database(SERVICES[service].migrations))
     undeclared = await connection.fetch(
         """

@@ -1,4 +1,4 @@
-"""The resilient HTTP client, and plain httpx inside a call policy, against a server on a real socket."""
+"""Tests of the resilient HTTP client, and of plain httpx inside a call policy, against a real server."""
 
 import asyncio
 import gzip
@@ -70,7 +70,7 @@ async def garble(request: web.BaseRequest) -> web.StreamResponse:
 
 
 class Server:
-    """A server that uses each handler of `script` once, and the last one from then on."""
+    """Scripted HTTP test server that uses each handler of `script` once and then repeats the last one."""
 
     def __init__(self) -> None:
         self.url = ""

@@ -1,4 +1,4 @@
-"""The report of a failing test includes the logs of its processes."""
+"""A test that pytest's report of a failing test includes the logs of the processes that it ran."""
 
 import subprocess
 import sys

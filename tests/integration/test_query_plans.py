@@ -1,4 +1,4 @@
-"""Query plans: a step scans no whole table or index, even if it was planned while the tables were small."""
+"""Tests that a participant's action scans no whole table or index, even if planned on small tables."""
 
 from pathlib import Path
 from typing import Any

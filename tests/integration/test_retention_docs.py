@@ -1,4 +1,4 @@
-"""docs/data-retention.md must list every table of every service's database."""
+"""A test that docs/data-retention.md lists every table of every service's database."""
 
 import re
 from pathlib import Path

@@ -6,7 +6,7 @@ from pathlib import Path
 
 
 class StaleMutantError(ValueError):
-    """A mutant no longer applies because its source code has changed, and must be updated."""
+    """An error for a mutant that no longer applies because its source code has changed."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -1,4 +1,4 @@
-"""Local processes for the other engines, and the HTTP load that measures them."""
+"""Helpers that start the workflow engines that Dockyard is compared with, and measure them under HTTP load."""
 
 import asyncio
 import json
@@ -34,14 +34,17 @@ _numbers = count(1)
 
 @dataclass(frozen=True, slots=True)
 class Engine:
-    """A running engine: its HTTP endpoint and its process ids."""
+    """A handle to a running workflow engine: its HTTP endpoint and its process ids."""
 
     port: int
     path: str
     pids: Sequence[int]
 
     async def measure(self, postgres: int, customers: int, seconds: float, clock: Clock) -> BaselineResult:
-        """Warm up the engine, then measure it. CPU time includes PostgreSQL and the load generator."""
+        """Warm up the workflow engine, then measure its throughput, latency and CPU time under load.
+
+        CPU time includes PostgreSQL and the load generator.
+        """
         idle = [HttpConnection(HOST, self.port) for _ in range(customers)]
 
         async def order(number: int) -> None:
@@ -64,7 +67,10 @@ class Engine:
 
 
 class EngineLauncher:
-    """A launcher for engines, which stop when `stack` closes. Logs and Restate's data go to `directory`."""
+    """A launcher that runs workflow engines as local processes until `stack` closes.
+
+    Logs and Restate's data go to `directory`.
+    """
 
     def __init__(self, stack: ExitStack, directory: Path, database_urls: Mapping[str, str]) -> None:
         self._stack = stack
@@ -72,7 +78,7 @@ class EngineLauncher:
         self._environ = {"PYTHONPATH": str(ROOT), DATABASES: json.dumps(dict(database_urls))}
 
     async def serve(self, module: str, *options: str) -> Engine:
-        """Serve the module's `app` with granian. Raises TimeoutError if it does not start."""
+        """Serve the `app` of a module in this package with granian. Raises TimeoutError if it does not start."""
         port = free_port()
         server_options = ["--host", HOST, "--port", str(port), "--loop", "uvloop", "--log-level", "error"]
         argv = [str(ENVIRONMENT / "bin" / "granian"), *server_options, *(options or ("--interface", "asginl"))]

@@ -43,7 +43,10 @@ def database_urls() -> Mapping[str, str]:
 
 
 class CheckoutSteps:
-    """The checkout steps. Each is one commit, except for shipping's rejection. Pools open on first use."""
+    """An executor of the checkout's steps as SQL statements, with connection pools that open on first use.
+
+    Each step is one commit, except for shipping's rejection, which writes nothing.
+    """
 
     def __init__(self) -> None:
         self._pools: dict[str, Any] = {}

@@ -1,4 +1,4 @@
-"""An in-memory saga participant behind an idempotency barrier, with a pluggable network for injecting faults."""
+"""An in-memory saga participant with a pluggable network for injecting faults, and helpers to advance time."""
 
 import asyncio
 from collections import Counter

@@ -1,4 +1,4 @@
-"""Simulated processes that can freeze while time passes, as with SIGSTOP, a paused container or heavy swapping."""
+"""A clock and a participant client that simulate a process freeze, such as SIGSTOP or a paused container."""
 
 import asyncio
 from datetime import datetime

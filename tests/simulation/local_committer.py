@@ -1,4 +1,4 @@
-"""In-memory local commit for sagas: a step's effect and its log entries are stored together or not at all."""
+"""An in-memory fake of the saga local commit, which stores a step's effect and its log entries atomically."""
 
 from collections.abc import Callable, Collection, Sequence
 

@@ -90,7 +90,10 @@ async def test_open_breaker_probes_during_an_outage_and_closes_on_recovery(
 
 
 async def test_high_failure_rate_makes_most_calls_fail_fast() -> None:
-    """A breaker that counted only consecutive failures would rarely open at this failure rate."""
+    """Check that the circuit breaker rejects most calls while two thirds of a dependency's responses are failures.
+
+    A breaker that counted only consecutive failures would rarely open at this failure rate.
+    """
     dependency = SimulatedDependency(per_second=100)
     dependency.failure_rate = 0.67
     stats = await dependency.serve(60)
@@ -98,7 +101,7 @@ async def test_high_failure_rate_makes_most_calls_fail_fast() -> None:
 
 
 async def test_slow_responses_open_the_breaker() -> None:
-    """One hundred concurrent calls all succeed, but take longer than the slow-call threshold."""
+    """Check that the circuit breaker opens when many calls succeed but exceed the slow-call threshold."""
     dependency, may_respond = SimulatedDependency(per_second=100), asyncio.Event()
     async with asyncio.TaskGroup() as group:
         for _ in range(100):

@@ -1,4 +1,4 @@
-"""Admission control in front of a simulated service whose batches grow with the load.
+"""Simulation tests of admission control in front of a service whose batches grow with the load.
 
 With `n` orders in flight, one takes 30 ms plus 3 ms for each of them, as measured on the platform. So accepting more
 orders adds latency but hardly any throughput. All randomness comes from a seed.

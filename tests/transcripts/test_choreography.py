@@ -1,4 +1,7 @@
-"""Checks that the choreography rules are complete and match the diagram in docs/coordination.md."""
+"""Tests that the choreography rules are complete and match the diagram in docs/coordination.md.
+
+With `DOCKYARD_REWRITE_TRANSCRIPTS` set, the diagram is regenerated instead.
+"""
 
 import os
 from dataclasses import replace

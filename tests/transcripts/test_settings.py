@@ -1,4 +1,7 @@
-"""Checks that docs/configuration.md matches the settings classes."""
+"""Tests that docs/configuration.md matches the settings classes, and that the code reads every setting.
+
+With `DOCKYARD_REWRITE_TRANSCRIPTS` set, the page's settings table is regenerated first.
+"""
 
 import os
 import re

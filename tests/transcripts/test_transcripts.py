@@ -1,4 +1,4 @@
-"""Runs the golden transcript files. Set `DOCKYARD_REWRITE_TRANSCRIPTS=1` to regenerate their expected output."""
+"""Tests that run the golden transcript files. `DOCKYARD_REWRITE_TRANSCRIPTS=1` regenerates the expected output."""
 
 import os
 from collections.abc import Callable

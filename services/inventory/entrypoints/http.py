@@ -71,7 +71,7 @@ class LineIn(RequestBody):
 
 
 class DeductionIn(RequestBody):
-    """Stock to deduct for one transaction."""
+    """Request body with the stock to deduct for one transaction."""
 
     transaction_id: TransactionId | None = Field(
         default=None,

@@ -183,7 +183,7 @@ class PostgresAdminActionService:
     async def _notify_committed(
         self, request: AdminActionRequest, target: AdminActionTarget, uow: PostgresUnitOfWork
     ) -> None:
-        """Notify the commit listeners, and resume the parked saga unless the action closed it.
+        """Notify the commit listeners of an admin action, and resume a parked saga unless it was closed.
 
         This only reduces latency: polling finds the change if a notification is lost.
         """
@@ -222,7 +222,11 @@ async def _apply_action(
 
 
 async def _append_event(uow: PostgresUnitOfWork, order: Order, event: domain.OrderChangeEvent) -> Order:
-    """Append an event to the order's stream and return the updated order."""
+    """Append an event to the order's stream and return the updated order.
+
+    Raises:
+        UnavailableError: If the order was modified concurrently.
+    """
     append = OrderAppend(domain.evolve(order, event), order.version, (event,), current_traceparent())
     (stored,) = await uow.orders.append([append])
     if stored is None:
@@ -260,7 +264,9 @@ def _log_action(message: str, action: AdminActionRecord) -> None:
 async def _claim_or_load_previous(
     connection: Connection, request: AdminActionRequest, draft: AdminActionRecord
 ) -> AdminActionRecord | None:
-    """Claim the request's idempotency key and return None, or return the action that already used the key.
+    """Claim an admin request's idempotency key by inserting its audit log row, and return None.
+
+    If an earlier admin action was accepted with this key, return its audit log record instead.
 
     Raises:
         IdempotencyKeyReusedError: If the key was used with a different request.
@@ -276,7 +282,11 @@ async def _claim_or_load_previous(
 async def _append_saga_log_entry(
     connection: Connection, request: AdminActionRequest, target: SagaTransaction, order: Order, at: datetime
 ) -> str:
-    """Append the admin action's entry, if any, to the saga log, and return the skipped step's name or ""."""
+    """Append the admin action's entry, if any, to the saga log, and return the skipped step's name or "".
+
+    Raises:
+        ConflictError: If the saga's state does not allow the admin action, or its log has changed concurrently.
+    """
     entry = decide_log_entry(request, target, order)
     if entry is None:
         return ""

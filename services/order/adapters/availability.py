@@ -105,7 +105,10 @@ class CachedProductAvailability:
         await self._clock.sleep(REFRESH_INTERVAL_SECONDS)
 
     async def refresh(self) -> None:
-        """Fetch the available stock of the stalest cached products from inventory and update the cache."""
+        """Fetch the available stock of the stalest cached products from inventory and update the cache.
+
+        If inventory is unavailable, the cache is left unchanged.
+        """
         async with self._database.read() as connection:
             skus = (await connection.execute(SELECT_STALEST_SKUS, {"limit": PRODUCTS_PER_REFRESH_MAX})).column()
         if not skus:

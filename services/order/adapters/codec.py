@@ -22,14 +22,14 @@ from services.order.ports import OrderAppend
 CODEC: EventCodec[domain.OrderEvent] = EventCodec({name: event for event, name in domain.EVENT_NAMES.items()})
 ORDERS_TOPIC = "orders"
 SOURCE = "/services/order"
-# Raised for stored events that this version cannot decode or apply, such as those written by a newer version.
+# Raised for stored events that this replica cannot decode or apply, such as those written by a newer release.
 DECODE_ERRORS = (LookupError, AssertionError, msgspec.MsgspecError)
 
 
 def decode_order(events: Sequence[RecordedEvent]) -> domain.Order:
     """Rebuild an order from its stored events, oldest first, and set its position to that of the last event.
 
-    Raises one of `DECODE_ERRORS` if this version cannot read the events.
+    Raises one of `DECODE_ERRORS` if the events cannot be decoded, for example because a newer release wrote them.
     """
     order = domain.fold(CODEC.decode(event.type, event.data) for event in events)
     return replace(order, position=events[-1].position)

@@ -148,7 +148,11 @@ class ReplicaNotifier:
             self._channel.notify([order_id])
 
     def notify(self, orders: Collection[Order]) -> None:
-        """Notify the other replicas of decided or aborted orders that they may be waiting for or processing."""
+        """Notify the other replicas of decided or aborted orders that they may be waiting for or processing.
+
+        The decision on an order that was placed on this replica is withheld until another replica requests updates for
+        it.
+        """
         for order in orders:
             is_aborted = order.cancel_requested or order.withdrawn
             if order.is_decided and not is_aborted and order.order_id in self._local_orders:

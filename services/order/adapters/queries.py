@@ -117,7 +117,11 @@ class PostgresOrderQueries:
     async def list_orders(
         self, customer_id: str, limit: int, before: str, after: int = START_POSITION
     ) -> tuple[OrderPage, int]:
-        """Return a page of orders from the read model, newest first, and the read model's position."""
+        """Return a page of orders from the read model, newest first, and the read model's position.
+
+        Raises:
+            UnavailableError: If the read model does not reach position `after` in time.
+        """
         await self._projector.wait_for(after, self._catch_up_wait_seconds())
         params = {"before": before or ORDER_ID_MAX, "limit": limit + 1}
         if customer_id:
@@ -158,7 +162,7 @@ class PostgresOrderQueries:
         return to_order_view(order, projected.view.parked_reason) if order else projected.view
 
     async def get_events(self, order_id: str) -> Sequence[RecordedEvent]:
-        """Return all stored events of an order, oldest first."""
+        """Return all stored events of an order, oldest first, or raise `NotFoundError`."""
         async with self._database.read() as connection:
             streams = await PostgresEventStore(connection).load([order_id])
         events = streams.get(order_id)
@@ -217,7 +221,7 @@ class PostgresOrderQueries:
 def _decode_or_raise(events: Sequence[RecordedEvent]) -> Order:
     """Rebuild an order from its stored events, or raise `UnavailableError` if they cannot be decoded.
 
-    The error is retriable because a replica with a newer version may have written the events, and can read them.
+    The error is retriable because a replica that runs a newer release may have written the events, and can read them.
     """
     try:
         return decode_order(events)

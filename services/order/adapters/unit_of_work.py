@@ -67,7 +67,7 @@ class PostgresOrderRepository:
         return {order_id: decode_order(events) for order_id, events in streams.items()}
 
     async def find_unreadable(self, order_ids: Collection[str]) -> Collection[str]:
-        """Return the ids of the given orders whose events this version cannot decode."""
+        """Return the ids of the given orders whose stored events this replica cannot decode."""
         streams = await self._store.load(sorted(order_ids))
         return {order_id for order_id, events in streams.items() if not _is_readable(events)}
 

@@ -40,7 +40,9 @@ class OrderDecisionLog:
         self._decide = decide
 
     async def resolve(self, transaction_ids: Sequence[str]) -> Sequence[Outcome]:
-        """Return one outcome per transaction, in order. Undecided transactions are cancelled.
+        """Return confirm, cancel or undecided for each transaction id, after trying to abort undecided orders.
+
+        An outcome stays `UNDECIDED` if the abort fails or the order's events cannot be decoded.
 
         Raises:
             UnavailableError: If the orders cannot be read.
@@ -51,7 +53,10 @@ class OrderDecisionLog:
         return [outcomes[transaction_id] or Outcome.UNDECIDED for transaction_id in transaction_ids]
 
     async def get_outcomes(self, transaction_ids: Sequence[str]) -> Mapping[str, Outcome | None]:
-        """Return the committed outcome of each order, or None if this version cannot read its events."""
+        """Return each order's outcome by id: `CONFIRM`, `CANCEL`, or `UNDECIDED` while its checkout is running.
+
+        An unknown order maps to `CANCEL` (presumed abort). An order whose stored events cannot be decoded maps to None.
+        """
         orders = await self._queries.load_many(transaction_ids)
         return {
             order_id: _get_outcome(orders[order_id]) if order_id in orders else Outcome.CANCEL

@@ -12,7 +12,8 @@ from services.order.ports import UnitOfWorkFactory
 class OrderLocalCommitter:
     """Committer that decides a batch of orders and ends their sagas in one database transaction.
 
-    The saga executor finishes any saga that is left out by running its remaining steps one by one.
+    A saga whose order command fails or changes nothing is not ended here. The saga executor runs its remaining steps
+    one by one.
     """
 
     participant = "order"

@@ -102,7 +102,7 @@ class AddressIn(RequestBody):
 
 
 class OrderIn(RequestBody):
-    """A new order. The example works with the sample data that `dockyard seed` loads."""
+    """Request body that places an order. The example works with the sample data that `dockyard seed` loads."""
 
     customer_id: Annotated[
         str,
@@ -135,14 +135,17 @@ DEFAULT_CANCEL_BODY = CancelIn()
 
 
 class MoneyOut(ResponseBody):
-    """An amount of money in the currency's minor units, such as cents."""
+    """Response object with an amount of money in the currency's minor units, such as cents."""
 
     minor_units: int
     currency: str
 
 
 class LineOut(ResponseBody):
-    """An order line with the price at the time of ordering. `unit_price` is null for an unknown product."""
+    """Response object for an order line, with the price at the time of ordering.
+
+    `unit_price` is null for an unknown product.
+    """
 
     sku: str
     quantity: int
@@ -158,7 +161,7 @@ class AddressOut(ResponseBody):
 
 
 class OrderOut(ResponseBody):
-    """The state of an order.
+    """Response body with the state of an order.
 
     `reason` explains a rejection or cancellation. `parked_reason` is set while the checkout waits for an operator.
     """
@@ -212,7 +215,10 @@ class TimelineEntryOut(ResponseBody):
 
 
 class HoldIntervalOut(ResponseBody):
-    """A period in which a participant held a resource for the order. `until` is null while it is still held."""
+    """Response object for a period in which a participant held a resource for an order.
+
+    `until` is null while the resource is still held.
+    """
 
     description: str
     service: str
@@ -221,7 +227,7 @@ class HoldIntervalOut(ResponseBody):
 
 
 class TimelineOut(ResponseBody):
-    """The chronological record of an order across all services.
+    """Response body with the chronological record of an order across all services.
 
     For an unfinished order, `waits_for` and `waits_since` describe what it is waiting for.
     """

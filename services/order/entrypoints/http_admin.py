@@ -54,7 +54,7 @@ register_url_convertor("transaction", _TransactionIdConvertor())
 
 
 class AdminActionIn(RequestBody):
-    """The operator and the justification of an admin action, which are stored in the audit log."""
+    """Request body of an admin action: the operator and the justification, which go into the audit log."""
 
     operator: Annotated[
         str,
@@ -97,7 +97,7 @@ class CloseIn(AdminActionIn):
 
 
 class TransactionOut(ResponseBody):
-    """The state of a checkout or cancellation.
+    """Response object with the state of a checkout or cancellation.
 
     `since` is the time of its last progress, `age_seconds` ago. `skippable` lists the steps that an operator may skip.
     """
@@ -118,7 +118,7 @@ class TransactionOut(ResponseBody):
 
 
 class AdminActionOut(ResponseBody):
-    """An entry in the audit log of admin actions.
+    """Response object for an entry in the audit log of admin actions.
 
     `records` is the state that the participants reported when the evidence was checked.
     """

@@ -66,7 +66,7 @@ class AccountOut(ResponseBody):
 
 
 class PaymentIn(RequestBody):
-    """A card payment for one transaction."""
+    """Request body with a card payment for one transaction."""
 
     transaction_id: TransactionId | None = Field(
         default=None,

@@ -82,7 +82,7 @@ log = get_logger(__name__)
 
 
 class ChargeIn(RequestBody):
-    """A request to charge a card. If `capture` is false, the amount is only authorised until captured or voided."""
+    """Request body to charge a card. If `capture` is false, the amount is only authorised."""
 
     amount_minor: Amount
     currency: Currency
@@ -103,7 +103,7 @@ class RefundIn(RequestBody):
 
 
 class ReversalIn(RequestBody):
-    """The Idempotency-Key and details of an authorisation to void."""
+    """Request body that identifies an authorisation to void by its Idempotency-Key and its details."""
 
     key: Annotated[
         str,
@@ -184,10 +184,13 @@ class SimulatedProvider:
         """Charge a card, simulating the behaviour that its test token selects.
 
         Returns:
-            The charge, or None if the connection must be closed without a response.
+            The charge, or None if the connection must be closed without a response. The card may still have been
+                charged.
 
         Raises:
             CardDeclinedError: If the test card is one that is declined.
+            UnavailableError: To simulate a temporary failure.
+            OverloadedError: To simulate a rate limit.
         """
         previous_attempts = self._record_attempt(request.key) if request.card_token != "tok_ok" else 0
         behaviour = choose_behaviour(request.card_token, request.key, previous_attempts)

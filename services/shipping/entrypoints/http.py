@@ -93,7 +93,7 @@ class AddressIn(RequestBody):
 
 
 class BookingIn(RequestBody):
-    """A shipment to book for one transaction."""
+    """Request body with a shipment to book for one transaction."""
 
     transaction_id: TransactionId | None = Field(
         default=None,

@@ -1,4 +1,4 @@
-"""Extra application code for a participant's handler: a plain OpenTelemetry span around an httpx call.
+"""A test hook that adds a plain OpenTelemetry span and an httpx call to a participant's command handler.
 
 Python imports this module at start-up if its directory is on `PYTHONPATH`.
 """

@@ -367,7 +367,7 @@ def send_command(
     order_id: str,
     ship_to: Mapping[str, str],
 ) -> Any:
-    """Send one command to its participant and return the result. Retry while the command is in progress."""
+    """Send one saga command to its participant and return its result, retrying while it is in progress."""
     service, contract = effect.participant, CONTRACTS[effect.participant]
     context = participant_pb2.CommandContext(
         transaction_id=order_id,

@@ -41,7 +41,7 @@ PENDING_MESSAGES_QUERY = """
 
 
 class ContractViolationError(AssertionError):
-    """A guarantee of the coordination contract was violated."""
+    """Error raised when a guarantee of the coordination contract is violated."""
 
 
 def expect(condition: bool, message: str) -> None:
@@ -371,7 +371,10 @@ class ContractHarness:
         return records
 
     def settled_records(self, order_id: str) -> dict[str, Any]:
-        """Return the order's records once its checkout has settled and shipping has consumed any confirmation."""
+        """Return the order's records once its checkout has settled and shipping has consumed any confirmation.
+
+        After `SETTLE_TIMEOUT_SECONDS`, the latest records are returned even if they have not settled.
+        """
         records: dict[str, Any] = {}
 
         def is_settled() -> bool:

@@ -1,4 +1,4 @@
-"""Every safe coordination mode satisfies the same contract. The naive mode violates it when something fails."""
+"""Tests that every safe coordination mode satisfies one contract, which the naive mode violates under faults."""
 
 import pytest
 

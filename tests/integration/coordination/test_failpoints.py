@@ -56,7 +56,7 @@ ORDER_COMMIT_FAILPOINTS = (
 
 @dataclass(frozen=True, slots=True)
 class CrashPoint:
-    """A service and the failpoint at which it is killed, for an order with this mode and expected outcome."""
+    """A crash test case: the service to kill, its failpoint, and the order's coordination mode and outcome."""
 
     coordination: str
     outcome: str

@@ -1,4 +1,4 @@
-"""Unusual and malformed requests as bytes, with the statuses that the server returns for them."""
+"""Test cases of unusual and malformed HTTP requests as raw bytes, each with its expected status codes."""
 
 import json
 from collections.abc import Mapping

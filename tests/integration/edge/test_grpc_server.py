@@ -164,7 +164,10 @@ async def test_builtin_grpc_retries_honour_the_pushback_delay(
 
 
 async def test_error_with_a_huge_message_reaches_the_client(peer: grpc.aio.Channel) -> None:
-    """Repeat the call, because gRPC drops headers over 8 KiB at random and only those over 16 KiB always."""
+    """Check that an error with a huge message reaches the gRPC client.
+
+    The call is repeated, because gRPC drops headers over 8 KiB at random and only those over 16 KiB always.
+    """
     for _ in range(20):
         with pytest.raises(InvalidRequestError):
             await fetch_product(peer, "huge-message")
@@ -333,7 +336,7 @@ async def test_unknown_method_raises_invalid_request(peer: grpc.aio.Channel) -> 
 async def test_stub_method_returns_unimplemented_without_logging_an_error(
     peer: grpc.aio.Channel, caplog: pytest.LogCaptureFixture
 ) -> None:
-    """The health package has only a stub for its `List` method."""
+    """Check that a gRPC method with only a generated stub, such as the health `List`, returns UNIMPLEMENTED."""
     await fetch_product(peer, "lamp")
     unimplemented: Any = peer.unary_unary("/grpc.health.v1.Health/List", request_serializer=Request.SerializeToString)
     with pytest.raises(grpc.aio.AioRpcError) as raised:
@@ -450,7 +453,10 @@ async def test_trace_id_is_propagated_without_a_collector(peer: grpc.aio.Channel
 
 
 async def test_tracestate_and_large_baggage_are_propagated(peer: grpc.aio.Channel) -> None:
-    """Repeat the call, because gRPC would reject more than 8 KiB of metadata only at random."""
+    """Check that tracestate and large baggage reach the gRPC handler.
+
+    The call is repeated, because gRPC would reject more than 8 KiB of metadata only at random.
+    """
     baggage = ",".join(f"k{number}=".ljust(127, "v") for number in range(64))
     for _ in range(20):
         with in_trace(TRACEPARENT, "rojo=1", baggage):
@@ -499,7 +505,10 @@ async def test_only_server_errors_fail_the_server_span(
 
 
 async def test_call_counters_exist_before_the_first_call(peer: grpc.aio.Channel) -> None:
-    """Check only that the series exist, because other tests in this process may have incremented them."""
+    """Check that the gRPC call counters exist before the first call.
+
+    Their values are not checked, because other tests in this process may have incremented them.
+    """
     for method in inventory_pb2.DESCRIPTOR.services_by_name["InventoryService"].methods:
         for code in ("OK", "INTERNAL", "UNAVAILABLE"):
             labels = {"method": f"{SERVICE}/{method.name}", "code": code}

@@ -198,7 +198,7 @@ async def test_a_background_task_is_not_treated_as_abandoned(routes: APIRouter) 
 
 
 async def test_every_link_has_the_root_path(routes: APIRouter) -> None:
-    """The client acts as a reverse proxy that has stripped the `/shop` prefix."""
+    """Check that every link includes the root path when a reverse proxy strips the `/shop` prefix."""
     async with serve_http(make_app(routes), replace(HTTP_OPTIONS, root_path="/shop")) as client:
         links = [(await client.post("/v1/lamps", json={})).json()["type"]]
         for page in ("/", "/docs", "/problems", "/problems/not-found"):

@@ -1,4 +1,4 @@
-"""The projector applies each event once and in order, and quarantines a stream whose event it cannot apply."""
+"""Tests that the projector applies each event once and in order, and quarantines streams it cannot apply."""
 
 import asyncio
 from collections.abc import Sequence

@@ -1,4 +1,4 @@
-"""The event store's watermark: readers skip no event, and only open transactions that write events block them."""
+"""Tests of the event store's watermark: readers skip no event and wait only for open event writers."""
 
 import asyncio
 from collections.abc import Awaitable, Callable
@@ -77,7 +77,7 @@ async def test_readers_pass_the_gap_left_by_a_rollback(url: str, database: Datab
 
 
 async def test_events_follow_write_order_not_transaction_start_order(url: str, database: Database) -> None:
-    """The transaction with the lowest id writes its event last."""
+    """Check that events are read in write order when the transaction with the lowest id writes last."""
     async with open_transaction(url, "SELECT pg_current_xact_id()") as oldest:
         await append_events(database, "a")
         await append_events(database, "a", after=1)
@@ -131,7 +131,7 @@ class WriterProgress:
 
 @pytest.mark.parametrize("seed", range(3))
 async def test_a_reader_misses_no_event_of_concurrent_writers(database: Database, seed: int) -> None:
-    """Writers run transactions of random length and roll some back, while a reader polls with random page sizes."""
+    """Check that a polling reader misses no event while concurrent writers commit and roll back at random."""
     progress = WriterProgress()
     async with asyncio.TaskGroup() as group:
         for number in range(WRITERS):

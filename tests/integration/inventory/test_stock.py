@@ -169,7 +169,10 @@ async def insert_product(inventory: InventoryHarness, product: Product) -> None:
 
 
 async def test_failed_command_leaves_no_barrier_claim(inventory: InventoryHarness) -> None:
-    """With a leftover claim, two concurrent retries would both find it unfinished and both run the command."""
+    """Check that a failed command leaves no claim in the idempotency barrier.
+
+    With a leftover claim, two concurrent retries would both find it unfinished and both run the command.
+    """
     receipt = build_command(
         BarrierKey("key:k", "receive-stock", Operation.DO), ["unicorn", 1], ReceiveStock("unicorn", 1)
     )

@@ -187,7 +187,7 @@ def test_second_start_detects_the_running_instance(full_platform: LocalPlatform)
 def test_two_instances_that_start_at_once_share_no_port(
     unstarted: tuple[LocalPlatform, PlatformOptions], server_directory: Path
 ) -> None:
-    """The first platform has reserved its ports but does not listen on them yet."""
+    """Check that a second platform cannot take ports that the first has reserved but does not listen on yet."""
     platform, options = unstarted
     options = replace(options, provision_only=True)
     platform.up(options)

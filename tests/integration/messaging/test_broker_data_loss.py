@@ -86,7 +86,7 @@ async def test_recovers_from_loss_while_one_group_is_down(loss: str, harness: Me
 
 @pytest.mark.parametrize("loss", LOSSES)
 async def test_recovers_from_loss_between_two_reconciliations(loss: str, harness: MessagingHarness) -> None:
-    """After a loss that it has not yet detected, the relay either appends nothing or repairs the stream."""
+    """Check that no event is lost or repeated if the broker loses data before the relay's next reconciliation."""
     await harness.send(*numbered_events(5))
     await harness.publish()
     await LOSSES[loss](harness.redis)
@@ -112,7 +112,7 @@ async def test_recovers_from_loss_without_new_events(loss: str, harness: Messagi
 
 @pytest.mark.parametrize("loss", LOSSES)
 async def test_recovers_from_loss_after_everything_was_purged(loss: str, harness: MessagingHarness) -> None:
-    """An idle relay still reconciles the broker."""
+    """Check that an idle relay still repairs a stream that the broker has lost."""
     await harness.send(*numbered_events(5))
     for _ in range(3):
         await harness.deliver()
@@ -165,7 +165,10 @@ async def test_a_new_group_starts_at_the_oldest_retained_event(harness: Messagin
 
 @pytest.mark.parametrize("new_events", [3, 6, 20])
 async def test_a_restored_publisher_loses_no_new_events(new_events: int, harness: MessagingHarness) -> None:
-    """This must hold even if the publisher writes as many events as it lost, or more, before the relay notices."""
+    """Check that no new event is lost after the publisher's database is restored from an old backup.
+
+    This holds even if the publisher writes as many events as it lost, or more, before the relay notices.
+    """
     await harness.send(*numbered_events(9))
     await harness.deliver()
     await harness.rows("UPDATE outbox_streams SET last_number = 3, consumed_up_to = 3 WHERE last_number = 9")
@@ -178,7 +181,7 @@ async def test_a_restored_publisher_loses_no_new_events(new_events: int, harness
 
 
 async def test_a_new_database_ignores_stale_offsets_in_the_broker(harness: MessagingHarness) -> None:
-    """The offsets in the broker belong to the streams of the previous database."""
+    """Check that a new database ignores the consumer offsets that its predecessor left in the broker."""
     await harness.send(*numbered_events(5))
     await harness.deliver()
     for table in ("outbox_streams", "inbox", "effects"):
@@ -194,7 +197,7 @@ async def test_a_new_database_ignores_stale_offsets_in_the_broker(harness: Messa
 
 @pytest.mark.parametrize("seed", range(4))
 async def test_random_losses_still_deliver_once_and_in_order(seed: int, harness: MessagingHarness) -> None:
-    """Data is lost at random while two relays and two consumers per group run and are restarted."""
+    """Check that events apply once and in order while Redis loses random data and relays and consumers restart."""
     rng = Random(seed)  # noqa: S311
     relays = [harness.new_relay(), harness.new_relay()]
     consumers = [harness.new_consumer(group) for group in GROUPS * 2]

@@ -70,7 +70,7 @@ async def test_a_stale_second_relay_causes_no_duplicates(harness: MessagingHarne
 
 
 async def test_a_relay_paused_during_a_stream_reset_misnumbers_no_event(harness: MessagingHarness) -> None:
-    """The relay resets the stream to an offset that it read earlier, and the consumers have advanced since."""
+    """Check that no event is misnumbered when a paused relay resets a stream to an offset that is now stale."""
 
     class PausingBroker(RedisStreamsBroker):
         async def reset_stream(self, stream: str, writer: str, after: int) -> None:
@@ -98,7 +98,10 @@ async def test_a_relay_paused_during_a_stream_reset_misnumbers_no_event(harness:
 
 
 async def test_alternating_relays_publish_without_delay(harness: MessagingHarness) -> None:
-    """Each step of a choreographed checkout waits for the previous event, so publishing delays add up."""
+    """Check that two relays that take turns each publish a new event in their next step.
+
+    Each step of a choreographed checkout waits for the previous event, so publishing delays add up.
+    """
     other = harness.new_relay()
     for relay, event in ((harness.relay, 1), (other, 2), (harness.relay, 3), (other, 4)):
         await harness.send(*numbered_events(1, after=event - 1))
@@ -132,7 +135,10 @@ class SleepRecordingClock(InstantClock):
 
 
 async def test_a_replica_backs_off_after_losing_a_claim(harness: MessagingHarness) -> None:
-    """Without the backoff, every replica would read and apply each message, and all but one would roll back."""
+    """Check that a consumer replica backs off when another replica has already claimed its messages.
+
+    Without the backoff, every replica would read and apply each message, and all but one would roll back.
+    """
     clock = SleepRecordingClock()
     replica = harness.new_consumer(INVENTORY_GROUP, clock)
     await replica.step(0.01)
@@ -148,7 +154,10 @@ async def test_a_replica_backs_off_after_losing_a_claim(harness: MessagingHarnes
 
 
 async def test_a_replica_that_made_progress_does_not_back_off(harness: MessagingHarness) -> None:
-    """The other replica may be backing off, so this one must continue."""
+    """Check that a consumer replica that has just applied messages does not back off after a lost claim.
+
+    The other replica may be backing off, so this one must continue.
+    """
     clock = SleepRecordingClock()
     replica = harness.new_consumer(INVENTORY_GROUP, clock)
     await harness.send(*numbered_events(2))
@@ -176,7 +185,7 @@ async def test_concurrent_replicas_apply_each_message_once(harness: MessagingHar
 
 
 async def test_a_batch_deferred_during_a_claim_conflict_is_not_lost(harness: MessagingHarness) -> None:
-    """This replica reads two streams and fails to apply them, while another replica claims one of the streams."""
+    """Check that no message is lost when a replica defers a batch while another claims one of its streams."""
 
     async def lose_the_race(connection: Connection, delivery: Delivery) -> None:
         harness.before_apply = no_op
@@ -198,7 +207,7 @@ async def test_a_batch_deferred_during_a_claim_conflict_is_not_lost(harness: Mes
 
 
 async def test_a_lost_database_connection_causes_no_reordering_or_duplicates(harness: MessagingHarness) -> None:
-    """A message that was read but not applied must still be applied before later messages."""
+    """Check that messages apply once and in order when the consumer loses its database connection mid-batch."""
     terminate_sql = "SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE application_name = 'test'"
     times = iter(range(2))
 

@@ -112,7 +112,10 @@ async def test_transient_failures_never_dead_letter_a_message(harness: Messaging
 
 
 async def test_deferred_messages_are_retried_in_one_transaction(harness: MessagingHarness) -> None:
-    """A contended row may be free only briefly, so all deferred messages must be applied in one attempt."""
+    """Check that the deferred messages of several subjects are retried in one database transaction.
+
+    A contended row may be free only briefly.
+    """
     transactions: list[str] = []
 
     async def fail_first_attempt(connection: Connection, delivery: Delivery) -> None:

@@ -1,4 +1,4 @@
-"""The relay and a consumer while Redis closes their connections."""
+"""A test that the outbox relay and a consumer keep working while Redis closes their connections."""
 
 import asyncio
 

@@ -1,4 +1,4 @@
-"""The Redis client against servers that fail over, drop connections or are misconfigured."""
+"""Tests of the Redis client against servers that fail over, drop connections or are misconfigured."""
 
 import asyncio
 import os
@@ -73,7 +73,10 @@ def start_server(closing: AsyncExitStack, tmp_path: Path) -> StartServer:
 
 
 class RedisProxy:
-    """A stable address, like that of a managed Redis. New connections go to `target`; existing ones stay."""
+    """TCP proxy that gives Redis a stable address, as a managed service does, and simulates a failover.
+
+    New connections go to the port `target`. Existing ones stay with the old server.
+    """
 
     def __init__(self, target: int) -> None:
         self.target = target

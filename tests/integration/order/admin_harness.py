@@ -128,6 +128,8 @@ class FakeParticipantStateReader:
 
 
 class AdminHarness:
+    """Harness that runs admin actions on a real database and saga executor, with fake participants."""
+
     def __init__(self, orders: OrderHarness) -> None:
         self.orders = orders
         self.participant = RecordingParticipant()
@@ -164,7 +166,7 @@ class AdminHarness:
         return self.membership.token
 
     async def park(self, order_id: str, *entries: AnyEntry, coordination: str = ORCHESTRATED) -> None:
-        """Place an order and write these entries to the saga log of its checkout."""
+        """Place an order and write these entries to its checkout's saga log. A TCC order is also confirmed."""
         await self.orders.place(order_id, coordination)
         await self.append_log(order_id, Started(), *entries)
         if coordination == TCC:

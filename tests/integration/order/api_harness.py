@@ -182,6 +182,8 @@ class EmptyAuditTrailReader:
 
 @dataclass(frozen=True, slots=True)
 class ApiHarness:
+    """The REST and gRPC clients of one running order replica, with its harness and application service."""
+
     orders: OrderHarness
     rest: RestOrderClient
     grpc: GrpcOrderClient

@@ -49,7 +49,7 @@ CATCH_UP_TIMEOUT_SECONDS = 0.05
 
 
 class OrderHarness:
-    """One replica of the order service. Two instances on the same database act as two replicas."""
+    """Test harness for one replica of the order service. Two harnesses on one database act as two replicas."""
 
     def __init__(self, url: str, database: Database) -> None:
         self.url = url

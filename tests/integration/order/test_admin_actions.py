@@ -207,7 +207,10 @@ async def test_compensate_undoes_a_running_checkout(admin: AdminHarness) -> None
 
 
 async def test_unnotified_checkout_compensates_at_the_pivot(admin: AdminHarness) -> None:
-    """The executor is not notified, as when another replica owns the saga. The stored abort is sufficient."""
+    """Check that a checkout aborted by an operator compensates at its pivot even if the executor is not notified.
+
+    This happens when another replica owns the saga.
+    """
     admin.participant.gate.clear()
     async with admin.run_executor():
         await admin.orders.place("o1", ORCHESTRATED)

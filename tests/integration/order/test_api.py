@@ -1,4 +1,4 @@
-"""The order service as its process builds it: coordination modes, the coordinator API, and overload protection."""
+"""Tests of the fully wired order service: coordination modes, the coordinator API and overload protection."""
 
 import asyncio
 from collections.abc import AsyncIterator, Mapping

@@ -1,4 +1,4 @@
-"""The read-through catalogue: a product missing from the local copy is fetched from the inventory service."""
+"""Tests of the read-through catalogue, which fetches locally missing products from the inventory service."""
 
 import asyncio
 from collections.abc import AsyncIterator

@@ -1,4 +1,4 @@
-"""The order service's part of a choreographed checkout: start, progress, completion and published events."""
+"""Tests of the order service's part in a choreographed checkout: start, progress, completion and events."""
 
 import asyncio
 

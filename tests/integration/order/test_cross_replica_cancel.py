@@ -1,4 +1,4 @@
-"""An order cancelled on one replica is compensated by the replica that owns its saga."""
+"""Tests that an order cancelled on one replica is compensated by the replica that owns its saga."""
 
 import asyncio
 from collections.abc import AsyncIterator
@@ -99,7 +99,7 @@ async def test_owner_finds_a_cancel_by_polling_without_a_notification(orders: Or
 
 
 async def test_waiter_on_another_replica_is_notified_of_the_outcome(orders: OrderHarness) -> None:
-    """The other replica neither accepted the order nor owns its saga, and no projection is running."""
+    """Check that a replica that neither accepted an order nor owns its saga learns its outcome by notification."""
     async with open_replica(orders.url) as owner, open_replica(orders.url) as other:
         await until(lambda: sees_other_replicas(owner))
         await owner.place("ord_1")

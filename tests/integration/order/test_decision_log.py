@@ -1,4 +1,4 @@
-"""The decision log that participants query for an order's outcome. An outcome is committed before it is returned."""
+"""Tests of the decision log, which commits an order's outcome before returning it to a participant."""
 
 import asyncio
 import re

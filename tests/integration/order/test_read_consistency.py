@@ -93,7 +93,7 @@ async def test_client_reads_its_own_cancellation(orders: OrderHarness, client: O
 async def test_read_position_is_correct_when_another_replica_projects(
     replica: OrderHarness, orders: OrderHarness, client: OrderClient
 ) -> None:
-    """Another replica has advanced the projection beyond the position that this replica has cached."""
+    """Check that a read reports the right position after another replica has advanced the projection."""
     order_id = (await client.place("key")).order_id
     await orders.confirm(order_id)
     await replica.projector.step()
@@ -240,7 +240,7 @@ async def test_batched_duplicates_each_get_their_own_order(orders: OrderHarness)
 
 
 async def test_as_of_time_skips_no_event_despite_clock_skew(orders: OrderHarness) -> None:
-    """The shipping service's clock is slow, so the dispatch has an earlier timestamp than the confirmation."""
+    """Check that a read as of a time skips no event when a dispatch is timestamped before its confirmation."""
     await orders.place("ord_1", "tcc")
     await orders.execute(ConfirmOrder("ord_1", NOON + timedelta(minutes=5), TRACEPARENT))
     dispatched = events_pb2.ShipmentDispatched(order_id="ord_1", shipment_id="shp_1")

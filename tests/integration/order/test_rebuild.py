@@ -249,7 +249,10 @@ async def test_long_read_delays_the_swap_but_no_other_reader(orders: OrderHarnes
 
 
 async def test_rebuild_never_moves_the_position_backwards(orders: OrderHarness) -> None:
-    """A client may already have seen a position that the rebuilt read model has not reached."""
+    """Check that a rebuilt read model is not swapped in while it is behind the old one's position.
+
+    A client may already have seen that position.
+    """
     await place_orders(orders, "a")
     await orders.rows("INSERT INTO projections VALUES ('order_view', 99)")
     assert not (await make_rebuild(orders.url).resume("a run")).is_done
@@ -257,7 +260,7 @@ async def test_rebuild_never_moves_the_position_backwards(orders: OrderHarness) 
 
 
 async def test_rebuild_backfills_a_new_column(orders: OrderHarness) -> None:
-    """A migration adds a column, so the partial rebuild with the old schema must restart."""
+    """Check that a partial rebuild restarts and fills the new column after a migration adds one."""
     await place_orders(orders, "a", "b", "c")
     await catch_up(orders)
     async with long_running_read(orders):

@@ -1,4 +1,4 @@
-"""A replica broadcasts an order's outcome only if another replica subscribes to it, before or after the decision."""
+"""Tests that a replica broadcasts an order's outcome only if another replica subscribes to the order."""
 
 import asyncio
 from collections.abc import AsyncIterator
@@ -21,7 +21,7 @@ LISTENERS_QUERY = """
 
 
 class NotificationRecorder(list[str]):
-    """The order ids that replicas have sent on the notification channel."""
+    """List that records the order ids that replicas send on the PostgreSQL notification channel."""
 
     async def wait_for(self, order_id: str, times: int) -> None:
         async def is_notified() -> bool:

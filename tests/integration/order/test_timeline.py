@@ -1,4 +1,4 @@
-"""The order timeline over REST and gRPC, in every coordination mode.
+"""Tests of the order timeline over REST and gRPC, in every coordination mode.
 
 The service's background tasks do not run here. The tests write the rows that a coordinator or consumer would write.
 """
@@ -76,7 +76,7 @@ class StubPaymentServicer(payment_pb2_grpc.PaymentServiceServicer):
 
 @dataclass(frozen=True, slots=True)
 class TimelineHarness:
-    """The order service and its database. Inventory and payment are stubs, and shipping is unreachable."""
+    """Test harness for order timelines: the order service with stub inventory and payment, and no shipping."""
 
     url: str
     database: Database

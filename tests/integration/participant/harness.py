@@ -73,7 +73,7 @@ class StubCoordinator:
 
 
 class ParticipantHarness:
-    """Test operations that every participant supports."""
+    """Base test harness with the operations that the inventory, payment and shipping harnesses share."""
 
     def __init__(
         self,

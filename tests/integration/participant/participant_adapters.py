@@ -34,7 +34,7 @@ TRACEPARENT = "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01"
 
 
 class EffectState(StrEnum):
-    """The state of an action's effect, as other transactions see it."""
+    """The state of what a participant's action leaves behind (stock, charge or booking), as others see it."""
 
     NONE = "none"
     HELD = "held"

@@ -1,4 +1,4 @@
-"""Guarantees of every participant in every execution mode: an action or compensation applies at most once."""
+"""Tests that every participant applies an action or compensation at most once, in every execution mode."""
 
 import asyncio
 from collections.abc import AsyncIterator

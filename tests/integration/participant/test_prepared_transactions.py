@@ -142,7 +142,7 @@ async def test_orm_writes_are_prepared_with_the_transaction(database: Database, 
 
 
 class PrepareHarness:
-    """A `PrepareManager` whose commands each lock one row. The first character of a command names the row."""
+    """Test harness for a `PrepareManager` whose commands each lock the row named by their first character."""
 
     def __init__(self, database: Database, prepared: PreparedTransactions) -> None:
         self.clock = ManualClock()

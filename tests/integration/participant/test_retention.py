@@ -128,7 +128,7 @@ async def test_unfinished_transaction_keeps_its_results_beyond_retention(partici
 async def test_action_after_the_purge_is_rejected_as_expired(
     participant: ParticipantAdapter, mode: ExecutionMode
 ) -> None:
-    """The action is rejected whether it is a duplicate, follows its compensation, or arrives for the first time."""
+    """Check that a purged transaction's action is rejected, whether it is a duplicate, compensated or new."""
     never, done, undone = (order_id(name) for name in ("a-never", "b-done", "c-undone"))
     await participant.do(transaction_id=done)
     await participant.undo(transaction_id=undone)
@@ -147,7 +147,10 @@ async def test_action_after_the_purge_is_rejected_as_expired(
 
 
 async def test_effect_can_be_compensated_once_after_the_purge(participant: ParticipantAdapter) -> None:
-    """An order can be cancelled until it is dispatched, which may be after the retention period."""
+    """Check that an effect can be compensated exactly once after its barrier records are purged.
+
+    An order can be cancelled until it is dispatched, which may be after the retention period.
+    """
     never, done, confirmed, undone = (order_id(name) for name in ("a-never", "b-done", "c-confirmed", "d-undone"))
     for transaction_id in (done, undone):
         await participant.do(transaction_id=transaction_id)
@@ -168,7 +171,10 @@ async def test_effect_can_be_compensated_once_after_the_purge(participant: Parti
 
 
 async def test_duplicate_event_after_the_purge_publishes_nothing(participant: ParticipantAdapter) -> None:
-    """A rejection event would make the upstream service compensate a confirmed order."""
+    """Check that a duplicate event publishes nothing after its barrier records are purged.
+
+    A rejection event would make the upstream service compensate a confirmed order.
+    """
     confirmed = order_id("confirmed")
     await participant.consume(participant.action_event(confirmed))
     published = await participant.published_events()
@@ -183,7 +189,10 @@ async def test_duplicate_event_after_the_purge_publishes_nothing(participant: Pa
 
 
 async def test_duplicate_event_after_a_late_compensation_publishes_nothing(participant: ParticipantAdapter) -> None:
-    """The compensation may have been rejected, as it is for a dispatched parcel, so the order may still be valid."""
+    """Check that a duplicate event publishes nothing after a purge that is followed by a compensation.
+
+    The compensation may have been rejected, as it is for a dispatched parcel, so the order may still be valid.
+    """
     confirmed = order_id("confirmed")
     await participant.consume(participant.action_event(confirmed))
     published = await participant.published_events()
@@ -195,7 +204,10 @@ async def test_duplicate_event_after_a_late_compensation_publishes_nothing(parti
 
 
 async def test_duplicate_compensation_event_after_the_purge_compensates_once(participant: ParticipantAdapter) -> None:
-    """The `participant` fixture checks the stock, ledger and capacity totals afterwards."""
+    """Check that a duplicate compensation event has no second effect after its barrier records are purged.
+
+    The `participant` fixture checks the stock, ledger and capacity totals afterwards.
+    """
     rejected = order_id("rejected")
     await participant.consume(participant.action_event(rejected))
     await participant.consume(participant.compensation_event(rejected))
@@ -210,7 +222,10 @@ async def test_duplicate_compensation_event_after_the_purge_compensates_once(par
 
 
 async def test_late_first_delivery_is_dropped_and_can_be_compensated(participant: ParticipantAdapter) -> None:
-    """The order's deadline starts the compensation, which must reach every service."""
+    """Check that an event first delivered after the retention period is dropped, but its compensation is not.
+
+    The order's deadline starts the compensation, which must reach every service.
+    """
     pending, confirmed = order_id("a-pending"), order_id("b-confirmed")
     await participant.do(transaction_id=confirmed)
     await age_barrier_rows(participant)
@@ -309,7 +324,10 @@ async def test_idempotency_keys_have_their_own_retention_period(large_backlog: P
 
 
 async def test_old_idempotency_key_with_an_effect_can_still_be_compensated(participant: ParticipantAdapter) -> None:
-    """A request without a transaction id uses its idempotency key as the transaction id."""
+    """Check that an effect created under an old idempotency key can still be compensated after the key purge.
+
+    A request without a transaction id uses its idempotency key as the transaction id.
+    """
     done, never = "key:done", "key:never"
     await participant.do(transaction_id=done)
     await participant.undo(transaction_id=never)

@@ -133,7 +133,7 @@ class FakePaymentProvider:
 
 
 class PaymentHarness(ParticipantHarness):
-    """The components of one payment process, without its servers or background tasks.
+    """Test harness with the components of one payment process, without its servers or background tasks.
 
     Several harnesses can share a database to simulate a restart. Payments started by events stay in `pending` until the
     test calls `process_pending`.

@@ -86,7 +86,7 @@ class ServiceProcess:
 
 @dataclass(slots=True)
 class PaymentStack:
-    """The payment and psp services as separate processes, with access to both databases."""
+    """Crash test harness that runs payment and psp as separate processes and reads both databases."""
 
     payment: ServiceProcess
     grpc_address: str

@@ -198,7 +198,10 @@ async def test_retry_after_lost_response_refunds_once(payments: PaymentHarness, 
 async def test_charge_is_an_active_effect_until_the_refund_settles(
     payments: PaymentHarness, provider: FakePaymentProvider
 ) -> None:
-    """The evidence for an admin action is checked against the active effects, so they must be accurate."""
+    """Check that the audit trail lists a charge as an active effect until its refund has settled.
+
+    The evidence for an admin action is checked against the active effects.
+    """
     await payments.charge("t1")
     provider.errors_before.append(InDoubtError("lost"))
     with pytest.raises(InDoubtError):

@@ -346,7 +346,10 @@ async def test_oversized_response_is_in_doubt() -> None:
 
 
 async def test_trace_context_is_propagated_without_baggage() -> None:
-    """The provider is a third party, and baggage may contain customer data."""
+    """Check that the payment provider receives the trace context but not the baggage.
+
+    The provider is a third party, and baggage may contain customer data.
+    """
     request_headers: list[bytes] = []
     async with serve_stub(respond_with("201 Created", '{"charge_id": "ch_1"}'), request_headers) as url:
         with in_trace(f"00-{'a' * 32}-{'b' * 16}-01", "rojo=1", "customer=ada"):

@@ -22,6 +22,8 @@ SERVICE = inventory_pb2.DESCRIPTOR.services_by_name["InventoryService"].full_nam
 
 
 class FakeInventoryServicer(inventory_pb2_grpc.InventoryServiceServicer):
+    """Fake inventory servicer whose `GetProduct` returns a product or raises an error, depending on the SKU."""
+
     async def GetProduct(
         self, request: inventory_pb2.GetProductRequest, context: object
     ) -> inventory_pb2.GetProductResponse:

@@ -1,4 +1,4 @@
-"""Tests that every background task of every service survives any client error, at any await point."""
+"""Tests that every service's background tasks survive client library errors injected at their await points."""
 
 import asyncio
 import socket

@@ -227,7 +227,10 @@ async def test_a_full_pool_is_overloaded(make_database: MakeDatabase, monkeypatc
 
 
 async def test_a_connection_left_in_a_transaction_is_closed(database: Database) -> None:
-    """Otherwise the connection's next user would write inside the open transaction."""
+    """Check that the pool closes a connection that is returned with an open transaction.
+
+    Otherwise the connection's next user would write inside that transaction.
+    """
     async with database.read() as connection:
         backend = await connection.scalar(BACKEND_PID)
         await connection.run("BEGIN")
@@ -250,7 +253,10 @@ async def test_cached_statements_recover_after_a_migration(database: Database) -
 async def test_listener_detects_an_unresponsive_server(
     make_database: MakeDatabase, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """A crashed host, or a gateway that drops the connection, sends no error. Only a ping detects it."""
+    """Check that a `LISTEN` connection detects a silent database server by pinging it.
+
+    A crashed host, or a gateway that drops the connection, sends no error.
+    """
     monkeypatch.setattr(connections, "LISTEN_PING_INTERVAL_SECONDS", 0.05)
     monkeypatch.setattr(databases, "RESPONSE_TIMEOUT_SECONDS", 2.0)
     url = urlsplit(await make_database("lamps"))

@@ -161,7 +161,10 @@ def test_idle_connection_is_still_served_during_port_handover() -> None:
 
 @pytest.mark.skipif(sys.platform != "linux", reason="requires Linux: selects among the listeners of a shared port")
 def test_stopping_process_gets_no_new_connections_on_a_shared_port() -> None:
-    """A connection that reached its accept queue would be reset when the listener closes."""
+    """Check that a stopping process gets no new connections on a port that it shares with its successor.
+
+    A connection that reached its accept queue would be reset when the listener closes.
+    """
     port = free_port()
     slow = "from libs.edge import serve\nserve.HANDOVER_DELAY_SECONDS = 300\n" + SERVICE_SCRIPT
     command = [sys.executable, "-c", slow.format(loop="await asyncio.Event().wait()")]

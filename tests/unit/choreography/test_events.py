@@ -70,7 +70,10 @@ def test_checkout_deadline_is_propagated_to_the_next_event() -> None:
 
 
 def test_rejection_is_published_but_retriable_errors_are_raised() -> None:
-    """Publishing a retriable error as a rejection would compensate the checkout unnecessarily."""
+    """Check that a business rejection becomes an event, while a retriable error is raised.
+
+    Publishing a retriable error as a rejection would compensate the checkout unnecessarily.
+    """
     (rule_match,) = match_rules(
         RULES, [make_delivery(events_pb2.OrderPlaced(order_id="ord_1", coordination="choreographed"))]
     )

@@ -106,7 +106,10 @@ async def test_lease_of_a_dead_local_process_is_released_immediately(monkeypatch
 
 
 async def test_lease_ttl_is_measured_from_the_request() -> None:
-    """The store starts the TTL before it responds, and the response may be slow."""
+    """Check that a replica counts its lease TTL from when it sent the renewal, not from the response.
+
+    The store starts the TTL before it responds, and the response may be slow.
+    """
     clock = ManualClock()
 
     class SlowLeaseStore(MemoryLeaseStore):
@@ -123,7 +126,7 @@ async def test_lease_ttl_is_measured_from_the_request() -> None:
 
 
 async def test_rejoining_releases_the_previous_lease() -> None:
-    """Other replicas must not have to wait for the previous lease to expire."""
+    """Check that a replica that rejoins the cluster releases its previous lease, so peers need not wait for expiry."""
     clock = ManualClock()
     member = ClusterMembership(MemoryLeaseStore(clock), clock)
     await member.join()

@@ -46,7 +46,7 @@ EFFECTS: Mapping[str, Operation] = {
 
 
 class FaultBudget(NamedTuple):
-    """The number of times that each disruption may still occur in the choreography model.
+    """A model checker's budget of how often each disruption may still occur in a choreographed checkout.
 
     Attributes:
         cancels: The customer cancels the order.

@@ -1,4 +1,4 @@
-"""Fixture that reports how many states each model has, so that a shrinking state space is noticed."""
+"""A fixture that reports how many states each model check visited, so that a shrinking state space is noticed."""
 
 from collections.abc import Callable
 
@@ -12,7 +12,7 @@ Report = Callable[[str, ExplorationResult], None]
 
 @pytest.fixture
 def report(record_property: Callable[[str, object], None]) -> Report:
-    """Return a function that records a model's state counts for the summary at the end of the test run."""
+    """Return a function that records a model check's state counts for the summary at the end of the test run."""
 
     def record(name: str, result: ExplorationResult) -> None:
         summary = ", ".join(f"{count} {end}" for end, count in sorted(result.ends.items()))

@@ -61,7 +61,10 @@ STOPPED = PARKED | {SagaPhase.ENDED}
 
 @dataclass(frozen=True, slots=True)
 class ProtocolRules:
-    """The protocol behaviour and the invariants of the coordinator model. A test injects a bug by replacing one."""
+    """The protocol behaviour and invariants used to model-check a coordinated checkout.
+
+    The defaults match production. A test replaces one of them to inject a bug.
+    """
 
     next_actions: Callable[[Saga, SagaState], tuple[SagaAction, ...]] = state_machine.next_actions
     behaviour: ParticipantBehaviour = field(default_factory=ParticipantBehaviour)
@@ -301,7 +304,7 @@ class CoordinatorModel:
         return StepFailed(action.step, action.attempt, FaultKind.UNAVAILABLE, "failed")
 
     def _bit(self, saga_index: int, action: DoAction | UndoAction) -> int:
-        """Return the network bit of the command that the saga definition builds for an action."""
+        """Return the bit that identifies the command message for a saga step's action or compensation."""
         saga = self._sagas[saga_index]
         assert saga is not None
         step = saga.step(action.step)
@@ -315,7 +318,7 @@ class CoordinatorModel:
         )
 
     def _write_log(self, node: ModelState, saga_index: int, index: int, run: CoordinatorRun) -> ModelState:
-        """Make a coordinator's entries durable, or stop the coordinator if another one has written in the meantime.
+        """Make a modelled coordinator's log entries durable, or stop it if another coordinator has written since.
 
         A coordinator that has nothing left to do is removed too.
         """

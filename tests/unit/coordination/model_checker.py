@@ -16,6 +16,8 @@ N = TypeVar("N", bound=Hashable)
 
 
 class Model(Protocol[N]):
+    """The interface of a state machine whose reachable states the model checker can explore."""
+
     def initial_state(self) -> N: ...
 
     def successors(self, node: N) -> Iterator[tuple[str, N]]:
@@ -37,7 +39,7 @@ class Model(Protocol[N]):
 
 
 class InvariantViolationError(AssertionError):
-    """Raised when a model violates an invariant. The message lists the shortest path to the violation."""
+    """The error that the model checker raises for an invariant violation, with the shortest path that leads to it."""
 
 
 @dataclass(frozen=True, slots=True)

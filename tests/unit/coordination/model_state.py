@@ -1,4 +1,4 @@
-"""State types of the coordinator model, built from integers and tuples so that they are cheap to compare."""
+"""State types for model checking a coordinated checkout. They use integers and tuples to compare cheaply."""
 
 from collections.abc import Callable
 from typing import Any, NamedTuple
@@ -10,7 +10,7 @@ NO_CALLS = -1
 
 
 class FaultBudget(NamedTuple):
-    """The number of times that each fault, cancel request or resume may still occur in the coordinator model.
+    """A model checker's budget of how often each fault, cancel request or operator resume may still occur.
 
     Messages are lost, duplicated and delayed without limit.
     """
@@ -38,13 +38,15 @@ class CoordinatorRun(NamedTuple):
 
 
 class SagaNode(NamedTuple):
-    """One saga in the model: the state of its durable log, and the coordinators that are running it."""
+    """The model checker's state of one saga: its durable log, and the coordinators that are running it."""
 
     log: int
     runs: tuple[CoordinatorRun, ...]
 
 
 class ModelState(NamedTuple):
+    """One state of a model-checked checkout: its sagas, order, participants, sent messages and fault budget."""
+
     sagas: tuple[SagaNode, ...]
     order: int
     participants: tuple[int, ...]
@@ -53,7 +55,7 @@ class ModelState(NamedTuple):
 
 
 class InternTable:
-    """A table that maps values to small integers and back, which makes model states cheap to compare."""
+    """A table that maps values to small integers and back, so that a model checker can compare states cheaply."""
 
     def __init__(self, key: Callable[[Any], Any] = lambda value: value) -> None:
         self._key = key
@@ -71,7 +73,7 @@ class InternTable:
 
 
 def replace_run(node: ModelState, saga_index: int, index: int, *run: CoordinatorRun) -> ModelState:
-    """Return a model state with one coordinator run replaced, or removed if `run` is omitted."""
+    """Return a model checker state in which one coordinator is replaced, or removed if `run` is omitted."""
     log, runs = node.sagas[saga_index]
     return replace_saga(node, saga_index, SagaNode(log, (*runs[:index], *run, *runs[index + 1 :])))
 

@@ -1,4 +1,7 @@
-"""Model of the order, which uses the production domain code to handle commands, cancels and outcome queries."""
+"""Pure functions that give the model checker an order's next state after a command, cancel or outcome query.
+
+The production domain code makes the decisions.
+"""
 
 from datetime import UTC, datetime
 from functools import cache

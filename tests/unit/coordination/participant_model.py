@@ -260,7 +260,10 @@ def _finish_do(state: ParticipantState, mode: ExecutionMode) -> WorkResult:
 
 
 def _compensate(state: ParticipantState) -> Iterator[WorkResult]:
-    """Yield the outcomes of a compensation, which stores the action's missing result and refunds any charge."""
+    """Yield the outcomes of a modelled payment compensation, which refunds the charge unless it was declined.
+
+    If the original charge command was interrupted, the compensation also stores that command's result.
+    """
     assert state.do is not None
     result = REJECTION if state.provider == DECLINED else SUCCESS
     known = state._replace(do=replace(state.do, result=state.do.result or msgspec.json.encode(result)))

@@ -78,7 +78,10 @@ def test_invariants_hold_when_a_cancellation_races_the_confirms(coordination: st
 
 @pytest.mark.sweep
 def test_invariants_hold_with_a_stale_coordinator(report: Report) -> None:
-    """After a takeover, the previous coordinator keeps sending commands until its next log write fails."""
+    """Check that the checkout invariants hold while a replaced coordinator is still running.
+
+    After a takeover, the previous coordinator keeps sending commands until its next log write fails.
+    """
     result = explore(CoordinatorModel(with_one_attempt(TCC), None, FaultBudget(rivals=1), ProtocolRules()))
     report("tcc rivals=1, one attempt", result)
     assert {"confirmed", "rejected"} <= set(result.ends)

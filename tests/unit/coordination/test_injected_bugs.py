@@ -36,7 +36,7 @@ def _cancels_without_logging(order: Order) -> tuple[Order, Outcome]:
 
 
 def _expect_violation(run: Callable[[], object]) -> str:
-    """Run a model check that must fail, and return its counterexample. It is also printed, for debugging."""
+    """Run a model check that must find a violation, then print and return its counterexample."""
     with pytest.raises(InvariantViolationError) as error:
         run()
     print(error.value)

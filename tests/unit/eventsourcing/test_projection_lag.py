@@ -1,4 +1,4 @@
-"""Projection lag, computed from the event pages that the projector reads."""
+"""Tests of computing a projection's lag from the event pages that the projector reads."""
 
 from libs.eventsourcing.projection_lag import LagTracker
 from libs.eventsourcing.store import EventPage

@@ -23,7 +23,10 @@ def port_reservations() -> Iterator[PortReservations]:
 def test_new_replica_gets_no_port_reserved_for_another_process(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    """All ports are assigned before any process listens, so only the reservation marks a port as taken."""
+    """Check that a new replica is not assigned a port that is reserved for another process.
+
+    All ports are assigned before any process listens, so only the reservation marks a port as taken.
+    """
     taken, before, free = free_port(), [free_port() for _ in range(4)], [free_port() for _ in range(4)]
     candidates = iter([taken, *before, *free])
     # `free_port` would skip the candidates because it has just returned them.

@@ -20,7 +20,10 @@ PID_FILE = "{pid}\n{data}\n1700000000\n8110\n\n127.0.0.1\n  1234567         3\n{
     [(17, "ready   ", True), (17, "starting", False), (17, "stopping", False), (16, "ready   ", False)],
 )
 def test_readiness_needs_matching_pid_and_ready_status(tmp_path: Path, pid: int, status: str, *, accepts: bool) -> None:
-    """The pid file of a killed server can still contain "ready", but it has the old pid."""
+    """Check that PostgreSQL counts as ready only if its pid file has the current pid and the status "ready".
+
+    The pid file of a killed server can still contain "ready", but it has the old pid.
+    """
     (tmp_path / "postmaster.pid").write_text(PID_FILE.format(pid=pid, data=tmp_path, status=status))
     assert accepts_connections(tmp_path, 17) is accepts
 

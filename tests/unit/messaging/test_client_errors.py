@@ -1,4 +1,4 @@
-"""The broker translates every Redis client error to `UnavailableError`, so that its callers retry later."""
+"""Tests that the broker translates Redis client errors to `UnavailableError`, so that its callers retry later."""
 
 import asyncio
 from collections.abc import Awaitable, Callable, Iterator

@@ -1,4 +1,4 @@
-"""Waking the relay: immediately for urgent events, and after a short delay for all others."""
+"""Tests of waking the outbox relay: immediately for urgent events, and after a short delay for all others."""
 
 import asyncio
 from typing import Any

@@ -1,4 +1,4 @@
-"""Stream names, declared publishers and consumer groups, and gap detection."""
+"""Tests of message stream names, declared publishers and consumer groups, and detection of gaps in a stream."""
 
 import pytest
 

@@ -79,7 +79,7 @@ class AdminActionExploration(ModelChecker):
         yield Node(written, fenced, self._apply_event(node.world, event), spend_budget(node.budget, action_type))
 
     def _cancels(self, node: Node) -> Iterator[Node]:
-        """Yield the states after an operator compensates a running saga.
+        """Yield the model checker's next states after an operator requests compensation of a running saga.
 
         The order's abort is durable, but the coordinator may or may not be notified.
         """
@@ -112,7 +112,7 @@ class AdminActionExploration(ModelChecker):
             return None, None
 
     def _derive_order(self, world: ParticipantStates) -> Order:
-        """Rebuild the order from the model's state of the saga steps that run in the order service."""
+        """Rebuild an order from the model checker's state of the saga steps that run in the order service."""
         effects = dict(zip(self._names, world, strict=True))
         pivot = next(effects[step.name] for step in self.saga.steps if step.kind is StepKind.PIVOT)
         if self.saga.name == CANCELLATION.name:
@@ -132,7 +132,7 @@ class AdminActionExploration(ModelChecker):
         return make_order(*aborted, *([domain.OrderRejected("no", "", LATER)] if closed else []))
 
     def _apply_event(self, world: ParticipantStates, event: domain.OrderChangeEvent | None) -> ParticipantStates:
-        """Apply an order event to the model as the effect of the local saga step that would produce that event."""
+        """Return the modelled participant states after an order event, as if its local saga step had run."""
         match event:
             case None:
                 return world

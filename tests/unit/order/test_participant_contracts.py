@@ -442,7 +442,10 @@ async def yield_to_loop() -> None:
 
 
 async def test_slow_command_is_hedged() -> None:
-    """The replica that received the first call may be frozen. Another replica returns the same result."""
+    """Check that a participant command without a response is sent a second time after the hedge delay.
+
+    The replica that received the first call may be frozen. Another replica returns the same result.
+    """
     for spec in ("do immediate", "undo immediate"):
         server = FakeParticipantServer()
         server.gate.clear()

@@ -56,6 +56,6 @@ async def test_failure_to_resolve_one_hold_does_not_stop_the_others(error: Excep
 
 
 def test_unknown_outcome_is_parsed_as_undecided() -> None:
-    """A coordinator on a newer version may send an outcome that this version does not define."""
+    """Check that an unknown transaction outcome, such as one from a newer coordinator, is parsed as undecided."""
     values = [coordination_pb2.OUTCOME_CONFIRM, coordination_pb2.OUTCOME_UNSPECIFIED, 99]
     assert [parse_outcome(value) for value in values] == [Outcome.CONFIRM, Outcome.UNDECIDED, Outcome.UNDECIDED]

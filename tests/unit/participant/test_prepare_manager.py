@@ -1,4 +1,4 @@
-"""Tests of a rollback that races with its prepare.
+"""Tests of a two-phase commit rollback that races with the prepare of the same transaction.
 
 Without coordination, the rollback would find nothing prepared and then block on the prepare's row locks.
 """

@@ -1,4 +1,4 @@
-"""The admission controller and its queue."""
+"""Tests of the admission controller and its queue of waiting requests."""
 
 import asyncio
 
@@ -17,7 +17,10 @@ NO_LOAD_SECONDS = 0.001
 
 
 class SaturatedService(ConcurrentClients):
-    """An admission controller with simulated clients. `fill` takes all its slots, with the keys 0, 1, 2 and so on."""
+    """A test harness that runs simulated clients against an admission controller and records their outcomes.
+
+    `fill` takes all the controller's slots, with the keys 0, 1, 2 and so on.
+    """
 
     def __init__(self, queue_timeout_seconds: float = 3600) -> None:
         self.clock = ManualClock()

@@ -1,4 +1,4 @@
-"""Admission control on the routes of an application."""
+"""Tests of request priorities, load shedding and rate limits on the routes of an HTTP application."""
 
 from collections.abc import AsyncIterator
 from typing import Annotated

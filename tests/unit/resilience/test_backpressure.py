@@ -1,4 +1,4 @@
-"""Backpressure rejects new work while a backlog lags."""
+"""Tests that backpressure rejects new work while the lag of a backlog exceeds its limit."""
 
 import pytest
 

@@ -1,4 +1,4 @@
-"""The call policy for a peer: circuit breaker, bulkhead, retries, deadlines and hedging."""
+"""Tests of the policy for calls to another service: circuit breaker, bulkhead, retries, deadlines and hedging."""
 
 import asyncio
 

@@ -1,4 +1,4 @@
-"""The adaptive concurrency limit. `tests/simulation/test_concurrency_limit.py` tests it under load."""
+"""Unit tests of the adaptive concurrency limit. `tests/simulation/test_concurrency_limit.py` tests it under load."""
 
 import math
 
@@ -9,7 +9,10 @@ NO_LOAD_SECONDS, BATCH_SECONDS = 0.02, 0.3
 
 
 def test_the_first_work_of_a_batch_is_not_a_no_load_sample() -> None:
-    """It starts with nothing else in flight. Counting it would raise the latency target, and the limit with it."""
+    """Check that the concurrency limit does not treat the first request of a burst as a no-load latency sample.
+
+    That request starts with nothing else in flight. Counting it would raise the latency target, and the limit with it.
+    """
     clock = ManualClock()
     limit = AdaptiveConcurrencyLimit(limit_max=500, latency_seconds_max=60, clock=clock)
     for key in range(SAMPLES_MIN):

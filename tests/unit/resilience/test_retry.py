@@ -157,7 +157,7 @@ async def test_backoff_honours_retry_after() -> None:
 
 
 async def test_backoff_is_exponential_with_full_jitter() -> None:
-    """Each delay is uniform between zero and a bound that doubles from 50 ms up to one second."""
+    """Check that each retry delay is random between zero and a bound that doubles from 50 ms up to one second."""
     samples: list[list[float]] = []
     for _ in range(60):
         clock = InstantClock()

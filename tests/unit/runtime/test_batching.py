@@ -557,7 +557,10 @@ async def test_pending_item_that_becomes_blocked_releases_its_key() -> None:
 
 
 async def test_rejected_item_is_freed_without_the_garbage_collector() -> None:
-    """A command keeps its whole gRPC message alive, and full collections are seconds apart under load."""
+    """Check that reference counting alone frees an item that the batch handler rejected.
+
+    A command keeps its whole gRPC message alive, and full collections are seconds apart under load.
+    """
 
     class Parcel:
         pass

@@ -72,7 +72,7 @@ class CoordinatorState(NamedTuple):
 
 
 class FaultBudget(NamedTuple):
-    """The number of times that each fault or admin action may still occur in the model."""
+    """A model checker's budget of how often each fault or admin action may still occur in a saga's execution."""
 
     crashes: int = 0
     rivals: int = 0
@@ -87,6 +87,8 @@ NO_FAULTS = FaultBudget()
 
 
 class Node(NamedTuple):
+    """One state that the saga model checker visits: the durable log, coordinators, participants and fault budget."""
+
     log: int
     coordinators: tuple[CoordinatorState, ...]
     world: ParticipantStates
@@ -95,7 +97,10 @@ class Node(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class StateMachineUnderTest:
-    """The saga state machine functions that the model uses. A test injects a bug by replacing one of them."""
+    """The saga state machine functions that the saga model checker calls, which default to the production ones.
+
+    A test replaces one with a buggy version, to prove that the model checker detects the bug.
+    """
 
     apply: Callable[[SagaState, AnyEntry], SagaState] = state_machine.apply
     skippable: Callable[[Saga, SagaState], tuple[str, ...]] = state_machine.skippable_steps
@@ -104,12 +109,12 @@ class StateMachineUnderTest:
 
 
 class InvariantViolationError(AssertionError):
-    """Raised when the model checker finds a state that violates a saga invariant."""
+    """The error that the model checker raises when it finds a state that violates a saga invariant."""
 
 
 @dataclass
 class ModelChecker:
-    """A depth-first search over all reachable states of one saga.
+    """A model checker that searches all reachable states of one saga, depth first.
 
     `run` raises `InvariantViolationError` at the first violation.
 

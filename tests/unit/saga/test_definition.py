@@ -1,4 +1,4 @@
-"""Validation of saga definitions: a saga that could stay half-finished or never end is rejected."""
+"""Tests of saga definitions, whose validation rejects a saga that could stay half-finished or never end."""
 
 import math
 from dataclasses import replace

@@ -666,7 +666,10 @@ async def test_drain_flushes_entries_and_another_executor_resumes() -> None:
 
 
 async def test_saga_started_during_lease_loss_is_recovered_later() -> None:
-    """`start` must not raise, because its caller has already committed the saga."""
+    """Check that a saga that is started while the executor loses its lease is recovered and finished later.
+
+    `start` must not raise, because its caller has already committed the saga.
+    """
     harnesses: list[ExecutorHarness] = []
     late: list[str] = []
 

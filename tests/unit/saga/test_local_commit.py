@@ -94,7 +94,10 @@ async def test_failed_local_commit_does_not_lose_other_sagas_entries() -> None:
 
 
 async def test_saga_flushed_during_a_failed_local_commit_does_not_retry_it() -> None:
-    """A flush queues every saga with unsaved entries. Retrying the local commit would run the pivot twice."""
+    """Check that a periodic log flush does not repeat a saga's failed local commit.
+
+    A flush queues every saga with unsaved entries. Retrying the local commit would run the pivot twice.
+    """
     gate = asyncio.Event()
     attempted: list[str] = []
 
@@ -186,7 +189,7 @@ async def test_cancel_request_during_the_local_commit_has_no_effect(saga: Saga) 
 
 
 async def test_flush_concurrent_with_a_local_commit_writes_entries_once() -> None:
-    """The local commit of a saga must wait for a periodic flush of that saga that is in flight."""
+    """Check that a saga's log entries are written once when a periodic flush overlaps with its local commit."""
     async with running_executor(sagas={"checkout": SHORT}, local_commit=True) as harness:
         harness.log.gate.clear()
         harness.start("o1", saga=SHORT)

@@ -355,7 +355,7 @@ def test_resumed_compensation_still_covers_an_in_doubt_step() -> None:
 
 
 def test_takeover_compensates_steps_that_may_have_been_sent() -> None:
-    """The log ends before the charge, which the previous owner may have sent, so the charge is compensated."""
+    """Check that after a takeover, a saga compensates an unlogged step that the previous owner may have sent."""
     log: Log = [Started(), StepDone("deduct"), TakenOver("run_2"), CancelRequested("changed my mind")]
     log += [UndoDecided("charge", "cancel-requested", "changed my mind")]
     assert actions_after(*log) == (UndoAction("charge", 1, 0),)

@@ -186,7 +186,10 @@ async def test_sagas_of_the_newest_replica_are_taken_over_without_delay() -> Non
 
 
 async def test_sweep_does_not_take_sagas_from_a_replica_that_just_joined() -> None:
-    """A replica discovers new peers when it renews its lease, but it may sweep before that."""
+    """Check that a replica's recovery sweep leaves alone the sagas of a peer that has just joined.
+
+    A replica discovers new peers when it renews its lease, but it may sweep before that.
+    """
     async with running_cluster() as cluster:
         old = await cluster.start_replica()
         new = await cluster.start_replica()
@@ -224,7 +227,7 @@ async def test_new_replica_keeps_its_sagas_while_a_dead_member_is_removed() -> N
 
 
 async def test_sagas_unknown_to_one_replica_are_taken_over_by_another() -> None:
-    """The hash ring also assigns sagas to a replica whose version lacks their definition."""
+    """Check that another replica takes over orphaned sagas if the assigned replica lacks their definition."""
     async with running_cluster() as cluster:
         crashed, capable = await cluster.start_replica(), await cluster.start_replica()
         await cluster.start_replica(sagas={})
@@ -255,7 +258,7 @@ async def test_saga_started_under_an_expired_lease_is_recovered() -> None:
 
 
 async def test_replica_without_a_lease_does_not_run_unowned_sagas() -> None:
-    """The lease has expired, but the replica's renewal task has not noticed yet."""
+    """Check that a replica starts no saga after its lease has expired, even before its renewal task notices."""
     async with running_cluster() as cluster:
         first = await cluster.start_replica()
         cluster.may_charge.set()

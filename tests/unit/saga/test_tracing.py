@@ -27,7 +27,7 @@ async def run_saga(harness: ExecutorHarness) -> None:
 
 
 def span_names(spans: InMemorySpanExporter) -> list[str]:
-    """Return the span names in order of start. A failed span has a `!`."""
+    """Return the names of the finished spans in order of start, with `!` appended to those that failed."""
     started = sorted(spans.get_finished_spans(), key=lambda span: span.start_time or 0)
     return [span.name + "!" * (span.status.status_code is StatusCode.ERROR) for span in started]
 
