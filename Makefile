@@ -13,7 +13,7 @@ UV_PIP := $(BIN)/python -m dockyard.local.uv_pip
 INSTALL := $(UV_PIP) install --quiet --require-hashes
 LOCK := $(UV_PIP) compile --quiet --universal --python-version 3.11 --generate-hashes --no-emit-index-url --no-header
 # Installs the named servers if they are missing.
-INSTALL_SERVERS := $(BIN)/python -m dockyard.local.install requirements/servers.txt
+INSTALL_SERVERS := $(BIN)/python -m dockyard.local.install_servers requirements/servers.txt
 
 # The OpenAPI client generator, used by one test. It has its own environment because its dependencies conflict with
 # ours.
@@ -118,11 +118,11 @@ arch: $(STAMP) ## Check the import contracts
 
 .PHONY: smells
 smells: $(STAMP) ## Report long files, long functions and long parameter lists (never fails)
-	@$(BIN)/python -m tests.architecture.size_report
+	@$(BIN)/python -m tests.architecture.code_size_report
 
 .PHONY: proto
 proto: $(STAMP) ## Regenerate the stubs from proto/
-	PATH="$(CURDIR)/$(BIN):$$PATH" $(BIN)/python proto/compile.py
+	PATH="$(CURDIR)/$(BIN):$$PATH" $(BIN)/python proto/generate_stubs.py
 
 .PHONY: proto-check
 proto-check: proto ## Check the protobuf files for stale stubs, lint errors and breaking changes
@@ -150,7 +150,7 @@ mutants: $(STAMP) ## Run mutation tests: inject bugs one at a time and check tha
 
 .PHONY: simulate
 simulate: $(STAMP) ## Run thousands of seeded saga simulations; DOCKYARD_SEED and DOCKYARD_SEEDS select the seeds
-	$(BIN)/python -m pytest --numprocesses auto --quiet tests/simulation/seed_sweep.py $(ARGS)
+	$(BIN)/python -m pytest --numprocesses auto --quiet tests/simulation/saga_fault_seed_sweep.py $(ARGS)
 
 .PHONY: soak
 soak: $(STAMP) ## Run each fault injection test for three minutes
@@ -159,15 +159,15 @@ soak: $(STAMP) ## Run each fault injection test for three minutes
 .PHONY: fuzz
 fuzz: $(STAMP) ## Fuzz the REST and gRPC APIs; DOCKYARD_FUZZ_SEED=2 selects another seed
 	DOCKYARD_FUZZ_EXAMPLES=$${DOCKYARD_FUZZ_EXAMPLES:-100} DOCKYARD_FUZZ_CALLS=$${DOCKYARD_FUZZ_CALLS:-200} \
-	  $(BIN)/python -m pytest tests/e2e/test_openapi_conformance.py tests/e2e/test_grpc_input.py $(ARGS)
+	  $(BIN)/python -m pytest tests/e2e/test_openapi_conformance.py tests/e2e/test_grpc_fuzzing.py $(ARGS)
 
 .PHONY: test-clients
 test-clients: $(STAMP) ## Generate and test Go and TypeScript clients; needs those toolchains
-	$(BIN)/python -m pytest tests/e2e/clients/examples.py $(ARGS)
+	$(BIN)/python -m pytest tests/e2e/clients/example_client_checks.py $(ARGS)
 
 .PHONY: test-drills
 test-drills: $(STAMP) ## Run a short version of every drill, with its control group
-	$(BIN)/python -m pytest tests/e2e/drills.py $(ARGS)
+	$(BIN)/python -m pytest tests/e2e/drill_checks.py $(ARGS)
 
 .PHONY: test-observability
 test-observability: $(STAMP) ## Test tracing, dashboards and alerts with Jaeger and Prometheus; needs Go and Prometheus
@@ -188,11 +188,11 @@ compose-demo: $(STAMP) ## Start the platform in containers, place 500 orders, ki
 
 .PHONY: k8s-check
 k8s-check: $(STAMP) $(DEPLOY_TOOLS) ## Build the Kubernetes overlays and check schemas, pod security, network policies and limits
-	PATH="$(CURDIR)/$(dir $(DEPLOY_TOOLS)):$$PATH" $(BIN)/python -m pytest tests/deploy/kubernetes_checks.py $(ARGS)
+	PATH="$(CURDIR)/$(dir $(DEPLOY_TOOLS)):$$PATH" $(BIN)/python -m pytest tests/deploy/kubernetes_manifest_checks.py $(ARGS)
 
 .PHONY: k8s-live
 k8s-live: $(STAMP) $(DEPLOY_TOOLS) ## Apply, upgrade and roll back the overlays on a real API server; needs Go
-	PATH="$(CURDIR)/$(dir $(DEPLOY_TOOLS)):$$PATH" $(BIN)/python -m pytest tests/deploy/kubernetes_live.py $(ARGS)
+	PATH="$(CURDIR)/$(dir $(DEPLOY_TOOLS)):$$PATH" $(BIN)/python -m pytest tests/deploy/kubernetes_live_checks.py $(ARGS)
 
 .PHONY: compose-test
 compose-test: $(STAMP) $(DEPLOY_TOOLS) ## Test Docker Compose under load: upgrade, rollback, backup and restore
@@ -223,7 +223,7 @@ bench: $(CLI) ## Measure finished orders per second, latency and CPU per order
 
 .PHONY: bench-attacks
 bench-attacks: $(STAMP) ## Measure how hostile requests affect other clients; ARGS=headers selects attacks by name
-	$(BIN)/python -m tests.attacks $(ARGS)
+	$(BIN)/python -m tests.hostile_client_benchmark $(ARGS)
 
 .PHONY: bench-traces
 bench-traces: $(STAMP) ## Measure the cost of tracing all orders, and 10% of them
@@ -235,7 +235,7 @@ bench-replicas: $(STAMP) ## Compare the cost per order with one and with three r
 
 .PHONY: bench-peers
 bench-peers: $(STAMP) ## Measure the same checkout on Dockyard, Restate and DBOS; needs npm
-	@if command -v npm >/dev/null; then $(MAKE) --no-print-directory $(PEERS) && $(BIN)/python -m tests.peers $(ARGS); \
+	@if command -v npm >/dev/null; then $(MAKE) --no-print-directory $(PEERS) && $(BIN)/python -m tests.workflow_engine_benchmark $(ARGS); \
 	else echo "bench-peers skipped: install npm, which is needed to get the Restate server."; fi
 
 .PHONY: compare

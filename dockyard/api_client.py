@@ -9,15 +9,15 @@ from typing import TYPE_CHECKING, Annotated, Any
 import typer
 
 from dockyard.client_tls import tls_verify
-from dockyard.terminal import print_stderr
+from dockyard.options_and_output import print_stderr
 from libs.kernel.errors import DockyardError, InvalidRequestError, UnavailableError
 
 if TYPE_CHECKING:
     import httpx
 
-    from dockyard.deployment import PlatformEndpoints
-    from dockyard.local.home import HomeDirectory
     from dockyard.local.options import PlatformOptions
+    from dockyard.local.platform_home import PlatformHomeDirectory
+    from dockyard.remote_deployment import PlatformEndpoints
 
 IDEMPOTENCY_KEY_HEADER = "Idempotency-Key"
 REQUEST_TIMEOUT_SECONDS = 10.0
@@ -37,7 +37,7 @@ LimitOption = Annotated[int, typer.Option(min=1, max=PAGE_SIZE_MAX, help="Maximu
 AfterOption = Annotated[str, typer.Option("--after", help="Page token, as printed below the previous page.")]
 
 
-class ApiError(DockyardError):
+class ApiResponseError(DockyardError):
     """Exception for an HTTP error response from a service, with the service's error code and message.
 
     `details` holds the HTTP status under "status", and any details that the service sent, such as invalid fields.
@@ -59,11 +59,11 @@ def find_platform(home: Path) -> "PlatformEndpoints":
     Raises:
         UnavailableError: If the local platform is not running.
     """
-    from dockyard.deployment import Deployment
     from dockyard.local.platform import LocalPlatform
+    from dockyard.remote_deployment import RemoteDeployment
 
     if home.is_file():
-        return Deployment.from_file(home)
+        return RemoteDeployment.from_file(home)
     platform = LocalPlatform.open(home)
     if not platform.is_up():
         raise UnavailableError(not_running_message(platform.home), code="not-up")
@@ -77,12 +77,12 @@ def ensure_platform(home: Path, options: "PlatformOptions", *, keep: bool = Fals
     With `keep`, a platform that was started here stays running. A new platform uses other ports if the default ports
     are busy.
     """
-    from dockyard.deployment import Deployment
     from dockyard.local.platform import LocalPlatform
     from dockyard.local.service_config import find_free_offset
+    from dockyard.remote_deployment import RemoteDeployment
 
     if home.is_file():
-        yield Deployment.from_file(home)
+        yield RemoteDeployment.from_file(home)
         return
     platform = LocalPlatform.open(home)
     if options.port_offset is None and not platform.home.state.exists():
@@ -95,7 +95,7 @@ def ensure_platform(home: Path, options: "PlatformOptions", *, keep: bool = Fals
             platform.down()
 
 
-def not_running_message(home: "HomeDirectory") -> str:
+def not_running_message(home: "PlatformHomeDirectory") -> str:
     """Return the error message for a data directory with no running platform, including what to do next."""
     if not home.path.exists():
         return f"{home.path} does not exist: check --home, or start the platform with `dockyard up`"
@@ -132,7 +132,7 @@ def request_json(
     """Send one HTTP request to a service and return the decoded JSON response.
 
     Raises:
-        ApiError: If the service responds with an error status.
+        ApiResponseError: If the service responds with an error status.
         UnavailableError: If the service is unreachable or its response is not JSON.
         InvalidRequestError: If `base_url` is not a valid URL.
     """
@@ -158,17 +158,17 @@ def request_json(
         raise UnavailableError(f"{base_url} is not a Dockyard service: its response is not JSON") from None
 
 
-def parse_api_error(response: "httpx.Response") -> ApiError:
-    """Convert an HTTP error response to an `ApiError`, using its problem details (RFC 9457) if it has any."""
+def parse_api_error(response: "httpx.Response") -> ApiResponseError:
+    """Convert an HTTP error response to an `ApiResponseError`, using its problem details (RFC 9457) if it has any."""
     status = {"status": str(response.status_code)}
     try:
         problem = response.json()
         retry_after = response.headers.get("Retry-After", "")
-        return ApiError(
+        return ApiResponseError(
             problem["detail"],
             code=problem["code"],
             details={**problem.get("details", {}), **status},
             retry_after_seconds=float(retry_after) if retry_after.isdecimal() else None,
         )
     except (ValueError, KeyError, TypeError):
-        return ApiError(f"{response.url} returned an error without details", code="http-error", details=status)
+        return ApiResponseError(f"{response.url} returned an error without details", code="http-error", details=status)

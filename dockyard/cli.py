@@ -17,7 +17,7 @@ from typer.core import TyperCommand, TyperGroup
 
 from dockyard import commands
 from dockyard.local.errors import HostEnvironmentError
-from dockyard.terminal import (
+from dockyard.options_and_output import (
     EXIT_ENVIRONMENT,
     EXIT_FAILED,
     EXIT_USAGE,
@@ -42,7 +42,7 @@ HELP_SECTIONS = {
 }
 
 
-class NarrowHelpCommand(TyperCommand):
+class NarrowTerminalHelpCommand(TyperCommand):
     """A command that prints plain-text help on narrow terminals, so that no word is truncated."""
 
     def format_help(self, ctx: Any, formatter: Any) -> None:
@@ -96,7 +96,7 @@ def create_app() -> typer.Typer:
         import_module(f"{commands.__name__}.{module.name}").register(app)
     for command in _iter_commands(app):
         command.epilog = command.epilog or exit_codes_help()
-        command.cls = NarrowHelpCommand
+        command.cls = NarrowTerminalHelpCommand
     return app
 
 

@@ -3,7 +3,7 @@
 from collections.abc import Sequence
 from dataclasses import dataclass, field
 
-from dockyard.local.databases import admin_connection, upsert_role
+from dockyard.local.database_provisioning import admin_connection, upsert_role
 from libs.runtime.migrate import ADVISORY_LOCK
 from libs.runtime.postgres import connect
 
@@ -17,7 +17,7 @@ GRANT_READ_SQL = """
 
 
 @dataclass(frozen=True, slots=True)
-class ReadOnlyRole:
+class ReadOnlyDatabaseRole:
     """The credentials of a read-only role, and the owner's URL for the database that the role may read.
 
     `name` is interpolated into SQL, so it must be an identifier that needs no quoting.
@@ -28,7 +28,7 @@ class ReadOnlyRole:
     owner_url: str = field(repr=False)
 
 
-async def create_readonly_roles(admin_url: str, roles: Sequence[ReadOnlyRole], hint: str) -> None:
+async def create_readonly_roles(admin_url: str, roles: Sequence[ReadOnlyDatabaseRole], hint: str) -> None:
     """Create read-only roles, if the admin user is permitted to, and grant each one read access to its database.
 
     Raises:

@@ -7,7 +7,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import Any
 
-from dockyard.service_client import RetryingClient, open_client
+from dockyard.retrying_http_client import RetryingHttpClient, open_client
 from libs.runtime.clock import Clock
 from libs.topology import MESSAGING_SERVICES
 
@@ -55,7 +55,7 @@ async def seed(urls: Mapping[str, str], clock: Clock, timeout_seconds: float) ->
 
     Raises:
         UnavailableError: A service was not ready in time.
-        ApiError: A service rejected a request.
+        ApiResponseError: A service rejected a request.
     """
     async with open_client(urls, clock, timeout_seconds) as services:
         for name in MESSAGING_SERVICES:
@@ -66,7 +66,7 @@ async def seed(urls: Mapping[str, str], clock: Clock, timeout_seconds: float) ->
         return created
 
 
-async def _create_products(services: RetryingClient) -> list[str]:
+async def _create_products(services: RetryingHttpClient) -> list[str]:
     page = await services.get("inventory", "/v1/products", params={"sku": [product["sku"] for product in PRODUCTS]})
     existing = {product["sku"] for product in page["products"]}
     missing = [product for product in PRODUCTS if product["sku"] not in existing]
@@ -75,7 +75,7 @@ async def _create_products(services: RetryingClient) -> list[str]:
     return [product["sku"] for product in missing]
 
 
-async def _create_carriers(services: RetryingClient) -> list[str]:
+async def _create_carriers(services: RetryingHttpClient) -> list[str]:
     existing = await _fetch_carrier_ids(services)
     missing = [item for item in CARRIERS if item["carrier_id"] not in existing]
     for carrier in missing:
@@ -83,7 +83,7 @@ async def _create_carriers(services: RetryingClient) -> list[str]:
     return [item["carrier_id"] for item in missing]
 
 
-async def _fetch_carrier_ids(services: RetryingClient) -> set[str]:
+async def _fetch_carrier_ids(services: RetryingHttpClient) -> set[str]:
     ids: set[str] = set()
     token = ""
     while True:

@@ -11,14 +11,14 @@ from rich.console import Console, ConsoleOptions, Group, RenderableType, RenderR
 from rich.table import Table as Frame
 from rich.text import Text
 
-from dockyard.terminal import escape_unprintable
+from dockyard.options_and_output import escape_unprintable
 
 COLUMN_GAP = 2
 INDENT = "    "
 
 
 @dataclass(frozen=True, slots=True)
-class TextLine:
+class PlainTextLine:
     """A line of CLI output that is printed without interpreting markup, and wrapped only on a terminal."""
 
     text: str
@@ -29,7 +29,7 @@ class TextLine:
         yield from wrap_text(text, options.max_width) if console.is_terminal else (text,)
 
 
-class Table:
+class ResponsiveTable:
     """A table for CLI output whose layout adapts to the available width.
 
     It prints aligned columns on a wide terminal, one paragraph per row on a narrow one, and one line per row in a pipe.
@@ -48,7 +48,7 @@ class Table:
 
     def __rich_console__(self, console: Console, options: ConsoleOptions) -> RenderResult:
         if self._title:
-            yield TextLine(self._title, "bold")
+            yield PlainTextLine(self._title, "bold")
         available = options.max_width - COLUMN_GAP * (len(self._columns) - 1)
         min_widths = self._widths(_longest_word_width)
         if not console.is_terminal:
@@ -113,10 +113,10 @@ def wrap_text(text: Text, width: int) -> Iterator[Text]:
         yield line
 
 
-def render_page(table: Table, page: Mapping[str, Any]) -> RenderableType:
+def render_page(table: ResponsiveTable, page: Mapping[str, Any]) -> RenderableType:
     """Render one page of a list as a table, followed by the `--after` option for the next page if there is one."""
     token = page["next_page_token"]
-    return Group(table, TextLine(f"next page: --after {token}")) if token else table
+    return Group(table, PlainTextLine(f"next page: --after {token}")) if token else table
 
 
 def _longest_word_width(text: str) -> int:

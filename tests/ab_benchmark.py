@@ -19,14 +19,14 @@ import uvloop
 from dockyard.commands.bench import build_target
 from dockyard.load.benchmark import INITIAL_STOCK, PARCELS_PER_DAY, REJECTED_SHARE, WARM_UP_SECONDS, BenchmarkTarget
 from dockyard.load.closed_loop import LoadResults, run_closed_loop
-from dockyard.load.order_generator import FailureScenario, OrderGenerator, OrderSize
+from dockyard.load.order_generator import OrderFailureScenario, OrderGenerator, OrderSize
 from dockyard.load.process_stats import read_tree_cpu_seconds
 from dockyard.load.seed import seed_platform
 from dockyard.local.options import PlatformOptions
 from dockyard.local.platform import LocalPlatform
 from dockyard.local.service_config import find_free_offset
-from dockyard.tables import Table
-from dockyard.terminal import print_result, print_stderr
+from dockyard.options_and_output import print_result, print_stderr
+from dockyard.tables import ResponsiveTable
 from libs.runtime.clock import SystemClock, random_fraction
 from libs.topology import SERVICE_NAMES
 
@@ -51,28 +51,30 @@ COMPARISONS: Mapping[str, Mapping[str, PlatformOptions]] = {
 
 
 @dataclass(frozen=True, slots=True)
-class RoundResult:
+class BenchmarkRoundResult:
     """The CPU time per order and the median latency of one round, in milliseconds."""
 
     cpu_ms: float
     p50_ms: float
 
 
-class PlatformLoad:
+class PlatformLoadGenerator:
     """A closed-loop load on one platform, with the customers spread over the order service's replicas."""
 
     def __init__(self, target: BenchmarkTarget, customers: int) -> None:
         self._target = target
         self._customers = customers
         self._clock = SystemClock()
-        self._orders = iter(OrderGenerator(1, {FailureScenario.UNSERVED_ZONE: REJECTED_SHARE}, OrderSize.ONE, "ab"))
+        self._orders = iter(
+            OrderGenerator(1, {OrderFailureScenario.UNSERVED_ZONE: REJECTED_SHARE}, OrderSize.ONE, "ab")
+        )
 
     async def open(self) -> None:
         addresses = self._target.addresses
         await seed_platform(addresses, self._clock, run_id="ab", stock=INITIAL_STOCK, parcels_per_day=PARCELS_PER_DAY)
         await self.run_round(WARM_UP_SECONDS)
 
-    async def run_round(self, seconds: float) -> RoundResult:
+    async def run_round(self, seconds: float) -> BenchmarkRoundResult:
         """Place orders for `seconds`, and return their CPU cost and latency."""
         tally, processes, deadline = LoadResults(), self._target.pids.values(), self._clock.monotonic() + seconds
         before = sum(read_tree_cpu_seconds(processes).values())
@@ -80,7 +82,7 @@ class PlatformLoad:
             self._target.order_addresses, self._orders, self._customers, deadline, self._clock, tally, traced=True
         )
         cpu_seconds = sum(read_tree_cpu_seconds(processes).values()) - before
-        return RoundResult(cpu_seconds * 1000 / len(tally.finished), tally.latency_ms(0.5))
+        return BenchmarkRoundResult(cpu_seconds * 1000 / len(tally.finished), tally.latency_ms(0.5))
 
 
 @contextmanager
@@ -95,8 +97,10 @@ def platform(home: Path, options: PlatformOptions) -> Iterator[LocalPlatform]:
         platform.down()
 
 
-async def measure(platforms: Mapping[str, LocalPlatform], customers: int, rounds: int, seconds: float) -> Table:
-    loads = {name: PlatformLoad(build_target(running), customers) for name, running in platforms.items()}
+async def measure(
+    platforms: Mapping[str, LocalPlatform], customers: int, rounds: int, seconds: float
+) -> ResponsiveTable:
+    loads = {name: PlatformLoadGenerator(build_target(running), customers) for name, running in platforms.items()}
     for load in loads.values():
         await load.open()
     results = []
@@ -109,8 +113,10 @@ async def measure(platforms: Mapping[str, LocalPlatform], customers: int, rounds
     return build_table(results)
 
 
-def build_table(rounds: Sequence[Mapping[str, RoundResult]]) -> Table:
-    table = Table("variant", "CPU ms per order", "CPU ratio", "quartiles", "median latency, ms", "latency ratio")
+def build_table(rounds: Sequence[Mapping[str, BenchmarkRoundResult]]) -> ResponsiveTable:
+    table = ResponsiveTable(
+        "variant", "CPU ms per order", "CPU ratio", "quartiles", "median latency, ms", "latency ratio"
+    )
     first = next(iter(rounds[0]))
     for name in rounds[0]:
         lower, middle, upper = quantiles([by_name[name].cpu_ms / by_name[first].cpu_ms for by_name in rounds], n=4)

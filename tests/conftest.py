@@ -28,11 +28,11 @@ from dockyard.local.platform import LocalPlatform
 from dockyard.local.ports import free_port
 from dockyard.local.redis import RedisConfig, find_redis, start_redis, stop_redis
 from dockyard.local.service_config import PORT_OFFSET_STEP, find_free_offset
-from libs.runtime.proxies import no_proxy_with_loopback
+from libs.runtime.outbound_proxy import no_proxy_with_loopback
 from libs.topology import HOST
 from tests import forked_platform, process_logs, tracing
-from tests.databases import DatabaseAdmin
-from tests.servers import running_postgres, server_directory
+from tests.postgres_servers import running_postgres, server_directory
+from tests.temp_databases import TempDatabaseManager
 
 
 def _create_context_without_public_cas(*args: Any, **kwargs: Any) -> ssl.SSLContext:
@@ -60,10 +60,10 @@ os.environ["OTEL_EXPORTER_OTLP_TIMEOUT"] = "30"
 hypothesis.settings.register_profile("untimed", deadline=None, suppress_health_check=[hypothesis.HealthCheck.too_slow])
 hypothesis.settings.load_profile("untimed")
 
-MakeDatabase = Callable[..., Awaitable[str]]
+DatabaseFactory = Callable[..., Awaitable[str]]
 
 
-class StartPlatform(Protocol):
+class PlatformFactory(Protocol):
     """A function that runs a local platform for the duration of a `with` block.
 
     By default the processes are forked from a preloaded interpreter, which is much faster. With `spawn=True` each one
@@ -149,10 +149,10 @@ LONGEST_FIRST = (
     "tests/integration/coordination/",
     "tests/conformance/test_lease_store.py",
     "tests/simulation/",
-    "tests/unit/order/test_admin_actions_exhaustive.py",
-    "tests/unit/saga/test_exhaustive.py",
+    "tests/unit/order/test_admin_actions_model_check.py",
+    "tests/unit/saga/test_model_checking.py",
     "tests/e2e/",
-    "tests/unit/coordination/",
+    "tests/unit/checkout_model_checking/",
     "tests/integration/",
 )
 
@@ -260,9 +260,9 @@ async def clean_redis(redis_server: str) -> str:
 
 
 @pytest.fixture(scope="session")
-def administrator(postgres_server: str) -> Iterator[DatabaseAdmin]:
+def administrator(postgres_server: str) -> Iterator[TempDatabaseManager]:
     """Yield an admin connection to the session's PostgreSQL, and drop the test databases afterwards."""
-    administrator = DatabaseAdmin(postgres_server)
+    administrator = TempDatabaseManager(postgres_server)
     try:
         administrator.run_sync(administrator.create_role())
         yield administrator
@@ -272,7 +272,7 @@ def administrator(postgres_server: str) -> Iterator[DatabaseAdmin]:
 
 
 @pytest_asyncio.fixture
-async def make_database(administrator: DatabaseAdmin) -> AsyncIterator[MakeDatabase]:
+async def make_database(administrator: TempDatabaseManager) -> AsyncIterator[DatabaseFactory]:
     """Yield a function that creates a database for this test and returns its URL.
 
     Call it as `await make_database(hint, migrations_dir=None, seed_sql=())`. An unprivileged role owns the database.
@@ -289,7 +289,7 @@ async def make_database(administrator: DatabaseAdmin) -> AsyncIterator[MakeDatab
 
 
 @pytest.fixture(scope="session")
-def shared_database(administrator: DatabaseAdmin) -> MakeDatabase:
+def shared_database(administrator: TempDatabaseManager) -> DatabaseFactory:
     """Return a function that gives the URL of a migrated template database, for tests that only read.
 
     Call it as `await shared_database(migrations_dir, seed_sql=())`.
@@ -302,7 +302,7 @@ def shared_database(administrator: DatabaseAdmin) -> MakeDatabase:
 
 
 @pytest.fixture(scope="session")
-def start_platform(server_directory: Path, administrator: DatabaseAdmin, redis_server: str) -> StartPlatform:
+def start_platform(server_directory: Path, administrator: TempDatabaseManager, redis_server: str) -> PlatformFactory:
     """Return a context manager factory that runs a local platform on the session's PostgreSQL and Redis.
 
     Use it as `with start_platform(PlatformOptions(services=("psp",))) as platform`. Each platform has its own data

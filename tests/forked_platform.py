@@ -17,8 +17,8 @@ from multiprocessing.connection import Connection
 from typing import Any, NoReturn
 
 from dockyard.local.errors import HostEnvironmentError
-from dockyard.local.home import HomeDirectory
 from dockyard.local.options import PlatformOptions
+from dockyard.local.platform_home import PlatformHomeDirectory
 from dockyard.local.supervisor import Supervisor
 from libs.runtime.clock import SystemClock
 from libs.telemetry.logs import configure_logging
@@ -29,7 +29,7 @@ IGNORED_SIGNALS = (signal.SIGPIPE, signal.SIGXFSZ)
 HANDLED_SIGNALS = (signal.SIGCHLD, signal.SIGTERM, signal.SIGHUP, signal.SIGUSR1)
 
 
-def start(home: HomeDirectory, options: PlatformOptions) -> "Connection[object, str]":
+def start(home: PlatformHomeDirectory, options: PlatformOptions) -> "Connection[object, str]":
     """Start a forked platform, wait until it is ready, and return a connection that stops it when closed.
 
     Raises:
@@ -48,8 +48,8 @@ def start(home: HomeDirectory, options: PlatformOptions) -> "Connection[object, 
     return tether
 
 
-def _supervise(home: HomeDirectory, options: PlatformOptions, tether: "Connection[str, object]") -> None:
-    """Run the supervisor as `dockyard.local.detached` does, but make it fork its Python children."""
+def _supervise(home: PlatformHomeDirectory, options: PlatformOptions, tether: "Connection[str, object]") -> None:
+    """Run the supervisor as `dockyard.local.detached_supervisor` does, but make it fork its Python children."""
     os.setsid()
     with home.log("supervisor").open("ab") as log:
         os.dup2(log.fileno(), 1)

@@ -19,7 +19,7 @@ from multiprocessing.process import BaseProcess
 from pathlib import Path
 from urllib.parse import urlsplit
 
-from dockyard import control_group
+from dockyard import run_without_safeguards
 from dockyard.local.polling import wait_until
 from libs.edge import serve
 from libs.runtime import failpoints
@@ -76,7 +76,9 @@ def _serve(
     main = import_module(f"services.{service}.main")
     set_clock_ahead(clock_offset_seconds)
     threading.Thread(target=_arm_failpoints_from_pipe, args=(pipe,), daemon=True).start()
-    sys.exit(control_group.main(service, disabled_feature) if disabled_feature else serve.main(main.PROCESS, []))
+    sys.exit(
+        run_without_safeguards.main(service, disabled_feature) if disabled_feature else serve.main(main.PROCESS, [])
+    )
 
 
 def is_ready(url: str) -> bool:

@@ -13,11 +13,11 @@ from opentelemetry.sdk.trace import ReadableSpan, SpanProcessor, TracerProvider
 from opentelemetry.sdk.trace.export.in_memory_span_exporter import InMemorySpanExporter
 from opentelemetry.sdk.trace.sampling import DEFAULT_OFF, DEFAULT_ON, Sampler, SamplingResult
 
-from libs.telemetry.tracer_provider import SpanIdGenerator
+from libs.telemetry.tracer_provider import DerivedSpanIdGenerator
 from libs.telemetry.tracing import restore_context, use_context
 
 
-class _Recorder(Sampler, SpanProcessor):
+class _SwitchableSpanRecorder(Sampler, SpanProcessor):
     """A sampler and span processor that records spans only while `exporter` is set."""
 
     exporter: InMemorySpanExporter | None = None
@@ -33,11 +33,11 @@ class _Recorder(Sampler, SpanProcessor):
             self.exporter.export([span])
 
 
-_RECORDER = _Recorder()
+_RECORDER = _SwitchableSpanRecorder()
 
 
 def install_provider() -> None:
-    provider = TracerProvider(sampler=_RECORDER, id_generator=SpanIdGenerator())
+    provider = TracerProvider(sampler=_RECORDER, id_generator=DerivedSpanIdGenerator())
     provider.add_span_processor(_RECORDER)
     trace.set_tracer_provider(provider)
 

@@ -22,7 +22,7 @@ class OrderRecord:
 
 
 @dataclass(frozen=True, slots=True)
-class SagaRecord:
+class SagaStatusRecord:
     """Status of a saga as read by the audit: "running" (including compensating), "parked" or "ended"."""
 
     saga_id: str
@@ -31,7 +31,7 @@ class SagaRecord:
 
 
 @dataclass(frozen=True, slots=True)
-class ChoreographyRecord:
+class ChoreographyStatusRecord:
     """Progress of a choreographed checkout, as tracked by the order service.
 
     `status` is "running", "aborted", "parked" or "ended". `overdue_seconds` is the time since the deadline, and is
@@ -72,7 +72,7 @@ class ProductListingRecord:
 
 
 @dataclass(frozen=True, slots=True)
-class DeadLetterRecord:
+class DeadLetterCountRecord:
     """Number of dead letters and messages blocked behind them, for one consumer group and ordering key.
 
     `error` is the error of the first message.
@@ -86,7 +86,7 @@ class DeadLetterRecord:
 
 
 @dataclass(frozen=True, slots=True)
-class ForcedActionRecord:
+class ForcedAdminActionRecord:
     """Admin action that an operator forced although the services' records contradicted it."""
 
     transaction_id: str
@@ -124,7 +124,7 @@ class PaymentRecord:
 
 
 @dataclass(frozen=True, slots=True)
-class LedgerEntryRecord:
+class LedgerEntrySumRecord:
     """Sum of a ledger entry's postings in one currency, which is zero if the entry is balanced."""
 
     entry_id: str
@@ -163,7 +163,7 @@ class ShipmentRecord:
 
 
 @dataclass(frozen=True, slots=True)
-class ChargeRecord:
+class ProviderChargeRecord:
     """Charge as stored by the payment provider. `status` is "authorised", "captured" or "voided".
 
     Only a captured charge has moved money.
@@ -191,18 +191,18 @@ class AuditRecords:
 
     orders: Sequence[OrderRecord] = field(default_factory=tuple)
     read_model: Sequence[OrderRecord] = field(default_factory=tuple)
-    sagas: Sequence[SagaRecord] = field(default_factory=tuple)
-    choreographies: Sequence[ChoreographyRecord] = field(default_factory=tuple)
+    sagas: Sequence[SagaStatusRecord] = field(default_factory=tuple)
+    choreographies: Sequence[ChoreographyStatusRecord] = field(default_factory=tuple)
     products: Sequence[ProductStockRecord] = field(default_factory=tuple)
     deductions: Sequence[StockDeductionRecord] = field(default_factory=tuple)
     payments: Sequence[PaymentRecord] = field(default_factory=tuple)
-    entries: Sequence[LedgerEntryRecord] = field(default_factory=tuple)
+    entries: Sequence[LedgerEntrySumRecord] = field(default_factory=tuple)
     balances: Sequence[PaymentBalanceRecord] = field(default_factory=tuple)
     capacities: Sequence[CarrierCapacityRecord] = field(default_factory=tuple)
     shipments: Sequence[ShipmentRecord] = field(default_factory=tuple)
-    charges: Sequence[ChargeRecord] = field(default_factory=tuple)
+    charges: Sequence[ProviderChargeRecord] = field(default_factory=tuple)
     prepared: Sequence[PreparedTransactionRecord] = field(default_factory=tuple)
     listings: Sequence[ProductListingRecord] = field(default_factory=tuple)
     catalogue: Sequence[ProductListingRecord] = field(default_factory=tuple)
-    dead_letters: Sequence[DeadLetterRecord] = field(default_factory=tuple)
-    forced_actions: Sequence[ForcedActionRecord] = field(default_factory=tuple)
+    dead_letters: Sequence[DeadLetterCountRecord] = field(default_factory=tuple)
+    forced_actions: Sequence[ForcedAdminActionRecord] = field(default_factory=tuple)

@@ -20,19 +20,19 @@ from dockyard.audit.order_checks import (
 )
 from dockyard.audit.records import AuditRecords
 from dockyard.audit.replication_checks import REPLICATION_RULES
-from dockyard.audit.transaction_index import TransactionIndex, Violation, build_index, map_ids_to_coordination
+from dockyard.audit.transaction_index import GuaranteeViolation, TransactionIndex, build_index, map_ids_to_coordination
 
 __all__ = [
     "AGGREGATE_RULES",
     "PER_TRANSACTION_RULES",
     "REPLICATION_RULES",
     "RULES",
-    "Violation",
+    "GuaranteeViolation",
     "apply_rules",
     "audit_records",
 ]
 
-AuditRule = Callable[[AuditRecords, TransactionIndex], Iterator[Violation]]
+AuditRule = Callable[[AuditRecords, TransactionIndex], Iterator[GuaranteeViolation]]
 
 # Rules that need only the records of one transaction, so they can run on each chunk.
 PER_TRANSACTION_RULES: tuple[AuditRule, ...] = (
@@ -50,7 +50,9 @@ PER_TRANSACTION_RULES: tuple[AuditRule, ...] = (
 RULES: tuple[AuditRule, ...] = (*PER_TRANSACTION_RULES, *AGGREGATE_RULES, *REPLICATION_RULES)
 
 
-def apply_rules(rules: Collection[AuditRule], records: AuditRecords, index: TransactionIndex) -> list[Violation]:
+def apply_rules(
+    rules: Collection[AuditRule], records: AuditRecords, index: TransactionIndex
+) -> list[GuaranteeViolation]:
     """Run audit rules and return their violations, each labelled with its order's coordination mode."""
     violations = [violation for rule in rules for violation in rule(records, index)]
     coordination_by_id = map_ids_to_coordination(records) if violations else {}
@@ -60,6 +62,6 @@ def apply_rules(rules: Collection[AuditRule], records: AuditRecords, index: Tran
     ]
 
 
-def audit_records(records: AuditRecords) -> list[Violation]:
+def audit_records(records: AuditRecords) -> list[GuaranteeViolation]:
     """Run all audit rules on a complete set of records, and return the violations, sorted."""
     return sorted(apply_rules(RULES, records, build_index(records)))

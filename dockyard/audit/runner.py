@@ -6,9 +6,9 @@ from contextlib import aclosing
 from dataclasses import dataclass
 from functools import partial
 
-from dockyard.audit.accumulator import FindingsAccumulator
+from dockyard.audit.findings_accumulator import FindingsAccumulator
 from dockyard.audit.records import AuditRecords
-from dockyard.audit.rules import RULES, Violation
+from dockyard.audit.rules import RULES, GuaranteeViolation
 from dockyard.audit.snapshot_reader import read_records
 from dockyard.audit.warnings import AuditWarning
 from libs.runtime.clock import Clock
@@ -30,7 +30,7 @@ class AuditReport:
 
     settled: bool
     counts: Mapping[str, int]
-    violations: tuple[Violation, ...]
+    violations: tuple[GuaranteeViolation, ...]
     warnings: tuple[AuditWarning, ...] = ()
 
     def count_by_coordination(self) -> Mapping[str, int]:
@@ -88,6 +88,6 @@ async def _scan_until_settled(
         await clock.sleep(POLL_INTERVAL_SECONDS)
 
 
-def _violation_key(violation: Violation) -> ViolationKey:
+def _violation_key(violation: GuaranteeViolation) -> ViolationKey:
     """Return the rule and ids that identify a violation across scans, since its message can change."""
     return violation.rule, violation.ids

@@ -17,18 +17,18 @@ import msgspec
 from dockyard.audit.records import (
     AuditRecords,
     CarrierCapacityRecord,
-    ChargeRecord,
-    ChoreographyRecord,
-    DeadLetterRecord,
-    ForcedActionRecord,
-    LedgerEntryRecord,
+    ChoreographyStatusRecord,
+    DeadLetterCountRecord,
+    ForcedAdminActionRecord,
+    LedgerEntrySumRecord,
     OrderRecord,
     PaymentBalanceRecord,
     PaymentRecord,
     PreparedTransactionRecord,
     ProductListingRecord,
     ProductStockRecord,
-    SagaRecord,
+    ProviderChargeRecord,
+    SagaStatusRecord,
     ShipmentRecord,
     StockDeductionRecord,
 )
@@ -132,8 +132,8 @@ def _to_order_record(
     return OrderRecord(order_id, status, version, total_minor, currency, _parse_lines(lines), coordination, customer_id)
 
 
-def _to_saga_record(saga_id: str, status: str, parked_reason: str) -> SagaRecord:
-    return SagaRecord(saga_id, _SAGA_STATUSES[status], parked_reason)
+def _to_saga_record(saga_id: str, status: str, parked_reason: str) -> SagaStatusRecord:
+    return SagaStatusRecord(saga_id, _SAGA_STATUSES[status], parked_reason)
 
 
 def _to_deduction_record(transaction_id: str, status: str, lines: str) -> StockDeductionRecord:
@@ -145,14 +145,14 @@ TABLE_QUERIES = (
     TableQuery("order", "orders", _to_order_record, ORDERS_SQL, "order_id"),
     TableQuery("order", "read_model", _to_order_record, READ_MODEL_SQL, "order_id"),
     TableQuery("order", "sagas", _to_saga_record, SAGAS_SQL, "saga_id"),
-    TableQuery("order", "choreographies", ChoreographyRecord, CHOREOGRAPHIES_SQL, "order_id"),
+    TableQuery("order", "choreographies", ChoreographyStatusRecord, CHOREOGRAPHIES_SQL, "order_id"),
     TableQuery("order", "catalogue", ProductListingRecord, CATALOGUE_SQL),
-    TableQuery("order", "forced_actions", ForcedActionRecord, FORCED_ACTIONS_SQL),
+    TableQuery("order", "forced_actions", ForcedAdminActionRecord, FORCED_ACTIONS_SQL),
     TableQuery("inventory", "products", ProductStockRecord, STOCK_SQL),
     TableQuery("inventory", "listings", ProductListingRecord, LISTINGS_SQL),
     TableQuery("inventory", "deductions", _to_deduction_record, DEDUCTIONS_SQL, "transaction_id"),
     TableQuery("payment", "payments", PaymentRecord, PAYMENTS_SQL, "transaction_id"),
-    TableQuery("payment", "entries", LedgerEntryRecord, LEDGER_ENTRIES_SQL, "transaction_id"),
+    TableQuery("payment", "entries", LedgerEntrySumRecord, LEDGER_ENTRIES_SQL, "transaction_id"),
     TableQuery("payment", "balances", PaymentBalanceRecord, BALANCES_SQL, "transaction_id"),
     TableQuery("shipping", "capacities", CarrierCapacityRecord, CAPACITIES_SQL),
     TableQuery("shipping", "shipments", ShipmentRecord, SHIPMENTS_SQL, "transaction_id"),
@@ -163,7 +163,7 @@ TABLE_QUERIES = (
         for name in SERVICE_NAMES
     ),
     *(
-        TableQuery(name, "dead_letters", partial(DeadLetterRecord, name), DEAD_LETTERS_SQL)
+        TableQuery(name, "dead_letters", partial(DeadLetterCountRecord, name), DEAD_LETTERS_SQL)
         for name in MESSAGING_SERVICES
     ),
 )
@@ -190,16 +190,17 @@ async def read_records(database_urls: Mapping[str, str]) -> AsyncGenerator[Audit
             payment_ids = [payment.payment_id for payment in fields["payments"]]
             with _translate_errors("psp"):
                 fields["charges"] = [
-                    ChargeRecord(*row) for row in await databases["psp"].fetch(CHARGES_BY_PAYMENT_SQL, payment_ids)
+                    ProviderChargeRecord(*row)
+                    for row in await databases["psp"].fetch(CHARGES_BY_PAYMENT_SQL, payment_ids)
                 ]
             yield AuditRecords(**fields)
         async for charges in _read_orphan_charges(databases["psp"], databases["payment"]):
             yield AuditRecords(charges=charges)
 
 
-async def _read_orphan_charges(psp: Connection, payment: Connection) -> AsyncIterator[list[ChargeRecord]]:
+async def _read_orphan_charges(psp: Connection, payment: Connection) -> AsyncIterator[list[ProviderChargeRecord]]:
     """Yield pages of the payment provider's charges that have no matching payment in the payment service."""
-    cursor = TableCursor(TableQuery("psp", "charges", ChargeRecord, CHARGES_SQL, "charge_id"))
+    cursor = TableCursor(TableQuery("psp", "charges", ProviderChargeRecord, CHARGES_SQL, "charge_id"))
     boundary: str | None = ""
     while boundary is not None:
         with _translate_errors("psp"):

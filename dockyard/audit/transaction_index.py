@@ -1,4 +1,4 @@
-"""Index of audit records by transaction id, and the `Violation` type that audit rules yield."""
+"""Index of audit records by transaction id, and the `GuaranteeViolation` type that audit rules yield."""
 
 from collections import Counter, defaultdict
 from collections.abc import Callable, Iterable, Mapping, Sequence
@@ -7,11 +7,11 @@ from typing import TypeVar
 
 from dockyard.audit.records import (
     AuditRecords,
-    ChargeRecord,
-    ChoreographyRecord,
+    ChoreographyStatusRecord,
     OrderRecord,
     PaymentRecord,
-    SagaRecord,
+    ProviderChargeRecord,
+    SagaStatusRecord,
     ShipmentRecord,
     StockDeductionRecord,
 )
@@ -31,7 +31,7 @@ ORDER_ID_PREFIX = "ord_"
 
 
 @dataclass(frozen=True, slots=True, order=True)
-class Violation:
+class GuaranteeViolation:
     """Violation of a guarantee, found by an audit rule.
 
     Attributes:
@@ -65,15 +65,15 @@ class StockAndParcelTotals:
 class TransactionIndex:
     """Audit records grouped by transaction id: each order's checkout and its effects in the other services."""
 
-    charges: Mapping[str, Sequence[ChargeRecord]]
+    charges: Mapping[str, Sequence[ProviderChargeRecord]]
     payments: Mapping[str, Sequence[PaymentRecord]]
     deductions: Mapping[str, Sequence[StockDeductionRecord]]
     shipments: Mapping[str, Sequence[ShipmentRecord]]
-    sagas: Mapping[str, SagaRecord]
-    choreographies: Mapping[str, ChoreographyRecord]
+    sagas: Mapping[str, SagaStatusRecord]
+    choreographies: Mapping[str, ChoreographyStatusRecord]
     totals: StockAndParcelTotals
 
-    def get_checkout(self, order: OrderRecord) -> SagaRecord | ChoreographyRecord | None:
+    def get_checkout(self, order: OrderRecord) -> SagaStatusRecord | ChoreographyStatusRecord | None:
         """Return the saga or choreography that is responsible for finishing an order, if there is one."""
         if order.coordination == CHOREOGRAPHED:
             return self.choreographies.get(order.order_id)

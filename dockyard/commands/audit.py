@@ -7,7 +7,7 @@ import typer
 
 from dockyard.api_client import find_platform
 from dockyard.load.order_generator import CoordinationMode
-from dockyard.terminal import EXIT_FAILED, HomeOption, JsonOption, exit_codes_help, print_result, print_stderr
+from dockyard.options_and_output import EXIT_FAILED, HomeOption, JsonOption, exit_codes_help, print_result, print_stderr
 
 if TYPE_CHECKING:
     from rich.console import RenderableType
@@ -36,7 +36,7 @@ def audit(
     import asyncio
 
     from dockyard.audit.runner import audit_databases
-    from dockyard.deployment import audit_database_urls
+    from dockyard.remote_deployment import audit_database_urls
     from libs.runtime.clock import SystemClock
 
     report = asyncio.run(
@@ -61,27 +61,27 @@ def audit(
 def _render(report: "AuditReport") -> "RenderableType":
     from rich.console import Group
 
-    from dockyard.tables import Table, TextLine
+    from dockyard.tables import PlainTextLine, ResponsiveTable
 
     counts = ", ".join(f"{count} {name.replace('_', ' ')}" for name, count in report.counts.items())
-    parts: list[RenderableType] = [TextLine(f"checked {counts}")]
+    parts: list[RenderableType] = [PlainTextLine(f"checked {counts}")]
     if not report.settled:
-        parts.append(TextLine("some orders were still in flight, so violations may be temporary", "yellow"))
+        parts.append(PlainTextLine("some orders were still in flight, so violations may be temporary", "yellow"))
     parts += [
-        TextLine(f"{finding.kind} {' '.join(finding.ids)}: {finding.message}", "yellow")
+        PlainTextLine(f"{finding.kind} {' '.join(finding.ids)}: {finding.message}", "yellow")
         for finding in report.warnings[:DISPLAY_ROWS_MAX]
     ]
     if not report.violations:
-        parts.append(TextLine("no violations: all guarantees hold", "bold green"))
+        parts.append(PlainTextLine("no violations: all guarantees hold", "bold green"))
         return Group(*parts)
-    parts.append(TextLine(f"{len(report.violations)} violations", "bold red"))
+    parts.append(PlainTextLine(f"{len(report.violations)} violations", "bold red"))
     if report.count_by_coordination().keys() == {CoordinationMode.NAIVE}:
-        parts.append(TextLine("all come from naive orders and are permanent: use another --home to start clean"))
-    table = Table("guarantee", "rule", "coordination", "ids", "detail")
+        parts.append(PlainTextLine("all come from naive orders and are permanent: use another --home to start clean"))
+    table = ResponsiveTable("guarantee", "rule", "coordination", "ids", "detail")
     for finding in report.violations[:DISPLAY_ROWS_MAX]:
         table.add_row(
             finding.guarantee, finding.rule, finding.coordination or "–", " ".join(finding.ids), finding.message
         )
     if len(report.violations) > DISPLAY_ROWS_MAX:
-        parts.append(TextLine(f"showing the first {DISPLAY_ROWS_MAX}; use --json to see all"))
+        parts.append(PlainTextLine(f"showing the first {DISPLAY_ROWS_MAX}; use --json to see all"))
     return Group(*parts, table)

@@ -11,19 +11,27 @@ import typer
 
 from dockyard.api_client import ensure_platform
 from dockyard.load.order_generator import CoordinationMode, OrderSize
-from dockyard.terminal import EXIT_FAILED, HomeOption, JsonOption, PlotOption, load_plotter, print_result, print_stderr
+from dockyard.options_and_output import (
+    EXIT_FAILED,
+    HomeOption,
+    JsonOption,
+    PlotOption,
+    load_plotter,
+    print_result,
+    print_stderr,
+)
 from libs.kernel.errors import InvalidRequestError
 
 if TYPE_CHECKING:
-    from dockyard.deployment import PlatformEndpoints
     from dockyard.load.benchmark import BenchmarkTarget
-    from dockyard.load.concurrency_sweep import SweepResult
-    from dockyard.load.single_run import BenchmarkResult
+    from dockyard.load.concurrency_sweep import ConcurrencySweepResult
+    from dockyard.load.single_benchmark import BenchmarkResult
+    from dockyard.remote_deployment import PlatformEndpoints
     from libs.runtime.clock import Clock
 
 P = TypeVar("P")
 R = TypeVar("R")
-Measure = Callable[[P, "BenchmarkTarget", "Clock", Callable[[str], None]], Coroutine[Any, Any, R]]
+BenchmarkFunction = Callable[[P, "BenchmarkTarget", "Clock", Callable[[str], None]], Coroutine[Any, Any, R]]
 
 CONCURRENCY_MAX = 1000
 SERVERS = ("postgres", "redis")
@@ -68,9 +76,9 @@ def bench(  # noqa: PLR0913, PLR0917  # (one parameter per CLI option)
     Exits with code 1 if an order fails or the final audit finds a violation, as it does in naive mode. Naive mode exits
     with code 2 if the platform was started without `--allow-naive`.
     """
-    from dockyard.load.concurrency_sweep import SweepPlan, run_sweep
-    from dockyard.load.single_run import BenchmarkPlan, run_benchmark
-    from dockyard.load.table import render_result
+    from dockyard.load.concurrency_sweep import ConcurrencySweepPlan, run_sweep
+    from dockyard.load.result_tables import render_result
+    from dockyard.load.single_benchmark import BenchmarkPlan, run_benchmark
 
     _reject_unused_options(context, sweep=sweep)
     draw = None if plot is None else load_plotter("dockyard.load.plot")
@@ -79,9 +87,9 @@ def bench(  # noqa: PLR0913, PLR0917  # (one parameter per CLI option)
             raise InvalidRequestError(
                 "--baseline can only measure a PostgreSQL server that `dockyard up` started: omit the option"
             )
-        result: BenchmarkResult | SweepResult
+        result: BenchmarkResult | ConcurrencySweepResult
         if sweep:
-            result = _run_measurement(run_sweep, SweepPlan(coordination, rounds, seconds, seed), target)
+            result = _run_measurement(run_sweep, ConcurrencySweepPlan(coordination, rounds, seconds, seed), target)
         else:
             result = _run_measurement(
                 run_benchmark, BenchmarkPlan(coordination, concurrency, seconds, lines, seed, baseline), target
@@ -113,7 +121,7 @@ def _open_target(home: Path, coordination: CoordinationMode) -> "Iterator[Benchm
         yield build_target(platform)
 
 
-def _run_measurement(measure: "Measure[P, R]", plan: P, target: "BenchmarkTarget") -> R:
+def _run_measurement(measure: "BenchmarkFunction[P, R]", plan: P, target: "BenchmarkTarget") -> R:
     import uvloop
 
     from libs.runtime.clock import SystemClock
@@ -127,9 +135,9 @@ def build_target(platform: "PlatformEndpoints") -> "BenchmarkTarget":
     Only processes that `dockyard up` started are included in CPU measurements.
     """
     from dockyard.client_tls import with_admin_scheme
-    from dockyard.deployment import audit_database_urls, http_addresses
     from dockyard.load.benchmark import BenchmarkTarget
     from dockyard.local.platform import LocalPlatform
+    from dockyard.remote_deployment import audit_database_urls, http_addresses
     from libs.kernel.errors import NotFoundError
     from libs.topology import HOST
 

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Annotated
 import typer
 
 from dockyard.client_tls import load_client_certificates
-from dockyard.terminal import JsonOption, print_result
+from dockyard.options_and_output import JsonOption, print_result
 
 if TYPE_CHECKING:
     from rich.console import RenderableType
@@ -30,7 +30,7 @@ def call(
     import grpc
 
     from dockyard.grpc_reflection_client import ReflectionClient
-    from libs.runtime.proxies import GRPC_NO_PROXY
+    from libs.runtime.outbound_proxy import GRPC_NO_PROXY
 
     certificates = load_client_certificates()
     with (
@@ -54,6 +54,6 @@ def call(
 def _render_lines(lines: Sequence[str]) -> "RenderableType":
     from rich.console import Group
 
-    from dockyard.tables import TextLine
+    from dockyard.tables import PlainTextLine
 
-    return Group(*map(TextLine, lines))
+    return Group(*map(PlainTextLine, lines))

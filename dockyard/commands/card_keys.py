@@ -2,7 +2,7 @@
 
 import typer
 
-from dockyard.terminal import JsonOption, print_result
+from dockyard.options_and_output import JsonOption, print_result
 
 
 def register(app: typer.Typer) -> None:
@@ -20,7 +20,7 @@ def card_keys(as_json: JsonOption = False) -> None:
     from rich.console import Group
 
     from dockyard.local.service_config import new_card_keys
-    from dockyard.tables import TextLine
+    from dockyard.tables import PlainTextLine
     from libs.topology import SERVICES
 
     keys = new_card_keys()
@@ -29,4 +29,6 @@ def card_keys(as_json: JsonOption = False) -> None:
         for service in SERVICES
         if service.card_key_setting
     }
-    print_result(settings, as_json, lambda: Group(*(TextLine(f"{name}={value}") for name, value in settings.items())))
+    print_result(
+        settings, as_json, lambda: Group(*(PlainTextLine(f"{name}={value}") for name, value in settings.items()))
+    )

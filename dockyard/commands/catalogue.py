@@ -7,17 +7,17 @@ import typer
 
 from dockyard.api_client import (
     AfterOption,
-    ApiError,
+    ApiResponseError,
     IdempotencyKeyOption,
     LimitOption,
     find_platform,
     idempotency_header,
     request_json,
 )
-from dockyard.terminal import HomeOption, JsonOption, format_money, print_result, print_stderr
+from dockyard.options_and_output import HomeOption, JsonOption, format_money, print_result, print_stderr
 
 if TYPE_CHECKING:
-    from dockyard.tables import Table
+    from dockyard.tables import ResponsiveTable
 
 
 def register(app: typer.Typer) -> None:
@@ -63,7 +63,7 @@ def _fetch_product_name(url: str, sku: str) -> str:
     """Return a product's current display name, or its SKU if inventory responds with an error, such as 404."""
     try:
         return str(request_json(url, "GET", f"/v1/products/{quote(sku, safe='')}")["name"])
-    except ApiError:
+    except ApiResponseError:
         return sku
 
 
@@ -126,21 +126,21 @@ def _parse_zone(text: str) -> dict[str, Any]:
     return {"zone": zone, "parcels_per_day": int(parcels)}
 
 
-def _products_table(products: list[dict[str, Any]]) -> "Table":
-    from dockyard.tables import Table
+def _products_table(products: list[dict[str, Any]]) -> "ResponsiveTable":
+    from dockyard.tables import ResponsiveTable
 
     numeric_columns = ("price", "on hand", "reserved", "sold")
-    table = Table("sku", "name", *numeric_columns, right=numeric_columns)
+    table = ResponsiveTable("sku", "name", *numeric_columns, right=numeric_columns)
     for product in products:
         counts = (str(product[name]) for name in ("on_hand", "reserved", "sold"))
         table.add_row(product["sku"], product["name"], format_money(product["price"]), *counts)
     return table
 
 
-def _carriers_table(carriers: list[dict[str, Any]]) -> "Table":
-    from dockyard.tables import Table
+def _carriers_table(carriers: list[dict[str, Any]]) -> "ResponsiveTable":
+    from dockyard.tables import ResponsiveTable
 
-    table = Table("carrier", "name", "parcels per day")
+    table = ResponsiveTable("carrier", "name", "parcels per day")
     for carrier in carriers:
         zones = ", ".join(f"{zone['zone']}={zone['parcels_per_day']}" for zone in carrier["zones"])
         table.add_row(carrier["carrier_id"], carrier["name"], zones)

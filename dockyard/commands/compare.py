@@ -5,7 +5,7 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
-from dockyard.terminal import EXIT_FAILED, JsonOption, PlotOption, load_plotter, print_result, print_stderr
+from dockyard.options_and_output import EXIT_FAILED, JsonOption, PlotOption, load_plotter, print_result, print_stderr
 
 if TYPE_CHECKING:
     from dockyard.compare.plan import ComparisonPlan
@@ -36,7 +36,7 @@ def compare(
     Exits with code 1 if any mode except naive leaves an order unfinished or fails the audit.
     """
     from dockyard.compare.plan import GUARANTEED_MODES, ComparisonPlan, parse_modes
-    from dockyard.compare.table import render_comparison
+    from dockyard.compare.result_table import render_comparison
 
     plan = ComparisonPlan(parse_modes(coordination), orders, seed)
     draw = None if plot is None else load_plotter("dockyard.compare.plot")

@@ -9,13 +9,13 @@ import typer
 
 from dockyard.api_client import ensure_platform
 from dockyard.load.order_generator import CoordinationMode
-from dockyard.terminal import EXIT_FAILED, HomeOption, JsonOption, print_result
+from dockyard.options_and_output import EXIT_FAILED, HomeOption, JsonOption, print_result
 
 if TYPE_CHECKING:
     from rich.console import RenderableType
 
-    from dockyard.deployment import PlatformEndpoints
-    from dockyard.load.demo import DemoResult
+    from dockyard.load.crash_recovery_demo import DemoResult
+    from dockyard.remote_deployment import PlatformEndpoints
 
 ORDERS_MAX = 100_000
 # Without a terminal there is no progress bar, so a progress line is printed after this many orders.
@@ -64,8 +64,8 @@ def _run_demo(platform: "PlatformEndpoints", orders: int, coordination: str, clo
     from rich.console import Console
     from rich.progress import BarColumn, MofNCompleteColumn, Progress, TextColumn, TimeElapsedColumn
 
-    from dockyard.load.demo import DemoRunner
-    from dockyard.tables import TextLine
+    from dockyard.load.crash_recovery_demo import DemoRunner
+    from dockyard.tables import PlainTextLine
 
     console = Console(stderr=True)
     columns = (TextColumn("orders finished"), BarColumn(), MofNCompleteColumn(), TimeElapsedColumn())
@@ -75,9 +75,9 @@ def _run_demo(platform: "PlatformEndpoints", orders: int, coordination: str, clo
         def progress(done: int, total: int, message: str) -> None:
             bar.update(task, completed=done, total=total)
             if message:
-                bar.console.print(TextLine(f"[{done}/{total}] {message}"))
+                bar.console.print(PlainTextLine(f"[{done}/{total}] {message}"))
             elif not console.is_terminal and done % PROGRESS_INTERVAL_ORDERS == 0:
-                console.print(TextLine(f"[{done}/{total}] orders finished"))
+                console.print(PlainTextLine(f"[{done}/{total}] orders finished"))
 
         return uvloop.run(DemoRunner(platform, orders, coordination, clock, progress).run())
 
@@ -111,40 +111,40 @@ def _summarise(result: "DemoResult", orders: int) -> dict[str, Any]:
 def _render(result: "DemoResult", summary: dict[str, Any]) -> "RenderableType":
     from rich.console import Group
 
-    from dockyard.tables import Table, TextLine
+    from dockyard.tables import PlainTextLine, ResponsiveTable
 
-    outcomes = Table("outcome", "orders", title="Order outcomes")
+    outcomes = ResponsiveTable("outcome", "orders", title="Order outcomes")
     for outcome, count in summary["outcomes"].items():
         outcomes.add_row(outcome, str(count))
     parts: list[RenderableType] = [outcomes]
     if result.timeline is not None:
-        timeline = Table(
+        timeline = ResponsiveTable(
             "time", "service", "event", "detail", title=f"Example timeline: order {result.timeline.order_id}"
         )
         for entry in result.timeline.entries:
             timeline.add_row(entry.at[11:23], entry.service, entry.description, entry.detail.replace("=", ": "))
         parts.append(timeline)
     parts.append(
-        TextLine(
+        PlainTextLine(
             f"{summary['finished']} of {summary['placed']} orders finished in {summary['seconds']} s "
             f"(p50 {summary['p50_ms']} ms, p99 {summary['p99_ms']} ms); "
             f"{summary['retried']} needed a client retry, {summary['parked']} parked"
         )
     )
-    parts.append(TextLine(f"services killed during the run: {', '.join(summary['killed']) or 'none'}"))
-    parts.append(TextLine(f"shipped {result.shipped} of the confirmed orders"))
+    parts.append(PlainTextLine(f"services killed during the run: {', '.join(summary['killed']) or 'none'}"))
+    parts.append(PlainTextLine(f"shipped {result.shipped} of the confirmed orders"))
     parts += [
-        TextLine(line, "bold red")
+        PlainTextLine(line, "bold red")
         for line in _truncate([f"unexpected outcome: {outcome}" for outcome in result.unexpected_outcomes])
     ]
     parts += [
-        TextLine(line, "red") for line in _truncate([f"order failed: {message}" for message in summary["failed"]])
+        PlainTextLine(line, "red") for line in _truncate([f"order failed: {message}" for message in summary["failed"]])
     ]
     if result.violations:
         parts.append(_violations_table(result))
     checked = ", ".join(f"{count} {name.replace('_', ' ')}" for name, count in summary["checked"].items())
-    parts.append(TextLine(f"audited {checked}"))
-    parts.append(TextLine(_format_verdict(result), "bold red" if result.violations else "bold green"))
+    parts.append(PlainTextLine(f"audited {checked}"))
+    parts.append(PlainTextLine(_format_verdict(result), "bold red" if result.violations else "bold green"))
     return Group(*parts)
 
 
@@ -156,14 +156,14 @@ def _truncate(lines: list[str]) -> list[str]:
 
 def _violations_table(result: "DemoResult") -> "RenderableType":
     """Build a table with the number of violations of each audit rule, and one example of each."""
-    from dockyard.tables import Table
+    from dockyard.tables import ResponsiveTable
 
     kinds = Counter((violation.guarantee, violation.rule, violation.coordination) for violation in result.violations)
     examples = {
         (violation.guarantee, violation.rule, violation.coordination): violation
         for violation in reversed(result.violations)
     }
-    table = Table("guarantee", "rule", "coordination", "count", "example", title="Violations")
+    table = ResponsiveTable("guarantee", "rule", "coordination", "count", "example", title="Violations")
     for kind, count in sorted(kinds.items()):
         violation = examples[kind]
         table.add_row(

@@ -5,7 +5,7 @@ from typing import Annotated
 
 import typer
 
-from dockyard.terminal import JsonOption, print_result
+from dockyard.options_and_output import JsonOption, print_result
 from libs.runtime.url_validation import is_host_port
 
 DirectoryArgument = Annotated[Path, typer.Argument(help="Secrets directory, with one subdirectory per service.")]
@@ -44,13 +44,13 @@ def create_secrets(
 
     Existing secrets are kept, except that --tls replaces the TLS certificates.
     """
-    from dockyard.secrets import SecretsDirectory, ServerAddresses
+    from dockyard.deployment_secrets import PostgresAndRedisAddresses, SecretsDirectory
 
     secrets = SecretsDirectory(directory)
     created = [
         str(path)
         for path in (
-            *secrets.generate(ServerAddresses(postgres, redis)),
+            *secrets.generate(PostgresAndRedisAddresses(postgres, redis)),
             *(secrets.issue_certificates() if tls else ()),
         )
     ]
@@ -66,7 +66,7 @@ def create_databases(directory: DirectoryArgument, as_json: JsonOption = False) 
     """
     import asyncio
 
-    from dockyard.secrets import SecretsDirectory
+    from dockyard.deployment_secrets import SecretsDirectory
 
     ready = sorted(asyncio.run(SecretsDirectory(directory).create_databases()))
     print_result({"ready": ready}, as_json, lambda: f"databases are ready for {', '.join(ready)}")

@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
-from dockyard.terminal import (
+from dockyard.options_and_output import (
     EXIT_FAILED,
     JsonOption,
     PlotOption,
@@ -19,7 +19,7 @@ from dockyard.terminal import (
 if TYPE_CHECKING:
     from rich.console import RenderableType
 
-    from dockyard.drill.definition import Drill
+    from dockyard.drill.definition import DrillDefinition
     from dockyard.drill.report import DrillReport, DrillRunResult
 
 # The help texts are here so that listing the commands does not import the drills.
@@ -76,11 +76,11 @@ def _add_command(drills: typer.Typer, name: str, summary: str) -> None:
             sys.exit(EXIT_FAILED)
 
 
-def _run(drill: "Drill", seconds: float, *, protected: bool) -> "DrillRunResult":
+def _run(drill: "DrillDefinition", seconds: float, *, protected: bool) -> "DrillRunResult":
     import uvloop
 
     from dockyard.drill.environment import DrillEnvironment
-    from dockyard.drill.open_loop import raise_open_file_limit
+    from dockyard.drill.open_loop_load import raise_open_file_limit
     from dockyard.local.temp_platform import temporary_platform
     from libs.runtime.clock import SystemClock
 
@@ -98,11 +98,11 @@ def _render(report: "DrillReport") -> "RenderableType":
     from rich.console import Group
 
     from dockyard.drill.report import format_metric
-    from dockyard.tables import Table, TextLine
+    from dockyard.tables import PlainTextLine, ResponsiveTable
 
     tables = []
     for kind, checks, colour in (("objective", report.objectives, "red"), ("budget", report.budgets, "yellow")):
-        table = Table(kind, "measured", "target", "")
+        table = ResponsiveTable(kind, "measured", "target", "")
         for item in checks:
             table.add_row(
                 item.metric,
@@ -114,11 +114,14 @@ def _render(report: "DrillReport") -> "RenderableType":
         if checks:
             tables.append(table)
     names = ["protected", "control group"][: len(report.runs)]
-    runs = Table("metric", *names, right=names)
+    runs = ResponsiveTable("metric", *names, right=names)
     for metric in report.runs[0].metrics:
         runs.add_row(metric, *(format_metric(run.metrics[metric]) for run in report.runs))
     for outcome in sorted({item for run in report.runs for item in run.outcomes}):
         runs.add_row(f"customers: {outcome}", *(str(run.outcomes.get(outcome, 0)) for run in report.runs))
     return Group(
-        TextLine(report.hypothesis, "bold"), runs, *tables, TextLine("passed" if report.passed else "failed", "bold")
+        PlainTextLine(report.hypothesis, "bold"),
+        runs,
+        *tables,
+        PlainTextLine("passed" if report.passed else "failed", "bold"),
     )

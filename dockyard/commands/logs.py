@@ -5,7 +5,7 @@ from typing import Annotated, Any
 
 import typer
 
-from dockyard.terminal import (
+from dockyard.options_and_output import (
     HomeOption,
     JsonOption,
     escape_unprintable,
@@ -72,11 +72,11 @@ def _find_logs(home: Path, names: list[str]) -> dict[str, Path]:
     Raises:
         InvalidRequestError: If there are no logs, or a name has no log file.
     """
-    from dockyard.local.home import HomeDirectory
+    from dockyard.local.platform_home import PlatformHomeDirectory
     from dockyard.local.service_config import service_name
     from libs.kernel.errors import InvalidRequestError
 
-    available = {path.stem: path for path in sorted(HomeDirectory(home).logs.glob("*.log"))}
+    available = {path.stem: path for path in sorted(PlatformHomeDirectory(home).logs.glob("*.log"))}
     if not available:
         raise InvalidRequestError(
             f"there are no logs in {home}: check --home, or start the platform with `dockyard up`"
@@ -84,7 +84,8 @@ def _find_logs(home: Path, names: list[str]) -> dict[str, Path]:
     for name in names:
         if name not in available:
             raise InvalidRequestError(
-                f"there is no log named {name!r} in {HomeDirectory(home).logs}: choose one of {', '.join(available)}"
+                f"there is no log named {name!r} in {PlatformHomeDirectory(home).logs}: "
+                f"choose one of {', '.join(available)}"
             )
     selected = {*(names or (*SERVICE_NAMES, "supervisor"))}
     return {name: path for name, path in available.items() if selected & {name, service_name(name)}}

@@ -18,7 +18,7 @@ from dockyard.api_client import (
     order_url,
     request_json,
 )
-from dockyard.terminal import (
+from dockyard.options_and_output import (
     EXIT_FAILED,
     EXIT_PENDING,
     HomeOption,
@@ -32,7 +32,7 @@ from dockyard.terminal import (
 if TYPE_CHECKING:
     from rich.console import RenderableType
 
-    from dockyard.tables import Table
+    from dockyard.tables import ResponsiveTable
 
 WAIT_SECONDS_MAX = 60
 DISPLAY_LINES_MAX = 3
@@ -87,8 +87,8 @@ def ship(home: HomeOption, order_id: IdArgument, wait: WaitOption = 30, as_json:
     """Dispatch a confirmed order and wait until it is marked as shipped."""
     import asyncio
 
-    from dockyard.service_client import open_client
-    from dockyard.shipments import ship_order
+    from dockyard.order_dispatch import ship_order
+    from dockyard.retrying_http_client import open_client
     from libs.runtime.clock import SystemClock
 
     urls = find_platform(home).urls
@@ -184,10 +184,10 @@ def _parse_line(text: str) -> dict[str, Any]:
     return {"sku": sku, "quantity": int(quantity)}
 
 
-def _order_table(orders: list[dict[str, Any]]) -> "Table":
-    from dockyard.tables import Table
+def _order_table(orders: list[dict[str, Any]]) -> "ResponsiveTable":
+    from dockyard.tables import ResponsiveTable
 
-    table = Table("order", "status", "customer", "lines", "total", "placed")
+    table = ResponsiveTable("order", "status", "customer", "lines", "total", "placed")
     for order in orders:
         status = f"{order['status']}: {order['reason']}" if order["reason"] else order["status"]
         if order["parked_reason"]:
@@ -201,10 +201,10 @@ def _order_table(orders: list[dict[str, Any]]) -> "Table":
     return table
 
 
-def _events_table(events: list[dict[str, Any]]) -> "Table":
-    from dockyard.tables import Table
+def _events_table(events: list[dict[str, Any]]) -> "ResponsiveTable":
+    from dockyard.tables import ResponsiveTable
 
-    table = Table("version", "recorded", "event", "data")
+    table = ResponsiveTable("version", "recorded", "event", "data")
     for event in events:
         data = ", ".join(f"{name}: {_format_value(value)}" for name, value in event["data"].items() if name != "at")
         table.add_row(str(event["version"]), format_timestamp(event["recorded_at"]), event["type"], data)
@@ -221,27 +221,27 @@ def _format_value(value: Any) -> str:
 def _render_order(order: dict[str, Any], timeline: dict[str, Any], now: datetime) -> "RenderableType":
     from rich.console import Group
 
-    from dockyard.tables import TextLine
+    from dockyard.tables import PlainTextLine
 
     parts: list[RenderableType] = [_order_table([order]), "", _timeline_table(timeline)]
     if timeline["holds"]:
         parts += ["", _holds_table(timeline, now)]
     if timeline["trace_id"]:
-        parts.append(TextLine(f"trace {timeline['trace_id']}: `dockyard trace {order['order_id']}`", "dim"))
+        parts.append(PlainTextLine(f"trace {timeline['trace_id']}: `dockyard trace {order['order_id']}`", "dim"))
     if timeline["waits_for"]:
         since = f", {_format_elapsed(timeline['waits_since'], now)} so far" if timeline["waits_since"] else ""
-        parts.append(TextLine(f"waiting for {timeline['waits_for']}{since}", "yellow"))
+        parts.append(PlainTextLine(f"waiting for {timeline['waits_for']}{since}", "yellow"))
     return Group(*parts)
 
 
 def _timeline_table(timeline: dict[str, Any]) -> "RenderableType":
     """Build the table of an order's timeline, with times in milliseconds since the first entry."""
-    from dockyard.tables import Table
+    from dockyard.tables import ResponsiveTable
 
     entries = timeline["entries"]
     start = entries[0]["at"]
     title = f"{timeline['coordination']} order, {timeline['state']}; started {format_timestamp(start)} UTC"
-    table = Table("ms", "service", "event", "attempt", "detail", title=title, right=("ms",))
+    table = ResponsiveTable("ms", "service", "event", "attempt", "detail", title=title, right=("ms",))
     for entry in entries:
         is_missing = entry["kind"] in {"unavailable", "purged"}
         offset = "" if is_missing else f"{_elapsed_ms(start, entry['at']):,}"
@@ -253,10 +253,10 @@ def _timeline_table(timeline: dict[str, Any]) -> "RenderableType":
 
 
 def _holds_table(timeline: dict[str, Any], now: datetime) -> "RenderableType":
-    from dockyard.tables import Table
+    from dockyard.tables import ResponsiveTable
 
     start = timeline["entries"][0]["at"]
-    table = Table("from ms", "service", "resource", "duration", title="resources held", right=("from ms",))
+    table = ResponsiveTable("from ms", "service", "resource", "duration", title="resources held", right=("from ms",))
     for hold in timeline["holds"]:
         duration = (
             f"{_elapsed_ms(hold['since'], hold['until']):,} ms"

@@ -7,7 +7,7 @@ import typer
 
 from dockyard.api_client import not_running_message
 from dockyard.commands.seed import SEED_TIMEOUT_SECONDS, render_next_steps
-from dockyard.terminal import EXIT_FAILED, HomeOption, JsonOption, exit_codes_help, print_result, print_stderr
+from dockyard.options_and_output import EXIT_FAILED, HomeOption, JsonOption, exit_codes_help, print_result, print_stderr
 from libs.topology import MESSAGING_SERVICES, SERVICE_NAMES
 
 if TYPE_CHECKING:
@@ -15,11 +15,11 @@ if TYPE_CHECKING:
 
     from rich.console import RenderableType
 
-    from dockyard.local.home import HomeDirectory
     from dockyard.local.options import PlatformOptions
     from dockyard.local.platform import LocalPlatform
-    from dockyard.local.status import PlatformStatus, ProcessStatus
-    from dockyard.tables import Table
+    from dockyard.local.platform_home import PlatformHomeDirectory
+    from dockyard.local.status import PlatformStatusReport, ProcessStatusReport
+    from dockyard.tables import ResponsiveTable
 
 # A copy of dockyard.local.service_config.PORT_OFFSET_MAX, so that every command need not import that module.
 PORT_OFFSET_MAX = 50_000
@@ -205,11 +205,11 @@ def _print_started(platform: "LocalPlatform", as_json: bool, *, already_up: bool
     print_result(value, as_json, lambda: Group(_urls_table(value), *hints))
 
 
-def _urls_table(value: dict[str, Any]) -> "Table":
-    from dockyard.tables import Table
+def _urls_table(value: dict[str, Any]) -> "ResponsiveTable":
+    from dockyard.tables import ResponsiveTable
 
     title = f"{'already running' if value['already_up'] else 'running'} in {value['home']}"
-    table = Table("service", "HTTP (OpenAPI at /docs)", "gRPC (with reflection)", "admin API", title=title)
+    table = ResponsiveTable("service", "HTTP (OpenAPI at /docs)", "gRPC (with reflection)", "admin API", title=title)
     for name, process in sorted(value["services"].items()):
         table.add_row(name, process["url"], process["grpc"] or "–", process["admin"])
     return table
@@ -267,14 +267,14 @@ def restart(
 
 def status(home: HomeOption, as_json: JsonOption = False) -> None:
     """Show each process's state and any problems."""
-    from dockyard.deployment import Deployment
     from dockyard.local.platform import LocalPlatform
     from dockyard.local.status import get_deployment_status, get_local_status
+    from dockyard.remote_deployment import RemoteDeployment
     from libs.runtime.clock import SystemClock
 
     platform = LocalPlatform.open(home)
     snapshot = (
-        get_deployment_status(home, Deployment.from_file(home))
+        get_deployment_status(home, RemoteDeployment.from_file(home))
         if home.is_file()
         else get_local_status(platform, SystemClock())
     )
@@ -285,15 +285,15 @@ def status(home: HomeOption, as_json: JsonOption = False) -> None:
         raise typer.Exit(EXIT_FAILED)
 
 
-def _status_table(snapshot: "PlatformStatus", home: "HomeDirectory") -> "RenderableType":
+def _status_table(snapshot: "PlatformStatusReport", home: "PlatformHomeDirectory") -> "RenderableType":
     from rich.console import Group
 
-    from dockyard.tables import Table, TextLine
+    from dockyard.tables import PlainTextLine, ResponsiveTable
 
     if not snapshot.processes:
-        return TextLine(not_running_message(home))
+        return PlainTextLine(not_running_message(home))
     numeric_columns = ("pid", "ports", "uptime s", "restarts", "CPU s", "MiB")
-    table = Table(
+    table = ResponsiveTable(
         "process", "phase", *numeric_columns, title=f"{snapshot.phase} in {snapshot.home}", right=numeric_columns
     )
     for process in snapshot.processes:
@@ -307,10 +307,12 @@ def _status_table(snapshot: "PlatformStatus", home: "HomeDirectory") -> "Rendera
             "–" if process.cpu_seconds is None else f"{process.cpu_seconds:.1f}",
             "–" if process.rss_bytes is None else f"{process.rss_bytes / MEBIBYTE:.0f}",
         )
-    return Group(table, *(TextLine(message) for process in snapshot.processes for message in _health_notes(process)))
+    return Group(
+        table, *(PlainTextLine(message) for process in snapshot.processes for message in _health_notes(process))
+    )
 
 
-def _health_notes(process: "ProcessStatus") -> "Iterator[str]":
+def _health_notes(process: "ProcessStatusReport") -> "Iterator[str]":
     """Yield status lines for a process's lease, lagging components, parked items and open circuit breakers."""
     if process.lease and process.lease.members > 1:
         lease_info = f"lease {process.lease.token}, {process.lease.remaining_seconds:.1f} s left"

@@ -10,13 +10,13 @@ import typer
 
 from dockyard.api_client import (
     AdminUrlOption,
-    ApiError,
+    ApiResponseError,
     IdempotencyKeyOption,
     idempotency_header,
     order_admin_url,
     request_json,
 )
-from dockyard.terminal import HomeOption, JsonOption, exit_codes_help, print_result, print_stderr
+from dockyard.options_and_output import HomeOption, JsonOption, exit_codes_help, print_result, print_stderr
 from libs.kernel.errors import UnavailableError
 
 # The order service responds to each rebuild request within a few seconds.
@@ -28,11 +28,11 @@ RETRY_DELAY_SECONDS = 0.25
 
 def register(app: typer.Typer) -> None:
     app.command(name="rebuild-projection", epilog=exit_codes_help("not finished, or another rebuild is running"))(
-        rebuild_view
+        rebuild_projection
     )
 
 
-def rebuild_view(
+def rebuild_projection(
     home: HomeOption, key: IdempotencyKeyOption = "", url: AdminUrlOption = "", as_json: JsonOption = False
 ) -> None:
     """Rebuild the order read model from events, without downtime.
@@ -66,7 +66,7 @@ def _poll_rebuild(base_url: str, header: Mapping[str, str]) -> Iterator[dict[str
             progress = request_json(
                 base_url, "POST", "/v1/projections/orders/rebuild", REQUEST_TIMEOUT_SECONDS, headers=header
             )
-        except (UnavailableError, ApiError) as error:
+        except (UnavailableError, ApiResponseError) as error:
             is_transient = isinstance(error, UnavailableError) or error.details["status"] == "503"
             if not is_transient or clock.monotonic() > deadline:
                 raise

@@ -5,7 +5,7 @@ from typing import TYPE_CHECKING, Annotated
 import typer
 
 from dockyard.api_client import find_platform
-from dockyard.terminal import HomeOption, JsonOption, exit_codes_help, print_result
+from dockyard.options_and_output import HomeOption, JsonOption, exit_codes_help, print_result
 
 if TYPE_CHECKING:
     from rich.console import RenderableType
@@ -46,7 +46,7 @@ def seed(
     from rich.console import Group
 
     from dockyard import sample_data
-    from dockyard.tables import TextLine
+    from dockyard.tables import PlainTextLine
     from libs.runtime.clock import SystemClock
 
     urls = find_platform(home).urls
@@ -54,7 +54,7 @@ def seed(
     names = ", ".join([*created.products, *created.carriers])
     summary = f"created {names}" if names else "the sample products and carriers already exist"
     hints = render_next_steps(public_url or urls["order"], is_deployed=home.is_file())
-    print_result({"created": created}, as_json, lambda: Group(TextLine(summary), hints))
+    print_result({"created": created}, as_json, lambda: Group(PlainTextLine(summary), hints))
 
 
 def render_next_steps(order_url: str, *, is_deployed: bool = False) -> "RenderableType":
@@ -64,13 +64,13 @@ def render_next_steps(order_url: str, *, is_deployed: bool = False) -> "Renderab
     """
     from rich.console import Group
 
-    from dockyard.tables import TextLine
+    from dockyard.tables import PlainTextLine
 
     commands = [step for step in NEXT_COMMANDS if not (is_deployed and step[0].startswith("dockyard trace"))]
     steps = (*commands, (f"{order_url.rstrip('/')}/docs", "place an order from the browser"))
     width = max(len(step) for step, _ in steps)
     return Group(
-        TextLine(""),
-        TextLine("Try next:", "bold"),
-        *(TextLine(f"  {step:{width}}  # {description}") for step, description in steps),
+        PlainTextLine(""),
+        PlainTextLine("Try next:", "bold"),
+        *(PlainTextLine(f"  {step:{width}}  # {description}") for step, description in steps),
     )

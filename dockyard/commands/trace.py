@@ -8,12 +8,12 @@ from urllib.parse import quote
 import typer
 
 from dockyard.api_client import order_url, request_json
-from dockyard.terminal import HomeOption, JsonOption, exit_codes_help, print_result
+from dockyard.options_and_output import HomeOption, JsonOption, exit_codes_help, print_result
 
 if TYPE_CHECKING:
     from rich.console import RenderableType
 
-    from dockyard.traces.trace import Trace
+    from dockyard.traces.trace_tree import TraceTree
 
 # Services export a span within half a second of its end, so a trace with no new span for this long is complete.
 QUIET_PERIOD_SECONDS = 1.0
@@ -63,13 +63,13 @@ def trace(
 
 def _external_collector(home: Path) -> str:
     """Return the collector that the platform exports spans to, or "" if spans are stored in the data directory."""
-    from dockyard.local.home import HomeDirectory
+    from dockyard.local.platform_home import PlatformHomeDirectory
     from dockyard.local.process_specs import traces_endpoint
     from dockyard.local.state import load
 
     if home.is_file():
         return "the collector of this deployment"
-    state = load(HomeDirectory(home))
+    state = load(PlatformHomeDirectory(home))
     return "" if state.otlp_endpoint == traces_endpoint(state.persistent) else state.otlp_endpoint
 
 
@@ -78,16 +78,16 @@ def _fetch_trace_id(home: Path, order_id: str) -> str:
     return str(timeline["trace_id"])
 
 
-def _wait_for_traces(home: Path, target_id: str) -> "list[Trace]":
+def _wait_for_traces(home: Path, target_id: str) -> "list[TraceTree]":
     """Poll the span store for the traces of an order id or trace id, until they are complete or the wait times out."""
-    from dockyard.local.home import HomeDirectory
+    from dockyard.local.platform_home import PlatformHomeDirectory
     from dockyard.local.polling import wait_until
     from dockyard.traces.store import SpanStore
-    from dockyard.traces.trace import find_traces, load_trace
+    from dockyard.traces.trace_tree import find_traces, load_trace
     from libs.runtime.clock import SystemClock
 
-    store, clock = SpanStore(HomeDirectory(home).traces), SystemClock()
-    traces: list[Trace] = []
+    store, clock = SpanStore(PlatformHomeDirectory(home).traces), SystemClock()
+    traces: list[TraceTree] = []
 
     def is_complete() -> bool:
         traces[:] = (
@@ -101,7 +101,7 @@ def _wait_for_traces(home: Path, target_id: str) -> "list[Trace]":
     return traces
 
 
-def _trace_to_dict(item: "Trace") -> dict[str, Any]:
+def _trace_to_dict(item: "TraceTree") -> dict[str, Any]:
     from dockyard.traces.waterfall import NS_PER_MS
 
     return {
@@ -128,18 +128,18 @@ def _trace_to_dict(item: "Trace") -> dict[str, Any]:
     }
 
 
-def _format_start(item: "Trace") -> str:
+def _format_start(item: "TraceTree") -> str:
     from datetime import UTC, datetime
 
     return datetime.fromtimestamp(item.start_ns / 1e9, UTC).isoformat(timespec="milliseconds")
 
 
-def _render(traces: "list[Trace]") -> "RenderableType":
+def _render(traces: "list[TraceTree]") -> "RenderableType":
     from rich.console import Group
 
-    from dockyard.tables import TextLine
-    from dockyard.terminal import format_timestamp
-    from dockyard.traces.waterfall import NS_PER_MS, Waterfall
+    from dockyard.options_and_output import format_timestamp
+    from dockyard.tables import PlainTextLine
+    from dockyard.traces.waterfall import NS_PER_MS, WaterfallChart
 
     parts: list[RenderableType] = []
     for item in traces:
@@ -148,8 +148,8 @@ def _render(traces: "list[Trace]") -> "RenderableType":
         services = "1 service" if count == 1 else f"{count} services"
         title = f"trace {item.trace_id}: {len(item.rows)} spans across {services} in {duration_ms:,.0f} ms"
         parts += [
-            TextLine(f"{title}; started {format_timestamp(_format_start(item))} UTC", "bold"),
-            Waterfall(item),
+            PlainTextLine(f"{title}; started {format_timestamp(_format_start(item))} UTC", "bold"),
+            WaterfallChart(item),
             "",
         ]
     return Group(*parts[:-1])

@@ -5,7 +5,7 @@ from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
 
-from dockyard import dead_letters
+from dockyard import dead_letter_commands
 from dockyard.api_client import (
     IDEMPOTENCY_KEY_HEADER,
     AdminUrlOption,
@@ -16,13 +16,13 @@ from dockyard.api_client import (
     order_admin_url,
     request_json,
 )
-from dockyard.bulk_actions import WHERE_HELP, run_bulk_action
-from dockyard.terminal import HomeOption, JsonOption, format_timestamp, print_result
+from dockyard.bulk_admin_actions import WHERE_HELP, run_bulk_action
+from dockyard.options_and_output import HomeOption, JsonOption, format_timestamp, print_result
 
 if TYPE_CHECKING:
     from rich.console import RenderableType
 
-    from dockyard.tables import Table
+    from dockyard.tables import ResponsiveTable
 
 
 IdArgument = Annotated[str, typer.Argument(help="Transaction id: an order id, or ORDER/cancel/N for a cancellation.")]
@@ -46,7 +46,7 @@ def register(app: typer.Typer) -> None:
     for command in (show, retry, skip, compensate, close, actions):
         transactions.command()(command)
     app.add_typer(transactions, name="tx")
-    app.add_typer(dead_letters.create_app(), name="dead-letters")
+    app.add_typer(dead_letter_commands.create_app(), name="dead-letters")
 
 
 def list_transactions(
@@ -87,7 +87,7 @@ def retry(  # noqa: PLR0913, PLR0917  # (one parameter per CLI option)
 
     A saga resumes at its stuck step. For a choreographed checkout, the participants retry their compensations.
     """
-    scope = ActionScope(transaction_id, where or [], dry_run, limit, key)
+    scope = TransactionSelection(transaction_id, where or [], dry_run, limit, key)
     _apply_action(
         "retry", url or order_admin_url(home), scope, {"operator": operator, "justification": reason}, as_json
     )
@@ -114,7 +114,7 @@ def skip(  # noqa: PLR0913, PLR0917  # (one parameter per CLI option)
     request is rejected if the participant's records contradict this, unless you pass --force.
     """
     body = {"operator": operator, "justification": reason, "step": step, "evidence": evidence, "force": force}
-    scope = ActionScope(transaction_id, where or [], dry_run, limit, key)
+    scope = TransactionSelection(transaction_id, where or [], dry_run, limit, key)
     _apply_action("skip", url or order_admin_url(home), scope, body, as_json)
 
 
@@ -131,7 +131,7 @@ def compensate(  # noqa: PLR0913, PLR0917  # (one parameter per CLI option)
     as_json: JsonOption = False,
 ) -> None:
     """Abort a pending order and compensate the checkout steps that have run."""
-    scope = ActionScope(transaction_id, where or [], dry_run, limit, key)
+    scope = TransactionSelection(transaction_id, where or [], dry_run, limit, key)
     _apply_action(
         "compensate", url or order_admin_url(home), scope, {"operator": operator, "justification": reason}, as_json
     )
@@ -161,7 +161,7 @@ def close(  # noqa: PLR0913, PLR0917  # (one parameter per CLI option)
     A choreographed or naive checkout needs --evidence, and a choreographed one must be aborted first with `dockyard tx
     compensate`.
     """
-    scope = ActionScope(transaction_id, where or [], dry_run, limit, key)
+    scope = TransactionSelection(transaction_id, where or [], dry_run, limit, key)
     _apply_action(
         "close",
         url or order_admin_url(home),
@@ -188,7 +188,7 @@ def actions(
 
 
 @dataclass(frozen=True, slots=True)
-class ActionScope:
+class TransactionSelection:
     """The transactions that an admin action applies to: either one id, or all that match `--where` filters."""
 
     transaction_id: str
@@ -198,7 +198,9 @@ class ActionScope:
     key: str
 
 
-def _apply_action(action_type: str, base_url: str, scope: ActionScope, body: dict[str, Any], as_json: bool) -> None:
+def _apply_action(
+    action_type: str, base_url: str, scope: TransactionSelection, body: dict[str, Any], as_json: bool
+) -> None:
     if bool(scope.transaction_id) == bool(scope.where):
         raise typer.BadParameter("pass either a transaction id or --where")
     if scope.dry_run and not scope.where:
@@ -227,10 +229,10 @@ def _transaction_path(transaction_id: str) -> str:
     return f"/v1/transactions/{quote(transaction_id)}"
 
 
-def _transactions_table(transactions: list[dict[str, Any]]) -> "Table":
-    from dockyard.tables import Table
+def _transactions_table(transactions: list[dict[str, Any]]) -> "ResponsiveTable":
+    from dockyard.tables import ResponsiveTable
 
-    table = Table("transaction", "coordination", "status", "age", "waiting for", "skippable steps")
+    table = ResponsiveTable("transaction", "coordination", "status", "age", "waiting for", "skippable steps")
     for tx in transactions:
         age, steps = f"{tx['age_seconds']:.0f} s", ", ".join(tx["skippable"])
         blocker = tx["reason"] or tx["waits_for"]
@@ -238,10 +240,12 @@ def _transactions_table(transactions: list[dict[str, Any]]) -> "Table":
     return table
 
 
-def _actions_table(entries: list[dict[str, Any]]) -> "Table":
-    from dockyard.tables import Table
+def _actions_table(entries: list[dict[str, Any]]) -> "ResponsiveTable":
+    from dockyard.tables import ResponsiveTable
 
-    table = Table("time", "transaction", "action", "operator", "reason", "evidence", "service records", "outcome")
+    table = ResponsiveTable(
+        "time", "transaction", "action", "operator", "reason", "evidence", "service records", "outcome"
+    )
     for action in entries:
         label = f"{action['action_type']} {action['step']}".strip() + " (forced)" * action["forced"]
         cells = (action["operator"], action["justification"], action["evidence"], action["records"], action["outcome"])
@@ -252,11 +256,11 @@ def _actions_table(entries: list[dict[str, Any]]) -> "Table":
 def _render_transaction(transaction: dict[str, Any], entries: list[dict[str, Any]]) -> "RenderableType":
     from rich.console import Group
 
-    from dockyard.tables import TextLine
+    from dockyard.tables import PlainTextLine
 
     parts: list[RenderableType] = [_transactions_table([transaction])]
     if transaction["waits_for"]:
-        parts.append(TextLine(f"waiting for {transaction['waits_for']}", "yellow"))
+        parts.append(PlainTextLine(f"waiting for {transaction['waits_for']}", "yellow"))
     if entries:
         parts.append(_actions_table(entries))
     return Group(*parts)

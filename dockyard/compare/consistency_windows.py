@@ -17,7 +17,7 @@ CONFIRMED = "confirmed"
 
 
 @dataclass(frozen=True, slots=True)
-class StepOperation:
+class RecordedStepOperation:
     """An action, confirmation or compensation of a checkout step, as recorded in a participant's barrier table.
 
     A `rejected` operation changed nothing.
@@ -31,7 +31,7 @@ class StepOperation:
 
 
 @dataclass(slots=True)
-class OrderLifecycle:
+class OrderHistory:
     """The history of one order: when it was placed and decided, and the participants' operations for it.
 
     `decision` is "confirmed", "unconfirmed" (rejected or cancelled), or "" while the order is pending.
@@ -42,15 +42,15 @@ class OrderLifecycle:
     placed_at: datetime
     decided_at: datetime | None = None
     decision: str = ""
-    operations: list[StepOperation] = field(default_factory=list)
+    operations: list[RecordedStepOperation] = field(default_factory=list)
 
-    def find_action(self, step: str) -> StepOperation | None:
+    def find_action(self, step: str) -> RecordedStepOperation | None:
         """Return the successful `do` operation of a checkout step, in any execution mode, or None."""
         return next(
             (item for item in self.operations if item.step == step and item.operation == DO and not item.rejected), None
         )
 
-    def find_operation(self, step: str, operation: str) -> StepOperation | None:
+    def find_operation(self, step: str, operation: str) -> RecordedStepOperation | None:
         """Return the first successful operation of the given kind for a checkout step, or None."""
         matches = (
             item for item in self.operations if item.step == step and item.operation == operation and not item.rejected
@@ -58,7 +58,7 @@ class OrderLifecycle:
         return next(matches, None)
 
 
-def measure_stock_held_ms(lifecycle: OrderLifecycle) -> float | None:
+def measure_stock_held_ms(lifecycle: OrderHistory) -> float | None:
     """Return how long an order's stock was reserved or locked, in milliseconds; 0 if it was deducted immediately.
 
     Returns None if the stock was never held, is still held, or was prepared and rolled back, which leaves no row.
@@ -76,7 +76,7 @@ def measure_stock_held_ms(lifecycle: OrderLifecycle) -> float | None:
     return _elapsed_ms(action.at, min(release_times)) if release_times else None
 
 
-def measure_inconsistency_ms(lifecycle: OrderLifecycle) -> float | None:
+def measure_inconsistency_ms(lifecycle: OrderHistory) -> float | None:
     """Return how long the services disagreed about an order, in milliseconds, or None if they still do.
 
     The window runs from the first to the last visible change: a deduction, charge, booking, compensation or the
@@ -88,7 +88,7 @@ def measure_inconsistency_ms(lifecycle: OrderLifecycle) -> float | None:
     return _elapsed_ms(min(timestamps), max(timestamps))
 
 
-def _matches_decision(lifecycle: OrderLifecycle, step: str) -> bool:
+def _matches_decision(lifecycle: OrderHistory, step: str) -> bool:
     """Return whether a checkout step is in the final state that the order's decision requires."""
     action = lifecycle.find_action(step)
     if lifecycle.decision == CONFIRMED:
@@ -96,7 +96,7 @@ def _matches_decision(lifecycle: OrderLifecycle, step: str) -> bool:
     return action is None or lifecycle.find_operation(step, UNDO) is not None
 
 
-def _get_visible_times(lifecycle: OrderLifecycle, step: str) -> Iterable[datetime]:
+def _get_visible_times(lifecycle: OrderHistory, step: str) -> Iterable[datetime]:
     """Yield the times at which a checkout step's effect became final and at which it was compensated."""
     action = lifecycle.find_action(step)
     if action is None:

@@ -4,7 +4,7 @@ import asyncio
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
 
-from dockyard.load.closed_loop import FinishedOrder, LoadResults, OrderTimeoutError, place_over_http
+from dockyard.load.closed_loop import FinishedOrderResult, LoadResults, OrderTimeoutError, place_over_http
 from dockyard.load.http_client import HttpConnection
 from dockyard.load.order_generator import GeneratedOrder
 from libs.kernel.errors import DockyardError
@@ -12,7 +12,7 @@ from libs.runtime.clock import Clock
 
 
 @dataclass(slots=True)
-class PlacementResults(LoadResults):
+class OrderPlacementResults(LoadResults):
     """The finished, failed and timed-out orders of a load run.
 
     `last_finished_at` is the monotonic time at which the most recent order finished.
@@ -28,7 +28,7 @@ class PlacementResults(LoadResults):
     def has_reached(self, orders: float) -> bool:
         return self.count >= orders
 
-    def add(self, other: "PlacementResults") -> None:
+    def add(self, other: "OrderPlacementResults") -> None:
         self.finished += other.finished
         self.failed += other.failed
         self.timed_out += other.timed_out
@@ -40,7 +40,7 @@ async def place_orders(
     concurrency: int,
     timeout_seconds: float,
     clock: Clock,
-    results: PlacementResults,
+    results: OrderPlacementResults,
 ) -> None:
     """Place all orders from `concurrency` clients, and return when each has finished, failed or timed out.
 
@@ -72,7 +72,7 @@ async def place_orders(
 
 async def _place_with_timeout(
     connection: HttpConnection, host: str, order: GeneratedOrder, timeout_seconds: float, clock: Clock
-) -> FinishedOrder:
+) -> FinishedOrderResult:
     async with asyncio.timeout(timeout_seconds):
         return await place_over_http(connection, host, order, clock)
 

@@ -53,7 +53,7 @@ class ComparisonPlan:
 
 
 @dataclass(frozen=True, slots=True)
-class MeasurementSlice:
+class PlannedLoadSlice:
     """The number of orders that one coordination mode places in one measurement round."""
 
     round_number: int
@@ -75,14 +75,14 @@ def parse_modes(text: str) -> tuple[str, ...]:
     return modes
 
 
-def plan_slices(plan: ComparisonPlan) -> list[MeasurementSlice]:
+def plan_slices(plan: ComparisonPlan) -> list[PlannedLoadSlice]:
     """Return a comparison's measurement slices in running order. Each mode's slices add up to `plan.orders`."""
     sizes = split_evenly(plan.orders, plan.rounds)
     slices = []
     for round_number, size in enumerate(sizes):
         for mode in rotate_modes(plan.modes, round_number):
             if size:
-                slices.append(MeasurementSlice(round_number, mode, size))
+                slices.append(PlannedLoadSlice(round_number, mode, size))
     return slices
 
 

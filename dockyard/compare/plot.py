@@ -15,7 +15,7 @@ from dockyard.charts import (
     save_figure,
     set_categories,
 )
-from dockyard.compare.result import ComparisonResult, ModeResult
+from dockyard.compare.result import ComparisonResult, CoordinationModeResult
 
 LATENCY_MS_MIN = 10.0
 
@@ -42,7 +42,7 @@ def save_chart(comparison: ComparisonResult, path: Path) -> None:
     save_figure(figure, path)
 
 
-def _plot_consistency(axes: Axes, modes: Sequence[ModeResult]) -> None:
+def _plot_consistency(axes: Axes, modes: Sequence[CoordinationModeResult]) -> None:
     plot_paired_bars(axes, [mode.stock_held_ms.p50 for mode in modes], [mode.inconsistent_ms.p50 for mode in modes])
     for index, mode in enumerate(modes):
         if mode.never_consistent:

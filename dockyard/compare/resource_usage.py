@@ -33,7 +33,7 @@ SERVER_COUNTERS_SQL = """
 
 
 @dataclass(frozen=True, slots=True)
-class ResourceUsage:
+class PlatformResourceUsage:
     """A reading of a platform's CPU, database, Redis and network counters, or the difference of two readings."""
 
     cpu_seconds: Mapping[str, float] = field(default_factory=dict)
@@ -44,15 +44,15 @@ class ResourceUsage:
     grpc_calls: int = 0
     loopback_bytes: int = 0
 
-    def __add__(self, other: "ResourceUsage") -> "ResourceUsage":
+    def __add__(self, other: "PlatformResourceUsage") -> "PlatformResourceUsage":
         return self._combine(other, 1)
 
-    def __sub__(self, earlier: "ResourceUsage") -> "ResourceUsage":
+    def __sub__(self, earlier: "PlatformResourceUsage") -> "PlatformResourceUsage":
         return self._combine(earlier, -1)
 
-    def _combine(self, other: "ResourceUsage", sign: int) -> "ResourceUsage":
+    def _combine(self, other: "PlatformResourceUsage", sign: int) -> "PlatformResourceUsage":
         processes = dict.fromkeys([*self.cpu_seconds, *other.cpu_seconds])
-        return ResourceUsage(
+        return PlatformResourceUsage(
             {name: self.cpu_seconds.get(name, 0.0) + sign * other.cpu_seconds.get(name, 0.0) for name in processes},
             self.transactions + sign * other.transactions,
             self.wal_bytes + sign * other.wal_bytes,
@@ -88,14 +88,14 @@ class ResourceMeter:
     async def fetch_redis_version(self) -> str:
         return str((await self._redis.info("server"))["redis_version"])
 
-    async def read(self) -> ResourceUsage:
+    async def read(self) -> PlatformResourceUsage:
         """Return the current values of the platform's CPU, database, Redis and network counters."""
         transactions, wal_bytes = await self._database.fetchrow(SERVER_COUNTERS_SQL)
         commands = await self._redis.info("commandstats")
         stats = await self._redis.info("stats")
         calls = [count_grpc_calls(metrics) for metrics in (await scrape_metrics(self._target.admin_urls)).values()]
         cpu = read_tree_cpu_seconds(self._target.pids.values())
-        return ResourceUsage(
+        return PlatformResourceUsage(
             cpu_seconds={name: cpu[pid] for name, pid in self._target.pids.items()}
             | {LOAD_GENERATOR: time.process_time()},
             transactions=transactions,

@@ -17,7 +17,7 @@ class Percentiles:
 
 
 @dataclass(frozen=True, slots=True)
-class OrderCost:
+class ResourceUsagePerOrder:
     """The average resource usage per finished order, measured until the platform is quiet again after the load.
 
     Attributes:
@@ -44,7 +44,7 @@ class OrderCost:
 
 
 @dataclass(frozen=True, slots=True)
-class RejectedOrders:
+class RejectedOrderBillingSummary:
     """A summary of the customers' account statements for orders that the shipping service rejected.
 
     Attributes:
@@ -59,7 +59,7 @@ class RejectedOrders:
 
 
 @dataclass(frozen=True, slots=True)
-class FaultResult:
+class FaultPhaseResult:
     """The outcomes and audit violations of the orders that were placed while services were killed.
 
     `unfinished` counts the orders that were still pending when their client timed out.
@@ -78,7 +78,7 @@ class FaultResult:
 
 
 @dataclass(frozen=True, slots=True)
-class LineCounts:
+class LinesOfCode:
     """The lines of code that a coordination mode needs, excluding blank lines, comments and docstrings.
 
     Attributes:
@@ -91,7 +91,7 @@ class LineCounts:
 
 
 @dataclass(frozen=True, slots=True)
-class ModeResult:
+class CoordinationModeResult:
     """The performance, consistency and audit results of one coordination mode.
 
     Only `faults` covers the phase in which services are killed, and only `warm_up_violations` covers the warm-up.
@@ -116,17 +116,17 @@ class ModeResult:
     orders_per_s: float
     orders_per_s_by_slice: tuple[float, ...]
     latency_ms: Percentiles
-    cost_per_order: OrderCost
+    cost_per_order: ResourceUsagePerOrder
     stock_held_ms: Percentiles
     inconsistent_ms: Percentiles
     never_consistent: int
-    rejected_by_shipping: RejectedOrders
+    rejected_by_shipping: RejectedOrderBillingSummary
     violations: int
     orders_violated: int
     rules: Mapping[str, int]
     warm_up_violations: int
-    faults: FaultResult
-    lines_of_code: LineCounts
+    faults: FaultPhaseResult
+    lines_of_code: LinesOfCode
 
     @property
     def meets_guarantees(self) -> bool:
@@ -158,5 +158,5 @@ class ComparisonResult:
     seconds: float
     machine: Mapping[str, str | int | float]
     idle_per_s: Mapping[str, float]
-    modes: tuple[ModeResult, ...]
+    modes: tuple[CoordinationModeResult, ...]
     unattributed_violations: int

@@ -12,32 +12,27 @@ from itertools import islice
 from pathlib import Path
 
 from dockyard.audit.runner import audit_databases
-from dockyard.audit.transaction_index import Violation
-from dockyard.compare.consistency_windows import (
-    OrderLifecycle,
-    measure_inconsistency_ms,
-    measure_stock_held_ms,
-    quantile,
-)
-from dockyard.compare.line_counts import count_mode_lines
-from dockyard.compare.order_placement import PlacementResults, place_orders, wait_until
-from dockyard.compare.order_queries import fetch_lifecycles, fetch_owning_order_ids, fetch_statement_summary
-from dockyard.compare.plan import ComparisonPlan, MeasurementSlice, get_order_timeout_seconds, plan_slices
-from dockyard.compare.resource_usage import ResourceMeter, ResourceUsage
+from dockyard.audit.transaction_index import GuaranteeViolation
+from dockyard.compare.consistency_windows import OrderHistory, measure_inconsistency_ms, measure_stock_held_ms, quantile
+from dockyard.compare.lines_of_code import count_mode_lines
+from dockyard.compare.order_history_queries import fetch_lifecycles, fetch_owning_order_ids, fetch_statement_summary
+from dockyard.compare.order_placement import OrderPlacementResults, place_orders, wait_until
+from dockyard.compare.plan import ComparisonPlan, PlannedLoadSlice, get_order_timeout_seconds, plan_slices
+from dockyard.compare.resource_usage import PlatformResourceUsage, ResourceMeter
 from dockyard.compare.result import (
     SCHEMA,
     ComparisonResult,
-    FaultResult,
-    LineCounts,
-    ModeResult,
-    OrderCost,
+    CoordinationModeResult,
+    FaultPhaseResult,
+    LinesOfCode,
     Percentiles,
-    RejectedOrders,
+    RejectedOrderBillingSummary,
+    ResourceUsagePerOrder,
 )
 from dockyard.load.benchmark import INITIAL_STOCK, PARCELS_PER_DAY, REJECTED_SHARE, BenchmarkTarget
-from dockyard.load.demo import KILL_SCHEDULE, SCENARIO_SHARES
+from dockyard.load.crash_recovery_demo import KILL_SCHEDULE, SCENARIO_SHARES
 from dockyard.load.machine_info import describe_machine
-from dockyard.load.order_generator import FailureScenario, GeneratedOrder, OrderGenerator, OrderSize
+from dockyard.load.order_generator import GeneratedOrder, OrderFailureScenario, OrderGenerator, OrderSize
 from dockyard.load.seed import seed_platform
 from dockyard.local.platform import LocalPlatform
 from libs.kernel.errors import NotFoundError
@@ -62,14 +57,14 @@ ProgressCallback = Callable[[str], None]
 
 
 @dataclass(slots=True)
-class ModeMeasurements:
+class RawModeMeasurements:
     """The raw measurements collected so far for one coordination mode."""
 
-    results: PlacementResults = field(default_factory=PlacementResults)
+    results: OrderPlacementResults = field(default_factory=OrderPlacementResults)
     seconds: float = 0.0
     orders_per_s: list[float] = field(default_factory=list)
-    usage: ResourceUsage = field(default_factory=ResourceUsage)
-    fault_results: PlacementResults = field(default_factory=PlacementResults)
+    usage: PlatformResourceUsage = field(default_factory=PlatformResourceUsage)
+    fault_results: OrderPlacementResults = field(default_factory=OrderPlacementResults)
     fault_seconds: float = 0.0
     killed: list[str] = field(default_factory=list)
 
@@ -86,7 +81,7 @@ class ComparisonRunner:
         self._on_progress = on_progress
         self._target = build_target(platform)
         self._run_id = IdGenerator(clock).new("compare")
-        self._measurements = {coordination: ModeMeasurements() for coordination in plan.modes}
+        self._measurements = {coordination: RawModeMeasurements() for coordination in plan.modes}
         self._meter = ResourceMeter(self._target, platform.redis_url)
 
     async def run(self) -> ComparisonResult:
@@ -150,13 +145,15 @@ class ComparisonRunner:
     async def _measure_slices(self) -> datetime:
         """Warm up each coordination mode, run the measured slices, and return the time at which the first started."""
         generators = {
-            coordination: iter(self._create_generator(coordination, {FailureScenario.UNSERVED_ZONE: REJECTED_SHARE}, 0))
+            coordination: iter(
+                self._create_generator(coordination, {OrderFailureScenario.UNSERVED_ZONE: REJECTED_SHARE}, 0)
+            )
             for coordination in self._measurements
         }
         for coordination, generator in generators.items():
             self._on_progress(f"{coordination}: warming up with {self._plan.warm_up_orders} orders")
             await self._place_orders(
-                coordination, list(islice(generator, self._plan.warm_up_orders)), PlacementResults()
+                coordination, list(islice(generator, self._plan.warm_up_orders)), OrderPlacementResults()
             )
             await self._wait_until_quiet()
         measured_from = self._clock.now()
@@ -171,8 +168,8 @@ class ComparisonRunner:
             )
         return measured_from
 
-    async def _run_slice(self, planned: MeasurementSlice, orders: Sequence[GeneratedOrder]) -> float:
-        measurements, results = self._measurements[planned.coordination], PlacementResults()
+    async def _run_slice(self, planned: PlannedLoadSlice, orders: Sequence[GeneratedOrder]) -> float:
+        measurements, results = self._measurements[planned.coordination], OrderPlacementResults()
         before, started_at = await self._meter.read(), self._clock.monotonic()
         await self._place_orders(planned.coordination, orders, results)
         seconds = max(results.last_finished_at - started_at, SLICE_SECONDS_MIN)
@@ -202,7 +199,7 @@ class ComparisonRunner:
             )
         return started_at
 
-    async def _kill_services(self, measurements: ModeMeasurements, is_finished: Callable[[], bool]) -> None:
+    async def _kill_services(self, measurements: RawModeMeasurements, is_finished: Callable[[], bool]) -> None:
         for share, service in KILL_SCHEDULE:
             threshold = share * self._plan.fault_orders
             if not await wait_until(
@@ -221,7 +218,7 @@ class ComparisonRunner:
             self._platform.wait_ready(name)
 
     def _create_generator(
-        self, coordination: str, shares: Mapping[FailureScenario, float], phase: int
+        self, coordination: str, shares: Mapping[OrderFailureScenario, float], phase: int
     ) -> OrderGenerator:
         """Create an order generator that yields the same orders for every coordination mode, with distinct keys."""
         return OrderGenerator(
@@ -229,7 +226,7 @@ class ComparisonRunner:
         )
 
     async def _place_orders(
-        self, coordination: str, orders: Sequence[GeneratedOrder], results: PlacementResults
+        self, coordination: str, orders: Sequence[GeneratedOrder], results: OrderPlacementResults
     ) -> None:
         address = self._target.addresses["order"]
         await place_orders(
@@ -266,7 +263,7 @@ class ComparisonRunner:
 
     async def _build_results(
         self, measured_from: datetime, faults_from: datetime
-    ) -> tuple[tuple[ModeResult, ...], int]:
+    ) -> tuple[tuple[CoordinationModeResult, ...], int]:
         self._on_progress("auditing the databases")
         urls = self._target.database_urls
         report = await audit_databases(urls, self._clock, SETTLE_TIMEOUT_SECONDS, self._on_progress)
@@ -297,10 +294,10 @@ class ComparisonRunner:
             rejected_ids = [
                 item.order_id
                 for item in measurements.results.finished
-                if item.order.scenario is FailureScenario.UNSERVED_ZONE and item.status == "rejected"
+                if item.order.scenario is OrderFailureScenario.UNSERVED_ZONE and item.status == "rejected"
             ]
             summary = await fetch_statement_summary(urls, rejected_ids)
-            rejected = RejectedOrders(
+            rejected = RejectedOrderBillingSummary(
                 summary.orders, summary.statements, summary.lines_per_order, summary.unrefunded_minor_units
             )
             modes.append(build_mode_result(coordination, measurements, audit, rejected))
@@ -311,21 +308,23 @@ class ComparisonRunner:
 class ModeAuditSummary:
     """The measured orders' histories for one coordination mode, and its audit violations by phase of the run."""
 
-    lifecycles: Sequence[OrderLifecycle]
-    violations: Sequence[Violation]
-    fault_violations: Sequence[Violation]
+    lifecycles: Sequence[OrderHistory]
+    violations: Sequence[GuaranteeViolation]
+    fault_violations: Sequence[GuaranteeViolation]
     warm_up_violations: int
 
 
 def attribute_violations(
-    violations: Sequence[Violation], lifecycles: Mapping[str, OrderLifecycle], owning_order_ids: Mapping[str, str]
-) -> Mapping[str, list[tuple[Violation, OrderLifecycle | None]]]:
+    violations: Sequence[GuaranteeViolation],
+    lifecycles: Mapping[str, OrderHistory],
+    owning_order_ids: Mapping[str, str],
+) -> Mapping[str, list[tuple[GuaranteeViolation, OrderHistory | None]]]:
     """Group audit violations by coordination mode, pairing each with the history of its order, if any.
 
     Violations that belong to no mode are under the key "". `owning_order_ids` maps payment and shipment ids to order
     ids.
     """
-    attributed: dict[str, list[tuple[Violation, OrderLifecycle | None]]] = defaultdict(list)
+    attributed: dict[str, list[tuple[GuaranteeViolation, OrderHistory | None]]] = defaultdict(list)
     for violation in violations:
         order_ids = (owning_order_ids.get(id_, id_) for id_ in violation.ids)
         lifecycle = next((lifecycles[order_id] for order_id in order_ids if order_id in lifecycles), None)
@@ -336,11 +335,11 @@ def attribute_violations(
 
 
 def build_mode_result(
-    coordination: str, measurements: ModeMeasurements, audit: ModeAuditSummary, rejected: RejectedOrders
-) -> ModeResult:
+    coordination: str, measurements: RawModeMeasurements, audit: ModeAuditSummary, rejected: RejectedOrderBillingSummary
+) -> CoordinationModeResult:
     """Compute the reported result of one coordination mode from its raw measurements and audit findings."""
     results, windows_ms = measurements.results, [measure_inconsistency_ms(lifecycle) for lifecycle in audit.lifecycles]
-    return ModeResult(
+    return CoordinationModeResult(
         coordination=coordination,
         orders=results.count,
         finished=len(results.finished),
@@ -362,13 +361,13 @@ def build_mode_result(
         rules=_count_by_rule(audit.violations),
         warm_up_violations=audit.warm_up_violations,
         faults=build_fault_result(measurements, audit.fault_violations),
-        lines_of_code=LineCounts(*count_mode_lines(coordination)),
+        lines_of_code=LinesOfCode(*count_mode_lines(coordination)),
     )
 
 
-def build_fault_result(measurements: ModeMeasurements, violations: Sequence[Violation]) -> FaultResult:
+def build_fault_result(measurements: RawModeMeasurements, violations: Sequence[GuaranteeViolation]) -> FaultPhaseResult:
     results = measurements.fault_results
-    return FaultResult(
+    return FaultPhaseResult(
         orders=results.count,
         finished=len(results.finished),
         unfinished=len(results.timed_out),
@@ -382,11 +381,11 @@ def build_fault_result(measurements: ModeMeasurements, violations: Sequence[Viol
     )
 
 
-def _count_orders(violations: Sequence[Violation]) -> int:
+def _count_orders(violations: Sequence[GuaranteeViolation]) -> int:
     return len({violation.ids[0] for violation in violations})
 
 
-def _count_by_rule(violations: Sequence[Violation]) -> dict[str, int]:
+def _count_by_rule(violations: Sequence[GuaranteeViolation]) -> dict[str, int]:
     return dict(Counter(f"{violation.guarantee} {violation.rule}" for violation in violations).most_common())
 
 
@@ -397,10 +396,10 @@ def compute_percentiles(values: Sequence[float]) -> Percentiles:
     )
 
 
-def compute_cost(usage: ResourceUsage, divisor: float) -> OrderCost:
+def compute_cost(usage: PlatformResourceUsage, divisor: float) -> ResourceUsagePerOrder:
     """Divide total resource usage by a number of orders or seconds."""
     cpu = {name: round(seconds * 1000 / divisor, 2) for name, seconds in usage.cpu_seconds.items()}
-    return OrderCost(
+    return ResourceUsagePerOrder(
         cpu_ms=round(sum(usage.cpu_seconds.values()) * 1000 / divisor, 2),
         cpu_ms_by_process=dict(sorted(cpu.items(), key=lambda item: -item[1])),
         writing_transactions=round(usage.transactions / divisor, 2),

@@ -1,21 +1,21 @@
 """The circuit breaker drill, in which the payment provider accepts every request and never responds."""
 
-from dockyard.drill.definition import Drill
+from dockyard.drill.definition import DrillDefinition
 from dockyard.drill.environment import DrillEnvironment
-from dockyard.drill.open_loop import (
+from dockyard.drill.open_loop_load import (
     RECOVERY_TIME_METRIC,
-    ClientProfile,
+    ClientRetryProfile,
     RequestOutcome,
     count_outcomes,
     count_served_by_second,
     find_recovery_second,
     p99_ms,
 )
-from dockyard.drill.report import ControlGroupComparison, DrillRunResult, UpperLimit
-from dockyard.drill.stub_provider import never_respond, replace_provider
+from dockyard.drill.report import ControlGroupCriterion, DrillRunResult, MetricUpperLimit
+from dockyard.drill.stub_payment_provider import never_respond, replace_provider
 
 LOAD_FACTOR = 0.3
-CLIENT_PROFILE = ClientProfile(timeout_seconds=1)
+CLIENT_PROFILE = ClientRetryProfile(timeout_seconds=1)
 # At a low order rate the breaker opens only when the successes before the outage have left its window of 10 seconds.
 OUTAGE_SECONDS_MIN = 20.0
 RECOVERY_PHASE_SECONDS = 20.0
@@ -51,12 +51,12 @@ async def run(env: DrillEnvironment, seconds: float, *, protected: bool) -> Dril
     )
 
 
-BREAKER_DRILL = Drill(
+BREAKER_DRILL = DrillDefinition(
     "breaker",
     "The circuit breaker stops calls to a provider that hangs, and orders continue once it responds again.",
     run,
-    objectives=[UpperLimit(CONCURRENT_REQUESTS_METRIC, 128)],
-    budgets=[UpperLimit(RECOVERY_TIME_METRIC, 10)],
-    comparison=ControlGroupComparison(REQUESTS_METRIC),
+    objectives=[MetricUpperLimit(CONCURRENT_REQUESTS_METRIC, 128)],
+    budgets=[MetricUpperLimit(RECOVERY_TIME_METRIC, 10)],
+    comparison=ControlGroupCriterion(REQUESTS_METRIC),
     disabled_in_control={"payment": "breaker"},
 )

@@ -4,9 +4,9 @@ import asyncio
 
 import msgspec
 
-from dockyard.drill.definition import Drill
+from dockyard.drill.definition import DrillDefinition
 from dockyard.drill.environment import DrillEnvironment
-from dockyard.drill.report import DrillRunResult, LowerLimit, UpperLimit
+from dockyard.drill.report import DrillRunResult, MetricLowerLimit, MetricUpperLimit
 from dockyard.load.closed_loop import SUCCESS_STATUSES
 from dockyard.load.http_client import HttpConnection, encode_post
 from libs.kernel.errors import InDoubtError, UnavailableError
@@ -91,12 +91,12 @@ async def _place_orders(env: DrillEnvironment, seconds: float) -> None:
             group.create_task(run_client())
 
 
-RECOVERY_DRILL = Drill(
+RECOVERY_DRILL = DrillDefinition(
     "recovery",
     "A restarted process resumes all orders that were in flight.",
     run,
-    objectives=[LowerLimit(IN_FLIGHT_METRIC, 1)],
-    budgets=[UpperLimit(RESUMED_METRIC, 10), UpperLimit(FINISHED_METRIC, 60)],
+    objectives=[MetricLowerLimit(IN_FLIGHT_METRIC, 1)],
+    budgets=[MetricUpperLimit(RESUMED_METRIC, 10), MetricUpperLimit(FINISHED_METRIC, 60)],
     # Admission control would reject most of these orders.
     disabled_in_protected={"order": "concurrency-limit"},
     environ={"order": {"DOCKYARD_ORDER_SAGAS_IN_FLIGHT_MAX": str(2 * ORDERS_MAX)}},

@@ -5,14 +5,14 @@ from dataclasses import dataclass, field, replace
 from typing import Any, Protocol
 
 from dockyard.drill.environment import DrillEnvironment
-from dockyard.drill.report import ControlGroupComparison, DrillReport, DrillRunResult, LowerLimit, UpperLimit
+from dockyard.drill.report import ControlGroupCriterion, DrillReport, DrillRunResult, MetricLowerLimit, MetricUpperLimit
 from dockyard.local.options import PlatformOptions
 
 # The value is None if some orders never reach a final state.
 VIOLATIONS_METRIC = "audit violations"
 
 
-class DrillScenario(Protocol):
+class DrillScenarioFunction(Protocol):
     """A function that applies load and faults to a platform for about `seconds` and returns the measurements."""
 
     def __call__(
@@ -21,7 +21,7 @@ class DrillScenario(Protocol):
 
 
 @dataclass(frozen=True, slots=True)
-class Drill:
+class DrillDefinition:
     """The definition of a failure or overload drill: its scenario, pass criteria and platform configuration.
 
     A drill passes if the audit is clean, it meets its objectives, and it does better than its control group.
@@ -30,7 +30,8 @@ class Drill:
         objectives: Limits that must hold on any machine, such as "no order fails".
         budgets: Targets for latency, goodput and memory. They depend on the machine, so a miss is only reported.
         comparison: The metric to compare with the control group. A drill without one has no control group.
-        disabled_in_control: Per service, the safeguards that the control group lacks (see `dockyard.control_group`).
+        disabled_in_control: Per service, the safeguards that the control group lacks
+            (see `dockyard.run_without_safeguards`).
         disabled_in_protected: Per service, the safeguards that the protected platform lacks.
         replicas: Processes per service on the protected platform. The control group has one each.
         environ: Per service, additional settings of the protected platform.
@@ -38,10 +39,10 @@ class Drill:
 
     name: str
     hypothesis: str
-    scenario: DrillScenario
-    objectives: Sequence[UpperLimit | LowerLimit] = ()
-    budgets: Sequence[UpperLimit | LowerLimit] = ()
-    comparison: ControlGroupComparison | None = None
+    scenario: DrillScenarioFunction
+    objectives: Sequence[MetricUpperLimit | MetricLowerLimit] = ()
+    budgets: Sequence[MetricUpperLimit | MetricLowerLimit] = ()
+    comparison: ControlGroupCriterion | None = None
     disabled_in_control: Mapping[str, str] = field(default_factory=dict)
     disabled_in_protected: Mapping[str, str] = field(default_factory=dict)
     replicas: Mapping[str, int] = field(default_factory=dict)
@@ -62,7 +63,7 @@ class Drill:
 
     def build_report(self, protected: DrillRunResult, control: DrillRunResult | None) -> DrillReport:
         """Check a drill's measurements against its objectives, its budgets and its control group."""
-        objectives = [limit.check(protected) for limit in (UpperLimit(VIOLATIONS_METRIC, 0), *self.objectives)]
+        objectives = [limit.check(protected) for limit in (MetricUpperLimit(VIOLATIONS_METRIC, 0), *self.objectives)]
         if self.comparison is not None and control is not None:
             objectives.append(self.comparison.check(protected, control))
         return DrillReport(

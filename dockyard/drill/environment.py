@@ -6,7 +6,7 @@ from contextlib import asynccontextmanager
 from itertools import count
 
 from dockyard.audit.runner import audit_databases
-from dockyard.drill.open_loop import ClientProfile, OpenLoopGenerator
+from dockyard.drill.open_loop_load import ClientRetryProfile, OpenLoopLoadGenerator
 from dockyard.load.closed_loop import LoadResults, run_closed_loop
 from dockyard.load.order_generator import GeneratedOrder, OrderGenerator, OrderSize
 from dockyard.load.process_stats import read_resident_bytes
@@ -73,8 +73,8 @@ class DrillEnvironment:
     def generate_orders(self) -> Iterator[GeneratedOrder]:
         return generate_orders(self.new_key_prefix())
 
-    def create_load_generator(self, profile: ClientProfile | None = None) -> OpenLoopGenerator:
-        return OpenLoopGenerator(self.addresses["order"], self.generate_orders(), self.clock, profile)
+    def create_load_generator(self, profile: ClientRetryProfile | None = None) -> OpenLoopLoadGenerator:
+        return OpenLoopLoadGenerator(self.addresses["order"], self.generate_orders(), self.clock, profile)
 
     async def count_violations(self) -> int | None:
         """Audit the platform and return the number of violations, or None if some orders do not finish in time."""
@@ -85,16 +85,16 @@ class DrillEnvironment:
         return len(report.violations) if report.settled else None
 
     @asynccontextmanager
-    async def monitor_memory(self, service: str) -> AsyncIterator["MemoryMonitor"]:
+    async def monitor_memory(self, service: str) -> AsyncIterator["MemoryGrowthMonitor"]:
         """Track the peak memory usage of a service's process for the duration of the `async with` block."""
-        monitor = MemoryMonitor(self.platform.pid(service))
+        monitor = MemoryGrowthMonitor(self.platform.pid(service))
         async with asyncio.TaskGroup() as group:
             task = group.create_task(monitor.run(self.clock))
             yield monitor
             task.cancel()
 
 
-class MemoryMonitor:
+class MemoryGrowthMonitor:
     """A monitor of how far a process's resident memory grows above its initial size."""
 
     def __init__(self, pid: int) -> None:

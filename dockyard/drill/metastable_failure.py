@@ -5,17 +5,17 @@ Bronson et al., "Metastable Failures in Distributed Systems", HotOS 2021.
 
 import asyncio
 
-from dockyard.drill.definition import Drill
+from dockyard.drill.definition import DrillDefinition
 from dockyard.drill.environment import DrillEnvironment
-from dockyard.drill.open_loop import (
+from dockyard.drill.open_loop_load import (
     RECOVERY_TIME_METRIC,
-    ClientProfile,
+    ClientRetryProfile,
     count_outcomes,
     count_served_by_second,
     find_recovery_second,
     unserved_percent,
 )
-from dockyard.drill.report import ControlGroupComparison, DrillRunResult, UpperLimit
+from dockyard.drill.report import ControlGroupCriterion, DrillRunResult, MetricUpperLimit
 
 # The steady load and the spike on top of it, as multiples of the capacity. Rejections cost CPU too, so a steady load
 # above the goodput under overload can keep even the protected platform overloaded.
@@ -23,7 +23,7 @@ STEADY_FACTOR, SPIKE_FACTOR = 0.5, 2.0
 SPIKE_SECONDS = 10.0
 # Customers give up after five seconds and place a new order, as if they had reloaded the page. Admission control helps
 # only clients that wait as long as its queue timeout and latency target together, which are 2.5 s each by default.
-CLIENT_PROFILE = ClientProfile(timeout_seconds=5, attempts_max=3, retry_delay_seconds=1.0)
+CLIENT_PROFILE = ClientRetryProfile(timeout_seconds=5, attempts_max=3, retry_delay_seconds=1.0)
 # The spike's own customers keep retrying for this long after it.
 RETRY_WINDOW_SECONDS = CLIENT_PROFILE.attempts_max * (
     CLIENT_PROFILE.timeout_seconds + CLIENT_PROFILE.retry_delay_seconds
@@ -58,11 +58,11 @@ async def run(env: DrillEnvironment, seconds: float, *, protected: bool) -> Dril
     )
 
 
-METASTABLE_DRILL = Drill(
+METASTABLE_DRILL = DrillDefinition(
     "metastable",
     "The platform recovers from a load spike by itself, although customers retry.",
     run,
-    budgets=[UpperLimit(RECOVERY_TIME_METRIC, 20)],
-    comparison=ControlGroupComparison(UNSERVED_METRIC),
+    budgets=[MetricUpperLimit(RECOVERY_TIME_METRIC, 20)],
+    comparison=ControlGroupCriterion(UNSERVED_METRIC),
     disabled_in_control={"order": "concurrency-limit"},
 )

@@ -1,17 +1,17 @@
 """The rate limit drill: one customer sends more orders than the platform can handle while others keep ordering."""
 
-from dockyard.drill.definition import Drill
+from dockyard.drill.definition import DrillDefinition
 from dockyard.drill.environment import DrillEnvironment, generate_orders
 from dockyard.drill.load_subprocess import run_in_subprocess
-from dockyard.drill.open_loop import (
-    OpenLoopGenerator,
+from dockyard.drill.open_loop_load import (
+    OpenLoopLoadGenerator,
     RequestOutcome,
     count_outcomes,
     count_served_by_second,
     p99_ms,
     unserved_percent,
 )
-from dockyard.drill.report import ControlGroupComparison, DrillRunResult, UpperLimit
+from dockyard.drill.report import ControlGroupCriterion, DrillRunResult, MetricUpperLimit
 from libs.runtime.clock import SystemClock
 
 # The load of the noisy customer and of all the others, as multiples of the capacity.
@@ -59,17 +59,17 @@ async def run(env: DrillEnvironment, seconds: float, *, protected: bool) -> Dril
 
 async def send_noise(address: tuple[str, int], key_prefix: str, orders_per_s: float, seconds: float) -> float:
     """Send one customer's orders, and return the percentage that was not served."""
-    generator = OpenLoopGenerator(address, generate_orders(key_prefix, "noisy-customer"), SystemClock())
+    generator = OpenLoopLoadGenerator(address, generate_orders(key_prefix, "noisy-customer"), SystemClock())
     samples = await generator.run(orders_per_s, seconds)
     generator.close()
     return unserved_percent(samples)
 
 
-NOISY_NEIGHBOUR_DRILL = Drill(
+NOISY_NEIGHBOUR_DRILL = DrillDefinition(
     "noisy-neighbour",
     "A customer that exceeds its rate limit is rejected, and the other customers are still served quickly.",
     run,
-    budgets=[UpperLimit(P99_RATIO_METRIC, 3), UpperLimit(UNSERVED_METRIC, 1)],
-    comparison=ControlGroupComparison(P99_METRIC),
+    budgets=[MetricUpperLimit(P99_RATIO_METRIC, 3), MetricUpperLimit(UNSERVED_METRIC, 1)],
+    comparison=ControlGroupCriterion(P99_METRIC),
     disabled_in_control={"order": "rate-limit,concurrency-limit"},
 )

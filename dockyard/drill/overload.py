@@ -2,9 +2,9 @@
 
 import asyncio
 
-from dockyard.drill.definition import Drill
+from dockyard.drill.definition import DrillDefinition
 from dockyard.drill.environment import DrillEnvironment
-from dockyard.drill.open_loop import (
+from dockyard.drill.open_loop_load import (
     RECOVERY_TIME_METRIC,
     RequestOutcome,
     count_outcomes,
@@ -12,7 +12,7 @@ from dockyard.drill.open_loop import (
     find_recovery_second,
     p99_ms,
 )
-from dockyard.drill.report import ControlGroupComparison, DrillRunResult, LowerLimit, UpperLimit
+from dockyard.drill.report import ControlGroupCriterion, DrillRunResult, MetricLowerLimit, MetricUpperLimit
 
 # The load before, during and after the overload, as a multiple of the capacity.
 LIGHT_LOAD_FACTOR, OVERLOAD_FACTOR, RECOVERY_LOAD_FACTOR = 0.05, 3.0, 0.6
@@ -61,16 +61,16 @@ async def run(env: DrillEnvironment, seconds: float, *, protected: bool) -> Dril
     )
 
 
-OVERLOAD_DRILL = Drill(
+OVERLOAD_DRILL = DrillDefinition(
     "overload",
     "At three times its capacity, the platform rejects the excess and completes the accepted orders in time.",
     run,
     budgets=[
-        LowerLimit(GOODPUT_METRIC, 60),
-        UpperLimit(P99_RATIO_METRIC, 3),
-        UpperLimit(MEMORY_METRIC, 25),
-        UpperLimit(RECOVERY_TIME_METRIC, 10),
+        MetricLowerLimit(GOODPUT_METRIC, 60),
+        MetricUpperLimit(P99_RATIO_METRIC, 3),
+        MetricUpperLimit(MEMORY_METRIC, 25),
+        MetricUpperLimit(RECOVERY_TIME_METRIC, 10),
     ],
-    comparison=ControlGroupComparison(P99_METRIC),
+    comparison=ControlGroupCriterion(P99_METRIC),
     disabled_in_control={"order": "concurrency-limit"},
 )

@@ -10,12 +10,12 @@ from statistics import median
 from urllib.parse import urlsplit
 
 from dockyard.client_tls import with_admin_scheme
-from dockyard.drill.definition import Drill
+from dockyard.drill.definition import DrillDefinition
 from dockyard.drill.environment import DrillEnvironment
-from dockyard.drill.failover_client import FailoverLoadClient, OrderTiming
+from dockyard.drill.failover_load_client import FailoverLoadClient, OrderTiming
 from dockyard.drill.fault_proxy import FaultProxy
-from dockyard.drill.report import ControlGroupComparison, DrillRunResult, UpperLimit
-from dockyard.local.health import LeaseStatus, fetch_health
+from dockyard.drill.report import ControlGroupCriterion, DrillRunResult, MetricUpperLimit
+from dockyard.local.health_metrics import SagaLeaseStatus, fetch_health
 from libs.topology import HOST, MESSAGING_SERVICES
 
 # The default lease duration. A killed replica is detected at once on the same machine, and otherwise when its lease
@@ -49,7 +49,7 @@ async def background_load(env: DrillEnvironment) -> AsyncIterator[FailoverLoadCl
 
 
 @dataclass(frozen=True, slots=True)
-class _ProcessRestart:
+class _RestartTimestamps:
     """The monotonic timestamps of one process kill in a drill.
 
     They mark the kill, the readiness of the replacement, and the end of the fault-free period that follows.
@@ -66,7 +66,7 @@ async def run_kill(env: DrillEnvironment, seconds: float, *, protected: bool) ->
 
     Every replica is killed at least once. The cycle repeats until `seconds` have passed.
     """
-    restarts: list[_ProcessRestart] = []
+    restarts: list[_RestartTimestamps] = []
     async with background_load(env) as client:
         deadline = env.clock.monotonic() + seconds
         names = [name for service in MESSAGING_SERVICES for name in env.platform.replicas(service)]
@@ -79,7 +79,7 @@ async def run_kill(env: DrillEnvironment, seconds: float, *, protected: bool) ->
             await asyncio.to_thread(env.platform.wait_ready, name, not_pid=pid)
             ready_at = env.clock.monotonic()
             await env.clock.sleep(STEADY_STATE_SECONDS)
-            restarts.append(_ProcessRestart(name, killed_at, ready_at, env.clock.monotonic()))
+            restarts.append(_RestartTimestamps(name, killed_at, ready_at, env.clock.monotonic()))
     return _build_result(
         client,
         protected,
@@ -87,7 +87,7 @@ async def run_kill(env: DrillEnvironment, seconds: float, *, protected: bool) ->
     )
 
 
-def _compute_slowdown(finished: Sequence[OrderTiming], restarts: Sequence[_ProcessRestart]) -> float | None:
+def _compute_slowdown(finished: Sequence[OrderTiming], restarts: Sequence[_RestartTimestamps]) -> float | None:
     """Return the ratio of median order latency during process restarts to that between them, or None without data.
 
     Orders that were first sent to the killed replica are excluded.
@@ -211,7 +211,7 @@ def _was_in_flight(order: OrderTiming, process: str, failed_at: float) -> bool:
     return order.first_replica == process and order.started_at < failed_at < order.finished_at
 
 
-async def _fetch_leases(env: DrillEnvironment) -> Sequence[tuple[str, LeaseStatus]]:
+async def _fetch_leases(env: DrillEnvironment) -> Sequence[tuple[str, SagaLeaseStatus]]:
     """Fetch the name and lease status of each order service replica that reports a lease."""
     urls = {name: with_admin_scheme(replica.admin_url) for name, replica in env.platform.replicas("order").items()}
     results = await asyncio.gather(*(asyncio.to_thread(fetch_health, url) for url in urls.values()))
@@ -239,22 +239,22 @@ def _build_result(client: FailoverLoadClient, protected: bool, metrics: dict[str
     )
 
 
-KILL_DRILL = Drill(
+KILL_DRILL = DrillDefinition(
     "kill",
     "When any process is killed, another replica serves its clients and finishes its work.",
     run_kill,
-    objectives=[UpperLimit(FAILED_METRIC, 0)],
-    budgets=[UpperLimit(GAP_METRIC, LEASE_SECONDS + 1), UpperLimit(SLOWDOWN_METRIC, 2)],
-    comparison=ControlGroupComparison(GAP_METRIC),
+    objectives=[MetricUpperLimit(FAILED_METRIC, 0)],
+    budgets=[MetricUpperLimit(GAP_METRIC, LEASE_SECONDS + 1), MetricUpperLimit(SLOWDOWN_METRIC, 2)],
+    comparison=ControlGroupCriterion(GAP_METRIC),
     replicas=dict.fromkeys(MESSAGING_SERVICES, 2),
 )
-FREEZE_DRILL = Drill(
+FREEZE_DRILL = DrillDefinition(
     "freeze",
     "Other replicas take over the orders of a frozen process, which can write nothing when it resumes.",
     run_freeze,
-    objectives=[UpperLimit(FAILED_METRIC, 0)],
-    budgets=[UpperLimit(GAP_METRIC, LEASE_SECONDS + 1), UpperLimit(TAKEOVER_METRIC, 9)],
-    comparison=ControlGroupComparison(GAP_METRIC),
+    objectives=[MetricUpperLimit(FAILED_METRIC, 0)],
+    budgets=[MetricUpperLimit(GAP_METRIC, LEASE_SECONDS + 1), MetricUpperLimit(TAKEOVER_METRIC, 9)],
+    comparison=ControlGroupCriterion(GAP_METRIC),
     replicas={"order": 3},
 )
 PARTITION_DRILL = replace(
@@ -263,11 +263,11 @@ PARTITION_DRILL = replace(
     hypothesis="Other replicas take over the orders of a process that is cut off from its database.",
     scenario=run_partition,
 )
-FAILOVER_DRILL = Drill(
+FAILOVER_DRILL = DrillDefinition(
     "failover",
     "When the database server is killed and restarts, orders continue where they stopped.",
     run_failover,
-    objectives=[UpperLimit(FAILED_METRIC, 0)],
-    budgets=[UpperLimit(GAP_METRIC, 10)],
+    objectives=[MetricUpperLimit(FAILED_METRIC, 0)],
+    budgets=[MetricUpperLimit(GAP_METRIC, 10)],
     replicas={"order": 2},
 )

@@ -4,7 +4,7 @@ from collections.abc import Mapping
 
 from dockyard.drill.circuit_breaker import BREAKER_DRILL
 from dockyard.drill.crash_recovery import RECOVERY_DRILL
-from dockyard.drill.definition import Drill
+from dockyard.drill.definition import DrillDefinition
 from dockyard.drill.metastable_failure import METASTABLE_DRILL
 from dockyard.drill.noisy_neighbour import NOISY_NEIGHBOUR_DRILL
 from dockyard.drill.overload import OVERLOAD_DRILL
@@ -12,7 +12,7 @@ from dockyard.drill.process_failures import FAILOVER_DRILL, FREEZE_DRILL, KILL_D
 from dockyard.drill.retry_storm import RETRY_STORM_DRILL
 from dockyard.drill.rolling_restart import ROLLING_RESTART_DRILL
 
-DRILLS: Mapping[str, Drill] = {
+DRILLS: Mapping[str, DrillDefinition] = {
     drill.name: drill
     for drill in (
         OVERLOAD_DRILL,

@@ -23,7 +23,7 @@ class DrillRunResult:
 
 
 @dataclass(frozen=True, slots=True)
-class MetricCheck:
+class MetricCheckResult:
     """The result of checking one drill metric against its target, formatted for display."""
 
     metric: str
@@ -39,52 +39,52 @@ class DrillReport:
     drill: str
     hypothesis: str
     passed: bool
-    objectives: Sequence[MetricCheck]
-    budgets: Sequence[MetricCheck]
+    objectives: Sequence[MetricCheckResult]
+    budgets: Sequence[MetricCheckResult]
     runs: Sequence[DrillRunResult]
 
 
 @dataclass(frozen=True, slots=True)
-class UpperLimit:
+class MetricUpperLimit:
     """The highest acceptable value of a drill metric."""
 
     metric: str
     limit: float
 
-    def check(self, run: DrillRunResult) -> MetricCheck:
+    def check(self, run: DrillRunResult) -> MetricCheckResult:
         """Check that the metric of a drill run does not exceed the limit. A value of None fails."""
         value = run.metrics[self.metric]
-        return MetricCheck(
+        return MetricCheckResult(
             self.metric, format_metric(value), f"≤ {self.limit:g}", value is not None and value <= self.limit
         )
 
 
 @dataclass(frozen=True, slots=True)
-class LowerLimit:
+class MetricLowerLimit:
     """The lowest acceptable value of a drill metric."""
 
     metric: str
     limit: float
 
-    def check(self, run: DrillRunResult) -> MetricCheck:
+    def check(self, run: DrillRunResult) -> MetricCheckResult:
         """Check that the metric of a drill run reaches the limit. A value of None fails."""
         value = run.metrics[self.metric]
-        return MetricCheck(
+        return MetricCheckResult(
             self.metric, format_metric(value), f"≥ {self.limit:g}", value is not None and value >= self.limit
         )
 
 
 @dataclass(frozen=True, slots=True)
-class ControlGroupComparison:
+class ControlGroupCriterion:
     """The drill metric that must be lower on the protected platform than in the control group."""
 
     metric: str
 
-    def check(self, run: DrillRunResult, control: DrillRunResult) -> MetricCheck:
+    def check(self, run: DrillRunResult, control: DrillRunResult) -> MetricCheckResult:
         """Check that the metric is lower in the protected run than in the control run. None counts as infinite."""
         value, limit = run.metrics[self.metric], control.metrics[self.metric]
         met = value is not None and (limit is None or value < limit)
-        return MetricCheck(self.metric, format_metric(value), f"< {format_metric(limit)} (control group)", met)
+        return MetricCheckResult(self.metric, format_metric(value), f"< {format_metric(limit)} (control group)", met)
 
 
 def format_metric(value: float | None) -> str:

@@ -1,14 +1,14 @@
 """The retry storm drill, in which every call to the payment provider fails and is retried."""
 
-from dockyard.drill.definition import Drill
+from dockyard.drill.definition import DrillDefinition
 from dockyard.drill.environment import DrillEnvironment
-from dockyard.drill.open_loop import ClientProfile, RequestOutcome, count_outcomes, count_served_by_second
-from dockyard.drill.report import ControlGroupComparison, DrillRunResult, UpperLimit
-from dockyard.drill.stub_provider import replace_provider, respond_unavailable
+from dockyard.drill.open_loop_load import ClientRetryProfile, RequestOutcome, count_outcomes, count_served_by_second
+from dockyard.drill.report import ControlGroupCriterion, DrillRunResult, MetricUpperLimit
+from dockyard.drill.stub_payment_provider import replace_provider, respond_unavailable
 
 LOAD_FACTOR = 0.3
 # Customers leave after a second, and their orders continue.
-CLIENT_PROFILE = ClientProfile(timeout_seconds=1)
+CLIENT_PROFILE = ClientRetryProfile(timeout_seconds=1)
 # Rejected orders count too: they are demand that the provider would otherwise see.
 AMPLIFICATION_METRIC = "provider requests per order sent"
 
@@ -34,11 +34,11 @@ async def run(env: DrillEnvironment, seconds: float, *, protected: bool) -> Dril
     )
 
 
-RETRY_STORM_DRILL = Drill(
+RETRY_STORM_DRILL = DrillDefinition(
     "retry-storm",
     "When every call to the provider fails, retries add little to its load.",
     run,
-    budgets=[UpperLimit(AMPLIFICATION_METRIC, 1.15)],
-    comparison=ControlGroupComparison(AMPLIFICATION_METRIC),
+    budgets=[MetricUpperLimit(AMPLIFICATION_METRIC, 1.15)],
+    comparison=ControlGroupCriterion(AMPLIFICATION_METRIC),
     disabled_in_control={"payment": "breaker,retry-budget"},
 )

@@ -2,10 +2,10 @@
 
 import asyncio
 
-from dockyard.drill.definition import Drill
+from dockyard.drill.definition import DrillDefinition
 from dockyard.drill.environment import DrillEnvironment
-from dockyard.drill.open_loop import RequestOutcome, RequestSample, count_outcomes, count_served_by_second, p99_ms
-from dockyard.drill.report import ControlGroupComparison, DrillRunResult, UpperLimit
+from dockyard.drill.open_loop_load import RequestOutcome, RequestSample, count_outcomes, count_served_by_second, p99_ms
+from dockyard.drill.report import ControlGroupCriterion, DrillRunResult, MetricUpperLimit
 from libs.topology import SERVICE_NAMES
 
 LOAD_FACTOR = 0.3
@@ -49,10 +49,10 @@ async def run(env: DrillEnvironment, seconds: float, *, protected: bool) -> Dril
     )
 
 
-ROLLING_RESTART_DRILL = Drill(
+ROLLING_RESTART_DRILL = DrillDefinition(
     "rolling-restart",
     "Every process can be replaced under load without a failed request.",
     run,
-    objectives=[UpperLimit(FAILED_METRIC, 0)],
-    comparison=ControlGroupComparison(FAILED_METRIC),
+    objectives=[MetricUpperLimit(FAILED_METRIC, 0)],
+    comparison=ControlGroupCriterion(FAILED_METRIC),
 )

@@ -6,12 +6,12 @@ from dataclasses import dataclass, field, fields
 from typing import Any
 
 from dockyard.audit.runner import AuditReport, audit_databases
-from dockyard.load.baseline import BaselineResult, measure_baseline
 from dockyard.load.closed_loop import LoadResults, check_coordination_allowed, run_closed_loop
-from dockyard.load.database_usage import DatabaseUsage, count_commits_before_response, fetch_database_usage
-from dockyard.load.order_generator import FailureScenario, GeneratedOrder, OrderGenerator, OrderSize
+from dockyard.load.database_usage import CommitAndStatementCounts, count_commits_before_response, fetch_database_usage
+from dockyard.load.order_generator import GeneratedOrder, OrderFailureScenario, OrderGenerator, OrderSize
 from dockyard.load.process_stats import read_tree_cpu_seconds
 from dockyard.load.seed import ServiceAddresses, seed_platform
+from dockyard.load.sql_baseline import BaselineResult, measure_baseline
 from libs.runtime.clock import Clock, IdGenerator
 
 # Unmeasured load that opens connections, fills pools and prepares statements.
@@ -59,7 +59,7 @@ class BenchmarkMetrics:
     p99_ms: float
     cpu_ms_per_order: float
     cpu_ms_by_process: Mapping[str, float]
-    databases_per_order: Mapping[str, DatabaseUsage]
+    databases_per_order: Mapping[str, CommitAndStatementCounts]
     outcomes: Mapping[str, int]
     failed: int
 
@@ -87,7 +87,7 @@ class BenchmarkRunner:
         self._run_id = IdGenerator(clock).new("bench")
         self._generators: dict[OrderSize, Iterator[GeneratedOrder]] = {}
 
-    async def prepare(self) -> DatabaseUsage:
+    async def prepare(self) -> CommitAndStatementCounts:
         """Load the sample data, and return the idle platform's database usage per second.
 
         Raises:
@@ -102,14 +102,14 @@ class BenchmarkRunner:
         )
         return idle
 
-    async def _measure_idle(self) -> DatabaseUsage:
+    async def _measure_idle(self) -> CommitAndStatementCounts:
         if not self._target.admin_urls:
-            return DatabaseUsage()
+            return CommitAndStatementCounts()
         self._on_progress(f"measuring the idle platform for {IDLE_MEASUREMENT_SECONDS:.0f} s")
         before, started_at = await self._fetch_database_usage(), self._clock.monotonic()
         await self._clock.sleep(IDLE_MEASUREMENT_SECONDS)
         rates = compute_usage_rates(await self._fetch_database_usage(), before, self._clock.monotonic() - started_at)
-        return sum(rates.values(), DatabaseUsage())
+        return sum(rates.values(), CommitAndStatementCounts())
 
     async def run_load(self, concurrency: int, lines: OrderSize, seconds: float) -> LoadResults:
         """Place orders for `seconds` from `concurrency` closed-loop clients, spread over all order replicas."""
@@ -122,7 +122,7 @@ class BenchmarkRunner:
 
     def _get_generator(self, lines: OrderSize) -> Iterator[GeneratedOrder]:
         if lines not in self._generators:
-            shares = {FailureScenario.UNSERVED_ZONE: REJECTED_SHARE}
+            shares = {OrderFailureScenario.UNSERVED_ZONE: REJECTED_SHARE}
             self._generators[lines] = iter(
                 OrderGenerator(self._random_seed, shares, lines, f"{self._run_id}-{lines}", self._coordination)
             )
@@ -160,7 +160,7 @@ class BenchmarkRunner:
             failed=len(results.failed),
         )
 
-    async def _fetch_database_usage(self) -> Mapping[str, DatabaseUsage]:
+    async def _fetch_database_usage(self) -> Mapping[str, CommitAndStatementCounts]:
         return await fetch_database_usage(self._target.admin_urls) if self._target.admin_urls else {}
 
     async def measure_commits_before_response(self) -> float | None:
@@ -186,7 +186,7 @@ class BenchmarkRunner:
 
 
 def compute_usage_rates(
-    after: Mapping[str, DatabaseUsage], before: Mapping[str, DatabaseUsage], divisor: float
-) -> dict[str, DatabaseUsage]:
+    after: Mapping[str, CommitAndStatementCounts], before: Mapping[str, CommitAndStatementCounts], divisor: float
+) -> dict[str, CommitAndStatementCounts]:
     """Return each process's database usage between two readings, divided by a number of orders or seconds."""
     return {name: usage.rate_since(before[name], divisor) for name, usage in after.items()}

@@ -39,7 +39,7 @@ class OrderResponseBody(msgspec.Struct, frozen=True):
 
 
 @dataclass(frozen=True, slots=True)
-class FinishedOrder:
+class FinishedOrderResult:
     """A generated order that reached a final status, with its total latency and number of attempts."""
 
     order: GeneratedOrder
@@ -54,7 +54,7 @@ class FinishedOrder:
 class LoadResults:
     """The orders of a load run that have finished so far, and those that failed, each with its error message."""
 
-    finished: list[FinishedOrder] = field(default_factory=list)
+    finished: list[FinishedOrderResult] = field(default_factory=list)
     failed: list[tuple[GeneratedOrder, str]] = field(default_factory=list)
 
     def count_outcomes(self) -> Counter[str]:
@@ -71,7 +71,7 @@ class LoadResults:
 
 async def place_over_http(
     connection: HttpConnection, host: str, order: GeneratedOrder, clock: Clock, *, traced: bool = False
-) -> FinishedOrder:
+) -> FinishedOrderResult:
     """Place an order over HTTP and wait for its final status, retrying with the same idempotency key.
 
     Raises:
@@ -91,7 +91,7 @@ async def place_over_http(
         parsed = _parse_body(response)
         elapsed = clock.monotonic() - started_at
         if response.status in SUCCESS_STATUSES and parsed.status != "pending":
-            return FinishedOrder(order, parsed.order_id, str(parsed.status), parsed.reason, elapsed, attempt)
+            return FinishedOrderResult(order, parsed.order_id, str(parsed.status), parsed.reason, elapsed, attempt)
         if response.status not in SUCCESS_STATUSES | RETRYABLE_STATUSES:
             raise DockyardError(f"HTTP {response.status} {parsed.code}", code=parsed.code)
         if response.status in SUCCESS_STATUSES and has_timed_out(order, elapsed):

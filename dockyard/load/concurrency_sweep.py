@@ -8,11 +8,11 @@ from dataclasses import dataclass, fields, replace
 from statistics import median
 from typing import Any, TypeVar, cast
 
-from dockyard.load.baseline import BaselineResult
 from dockyard.load.benchmark import POSTGRES, BenchmarkMetrics, BenchmarkRunner, BenchmarkTarget
-from dockyard.load.database_usage import DatabaseUsage
+from dockyard.load.database_usage import CommitAndStatementCounts
 from dockyard.load.machine_info import describe_machine
 from dockyard.load.order_generator import OrderSize
+from dockyard.load.sql_baseline import BaselineResult
 from libs.runtime.clock import Clock
 
 T = TypeVar("T")
@@ -25,7 +25,7 @@ BASELINE_SECONDS = 1.0
 
 
 @dataclass(frozen=True, slots=True)
-class SweepPlan:
+class ConcurrencySweepPlan:
     """The parameters of a concurrency sweep: coordination mode, rounds, seconds per measurement and random seed."""
 
     coordination: str
@@ -50,7 +50,7 @@ class SweepLevelResult(BenchmarkMetrics):
 
 
 @dataclass(frozen=True, slots=True)
-class SweepResult:
+class ConcurrencySweepResult:
     """The result of a concurrency sweep: metrics for each level, audit violations and machine details.
 
     `databases_idle_per_s` is the database usage without load. The per-order usage includes it.
@@ -59,7 +59,7 @@ class SweepResult:
     coordination: str
     rounds: int
     levels: Sequence[SweepLevelResult]
-    databases_idle_per_s: DatabaseUsage
+    databases_idle_per_s: CommitAndStatementCounts
     commits_before_response: float | None
     violations: int
     violations_by_coordination: Mapping[str, int]
@@ -71,8 +71,8 @@ class SweepResult:
 
 
 async def run_sweep(
-    plan: SweepPlan, target: BenchmarkTarget, clock: Clock, on_progress: Callable[[str], None]
-) -> SweepResult:
+    plan: ConcurrencySweepPlan, target: BenchmarkTarget, clock: Clock, on_progress: Callable[[str], None]
+) -> ConcurrencySweepResult:
     """Benchmark a running platform at each concurrency level, then audit it.
 
     Raises:
@@ -96,7 +96,7 @@ async def run_sweep(
         counter = f"[{step + 1}/{plan.rounds * len(LOAD_LEVELS)}]"
         on_progress(f"{counter} {format_level(concurrency, lines)}: {metrics.orders_per_s:.0f} orders/s")
     report = await benchmark.audit()
-    return SweepResult(
+    return ConcurrencySweepResult(
         plan.coordination,
         plan.rounds,
         [summarise_level(*level, metrics_by_level[index], baselines[index]) for index, level in enumerate(LOAD_LEVELS)],

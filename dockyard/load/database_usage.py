@@ -29,7 +29,7 @@ COMMIT_COUNT_SQL = """
 
 
 @dataclass(frozen=True, slots=True)
-class DatabaseUsage:
+class CommitAndStatementCounts:
     """Counts of commits and SQL statements, for one service or for all: in total, per order or per second.
 
     `statements` covers only those that run directly on the database driver.
@@ -38,28 +38,28 @@ class DatabaseUsage:
     commits: float = 0.0
     statements: float = 0.0
 
-    def __add__(self, other: "DatabaseUsage") -> "DatabaseUsage":
-        return DatabaseUsage(
+    def __add__(self, other: "CommitAndStatementCounts") -> "CommitAndStatementCounts":
+        return CommitAndStatementCounts(
             round(self.commits + other.commits, 2),
             round(self.statements + other.statements, 2),
         )
 
-    def rate_since(self, earlier: "DatabaseUsage", divisor: float) -> "DatabaseUsage":
+    def rate_since(self, earlier: "CommitAndStatementCounts", divisor: float) -> "CommitAndStatementCounts":
         """Return the database usage since an earlier reading, divided by a number of orders or seconds."""
-        return DatabaseUsage(
+        return CommitAndStatementCounts(
             round((self.commits - earlier.commits) / divisor, 2),
             round((self.statements - earlier.statements) / divisor, 2),
         )
 
 
-async def fetch_database_usage(admin_urls: Mapping[str, str]) -> Mapping[str, DatabaseUsage]:
+async def fetch_database_usage(admin_urls: Mapping[str, str]) -> Mapping[str, CommitAndStatementCounts]:
     """Fetch the number of commits and statements that each service process has run since it started.
 
     Raises:
         UnavailableError: If a service's metrics cannot be read.
     """
     return {
-        name: DatabaseUsage(
+        name: CommitAndStatementCounts(
             sum_counter(metrics, names.METRIC_DATABASE_COMMITS),
             sum_counter(metrics, names.METRIC_DATABASE_STATEMENTS),
         )

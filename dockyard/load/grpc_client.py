@@ -8,7 +8,7 @@ from dockyard.load.closed_loop import (
     ATTEMPTS_MAX,
     PREFER_WAIT_SECONDS,
     RETRY_DELAY_SECONDS,
-    FinishedOrder,
+    FinishedOrderResult,
     OrderTimeoutError,
     get_wait_seconds,
     has_timed_out,
@@ -37,7 +37,7 @@ RETRYABLE_ERRORS = (UnavailableError, OverloadedError, InDoubtError, RequestInPr
 
 async def place_over_grpc(
     stub: "order_pb2_grpc.OrderServiceAsyncStub", order: GeneratedOrder, clock: Clock
-) -> FinishedOrder:
+) -> FinishedOrderResult:
     """Place an order over gRPC and wait for its final status, retrying with the same idempotency key.
 
     Raises:
@@ -58,7 +58,7 @@ async def place_over_grpc(
         status = STATUS_NAMES.get(response.order.status, "unknown")
         elapsed = clock.monotonic() - started_at
         if status != "pending":
-            return FinishedOrder(order, response.order.order_id, status, response.order.reason, elapsed, attempt)
+            return FinishedOrderResult(order, response.order.order_id, status, response.order.reason, elapsed, attempt)
         if has_timed_out(order, elapsed):
             raise OrderTimeoutError(response.order.order_id, elapsed)
     raise DockyardError(f"the order has no final status after {ATTEMPTS_MAX} attempts", code="order-timeout")

@@ -46,7 +46,7 @@ class CoordinationMode(StrEnum):
     NAIVE = "naive"
 
 
-class FailureScenario(StrEnum):
+class OrderFailureScenario(StrEnum):
     """The failure that is built into a generated order, which determines the order's expected outcome."""
 
     NONE = "none"
@@ -58,10 +58,10 @@ class FailureScenario(StrEnum):
     FLAKY_PROVIDER = "flaky-provider"
 
 
-CARD_TOKENS: Mapping[FailureScenario, str] = {
-    FailureScenario.DECLINED_CARD: "tok_declined",
-    FailureScenario.LOST_RESPONSE: "tok_lost_response",
-    FailureScenario.FLAKY_PROVIDER: "tok_flaky",
+CARD_TOKENS: Mapping[OrderFailureScenario, str] = {
+    OrderFailureScenario.DECLINED_CARD: "tok_declined",
+    OrderFailureScenario.LOST_RESPONSE: "tok_lost_response",
+    OrderFailureScenario.FLAKY_PROVIDER: "tok_flaky",
 }
 
 
@@ -70,7 +70,7 @@ class GeneratedOrder:
     """A generated order request: its idempotency key, failure scenario and JSON body."""
 
     key: str
-    scenario: FailureScenario
+    scenario: OrderFailureScenario
     body: dict[str, Any]
 
     @property
@@ -113,7 +113,7 @@ def build_unknown_product_order(key: str, coordination: str) -> GeneratedOrder:
         "ship_to": build_address(1, SERVED_ZONES[0]),
         "coordination": coordination,
     }
-    return GeneratedOrder(key, FailureScenario.UNKNOWN_ITEM, body)
+    return GeneratedOrder(key, OrderFailureScenario.UNKNOWN_ITEM, body)
 
 
 def build_address(number: int, zone: str) -> dict[str, str]:
@@ -137,7 +137,7 @@ class OrderGenerator:
     def __init__(
         self,
         seed: int,
-        shares: Mapping[FailureScenario, float],
+        shares: Mapping[OrderFailureScenario, float],
         lines: OrderSize,
         key_prefix: str,
         coordination: str = "orchestrated",
@@ -163,27 +163,31 @@ class OrderGenerator:
             "customer_id": f"cust-{customer:04d}",
             "lines": self._generate_lines(scenario),
             "card_token": CARD_TOKENS.get(scenario, "tok_ok"),
-            "ship_to": self._generate_address(UNSERVED_ZONE if scenario is FailureScenario.UNSERVED_ZONE else None),
+            "ship_to": self._generate_address(
+                UNSERVED_ZONE if scenario is OrderFailureScenario.UNSERVED_ZONE else None
+            ),
             "coordination": self._coordination,
         }
         return GeneratedOrder(f"{self._key_prefix}-{self._count}", scenario, body)
 
-    def _pick_scenario(self) -> FailureScenario:
+    def _pick_scenario(self) -> OrderFailureScenario:
         roll = self._random.random()
         for scenario, share in self._shares.items():
             roll -= share
             if roll < 0:
                 return scenario
-        return FailureScenario.NONE
+        return OrderFailureScenario.NONE
 
-    def _generate_lines(self, scenario: FailureScenario) -> list[dict[str, Any]]:
+    def _generate_lines(self, scenario: OrderFailureScenario) -> list[dict[str, Any]]:
         count = 1 if self._lines is OrderSize.ONE else self._random.randint(LINES_MIN, LINES_MAX)
         items: dict[str, int] = {}
         while len(items) < count:
             item = format_sku(nurand(self._random, ITEM_A, self._item_c, 1, PRODUCT_COUNT))
             items[item] = self._random.randint(1, QUANTITY_MAX)
         # As in TPC-C §2.4.1.4, the invalid item is the last line of the order.
-        invalid_sku = {FailureScenario.UNKNOWN_ITEM: UNKNOWN_SKU, FailureScenario.SOLD_OUT: SOLD_OUT_SKU}.get(scenario)
+        invalid_sku = {OrderFailureScenario.UNKNOWN_ITEM: UNKNOWN_SKU, OrderFailureScenario.SOLD_OUT: SOLD_OUT_SKU}.get(
+            scenario
+        )
         if invalid_sku:
             items.popitem()
             items[invalid_sku] = 1

@@ -11,13 +11,13 @@ from dockyard.charts import (
     save_figure,
     set_categories,
 )
-from dockyard.load.concurrency_sweep import SweepResult, format_level
-from dockyard.load.database_usage import DatabaseUsage
+from dockyard.load.concurrency_sweep import ConcurrencySweepResult, format_level
+from dockyard.load.database_usage import CommitAndStatementCounts
 
 LATENCY_MS_MIN = 1.0
 
 
-def save_chart(sweep: SweepResult, path: Path) -> None:
+def save_chart(sweep: ConcurrencySweepResult, path: Path) -> None:
     """Plot the result of a concurrency sweep and save the chart as a PNG file."""
     figure = create_figure(11.0, 7.5)
     ((throughput, latency), (cpu_usage, databases)) = figure.subplots(2, 2)
@@ -28,7 +28,7 @@ def save_chart(sweep: SweepResult, path: Path) -> None:
         throughput.set_xlabel(f"plain SQL baseline: {', '.join(baselines)} orders/s", fontsize=8)
     plot_latencies(latency, [level.p50_ms for level in levels], [level.p99_ms for level in levels], LATENCY_MS_MIN)
     plot_cpu(cpu_usage, [level.cpu_ms_by_process for level in levels])
-    usages = [sum(level.databases_per_order.values(), DatabaseUsage()) for level in levels]
+    usages = [sum(level.databases_per_order.values(), CommitAndStatementCounts()) for level in levels]
     plot_paired_bars(databases, [usage.commits for usage in usages], [usage.statements for usage in usages], "%.1f")
     databases.set_title("database usage per order", fontsize=10)
     databases.legend(["commits", "statements"], fontsize=8, frameon=False)

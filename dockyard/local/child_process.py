@@ -16,7 +16,7 @@ PR_SET_PDEATHSIG = 1
 
 
 @dataclass(frozen=True, slots=True)
-class ChildCommand:
+class ChildProcessCommand:
     """Program, environment and log file for starting a child process.
 
     Standard output and standard error are appended to `log`. The child receives `parent_death_signal` when its parent
@@ -32,7 +32,7 @@ class ChildCommand:
     stdin: str | None = None
 
 
-def start_child(command: ChildCommand) -> subprocess.Popen[bytes]:
+def start_child(command: ChildProcessCommand) -> subprocess.Popen[bytes]:
     """Start a child process in its own process group.
 
     Ctrl-C in the terminal then reaches only the parent, which stops its children in order.

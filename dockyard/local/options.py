@@ -31,7 +31,7 @@ class PlatformOptions:
         provision_only: True to set up only servers and databases. The caller starts the services.
         environ: Extra environment variables by service.
         environ_once: Like `environ`, but only for the first start, not for restarts.
-        disabled_safeguards: Safeguards to disable, by service. See `dockyard.control_group`.
+        disabled_safeguards: Safeguards to disable, by service. See `dockyard.run_without_safeguards`.
     """
 
     port_offset: int | None = None

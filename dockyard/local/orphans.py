@@ -7,22 +7,22 @@ import signal
 from collections.abc import Mapping
 
 from dockyard.local.processes import send_signal, wait_for_exit
-from dockyard.local.state import PlatformState
+from dockyard.local.state import RecordedPlatformState
 from libs.runtime.clock import Clock
-from libs.runtime.processes import ProcessIdentity, is_alive
+from libs.runtime.process_liveness import ProcessIdentity, is_alive
 
 # Only PostgreSQL is shut down gracefully. The other processes are safe to kill.
 POSTGRES_STOP_TIMEOUT_SECONDS = 20.0
 KILL_TIMEOUT_SECONDS = 5.0
 
 
-def find(state: PlatformState) -> Mapping[str, ProcessIdentity]:
+def find(state: RecordedPlatformState) -> Mapping[str, ProcessIdentity]:
     """Return the processes recorded in the state file that are still alive, by name."""
     recorded = {name: entry.process for name, entry in state.running.items()}
     return {name: process for name, process in recorded.items() if process is not None and is_alive(process)}
 
 
-def terminate(state: PlatformState, clock: Clock) -> None:
+def terminate(state: RecordedPlatformState, clock: Clock) -> None:
     """Terminate all processes recorded in the state file, and wait for them to exit."""
     remaining = find(state)
     for name, process in remaining.items():

@@ -17,11 +17,11 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from dockyard.client_tls import with_admin_scheme
-from dockyard.local import control, orphans, state
-from dockyard.local.detached import SupervisorArgs, launch_supervisor
+from dockyard.local import control_requests, orphans, state
+from dockyard.local.detached_supervisor import SupervisorArgs, launch_supervisor
 from dockyard.local.errors import HostEnvironmentError
-from dockyard.local.home import HomeDirectory, default_home
 from dockyard.local.options import PlatformOptions, options_from_environ
+from dockyard.local.platform_home import PlatformHomeDirectory, default_home
 from dockyard.local.polling import wait_until
 from dockyard.local.processes import send_signal, wait_for_exit
 from dockyard.local.service_config import (
@@ -31,10 +31,10 @@ from dockyard.local.service_config import (
     services_at_offset,
     with_replicas,
 )
-from dockyard.local.state import PlatformState, ProcessState
+from dockyard.local.state import RecordedPlatformState, RecordedProcessState
 from libs.kernel.errors import NotFoundError, UnavailableError
 from libs.runtime.clock import Clock, SystemClock
-from libs.runtime.processes import ProcessIdentity, is_alive
+from libs.runtime.process_liveness import ProcessIdentity, is_alive
 from libs.topology import HOST, ServiceSpec
 
 # Covers all shutdown stages: the order service, then the other services, then the servers.
@@ -64,7 +64,7 @@ class LocalPlatform:
     All information comes from the state file, so any process can use it, not only the one that started the instance.
     """
 
-    def __init__(self, home: HomeDirectory, clock: Clock) -> None:
+    def __init__(self, home: PlatformHomeDirectory, clock: Clock) -> None:
         self._home = home
         self._clock = clock
         self._supervisor: subprocess.Popen[bytes] | None = None
@@ -72,14 +72,14 @@ class LocalPlatform:
     @classmethod
     def open(cls, home: Path | None = None, clock: Clock | None = None) -> "LocalPlatform":
         """Return a handle for the instance in `home` or the default data directory. It need not exist yet."""
-        return cls(HomeDirectory((home or default_home()).absolute()), clock or SystemClock())
+        return cls(PlatformHomeDirectory((home or default_home()).absolute()), clock or SystemClock())
 
     @property
-    def home(self) -> HomeDirectory:
+    def home(self) -> PlatformHomeDirectory:
         return self._home
 
     @property
-    def state(self) -> PlatformState:
+    def state(self) -> RecordedPlatformState:
         """The instance's current state, read from the state file on every access.
 
         Raises:
@@ -222,7 +222,7 @@ class LocalPlatform:
         urls = current.database_urls[service_name(name)], current.redis_url, current.otlp_endpoint
         return service_environ(name, self.processes, *urls, current.persistent)
 
-    def process_state(self, name: str) -> ProcessState:
+    def process_state(self, name: str) -> RecordedProcessState:
         """Return the recorded state of a service or server process.
 
         Raises:
@@ -303,12 +303,12 @@ class LocalPlatform:
     ) -> None:
         """Send a stop or restart request to the supervisor, and wait until the supervisor has applied it."""
         self.process_state(name)
-        all_requests = control.load(self._home)
+        all_requests = control_requests.load(self._home)
         serial = all_requests[name].serial + 1 if name in all_requests else 1
-        request = control.ControlRequest(
+        request = control_requests.StopOrRestartRequest(
             serial, should_run, None if environ is None else dict(environ), dict(environ_once or {}), rolling
         )
-        control.save(self._home, all_requests | {name: request})
+        control_requests.save(self._home, all_requests | {name: request})
         supervisor = self.state.supervisor
         if supervisor is None or not send_signal(supervisor, signal.SIGUSR1):
             raise UnavailableError(f"the platform in {self._home.path} is not up")

@@ -10,11 +10,11 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from urllib.parse import quote
 
-from dockyard.local.child_process import ChildCommand, start_child
+from dockyard.local.child_process import ChildProcessCommand, start_child
 from dockyard.local.errors import HostEnvironmentError
-from dockyard.local.executables import read_version, search_directories
 from dockyard.local.os_user import OsUser, check_reachable, chown, find_blocking_directory
 from dockyard.local.polling import last_error_line, wait_ready
+from dockyard.local.server_executables import read_version, search_directories
 from libs.topology import HOST
 
 MAJOR_VERSION_MIN = 14
@@ -189,7 +189,7 @@ def _initdb(binaries: PostgresBinaries, config: PostgresConfig, data: Path, pass
         str(data),
     ]
     process = start_child(
-        ChildCommand(
+        ChildProcessCommand(
             argv=[binaries.path("initdb"), *arguments],
             log=config.log,
             parent_death_signal=signal.SIGKILL,
@@ -210,7 +210,7 @@ def spawn_postgres(binaries: PostgresBinaries, config: PostgresConfig) -> "subpr
     settings = SETTINGS | dict(config.settings) | {"port": str(config.port)}
     options = [f"--{name}={value}" for name, value in settings.items()]
     return start_child(
-        ChildCommand(
+        ChildProcessCommand(
             argv=[binaries.path("postgres"), "-D", str(config.data), *options],
             log=config.log,
             parent_death_signal=signal.SIGINT,

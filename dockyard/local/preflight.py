@@ -6,11 +6,11 @@ from dataclasses import replace
 
 from dockyard.local.errors import HostEnvironmentError
 from dockyard.local.service_config import new_card_keys
-from dockyard.local.state import PersistentState
+from dockyard.local.state import PersistentPortsAndSecrets
 from libs.kernel.errors import StartupError, UnavailableError
 
 
-def with_secrets(persistent: PersistentState, names: Sequence[str]) -> PersistentState:
+def with_secrets(persistent: PersistentPortsAndSecrets, names: Sequence[str]) -> PersistentPortsAndSecrets:
     """Return a copy of the state with any missing database passwords and card encryption keys generated."""
     fresh = {name: secrets.token_urlsafe(24) for name in names if name not in persistent.role_passwords}
     return replace(

@@ -14,9 +14,9 @@ from dockyard.local.errors import HostEnvironmentError
 from dockyard.local.options import LIVENESS_TIMEOUT_SECONDS
 from dockyard.local.polling import last_error_line
 from dockyard.local.processes import voluntary_context_switches
-from dockyard.local.state import ProcessState
+from dockyard.local.state import RecordedProcessState
 from libs.runtime.clock import Clock, random_fraction
-from libs.runtime.processes import identify_process, is_stopped
+from libs.runtime.process_liveness import identify_process, is_stopped
 from libs.runtime.restart_policy import RestartPolicy
 from libs.telemetry.logs import get_logger
 
@@ -41,7 +41,7 @@ StopSignals = Sequence[tuple[signal.Signals, float]]
 
 
 @dataclass(frozen=True, slots=True)
-class ProcessSpec:
+class SupervisedProcessSpec:
     """Instructions for starting, probing and stopping one supervised process.
 
     Attributes:
@@ -71,7 +71,7 @@ class ProcessSpec:
     restart_policy: RestartPolicy = field(default=RestartPolicy())
 
 
-class ChildWatcher:
+class ChildExitWatcher:
     """Notifier that lets coroutines wait for child processes to exit.
 
     `on_sigchld` must be installed as the handler for SIGCHLD.
@@ -97,14 +97,18 @@ class ChildWatcher:
         await self._changed.wait()
 
 
-class ProcessMonitor:
+class RestartingProcessMonitor:
     """Monitor that keeps one child process running, and restarts it when it exits or hangs.
 
     `state` holds the current state of the process. `on_change` is called with the name and state after every change.
     """
 
     def __init__(
-        self, spec: ProcessSpec, watcher: ChildWatcher, clock: Clock, on_change: Callable[[str, ProcessState], None]
+        self,
+        spec: SupervisedProcessSpec,
+        watcher: ChildExitWatcher,
+        clock: Clock,
+        on_change: Callable[[str, RecordedProcessState], None],
     ) -> None:
         self._spec = spec
         self._watcher = watcher
@@ -120,7 +124,7 @@ class ProcessMonitor:
         self._consecutive_crashes = 0
         self._probed_at = -PROBE_INTERVAL_SECONDS
         self._context_switches = 0
-        self.state = ProcessState("stopped")
+        self.state = RecordedProcessState("stopped")
 
     @property
     def name(self) -> str:
@@ -343,7 +347,7 @@ class ProcessMonitor:
             self._set_phase(self.state.phase, serial=serial)
 
     def _set_phase(self, phase: str, **changes: object) -> None:
-        self.state = replace(self.state, phase=phase, **changes)  # type: ignore[arg-type]  # fields of ProcessState
+        self.state = replace(self.state, phase=phase, **changes)  # type: ignore[arg-type]  # fields of RecordedProcessState
         self._on_change(self.name, self.state)
 
 

@@ -11,15 +11,15 @@ from collections.abc import Callable, Mapping
 from dataclasses import replace
 
 from dockyard.local import postgres, redis
-from dockyard.local.child_process import ChildCommand, start_child
+from dockyard.local.child_process import ChildProcessCommand, start_child
 from dockyard.local.errors import HostEnvironmentError
-from dockyard.local.home import HomeDirectory
 from dockyard.local.options import POSTGRES_URL_ENV, REDIS_URL_ENV
 from dockyard.local.os_user import check_reachable, server_user
+from dockyard.local.platform_home import PlatformHomeDirectory
 from dockyard.local.ports import PortReservations
-from dockyard.local.process_monitor import READY_TIMEOUT_SECONDS, Process, ProcessSpec
-from dockyard.local.state import PersistentState
-from libs.runtime.proxies import no_proxy_with_loopback
+from dockyard.local.process_monitor import READY_TIMEOUT_SECONDS, Process, SupervisedProcessSpec
+from dockyard.local.state import PersistentPortsAndSecrets
+from libs.runtime.outbound_proxy import no_proxy_with_loopback
 from libs.topology import HOST, SERVICE_NAMES, ServiceSpec
 
 # Next to the services' ports, and also outside the ephemeral port range.
@@ -46,7 +46,9 @@ SERVICE_STOP_TIMEOUT_SECONDS = DRAIN_SECONDS + 7.0
 TRACES_STOP_TIMEOUT_SECONDS = 3.0
 
 
-def assign_ports_and_passwords(persistent: PersistentState, reservations: PortReservations) -> PersistentState:
+def assign_ports_and_passwords(
+    persistent: PersistentPortsAndSecrets, reservations: PortReservations
+) -> PersistentPortsAndSecrets:
     """Return a copy of the state with passwords and reserved ports for PostgreSQL, Redis and tracing.
 
     Existing values are reused, except for ports that are no longer free.
@@ -62,7 +64,9 @@ def assign_ports_and_passwords(persistent: PersistentState, reservations: PortRe
     )
 
 
-def postgres_config(home: HomeDirectory, persistent: PersistentState, processes: int) -> postgres.PostgresConfig:
+def postgres_config(
+    home: PlatformHomeDirectory, persistent: PersistentPortsAndSecrets, processes: int
+) -> postgres.PostgresConfig:
     """Build the PostgreSQL configuration, with enough connections for the given number of service processes."""
     connections = max(int(postgres.SETTINGS["max_connections"]), processes * CONNECTIONS_PER_PROCESS)
     return postgres.PostgresConfig(
@@ -75,13 +79,15 @@ def postgres_config(home: HomeDirectory, persistent: PersistentState, processes:
     )
 
 
-def redis_config(home: HomeDirectory, persistent: PersistentState) -> redis.RedisConfig:
+def redis_config(home: PlatformHomeDirectory, persistent: PersistentPortsAndSecrets) -> redis.RedisConfig:
     return redis.RedisConfig(
         directory=home.path, log=home.log("redis"), port=persistent.redis_port, password=persistent.redis_password
     )
 
 
-def postgres_spec(home: HomeDirectory, config: postgres.PostgresConfig, report: Callable[[str], None]) -> ProcessSpec:
+def postgres_spec(
+    home: PlatformHomeDirectory, config: postgres.PostgresConfig, report: Callable[[str], None]
+) -> SupervisedProcessSpec:
     """Return the process spec for PostgreSQL, and initialise its data directory if necessary.
 
     Raises:
@@ -102,7 +108,7 @@ def postgres_spec(home: HomeDirectory, config: postgres.PostgresConfig, report: 
     async def is_responsive() -> bool:
         return (await _probe(config.port, POSTGRES_SSL_REQUEST)).startswith(POSTGRES_SSL_RESPONSES)
 
-    return ProcessSpec(
+    return SupervisedProcessSpec(
         name="postgres",
         log=config.log,
         spawn=lambda: postgres.spawn_postgres(binaries, config),
@@ -116,7 +122,7 @@ def postgres_spec(home: HomeDirectory, config: postgres.PostgresConfig, report: 
     )
 
 
-def redis_spec(config: redis.RedisConfig) -> ProcessSpec:
+def redis_spec(config: redis.RedisConfig) -> SupervisedProcessSpec:
     """Return the process spec for Redis, or raise `HostEnvironmentError` if Redis is not installed."""
     program = redis.find_redis(os.environ.get("PATH", ""))
 
@@ -126,7 +132,7 @@ def redis_spec(config: redis.RedisConfig) -> ProcessSpec:
     async def is_ready(_: Process) -> bool:
         return await is_responsive()
 
-    return ProcessSpec(
+    return SupervisedProcessSpec(
         name="redis",
         log=config.log,
         spawn=lambda: redis.spawn_redis(program, config),
@@ -136,18 +142,18 @@ def redis_spec(config: redis.RedisConfig) -> ProcessSpec:
     )
 
 
-def traces_endpoint(persistent: PersistentState) -> str:
+def traces_endpoint(persistent: PersistentPortsAndSecrets) -> str:
     """Return the URL of the local OTLP receiver, to which the services export their spans."""
     return f"http://{HOST}:{persistent.traces_port}"
 
 
-def traces_spec(home: HomeDirectory, port: int) -> ProcessSpec:
+def traces_spec(home: PlatformHomeDirectory, port: int) -> SupervisedProcessSpec:
     """Return the process spec for the local OTLP receiver, which stores the services' spans."""
 
     def spawn() -> Process:
         return start_child(
-            ChildCommand(
-                argv=[sys.executable, "-P", "-m", "dockyard.traces.receiver", str(home.path), str(port)],
+            ChildProcessCommand(
+                argv=[sys.executable, "-P", "-m", "dockyard.traces.otlp_receiver", str(home.path), str(port)],
                 log=home.log("traces"),
                 parent_death_signal=signal.SIGKILL,
                 environ=inherited_environ(os.environ),
@@ -162,7 +168,7 @@ def traces_spec(home: HomeDirectory, port: int) -> ProcessSpec:
     async def is_ready(_: Process) -> bool:
         return await is_responsive()
 
-    return ProcessSpec(
+    return SupervisedProcessSpec(
         name="traces",
         log=home.log("traces"),
         spawn=spawn,
@@ -176,19 +182,19 @@ def traces_spec(home: HomeDirectory, port: int) -> ProcessSpec:
 def service_spec(
     name: str,
     service: ServiceSpec,
-    home: HomeDirectory,
+    home: PlatformHomeDirectory,
     environ: Callable[[], Mapping[str, str]],
     processes: int = 1,
     disabled_safeguards: str = "",
-) -> ProcessSpec:
+) -> SupervisedProcessSpec:
     """Return the process spec for one replica of a service.
 
     `environ` is called at every start. `processes` is the number of service processes that start concurrently, and
     scales the readiness timeout because they share the CPU. `disabled_safeguards` is passed to
-    `dockyard.control_group`.
+    `dockyard.run_without_safeguards`.
     """
     module = (
-        ["dockyard.control_group", service.name, disabled_safeguards]
+        ["dockyard.run_without_safeguards", service.name, disabled_safeguards]
         if disabled_safeguards
         else ["services", service.name]
     )
@@ -200,7 +206,7 @@ def service_spec(
 
     def spawn() -> Process:
         return start_child(
-            ChildCommand(
+            ChildProcessCommand(
                 # -P prevents accidental imports from the working directory.
                 argv=[sys.executable, "-P", "-m", *module],
                 log=home.log(name),
@@ -218,7 +224,7 @@ def service_spec(
     async def is_responsive() -> bool:
         return (await _probe(service.http_port, _http_get_bytes("/healthz"))).startswith(HTTP_OK)
 
-    return ProcessSpec(
+    return SupervisedProcessSpec(
         name=name,
         log=home.log(name),
         spawn=spawn,
@@ -283,7 +289,7 @@ def reserve_ports(services: Mapping[str, ServiceSpec], reservations: PortReserva
         )
 
 
-def check_secrets(home: HomeDirectory, persistent: PersistentState) -> None:
+def check_secrets(home: PlatformHomeDirectory, persistent: PersistentPortsAndSecrets) -> None:
     """Raise `HostEnvironmentError` if PostgreSQL data exists but the state file has no password for it."""
     if not persistent.postgres_password and postgres.read_data_version(home.postgres) is not None:
         raise HostEnvironmentError(

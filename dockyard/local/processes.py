@@ -1,6 +1,6 @@
 """Functions to signal other processes, wait for them, and measure their CPU and memory usage.
 
-A process is identified by pid and start time, because pids are reused. See `libs.runtime.processes`.
+A process is identified by pid and start time, because pids are reused. See `libs.runtime.process_liveness`.
 """
 
 import os
@@ -13,14 +13,14 @@ from pathlib import Path
 
 from dockyard.local.polling import wait_until
 from libs.runtime.clock import Clock
-from libs.runtime.processes import ProcessIdentity, is_alive, read_proc_stat
+from libs.runtime.process_liveness import ProcessIdentity, is_alive, read_proc_stat
 
 # Fields of /proc/PID/stat after the command name (proc(5)).
 _PPID, _UTIME, _STIME = 1, 11, 12
 
 
 @dataclass(frozen=True, slots=True)
-class ResourceUsage:
+class ProcessTreeUsage:
     """CPU time and resident memory of a process and its descendants. Shared memory is counted once."""
 
     cpu_seconds: float
@@ -80,7 +80,7 @@ def voluntary_context_switches(pid: int) -> int:
     return int(status.partition("\nvoluntary_ctxt_switches:")[2].split()[0])
 
 
-def resource_usage(root: ProcessIdentity) -> ResourceUsage | None:
+def resource_usage(root: ProcessIdentity) -> ProcessTreeUsage | None:
     """Return the CPU and memory usage of a process tree, or None if it has exited or this is not Linux."""
     if sys.platform != "linux" or not is_alive(root):
         return None
@@ -91,7 +91,7 @@ def resource_usage(root: ProcessIdentity) -> ResourceUsage | None:
         tree.extend(child for child, fields in stats.items() if int(fields[_PPID]) == pid)
     ticks = sum(int(fields[_UTIME]) + int(fields[_STIME]) for pid in tree if (fields := stats.get(pid)))
     pages = sum(_resident_pages(pid, with_shared=pid == root.pid) for pid in tree)
-    return ResourceUsage(ticks / os.sysconf("SC_CLK_TCK"), pages * os.sysconf("SC_PAGE_SIZE"))
+    return ProcessTreeUsage(ticks / os.sysconf("SC_CLK_TCK"), pages * os.sysconf("SC_PAGE_SIZE"))
 
 
 def _resident_pages(pid: int, *, with_shared: bool) -> int:

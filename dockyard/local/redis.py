@@ -9,10 +9,10 @@ import subprocess
 from dataclasses import dataclass, field
 from pathlib import Path
 
-from dockyard.local.child_process import ChildCommand, start_child
+from dockyard.local.child_process import ChildProcessCommand, start_child
 from dockyard.local.errors import HostEnvironmentError
-from dockyard.local.executables import find_executables, read_version
 from dockyard.local.polling import wait_ready
+from dockyard.local.server_executables import find_executables, read_version
 from libs.topology import HOST
 
 # The first version with XAUTOCLAIM.
@@ -61,7 +61,7 @@ def find_redis(search_path: str) -> Path:
 def spawn_redis(program: Path, config: RedisConfig) -> "subprocess.Popen[bytes]":
     """Start Redis without waiting for it. Poll `is_responsive` to detect readiness."""
     return start_child(
-        ChildCommand(
+        ChildProcessCommand(
             # Pass the configuration on standard input, because every user can read a process's arguments.
             argv=[str(program), "-"],
             log=config.log,

@@ -5,7 +5,7 @@ from dataclasses import replace
 
 from dockyard.local.errors import HostEnvironmentError
 from dockyard.local.ports import is_free
-from dockyard.local.state import PersistentState
+from dockyard.local.state import PersistentPortsAndSecrets
 from libs.topology import SERVICES, ServiceSpec
 
 PORT_OFFSET_MAX = 50_000
@@ -80,7 +80,7 @@ def service_environ(
     database_url: str,
     redis_url: str,
     otlp_endpoint: str,
-    persistent: PersistentState,
+    persistent: PersistentPortsAndSecrets,
 ) -> dict[str, str]:
     """Build the environment variables for a service process: ports, database, Redis, keys and peers.
 

@@ -10,14 +10,14 @@ from pathlib import Path
 import msgspec
 
 from dockyard.local.errors import HostEnvironmentError, translate_write_errors
-from dockyard.local.home import HomeDirectory
-from libs.runtime.processes import ProcessIdentity
+from dockyard.local.platform_home import PlatformHomeDirectory
+from libs.runtime.process_liveness import ProcessIdentity
 
 FORMAT_VERSION = 1
 
 
 @dataclass(frozen=True, slots=True)
-class PersistentState:
+class PersistentPortsAndSecrets:
     """Ports and secrets that a local instance keeps across restarts. A port of 0 is not assigned yet."""
 
     port_offset: int = 0
@@ -34,7 +34,7 @@ class PersistentState:
     # The key pair for encrypting card tokens, by setting name.
     card_keys: dict[str, str] = field(default_factory=dict, repr=False)
 
-    def at_offset(self, offset: int) -> "PersistentState":
+    def at_offset(self, offset: int) -> "PersistentPortsAndSecrets":
         """Return the state for a port offset. If the offset has changed, the servers' ports are unassigned."""
         if offset == self.port_offset:
             return self
@@ -42,13 +42,13 @@ class PersistentState:
 
 
 @dataclass(frozen=True, slots=True)
-class ProcessState:
+class RecordedProcessState:
     """State of one supervised process, as recorded in the state file.
 
     Attributes:
         phase: "starting", "ready", "unresponsive", "restarting" or "stopped".
         since_unix_ms: Start time of the current process.
-        serial: Sequence number of the last applied control request. See `dockyard.local.control`.
+        serial: Sequence number of the last applied control request. See `dockyard.local.control_requests`.
     """
 
     phase: str
@@ -60,11 +60,11 @@ class ProcessState:
 
 
 @dataclass(frozen=True, slots=True)
-class PlatformState:
+class RecordedPlatformState:
     """Contents of a local instance's state file: phase, connection URLs, secrets and processes."""
 
     format: int = FORMAT_VERSION
-    persistent: PersistentState = field(default_factory=PersistentState)
+    persistent: PersistentPortsAndSecrets = field(default_factory=PersistentPortsAndSecrets)
     # "down", "starting", "up" or "stopping".
     phase: str = "down"
     supervisor: ProcessIdentity | None = None
@@ -73,26 +73,26 @@ class PlatformState:
     database_urls: dict[str, str] = field(default_factory=dict, repr=False)
     otlp_endpoint: str = ""
     # The managed servers and service processes, by name.
-    running: dict[str, ProcessState] = field(default_factory=dict)
+    running: dict[str, RecordedProcessState] = field(default_factory=dict)
 
-    def with_process(self, name: str, process: ProcessState) -> "PlatformState":
+    def with_process(self, name: str, process: RecordedProcessState) -> "RecordedPlatformState":
         return replace(self, running=self.running | {name: process})
 
-    def stopped(self) -> "PlatformState":
+    def stopped(self) -> "RecordedPlatformState":
         """Return a copy of the instance's state with the phase "down" and no processes."""
         return replace(self, phase="down", supervisor=None, running={})
 
 
-def load(home: HomeDirectory) -> PlatformState:
+def load(home: PlatformHomeDirectory) -> RecordedPlatformState:
     """Read the instance's state file, or return the initial state if the file does not exist.
 
     Raises:
         HostEnvironmentError: If the file is unreadable or corrupt.
     """
     try:
-        return msgspec.json.decode(home.state.read_bytes(), type=PlatformState)
+        return msgspec.json.decode(home.state.read_bytes(), type=RecordedPlatformState)
     except FileNotFoundError:
-        return PlatformState()
+        return RecordedPlatformState()
     except PermissionError:
         raise HostEnvironmentError(
             f"no permission to read {home.state}: run as its owner, or choose another directory with --home"
@@ -110,7 +110,7 @@ def load(home: HomeDirectory) -> PlatformState:
         ) from None
 
 
-def save(home: HomeDirectory, state: PlatformState) -> None:
+def save(home: PlatformHomeDirectory, state: RecordedPlatformState) -> None:
     """Write the instance's state file atomically, with fsync because it holds the database passwords.
 
     Raises:

@@ -7,21 +7,21 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from dockyard.client_tls import with_admin_scheme
-from dockyard.deployment import Deployment
-from dockyard.local.health import LeaseStatus, ServiceHealth, fetch_health
+from dockyard.local.health_metrics import SagaLeaseStatus, ServiceHealthMetrics, fetch_health
 from dockyard.local.platform import LocalPlatform
 from dockyard.local.processes import resource_usage
-from dockyard.local.state import PlatformState, ProcessState
+from dockyard.local.state import RecordedPlatformState, RecordedProcessState
+from dockyard.remote_deployment import RemoteDeployment
 from libs.runtime.clock import Clock
 from libs.runtime.lag_registry import STALL_THRESHOLD_SECONDS
-from libs.runtime.processes import ProcessIdentity, is_alive, is_stopped
+from libs.runtime.process_liveness import ProcessIdentity, is_alive, is_stopped
 
 # With less free space, the disk is reported as full.
 FREE_BYTES_MIN = 1024 * 1024
 
 
 @dataclass(frozen=True, slots=True)
-class ProcessStatus:
+class ProcessStatusReport:
     """Status of one service or server process, as shown by `dockyard status`.
 
     Attributes:
@@ -45,11 +45,11 @@ class ProcessStatus:
     lag_seconds: Mapping[str, float]
     parked: Mapping[str, int]
     breakers: Mapping[str, str]
-    lease: LeaseStatus | None = None
+    lease: SagaLeaseStatus | None = None
 
 
 @dataclass(frozen=True, slots=True)
-class PlatformStatus:
+class PlatformStatusReport:
     """Status of a local instance or a deployment, as shown by `dockyard status`.
 
     Attributes:
@@ -62,11 +62,11 @@ class PlatformStatus:
     port_offset: int
     supervisor_pid: int | None
     servers: Mapping[str, str]
-    processes: tuple[ProcessStatus, ...]
+    processes: tuple[ProcessStatusReport, ...]
     problems: tuple[str, ...]
 
 
-def get_local_status(platform: LocalPlatform, clock: Clock) -> PlatformStatus:
+def get_local_status(platform: LocalPlatform, clock: Clock) -> PlatformStatusReport:
     """Return the status of a local instance, based on its state file and its services' metrics.
 
     The phase is "crashed" if the supervisor died without shutting down.
@@ -83,11 +83,11 @@ def get_local_status(platform: LocalPlatform, clock: Clock) -> PlatformStatus:
         }
     )
     processes = tuple(
-        _process_status(name, recorded, ports[name], health.get(name, ServiceHealth()), clock)
+        _process_status(name, recorded, ports[name], health.get(name, ServiceHealthMetrics()), clock)
         for name, recorded in sorted(state.running.items())
     )
     servers = {name: "managed" if name in state.running else "external" for name in ("postgres", "redis")}
-    return PlatformStatus(
+    return PlatformStatusReport(
         home=str(platform.home.path),
         phase=phase,
         port_offset=state.persistent.port_offset,
@@ -101,11 +101,11 @@ def get_local_status(platform: LocalPlatform, clock: Clock) -> PlatformStatus:
     )
 
 
-def get_deployment_status(path: Path, deployment: Deployment) -> PlatformStatus:
+def get_deployment_status(path: Path, deployment: RemoteDeployment) -> PlatformStatusReport:
     """Return the status of an externally managed deployment, based on its services' metrics."""
     health = _fetch_all_health({name: deployment.admin_urls[name] for name in deployment.services})
     processes = tuple(
-        ProcessStatus(
+        ProcessStatusReport(
             name=name,
             phase="unreachable" if report is None else "ready",
             pid=None,
@@ -121,7 +121,7 @@ def get_deployment_status(path: Path, deployment: Deployment) -> PlatformStatus:
         )
         for name, report in sorted(health.items())
     )
-    return PlatformStatus(
+    return PlatformStatusReport(
         home=str(path),
         phase="up" if all(health.values()) else "partly up" if any(health.values()) else "down",
         port_offset=0,
@@ -135,13 +135,13 @@ def get_deployment_status(path: Path, deployment: Deployment) -> PlatformStatus:
     )
 
 
-def _can_respond(recorded: ProcessState | None) -> bool:
+def _can_respond(recorded: RecordedProcessState | None) -> bool:
     if recorded is None or recorded.process is None or recorded.phase not in ("ready", "unresponsive"):
         return False
     return not is_stopped(recorded.process)
 
 
-def _fetch_all_health(urls: Mapping[str, str]) -> Mapping[str, ServiceHealth | None]:
+def _fetch_all_health(urls: Mapping[str, str]) -> Mapping[str, ServiceHealthMetrics | None]:
     """Fetch the health of all services concurrently, so that their timeouts do not add up."""
     if not urls:
         return {}
@@ -149,7 +149,7 @@ def _fetch_all_health(urls: Mapping[str, str]) -> Mapping[str, ServiceHealth | N
         return dict(zip(urls, threads.map(fetch_health, urls.values()), strict=True))
 
 
-def _ports_by_process(platform: LocalPlatform, state: PlatformState) -> dict[str, tuple[int, ...]]:
+def _ports_by_process(platform: LocalPlatform, state: RecordedPlatformState) -> dict[str, tuple[int, ...]]:
     services = {name: tuple(item.ports) for name, item in platform.processes.items()}
     persistent = state.persistent
     servers = {"postgres": persistent.postgres_port, "redis": persistent.redis_port, "traces": persistent.traces_port}
@@ -157,11 +157,11 @@ def _ports_by_process(platform: LocalPlatform, state: PlatformState) -> dict[str
 
 
 def _process_status(
-    name: str, recorded: ProcessState, ports: tuple[int, ...], health: ServiceHealth | None, clock: Clock
-) -> ProcessStatus:
+    name: str, recorded: RecordedProcessState, ports: tuple[int, ...], health: ServiceHealthMetrics | None, clock: Clock
+) -> ProcessStatusReport:
     process = recorded.process if recorded.process is not None and is_alive(recorded.process) else None
     resources = resource_usage(process) if process else None
-    return ProcessStatus(
+    return ProcessStatusReport(
         name=name,
         phase=_phase(recorded, process, unreachable=health is None),
         pid=process.pid if process else None,
@@ -178,7 +178,7 @@ def _process_status(
     )
 
 
-def _phase(recorded: ProcessState, process: ProcessIdentity | None, *, unreachable: bool) -> str:
+def _phase(recorded: RecordedProcessState, process: ProcessIdentity | None, *, unreachable: bool) -> str:
     """Return a process's current phase, preferring live observations to the possibly stale state file."""
     if recorded.phase not in ("ready", "unresponsive"):
         return recorded.phase
@@ -195,7 +195,7 @@ def _platform_problems(platform: LocalPlatform, phase: str) -> Iterator[str]:
         yield f"the disk of {home} is full: free some space, and the platform will recover automatically"
 
 
-def _process_problems(item: ProcessStatus) -> Iterator[str]:
+def _process_problems(item: ProcessStatusReport) -> Iterator[str]:
     hint = f"see `dockyard logs {item.name}`"
     if item.phase == "unresponsive":
         yield (
@@ -207,7 +207,7 @@ def _process_problems(item: ProcessStatus) -> Iterator[str]:
     yield from _lag_problems(item, hint)
 
 
-def _lag_problems(item: ProcessStatus, hint: str) -> Iterator[str]:
+def _lag_problems(item: ProcessStatusReport, hint: str) -> Iterator[str]:
     for component, seconds in item.lag_seconds.items():
         if seconds >= STALL_THRESHOLD_SECONDS:
             yield f"{item.name}: {component} lag is {seconds:.0f} s: {hint}"

@@ -3,9 +3,9 @@
 At startup it terminates orphaned processes, reserves ports, starts the servers, creates and migrates the databases, and
 starts the services. At shutdown it stops the order service, then the other services, then the servers.
 
-The supervisor runs inside `dockyard up`, or in the background (see `dockyard.local.detached`). If it is killed, Linux
-terminates its children (see `dockyard.local.child_process`). After startup it survives process crashes and disk errors:
-it keeps its state in memory and retries saving it. See ADR 13.
+The supervisor runs inside `dockyard up`, or in the background (see `dockyard.local.detached_supervisor`). If it is
+killed, Linux terminates its children (see `dockyard.local.child_process`). After startup it survives process crashes
+and disk errors: it keeps its state in memory and retries saving it. See ADR 13.
 """
 
 import asyncio
@@ -16,15 +16,15 @@ from contextlib import contextmanager, suppress
 from dataclasses import replace
 from functools import partial
 
-from dockyard.local import control, logfiles, orphans, state
-from dockyard.local.databases import DatabaseSpec, database_name, provision_databases
+from dockyard.local import control_requests, logfiles, orphans, state
+from dockyard.local.database_provisioning import DatabaseSpec, database_name, provision_databases
 from dockyard.local.errors import HostEnvironmentError
-from dockyard.local.home import HomeDirectory
 from dockyard.local.migrate import migrate_all
 from dockyard.local.options import PlatformOptions
+from dockyard.local.platform_home import PlatformHomeDirectory
 from dockyard.local.ports import PortReservations
 from dockyard.local.preflight import check_redis, with_secrets
-from dockyard.local.process_monitor import ChildWatcher, ProcessMonitor, ProcessSpec
+from dockyard.local.process_monitor import ChildExitWatcher, RestartingProcessMonitor, SupervisedProcessSpec
 from dockyard.local.process_specs import (
     assign_ports_and_passwords,
     check_secrets,
@@ -46,10 +46,10 @@ from dockyard.local.service_config import (
     services_at_offset,
     with_replicas,
 )
-from dockyard.local.state import PersistentState, PlatformState, ProcessState
+from dockyard.local.state import PersistentPortsAndSecrets, RecordedPlatformState, RecordedProcessState
 from libs.runtime.background_tasks import BackgroundTask, SupervisedTask
 from libs.runtime.clock import Clock
-from libs.runtime.processes import identify_process
+from libs.runtime.process_liveness import identify_process
 from libs.telemetry.logs import get_logger
 from libs.topology import COORDINATOR, PARTICIPANTS
 
@@ -75,24 +75,26 @@ class Supervisor:
     `report` receives short progress messages for the user.
     """
 
-    def __init__(self, home: HomeDirectory, options: PlatformOptions, clock: Clock, report: ProgressCallback) -> None:
+    def __init__(
+        self, home: PlatformHomeDirectory, options: PlatformOptions, clock: Clock, report: ProgressCallback
+    ) -> None:
         self._home = home
         self._options = options
         self._clock = clock
         self._on_progress = report
-        self._watcher = ChildWatcher()
+        self._watcher = ChildExitWatcher()
         self._reservations = PortReservations()
         self._request_pending = asyncio.Event()
-        self._monitors: dict[str, ProcessMonitor] = {}
+        self._monitors: dict[str, RestartingProcessMonitor] = {}
         self._names = process_names(options.services, options.replicas)
         self._environ = {name: dict(options.environ.get(service_name(name), {})) for name in self._names}
         self._environ_once = {name: dict(options.environ_once.get(name, {})) for name in self._names}
-        self._state = PlatformState()
+        self._state = RecordedPlatformState()
         self._is_saved = True
         self._main: asyncio.Task[None] | None = None
         self._stopping = False
 
-    async def run(self, on_ready: Callable[[PlatformState], None]) -> None:
+    async def run(self, on_ready: Callable[[RecordedPlatformState], None]) -> None:
         """Start the instance, call `on_ready`, and supervise the processes until `stop` shuts them down.
 
         Raises:
@@ -110,7 +112,7 @@ class Supervisor:
             finally:
                 await self._stop_all()
                 self._reservations.release()
-                control.clear(self._home)
+                control_requests.clear(self._home)
                 self._update_state(self._state.stopped())
                 log.info("platform is down")
 
@@ -124,7 +126,7 @@ class Supervisor:
         if self._main is not None:
             self._main.cancel()
 
-    async def _run_until_stopped(self, on_ready: Callable[[PlatformState], None]) -> None:
+    async def _run_until_stopped(self, on_ready: Callable[[RecordedPlatformState], None]) -> None:
         """Start and monitor all processes until `stop` is called, then return and leave them running."""
         self._main = asyncio.current_task()
         assert self._main is not None
@@ -150,7 +152,7 @@ class Supervisor:
         }
         for name in services:
             check_no_overrides(
-                service_environ(name, services_at_offset(offset), "", "", "", PersistentState()), os.environ
+                service_environ(name, services_at_offset(offset), "", "", "", PersistentPortsAndSecrets()), os.environ
             )
         reserve_ports(services, self._reservations)
         persistent = self._state.persistent.at_offset(offset)
@@ -180,7 +182,7 @@ class Supervisor:
         if not options.postgres_url:
             check_secrets(self._home, persistent)
         persistent = self._save_secrets(assign_ports_and_passwords(persistent, self._reservations))
-        monitors: list[ProcessMonitor] = []
+        monitors: list[RestartingProcessMonitor] = []
         redis_url, postgres_url = options.redis_url, options.postgres_url
         if redis_url:
             await check_redis(redis_url, persistent.redis_namespace)
@@ -253,9 +255,11 @@ class Supervisor:
         environ_once, self._environ_once[name] = self._environ_once[name], {}
         return {**managed_environ, **self._environ[name], **environ_once}
 
-    def _start_monitor(self, group: asyncio.TaskGroup, spec: ProcessSpec) -> ProcessMonitor:
+    def _start_monitor(self, group: asyncio.TaskGroup, spec: SupervisedProcessSpec) -> RestartingProcessMonitor:
         spec = replace(spec, liveness_timeout_seconds=self._options.liveness_timeout_seconds)
-        monitor = self._monitors[spec.name] = ProcessMonitor(spec, self._watcher, self._clock, self._on_change)
+        monitor = self._monitors[spec.name] = RestartingProcessMonitor(
+            spec, self._watcher, self._clock, self._on_change
+        )
         self._start_task(group, spec.name, monitor.run)
         return monitor
 
@@ -263,7 +267,7 @@ class Supervisor:
         """Run a background task and restart it on errors. Only `HostEnvironmentError` fails the task group."""
         group.create_task(SupervisedTask(name, loop, self._clock, (HostEnvironmentError,)).run())
 
-    def _on_change(self, name: str, process: ProcessState) -> None:
+    def _on_change(self, name: str, process: RecordedProcessState) -> None:
         self._update_state(self._state.with_process(name, process))
         if process.phase == "restarting":
             self._report(f"{name} exited ({process.last_exit}) and is restarting")
@@ -275,7 +279,7 @@ class Supervisor:
         with suppress(OSError):
             self._on_progress(message)
 
-    def _update_state(self, new_state: PlatformState) -> None:
+    def _update_state(self, new_state: RecordedPlatformState) -> None:
         """Update the in-memory state and write the state file. A failed write is retried in the background."""
         self._state = new_state
         try:
@@ -287,7 +291,7 @@ class Supervisor:
         else:
             self._is_saved = True
 
-    def _save_secrets(self, persistent: PersistentState) -> PersistentState:
+    def _save_secrets(self, persistent: PersistentPortsAndSecrets) -> PersistentPortsAndSecrets:
         """Write new secrets to the state file before they are used, so that a crash cannot lose them.
 
         Raises:
@@ -312,16 +316,16 @@ class Supervisor:
         while True:
             await self._request_pending.wait()
             self._request_pending.clear()
-            for name, request in control.load(self._home).items():
+            for name, request in control_requests.load(self._home).items():
                 monitor = self._monitors.get(name)
                 if monitor is not None and request.serial > monitor.state.serial:
                     if request.environ is not None:
                         self._environ[name] = request.environ
-                    self._environ_once[name] = request.once
+                    self._environ_once[name] = request.environ_once
                     if request.rolling:
                         await monitor.rolling_restart(request.serial)
                     else:
-                        await monitor.apply_request(request.serial, should_run=request.wanted)
+                        await monitor.apply_request(request.serial, should_run=request.should_run)
 
     async def _stop_all(self) -> None:
         self._stopping = True

@@ -6,9 +6,9 @@ from collections.abc import Iterator
 from rich.console import Console, ConsoleOptions, RenderResult
 from rich.text import Text
 
+from dockyard.options_and_output import escape_unprintable
 from dockyard.tables import INDENT, wrap_text
-from dockyard.terminal import escape_unprintable
-from dockyard.traces.trace import SpanRow, Trace
+from dockyard.traces.trace_tree import SpanTreeRow, TraceTree
 from libs.telemetry import names
 
 NS_PER_MS = 1_000_000
@@ -25,13 +25,13 @@ SPAN_CELLS_MAX = 1_000
 HEADER = f"{'ms':>6} {'took':>8}  "
 
 
-class Waterfall:
+class WaterfallChart:
     """A Rich renderable that shows each span of a trace with its start time, duration and timing bar.
 
     The bars are omitted on a narrow terminal. Markup in span names is not interpreted.
     """
 
-    def __init__(self, trace: Trace) -> None:
+    def __init__(self, trace: TraceTree) -> None:
         self._trace = trace
 
     def __rich_console__(self, console: Console, options: ConsoleOptions) -> RenderResult:
@@ -42,7 +42,7 @@ class Waterfall:
             line = self._render_row(row, cells)
             yield from _wrap_row(line, options.max_width) if console.is_terminal else (line,)
 
-    def _render_row(self, row: SpanRow, cells: int) -> Text:
+    def _render_row(self, row: SpanTreeRow, cells: int) -> Text:
         span = row.span
         offset = (span.start_ns - self._trace.start_ns) / NS_PER_MS
         duration = (span.end_ns - span.start_ns) / NS_PER_MS
@@ -62,7 +62,7 @@ class Waterfall:
         text.truncate(SPAN_CELLS_MAX, overflow="ellipsis")
         return text
 
-    def _render_bar(self, row: SpanRow, cells: int) -> str:
+    def _render_bar(self, row: SpanTreeRow, cells: int) -> str:
         total_ns = max(self._trace.end_ns - self._trace.start_ns, 1)
         start = min((row.span.start_ns - self._trace.start_ns) * cells // total_ns, cells - 1)
         end = (row.span.end_ns - self._trace.start_ns) * cells // total_ns

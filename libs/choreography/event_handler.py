@@ -9,15 +9,15 @@ from collections.abc import Awaitable, Callable, Mapping, Sequence
 from functools import partial
 from typing import Any, Generic, TypeVar
 
-from libs.choreography.events import RuleMatch, match_rules, result_event, should_handle, to_outgoing_event
-from libs.choreography.key_ordering import split_by_key
+from libs.choreography.event_mapping import RuleMatch, build_result_event, match_rules, should_handle, to_outgoing_event
+from libs.choreography.key_ordered_batches import split_by_key
 from libs.choreography.rules import ServiceRules
 from libs.kernel.errors import DockyardError, InvalidRequestError, RejectedError
-from libs.messaging.event import Delivery, OutgoingEvent
+from libs.messaging.event_envelopes import DeliveredEvent, OutgoingEvent
 from libs.messaging.outbox import Outbox
 from libs.messaging.redelivery import AfterCommit
 from libs.runtime.clock import Clock, IdGenerator
-from libs.runtime.connection import Connection
+from libs.runtime.database_connection import Connection
 from libs.telemetry.tracing import record_error
 
 C = TypeVar("C")
@@ -35,7 +35,7 @@ class CompensationRejectedError(Exception):
     """
 
 
-class EventFactory:
+class ResultEventFactory:
     """A factory for the outbox events that report a service's outcomes in a choreographed checkout."""
 
     def __init__(self, service_rules: ServiceRules, clock: Clock, ids: IdGenerator) -> None:
@@ -61,7 +61,7 @@ class EventFactory:
                 f"order {rule_match.order_id}: {rule_match.rule.effect} was rejected: {outcome.message}"
             )
         at = self._clock.now()
-        message = result_event(rule_match, outcome, at, **fields)
+        message = build_result_event(rule_match, outcome, at, **fields)
         return (
             to_outgoing_event(message, self._source, at, rule_match.traceparent, self._ids.new)
             if message is not None
@@ -100,7 +100,7 @@ class ChoreographyHandler(Generic[C, R]):
         service_rules: ServiceRules,
         command_builders: CommandBuilders[C],
         execute: Callable[[Connection, Sequence[C]], Awaitable[Sequence[R | DockyardError]]],
-        event_factory: EventFactory,
+        event_factory: ResultEventFactory,
         wake_relay: Callable[[], None],
         event_fields: Callable[[R], Mapping[str, Any]] = lambda _: {},
     ) -> None:
@@ -113,7 +113,7 @@ class ChoreographyHandler(Generic[C, R]):
         self._wake_relay = wake_relay
         self._event_fields = event_fields
 
-    async def apply(self, connection: Connection, deliveries: Sequence[Delivery]) -> AfterCommit:
+    async def apply(self, connection: Connection, deliveries: Sequence[DeliveredEvent]) -> AfterCommit:
         """Execute the commands that the delivered events trigger, and add the result events to the outbox.
 
         Returns:

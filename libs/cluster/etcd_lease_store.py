@@ -86,14 +86,14 @@ class EtcdLeaseStore:
             InDoubtError: If no endpoint succeeded, but one may have received the request without responding.
         """
         error: Exception | None = None
-        is_sent = False
+        may_have_been_sent = False
         for endpoint in [*self._endpoints]:
             try:
                 response = await self._client.post(f"{endpoint}/v3/{path}", json=body)
             except httpx.HTTPError as http_error:
-                error, is_sent = (
+                error, may_have_been_sent = (
                     http_error,
-                    is_sent or not isinstance(http_error, httpx.ConnectError | httpx.ConnectTimeout),
+                    may_have_been_sent or not isinstance(http_error, httpx.ConnectError | httpx.ConnectTimeout),
                 )
             else:
                 if response.is_success:
@@ -101,7 +101,7 @@ class EtcdLeaseStore:
                 error = UnavailableError(f"{response.status_code}: {response.text[:200]}")
             # Move the failed endpoint to the end, so that the next request tries another one first.
             self._endpoints.append(self._endpoints.pop(0))
-        error_type = InDoubtError if is_sent else UnavailableError
+        error_type = InDoubtError if may_have_been_sent else UnavailableError
         raise error_type(
             f"all {len(self._endpoints)} etcd endpoints failed: {error!r}", code="lease-store-unavailable"
         ) from error

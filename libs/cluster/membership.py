@@ -12,7 +12,7 @@ from libs.cluster.lease import Lease
 from libs.cluster.lease_store import LEASE_LOST, LeaseStore
 from libs.kernel.errors import InDoubtError, UnavailableError
 from libs.runtime.clock import Clock, random_fraction
-from libs.runtime.processes import current_process_name, has_exited
+from libs.runtime.process_liveness import current_process_name, has_exited
 from libs.telemetry import metrics
 from libs.telemetry.logs import get_logger
 

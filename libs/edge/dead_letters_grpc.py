@@ -6,7 +6,7 @@ from typing import Any
 import grpc
 
 from dockyard_contracts.messages.v1 import messages_pb2, messages_pb2_grpc
-from libs.edge.dead_letters import AuditInfo, DeadLetterAdmin, is_numeric_id, validate_state
+from libs.edge.dead_letter_admin import DeadLetterAdmin, OperatorAuditInfo, is_numeric_id, validate_state
 from libs.edge.page_tokens import decode_page_token, encode_page_token, resolve_page_size
 from libs.runtime.protobuf_mapping import to_message
 
@@ -41,7 +41,7 @@ class DeadLetterServicer(messages_pb2_grpc.MessageServiceServicer):
         self, request: messages_pb2.RetryMessageRequest, context: Context
     ) -> messages_pb2.RetryMessageResponse:
         """Schedule a dead letter for another attempt."""
-        action = await self._admin.retry(request.message_id, AuditInfo(request.operator, request.justification))
+        action = await self._admin.retry(request.message_id, OperatorAuditInfo(request.operator, request.justification))
         return to_message(messages_pb2.RetryMessageResponse, action=action)
 
     async def SkipMessage(  # noqa: N802  (named in the .proto file)
@@ -49,7 +49,7 @@ class DeadLetterServicer(messages_pb2_grpc.MessageServiceServicer):
     ) -> messages_pb2.SkipMessageResponse:
         """Discard a dead letter without applying it."""
         action = await self._admin.skip(
-            request.message_id, AuditInfo(request.operator, request.justification, request.evidence)
+            request.message_id, OperatorAuditInfo(request.operator, request.justification, request.evidence)
         )
         return to_message(messages_pb2.SkipMessageResponse, action=action)
 

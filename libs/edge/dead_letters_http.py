@@ -6,7 +6,15 @@ from typing import Annotated, Literal
 from fastapi import APIRouter, Query
 from pydantic import Field
 
-from libs.edge.bodies import (
+from libs.edge.dead_letter_admin import (
+    DEAD_LETTERED,
+    DEFERRED,
+    DeadLetterAdmin,
+    OperatorAuditInfo,
+    is_numeric_id,
+    validate_state,
+)
+from libs.edge.json_bodies import (
     PageToken,
     RequestBody,
     ResponseBody,
@@ -14,7 +22,6 @@ from libs.edge.bodies import (
     field_constraints,
     optional_field_constraints,
 )
-from libs.edge.dead_letters import PARKED, WAITING, AuditInfo, DeadLetterAdmin, is_numeric_id, validate_state
 from libs.edge.page_tokens import PAGE_SIZE, PAGE_SIZE_MAX, decode_page_token, encode_page_token
 
 MessageId = Annotated[
@@ -23,12 +30,15 @@ MessageId = Annotated[
 StateFilter = Annotated[
     str,
     optional_field_constraints("state"),
-    Query(description="The state to filter by. Empty lists both.", json_schema_extra={"enum": ["", PARKED, WAITING]}),
+    Query(
+        description="The state to filter by. Empty lists both.",
+        json_schema_extra={"enum": ["", DEAD_LETTERED, DEFERRED]},
+    ),
 ]
 PageSize = Annotated[int, Query(ge=1, le=PAGE_SIZE_MAX)]
 
 
-class RetryMessageIn(RequestBody):
+class RetryDeadLetterIn(RequestBody):
     """A request body for retrying a dead letter, with the operator's name and justification for the audit log."""
 
     operator: Annotated[
@@ -43,7 +53,7 @@ class RetryMessageIn(RequestBody):
     ]
 
 
-class SkipMessageIn(RetryMessageIn):
+class SkipDeadLetterIn(RetryDeadLetterIn):
     """A request body for discarding a dead letter, with evidence that doing so loses nothing."""
 
     evidence: Annotated[
@@ -55,7 +65,7 @@ class SkipMessageIn(RetryMessageIn):
     ]
 
 
-class MessageOut(ResponseBody):
+class DeferredMessageOut(ResponseBody):
     """A response body that describes a broker message that the service has received but not yet applied.
 
     A `deferred` message is retried automatically or is queued behind another one. A `dead-lettered` message needs an
@@ -74,7 +84,7 @@ class MessageOut(ResponseBody):
     age_seconds: float
 
 
-class MessageActionOut(ResponseBody):
+class DeadLetterAuditEntryOut(ResponseBody):
     """A response body with the audit log entry for an operator's retry or skip of a dead letter."""
 
     action_id: str
@@ -89,23 +99,23 @@ class MessageActionOut(ResponseBody):
     at: datetime
 
 
-class MessagePageOut(ResponseBody):
+class DeferredMessagePageOut(ResponseBody):
     """A response body with a page of deferred and dead-lettered messages.
 
     `next_page_token` is empty on the last page.
     """
 
-    messages: list[MessageOut]
+    messages: list[DeferredMessageOut]
     next_page_token: str
 
 
-class MessageActionPageOut(ResponseBody):
+class DeadLetterAuditPageOut(ResponseBody):
     """A response body with a page of the audit log of operators' actions on dead letters.
 
     `next_page_token` is empty on the last page.
     """
 
-    actions: list[MessageActionOut]
+    actions: list[DeadLetterAuditEntryOut]
     next_page_token: str
 
 
@@ -118,39 +128,42 @@ def dead_letter_router(admin: DeadLetterAdmin) -> APIRouter:
         state: StateFilter = "",
         page_size: PageSize = PAGE_SIZE,
         page_token: PageToken = "",
-    ) -> MessagePageOut:
+    ) -> DeferredMessagePageOut:
         """List the messages that the service has received but not yet applied, oldest first."""
         items = await admin.list_messages(
             validate_state(state), page_size, decode_page_token(page_token, "messages", state, is_key=is_numeric_id)
         )
         after = items[-1].message_id if len(items) == page_size else ""
-        return MessagePageOut(
-            messages=MessageOut.from_objects(items), next_page_token=encode_page_token(after, "messages", state)
+        return DeferredMessagePageOut(
+            messages=DeferredMessageOut.from_objects(items), next_page_token=encode_page_token(after, "messages", state)
         )
 
     @routes.get("/actions")
-    async def list_message_actions(page_size: PageSize = PAGE_SIZE, page_token: PageToken = "") -> MessageActionPageOut:
+    async def list_message_actions(
+        page_size: PageSize = PAGE_SIZE, page_token: PageToken = ""
+    ) -> DeadLetterAuditPageOut:
         """List the operators' retries and skips of dead letters, newest first."""
         items = await admin.list_actions(
             page_size, decode_page_token(page_token, "message-actions", is_key=is_numeric_id)
         )
         before = items[-1].action_id if len(items) == page_size else ""
-        return MessageActionPageOut(
-            actions=MessageActionOut.from_objects(items), next_page_token=encode_page_token(before, "message-actions")
+        return DeadLetterAuditPageOut(
+            actions=DeadLetterAuditEntryOut.from_objects(items),
+            next_page_token=encode_page_token(before, "message-actions"),
         )
 
     @routes.post("/{message_id}/retry")
-    async def retry_message(message_id: MessageId, body: RetryMessageIn) -> MessageActionOut:
+    async def retry_message(message_id: MessageId, body: RetryDeadLetterIn) -> DeadLetterAuditEntryOut:
         """Retry a dead letter. Once it is applied, the messages queued behind it are processed."""
-        return MessageActionOut.model_validate(
-            await admin.retry(message_id, AuditInfo(body.operator, body.justification))
+        return DeadLetterAuditEntryOut.model_validate(
+            await admin.retry(message_id, OperatorAuditInfo(body.operator, body.justification))
         )
 
     @routes.post("/{message_id}/skip")
-    async def skip_message(message_id: MessageId, body: SkipMessageIn) -> MessageActionOut:
+    async def skip_message(message_id: MessageId, body: SkipDeadLetterIn) -> DeadLetterAuditEntryOut:
         """Discard a dead letter without applying it. The audit log keeps the message and the evidence."""
-        return MessageActionOut.model_validate(
-            await admin.skip(message_id, AuditInfo(body.operator, body.justification, body.evidence))
+        return DeadLetterAuditEntryOut.model_validate(
+            await admin.skip(message_id, OperatorAuditInfo(body.operator, body.justification, body.evidence))
         )
 
     return routes

@@ -15,7 +15,7 @@ from fastapi import APIRouter, Depends, Header, Request, Response
 from fastapi.responses import FileResponse, JSONResponse
 
 from libs.edge.problem_details import TITLES
-from libs.edge.problem_types import PROBLEM_TYPES, ClientAdvice, ProblemType
+from libs.edge.problem_types import PROBLEM_TYPES, ErrorHandlingAdvice, ProblemType
 from libs.kernel.errors import NotFoundError
 
 SECURITY_HEADERS = {
@@ -26,10 +26,10 @@ SECURITY_HEADERS = {
 }
 ASSET_MAX_AGE_SECONDS = 3600
 
-Links = Mapping[str, tuple[str, str]]
+IndexPageLinks = Mapping[str, tuple[str, str]]
 """The links on a service's index page, as a mapping from name to path and description."""
 
-LINKS: Links = {
+LINKS: IndexPageLinks = {
     "docs": ("/docs", "interactive API documentation"),
     "openapi": ("/openapi.json", "the OpenAPI document"),
     "problems": ("/problems", "error codes and how to handle them"),
@@ -53,12 +53,12 @@ async def _root_path(request: Request) -> str:
     return str(request.scope.get("root_path", ""))
 
 
-Accept = Annotated[str, Header()]
+AcceptHeader = Annotated[str, Header()]
 # The path prefix under which a proxy exposes the service. Every link starts with it.
-Root = Annotated[str, Depends(_root_path)]
+RootPath = Annotated[str, Depends(_root_path)]
 
 
-def docs_router(service: str, description: str, links: Links) -> APIRouter:
+def docs_router(service: str, description: str, links: IndexPageLinks) -> APIRouter:
     """Create the routes for a service's index page, Swagger UI and error code pages.
 
     The routes are left out of the OpenAPI document. The index and the error code pages also have a JSON form.
@@ -67,13 +67,13 @@ def docs_router(service: str, description: str, links: Links) -> APIRouter:
     about = {"service": service, "description": description, "version": version("dockyard")}
 
     @routes.get("/")
-    async def show_index(root: Root, accept: Accept = "") -> Response:
+    async def show_index(root: RootPath, accept: AcceptHeader = "") -> Response:
         if prefers_json(accept):
             return _json_response({**about, "links": {name: root + path for name, (path, _) in links.items()}})
         return _page_response(root, f"Dockyard {service}", _render_index(root, about, links))
 
     @routes.get("/docs")
-    async def show_docs(root: Root) -> Response:
+    async def show_docs(root: RootPath) -> Response:
         return _html_response(root, f"Dockyard {service}: API", "swagger-ui.css", _DOCS_TEMPLATE.format(root=root))
 
     @routes.get("/docs/{name}")
@@ -85,7 +85,7 @@ def docs_router(service: str, description: str, links: Links) -> APIRouter:
         return FileResponse(folder / name, media_type=media_type, headers=headers)
 
     @routes.get("/problems")
-    async def list_problems(root: Root, accept: Accept = "") -> Response:
+    async def list_problems(root: RootPath, accept: AcceptHeader = "") -> Response:
         if prefers_json(accept):
             return _json_response(
                 {"problems": [_problem_to_dict(root, code, problem) for code, problem in sorted(PROBLEM_TYPES.items())]}
@@ -93,7 +93,7 @@ def docs_router(service: str, description: str, links: Links) -> APIRouter:
         return _page_response(root, "Problems", _render_table(root, PROBLEM_TYPES))
 
     @routes.get("/problems/{code}")
-    async def show_problem(code: str, root: Root, accept: Accept = "") -> Response:
+    async def show_problem(code: str, root: RootPath, accept: AcceptHeader = "") -> Response:
         problem = PROBLEM_TYPES.get(code)
         if problem is None:
             raise NotFoundError(f"there is no problem type {code[:64]!r}; see /problems")
@@ -105,7 +105,7 @@ def docs_router(service: str, description: str, links: Links) -> APIRouter:
 
 
 def prefers_json(accept: str) -> bool:
-    """Return whether an `Accept` header ranks JSON above HTML (RFC 9110 §12.5.1). Wildcards are ignored."""
+    """Return whether an `AcceptHeader` header ranks JSON above HTML (RFC 9110 §12.5.1). Wildcards are ignored."""
     weights = dict(_parse_media_range(media_range) for media_range in accept.lower().split(","))
     return weights.get("application/json", 0.0) > weights.get("text/html", 0.0)
 
@@ -150,7 +150,7 @@ _DOCS_TEMPLATE = """<div id="swagger-ui"></div>
 <script src="{root}/docs/docs.js"></script>"""
 
 
-def _render_index(root: str, about: Mapping[str, str], links: Links) -> str:
+def _render_index(root: str, about: Mapping[str, str], links: IndexPageLinks) -> str:
     items = "\n".join(f'<li><a href="{root}{path}">{path}</a>: {meaning}</li>' for path, meaning in links.values())
     return f"<p>{escape(about['description'])} Version {escape(about['version'])}.</p>\n<ul>\n{items}\n</ul>"
 
@@ -166,7 +166,7 @@ def _render_problem(root: str, problem: ProblemType) -> str:
     return f"<p>{_render_text(problem.meaning)}</p>\n<dl>\n{responses}\n</dl>\n{footer}"
 
 
-def _render_advice(advice: ClientAdvice) -> str:
+def _render_advice(advice: ErrorHandlingAdvice) -> str:
     return f"<dt>{advice.status}: {escape(TITLES[advice.status])}</dt>\n<dd>{_render_text(advice.next_step)}</dd>"
 
 

@@ -9,12 +9,12 @@ from google.protobuf.descriptor import Descriptor
 from opentelemetry import propagate
 from opentelemetry.trace import SpanKind
 
-from libs.edge import grpc as grpc_server
+from libs.edge import grpc_server
 from libs.edge.certificates import CertificateStore
-from libs.edge.grpc import MESSAGE_BYTES_MAX, keepalive_options
 from libs.edge.grpc_errors import from_rpc_error
-from libs.edge.reloading_channel import ReloadingTlsChannel
-from libs.runtime.proxies import GRPC_NO_PROXY
+from libs.edge.grpc_server import MESSAGE_BYTES_MAX, keepalive_options
+from libs.edge.reloading_tls_channel import ReloadingTlsChannel
+from libs.runtime.outbound_proxy import GRPC_NO_PROXY
 from libs.runtime.request_context import current_request
 from libs.telemetry import names
 from libs.telemetry.tracing import child_span

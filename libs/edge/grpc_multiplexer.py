@@ -34,7 +34,7 @@ class StreamLostError(InDoubtError):
     default_code = "stream-lost"
 
 
-class _PendingBatch:
+class _PendingBatchResults:
     """The results received so far for a batch of commands, with futures for those that the server reports as slow."""
 
     def __init__(self, count: int) -> None:
@@ -46,7 +46,7 @@ class _PendingBatch:
         self.done: asyncio.Future[None] = asyncio.get_running_loop().create_future()
 
 
-class StreamMultiplexer:
+class GrpcCommandMultiplexer:
     """A client that sends batches of commands over a pool of gRPC streams and matches results by sequence number.
 
     Args:
@@ -73,7 +73,7 @@ class StreamMultiplexer:
             StreamLostError: If the stream closed before the results arrived.
             InDoubtError: If the results did not arrive within the timeout.
         """
-        stream, batch = self._next_stream(), _PendingBatch(len(commands))
+        stream, batch = self._next_stream(), _PendingBatchResults(len(commands))
         first = stream.send(commands, batch)
         loop = asyncio.get_running_loop()
         deadline = loop.time() + timeout_seconds
@@ -115,7 +115,7 @@ class _MultiplexedStream:
         self._request_type = request_type
         self._expires_at = expires_at
         self._next_sequence = 1
-        self._pending: dict[int, tuple[_PendingBatch, int]] = {}
+        self._pending: dict[int, tuple[_PendingBatchResults, int]] = {}
         self._unsent: deque[Any] = deque()
         self._wakeup = asyncio.Event()
         self._is_closing = False
@@ -139,7 +139,7 @@ class _MultiplexedStream:
         if self._is_closing and self._has_abandoned_requests and not self._pending:
             self._call.cancel()
 
-    def send(self, commands: Sequence[Any], batch: _PendingBatch) -> int:
+    def send(self, commands: Sequence[Any], batch: _PendingBatchResults) -> int:
         """Queue a batch of commands for writing to the stream, and return the first one's sequence number."""
         first = self._next_sequence
         self._next_sequence += len(commands)
@@ -148,7 +148,7 @@ class _MultiplexedStream:
         self._wakeup.set()
         return first
 
-    def abandon(self, sequences: range, batch: _PendingBatch) -> None:
+    def abandon(self, sequences: range, batch: _PendingBatchResults) -> None:
         """Stop waiting for a batch's outstanding results, except those that the server reported as pending."""
         if batch.remaining:
             for index, sequence in enumerate(sequences):
@@ -201,7 +201,7 @@ class _MultiplexedStream:
             elif not late_result.done():
                 late_result.set_result(result)
 
-    def _record_result(self, batch: _PendingBatch, response: Any) -> None:
+    def _record_result(self, batch: _PendingBatchResults, response: Any) -> None:
         batch.remaining -= 1
         if not batch.remaining and not batch.done.done():
             batch.responded_at_unix_ms = response.responded_at_unix_ms

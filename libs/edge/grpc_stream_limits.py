@@ -24,7 +24,7 @@ HANDLER_FACTORIES = {
 Context = grpc.aio.ServicerContext[Any, Any]
 
 
-class RequestIterator:
+class ClosableGrpcRequestIterator:
     """An async iterator over a gRPC stream's requests that the server can close during a read.
 
     Iteration raises `InvalidRequestError` for a message that cannot be parsed.
@@ -66,7 +66,7 @@ class RequestIterator:
             self._reader.cancel()
 
 
-class StreamLimiter:
+class GrpcStreamLimiter:
     """A tracker of a gRPC server's open streams that rejects more than `STREAMS_MAX` per connection.
 
     Args:
@@ -76,7 +76,7 @@ class StreamLimiter:
     def __init__(self, abort: Callable[[str, Context, Exception], Awaitable[Any]]) -> None:
         self._abort = abort
         self._open_counts: Counter[str] = Counter()
-        self._request_iterators: set[RequestIterator] = set()
+        self._request_iterators: set[ClosableGrpcRequestIterator] = set()
         # The tasks of server-streaming calls, such as health watches, which run until the client cancels them.
         self._server_stream_tasks: set[asyncio.Task[Any]] = set()
         self._is_closed = False
@@ -144,8 +144,8 @@ class StreamLimiter:
         )
 
     @contextmanager
-    def _track_client_stream(self, requests: AsyncIterator[Any]) -> Iterator[RequestIterator]:
-        iterator = RequestIterator(requests)
+    def _track_client_stream(self, requests: AsyncIterator[Any]) -> Iterator[ClosableGrpcRequestIterator]:
+        iterator = ClosableGrpcRequestIterator(requests)
         self._request_iterators.add(iterator)
         if self._is_closed:
             iterator.close()

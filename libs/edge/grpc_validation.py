@@ -19,7 +19,7 @@ REPEATED_MESSAGES_MAX = 1_000
 
 
 @dataclass(frozen=True, slots=True)
-class _ValidationPlan:
+class _ProtobufValidationPlan:
     """The fields to validate in one protobuf message type, cached because reading the descriptor is 4 times slower."""
 
     strings: tuple[tuple[str, StringConstraint], ...]
@@ -74,10 +74,10 @@ def _get_repeated(message: Any, name: str, prefix: str, count_max: int) -> Seque
 
 
 @cache
-def _build_plan(descriptor: Descriptor) -> _ValidationPlan:
+def _build_plan(descriptor: Descriptor) -> _ProtobufValidationPlan:
     strings = [field for field in descriptor.fields if field.type == FieldDescriptor.TYPE_STRING]
     messages = [field for field in descriptor.fields if field.type == FieldDescriptor.TYPE_MESSAGE]
-    return _ValidationPlan(
+    return _ProtobufValidationPlan(
         strings=tuple((field.name, FIELD_CONSTRAINTS[field.name]) for field in strings if not field.is_repeated),
         repeated_strings=tuple((field.name, FIELD_CONSTRAINTS[field.name]) for field in strings if field.is_repeated),
         messages=tuple(field.name for field in messages if not field.is_repeated),

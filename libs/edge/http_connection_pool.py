@@ -18,7 +18,7 @@ IDLE_TIMEOUT_SECONDS = 30.0
 NOT_SENT_ERRORS = (aiohttp.ClientConnectorError, aiohttp.ClientHttpProxyError, aiohttp.ConnectionTimeoutError)
 
 
-class ConnectionPool:
+class HttpClientConnectionPool:
     """Keep-alive connections that are all replaced as soon as one of them breaks or times out.
 
     After a failover, or when a firewall has dropped idle connections, the others are stale too. Finding that out one
@@ -61,7 +61,7 @@ class ConnectionPool:
                     response = await transport.handle_async_request(request)
                     cleanup.push_async_callback(response.aclose)
                     if is_streamed(response):
-                        return _with_body(response, _StreamedBody(response, cleanup.pop_all()))
+                        return _with_body(response, _StreamedResponseBody(response, cleanup.pop_all()))
                     return _with_body(response, httpx.ByteStream(await _read(response, bytes_max)))
             except httpx.UnsupportedProtocol:
                 raise
@@ -86,7 +86,7 @@ class ConnectionPool:
                 await transport.aclose()
 
 
-class _StreamedBody(httpx.AsyncByteStream):
+class _StreamedResponseBody(httpx.AsyncByteStream):
     """A streamed HTTP response body that releases its connection when it is closed."""
 
     def __init__(self, response: httpx.Response, cleanup: AsyncExitStack) -> None:

@@ -7,7 +7,7 @@ from starlette.responses import Response
 from starlette.types import ASGIApp, Message, Receive, Scope, Send
 
 from libs.edge.problem_details import BODY_TOO_LARGE, problem_response
-from libs.runtime.request_context import REQUEST_CONTEXT_EXTENSION, ClientConnectionState, RequestContext
+from libs.runtime.request_context import REQUEST_CONTEXT_EXTENSION, ClientDisconnectFlag, RequestContext
 from libs.telemetry import metrics
 
 # The request target and all headers together. A browser sends at most 8 KiB of cookies.
@@ -43,7 +43,7 @@ class RequestLimitsMiddleware:
             metrics.HTTP_REQUESTS.labels("_OTHER", "unmatched", rejection.status_code).inc()
             await rejection(scope, receive, send)
         else:
-            await _RequestCycle(scope, receive, send, self._body_timeout_seconds).run(self._app)
+            await _BodyTimeoutAndDisconnectWatcher(scope, receive, send, self._body_timeout_seconds).run(self._app)
 
 
 def _check_headers(scope: Scope) -> Response | None:
@@ -63,7 +63,7 @@ def _rejection(scope: Scope, status: int, code: str, detail: str) -> Response:
     return problem_response(status, code, detail, scope, headers={"Connection": "close"})
 
 
-class _RequestCycle:
+class _BodyTimeoutAndDisconnectWatcher:
     """The state of one HTTP request, which enforces the body timeout and watches for a client disconnect."""
 
     def __init__(self, scope: Scope, receive: Receive, send: Send, body_timeout_seconds: float) -> None:
@@ -79,7 +79,7 @@ class _RequestCycle:
         self._response_complete = False
         # Sent instead of the application's response.
         self._rejection: Response | None = None
-        self._client = ClientConnectionState()
+        self._client = ClientDisconnectFlag()
         self._tasks = asyncio.TaskGroup()
         self._watcher: asyncio.Task[None] | None = None
         self._disconnected = asyncio.Event()

@@ -22,7 +22,7 @@ STARTUP_POLL_INTERVAL_SECONDS = 0.002
 
 
 @dataclass(frozen=True, slots=True)
-class HttpOptions:
+class HttpServerOptions:
     """Options of one HTTP server.
 
     Attributes:
@@ -47,14 +47,14 @@ class HttpOptions:
 class HttpServer:
     """A uvicorn server for one application on a socket that is already bound."""
 
-    def __init__(self, app: ASGIApp, listener: socket.socket, options: HttpOptions) -> None:
+    def __init__(self, app: ASGIApp, listener: socket.socket, options: HttpServerOptions) -> None:
         app = RequestLimitsMiddleware(app, options.body_timeout_seconds)
         if options.cors_origins:
             # Around the whole application, so that a browser can read error responses too.
             app = CORSMiddleware(
                 app, options.cors_origins, allow_methods=["*"], allow_headers=["*"], expose_headers=["*"]
             )
-        self._keep_alive = _KeepAliveMiddleware(app)
+        self._keep_alive = _DisableKeepAliveMiddleware(app)
         self._listener = listener
         self._server = uvicorn.Server(_build_config(self._keep_alive, options))
         self._stopped = asyncio.Event()
@@ -98,7 +98,7 @@ class HttpServer:
             self._stopped.set()
 
 
-def _build_config(app: ASGIApp, options: HttpOptions) -> uvicorn.Config:
+def _build_config(app: ASGIApp, options: HttpServerOptions) -> uvicorn.Config:
     certificates = options.certificates
     return uvicorn.Config(
         app,
@@ -118,7 +118,7 @@ def _build_config(app: ASGIApp, options: HttpOptions) -> uvicorn.Config:
     )
 
 
-class _KeepAliveMiddleware:
+class _DisableKeepAliveMiddleware:
     """ASGI middleware that adds `Connection: close` to every response while `enabled` is false."""
 
     def __init__(self, app: ASGIApp) -> None:

@@ -25,7 +25,7 @@ _UNUSED_SCHEMAS = ("HTTPValidationError", "ValidationError")
 
 
 @dataclass(frozen=True, slots=True)
-class ResponseHeader:
+class OpenApiResponseHeader:
     """The OpenAPI description of a header that a response always includes."""
 
     name: str
@@ -86,7 +86,7 @@ _RETRY_AFTER_OPTIONAL = frozenset({409, 504})
 
 
 def document_responses(
-    *statuses: int, model: type[BaseModel] | None = None, headers: Iterable[ResponseHeader] = ()
+    *statuses: int, model: type[BaseModel] | None = None, headers: Iterable[OpenApiResponseHeader] = ()
 ) -> Responses:
     """Build a FastAPI route's `responses` argument, documenting a body model and headers for each status."""
     header_specs = {

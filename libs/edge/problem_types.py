@@ -25,7 +25,7 @@ from libs.kernel.errors import (
 
 
 @dataclass(frozen=True, slots=True)
-class ClientAdvice:
+class ErrorHandlingAdvice:
     """An HTTP error status and the step that a client should take after receiving it."""
 
     status: int
@@ -40,49 +40,51 @@ class ProblemType:
     """
 
     meaning: str
-    advice: ClientAdvice
-    alternative: ClientAdvice | None = None
+    advice: ErrorHandlingAdvice
+    alternative: ErrorHandlingAdvice | None = None
 
     @property
-    def all_advice(self) -> tuple[ClientAdvice, ...]:
+    def all_advice(self) -> tuple[ErrorHandlingAdvice, ...]:
         """The client advice for this error code, followed by the alternative advice if there is any."""
         return (self.advice,) if self.alternative is None else (self.advice, self.alternative)
 
 
-FIX_REQUEST = ClientAdvice(400, "Correct the request and send it again. Retrying it unchanged will fail.")
-USE_OTHER_CARD = ClientAdvice(402, "Nothing was charged. Use another card, with a new Idempotency-Key.")
-CHECK_URL = ClientAdvice(404, "Check the URL and the id. Retrying will not help.")
-USE_OTHER_METHOD = ClientAdvice(405, "Use one of the methods in the Allow header.")
-SEND_FASTER = ClientAdvice(
+FIX_REQUEST = ErrorHandlingAdvice(400, "Correct the request and send it again. Retrying it unchanged will fail.")
+USE_OTHER_CARD = ErrorHandlingAdvice(402, "Nothing was charged. Use another card, with a new Idempotency-Key.")
+CHECK_URL = ErrorHandlingAdvice(404, "Check the URL and the id. Retrying will not help.")
+USE_OTHER_METHOD = ErrorHandlingAdvice(405, "Use one of the methods in the Allow header.")
+SEND_FASTER = ErrorHandlingAdvice(
     408, "Send the whole request again without pausing, with the same Idempotency-Key if it has one."
 )
-RELOAD_STATE = ClientAdvice(409, "Fetch the current state, then decide whether the request still applies.")
-RETRY_SAME_KEY = ClientAdvice(
+RELOAD_STATE = ErrorHandlingAdvice(409, "Fetch the current state, then decide whether the request still applies.")
+RETRY_SAME_KEY = ErrorHandlingAdvice(
     409, "Retry shortly with the same Idempotency-Key to get the result of the original request."
 )
-DO_NOT_RETRY = ClientAdvice(
+DO_NOT_RETRY = ErrorHandlingAdvice(
     409, "The rejection is final. Do not retry, and compensate any work that depends on this request."
 )
-SEND_LESS = ClientAdvice(413, "Send a smaller body, or split it into several requests.")
-SEND_JSON = ClientAdvice(415, "Send the body as JSON, with `Content-Type: application/json`.")
-SEND_FEWER_HEADERS = ClientAdvice(431, "Send fewer or shorter headers, or a shorter URL.")
-FIX_FIELDS = ClientAdvice(422, "Correct the fields listed in `errors` or `detail`, then send the request again.")
-USE_NEW_KEY = ClientAdvice(422, "Use a new Idempotency-Key for a new request, or retry the original request unchanged.")
-SLOW_DOWN = ClientAdvice(
+SEND_LESS = ErrorHandlingAdvice(413, "Send a smaller body, or split it into several requests.")
+SEND_JSON = ErrorHandlingAdvice(415, "Send the body as JSON, with `Content-Type: application/json`.")
+SEND_FEWER_HEADERS = ErrorHandlingAdvice(431, "Send fewer or shorter headers, or a shorter URL.")
+FIX_FIELDS = ErrorHandlingAdvice(422, "Correct the fields listed in `errors` or `detail`, then send the request again.")
+USE_NEW_KEY = ErrorHandlingAdvice(
+    422, "Use a new Idempotency-Key for a new request, or retry the original request unchanged."
+)
+SLOW_DOWN = ErrorHandlingAdvice(
     429,
     "This attempt had no effect, but an earlier one with the same Idempotency-Key may have. Retry the same request"
     " after the delay in Retry-After.",
 )
-REPORT_BUG = ClientAdvice(
+REPORT_BUG = ErrorHandlingAdvice(
     500, "This is a bug. Report the `trace_id` to the operator. The outcome is unknown, so check it before retrying."
 )
-RETRY = ClientAdvice(503, "The request had no effect. Retry it after the delay in Retry-After.")
-CHECK_OUTCOME = ClientAdvice(
+RETRY = ErrorHandlingAdvice(503, "The request had no effect. Retry it after the delay in Retry-After.")
+CHECK_OUTCOME = ErrorHandlingAdvice(
     504, "The request may have taken effect. Check its outcome, or retry with the same Idempotency-Key."
 )
 
 # An error's nearest base class in this table applies, as for its HTTP status.
-ADVICE_BY_ERROR: Mapping[type[DockyardError], ClientAdvice] = {
+ADVICE_BY_ERROR: Mapping[type[DockyardError], ErrorHandlingAdvice] = {
     InvalidRequestError: FIX_REQUEST,
     NotFoundError: CHECK_URL,
     ConflictError: RELOAD_STATE,
@@ -251,7 +253,7 @@ _INFRASTRUCTURE_PROBLEMS: Mapping[str, ProblemType] = {
 }
 
 # Mirrors how `libs/edge/grpc_errors.py` treats a status without error details. Any other status is in doubt.
-_GRPC_ADVICE: Mapping[grpc.StatusCode, ClientAdvice] = {
+_GRPC_ADVICE: Mapping[grpc.StatusCode, ErrorHandlingAdvice] = {
     grpc.StatusCode.INVALID_ARGUMENT: FIX_REQUEST,
     grpc.StatusCode.NOT_FOUND: CHECK_URL,
     grpc.StatusCode.PERMISSION_DENIED: DO_NOT_RETRY,

@@ -26,7 +26,7 @@ from fastapi import FastAPI
 from opentelemetry import trace
 
 from libs.edge.certificates import CertificateStore, get_certificate_store
-from libs.edge.http_server import HttpOptions, HttpServer
+from libs.edge.http_server import HttpServer, HttpServerOptions
 from libs.edge.sockets import bind_grpc, bind_http, disable_defer_accept, hand_over_port, stop_listening
 from libs.kernel.errors import DockyardError, StartupError
 from libs.runtime import failpoints
@@ -228,7 +228,7 @@ def _create_http_servers(
     certificates: CertificateStore | None,
 ) -> Sequence[HttpServer]:
     """Create the public and admin HTTP servers. Proxy and CORS settings apply to the first, mTLS to the second."""
-    common = HttpOptions(settings.drain_seconds, settings.http_body_timeout_seconds)
+    common = HttpServerOptions(settings.drain_seconds, settings.http_body_timeout_seconds)
     public = replace(
         common,
         parser=settings.http_parser,

@@ -15,8 +15,8 @@ from libs.eventsourcing.store import EventPage, PostgresEventStore, RecordedEven
 from libs.kernel.errors import InDoubtError, UnavailableError
 from libs.runtime import lag_registry
 from libs.runtime.clock import Clock
-from libs.runtime.connection import Connection
 from libs.runtime.database import Database
+from libs.runtime.database_connection import Connection
 from libs.telemetry import metrics, names
 from libs.telemetry.logs import get_logger
 from libs.telemetry.tracing import batch_context, restore_context, start_child_span, use_context

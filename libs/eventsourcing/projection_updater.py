@@ -13,10 +13,10 @@ from sqlalchemy import Double, bindparam, text
 from libs.eventsourcing.position import LAST_POSITION_SQL
 from libs.eventsourcing.store import EventPage, PostgresEventStore, RecordedEvent
 from libs.kernel.errors import DockyardError
-from libs.runtime.connection import Connection
+from libs.runtime.batch_sql import RowLockingQuery, text_arrays
 from libs.runtime.database import Database
+from libs.runtime.database_connection import Connection
 from libs.runtime.database_errors import DATABASE_ERRORS, sqlstate
-from libs.runtime.sql import LockingQuery, text_arrays
 from libs.telemetry.logs import get_logger
 
 PROJECTIONS_DDL = (
@@ -62,7 +62,7 @@ STATE_SQL = """
               FROM quarantined_streams WHERE projection = projections.name) AS quarantine
      WHERE name = ANY(:names)
 """
-LOCK_STATE = LockingQuery(
+LOCK_STATE = RowLockingQuery(
     STATE_SQL,
     text_arrays("names"),
     of="projections",

@@ -28,8 +28,8 @@ from sqlalchemy import Double, bindparam, text
 from libs.eventsourcing.projection_updater import ProjectionHandler, ProjectionUpdater
 from libs.kernel.errors import ConflictError, LockTimeoutError
 from libs.runtime.clock import Clock
-from libs.runtime.connection import Connection
 from libs.runtime.database import Database
+from libs.runtime.database_connection import Connection
 from libs.runtime.failpoints import declare, failpoint
 from libs.telemetry.logs import get_logger
 

@@ -12,8 +12,8 @@ import msgspec
 from sqlalchemy import text
 
 from libs.eventsourcing.position import POSITIONS_DDL, SELECT_LAST_POSITION, SELECT_WATERMARK
-from libs.runtime.connection import Connection
-from libs.runtime.sql import integer_arrays, text_arrays, timestamp_arrays
+from libs.runtime.batch_sql import integer_arrays, text_arrays, timestamp_arrays
+from libs.runtime.database_connection import Connection
 
 EVENTS_DDL = (
     """
@@ -111,7 +111,7 @@ class AppendResult(msgspec.Struct, frozen=True):
     position: int
 
 
-class VersionConflict(msgspec.Struct, frozen=True):
+class VersionConflictResult(msgspec.Struct, frozen=True):
     """The result of an append that stored nothing because the stream was not at the expected version."""
 
     stream_id: str
@@ -151,13 +151,13 @@ class PostgresEventStore:
     def __init__(self, connection: Connection) -> None:
         self._connection = connection
 
-    async def append(self, appends: Sequence[AppendRequest]) -> Sequence[AppendResult | VersionConflict]:
+    async def append(self, appends: Sequence[AppendRequest]) -> Sequence[AppendResult | VersionConflictResult]:
         """Append events to several streams, each only if it is at its expected version.
 
         Each request must name a different stream and contain at least one event.
 
         Returns:
-            One result per request, in order. A `VersionConflict` does not affect the other requests.
+            One result per request, in order. A `VersionConflictResult` does not affect the other requests.
         """
         if not appends:
             return []
@@ -216,10 +216,10 @@ def _event_columns(appends: Sequence[AppendRequest]) -> dict[str, list[object]]:
     }
 
 
-def _to_append_result(append: AppendRequest, positions: Mapping[str, int]) -> AppendResult | VersionConflict:
+def _to_append_result(append: AppendRequest, positions: Mapping[str, int]) -> AppendResult | VersionConflictResult:
     position = positions.get(append.stream_id)
     if position is None:
-        return VersionConflict(append.stream_id)
+        return VersionConflictResult(append.stream_id)
     return AppendResult(append.expected_version + len(append.events), position)
 
 

@@ -9,11 +9,11 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from typing import Protocol
 
-from libs.messaging.event import Delivery, OutgoingEvent
+from libs.messaging.event_envelopes import DeliveredEvent, OutgoingEvent
 
 
 @dataclass(frozen=True, slots=True)
-class StreamInfo:
+class BrokerStreamInfo:
     """A snapshot of one stream at the message broker: its retained events and its consumer group offsets.
 
     Attributes:
@@ -41,14 +41,14 @@ class StreamInfo:
         )
 
 
-class Publisher(Protocol):
+class BrokerPublisher(Protocol):
     """The message broker operations that the outbox relay uses to publish events.
 
     Every method raises `UnavailableError` if the broker is unreachable or rejects the command. The command may still
     have taken effect.
     """
 
-    async def describe_streams(self, streams: Sequence[str]) -> Mapping[str, StreamInfo]:
+    async def describe_streams(self, streams: Sequence[str]) -> Mapping[str, BrokerStreamInfo]:
         """Return a snapshot of each of the given broker streams, omitting streams that do not exist."""
         ...
 
@@ -76,13 +76,13 @@ class Publisher(Protocol):
         ...
 
 
-class Subscriber(Protocol):
+class BrokerSubscriber(Protocol):
     """The message broker operations that a consumer uses to read events and commit offsets.
 
     Every method raises `UnavailableError` if the broker is unreachable or rejects the command.
     """
 
-    async def read(self, after: Mapping[str, int], count: int, timeout_seconds: float) -> Sequence[Delivery]:
+    async def read(self, after: Mapping[str, int], count: int, timeout_seconds: float) -> Sequence[DeliveredEvent]:
         """Read the events that follow the given offsets from the broker, at most `count` per stream.
 
         Waits up to `timeout_seconds` for the first event. Each stream's events are in order, but have gaps if the

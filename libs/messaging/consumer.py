@@ -10,17 +10,17 @@ from collections import Counter
 from collections.abc import Callable, Mapping, Sequence
 from functools import partial
 
-from libs.messaging.broker import Subscriber
-from libs.messaging.event import Delivery
+from libs.messaging.broker import BrokerSubscriber
+from libs.messaging.event_envelopes import DeliveredEvent
 from libs.messaging.inbox import AlreadyConsumedError, Inbox
 from libs.messaging.redelivery import AfterCommit, MessageHandler, RedeliveryWorker
 from libs.messaging.retry_queue import RetryQueue
-from libs.messaging.streams import subscribed_streams, topic_of
+from libs.messaging.stream_partitioning import subscribed_streams, topic_of
 from libs.messaging.topics import subscribed_topics
 from libs.messaging.tracing import process_spans
 from libs.runtime.clock import Clock
-from libs.runtime.connection import Connection
 from libs.runtime.database import Database
+from libs.runtime.database_connection import Connection
 from libs.runtime.database_errors import translate_errors
 from libs.runtime.failpoints import declare, failpoint
 from libs.runtime.retry_loop import retry_forever
@@ -69,12 +69,12 @@ class Consumer:
     def __init__(
         self,
         database: Database,
-        broker: Subscriber,
+        broker: BrokerSubscriber,
         group: str,
         apply: MessageHandler,
         clock: Clock,
         *,
-        accepts: Callable[[Delivery], bool] = lambda _: True,
+        accepts: Callable[[DeliveredEvent], bool] = lambda _: True,
         inbox_factory: Callable[[Connection, str], Inbox] = Inbox,
     ) -> None:
         declare(*consumer_failpoints(group))
@@ -146,7 +146,7 @@ class Consumer:
         self._stored_offsets, self._loaded_offsets = dict(offsets), dict(offsets)
         return offsets
 
-    async def _process(self, deliveries: Sequence[Delivery]) -> bool:
+    async def _process(self, deliveries: Sequence[DeliveredEvent]) -> bool:
         """Apply or defer the deliveries, and return False if another replica has already consumed any of them."""
         try:
             with process_spans(self._group, deliveries) as traced:
@@ -162,7 +162,7 @@ class Consumer:
             return False
         return True
 
-    async def _apply_batch(self, deliveries: Sequence[Delivery]) -> None:
+    async def _apply_batch(self, deliveries: Sequence[DeliveredEvent]) -> None:
         """Claim message deliveries in the inbox, and apply or defer them, in one database transaction.
 
         Raises:
@@ -175,7 +175,7 @@ class Consumer:
         failpoint(f"consumer.after-commit:{self._group}")
         after_commit()
 
-    async def _apply_or_defer(self, connection: Connection, deliveries: Sequence[Delivery]) -> Callable[[], None]:
+    async def _apply_or_defer(self, connection: Connection, deliveries: Sequence[DeliveredEvent]) -> Callable[[], None]:
         """Run the message handler in a savepoint, and defer the deliveries to the retry queue if it fails.
 
         The transaction keeps its claim, so a replica that waits for the claim does not repeat the failing batch.
@@ -189,7 +189,7 @@ class Consumer:
             await RetryQueue(connection, self._group).add(deliveries, _format_error(error))
             return self.redelivery.wake
 
-    async def _apply_claimed(self, connection: Connection, deliveries: Sequence[Delivery]) -> Callable[[], None]:
+    async def _apply_claimed(self, connection: Connection, deliveries: Sequence[DeliveredEvent]) -> Callable[[], None]:
         """Run the handler on claimed deliveries, and return the callback to run after the commit.
 
         A delivery whose subject already has a deferred message is deferred too, to preserve the subject's order.
@@ -209,13 +209,13 @@ class Consumer:
 
         return after_commit
 
-    def _log_deferral(self, deliveries: Sequence[Delivery], error: Exception) -> None:
+    def _log_deferral(self, deliveries: Sequence[DeliveredEvent], error: Exception) -> None:
         extra = {"group": self._group, "messages": len(deliveries), "error": repr(error)}
         log.info("consumer deferred a failed batch", extra=extra)
         for delivery in deliveries:
             delivery.span.add_event(names.DEFERRED, {names.ERROR_TYPE: type(error).__name__})
 
-    async def _defer(self, deliveries: Sequence[Delivery], error: str) -> None:
+    async def _defer(self, deliveries: Sequence[DeliveredEvent], error: str) -> None:
         """Claim the deliveries and add them to the retry queue in a new transaction.
 
         Raises:
@@ -226,10 +226,10 @@ class Consumer:
             await RetryQueue(connection, self._group).add(deliveries, error)
         self.redelivery.wake()
 
-    async def _run_handler(self, connection: Connection, deliveries: Sequence[Delivery]) -> AfterCommit:
+    async def _run_handler(self, connection: Connection, deliveries: Sequence[DeliveredEvent]) -> AfterCommit:
         return partial(self._on_committed, deliveries, await self._apply(connection, deliveries))
 
-    def _on_committed(self, deliveries: Sequence[Delivery], after_commit: AfterCommit | None) -> None:
+    def _on_committed(self, deliveries: Sequence[DeliveredEvent], after_commit: AfterCommit | None) -> None:
         for topic, count in Counter(delivery.topic for delivery in deliveries).items():
             metrics.EVENTS_CONSUMED.labels(self._group, topic).inc(count)
         if after_commit is not None:
@@ -295,7 +295,7 @@ class Consumer:
                 f"messages {after + 1} to {upto} of {stream} were purged and cannot be redelivered; "
                 "check whether this database was restored from a backup"
             )
-            placeholder = Delivery("", topic_of(stream), "", "", stream, "", "", b"", stream, upto)
+            placeholder = DeliveredEvent("", topic_of(stream), "", "", stream, "", "", b"", stream, upto)
             await RetryQueue(connection, self._group).add([placeholder], error, dead_lettered=True)
         log.error(
             "consumer skipped purged messages",
@@ -308,13 +308,15 @@ def _format_error(error: Exception) -> str:
     return f"{type(error).__name__}: {error}"
 
 
-def split_at_gaps(offsets: Mapping[str, int], deliveries: Sequence[Delivery]) -> tuple[list[Delivery], dict[str, int]]:
+def split_at_gaps(
+    offsets: Mapping[str, int], deliveries: Sequence[DeliveredEvent]
+) -> tuple[list[DeliveredEvent], dict[str, int]]:
     """Return the deliveries that follow each stream's offset without a gap, and the first number after each gap.
 
     An entry without an ID was not published by the relay and counts as a gap.
     """
     last_numbers = dict(offsets)
-    ready: list[Delivery] = []
+    ready: list[DeliveredEvent] = []
     gaps: dict[str, int] = {}
     for delivery in deliveries:
         if delivery.id and delivery.number == last_numbers[delivery.stream] + 1:

@@ -8,7 +8,13 @@ from typing import Any
 
 from sqlalchemy import BigInteger, Integer, Text, TextClause, bindparam, text
 
-from libs.edge.dead_letters import PARKED, WAITING, AuditInfo, DeferredMessage, MessageAction
+from libs.edge.dead_letter_admin import (
+    DEAD_LETTERED,
+    DEFERRED,
+    DeadLetterAuditEntry,
+    DeferredMessage,
+    OperatorAuditInfo,
+)
 from libs.kernel.errors import InvalidRequestError, NotFoundError
 from libs.runtime.database import Database
 
@@ -62,28 +68,28 @@ class PostgresDeadLetterAdmin:
 
     async def list_messages(self, state: str, limit: int, after: str) -> Sequence[DeferredMessage]:
         """Return a page of deferred messages and dead letters, oldest first, optionally filtered by state."""
-        parked = {PARKED: [True], WAITING: [False]}.get(state, [True, False])
+        parked = {DEAD_LETTERED: [True], DEFERRED: [False]}.get(state, [True, False])
         params = {"after": _parse_id(after or "0"), "parked": parked, "limit": limit}
         return [DeferredMessage(*row) for row in await self._fetch_rows(SELECT_PAGE, params)]
 
-    async def list_actions(self, limit: int, before: str) -> Sequence[MessageAction]:
+    async def list_actions(self, limit: int, before: str) -> Sequence[DeadLetterAuditEntry]:
         """Return a page of the actions that operators have taken on dead letters, newest first."""
         params = {"before": _parse_id(before or str(ID_MAX)), "limit": limit}
-        return [MessageAction(*row) for row in await self._fetch_rows(SELECT_ACTIONS, params)]
+        return [DeadLetterAuditEntry(*row) for row in await self._fetch_rows(SELECT_ACTIONS, params)]
 
-    async def retry(self, message_id: str, audit_info: AuditInfo) -> MessageAction:
+    async def retry(self, message_id: str, audit_info: OperatorAuditInfo) -> DeadLetterAuditEntry:
         """Requeue a dead letter with its failure count reset, and record the operator's action."""
         return await self._apply_action(RETRY, "retry", message_id, audit_info)
 
-    async def skip(self, message_id: str, audit_info: AuditInfo) -> MessageAction:
+    async def skip(self, message_id: str, audit_info: OperatorAuditInfo) -> DeadLetterAuditEntry:
         """Remove a dead letter from the queue without applying it, and record the operator's action."""
         if not audit_info.evidence.strip():
             raise InvalidRequestError("evidence is required to skip a message: explain why no data is lost")
         return await self._apply_action(SKIP, "skip", message_id, audit_info)
 
     async def _apply_action(
-        self, statement: TextClause, action_type: str, message_id: str, audit: AuditInfo
-    ) -> MessageAction:
+        self, statement: TextClause, action_type: str, message_id: str, audit: OperatorAuditInfo
+    ) -> DeadLetterAuditEntry:
         params = {
             "message_id": _parse_id(message_id),
             "action_type": action_type,
@@ -94,7 +100,7 @@ class PostgresDeadLetterAdmin:
         rows = await self._fetch_rows(statement, params)
         if not rows:
             raise NotFoundError(f"no dead letter has the id {message_id}")
-        return MessageAction(*rows[0])
+        return DeadLetterAuditEntry(*rows[0])
 
     async def _fetch_rows(self, statement: TextClause, params: Mapping[str, object]) -> Sequence[Any]:
         async with self._database.read() as connection:

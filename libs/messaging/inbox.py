@@ -8,9 +8,9 @@ from collections.abc import Mapping, Sequence
 
 from sqlalchemy import Text, bindparam, text
 
-from libs.messaging.event import Delivery
-from libs.runtime.connection import Connection
-from libs.runtime.sql import bigint_arrays, text_arrays
+from libs.messaging.event_envelopes import DeliveredEvent
+from libs.runtime.batch_sql import bigint_arrays, text_arrays
+from libs.runtime.database_connection import Connection
 
 _GROUP = bindparam("consumer_group", type_=Text)
 
@@ -81,7 +81,9 @@ class Inbox:
         """Return whether the consumer group's stored offsets equal the expected ones in every given stream."""
         return await self._select_offsets(list(expected)) == expected
 
-    async def claim(self, deliveries: Sequence[Delivery], expected: Mapping[str, int], lock_timeout_ms: int) -> None:
+    async def claim(
+        self, deliveries: Sequence[DeliveredEvent], expected: Mapping[str, int], lock_timeout_ms: int
+    ) -> None:
         """Advance the consumer group's offsets from `expected` past the deliveries, and lock the offset rows.
 
         Also sets the lock timeout for the rest of the transaction.

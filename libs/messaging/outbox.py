@@ -8,10 +8,10 @@ from collections.abc import Mapping, Sequence
 
 from sqlalchemy import text
 
-from libs.messaging.event import OutgoingEvent
-from libs.messaging.streams import stream_for
-from libs.runtime.connection import Connection
-from libs.runtime.sql import bytea_arrays, text_arrays, timestamp_arrays
+from libs.messaging.event_envelopes import OutgoingEvent
+from libs.messaging.stream_partitioning import stream_for
+from libs.runtime.batch_sql import bytea_arrays, text_arrays, timestamp_arrays
+from libs.runtime.database_connection import Connection
 
 # Inserts the events in the given order, which is the order in which they are published.
 INSERT_EVENTS = text(

@@ -9,13 +9,13 @@ from contextlib import ExitStack
 from dataclasses import dataclass
 
 from libs.kernel.errors import InDoubtError, UnavailableError
-from libs.messaging.event import Delivery
+from libs.messaging.event_envelopes import DeliveredEvent
 from libs.messaging.retry_queue import RetryQueue
 from libs.messaging.tracing import process_spans
 from libs.runtime import lag_registry
 from libs.runtime.clock import Clock
-from libs.runtime.connection import Connection
 from libs.runtime.database import Database
+from libs.runtime.database_connection import Connection
 from libs.telemetry import metrics
 from libs.telemetry.logs import get_logger
 
@@ -34,7 +34,7 @@ RETRY_STATE_TTL_SECONDS = 60.0
 
 AfterCommit = Callable[[], None]
 # Applies the deliveries on the connection, and optionally returns a callback to run after the commit.
-MessageHandler = Callable[[Connection, Sequence[Delivery]], Awaitable[AfterCommit | None]]
+MessageHandler = Callable[[Connection, Sequence[DeliveredEvent]], Awaitable[AfterCommit | None]]
 
 log = get_logger(__name__)
 

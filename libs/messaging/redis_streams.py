@@ -11,9 +11,9 @@ from redis.asyncio import Redis
 from redis.exceptions import ResponseError
 
 from libs.kernel.errors import StartupError, UnavailableError
-from libs.messaging.broker import StreamInfo
-from libs.messaging.event import Delivery, OutgoingEvent
-from libs.messaging.streams import topic_of
+from libs.messaging.broker import BrokerStreamInfo
+from libs.messaging.event_envelopes import DeliveredEvent, OutgoingEvent
+from libs.messaging.stream_partitioning import topic_of
 from libs.runtime.redis_client import check_server, describe_server, is_misconfiguration, open_redis
 from libs.telemetry.logs import get_logger
 
@@ -118,7 +118,7 @@ class RedisStreamsBroker:
                 raise StartupError(f"{error.message}; correct the Redis URL or the server's configuration") from None
             raise
 
-    async def describe_streams(self, streams: Sequence[str]) -> Mapping[str, StreamInfo]:
+    async def describe_streams(self, streams: Sequence[str]) -> Mapping[str, BrokerStreamInfo]:
         """Return a snapshot of each of the given Redis streams, omitting missing or invalid ones."""
         async with self._translate_errors(), self._redis.pipeline(transaction=False) as pipeline:
             for stream in streams:
@@ -168,7 +168,7 @@ class RedisStreamsBroker:
                 )
             await pipeline.execute()
 
-    async def read(self, after: Mapping[str, int], count: int, timeout_seconds: float) -> Sequence[Delivery]:
+    async def read(self, after: Mapping[str, int], count: int, timeout_seconds: float) -> Sequence[DeliveredEvent]:
         """Read the events that follow the given offsets from Redis, blocking up to the timeout for the first."""
         last_ids: dict[Any, Any] = {self._stream_prefix + stream: f"{number}-1" for stream, number in after.items()}
         # BLOCK 0 would wait forever, and Redis expires short waits late (at its `hz` rate). So a zero timeout does not
@@ -223,11 +223,11 @@ def _is_missing_stream(error: Exception) -> bool:
     return isinstance(error, ResponseError) and ("no such key" in str(error) or "WRONGTYPE" in str(error))
 
 
-def _to_stream_info(info: Mapping[str, Any], raw_metadata: Mapping[bytes, bytes]) -> StreamInfo:
+def _to_stream_info(info: Mapping[str, Any], raw_metadata: Mapping[bytes, bytes]) -> BrokerStreamInfo:
     last, first_entry, last_entry = _entry_number(info["last-generated-id"]), info["first-entry"], info["last-entry"]
     metadata = {_decode(name): _decode(value) for name, value in raw_metadata.items()}
     last_fields = last_entry[1] if last_entry and _entry_number(last_entry[0]) == last else None
-    return StreamInfo(
+    return BrokerStreamInfo(
         writer=metadata.get(WRITER_FIELD, ""),
         first=_entry_number(first_entry[0]) if first_entry else last + 1,
         last=last,
@@ -248,7 +248,7 @@ def _to_script_args(event: OutgoingEvent) -> tuple[str | bytes, ...]:
     return (event.id, event.type, event.source, event.subject, time, event.traceparent, event.data)
 
 
-def _parse_deliveries(response: Any, prefix: str, now_ms: int) -> list[Delivery]:
+def _parse_deliveries(response: Any, prefix: str, now_ms: int) -> list[DeliveredEvent]:
     """Convert a Redis XREAD response to deliveries.
 
     redis-py returns a list of pairs with RESP2 and a mapping with RESP3.
@@ -271,11 +271,11 @@ def _flatten_entries(entries: Any) -> Any:
     )
 
 
-def _parse_delivery(stream: str, number: int, fields: Mapping[bytes, bytes], now_ms: int) -> Delivery:
+def _parse_delivery(stream: str, number: int, fields: Mapping[bytes, bytes], now_ms: int) -> DeliveredEvent:
     event_id, event_type, source, subject, time, traceparent = [_decode(fields.get(name, b"")) for name in _ATTRIBUTES]
     data = fields.get(b"data", b"")
     added_ms = fields.get(b"added", b"")
     age_seconds = max(now_ms - int(added_ms), 0) / 1000 if added_ms.isdigit() else 0.0
-    return Delivery(
+    return DeliveredEvent(
         event_id, topic_of(stream), event_type, source, subject, time, traceparent, data, stream, number, age_seconds
     )

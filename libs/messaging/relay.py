@@ -12,17 +12,17 @@ from dataclasses import dataclass
 from sqlalchemy import text
 
 from libs.kernel.errors import DockyardError
-from libs.messaging.broker import Publisher, StreamInfo
-from libs.messaging.event import OutgoingEvent
-from libs.messaging.streams import published_streams, topic_of
+from libs.messaging.broker import BrokerPublisher, BrokerStreamInfo
+from libs.messaging.event_envelopes import OutgoingEvent
+from libs.messaging.stream_partitioning import published_streams, topic_of
 from libs.messaging.topics import published_topics
 from libs.messaging.tracing import start_publish_span
 from libs.runtime import lag_registry
+from libs.runtime.batch_sql import bigint_arrays, text_arrays
 from libs.runtime.clock import Clock
 from libs.runtime.database import Database
 from libs.runtime.failpoints import declare, failpoint
 from libs.runtime.retry_loop import retry_forever
-from libs.runtime.sql import bigint_arrays, text_arrays
 from libs.telemetry import metrics
 from libs.telemetry.logs import get_logger
 from libs.telemetry.tracing import batch_context, record_error, use_context
@@ -88,7 +88,7 @@ SELECT_LAG = text(
 ).bindparams(*text_arrays("readers", "streams"), *bigint_arrays("numbers"))
 
 # `consumed_up_to` never decreases, even if the broker loses the committed offsets.
-ADVANCE_READ_BY_ALL = text(
+ADVANCE_CONSUMED_UP_TO = text(
     """
     WITH locked AS (SELECT stream FROM outbox_streams WHERE stream = ANY(:streams) ORDER BY stream FOR UPDATE)
     UPDATE outbox_streams AS at SET consumed_up_to = reached.number
@@ -133,7 +133,7 @@ class OutboxStreamState:
     consumed_up_to: int
     last_event_id: str = ""
 
-    def highest_unknown_number(self, info: StreamInfo) -> int:
+    def highest_unknown_number(self, info: BrokerStreamInfo) -> int:
         """Return the highest event number that consumers may have seen but the outbox database lacks, or 0.
 
         A nonzero result means that the database has diverged from the broker, as after a restore from a backup.
@@ -148,7 +148,7 @@ class OutboxStreamState:
         )
 
 
-class Relay:
+class OutboxRelay:
     """A background task that publishes the events in one service's outbox table to the message broker.
 
     Any number of relays may run concurrently, and a paused one may safely resume, because the broker appends an event
@@ -159,7 +159,7 @@ class Relay:
     def __init__(
         self,
         database: Database,
-        broker: Publisher,
+        broker: BrokerPublisher,
         source: str,
         clock: Clock,
         is_leader: Callable[[], bool] = lambda: True,
@@ -178,7 +178,7 @@ class Relay:
         # Per stream: the last number at the broker, and the offset that all groups have reached. Empty until the first
         # reconciliation.
         self._last_published: dict[str, int] = {}
-        self._read_by_all: dict[str, int] = {}
+        self._consumed_up_to: dict[str, int] = {}
         # Each group's offset in each stream, as last committed to the broker.
         self._group_offsets: dict[tuple[str, str], int] = {
             (group, stream): 0 for stream, groups in self._groups_by_stream.items() for group in groups
@@ -252,13 +252,13 @@ class Relay:
         infos = await self._broker.describe_streams(list(self._groups_by_stream))
         states = await self._load_stream_states(infos)
         for stream, state in states.items():
-            self._last_published[stream], self._read_by_all[stream] = await self._reconcile_stream(
+            self._last_published[stream], self._consumed_up_to[stream] = await self._reconcile_stream(
                 stream, state, infos.get(stream)
             )
-        await self._purge(self._read_by_all)
+        await self._purge(self._consumed_up_to)
 
     async def _reconcile_stream(
-        self, stream: str, state: OutboxStreamState, info: StreamInfo | None
+        self, stream: str, state: OutboxStreamState, info: BrokerStreamInfo | None
     ) -> tuple[int, int]:
         """Compare one broker stream with the outbox, and repair whichever side has lost events.
 
@@ -291,7 +291,7 @@ class Relay:
         for group, seconds in lags.items():
             lag_registry.report_lag(f"consumer {group}" if group else "outbox", seconds, self._clock)
 
-    async def _load_stream_states(self, infos: Mapping[str, StreamInfo]) -> Mapping[str, OutboxStreamState]:
+    async def _load_stream_states(self, infos: Mapping[str, BrokerStreamInfo]) -> Mapping[str, OutboxStreamState]:
         last_numbers = {stream: infos[stream].last if stream in infos else 0 for stream in self._groups_by_stream}
         async with self._database.read() as connection:
             rows = await connection.execute(
@@ -299,7 +299,7 @@ class Relay:
             )
             return {stream: OutboxStreamState(*columns) for stream, *columns in rows}
 
-    async def _reset_stream(self, stream: str, state: OutboxStreamState, info: StreamInfo | None) -> None:
+    async def _reset_stream(self, stream: str, state: OutboxStreamState, info: BrokerStreamInfo | None) -> None:
         if state.last_number > state.consumed_up_to:
             extra = {"stream": stream, "after": state.consumed_up_to, "upto": state.last_number, "found": str(info)}
             log.warning("relay is republishing events that the broker has lost", extra=extra)
@@ -322,7 +322,7 @@ class Relay:
             return
         streams, numbers = list(purgeable), list(purgeable.values())
         async with self._database.transaction() as connection:
-            await connection.execute(ADVANCE_READ_BY_ALL, {"streams": streams, "numbers": numbers})
+            await connection.execute(ADVANCE_CONSUMED_UP_TO, {"streams": streams, "numbers": numbers})
         await self._broker.trim(purgeable)
         afters = [self._purged[stream] for stream in streams]
         async with self._database.transaction() as connection:
@@ -356,7 +356,7 @@ class Relay:
         """
         unread_max = UNREAD_EVENTS_MAX // len(self._groups_by_stream)
         uptos = [
-            min(end + BATCH_SIZE_MAX, self._read_by_all[stream] + unread_max)
+            min(end + BATCH_SIZE_MAX, self._consumed_up_to[stream] + unread_max)
             for stream, end in self._last_published.items()
         ]
         params = {"streams": list(self._last_published), "afters": list(self._last_published.values()), "uptos": uptos}

@@ -8,9 +8,9 @@ from collections.abc import Collection, Sequence
 
 from sqlalchemy import BigInteger, Boolean, Integer, Text, bindparam, text
 
-from libs.messaging.event import Delivery
-from libs.runtime.connection import Connection
-from libs.runtime.sql import bigint_arrays, bytea_arrays, text_arrays
+from libs.messaging.event_envelopes import DeliveredEvent
+from libs.runtime.batch_sql import bigint_arrays, bytea_arrays, text_arrays
+from libs.runtime.database_connection import Connection
 
 _GROUP = bindparam("consumer_group", type_=Text)
 _ROW_ID = bindparam("message_id", type_=BigInteger)
@@ -88,7 +88,7 @@ class RetryQueue:
         params = {"consumer_group": self._group, "subjects": sorted(subjects)}
         return set((await self._connection.execute(SELECT_BLOCKED_SUBJECTS, params)).column())
 
-    async def add(self, deliveries: Sequence[Delivery], error: str, *, dead_lettered: bool = False) -> None:
+    async def add(self, deliveries: Sequence[DeliveredEvent], error: str, *, dead_lettered: bool = False) -> None:
         """Append deliveries to the retry queue with their error, optionally as dead letters."""
         if deliveries:
             await self._connection.execute(
@@ -126,14 +126,14 @@ class RetryQueue:
         ).one()
         return dead_lettered, deferred, oldest_age_seconds
 
-    async def dequeue(self, row_ids: Sequence[int], lock_timeout_ms: int) -> list[Delivery]:
+    async def dequeue(self, row_ids: Sequence[int], lock_timeout_ms: int) -> list[DeliveredEvent]:
         """Remove messages from the retry queue and return them in order, skipping locked ones and dead letters.
 
         Also sets the lock timeout for the rest of the transaction.
         """
         params = {"message_ids": list(row_ids), "lock_timeout_ms": str(lock_timeout_ms)}
         rows = await self._connection.execute(DEQUEUE, params)
-        return [Delivery(*row[2:]) for row in sorted(rows, key=lambda row: row.message_id)]
+        return [DeliveredEvent(*row[2:]) for row in sorted(rows, key=lambda row: row.message_id)]
 
     async def record_failure(self, row_id: int, error: str, failures_max: int) -> bool:
         """Record a non-transient failure of a deferred message, and return whether it is now a dead letter."""

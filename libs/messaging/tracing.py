@@ -10,7 +10,7 @@ from contextlib import contextmanager
 from msgspec.structs import replace
 from opentelemetry.trace import Span, SpanKind
 
-from libs.messaging.event import Delivery, OutgoingEvent
+from libs.messaging.event_envelopes import DeliveredEvent, OutgoingEvent
 from libs.messaging.inbox import AlreadyConsumedError
 from libs.telemetry import names
 from libs.telemetry.tracing import (
@@ -33,7 +33,7 @@ def start_publish_span(event: OutgoingEvent) -> tuple[OutgoingEvent, Span]:
 
 
 @contextmanager
-def process_spans(group: str, deliveries: Sequence[Delivery]) -> Iterator[Sequence[Delivery]]:
+def process_spans(group: str, deliveries: Sequence[DeliveredEvent]) -> Iterator[Sequence[DeliveredEvent]]:
     """Open a `process <type>` span for each delivery, and yield the deliveries with their spans attached.
 
     If the block raises `AlreadyConsumedError`, the spans are not exported.
@@ -56,7 +56,7 @@ def process_spans(group: str, deliveries: Sequence[Delivery]) -> Iterator[Sequen
             span.end()
 
 
-def _start_process_span(group: str, delivery: Delivery) -> Delivery:
+def _start_process_span(group: str, delivery: DeliveredEvent) -> DeliveredEvent:
     span = _start_span("process", "process", SpanKind.CONSUMER, delivery)
     if not span.is_recording():
         return delivery
@@ -64,7 +64,7 @@ def _start_process_span(group: str, delivery: Delivery) -> Delivery:
     return replace(delivery, traceparent=format_traceparent(span), span=span)
 
 
-def _start_span(operation: str, operation_type: str, kind: SpanKind, event: OutgoingEvent | Delivery) -> Span:
+def _start_span(operation: str, operation_type: str, kind: SpanKind, event: OutgoingEvent | DeliveredEvent) -> Span:
     attributes = {
         names.MESSAGING_SYSTEM: "redis",
         names.MESSAGING_OPERATION: operation,

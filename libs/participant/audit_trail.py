@@ -12,7 +12,7 @@ from sqlalchemy import text
 
 from libs.participant.barrier import ExecutionMode, Operation
 from libs.participant.postgres_barrier import may_be_purged_sql
-from libs.runtime.connection import Connection
+from libs.runtime.database_connection import Connection
 
 ROWS_MAX = 100
 
@@ -79,7 +79,7 @@ class AuditTrail:
 
 
 @dataclass(frozen=True, slots=True)
-class TrailLabels:
+class AuditTrailLabels:
     """The human-readable descriptions that a service uses for one step in audit trails.
 
     Attributes:
@@ -91,7 +91,7 @@ class TrailLabels:
     holds: Mapping[ExecutionMode, str]
 
 
-class _ResultSummary(msgspec.Struct):
+class _StoredRejectionFields(msgspec.Struct):
     """The fields of a stored result that an audit trail shows. Both are empty unless it is a rejection."""
 
     code: str = ""
@@ -99,17 +99,17 @@ class _ResultSummary(msgspec.Struct):
 
 
 @dataclass(frozen=True, slots=True)
-class _RecordedEffect:
+class _AuditTrailRow:
     step: str
     operation: Operation
     mode: ExecutionMode
     at: datetime
-    rejection: _ResultSummary | None
+    rejection: _StoredRejectionFields | None
     has_result: bool
 
 
 async def read_trail(
-    connection: Connection, transaction_id: str, labels: Mapping[str, TrailLabels], gid: str = ""
+    connection: Connection, transaction_id: str, labels: Mapping[str, AuditTrailLabels], gid: str = ""
 ) -> AuditTrail:
     """Read the audit trail of one transaction from the idempotency barrier.
 
@@ -138,19 +138,19 @@ async def read_trail(
     return AuditTrail(sorted(events, key=lambda event: event.at), holds, active_effects, purged)
 
 
-def _parse_effect(step: str, operation: str, mode: str, at: datetime, result: bytes | None) -> _RecordedEffect:
-    summary = msgspec.json.decode(result, type=_ResultSummary) if result else _ResultSummary()
+def _parse_effect(step: str, operation: str, mode: str, at: datetime, result: bytes | None) -> _AuditTrailRow:
+    summary = msgspec.json.decode(result, type=_StoredRejectionFields) if result else _StoredRejectionFields()
     rejection = summary if summary.code else None
-    return _RecordedEffect(step, Operation(operation), ExecutionMode(mode), at, rejection, result is not None)
+    return _AuditTrailRow(step, Operation(operation), ExecutionMode(mode), at, rejection, result is not None)
 
 
-def _label(effect: _RecordedEffect, labels: TrailLabels) -> str:
+def _label(effect: _AuditTrailRow, labels: AuditTrailLabels) -> str:
     return (
         labels.effects.get((effect.operation, effect.mode)) or labels.effects[effect.operation, ExecutionMode.IMMEDIATE]
     )
 
 
-def _to_event(effect: _RecordedEffect, labels: TrailLabels) -> TrailEvent:
+def _to_event(effect: _AuditTrailRow, labels: AuditTrailLabels) -> TrailEvent:
     label = _label(effect, labels)
     if effect.rejection is not None:
         return TrailEvent(
@@ -160,7 +160,7 @@ def _to_event(effect: _RecordedEffect, labels: TrailLabels) -> TrailEvent:
 
 
 def _to_active_effect(
-    effect: _RecordedEffect, effects: Sequence[_RecordedEffect], labels: TrailLabels
+    effect: _AuditTrailRow, effects: Sequence[_AuditTrailRow], labels: AuditTrailLabels
 ) -> ActiveEffect | None:
     """Return the active effect of a barrier row, or None if it is not an action that is still in effect.
 
@@ -180,7 +180,7 @@ def _to_active_effect(
 
 
 def _to_hold_interval(
-    effect: _RecordedEffect, effects: Sequence[_RecordedEffect], labels: TrailLabels
+    effect: _AuditTrailRow, effects: Sequence[_AuditTrailRow], labels: AuditTrailLabels
 ) -> HoldInterval | None:
     """Return the period from a held or prepared action to its confirm or compensation, or None if no hold."""
     if effect.operation is not Operation.DO or effect.mode is ExecutionMode.IMMEDIATE or effect.rejection is not None:

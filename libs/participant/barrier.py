@@ -48,7 +48,7 @@ class BarrierKey(msgspec.Struct, frozen=True, order=True):
     operation: Operation
 
 
-class ClaimRequest(msgspec.Struct, frozen=True):
+class BarrierClaimRequest(msgspec.Struct, frozen=True):
     """A request to claim a key in the idempotency barrier before a command is applied.
 
     Attributes:
@@ -64,7 +64,7 @@ class ClaimRequest(msgspec.Struct, frozen=True):
     mode: ExecutionMode = ExecutionMode.IMMEDIATE
 
 
-class FirstAttempt(msgspec.Struct, frozen=True):
+class FirstAttemptVerdict(msgspec.Struct, frozen=True):
     """The barrier's result for a new command, which the caller must now apply.
 
     For a compensation, `do_result` is the stored result of its action.
@@ -73,13 +73,13 @@ class FirstAttempt(msgspec.Struct, frozen=True):
     do_result: bytes | None = None
 
 
-class Replay(msgspec.Struct, frozen=True):
+class DuplicateVerdict(msgspec.Struct, frozen=True):
     """The barrier's result for a duplicate command, with the stored result that the caller must return."""
 
     result: bytes
 
 
-class InProgress(msgspec.Struct, frozen=True):
+class InProgressVerdict(msgspec.Struct, frozen=True):
     """The barrier's result for a command whose earlier work may be unfinished, which the caller must resume.
 
     An earlier database transaction committed the claim without a result. A compensation also gets this if its action
@@ -90,30 +90,36 @@ class InProgress(msgspec.Struct, frozen=True):
     do_result: bytes | None = None
 
 
-class SuspendedAction(msgspec.Struct, frozen=True):
+class AlreadyCompensatedVerdict(msgspec.Struct, frozen=True):
     """The barrier's result for an action that arrived after its compensation, and so must not be applied."""
 
 
-class ExpiredAction(msgspec.Struct, frozen=True):
+class ExpiredTransactionVerdict(msgspec.Struct, frozen=True):
     """The barrier's result for an action of a transaction so old that its records may have been purged.
 
     The action must not be applied now, but it may have been applied before.
     """
 
 
-class EmptyCompensation(msgspec.Struct, frozen=True):
+class EmptyCompensationVerdict(msgspec.Struct, frozen=True):
     """The barrier's result for a compensation whose action never ran, so there is nothing to compensate.
 
     The action is now blocked, and is rejected if it arrives later.
     """
 
 
-class FingerprintMismatch(msgspec.Struct, frozen=True):
+class KeyReusedVerdict(msgspec.Struct, frozen=True):
     """The barrier's result for an idempotency key that was already used with a different payload."""
 
 
-ClaimResult = (
-    FirstAttempt | Replay | InProgress | SuspendedAction | ExpiredAction | EmptyCompensation | FingerprintMismatch
+BarrierVerdict = (
+    FirstAttemptVerdict
+    | DuplicateVerdict
+    | InProgressVerdict
+    | AlreadyCompensatedVerdict
+    | ExpiredTransactionVerdict
+    | EmptyCompensationVerdict
+    | KeyReusedVerdict
 )
 
 
@@ -140,7 +146,7 @@ class Barrier(Protocol):
     never share a batch.
     """
 
-    async def claim(self, requests: Sequence[ClaimRequest]) -> Sequence[ClaimResult]:
+    async def claim(self, requests: Sequence[BarrierClaimRequest]) -> Sequence[BarrierVerdict]:
         """Claim the idempotency keys of a batch of commands, and return one result per request, in order."""
         ...
 
@@ -159,14 +165,14 @@ def do_key(key: BarrierKey) -> BarrierKey:
 
 
 def evaluate_claim(
-    request: ClaimRequest,
+    request: BarrierClaimRequest,
     inserted: bool,
     do_inserted: bool,
     own_row: BarrierRow | None,
     do_row: BarrierRow | None,
     *,
     may_be_purged: bool = False,
-) -> ClaimResult:
+) -> BarrierVerdict:
     """Classify a command as new, duplicate, blocked or mismatched from its rows in the idempotency barrier.
 
     Args:
@@ -183,42 +189,50 @@ def evaluate_claim(
 
 
 def _evaluate_do(
-    request: ClaimRequest, inserted: bool, own_row: BarrierRow | None, *, may_be_purged: bool
-) -> ClaimResult:
+    request: BarrierClaimRequest, inserted: bool, own_row: BarrierRow | None, *, may_be_purged: bool
+) -> BarrierVerdict:
     if inserted:
-        return ExpiredAction() if may_be_purged and request.key.operation is Operation.DO else FirstAttempt()
+        return (
+            ExpiredTransactionVerdict()
+            if may_be_purged and request.key.operation is Operation.DO
+            else FirstAttemptVerdict()
+        )
     assert own_row is not None, f"the barrier row of {request.key} was neither inserted nor found"
     if own_row.inserted_by is Operation.UNDO:
         # Below the purge watermark, this row may have replaced the purged row of an action that did run.
-        return ExpiredAction() if own_row.may_be_purged else SuspendedAction()
+        return ExpiredTransactionVerdict() if own_row.may_be_purged else AlreadyCompensatedVerdict()
     if own_row.fingerprint != request.fingerprint:
-        return FingerprintMismatch()
-    return InProgress() if own_row.result is None else Replay(own_row.result)
+        return KeyReusedVerdict()
+    return InProgressVerdict() if own_row.result is None else DuplicateVerdict(own_row.result)
 
 
 def _evaluate_undo(
-    request: ClaimRequest,
+    request: BarrierClaimRequest,
     inserted: bool,
     do_inserted: bool,
     own_row: BarrierRow | None,
     do_row: BarrierRow | None,
     *,
     may_be_purged: bool,
-) -> ClaimResult:
+) -> BarrierVerdict:
     if not inserted:
         assert own_row is not None, f"the barrier row of {request.key} was neither inserted nor found"
         if own_row.fingerprint != request.fingerprint:
-            return FingerprintMismatch()
+            return KeyReusedVerdict()
         if own_row.result is not None:
-            return Replay(own_row.result)
+            return DuplicateVerdict(own_row.result)
         may_be_purged = own_row.may_be_purged
     if do_inserted or (do_row is not None and do_row.inserted_by is Operation.UNDO):
-        return InProgress() if may_be_purged else EmptyCompensation()
+        return InProgressVerdict() if may_be_purged else EmptyCompensationVerdict()
     assert do_row is not None, f"the barrier row of the action of {request.key} was neither inserted nor found"
-    return FirstAttempt(do_row.result) if inserted and do_row.result is not None else InProgress(do_row.result)
+    return (
+        FirstAttemptVerdict(do_row.result)
+        if inserted and do_row.result is not None
+        else InProgressVerdict(do_row.result)
+    )
 
 
-def check_batch(requests: Sequence[ClaimRequest]) -> None:
+def check_batch(requests: Sequence[BarrierClaimRequest]) -> None:
     """Assert that a batch has at most one claim request for each (transaction, step).
 
     The batcher's key keeps such requests apart, so a violation is a bug.

@@ -10,7 +10,7 @@ from typing import Any, Generic, Protocol, TypeVar
 from libs.participant.barrier import ExecutionMode, Operation
 from libs.participant.command_options import DEFAULT_OPTIONS, CommandOptions
 from libs.participant.commands import IdempotentCommand, get_transaction_id
-from libs.participant.outcomes import Outcome
+from libs.participant.transaction_outcome import TransactionOutcome
 
 C = TypeVar("C", bound=IdempotentCommand)
 C_contra = TypeVar("C_contra", contravariant=True)
@@ -24,7 +24,7 @@ CommandHandler = Callable[[C, CommandOptions], Coroutine[Any, Any, R]]
 
 
 class TwoPhaseResource(Protocol[C_contra, R_co]):
-    """The interface of a two-phase commit participant. `PrepareManager` implements it."""
+    """The interface of a two-phase commit participant. `TwoPhasePrepareManager` implements it."""
 
     async def prepare(self, command: C_contra, deadline_at: float) -> R_co:
         """Apply a command in a prepared transaction before the deadline, and return its result as a yes vote."""
@@ -71,13 +71,13 @@ class CommandDispatcher(Generic[C, R]):
             return self._execute_prepared(command, options)
         return self._handler(command, options)
 
-    async def apply_outcome(self, transaction_id: str, outcome: Outcome) -> None:
+    async def apply_outcome(self, transaction_id: str, outcome: TransactionOutcome) -> None:
         """Confirm or cancel a held or prepared transaction according to the coordinator's decision.
 
         Any outcome other than `CONFIRM` cancels, so do not pass `UNDECIDED`. If the coordinator's own command arrives
         later, it is treated as a duplicate.
         """
-        operation = Operation.CONFIRM if outcome is Outcome.CONFIRM else Operation.UNDO
+        operation = Operation.CONFIRM if outcome is TransactionOutcome.CONFIRM else Operation.UNDO
         await self.execute(self._make_completion(transaction_id, operation, ExecutionMode.PREPARE))
 
     async def _execute_prepared(self, command: C, options: CommandOptions) -> R:

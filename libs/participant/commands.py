@@ -7,7 +7,7 @@ import msgspec
 
 from libs.kernel.errors import InvalidRequestError
 from libs.kernel.field_constraints import validate_field
-from libs.participant.barrier import BarrierKey, ClaimRequest, ExecutionMode, Operation
+from libs.participant.barrier import BarrierClaimRequest, BarrierKey, ExecutionMode, Operation
 
 E_co = TypeVar("E_co", covariant=True)
 
@@ -19,19 +19,21 @@ class IdempotentCommand(Protocol):
     """The interface of a command that the idempotency barrier can deduplicate."""
 
     @property
-    def claim_request(self) -> ClaimRequest:
+    def claim_request(self) -> BarrierClaimRequest:
         """The command's idempotency key and payload fingerprint, as a request to the barrier."""
         ...
 
 
-class Command(msgspec.Struct, Generic[E_co], frozen=True):
+class ParticipantCommand(msgspec.Struct, Generic[E_co], frozen=True):
     """A participant command: a claim for the idempotency barrier, and the service-specific effect to apply."""
 
-    claim_request: ClaimRequest
+    claim_request: BarrierClaimRequest
     effect: E_co
 
 
-def build_claim_request(key: BarrierKey, payload: bytes, mode: ExecutionMode = ExecutionMode.IMMEDIATE) -> ClaimRequest:
+def build_claim_request(
+    key: BarrierKey, payload: bytes, mode: ExecutionMode = ExecutionMode.IMMEDIATE
+) -> BarrierClaimRequest:
     """Build the barrier claim for a command, with the SHA-256 hash of `payload` as its fingerprint.
 
     The fingerprint distinguishes a duplicate from a different request with the same key.
@@ -50,7 +52,7 @@ def build_claim_request(key: BarrierKey, payload: bytes, mode: ExecutionMode = E
         raise InvalidRequestError(
             f"the transaction_id of a prepare may have at most {PREPARED_ID_LENGTH_MAX} characters"
         )
-    return ClaimRequest(key, hashlib.sha256(payload).digest(), mode=mode)
+    return BarrierClaimRequest(key, hashlib.sha256(payload).digest(), mode=mode)
 
 
 def get_transaction_id(command: IdempotentCommand) -> str:

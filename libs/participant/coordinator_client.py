@@ -4,16 +4,16 @@ from collections.abc import Collection, Mapping, Sequence
 
 from dockyard_contracts.coordination.v1 import coordination_pb2, coordination_pb2_grpc
 from libs.kernel.errors import InDoubtError
-from libs.participant.outcomes import Outcome
-from libs.resilience.service_client import ServiceClient
+from libs.participant.transaction_outcome import TransactionOutcome
+from libs.resilience.grpc_service_client import GrpcServiceClient
 
 RESOLVE_TIMEOUT_SECONDS = 5.0
 LIST_ENDED_TIMEOUT_SECONDS = 5.0
 
-OUTCOMES: Mapping[int, Outcome] = {
-    coordination_pb2.OUTCOME_CONFIRM: Outcome.CONFIRM,
-    coordination_pb2.OUTCOME_CANCEL: Outcome.CANCEL,
-    coordination_pb2.OUTCOME_UNDECIDED: Outcome.UNDECIDED,
+OUTCOMES: Mapping[int, TransactionOutcome] = {
+    coordination_pb2.OUTCOME_CONFIRM: TransactionOutcome.CONFIRM,
+    coordination_pb2.OUTCOME_CANCEL: TransactionOutcome.CANCEL,
+    coordination_pb2.OUTCOME_UNDECIDED: TransactionOutcome.UNDECIDED,
 }
 
 
@@ -23,11 +23,11 @@ class CoordinatorClient:
     Its methods raise `UnavailableError` or `InDoubtError` if the coordinator does not respond.
     """
 
-    def __init__(self, peer: ServiceClient) -> None:
+    def __init__(self, peer: GrpcServiceClient) -> None:
         self._peer = peer
         self._stub = peer.stub(coordination_pb2_grpc.CoordinatorServiceStub)
 
-    async def resolve(self, transaction_ids: Sequence[str]) -> Sequence[Outcome]:
+    async def resolve(self, transaction_ids: Sequence[str]) -> Sequence[TransactionOutcome]:
         """Request each transaction's outcome, in order, from the coordinator, which cancels undecided ones.
 
         `UNDECIDED` means that no decision could be made now. The call bypasses the circuit breaker, because its result
@@ -48,6 +48,6 @@ class CoordinatorClient:
         return tuple(response.transaction_ids)
 
 
-def parse_outcome(value: int) -> Outcome:
-    """Convert a protobuf outcome to `Outcome`. An unknown value, as from a newer coordinator, is `UNDECIDED`."""
-    return OUTCOMES.get(value, Outcome.UNDECIDED)
+def parse_outcome(value: int) -> TransactionOutcome:
+    """Convert a protobuf outcome to `TransactionOutcome`. A newer coordinator's unknown value is `UNDECIDED`."""
+    return OUTCOMES.get(value, TransactionOutcome.UNDECIDED)

@@ -7,13 +7,13 @@ import asyncio
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from typing import Protocol
 
-from libs.participant.outcomes import Outcome
+from libs.participant.transaction_outcome import TransactionOutcome
 
 
 class DecisionLog(Protocol):
     """The interface of the durable record of a coordinator's decisions to confirm or cancel transactions."""
 
-    async def get_outcomes(self, transaction_ids: Sequence[str]) -> Mapping[str, Outcome | None]:
+    async def get_outcomes(self, transaction_ids: Sequence[str]) -> Mapping[str, TransactionOutcome | None]:
         """Return the committed outcome of each transaction, or None if its record cannot be read."""
         ...
 
@@ -22,10 +22,10 @@ class DecisionLog(Protocol):
         ...
 
 
-DecisionPolicy = Callable[[DecisionLog, Sequence[str]], Awaitable[Mapping[str, Outcome | None]]]
+DecisionPolicy = Callable[[DecisionLog, Sequence[str]], Awaitable[Mapping[str, TransactionOutcome | None]]]
 
 
-async def cancel_durably(log: DecisionLog, transaction_ids: Sequence[str]) -> Mapping[str, Outcome | None]:
+async def cancel_durably(log: DecisionLog, transaction_ids: Sequence[str]) -> Mapping[str, TransactionOutcome | None]:
     """Try to cancel undecided transactions, and return the outcomes that are committed afterwards."""
     async with asyncio.TaskGroup() as group:
         for transaction_id in transaction_ids:

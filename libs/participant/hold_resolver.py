@@ -9,7 +9,7 @@ import asyncio
 from collections.abc import Awaitable, Callable, Sequence
 
 from libs.kernel.errors import DockyardError, InDoubtError, UnavailableError
-from libs.participant.outcomes import Coordinator, Outcome
+from libs.participant.transaction_outcome import OutcomeResolver, TransactionOutcome
 from libs.runtime.clock import Clock
 from libs.telemetry.logs import get_logger
 
@@ -25,10 +25,10 @@ log = get_logger(__name__)
 # Returns the ids of expired transactions, oldest first, up to the given limit.
 FindExpired = Callable[[int], Awaitable[Sequence[str]]]
 # Confirms or cancels a transaction. It must be idempotent, because the coordinator may send the same decision.
-ApplyOutcome = Callable[[str, Outcome], Awaitable[None]]
+ApplyOutcome = Callable[[str, TransactionOutcome], Awaitable[None]]
 
 
-class HoldResolver:
+class ExpiredHoldResolver:
     """A background task that asks the coordinator for the outcome of expired holds, and applies it.
 
     Use one resolver for holds and another for prepared transactions. Finishing a hold may wait for a row that a
@@ -39,7 +39,7 @@ class HoldResolver:
         self,
         find_expired: FindExpired,
         apply_outcome: ApplyOutcome,
-        coordinator: Coordinator,
+        coordinator: OutcomeResolver,
         clock: Clock,
         interval_seconds: float = POLL_INTERVAL_SECONDS,
     ) -> None:
@@ -78,7 +78,7 @@ class HoldResolver:
         decided = [
             (transaction_id, outcome)
             for transaction_id, outcome in zip(transaction_ids, outcomes, strict=True)
-            if outcome is not Outcome.UNDECIDED
+            if outcome is not TransactionOutcome.UNDECIDED
         ]
         # Apply concurrently: one transaction may wait for rows that another has locked, and concurrent commands share a
         # batch.
@@ -87,7 +87,7 @@ class HoldResolver:
                 group.create_task(self._resolve_one(transaction_id, outcome))
         return len(decided)
 
-    async def _resolve_one(self, transaction_id: str, outcome: Outcome) -> None:
+    async def _resolve_one(self, transaction_id: str, outcome: TransactionOutcome) -> None:
         """Apply the coordinator's outcome to one transaction, and log an error so that the others continue."""
         extra = {"transaction_id": transaction_id, "outcome": outcome.value}
         try:

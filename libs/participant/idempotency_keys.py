@@ -9,9 +9,9 @@ from typing import Any
 import msgspec
 from msgspec.structs import replace
 
-from libs.participant.barrier import BarrierKey, FingerprintMismatch, Operation
+from libs.participant.barrier import BarrierKey, KeyReusedVerdict, Operation
 from libs.participant.commands import build_claim_request
-from libs.participant.results import key_reused_error
+from libs.participant.stored_results import key_reused_error
 from libs.participant.unit_of_work import UnitOfWorkFactory
 
 
@@ -32,5 +32,5 @@ class IdempotencyKeyStore:
         )
         async with self._units.open() as unit:
             (claim,) = await unit.barrier.claim([replace(claim_request, result=b"{}")])
-        if isinstance(claim, FingerprintMismatch):
+        if isinstance(claim, KeyReusedVerdict):
             raise key_reused_error()

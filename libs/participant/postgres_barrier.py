@@ -10,17 +10,17 @@ from sqlalchemy import text
 
 from libs.kernel.errors import UnavailableError
 from libs.participant.barrier import (
+    BarrierClaimRequest,
     BarrierKey,
     BarrierRow,
-    ClaimRequest,
-    ClaimResult,
+    BarrierVerdict,
     Operation,
     check_batch,
     do_key,
     evaluate_claim,
 )
-from libs.runtime.connection import Connection
-from libs.runtime.sql import bytea_arrays, text_arrays
+from libs.runtime.batch_sql import bytea_arrays, text_arrays
+from libs.runtime.database_connection import Connection
 
 BARRIER_DDL = (
     """
@@ -108,7 +108,7 @@ class PostgresBarrier:
     def __init__(self, connection: Connection) -> None:
         self._connection = connection
 
-    async def claim(self, requests: Sequence[ClaimRequest]) -> Sequence[ClaimResult]:
+    async def claim(self, requests: Sequence[BarrierClaimRequest]) -> Sequence[BarrierVerdict]:
         """Claim the idempotency keys of a batch of commands, and return one result per request, in order.
 
         Raises:
@@ -119,7 +119,7 @@ class PostgresBarrier:
         check_batch(requests)
         new_rows = [(request, request.key.operation) for request in requests]
         new_rows += [
-            (ClaimRequest(do_key(request.key), b""), Operation.UNDO)
+            (BarrierClaimRequest(do_key(request.key), b""), Operation.UNDO)
             for request in requests
             if request.key.operation is Operation.UNDO
         ]
@@ -152,7 +152,7 @@ class PostgresBarrier:
         if keys:
             await self._connection.execute(DELETE_CLAIMS, _key_columns(keys))
 
-    async def _insert(self, new_rows: Sequence[tuple[ClaimRequest, Operation]]) -> dict[BarrierKey, bool]:
+    async def _insert(self, new_rows: Sequence[tuple[BarrierClaimRequest, Operation]]) -> dict[BarrierKey, bool]:
         """Insert barrier rows, and map each new key to whether its transaction may have been purged."""
         rows = await self._connection.execute(INSERT_CLAIMS, _columns(new_rows))
         return {
@@ -172,7 +172,7 @@ class PostgresBarrier:
         }
 
 
-def _columns(rows: Sequence[tuple[ClaimRequest, Operation]]) -> dict[str, list[Any]]:
+def _columns(rows: Sequence[tuple[BarrierClaimRequest, Operation]]) -> dict[str, list[Any]]:
     return {
         **_key_columns([request.key for request, _ in rows]),
         "fingerprints": [request.fingerprint for request, _ in rows],

@@ -8,10 +8,10 @@ from functools import partial
 from typing import Generic, TypeVar
 
 from libs.kernel.errors import DockyardError, LockTimeoutError, UnavailableError
-from libs.participant.prepared_transactions import PreparedTransactions
+from libs.participant.prepared_transactions import PreparedTransactionStore
 from libs.runtime.batching import MONOTONIC, Batcher
-from libs.runtime.connection import Connection
 from libs.runtime.database import LOCK_TIMEOUT_MS, SHORT_LOCK_TIMEOUT_MS
+from libs.runtime.database_connection import Connection
 
 C = TypeVar("C")
 R = TypeVar("R")
@@ -32,7 +32,7 @@ class _PrepareRequest(Generic[C]):
     deadline_at: float
 
 
-class PrepareManager(Generic[C, R]):
+class TwoPhasePrepareManager(Generic[C, R]):
     """A scheduler that runs two-phase commit prepares with bounded concurrency, and commits or rolls them back.
 
     A prepare that finds a row locked moves to a separate queue. For each contended row, only one prepare waits in the
@@ -53,7 +53,7 @@ class PrepareManager(Generic[C, R]):
 
     def __init__(
         self,
-        prepared: PreparedTransactions,
+        prepared: PreparedTransactionStore,
         name: str,
         work: PrepareWork[C, R],
         replay_result: Callable[[C], R],

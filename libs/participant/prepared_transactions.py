@@ -13,8 +13,8 @@ from asyncpg import ObjectNotInPrerequisiteStateError, PostgresError
 from sqlalchemy import text
 
 from libs.kernel.errors import OverloadedError, RejectedError, UnavailableError
-from libs.runtime.connection import Connection, quote_literal
 from libs.runtime.database import LOCK_TIMEOUT_MS, Database
+from libs.runtime.database_connection import Connection, quote_literal
 from libs.runtime.database_errors import sqlstate
 from libs.runtime.failpoints import declare, failpoint
 
@@ -46,7 +46,7 @@ SELECT_OLDEST = text(
 )
 
 
-class PreparedTransactions:
+class PreparedTransactionStore:
     """A service's PostgreSQL prepared transactions, which are prepared, committed and rolled back by id.
 
     Args:

@@ -4,12 +4,12 @@ from collections.abc import Mapping, Sequence
 
 from sqlalchemy import text
 
-from libs.participant.audit_trail import AuditTrail, TrailLabels, read_trail
-from libs.participant.prepared_transactions import PreparedTransactions
+from libs.participant.audit_trail import AuditTrail, AuditTrailLabels, read_trail
+from libs.participant.prepared_transactions import PreparedTransactionStore
 from libs.runtime.database import Database
 
 
-class HoldQueries:
+class HoldSqlStatements:
     """The SQL statements that find a service's holds (TCC reservations) in one of its tables.
 
     Args:
@@ -55,9 +55,9 @@ class ParticipantQueries:
     def __init__(
         self,
         database: Database,
-        labels: Mapping[str, TrailLabels],
-        holds: HoldQueries,
-        prepared: PreparedTransactions | None,
+        labels: Mapping[str, AuditTrailLabels],
+        holds: HoldSqlStatements,
+        prepared: PreparedTransactionStore | None,
     ) -> None:
         self._database = database
         self._labels = labels

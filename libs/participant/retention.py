@@ -12,11 +12,11 @@ from typing import Any
 from sqlalchemy import text
 
 from libs.kernel.ids import min_id_at
-from libs.participant.outcomes import FinishedTransactions
+from libs.participant.transaction_outcome import FinishedTransactionLookup
+from libs.runtime.batch_sql import text_arrays
 from libs.runtime.clock import Clock
 from libs.runtime.database import Database
 from libs.runtime.purge import BATCH_SIZE_MAX, SECONDS_PER_DAY, PurgeSteps
-from libs.runtime.sql import text_arrays
 
 # Order ids start with this prefix and a timestamp. Transactions with other ids have no coordinator to ask, so
 # their rows are never purged.
@@ -97,7 +97,7 @@ def idempotency_key_purge(
 
 
 def barrier_purge(
-    database: Database, coordinator: FinishedTransactions, retention_days: float, clock: Clock
+    database: Database, coordinator: FinishedTransactionLookup, retention_days: float, clock: Clock
 ) -> PurgeSteps:
     """Create the purge job that deletes the barrier rows of finished orders after the retention period.
 

@@ -9,8 +9,8 @@ from typing import Generic, TypeVar
 
 from libs.messaging.outbox import Outbox
 from libs.participant.barrier import Barrier
-from libs.runtime.connection import Connection
 from libs.runtime.database import Database
+from libs.runtime.database_connection import Connection
 from libs.runtime.failpoints import failpoint
 
 

@@ -19,7 +19,7 @@ from fastapi import Depends, FastAPI, Request, Response
 from msgspec.structs import replace
 from starlette.types import ASGIApp, Receive, Scope, Send
 
-from libs.edge.http_conventions import route_path
+from libs.edge.http_normalisation import route_path
 from libs.edge.problem_details import to_problem_response
 from libs.kernel.errors import OverloadedError
 from libs.resilience.admission import AdmissionController

@@ -25,7 +25,7 @@ R = TypeVar("R")
 class CallPolicy:
     """The circuit breaker, bulkhead, retry budget and hedging that all of a process's calls to one dependency share.
 
-    `ResilientClient` applies a policy to HTTP requests, and `ServiceClient` to gRPC calls.
+    `ResilientHttpClient` applies a policy to HTTP requests, and `GrpcServiceClient` to gRPC calls.
 
     Args:
         peer: The dependency's name in errors and metrics.

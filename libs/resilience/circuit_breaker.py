@@ -25,7 +25,7 @@ import pybreaker
 from pybreaker import STATE_CLOSED, STATE_HALF_OPEN, STATE_OPEN
 
 from libs.kernel.errors import DockyardError, OverloadedError, UnavailableError
-from libs.resilience.failures import as_failure
+from libs.resilience.failure_classification import as_failure
 from libs.runtime.clock import Clock, SystemClock
 from libs.telemetry import metrics
 
@@ -77,8 +77,8 @@ class CircuitBreaker:
         self._peer = peer
         self._config = config or BreakerConfig()
         self._clock = clock or SystemClock()
-        self._window = _SlidingWindow(self._config)
-        self._listener = _StateListener(peer, self._clock, self._window)
+        self._window = _CallOutcomeWindow(self._config)
+        self._listener = _BreakerStateListener(peer, self._clock, self._window)
         self._trial_running = False
         self._circuit = pybreaker.CircuitBreaker(
             fail_max=sys.maxsize,  # The window opens the breaker,
@@ -159,7 +159,7 @@ class CircuitBreaker:
         )
 
 
-class _SlidingWindow:
+class _CallOutcomeWindow:
     """The circuit breaker's window of recent calls: the time and outcome of the latest call for each key."""
 
     def __init__(self, config: BreakerConfig) -> None:
@@ -184,10 +184,10 @@ class _SlidingWindow:
         return next(iter(self._calls.values()))[0]
 
 
-class _StateListener(pybreaker.CircuitBreakerListener):
+class _BreakerStateListener(pybreaker.CircuitBreakerListener):
     """A circuit breaker listener that updates the gauge and, on opening, records the time and clears the window."""
 
-    def __init__(self, peer: str, clock: Clock, window: _SlidingWindow) -> None:
+    def __init__(self, peer: str, clock: Clock, window: _CallOutcomeWindow) -> None:
         self._gauge = metrics.BREAKER_OPEN.labels(peer)
         self._gauge.set(0)
         self._clock = clock

@@ -32,7 +32,7 @@ NO_LOAD_SAMPLES_MIN = 3
 
 
 @dataclass(slots=True)
-class _SampleWindow:
+class _LatencySampleWindow:
     """The latency and concurrency samples collected since the concurrency limit was last adjusted."""
 
     started_at: float
@@ -56,7 +56,7 @@ class AdaptiveConcurrencyLimit:
         self._clock = clock
         self._limit: float = min(LIMIT_MIN, limit_max)
         self._started_at: dict[Hashable, float] = {}
-        self._window = _SampleWindow(clock.monotonic())
+        self._window = _LatencySampleWindow(clock.monotonic())
         self._last_loaded_at = -math.inf
         self._no_load_samples: deque[float] = deque(maxlen=2 * SAMPLES_MIN)
         self._no_load_seconds = math.inf
@@ -134,9 +134,9 @@ class AdaptiveConcurrencyLimit:
         window.latencies.append(seconds)
         if now - window.started_at >= WINDOW_SECONDS and len(window.latencies) >= SAMPLES_MIN:
             self._limit = min(max(self._next_limit(window), LIMIT_MIN), self._limit_max)
-            self._window = _SampleWindow(now)
+            self._window = _LatencySampleWindow(now)
 
-    def _next_limit(self, window: _SampleWindow) -> float:
+    def _next_limit(self, window: _LatencySampleWindow) -> float:
         latency, target = median(window.latencies), self._target_seconds
         if latency > target:
             used = min(self._limit, window.in_flight_peak)

@@ -1,7 +1,7 @@
 """An httpx client with a deadline, retries, a circuit breaker and a bulkhead. See ADR 35.
 
 Example:
-    async with ResilientClient("https://visas.example.com", CallPolicy("visas")) as visas:
+    async with ResilientHttpClient("https://visas.example.com", CallPolicy("visas")) as visas:
         response = await visas.post("/applications", json=application, headers={"Idempotency-Key": trip_id})
         response.raise_for_status()
 """
@@ -12,11 +12,11 @@ from typing import Any
 import httpx
 from opentelemetry import baggage, propagate
 
-from libs.edge.http_connection_pool import ConnectionPool
+from libs.edge.http_connection_pool import HttpClientConnectionPool
 from libs.kernel.errors import InDoubtError, UnavailableError
 from libs.resilience.call_policy import CallPolicy
-from libs.resilience.failures import as_failure, response_failure
-from libs.runtime.proxies import proxy_for
+from libs.resilience.failure_classification import as_failure, response_failure
+from libs.runtime.outbound_proxy import proxy_for
 
 # Request extension: see `key` in `CircuitBreaker.call`.
 BREAKER_KEY = "dockyard.breaker_key"
@@ -28,7 +28,7 @@ IDEMPOTENT_METHODS = frozenset({"GET", "HEAD", "OPTIONS", "TRACE", "PUT", "DELET
 RESPONSE_BYTES_MAX = 16 * 1024 * 1024
 
 
-class HttpUnavailableError(UnavailableError, httpx.TransportError):
+class HttpNotDeliveredError(UnavailableError, httpx.TransportError):
     """An error raised when an HTTP request failed without a response and the server did not process it."""
 
 
@@ -36,14 +36,14 @@ class HttpInDoubtError(InDoubtError, httpx.TransportError):
     """An error raised when an HTTP request got no complete response and the server may have processed it."""
 
 
-class ResilientClient(httpx.AsyncClient):
+class ResilientHttpClient(httpx.AsyncClient):
     """An `httpx.AsyncClient` for one dependency, whose transport runs every request under a `CallPolicy`.
 
     Transport errors and the statuses 408, 425, 429 and 5xx are failures. They are retried, no earlier than
     `Retry-After`, if the method is idempotent or the request has an `Idempotency-Key`. Other requests are retried only
     if they were not sent. A request with a streamed body, which includes `files=`, is never retried.
 
-    The last response is returned whatever its status. Without one, a request raises `HttpUnavailableError` or
+    The last response is returned whatever its status. Without one, a request raises `HttpNotDeliveredError` or
     `HttpInDoubtError`; both are an `httpx.TransportError`.
 
     httpx's read timeout limits each attempt as a whole. With `stream()`, the policy covers a successful response only
@@ -71,8 +71,8 @@ class ResilientClient(httpx.AsyncClient):
         **options: Any,
     ) -> None:
         verify = verify or ssl.create_default_context()
-        pool = ConnectionPool(policy.peer, policy.calls_max, proxy_for(base_url), verify)
-        transport = _PolicyTransport(pool, policy, attempts_max, deadline_seconds, response_bytes_max)
+        pool = HttpClientConnectionPool(policy.peer, policy.calls_max, proxy_for(base_url), verify)
+        transport = _CallPolicyHttpTransport(pool, policy, attempts_max, deadline_seconds, response_bytes_max)
         super().__init__(base_url=base_url, transport=transport, **options)
 
     async def send(self, request: httpx.Request, *, stream: bool = False, **options: Any) -> httpx.Response:
@@ -81,9 +81,14 @@ class ResilientClient(httpx.AsyncClient):
         return await super().send(request, stream=stream, **options)
 
 
-class _PolicyTransport(httpx.AsyncBaseTransport):
+class _CallPolicyHttpTransport(httpx.AsyncBaseTransport):
     def __init__(
-        self, pool: ConnectionPool, policy: CallPolicy, attempts_max: int, deadline_seconds: float, bytes_max: int
+        self,
+        pool: HttpClientConnectionPool,
+        policy: CallPolicy,
+        attempts_max: int,
+        deadline_seconds: float,
+        bytes_max: int,
     ) -> None:
         self._pool = pool
         self._policy = policy
@@ -96,7 +101,7 @@ class _PolicyTransport(httpx.AsyncBaseTransport):
         try:
             return await self._send_with_retries(request)
         except (UnavailableError, InDoubtError) as error:
-            error_type = HttpInDoubtError if isinstance(error, InDoubtError) else HttpUnavailableError
+            error_type = HttpInDoubtError if isinstance(error, InDoubtError) else HttpNotDeliveredError
             raise error_type(error.message, code=error.code, retry_after_seconds=error.retry_after_seconds) from error
 
     async def aclose(self) -> None:

@@ -13,7 +13,7 @@ from msgspec.structs import replace
 from opentelemetry import trace
 
 from libs.kernel.errors import InDoubtError, UnavailableError, get_retry_after
-from libs.resilience.failures import as_failure
+from libs.resilience.failure_classification import as_failure
 from libs.resilience.retry_budget import RetryBudget
 from libs.runtime.clock import Clock, SystemClock
 from libs.runtime.request_context import current_request, use_request_context

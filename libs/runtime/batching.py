@@ -34,7 +34,7 @@ MONOTONIC = SystemClock().monotonic
 TIMER_SECONDS_MIN = 0.001
 
 
-class ResultPendingError(InDoubtError):
+class BatchResultPendingError(InDoubtError):
     """An error that a batch handler returns as a placeholder for an item whose result arrives after the batch.
 
     Attributes:
@@ -48,7 +48,7 @@ class ResultPendingError(InDoubtError):
         self.outcome = outcome
 
 
-class _QueueEntry(Generic[C, R]):
+class _BatcherQueueEntry(Generic[C, R]):
     """An item in a batcher's queue, with its result future and its scheduling state.
 
     Attributes:
@@ -95,7 +95,8 @@ class Batcher(Generic[C, R]):
     Args:
         name: The batcher's name in metrics and error messages.
         handler: Processes a batch and returns one outcome per item, in order. A `DockyardError` outcome fails only that
-            item. A `ResultPendingError` lets the batch finish, but the item's key stays busy until the result arrives.
+            item. A `BatchResultPendingError` lets the batch finish, but the item's key stays busy until the result
+            arrives.
         batch_size_max: The maximum number of items in a batch.
         queue_size_max: The maximum number of queued items.
         in_flight_max: The maximum number of batches that run concurrently.
@@ -131,7 +132,7 @@ class Batcher(Generic[C, R]):
     ) -> None:
         assert batch_size_max >= 1 and queue_size_max >= 1 and in_flight_max >= 1
         self.name = name
-        self._size_histogram = metrics.BATCH_ROWS.labels(name)
+        self._size_histogram = metrics.BATCH_SIZE.labels(name)
         self._duration_histogram = metrics.BATCH_DURATION_SECONDS.labels(name)
         self._handler = handler
         self._batch_size_max = batch_size_max
@@ -139,7 +140,7 @@ class Batcher(Generic[C, R]):
         self._in_flight_max = in_flight_max
         self._key = key
         self._on_error = on_error
-        self._queue: deque[_QueueEntry[C, R]] = deque()
+        self._queue: deque[_BatcherQueueEntry[C, R]] = deque()
         self._busy_keys: set[Hashable] = set()
         self._busy_rows: set[Hashable] = set()
         self._blocked_keys: set[Hashable] = set()
@@ -183,7 +184,7 @@ class Batcher(Generic[C, R]):
             Exception: The error that the handler returned or raised for this item.
         """
         future: asyncio.Future[R] = asyncio.get_running_loop().create_future()
-        self._enqueue(_QueueEntry(item, future, deadline=deadline, wait_for_locks=wait_for_locks), lazy)
+        self._enqueue(_BatcherQueueEntry(item, future, deadline=deadline, wait_for_locks=wait_for_locks), lazy)
         try:
             return await future
         finally:
@@ -195,7 +196,7 @@ class Batcher(Generic[C, R]):
         Raises:
             UnavailableError: If the batcher is draining or its queue is full.
         """
-        self._enqueue(_QueueEntry(item, None), lazy=False)
+        self._enqueue(_BatcherQueueEntry(item, None), lazy=False)
 
     def recheck_linger(self) -> None:
         """Make a batch that is waiting for more items evaluate its `linger` policy again."""
@@ -216,7 +217,7 @@ class Batcher(Generic[C, R]):
         if self._blocked_batcher is not None:
             await self._blocked_batcher.drain()
 
-    def _enqueue(self, entry: _QueueEntry[C, R], lazy: bool) -> None:
+    def _enqueue(self, entry: _BatcherQueueEntry[C, R], lazy: bool) -> None:
         if self._closed:
             raise UnavailableError(f"{self.name} is shutting down")
         if self._key is not None:
@@ -267,7 +268,7 @@ class Batcher(Generic[C, R]):
             finally:
                 timer.cancel()
 
-    async def _process_batch(self, batch: Sequence[_QueueEntry[C, R]]) -> None:
+    async def _process_batch(self, batch: Sequence[_BatcherQueueEntry[C, R]]) -> None:
         locked_row = batch[0].locked_row
         if locked_row is not None:
             self._busy_rows.add(locked_row)
@@ -283,13 +284,13 @@ class Batcher(Generic[C, R]):
         for key in keys:
             self._on_key_released(key)
 
-    def _take_batch(self) -> list[_QueueEntry[C, R]]:
+    def _take_batch(self) -> list[_BatcherQueueEntry[C, R]]:
         """Remove the next batch from the queue, leaving items whose key or locked row is busy for later.
 
         Cancelled items are dropped, and expired items fail with `UnavailableError`.
         """
-        batch: list[_QueueEntry[C, R]] = []
-        skipped: list[_QueueEntry[C, R]] = []
+        batch: list[_BatcherQueueEntry[C, R]] = []
+        skipped: list[_BatcherQueueEntry[C, R]] = []
         skipped_keys: set[Hashable] = set()
         now = self._monotonic()
         while self._queue and len(batch) < self._batch_size_max:
@@ -317,7 +318,7 @@ class Batcher(Generic[C, R]):
         self._queue.extendleft(reversed(skipped))
         return batch
 
-    async def _run_with_bisection(self, batch: Sequence[_QueueEntry[C, R]]) -> None:
+    async def _run_with_bisection(self, batch: Sequence[_BatcherQueueEntry[C, R]]) -> None:
         self._size_histogram.observe(len(batch))
         parts = [batch]
         try:
@@ -335,7 +336,7 @@ class Batcher(Generic[C, R]):
                 self._resolve_all(part, [InDoubtError(f"{self.name} was stopped during a batch")] * len(part))
             raise
 
-    async def _try_batch(self, batch: Sequence[_QueueEntry[C, R]]) -> Sequence[R | BaseException] | None:
+    async def _try_batch(self, batch: Sequence[_BatcherQueueEntry[C, R]]) -> Sequence[R | BaseException] | None:
         """Run a batch and return one outcome per item, or None if it must be split to find the failing item."""
         try:
             return await self._call_handler(batch)
@@ -344,7 +345,7 @@ class Batcher(Generic[C, R]):
         except Exception as error:  # noqa: BLE001  (one poison item must not fail the rest of its batch)
             return [error] if len(batch) == 1 else None
 
-    async def _call_handler(self, batch: Sequence[_QueueEntry[C, R]]) -> Sequence[R | DockyardError]:
+    async def _call_handler(self, batch: Sequence[_BatcherQueueEntry[C, R]]) -> Sequence[R | DockyardError]:
         items = [entry.item for entry in batch]
         shared_context = batch_context([trace.get_current_span(entry.trace_context) for entry in batch])
         # Baggage belongs to one request, so only an item that runs alone keeps it.
@@ -353,14 +354,14 @@ class Batcher(Generic[C, R]):
         assert len(outcomes) == len(items), f"{self.name} returned {len(outcomes)} outcomes for {len(items)} items"
         return outcomes
 
-    def _resolve_all(self, batch: Sequence[_QueueEntry[C, R]], outcomes: Sequence[R | BaseException]) -> None:
+    def _resolve_all(self, batch: Sequence[_BatcherQueueEntry[C, R]], outcomes: Sequence[R | BaseException]) -> None:
         for entry, outcome in zip(batch, outcomes, strict=True):
-            if isinstance(outcome, ResultPendingError):
+            if isinstance(outcome, BatchResultPendingError):
                 self._resolve_when_done(entry, outcome.outcome)
             else:
                 self._resolve(entry, outcome)
 
-    def _resolve_when_done(self, entry: _QueueEntry[C, R], outcome: "asyncio.Future[R | DockyardError]") -> None:
+    def _resolve_when_done(self, entry: _BatcherQueueEntry[C, R], outcome: "asyncio.Future[R | DockyardError]") -> None:
         """Deliver an item's result to its caller when the `outcome` future completes, then release its key."""
         entry.is_pending = True
         self._pending_results.add(outcome)
@@ -375,7 +376,7 @@ class Batcher(Generic[C, R]):
 
         outcome.add_done_callback(on_done)
 
-    def _resolve(self, entry: _QueueEntry[C, R], outcome: R | BaseException) -> None:
+    def _resolve(self, entry: _BatcherQueueEntry[C, R], outcome: R | BaseException) -> None:
         if isinstance(outcome, LockTimeoutError) and entry.wait_for_locks and self._blocked_batcher is not None:
             self._move_to_blocked(entry, outcome, self._blocked_batcher)
         elif entry.future is None:
@@ -388,7 +389,7 @@ class Batcher(Generic[C, R]):
                 entry.future.set_result(outcome)
 
     def _move_to_blocked(
-        self, entry: _QueueEntry[C, R], lock_error: LockTimeoutError, blocked_batcher: "Batcher[C, R]"
+        self, entry: _BatcherQueueEntry[C, R], lock_error: LockTimeoutError, blocked_batcher: "Batcher[C, R]"
     ) -> None:
         """Move an item that hit a locked row to the batcher that waits for locks.
 

@@ -17,8 +17,8 @@ from sqlalchemy.pool import ConnectionPoolEntry
 from libs.kernel.errors import InDoubtError, UnavailableError
 from libs.runtime import postgres
 from libs.runtime.clock import SystemClock
-from libs.runtime.connection import Connection, Rows, Values, quote_literal
-from libs.runtime.database_errors import DATABASE_ERRORS, is_connection_lost, is_stale, translate_errors
+from libs.runtime.database_connection import Connection, Rows, Values, quote_literal
+from libs.runtime.database_errors import DATABASE_ERRORS, is_connection_lost, is_pool_stale, translate_errors
 from libs.runtime.request_context import current_request
 from libs.telemetry import metrics
 
@@ -234,7 +234,7 @@ class Database:
         entry.info["returned_at"] = _monotonic()
 
     def _on_error(self, context: ExceptionContext) -> None:
-        if is_stale(context.sqlalchemy_exception or context.original_exception):
+        if is_pool_stale(context.sqlalchemy_exception or context.original_exception):
             self._mark_stale()
 
     def _mark_stale(self) -> None:

@@ -43,7 +43,7 @@ def generate_key_pair() -> tuple[str, str]:
     return _b64encode(private.private_bytes_raw()), _b64encode(private.public_key().public_bytes_raw())
 
 
-class Encryptor:
+class EnvelopeEncryptor:
     """An encryptor of strings that only the holder of the matching private key can decrypt.
 
     Args:
@@ -76,7 +76,7 @@ class Encryptor:
         self._expires_at = self._monotonic() + DATA_KEY_LIFETIME_SECONDS
 
 
-class Decryptor:
+class EnvelopeDecryptor:
     """A decryptor of strings that were encrypted for any of several private keys, which allows key rotation."""
 
     def __init__(self, private_keys: Sequence[str]) -> None:
@@ -85,7 +85,7 @@ class Decryptor:
         self._cipher = lru_cache(DATA_KEY_CACHE_SIZE)(self._unwrap_data_key)
 
     def decrypt(self, ciphertext: str, associated_data: str) -> str:
-        """Decrypt a string produced by `Encryptor.encrypt` and return the plaintext.
+        """Decrypt a string produced by `EnvelopeEncryptor.encrypt` and return the plaintext.
 
         Raises:
             DecryptionError: If the key is unknown, the ciphertext is invalid, or `associated_data` does not match.

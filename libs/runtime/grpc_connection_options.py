@@ -15,7 +15,7 @@ GOAWAY_MARGIN_SECONDS = 0.25
 
 
 @dataclass(frozen=True, slots=True)
-class GrpcConnectionOptions:
+class GrpcServerConnectionOptions:
     """The connection options of a gRPC server.
 
     Attributes:
@@ -27,7 +27,7 @@ class GrpcConnectionOptions:
     reuse_port: bool = False
 
     @classmethod
-    def from_shutdown_delay(cls, shutdown_delay_seconds: float, *, reuse_port: bool) -> "GrpcConnectionOptions":
+    def from_shutdown_delay(cls, shutdown_delay_seconds: float, *, reuse_port: bool) -> "GrpcServerConnectionOptions":
         """Choose a maximum connection age at which all gRPC connections close within the shutdown delay.
 
         A server that stops while a call arrives returns CANCELLED, which clients do not retry (grpc/grpc#41785). If the

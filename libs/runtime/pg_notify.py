@@ -10,9 +10,9 @@ from collections.abc import Callable, Collection, Iterable
 from sqlalchemy import text
 
 from libs.kernel.errors import UnavailableError
+from libs.runtime.batch_sql import text_arrays
 from libs.runtime.clock import Clock, IdGenerator
 from libs.runtime.database import Database
-from libs.runtime.sql import text_arrays
 from libs.telemetry.logs import get_logger
 
 NOTIFY = text("SELECT pg_notify(:channel, words) FROM unnest(:messages) AS message (words)").bindparams(
@@ -27,7 +27,7 @@ RECONNECT_DELAY_SECONDS = 1.0
 log = get_logger(__name__)
 
 
-class NotificationChannel:
+class PgNotifyChannel:
     """A best-effort broadcast of short tokens, such as ids, to the other replicas of a service.
 
     Args:

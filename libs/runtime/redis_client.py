@@ -38,7 +38,7 @@ _TEMPORARY_REPLY = re.compile(r"\b(OOM|BUSY|MISCONF|NOREPLICAS)\b|> 'maxmemory'"
 _WRITE_PROBE = "redis.call('SET', KEYS[1], redis.call('TIME')[1], 'PX', 1000) return redis.call('GET', KEYS[1])"
 
 
-class _RecyclingPool(BlockingConnectionPool):
+class _MaxAgeRedisConnectionPool(BlockingConnectionPool):
     """A connection pool that reconnects a connection before use if it has reached the age limit."""
 
     def __init__(self, clock: Clock, **options: Any) -> None:
@@ -71,7 +71,7 @@ def open_redis(url: str, *, timeout_seconds: float = TIMEOUT_SECONDS, clock: Clo
     """
     try:
         _check_url(url)
-        pool = _RecyclingPool.from_url(
+        pool = _MaxAgeRedisConnectionPool.from_url(
             url,
             clock=clock or SystemClock(),
             max_connections=CONNECTIONS_MAX,

@@ -38,7 +38,7 @@ class Priority(IntEnum):
     SHEDDABLE = 6
 
 
-class ClientConnectionState:
+class ClientDisconnectFlag:
     """A flag that records a client's disconnection, shared by all requests on that connection."""
 
     __slots__ = ("is_disconnected",)
@@ -47,7 +47,7 @@ class ClientConnectionState:
         self.is_disconnected = False
 
 
-_ALWAYS_CONNECTED = ClientConnectionState()
+_ALWAYS_CONNECTED = ClientDisconnectFlag()
 
 
 class RequestContext(msgspec.Struct, frozen=True):
@@ -63,7 +63,7 @@ class RequestContext(msgspec.Struct, frozen=True):
     deadline: float = math.inf
     priority: Priority = Priority.NORMAL
     attempt: int = 1
-    client: ClientConnectionState = _ALWAYS_CONNECTED
+    client: ClientDisconnectFlag = _ALWAYS_CONNECTED
 
     @property
     def remaining_seconds(self) -> float:

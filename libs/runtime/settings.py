@@ -15,7 +15,7 @@ from pydantic.fields import FieldInfo
 from pydantic_core import PydanticCustomError
 from pydantic_settings import BaseSettings, PydanticBaseSettingsSource, SettingsConfigDict
 
-from libs.runtime.grpc_connection_options import GrpcConnectionOptions
+from libs.runtime.grpc_connection_options import GrpcServerConnectionOptions
 from libs.runtime.url_validation import MALFORMED_URL_MESSAGE, is_parseable_url
 
 SECRET_FILE_CHARACTERS_MAX = 65_536
@@ -28,19 +28,19 @@ class InvalidSettingsError(Exception):
 
 
 @dataclass(frozen=True, slots=True)
-class _UnusableFile:
+class _UnusableSecretFile:
     """A placeholder for a setting whose `_FILE` variable is unusable, reported later by validation."""
 
     reason: str
 
 
-class _FileAndUnknownVariableSource(PydanticBaseSettingsSource):
+class _SecretFileAndUnknownEnvSource(PydanticBaseSettingsSource):
     """A settings source that reads `_FILE` variables and passes unknown variables on to be rejected."""
 
     def get_field_value(self, field: FieldInfo, field_name: str) -> tuple[Any, str, bool]:
         variable = f"{self.config['env_prefix']}{field_name.upper()}"
         if variable in os.environ:
-            return _UnusableFile(f"{variable} is also set; remove one of the two"), field_name, False
+            return _UnusableSecretFile(f"{variable} is also set; remove one of the two"), field_name, False
         return _read_secret(os.environ[f"{variable}_FILE"]), field_name, False
 
     def __call__(self) -> dict[str, Any]:
@@ -76,7 +76,7 @@ class Settings(BaseSettings):
         """Add the source for `_FILE` and unknown variables to the default sources of pydantic-settings."""
         return (
             init_settings,
-            _FileAndUnknownVariableSource(settings_cls),
+            _SecretFileAndUnknownEnvSource(settings_cls),
             env_settings,
             dotenv_settings,
             file_secret_settings,
@@ -85,7 +85,7 @@ class Settings(BaseSettings):
     @field_validator("*", mode="before")
     @classmethod
     def _reject_unusable_file(cls, value: object) -> object:
-        if isinstance(value, _UnusableFile):
+        if isinstance(value, _UnusableSecretFile):
             raise PydanticCustomError("unusable_file", "{reason}", {"reason": value.reason})
         return value
 
@@ -189,9 +189,9 @@ class ServiceSettings(DatabaseSettings):
         return namespace
 
     @property
-    def grpc_connection_options(self) -> GrpcConnectionOptions:
+    def grpc_connection_options(self) -> GrpcServerConnectionOptions:
         """The gRPC server's connection options, derived from `shutdown_delay_seconds` and `reuse_port`."""
-        return GrpcConnectionOptions.from_shutdown_delay(self.shutdown_delay_seconds, reuse_port=self.reuse_port)
+        return GrpcServerConnectionOptions.from_shutdown_delay(self.shutdown_delay_seconds, reuse_port=self.reuse_port)
 
 
 class RetentionSettings(ServiceSettings):
@@ -272,16 +272,16 @@ def load_database_url(cls: type[ServiceSettings]) -> str:
     return load_settings(MigrationSettings).database_url
 
 
-def _read_secret(path: str) -> str | _UnusableFile:
+def _read_secret(path: str) -> str | _UnusableSecretFile:
     try:
         with Path(path).open(encoding="utf-8") as file:
             value = file.read(SECRET_FILE_CHARACTERS_MAX + 1)
     except OSError as error:
-        return _UnusableFile(f"{path} cannot be read ({error.strerror})")
+        return _UnusableSecretFile(f"{path} cannot be read ({error.strerror})")
     except UnicodeDecodeError:
-        return _UnusableFile(f"{path} is not UTF-8 text")
+        return _UnusableSecretFile(f"{path} is not UTF-8 text")
     if len(value) > SECRET_FILE_CHARACTERS_MAX:
-        return _UnusableFile(f"{path} is longer than {SECRET_FILE_CHARACTERS_MAX} characters")
+        return _UnusableSecretFile(f"{path} is longer than {SECRET_FILE_CHARACTERS_MAX} characters")
     return value.rstrip("\r\n")
 
 

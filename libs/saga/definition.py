@@ -33,19 +33,19 @@ class StepKind(StrEnum):
     RETRIABLE = "retriable"
 
 
-class _NoCompensation(Enum):
+class _NoCompensationSentinel(Enum):
     TO_UNDO = auto()
 
 
 # The `Step.undo` of a compensatable step without side effects, such as a check. No compensation is sent for it.
-NOTHING_TO_UNDO: Final = _NoCompensation.TO_UNDO
+NOTHING_TO_UNDO: Final = _NoCompensationSentinel.TO_UNDO
 
 
-class InvalidSagaError(ValueError):
+class InvalidSagaDefinitionError(ValueError):
     """Error raised when a saga is defined in a way that could leave work half done or never finish."""
 
 
-class Command(msgspec.Struct, frozen=True):
+class SagaCommand(msgspec.Struct, frozen=True):
     """A request from a saga to a participant to apply, confirm or compensate one action.
 
     Attributes:
@@ -69,7 +69,7 @@ class Command(msgspec.Struct, frozen=True):
 
 
 # Builds a command from the saga's input and the results of the completed steps, keyed by step name.
-CommandFactory = Callable[[Any, Mapping[str, Any]], Command]
+CommandFactory = Callable[[Any, Mapping[str, Any]], SagaCommand]
 
 
 @dataclass(frozen=True, slots=True)
@@ -112,7 +112,7 @@ class Step:
 
     name: str
     do: CommandFactory
-    undo: CommandFactory | Literal[_NoCompensation.TO_UNDO] | None = None
+    undo: CommandFactory | Literal[_NoCompensationSentinel.TO_UNDO] | None = None
     kind: StepKind = StepKind.COMPENSATABLE
     retry: RetryPolicy = RetryPolicy()
     undo_retry: RetryPolicy = RetryPolicy(attempts_max=60, delay_seconds_max=2.0)
@@ -145,7 +145,7 @@ class Saga:
             transactions need.
 
     Raises:
-        InvalidSagaError: If the definition is invalid. The message lists every problem.
+        InvalidSagaDefinitionError: If the definition is invalid. The message lists every problem.
     """
 
     name: str
@@ -163,7 +163,7 @@ class Saga:
         object.__setattr__(self, "_by_name", {step.name: step for step in self.steps})
         problems = _find_problems(self)
         if problems:
-            raise InvalidSagaError(f"saga {self.name}: {'; '.join(problems)}")
+            raise InvalidSagaDefinitionError(f"saga {self.name}: {'; '.join(problems)}")
 
     def groups(self) -> tuple[StepGroup, ...]:
         """Return the saga's step groups in execution order. The steps within a group run in parallel."""

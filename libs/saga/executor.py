@@ -6,7 +6,7 @@ I/O. Orchestrated sagas, TCC and two-phase commit all run on it.
 A saga waits for a durable log write at four points: its start (in the caller's transaction), the decision to run the
 pivot, the decision to compensate or to park, and its end. Step results are written lazily, because a participant
 returns its stored result when a command is repeated. A pivot or last compensation whose effect is in the log's own
-database commits together with its log entries (`libs.saga.local_commit`). The writes of many sagas share one
+database commits together with its log entries (`libs.saga.local_step_commit`). The writes of many sagas share one
 transaction (group commit).
 
 Each saga has a single writer. The process that starts a saga runs it under its lease, and the log checks the lease's
@@ -30,10 +30,12 @@ from libs.runtime.batching import Batcher
 from libs.runtime.clock import Clock, IdGenerator
 from libs.runtime.failpoints import declare, failpoint
 from libs.runtime.request_context import BACKGROUND_CONTEXT, set_request_context
-from libs.saga.definition import Command, Saga, Step
-from libs.saga.entries import (
+from libs.saga.definition import Saga, SagaCommand, Step
+from libs.saga.local_step_commit import LocalStepCommit, LocalStepCommitter
+from libs.saga.log import ENDED, PARKED, LogAppendRequest, LogRecord, SagaInstance, SagaLog
+from libs.saga.log_entries import (
     CANCEL_REQUESTED,
-    AnyEntry,
+    AnyLogEntry,
     CancelRequested,
     Ended,
     Parked,
@@ -45,23 +47,21 @@ from libs.saga.entries import (
     UndoDone,
     UndoFailed,
 )
-from libs.saga.local_commit import LocalCommit, LocalCommitter
-from libs.saga.log import ENDED, PARKED, LogAppend, LogRecord, SagaInstance, SagaLog
 from libs.saga.state_machine import (
     COMPLETED,
     UNDONE,
-    DoAction,
-    LogAction,
-    SagaAction,
+    ExecutorInstruction,
+    RunStepInstruction,
     SagaPhase,
     SagaState,
-    UndoAction,
+    UndoStepInstruction,
+    WriteLogInstruction,
     apply,
     fold,
     next_actions,
 )
 from libs.saga.step_invoker import SagaParticipant, StepInvoker, call_failpoints
-from libs.saga.tracing import SagaTrace
+from libs.saga.tracing import SagaSpanRecorder
 from libs.telemetry import metrics
 from libs.telemetry.logs import get_logger
 from libs.telemetry.tracing import current_traceparent
@@ -85,7 +85,7 @@ log = get_logger(__name__)
 
 
 @dataclass(slots=True)
-class _SagaRun:
+class _SagaRunState:
     """The in-memory state of one running saga, including the log entries that are not durable yet.
 
     Attributes:
@@ -106,13 +106,13 @@ class _SagaRun:
     owner_token: int
     is_takeover: bool
     started_at: float
-    trace: SagaTrace
+    trace: SagaSpanRecorder
     state: SagaState = field(default_factory=SagaState)
     seq: int = 0
     unsaved: list[LogRecord] = field(default_factory=list)
     queued: bool = False
     stale: bool = False
-    local_commit: LocalCommit | None = None
+    local_commit: LocalStepCommit | None = None
     locally_committed: bool = False
     local_commit_tried: bool = False
 
@@ -158,7 +158,7 @@ class SagaExecutor:
         *,
         in_flight_max: int = IN_FLIGHT_MAX,
         on_stop: SagaStopHook = lambda instance, state: None,
-        committer: LocalCommitter | None = None,
+        committer: LocalStepCommitter | None = None,
     ) -> None:
         for saga in sagas.values():
             declare(*saga_failpoints(saga))
@@ -180,14 +180,14 @@ class SagaExecutor:
         self._in_flight_max = in_flight_max
         self._on_stop = on_stop
         self._committer = committer
-        self._runs: dict[str, _SagaRun] = {}
+        self._runs: dict[str, _SagaRunState] = {}
         self._ending_count = 0
         self._group: asyncio.TaskGroup | None = None
         self._unknown_definitions: set[tuple[str, int]] = set()
         # When each orphaned saga that is left to another replica was first seen. Each sweep rebuilds this.
         self._orphaned_since: dict[str, float] = {}
         self._sweep_lock = asyncio.Lock()
-        self._writer: Batcher[_SagaRun, None] = Batcher(
+        self._writer: Batcher[_SagaRunState, None] = Batcher(
             "saga log",
             self._write,
             batch_size_max=LOG_BATCH_SIZE_MAX,
@@ -350,7 +350,7 @@ class SagaExecutor:
         saga = self._find_definition(instance)
         if saga is None:
             return
-        run = _SagaRun(instance, saga, token, is_takeover, self._clock.monotonic(), SagaTrace(instance))
+        run = _SagaRunState(instance, saga, token, is_takeover, self._clock.monotonic(), SagaSpanRecorder(instance))
         self._runs[instance.saga_id] = run
         metrics.SAGAS_RUNNING.set(len(self._runs))
         self._group.create_task(self._drive(run, records))
@@ -369,7 +369,7 @@ class SagaExecutor:
             )
         return self._sagas.get(key)
 
-    async def _drive(self, run: _SagaRun, records: Sequence[LogRecord]) -> None:
+    async def _drive(self, run: _SagaRunState, records: Sequence[LogRecord]) -> None:
         """Run one saga until it ends or is parked.
 
         An error stops only this saga. The next sweep recovers it from its log.
@@ -395,7 +395,7 @@ class SagaExecutor:
             self._runs.pop(run.instance.saga_id, None)
             metrics.SAGAS_RUNNING.set(len(self._runs))
 
-    def _concurrency_slot(self, run: _SagaRun) -> AbstractAsyncContextManager[None]:
+    def _concurrency_slot(self, run: _SagaRunState) -> AbstractAsyncContextManager[None]:
         """Return a context manager that enforces the concurrency limit of the saga's definition.
 
         A recovered saga that has already attempted a step bypasses the limit, because it may hold locks that the
@@ -404,7 +404,7 @@ class SagaExecutor:
         semaphore = self._semaphores.get(run.saga.name)
         return nullcontext() if semaphore is None or run.state.steps else semaphore
 
-    async def _begin_or_recover(self, run: _SagaRun, records: Sequence[LogRecord]) -> None:
+    async def _begin_or_recover(self, run: _SagaRunState, records: Sequence[LogRecord]) -> None:
         """Start a new saga's log, or rebuild the saga's state from its existing log.
 
         A takeover is then recorded durably, which fences off the previous owner.
@@ -418,11 +418,11 @@ class SagaExecutor:
             log.info("saga taken over", extra={"saga_id": run.instance.saga_id, "entries": len(records)})
             await self._append_durably(run, TakenOver(self._name))
 
-    async def _perform(self, run: _SagaRun, actions: Sequence[SagaAction]) -> None:
+    async def _perform(self, run: _SagaRunState, actions: Sequence[ExecutorInstruction]) -> None:
         first = actions[0]
         if plan := self._plan_local_commit(run, actions):
             await self._commit_locally(run, *plan)
-        elif isinstance(first, LogAction):
+        elif isinstance(first, WriteLogInstruction):
             await self._append_durably(run, first.entry)
         elif len(actions) == 1:
             await self._attempt(run, first)
@@ -432,8 +432,8 @@ class SagaExecutor:
                     group.create_task(self._attempt(run, action))
 
     def _plan_local_commit(
-        self, run: _SagaRun, actions: Sequence[SagaAction]
-    ) -> tuple[Step, Operation, list[AnyEntry]] | None:
+        self, run: _SagaRunState, actions: Sequence[ExecutorInstruction]
+    ) -> tuple[Step, Operation, list[AnyLogEntry]] | None:
         """Return the step, operation and log entries that can commit in one local transaction, or None.
 
         Only the pivot (with its decision) and the last compensation qualify, and only if their effect is in the saga
@@ -441,23 +441,23 @@ class SagaExecutor:
         """
         if self._committer is None or run.local_commit_tried or len(actions) > 1:
             return None
-        entries: list[AnyEntry]
+        entries: list[AnyLogEntry]
         match actions[0]:
-            case LogAction(entry=PivotDecided(step=name) as decision):
+            case WriteLogInstruction(entry=PivotDecided(step=name) as decision):
                 operation, entries = Operation.DO, [decision, StepDone(name, {})]
-            case UndoAction(step=name):
+            case UndoStepInstruction(step=name):
                 operation, entries = Operation.UNDO, [UndoDone(name, {})]
             case _:
                 return None
         match next_actions(run.saga, reduce(apply, entries, run.state)):
-            case (LogAction(entry=Ended() as end),):
+            case (WriteLogInstruction(entry=Ended() as end),):
                 entries.append(end)
             case _ if operation is Operation.UNDO:
                 return None
         step = run.saga.step(name)
         return (step, operation, entries) if self._is_local(run, step, operation) else None
 
-    def _is_local(self, run: _SagaRun, step: Step, operation: Operation) -> bool:
+    def _is_local(self, run: _SagaRunState, step: Step, operation: Operation) -> bool:
         """Return whether the step's effect is in the saga log's own database."""
         if self._committer is None:
             return False
@@ -466,13 +466,13 @@ class SagaExecutor:
         except Exception:  # noqa: BLE001  # The attempt builds the command again and reports the error.
             return False
 
-    def _build_command(self, run: _SagaRun, step: Step, operation: Operation) -> Command:
+    def _build_command(self, run: _SagaRunState, step: Step, operation: Operation) -> SagaCommand:
         make_command = step.do if operation is Operation.DO else step.compensation
         assert make_command is not None, f"step {step.name} has no compensation"
         return make_command(run.instance.input, run.state.results)
 
     async def _commit_locally(
-        self, run: _SagaRun, step: Step, operation: Operation, entries: Sequence[AnyEntry]
+        self, run: _SagaRunState, step: Step, operation: Operation, entries: Sequence[AnyLogEntry]
     ) -> None:
         """Apply a step and write its log entries in one transaction.
 
@@ -482,7 +482,7 @@ class SagaExecutor:
         now = self._clock.now()
         records = [LogRecord(seq, now, entry) for seq, entry in enumerate(entries, start=last_seq + 1)]
         context = self._invoker.build_context(run.instance, state_before, step, operation, 1)
-        log_append = LogAppend(run.instance.saga_id, records, run.owner_token)
+        log_append = LogAppendRequest(run.instance.saga_id, records, run.owner_token)
         run.local_commit_tried = True  # Set first: there is no second local attempt, whatever the outcome.
         failpoint_names = [
             f"write:{entry.wire_name}" for entry in entries if not isinstance(entry, StepDone | UndoDone)
@@ -491,7 +491,7 @@ class SagaExecutor:
         for failpoint_name in failpoint_names:
             failpoint(f"saga.before-{failpoint_name}")
         with run.trace.attempt_span(step, operation, 1, is_remote=False):
-            run.local_commit = LocalCommit(
+            run.local_commit = LocalStepCommit(
                 self._build_command(run, step, operation), context, log_append, current_traceparent()
             )
             await self._writer.submit(run)
@@ -517,7 +517,7 @@ class SagaExecutor:
         for entry in concurrent_entries:
             self._append(run, entry)
 
-    async def _append_durably(self, run: _SagaRun, entry: AnyEntry) -> None:
+    async def _append_durably(self, run: _SagaRunState, entry: AnyLogEntry) -> None:
         """Append an entry to the saga's log, and wait until it and all earlier entries are durable.
 
         If the entry ends or parks the saga, this also logs that, counts it in the metrics and calls `on_stop`.
@@ -533,7 +533,7 @@ class SagaExecutor:
         if isinstance(entry, Ended | Parked):
             self._report_stop(run)
 
-    async def _write_final_entry(self, run: _SagaRun) -> None:
+    async def _write_final_entry(self, run: _SagaRunState) -> None:
         """Write a saga's last entry lazily, in the next batch that another running saga causes.
 
         No client waits for this entry. If all running sagas are ending, it is written at once.
@@ -544,7 +544,7 @@ class SagaExecutor:
         finally:
             self._ending_count -= 1
 
-    def _report_stop(self, run: _SagaRun) -> None:
+    def _report_stop(self, run: _SagaRunState) -> None:
         state = run.state
         extra = {"saga_id": run.instance.saga_id, "saga": run.saga.name, "outcome": state.outcome or PARKED}
         if state.undo is not None:
@@ -556,19 +556,19 @@ class SagaExecutor:
         metrics.SAGAS_FINISHED.labels(run.saga.name, state.outcome or PARKED).inc()
         self._on_stop(run.instance, state)
 
-    async def _attempt(self, run: _SagaRun, action: SagaAction) -> None:
+    async def _attempt(self, run: _SagaRunState, action: ExecutorInstruction) -> None:
         """Make one attempt of an action or compensation after its backoff delay, and append the outcome.
 
         The outcome is appended at once, so the log shows which steps of a parallel group are still pending. A failure
         that does not change the state is dropped, so the log does not grow during an outage.
         """
-        assert isinstance(action, DoAction | UndoAction)
+        assert isinstance(action, RunStepInstruction | UndoStepInstruction)
         if run.state.step_state(action.step).unreachable:
             action = replace(action, delay_seconds=action.delay_seconds * _jitter_factor(run.instance.saga_id))
         state, step = run.state, run.saga.step(action.step)
         if action.delay_seconds > 0:
             await self._clock.sleep(action.delay_seconds)
-        operation = Operation.DO if isinstance(action, DoAction) else Operation.UNDO
+        operation = Operation.DO if isinstance(action, RunStepInstruction) else Operation.UNDO
         with run.trace.attempt_span(
             step, operation, action.attempt, is_remote=not self._is_local(run, step, operation)
         ):
@@ -579,7 +579,7 @@ class SagaExecutor:
             return
         self._append(run, entry)
 
-    def _should_wait_for_outage(self, run: _SagaRun, step: str) -> bool:
+    def _should_wait_for_outage(self, run: _SagaRunState, step: str) -> bool:
         """Return whether a saga should keep waiting for an unreachable participant instead of compensating.
 
         This applies to a step's last attempt before the pivot, within the saga's `outage_wait_seconds`.
@@ -588,13 +588,13 @@ class SagaExecutor:
         is_within_outage_wait = self._clock.monotonic() < run.started_at + run.saga.outage_wait_seconds
         return is_last and run.state.phase is SagaPhase.RUNNING and is_within_outage_wait
 
-    def _append(self, run: _SagaRun, entry: AnyEntry) -> None:
+    def _append(self, run: _SagaRunState, entry: AnyLogEntry) -> None:
         run.state = apply(run.state, entry)
         run.trace.record(entry)
         run.seq += 1
         run.unsaved.append(LogRecord(run.seq, self._clock.now(), entry))
 
-    def _queue_flush(self, run: _SagaRun) -> None:
+    def _queue_flush(self, run: _SagaRunState) -> None:
         """Queue a background write of a saga's buffered log entries, unless one is already queued.
 
         The write includes every entry that is appended before its batch starts.
@@ -607,7 +607,7 @@ class SagaExecutor:
         except (OverloadedError, UnavailableError):
             run.queued = False  # The next durable write includes these entries.
 
-    async def _write(self, runs: Sequence[_SagaRun]) -> Sequence[DockyardError | None]:
+    async def _write(self, runs: Sequence[_SagaRunState]) -> Sequence[DockyardError | None]:
         """Write the buffered log entries and local commits of a batch of sagas, and return an error or None each.
 
         Every log write of the executor goes through here, so two writes of one saga never overlap.
@@ -622,7 +622,7 @@ class SagaExecutor:
             if run.local_commit is not None:
                 commits[saga_id] = _with_earlier_records(run.local_commit, run.unsaved)
             elif run.unsaved:
-                appends[saga_id] = LogAppend(saga_id, tuple(run.unsaved), run.owner_token)
+                appends[saga_id] = LogAppendRequest(saga_id, tuple(run.unsaved), run.owner_token)
         failpoint("saga.before-write:entries")
         failure, committed_ids = await self._try_local_commits(list(commits.values()), list(appends.values()))
         # If the local commits did not write the plain appends, write those in a separate transaction.
@@ -640,7 +640,7 @@ class SagaExecutor:
             for run in runs
         ]
 
-    def _is_fenced_off(self, run: _SagaRun) -> bool:
+    def _is_fenced_off(self, run: _SagaRunState) -> bool:
         """Return whether the lease of a saga run has expired, so that another replica may own the saga now.
 
         If it has, and the run has unsaved log entries, this also counts a fenced write in the metrics.
@@ -652,7 +652,7 @@ class SagaExecutor:
         return True
 
     async def _try_local_commits(
-        self, commits: Sequence[LocalCommit], appends: Sequence[LogAppend]
+        self, commits: Sequence[LocalStepCommit], appends: Sequence[LogAppendRequest]
     ) -> tuple[DockyardError | None, Collection[str] | None]:
         """Commit a batch of saga steps with their log entries, and return the error and the committed saga ids.
 
@@ -674,7 +674,7 @@ class SagaExecutor:
             return None, None
 
     def _finish_write(
-        self, run: _SagaRun, log_append: LogAppend | None, conflicts: Collection[str]
+        self, run: _SagaRunState, log_append: LogAppendRequest | None, conflicts: Collection[str]
     ) -> DockyardError | None:
         if log_append is not None and log_append.saga_id not in conflicts:
             del run.unsaved[: len(log_append.records)]
@@ -685,7 +685,7 @@ class SagaExecutor:
         return ConflictError("this process no longer owns the saga", code="saga-ownership-lost") if run.stale else None
 
 
-def _with_earlier_records(local_commit: LocalCommit, unsaved: Sequence[LogRecord]) -> LocalCommit:
+def _with_earlier_records(local_commit: LocalStepCommit, unsaved: Sequence[LogRecord]) -> LocalStepCommit:
     first = local_commit.log_append.records[0].seq
     records = (*(record for record in unsaved if record.seq < first), *local_commit.log_append.records)
     return replace(local_commit, log_append=replace(local_commit.log_append, records=records))

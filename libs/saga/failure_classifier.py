@@ -5,7 +5,7 @@ same step of another transaction got a response after the attempt began.
 """
 
 from libs.kernel.errors import DockyardError, RejectedError, UnavailableError
-from libs.saga.entries import FaultKind
+from libs.saga.log_entries import FaultKind
 
 # The error codes that mean that no response came from the participant itself.
 NO_RESPONSE_CODES = frozenset(

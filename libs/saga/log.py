@@ -10,7 +10,7 @@ from typing import Any, Protocol
 import msgspec
 from opentelemetry.context import Context
 
-from libs.saga.entries import AnyEntry, Ended, ForceClosed, Parked, Resumed, Skipped, TakenOver, UndoDecided
+from libs.saga.log_entries import AnyLogEntry, Ended, ForceClosed, Parked, Resumed, Skipped, TakenOver, UndoDecided
 from libs.saga.state_machine import FORCED
 
 RUNNING = "running"
@@ -51,7 +51,7 @@ class LogRecord(msgspec.Struct, frozen=True):
 
     seq: int
     at: datetime
-    entry: AnyEntry
+    entry: AnyLogEntry
 
 
 class StoredSaga(msgspec.Struct, frozen=True):
@@ -62,7 +62,7 @@ class StoredSaga(msgspec.Struct, frozen=True):
     records: Sequence[LogRecord]
 
 
-class LogAppend(msgspec.Struct, frozen=True):
+class LogAppendRequest(msgspec.Struct, frozen=True):
     """A list of records to append to one saga's log, with the writer's fencing token.
 
     The log rejects the append unless `owner_token` owns the saga. A `TakenOver` entry transfers the ownership to that
@@ -117,7 +117,7 @@ class SagaLog(Protocol):
     A successful write survives a crash. If two processes write to the same saga, one of them gets a conflict.
     """
 
-    async def write(self, appends: Sequence[LogAppend]) -> Collection[str]:
+    async def write(self, appends: Sequence[LogAppendRequest]) -> Collection[str]:
         """Append records to the logs of many sagas in one transaction, and return the ids that conflicted.
 
         Writing the same records again changes nothing. A saga conflicts if another process owns it, or if its log has a

@@ -9,21 +9,21 @@ from typing import Any
 import msgspec
 from sqlalchemy import text
 
-from libs.runtime.connection import Connection
+from libs.runtime.batch_sql import bigint_arrays, integer_arrays, text_arrays, timestamp_arrays
 from libs.runtime.database import Database
-from libs.runtime.sql import bigint_arrays, integer_arrays, text_arrays, timestamp_arrays
-from libs.saga.entries import AnyEntry
+from libs.runtime.database_connection import Connection
 from libs.saga.log import (
     COMPENSATING,
     RESUMED,
     RUNNING,
-    LogAppend,
+    LogAppendRequest,
     LogConflictError,
     LogRecord,
     SagaInstance,
     StoredSaga,
     status_after,
 )
+from libs.saga.log_entries import AnyLogEntry
 from libs.telemetry.logs import get_logger
 
 SAGA_DDL = (
@@ -145,7 +145,7 @@ SELECT_RECORDS = text(
     "SELECT saga_id, seq, at, entry::text FROM saga_log WHERE saga_id = ANY(:saga_ids) ORDER BY saga_id, seq"
 ).bindparams(*text_arrays("saga_ids"))
 
-_decode_entry = msgspec.json.Decoder(AnyEntry).decode
+_decode_entry = msgspec.json.Decoder(AnyLogEntry).decode
 # Raised when decoding a saga or entry type that this process does not know. A newer release may have written it.
 DECODE_ERRORS = (LookupError, msgspec.MsgspecError)
 
@@ -172,7 +172,7 @@ async def insert_sagas(connection: Connection, instances: Sequence[SagaInstance]
         )
 
 
-async def append_records(connection: Connection, appends: Sequence[LogAppend]) -> None:
+async def append_records(connection: Connection, appends: Sequence[LogAppendRequest]) -> None:
     """Append records to saga logs and update each saga's status and owner, in the caller's transaction.
 
     When a saga ends, the payment card is removed from its stored input.
@@ -194,7 +194,7 @@ async def append_records(connection: Connection, appends: Sequence[LogAppend]) -
     await _set_status(connection, appends)
 
 
-def _fence_params(appends: Sequence[LogAppend]) -> dict[str, list[Any]]:
+def _fence_params(appends: Sequence[LogAppendRequest]) -> dict[str, list[Any]]:
     """Return the query parameters of the fencing check, or an empty dict if no append needs the check.
 
     Takeovers and admin actions are not checked.
@@ -210,7 +210,7 @@ def _fence_params(appends: Sequence[LogAppend]) -> dict[str, list[Any]]:
     )
 
 
-def _record_columns(appends: Sequence[LogAppend]) -> dict[str, list[Any]]:
+def _record_columns(appends: Sequence[LogAppendRequest]) -> dict[str, list[Any]]:
     records = [(log_append.saga_id, record) for log_append in appends for record in log_append.records]
     return {
         "saga_ids": [saga_id for saga_id, _ in records],
@@ -220,7 +220,7 @@ def _record_columns(appends: Sequence[LogAppend]) -> dict[str, list[Any]]:
     }
 
 
-async def _set_status(connection: Connection, appends: Sequence[LogAppend]) -> None:
+async def _set_status(connection: Connection, appends: Sequence[LogAppendRequest]) -> None:
     changed = [
         (log_append.saga_id, *(status or (None, "", "")), log_append.records[-1].at, log_append.owner_token)
         for log_append in appends
@@ -268,7 +268,7 @@ class PostgresSagaLog:
         self._input_types = input_types
         self._unreadable: set[tuple[str, int]] = set()
 
-    async def write(self, appends: Sequence[LogAppend]) -> Collection[str]:
+    async def write(self, appends: Sequence[LogAppendRequest]) -> Collection[str]:
         """Append records to many saga logs in one transaction, and return the ids of the sagas that conflicted."""
         rejected: set[str] = set()
         while remaining := [log_append for log_append in appends if log_append.saga_id not in rejected]:

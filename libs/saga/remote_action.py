@@ -5,7 +5,7 @@ from dataclasses import dataclass
 from typing import Any
 
 from libs.participant.barrier import ExecutionMode, Operation
-from libs.saga.definition import Command, CommandFactory
+from libs.saga.definition import CommandFactory, SagaCommand
 
 
 @dataclass(frozen=True, slots=True)
@@ -29,8 +29,8 @@ class RemoteAction:
     def do(self, mode: ExecutionMode = ExecutionMode.IMMEDIATE) -> CommandFactory:
         """Return a factory for the saga command that makes a participant apply, hold or prepare this action."""
 
-        def make_command(saga_input: Any, _: Mapping[str, Any]) -> Command:
-            return Command(
+        def make_command(saga_input: Any, _: Mapping[str, Any]) -> SagaCommand:
+            return SagaCommand(
                 self.participant, self.name, self.get_transaction_id(saga_input), self.build_body(saga_input), mode=mode
             )
 
@@ -45,6 +45,6 @@ class RemoteAction:
         return self._finalise(Operation.UNDO, mode)
 
     def _finalise(self, operation: Operation, mode: ExecutionMode) -> CommandFactory:
-        return lambda saga_input, _: Command(
+        return lambda saga_input, _: SagaCommand(
             self.participant, self.name, self.get_transaction_id(saga_input), operation=operation, mode=mode
         )

@@ -11,16 +11,16 @@ from typing import Any
 import msgspec
 
 from dockyard_contracts.participant.v1 import participant_pb2
-from libs.edge.grpc_multiplexer import StreamLostError, StreamMultiplexer
+from libs.edge.grpc_multiplexer import GrpcCommandMultiplexer, StreamLostError
 from libs.kernel.errors import DockyardError, InDoubtError, LockTimeoutError, RejectedError, UnavailableError
 from libs.participant.barrier import ExecutionMode, Operation
-from libs.participant.grpc_commands import MODES_FROM_PROTO, OPERATIONS_FROM_PROTO
+from libs.participant.grpc_command_execution import MODES_FROM_PROTO, OPERATIONS_FROM_PROTO
 from libs.resilience.call_policy import CallPolicy
 from libs.resilience.deadline import Deadline
-from libs.resilience.service_client import ServiceClient
-from libs.runtime.batching import Batcher, BatchHandler, ResultPendingError
+from libs.resilience.grpc_service_client import GrpcServiceClient
+from libs.runtime.batching import Batcher, BatchHandler, BatchResultPendingError
 from libs.runtime.clock import Clock
-from libs.saga.definition import Command
+from libs.saga.definition import SagaCommand
 from libs.saga.step_invoker import CommandContext
 from libs.telemetry import metrics
 from libs.telemetry.tracing import save_context
@@ -43,7 +43,7 @@ MODES_TO_PROTO = {mode: proto_value for proto_value, mode in MODES_FROM_PROTO.it
 
 
 @dataclass(frozen=True, slots=True)
-class ParticipantContract:
+class ParticipantGrpcTypes:
     """The generated gRPC types of one participant, and the functions that fill its command messages.
 
     Attributes:
@@ -97,7 +97,7 @@ class RemoteParticipant:
     def __init__(
         self,
         policy: CallPolicy,
-        contract: ParticipantContract,
+        contract: ParticipantGrpcTypes,
         call: SendCommands,
         clock: Clock,
         calls_in_flight_max: int,
@@ -109,10 +109,10 @@ class RemoteParticipant:
         self._clock = clock
         self._action_batcher = self._create_batcher(f"call {name}", self._execute_with_breaker, calls_in_flight_max)
         self._completion_batcher = self._create_batcher(
-            f"call {name} to finish", self._execute_with_retries, calls_in_flight_max
+            f"call {name} to finish", self._execute_hedged, calls_in_flight_max
         )
         self._decision_batcher = self._create_batcher(
-            f"call {name} to decide", self._execute_with_retries, LOCK_WAIT_CALLS_MAX
+            f"call {name} to decide", self._execute_hedged, LOCK_WAIT_CALLS_MAX
         )
         # A prepare may wait for locks that another transaction holds until its commit, so it must not delay that
         # commit.
@@ -146,7 +146,7 @@ class RemoteParticipant:
         for batcher in (self._action_batcher, self._prepare_batcher, self._completion_batcher, self._decision_batcher):
             await batcher.drain()
 
-    async def execute(self, command: Command, context: CommandContext) -> dict[str, str]:
+    async def execute(self, command: SagaCommand, context: CommandContext) -> dict[str, str]:
         """Send a command to the participant in the next batch, and return the string fields of its result.
 
         Raises:
@@ -172,15 +172,15 @@ class RemoteParticipant:
             _PendingCommand(message, context.deadline), deadline=context.deadline.at
         )
 
-    def _select_batcher(self, command: Command) -> Batcher[_PendingCommand, dict[str, str]]:
+    def _select_batcher(self, command: SagaCommand) -> Batcher[_PendingCommand, dict[str, str]]:
         if command.mode is ExecutionMode.PREPARE:
             return self._prepare_batcher if command.operation is Operation.DO else self._decision_batcher
         return self._action_batcher if command.operation is Operation.DO else self._completion_batcher
 
     async def _execute_with_breaker(self, commands: Sequence[_PendingCommand]) -> Sequence[CommandOutcome]:
-        return await self._policy.attempt(lambda: self._execute_with_retries(commands))
+        return await self._policy.attempt(lambda: self._execute_hedged(commands))
 
-    async def _execute_with_retries(self, commands: Sequence[_PendingCommand]) -> Sequence[CommandOutcome]:
+    async def _execute_hedged(self, commands: Sequence[_PendingCommand]) -> Sequence[CommandOutcome]:
         """Send a batch of commands, and hedge a slow call, because another replica may respond sooner.
 
         This is safe because all replicas share one idempotency barrier.
@@ -256,13 +256,13 @@ def _mark_in_doubt(outcomes: Sequence[CommandOutcome], in_doubt_error: InDoubtEr
         return in_doubt_error if isinstance(outcome, UnavailableError) else outcome
 
     return [
-        _map_pending_result(outcome, convert) if isinstance(outcome, ResultPendingError) else convert(outcome)
+        _map_pending_result(outcome, convert) if isinstance(outcome, BatchResultPendingError) else convert(outcome)
         for outcome in outcomes
     ]
 
 
-def _to_pending_result(result: "asyncio.Future[Any]") -> ResultPendingError:
-    """Wrap the future of a slow command in a `ResultPendingError` that delivers the parsed outcome later."""
+def _to_pending_result(result: "asyncio.Future[Any]") -> BatchResultPendingError:
+    """Wrap the future of a slow command in a `BatchResultPendingError` that delivers the parsed outcome later."""
     outcome: asyncio.Future[CommandOutcome] = asyncio.get_running_loop().create_future()
 
     def on_done(_: object) -> None:
@@ -271,15 +271,15 @@ def _to_pending_result(result: "asyncio.Future[Any]") -> ResultPendingError:
         outcome.set_result(error or _parse_result(result.result()))
 
     result.add_done_callback(on_done)
-    return ResultPendingError(outcome)
+    return BatchResultPendingError(outcome)
 
 
 def _map_pending_result(
-    pending: ResultPendingError, transform: Callable[[CommandOutcome], CommandOutcome]
-) -> ResultPendingError:
+    pending: BatchResultPendingError, transform: Callable[[CommandOutcome], CommandOutcome]
+) -> BatchResultPendingError:
     outcome: asyncio.Future[CommandOutcome] = asyncio.get_running_loop().create_future()
     pending.outcome.add_done_callback(lambda future: outcome.set_result(transform(future.result())))
-    return ResultPendingError(outcome)
+    return BatchResultPendingError(outcome)
 
 
 def _parse_result(result: Any) -> CommandOutcome:
@@ -311,21 +311,23 @@ def _parse_fault(fault: participant_pb2.Fault) -> DockyardError:
 
 
 def create_remote_participant(
-    peer: ServiceClient, contract: ParticipantContract, clock: Clock, calls_in_flight_max: int
+    peer: GrpcServiceClient, contract: ParticipantGrpcTypes, clock: Clock, calls_in_flight_max: int
 ) -> RemoteParticipant:
     """Create a saga participant that sends its commands over gRPC streams to the given service."""
-    return RemoteParticipant(peer.policy, contract, _StreamPair(peer, contract, clock).send, clock, calls_in_flight_max)
+    return RemoteParticipant(
+        peer.policy, contract, _CommandStreams(peer, contract, clock).send, clock, calls_in_flight_max
+    )
 
 
-class _StreamPair:
+class _CommandStreams:
     """Two gRPC streams to one participant: one for actions, and one for confirms and compensations."""
 
-    def __init__(self, peer: ServiceClient, contract: ParticipantContract, clock: Clock) -> None:
+    def __init__(self, peer: GrpcServiceClient, contract: ParticipantGrpcTypes, clock: Clock) -> None:
         stub = peer.stub(contract.stub)
         self._clock = clock
         self._skew = metrics.CLOCK_SKEW_SECONDS.labels(peer.name)
         self._action_stream, self._completion_stream = (
-            StreamMultiplexer(stub.Execute, contract.stream_request) for _ in range(2)
+            GrpcCommandMultiplexer(stub.Execute, contract.stream_request) for _ in range(2)
         )
 
     async def send(self, commands: Sequence[Any], timeout_seconds: float) -> Sequence[Any]:

@@ -32,9 +32,9 @@ import msgspec
 from msgspec.structs import replace
 
 from libs.saga.definition import RetryPolicy, Saga, Step, StepGroup, StepKind
-from libs.saga.entries import (
-    AnyEntry,
-    BaseEntry,
+from libs.saga.log_entries import (
+    AnyLogEntry,
+    BaseLogEntry,
     CancelRequested,
     Ended,
     FaultKind,
@@ -73,11 +73,11 @@ _DO_ATTEMPTS = (StepDone, StepRejected, StepFailed)
 _UNDO_ATTEMPTS = (UndoDone, UndoFailed)
 
 
-def _self_transitions(phase: SagaPhase, *entries: type[BaseEntry]) -> dict[type[BaseEntry], SagaPhase]:
+def _self_transitions(phase: SagaPhase, *entries: type[BaseLogEntry]) -> dict[type[BaseLogEntry], SagaPhase]:
     return dict.fromkeys(entries, phase)
 
 
-TRANSITIONS: Mapping[SagaPhase, Mapping[type[BaseEntry], SagaPhase]] = {
+TRANSITIONS: Mapping[SagaPhase, Mapping[type[BaseLogEntry], SagaPhase]] = {
     SagaPhase.RUNNING: {
         **_self_transitions(SagaPhase.RUNNING, Started, TakenOver, CancelRequested, *_DO_ATTEMPTS),
         PivotDecided: SagaPhase.COMMITTING,
@@ -175,7 +175,7 @@ class SagaState(msgspec.Struct, frozen=True):
         return self.steps.get(step, _NOT_STARTED)
 
 
-class DoAction(msgspec.Struct, frozen=True):
+class RunStepInstruction(msgspec.Struct, frozen=True):
     """An instruction to the saga executor to attempt a step's action after a delay."""
 
     step: str
@@ -183,7 +183,7 @@ class DoAction(msgspec.Struct, frozen=True):
     delay_seconds: float
 
 
-class UndoAction(msgspec.Struct, frozen=True):
+class UndoStepInstruction(msgspec.Struct, frozen=True):
     """An instruction to the saga executor to attempt a step's compensation after a delay."""
 
     step: str
@@ -191,16 +191,16 @@ class UndoAction(msgspec.Struct, frozen=True):
     delay_seconds: float
 
 
-class LogAction(msgspec.Struct, frozen=True):
+class WriteLogInstruction(msgspec.Struct, frozen=True):
     """An instruction to the saga executor to write a log entry durably before it continues."""
 
     entry: PivotDecided | UndoDecided | Parked | Ended
 
 
-SagaAction = DoAction | UndoAction | LogAction
+ExecutorInstruction = RunStepInstruction | UndoStepInstruction | WriteLogInstruction
 
 
-def fold(entries: Iterable[AnyEntry]) -> SagaState:
+def fold(entries: Iterable[AnyLogEntry]) -> SagaState:
     """Rebuild a saga's state by applying its log entries in order."""
     state = SagaState()
     for entry in entries:
@@ -208,7 +208,7 @@ def fold(entries: Iterable[AnyEntry]) -> SagaState:
     return state
 
 
-def apply(state: SagaState, entry: AnyEntry) -> SagaState:
+def apply(state: SagaState, entry: AnyLogEntry) -> SagaState:
     """Return a saga's state after one more log entry.
 
     Raises:
@@ -347,7 +347,7 @@ def current_step(saga: Saga, state: SagaState) -> str:
     return max(remaining, key=lambda step: state.step_state(step.name).undo_failures).name if remaining else ""
 
 
-def next_actions(saga: Saga, state: SagaState) -> tuple[SagaAction, ...]:
+def next_actions(saga: Saga, state: SagaState) -> tuple[ExecutorInstruction, ...]:
     """Return a saga's next actions: attempts to run in parallel, or a single log entry to write.
 
     The result is empty if the saga is parked or has ended.
@@ -361,17 +361,17 @@ def next_actions(saga: Saga, state: SagaState) -> tuple[SagaAction, ...]:
             return ()
 
 
-def _forward_actions(saga: Saga, state: SagaState) -> tuple[SagaAction, ...]:
+def _forward_actions(saga: Saga, state: SagaState) -> tuple[ExecutorInstruction, ...]:
     group = _current_group(saga, state)
     if group is None:
-        return (LogAction(Ended(COMPLETED)),)
+        return (WriteLogInstruction(Ended(COMPLETED)),)
     if state.cancel is not None and _has_begun(group, state) and _can_compensate(group, state):
-        return (LogAction(UndoDecided(group[0].name, state.cancel.code, state.cancel.reason)),)
+        return (WriteLogInstruction(UndoDecided(group[0].name, state.cancel.code, state.cancel.reason)),)
     stuck = next((step for step in group if _is_stuck(step, state.step_state(step.name))), None)
     if stuck is not None:
-        return (LogAction(_give_up(stuck, state)),)
+        return (WriteLogInstruction(_compensate_or_park(stuck, state)),)
     if state.phase is SagaPhase.RUNNING and group[0].kind is not StepKind.COMPENSATABLE:
-        return (LogAction(PivotDecided(group[0].name)),)
+        return (WriteLogInstruction(PivotDecided(group[0].name)),)
     return tuple(
         _do_action(step, state.step_state(step.name)) for step in group if not state.step_state(step.name).done
     )
@@ -408,7 +408,7 @@ def _is_stuck(step: Step, step_state: StepState) -> bool:
     return step_state.rejected or (not step_state.done and is_exhausted)
 
 
-def _give_up(step: Step, state: SagaState) -> UndoDecided | Parked:
+def _compensate_or_park(step: Step, state: SagaState) -> UndoDecided | Parked:
     """Return the log entry for a stuck step: compensate if that is still safe, otherwise park the saga."""
     step_state = state.step_state(step.name)
     is_pivot_rejected = step.kind is StepKind.PIVOT and step_state.rejected
@@ -418,16 +418,16 @@ def _give_up(step: Step, state: SagaState) -> UndoDecided | Parked:
     return Parked(f"step {step.name} {failure}: {step_state.message or step_state.code}")
 
 
-def _do_action(step: Step, step_state: StepState) -> DoAction:
+def _do_action(step: Step, step_state: StepState) -> RunStepInstruction:
     attempt = step_state.failures + step_state.unreachable_attempts + 1
-    return DoAction(step.name, attempt, _delay_seconds(step.retry, step_state, attempt))
+    return RunStepInstruction(step.name, attempt, _delay_seconds(step.retry, step_state, attempt))
 
 
 def _delay_seconds(retry: RetryPolicy, step_state: StepState, attempt: int) -> float:
     return retry.delay_seconds_max if step_state.unreachable else retry.delay_seconds(attempt)
 
 
-def _compensating_actions(saga: Saga, state: SagaState) -> tuple[SagaAction, ...]:
+def _compensating_actions(saga: Saga, state: SagaState) -> tuple[ExecutorInstruction, ...]:
     for group in reversed(_reached_groups(saga, state)):
         remaining = [step for step in group if _needs_undo(saga, step, state)]
         exhausted = next(
@@ -437,10 +437,10 @@ def _compensating_actions(saga: Saga, state: SagaState) -> tuple[SagaAction, ...
         if exhausted is not None:
             step_state = state.step_state(exhausted.name)
             reason = f"compensation of {exhausted.name} failed {step_state.undo_failures} times: {step_state.message}"
-            return (LogAction(Parked(reason)),)
+            return (WriteLogInstruction(Parked(reason)),)
         if remaining:
             return tuple(_undo_action(step, state.step_state(step.name)) for step in remaining)
-    return (LogAction(Ended(UNDONE)),)
+    return (WriteLogInstruction(Ended(UNDONE)),)
 
 
 def _reached_groups(saga: Saga, state: SagaState) -> tuple[StepGroup, ...]:
@@ -470,6 +470,6 @@ def _needs_undo(saga: Saga, step: Step, state: SagaState) -> bool:
     return step.compensation is not None and may_be_applied and not step_state.rejected and not step_state.undone
 
 
-def _undo_action(step: Step, step_state: StepState) -> UndoAction:
+def _undo_action(step: Step, step_state: StepState) -> UndoStepInstruction:
     attempt = step_state.undo_failures + 1
-    return UndoAction(step.name, attempt, _delay_seconds(step.undo_retry, step_state, attempt))
+    return UndoStepInstruction(step.name, attempt, _delay_seconds(step.undo_retry, step_state, attempt))

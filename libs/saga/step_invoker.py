@@ -11,11 +11,11 @@ from libs.kernel.errors import DockyardError, InDoubtError, RejectedError
 from libs.resilience.deadline import Deadline
 from libs.runtime.clock import Clock
 from libs.runtime.failpoints import failpoint
-from libs.saga.definition import Command, CommandFactory, Saga, Step
-from libs.saga.entries import AnyEntry, FaultKind, StepDone, StepFailed, StepRejected, UndoDone, UndoFailed
+from libs.saga.definition import CommandFactory, Saga, SagaCommand, Step
 from libs.saga.failure_classifier import FailureClassifier
 from libs.saga.log import SagaInstance
-from libs.saga.state_machine import DoAction, SagaState, UndoAction
+from libs.saga.log_entries import AnyLogEntry, FaultKind, StepDone, StepFailed, StepRejected, UndoDone, UndoFailed
+from libs.saga.state_machine import RunStepInstruction, SagaState, UndoStepInstruction
 from libs.telemetry.logs import get_logger
 from libs.telemetry.tracing import record_error
 
@@ -40,7 +40,7 @@ class CommandContext(msgspec.Struct, frozen=True):
 class SagaParticipant(Protocol):
     """The interface through which a saga sends commands to a local or remote service."""
 
-    async def execute(self, command: Command, context: CommandContext) -> Any:
+    async def execute(self, command: SagaCommand, context: CommandContext) -> Any:
         """Execute a saga command idempotently, and return a JSON-serialisable result.
 
         Results and rejections are stored, so a duplicate gets the same response. If a compensation arrives before its
@@ -70,18 +70,18 @@ class StepInvoker:
         self._classifier = FailureClassifier()
 
     async def attempt(
-        self, instance: SagaInstance, saga: Saga, state: SagaState, action: DoAction | UndoAction
-    ) -> AnyEntry:
+        self, instance: SagaInstance, saga: Saga, state: SagaState, action: RunStepInstruction | UndoStepInstruction
+    ) -> AnyLogEntry:
         """Make one attempt of a step's action or compensation, and return the outcome as a saga log entry.
 
         A failure is returned as an entry too, not raised.
         """
         step = saga.step(action.step)
-        if isinstance(action, DoAction):
+        if isinstance(action, RunStepInstruction):
             return await self._do(instance, state, step, action.attempt)
         return await self._undo(instance, state, step, action.attempt)
 
-    async def _do(self, instance: SagaInstance, state: SagaState, step: Step, attempt: int) -> AnyEntry:
+    async def _do(self, instance: SagaInstance, state: SagaState, step: Step, attempt: int) -> AnyLogEntry:
         context = self.build_context(instance, state, step, "do", attempt)
         started_at = self._clock.monotonic()
         try:
@@ -96,7 +96,7 @@ class StepInvoker:
             return StepFailed(step.name, attempt, kind, message)
         return StepDone(step.name, result)
 
-    async def _undo(self, instance: SagaInstance, state: SagaState, step: Step, attempt: int) -> AnyEntry:
+    async def _undo(self, instance: SagaInstance, state: SagaState, step: Step, attempt: int) -> AnyLogEntry:
         assert step.compensation is not None, f"step {step.name} has no compensation"
         context = self.build_context(instance, state, step, "undo", attempt)
         started_at = self._clock.monotonic()

@@ -35,7 +35,7 @@ def build_tcc_saga(
             parked.
 
     Raises:
-        InvalidSagaError: If the resulting definition is invalid.
+        InvalidSagaDefinitionError: If the resulting definition is invalid.
     """
     mode = ExecutionMode.RESERVE
     tries = [

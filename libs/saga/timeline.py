@@ -6,8 +6,9 @@ from datetime import datetime
 from typing import Any
 
 from libs.saga.definition import Saga
-from libs.saga.entries import (
-    AnyEntry,
+from libs.saga.log import LogRecord
+from libs.saga.log_entries import (
+    AnyLogEntry,
     CancelRequested,
     Ended,
     ForceClosed,
@@ -24,8 +25,14 @@ from libs.saga.entries import (
     UndoDone,
     UndoFailed,
 )
-from libs.saga.log import LogRecord
-from libs.saga.state_machine import DoAction, LogAction, SagaAction, UndoAction, fold, next_actions
+from libs.saga.state_machine import (
+    ExecutorInstruction,
+    RunStepInstruction,
+    UndoStepInstruction,
+    WriteLogInstruction,
+    fold,
+    next_actions,
+)
 
 
 @dataclass(frozen=True, slots=True)
@@ -80,22 +87,26 @@ def describe_wait(saga: Saga, records: Sequence[LogRecord]) -> str:
     if state.parked is not None:
         return f"an operator: {state.parked}"
     actions = next_actions(saga, state)
-    step_states = [state.step_state(action.step) for action in actions if isinstance(action, DoAction | UndoAction)]
+    step_states = [
+        state.step_state(action.step)
+        for action in actions
+        if isinstance(action, RunStepInstruction | UndoStepInstruction)
+    ]
     cause = next((f": {step_state.message}" for step_state in step_states if step_state.unreachable), "")
     return " and ".join(_describe_action(action) for action in actions) + cause
 
 
-def _describe_action(action: SagaAction) -> str:
+def _describe_action(action: ExecutorInstruction) -> str:
     match action:
-        case DoAction(step=step, attempt=attempt):
+        case RunStepInstruction(step=step, attempt=attempt):
             return f"{step} (attempt {attempt})"
-        case UndoAction(step=step, attempt=attempt):
+        case UndoStepInstruction(step=step, attempt=attempt):
             return f"the compensation of {step} (attempt {attempt})"
-        case LogAction():
+        case WriteLogInstruction():
             return "a saga log write"
 
 
-def _describe_entry(entry: AnyEntry) -> tuple[str, str, int, str]:
+def _describe_entry(entry: AnyLogEntry) -> tuple[str, str, int, str]:
     """Return the (description, step, attempt, detail) of the timeline event for a saga log entry."""
     match entry:
         case Started():

@@ -16,7 +16,7 @@ from opentelemetry import trace
 from opentelemetry.trace import INVALID_SPAN, Span, SpanKind
 
 from libs.participant.barrier import Operation
-from libs.saga import entries
+from libs.saga import log_entries
 from libs.saga.definition import Step
 from libs.saga.log import PARKED, LogRecord, SagaInstance
 from libs.saga.state_machine import COMPLETED
@@ -32,7 +32,7 @@ from libs.telemetry.tracing import (
 )
 
 
-class SagaTrace:
+class SagaSpanRecorder:
     """The spans of one process's run of a saga, recorded in the trace of the request that started the saga."""
 
     def __init__(self, instance: SagaInstance) -> None:
@@ -56,7 +56,7 @@ class SagaTrace:
         with use_context(instance.trace_context or restore_context(instance.traceparent)):
             if instance.owner_token not in {0, owner_token}:
                 since = max(
-                    (record.at for record in records if isinstance(record.entry, entries.TakenOver)), default=None
+                    (record.at for record in records if isinstance(record.entry, log_entries.TakenOver)), default=None
                 )
                 self._start_span(
                     f"{name} (interrupted)", instance.owner_token, records, since or instance.started_at
@@ -78,7 +78,7 @@ class SagaTrace:
         self, name: str, owner_token: int, records: Sequence[LogRecord], start_time: datetime | None = None
     ) -> Span:
         """Start the span of a run, with an id that another process can compute from the saga's row and log."""
-        times_parked = sum(isinstance(record.entry, entries.Parked) for record in records)
+        times_parked = sum(isinstance(record.entry, log_entries.Parked) for record in records)
         with span_id_from(f"{self._instance.saga_id} {owner_token} {times_parked}"):
             return start_child_span(name, attributes={names.SAGA_ID: self._instance.saga_id}, start_time=start_time)
 
@@ -99,24 +99,24 @@ class SagaTrace:
         with use_span(self._step_spans[step.name]):
             yield
 
-    def record(self, entry: entries.AnyEntry) -> None:
+    def record(self, entry: log_entries.AnyLogEntry) -> None:
         """Update a saga's trace spans for a new log entry: end them, add events or mark them as failed."""
         match entry:
-            case entries.StepDone() | entries.UndoDone() | entries.StepRejected():
+            case log_entries.StepDone() | log_entries.UndoDone() | log_entries.StepRejected():
                 self._step_spans.pop(entry.step, INVALID_SPAN).end()
-            case entries.CancelRequested():
+            case log_entries.CancelRequested():
                 add_error_event(self._saga_span, names.CANCEL_REQUESTED, entry.code, entry.reason)
-            case entries.UndoDecided():
+            case log_entries.UndoDecided():
                 add_error_event(self._saga_span, names.COMPENSATION_STARTED, entry.code, entry.message)
                 mark_failed(self._step_spans.get(entry.step, INVALID_SPAN), entry.code, entry.message)
                 mark_failed(self._saga_span, entry.code, entry.message)
                 self._end_step_spans()
-            case entries.Parked():
+            case log_entries.Parked():
                 self._has_stopped = True
                 self._saga_span.set_attribute(names.SAGA_OUTCOME, PARKED)
                 for span in (self._saga_span, *self._step_spans.values()):
                     mark_failed(span, PARKED, entry.reason)
-            case entries.Ended():
+            case log_entries.Ended():
                 self._has_stopped = True
                 self._saga_span.set_attribute(
                     names.SAGA_OUTCOME, "completed" if entry.outcome == COMPLETED else "compensated"

@@ -44,7 +44,7 @@ def build_two_phase_saga(
             parked.
 
     Raises:
-        InvalidSagaError: If the resulting definition is invalid.
+        InvalidSagaDefinitionError: If the resulting definition is invalid.
     """
     mode = ExecutionMode.PREPARE
     prepares = [

@@ -49,8 +49,8 @@ GRPC_DURATION_SECONDS = Histogram(
     buckets=_DURATION_BUCKETS,
     registry=REGISTRY,
 )
-BATCH_ROWS = Histogram(
-    names.METRIC_BATCH_ROWS, "Number of items per batch", ("batch",), buckets=_BATCH_SIZE_BUCKETS, registry=REGISTRY
+BATCH_SIZE = Histogram(
+    names.METRIC_BATCH_SIZE, "Number of items per batch", ("batch",), buckets=_BATCH_SIZE_BUCKETS, registry=REGISTRY
 )
 BATCH_DURATION_SECONDS = Histogram(
     names.METRIC_BATCH_DURATION_SECONDS,

@@ -27,7 +27,7 @@ class TracingConfigError(Exception):
     """An error raised when an `OTEL_*` environment variable has a value that tracing cannot use."""
 
 
-class SpanIdGenerator(RandomIdGenerator):
+class DerivedSpanIdGenerator(RandomIdGenerator):
     """A generator of trace and span ids that are random, except for spans started inside `span_id_from`."""
 
     def generate_span_id(self) -> int:
@@ -61,7 +61,7 @@ def _build_provider(service: str) -> TracerProvider:
     exporter = _build_exporter()
     if exporter is None:
         return TracerProvider(sampler=DEFAULT_OFF, resource=resource)
-    provider = TracerProvider(resource=resource, id_generator=SpanIdGenerator())
+    provider = TracerProvider(resource=resource, id_generator=DerivedSpanIdGenerator())
     delay_ms = None if _getenv_first(otel.OTEL_BSP_SCHEDULE_DELAY) else EXPORT_DELAY_MS
     provider.add_span_processor(BatchSpanProcessor(exporter, schedule_delay_millis=delay_ms))
     return provider

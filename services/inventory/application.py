@@ -10,14 +10,14 @@ from libs.participant.audit_trail import AuditTrail
 from libs.participant.barrier import BarrierKey, Operation
 from libs.participant.command_dispatcher import CommandDispatcher
 from libs.participant.command_options import DEFAULT_OPTIONS, CommandOptions
-from libs.participant.commands import Command
+from libs.participant.commands import ParticipantCommand
 from libs.participant.idempotency_keys import IdempotencyKeyStore
 from libs.telemetry.tracing import current_traceparent
-from services.inventory.domain import Line, Product
+from services.inventory.domain import DeductionLine, Product
 from services.inventory.handlers import (
     CreateProducts,
     InventoryAction,
-    InventoryResult,
+    InventoryCommandResult,
     ReceiveStock,
     build_command,
     build_completion_command,
@@ -38,7 +38,7 @@ class InventoryApplicationService:
 
     def __init__(
         self,
-        dispatcher: CommandDispatcher[Command[InventoryAction], InventoryResult],
+        dispatcher: CommandDispatcher[ParticipantCommand[InventoryAction], InventoryCommandResult],
         queries: Queries,
         idempotency_keys: IdempotencyKeyStore,
         lease_ms: int,
@@ -49,19 +49,19 @@ class InventoryApplicationService:
         self._lease_ms = lease_ms
 
     async def deduct(
-        self, transaction_id: str, lines: Sequence[Line], options: CommandOptions = DEFAULT_OPTIONS
-    ) -> InventoryResult:
+        self, transaction_id: str, lines: Sequence[DeductionLine], options: CommandOptions = DEFAULT_OPTIONS
+    ) -> InventoryCommandResult:
         """Deduct, hold or prepare stock for a transaction, depending on `options.mode`: all lines or none."""
         deduct_command = build_deduct_command(transaction_id, lines, options.mode, options.lease_ms or self._lease_ms)
         return await self._dispatcher.execute(deduct_command, options)
 
-    async def confirm(self, transaction_id: str, options: CommandOptions = DEFAULT_OPTIONS) -> InventoryResult:
+    async def confirm(self, transaction_id: str, options: CommandOptions = DEFAULT_OPTIONS) -> InventoryCommandResult:
         """Confirm a transaction's held stock as sold. A prepared deduction must be confirmed in prepare mode."""
         return await self._dispatcher.execute(
             build_completion_command(transaction_id, Operation.CONFIRM, options.mode), options
         )
 
-    async def restock(self, transaction_id: str, options: CommandOptions = DEFAULT_OPTIONS) -> InventoryResult:
+    async def restock(self, transaction_id: str, options: CommandOptions = DEFAULT_OPTIONS) -> InventoryCommandResult:
         """Return a transaction's deducted or held units to stock. A prepared deduction needs prepare mode."""
         return await self._dispatcher.execute(
             build_completion_command(transaction_id, Operation.UNDO, options.mode), options
@@ -108,7 +108,7 @@ class InventoryApplicationService:
         products, next_cursor = await self._queries.list_products(after, limit)
         return products, encode_page_token(next_cursor, "products")
 
-    async def _submit(self, key: str, operation: str, payload: Any, effect: InventoryAction) -> InventoryResult:
+    async def _submit(self, key: str, operation: str, payload: Any, effect: InventoryAction) -> InventoryCommandResult:
         return await self._dispatcher.execute(
             build_command(BarrierKey(f"key:{key}", operation, Operation.DO), payload, effect)
         )

@@ -38,7 +38,7 @@ STATUS_AFTER_CONFIRM: Mapping[DeductionStatus, DeductionStatus] = {
 }
 
 
-class Line(msgspec.Struct, frozen=True):
+class DeductionLine(msgspec.Struct, frozen=True):
     sku: str
     quantity: int
 
@@ -63,7 +63,7 @@ class Product(msgspec.Struct, frozen=True):
         assert min(parts) >= 0 and sum(parts) == self.received, f"stock of {self.sku} does not add up: {self}"
 
 
-Stock = Mapping[str, Product]
+ProductsBySku = Mapping[str, Product]
 
 
 def new_product(sku: str, name: str, price: Money, on_hand: int) -> Product:
@@ -84,7 +84,7 @@ def update_listing(product: Product, requested: Product) -> Product:
     return replace(product, name=requested.name, price=requested.price, revision=product.revision + 1)
 
 
-def validate_lines(lines: Sequence[Line]) -> tuple[Line, ...]:
+def validate_lines(lines: Sequence[DeductionLine]) -> tuple[DeductionLine, ...]:
     """Validate the number, SKUs and quantities of a deduction's lines, or raise `InvalidRequestError`."""
     if not 1 <= len(lines) <= LINES_MAX:
         raise InvalidRequestError(f"a deduction must have 1 to {LINES_MAX} lines, not {len(lines)}")
@@ -97,7 +97,7 @@ def validate_lines(lines: Sequence[Line]) -> tuple[Line, ...]:
     return tuple(lines)
 
 
-def deduct(stock: Stock, lines: Sequence[Line]) -> list[Product]:
+def deduct(stock: ProductsBySku, lines: Sequence[DeductionLine]) -> list[Product]:
     """Return the products with each line's quantity moved from on hand to sold.
 
     Raises:
@@ -109,7 +109,7 @@ def deduct(stock: Stock, lines: Sequence[Line]) -> list[Product]:
     ]
 
 
-def hold(stock: Stock, lines: Sequence[Line]) -> list[Product]:
+def hold(stock: ProductsBySku, lines: Sequence[DeductionLine]) -> list[Product]:
     """Return the products with each line's quantity moved from on hand to reserved.
 
     Raises:
@@ -121,12 +121,12 @@ def hold(stock: Stock, lines: Sequence[Line]) -> list[Product]:
     ]
 
 
-def _require_stock(stock: Stock, lines: Sequence[Line]) -> list[tuple[Product, Line]]:
+def _require_stock(stock: ProductsBySku, lines: Sequence[DeductionLine]) -> list[tuple[Product, DeductionLine]]:
     """Pair each line with its product, or raise `RejectedError` for the first line that cannot be filled."""
     return [(_require_available(stock.get(line.sku), line), line) for line in lines]
 
 
-def _require_available(product: Product | None, line: Line) -> Product:
+def _require_available(product: Product | None, line: DeductionLine) -> Product:
     if product is None:
         raise RejectedError(f"there is no product {line.sku}", code="unknown-product", details={"sku": line.sku})
     if product.on_hand < line.quantity:
@@ -137,7 +137,7 @@ def _require_available(product: Product | None, line: Line) -> Product:
     return product
 
 
-def sell(stock: Stock, lines: Sequence[Line]) -> list[Product]:
+def sell(stock: ProductsBySku, lines: Sequence[DeductionLine]) -> list[Product]:
     """Return the products with each line's quantity moved from reserved to sold."""
     return [
         replace(product, reserved=product.reserved - line.quantity, sold=product.sold + line.quantity)
@@ -145,7 +145,7 @@ def sell(stock: Stock, lines: Sequence[Line]) -> list[Product]:
     ]
 
 
-def release(stock: Stock, lines: Sequence[Line]) -> list[Product]:
+def release(stock: ProductsBySku, lines: Sequence[DeductionLine]) -> list[Product]:
     """Return the products with each line's quantity moved from reserved back to on hand."""
     return [
         replace(product, reserved=product.reserved - line.quantity, on_hand=product.on_hand + line.quantity)
@@ -153,7 +153,7 @@ def release(stock: Stock, lines: Sequence[Line]) -> list[Product]:
     ]
 
 
-def restock(stock: Stock, lines: Sequence[Line]) -> list[Product]:
+def restock(stock: ProductsBySku, lines: Sequence[DeductionLine]) -> list[Product]:
     """Return the products with each line's quantity moved from sold back to on hand."""
     return [
         replace(product, on_hand=product.on_hand + line.quantity, sold=product.sold - line.quantity)
@@ -161,11 +161,11 @@ def restock(stock: Stock, lines: Sequence[Line]) -> list[Product]:
     ]
 
 
-def _pair_with_products(stock: Stock, lines: Sequence[Line]) -> list[tuple[Product, Line]]:
+def _pair_with_products(stock: ProductsBySku, lines: Sequence[DeductionLine]) -> list[tuple[Product, DeductionLine]]:
     return [(stock[line.sku], line) for line in lines]
 
 
-StockMovement = Callable[[Stock, Sequence[Line]], list[Product]]
+StockMovement = Callable[[ProductsBySku, Sequence[DeductionLine]], list[Product]]
 # The stock movement for a new deduction, and for each change of a deduction's status.
 INITIAL_MOVEMENTS: Mapping[DeductionStatus, StockMovement] = {
     DeductionStatus.HELD: hold,

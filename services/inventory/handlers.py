@@ -8,15 +8,15 @@ import msgspec
 from msgspec.structs import replace
 
 from libs.kernel.errors import DockyardError, LockTimeoutError, NotFoundError, RejectedError
-from libs.participant.barrier import BarrierKey, ClaimRequest, ExecutionMode, Operation
-from libs.participant.commands import Command, build_claim_request, get_transaction_id
-from libs.participant.results import StoredResult, rejection_result
+from libs.participant.barrier import BarrierClaimRequest, BarrierKey, ExecutionMode, Operation
+from libs.participant.commands import ParticipantCommand, build_claim_request, get_transaction_id
+from libs.participant.stored_results import StoredResult, rejection_result
 from services.inventory.domain import (
     INITIAL_MOVEMENTS,
     INITIAL_STATUS,
     TRANSITION_MOVEMENTS,
+    DeductionLine,
     DeductionStatus,
-    Line,
     Product,
     receive,
     status_after,
@@ -34,11 +34,11 @@ class DeductStock(msgspec.Struct, frozen=True):
     `lease_ms` is how long stock is held before the service queries the transaction's outcome.
     """
 
-    lines: tuple[Line, ...]
+    lines: tuple[DeductionLine, ...]
     lease_ms: int = 0
 
 
-class ConfirmOrUndo(msgspec.Struct, frozen=True):
+class ConfirmOrUndoDeduction(msgspec.Struct, frozen=True):
     """Command payload that confirms or compensates a stock deduction, as the barrier key's operation says."""
 
 
@@ -52,22 +52,25 @@ class ReceiveStock(msgspec.Struct, frozen=True):
     quantity: int
 
 
-InventoryAction = DeductStock | ConfirmOrUndo | CreateProducts | ReceiveStock
+InventoryAction = DeductStock | ConfirmOrUndoDeduction | CreateProducts | ReceiveStock
 
 
-class InventoryResult(msgspec.Struct, frozen=True):
+class InventoryCommandResult(msgspec.Struct, frozen=True):
     """Result of an inventory command: the lines deducted, confirmed or restocked, or the SKUs written."""
 
-    lines: tuple[Line, ...] = ()
+    lines: tuple[DeductionLine, ...] = ()
     skus: tuple[str, ...] = ()
 
 
-CommandOutcome = StoredResult[InventoryResult] | DockyardError
+CommandOutcome = StoredResult[InventoryCommandResult] | DockyardError
 
 
 def build_deduct_command(
-    transaction_id: str, lines: Sequence[Line], mode: ExecutionMode = ExecutionMode.IMMEDIATE, lease_ms: int = 0
-) -> Command[InventoryAction]:
+    transaction_id: str,
+    lines: Sequence[DeductionLine],
+    mode: ExecutionMode = ExecutionMode.IMMEDIATE,
+    lease_ms: int = 0,
+) -> ParticipantCommand[InventoryAction]:
     """Build the command to deduct stock. Raise `InvalidRequestError` if the lines are invalid."""
     validated = validate_lines(lines)
     return build_command(
@@ -77,25 +80,25 @@ def build_deduct_command(
 
 def build_completion_command(
     transaction_id: str, operation: Operation, mode: ExecutionMode = ExecutionMode.IMMEDIATE
-) -> Command[InventoryAction]:
+) -> ParticipantCommand[InventoryAction]:
     """Build the command that confirms or compensates a transaction's stock deduction."""
-    return build_command(BarrierKey(transaction_id, DEDUCT_STOCK, operation), None, ConfirmOrUndo(), mode)
+    return build_command(BarrierKey(transaction_id, DEDUCT_STOCK, operation), None, ConfirmOrUndoDeduction(), mode)
 
 
 def build_command(
     key: BarrierKey, payload: Any, effect: InventoryAction, mode: ExecutionMode = ExecutionMode.IMMEDIATE
-) -> Command[InventoryAction]:
+) -> ParticipantCommand[InventoryAction]:
     """Build an idempotent inventory command for an action.
 
     The fingerprint of `payload` distinguishes a retry from a different request with the same key.
     """
-    return Command(build_claim_request(key, msgspec.json.encode(payload), mode), effect)
+    return ParticipantCommand(build_claim_request(key, msgspec.json.encode(payload), mode), effect)
 
 
-def build_prepared_result(command: Command[InventoryAction]) -> InventoryResult:
+def build_prepared_result(command: ParticipantCommand[InventoryAction]) -> InventoryCommandResult:
     """Build the result for a retry of a deduction that an earlier attempt has already prepared."""
     assert isinstance(command.effect, DeductStock), "only deductions are prepared"
-    return InventoryResult(lines=command.effect.lines)
+    return InventoryCommandResult(lines=command.effect.lines)
 
 
 @dataclass(slots=True)
@@ -116,13 +119,15 @@ class _BatchState:
         self.stock.update((product.sku, product) for product in products)
 
 
-async def handle_batch(unit: UnitOfWork, commands: Sequence[Command[InventoryAction]]) -> list[CommandOutcome]:
+async def handle_batch(
+    unit: UnitOfWork, commands: Sequence[ParticipantCommand[InventoryAction]]
+) -> list[CommandOutcome]:
     """Apply a batch of inventory commands to the stock in order, then write all changes in bulk.
 
     To prevent deadlocks, every transaction locks deductions first and products second.
     """
     deductions, contended = await unit.deductions.lock(
-        [get_transaction_id(command) for command in commands if isinstance(command.effect, ConfirmOrUndo)]
+        [get_transaction_id(command) for command in commands if isinstance(command.effect, ConfirmOrUndoDeduction)]
     )
     original_stock, contended_skus = await unit.products.lock(
         {sku for command in commands for sku in _affected_skus(command, deductions)}
@@ -141,7 +146,7 @@ async def handle_batch(unit: UnitOfWork, commands: Sequence[Command[InventoryAct
     return outcomes
 
 
-def _handle_command(batch: _BatchState, command: Command[InventoryAction]) -> CommandOutcome:
+def _handle_command(batch: _BatchState, command: ParticipantCommand[InventoryAction]) -> CommandOutcome:
     for row in (get_transaction_id(command), *_affected_skus(command, batch.deductions)):
         if row in batch.contended:
             return LockTimeoutError.for_row(row)
@@ -153,41 +158,43 @@ def _handle_command(batch: _BatchState, command: Command[InventoryAction]) -> Co
         return error
 
 
-def _apply_action(batch: _BatchState, claim_request: ClaimRequest, effect: InventoryAction) -> InventoryResult:
+def _apply_action(
+    batch: _BatchState, claim_request: BarrierClaimRequest, effect: InventoryAction
+) -> InventoryCommandResult:
     """Apply one inventory command to the batch's in-memory state, or raise and leave the state unchanged."""
     match effect:
         case DeductStock():
             return _deduct(batch, claim_request, effect)
-        case ConfirmOrUndo():
+        case ConfirmOrUndoDeduction():
             return _confirm_or_undo(
                 batch, batch.deductions.get(claim_request.key.transaction_id), claim_request.key.operation
             )
         case CreateProducts(products=products, traceparent=traceparent):
             for requested in products:
                 _upsert_product(batch, requested, traceparent)
-            return InventoryResult(skus=tuple(product.sku for product in products))
+            return InventoryCommandResult(skus=tuple(product.sku for product in products))
         case ReceiveStock(sku=sku, quantity=quantity):
             batch.update_stock([receive(_get_product(batch.stock, sku), quantity)])
-            return InventoryResult(skus=(sku,))
+            return InventoryCommandResult(skus=(sku,))
 
 
-def _deduct(batch: _BatchState, claim_request: ClaimRequest, effect: DeductStock) -> InventoryResult:
+def _deduct(batch: _BatchState, claim_request: BarrierClaimRequest, effect: DeductStock) -> InventoryCommandResult:
     status = INITIAL_STATUS[claim_request.mode]
     batch.update_stock(INITIAL_MOVEMENTS[status](batch.stock, effect.lines))
     deduction = Deduction(claim_request.key.transaction_id, effect.lines, status)
     batch.new_deductions.append(NewDeduction(deduction, effect.lease_ms if status is DeductionStatus.HELD else None))
-    return InventoryResult(lines=effect.lines)
+    return InventoryCommandResult(lines=effect.lines)
 
 
-def _confirm_or_undo(batch: _BatchState, deduction: Deduction | None, operation: Operation) -> InventoryResult:
+def _confirm_or_undo(batch: _BatchState, deduction: Deduction | None, operation: Operation) -> InventoryCommandResult:
     """Confirm or restock a deduction. The result has no lines if it is missing or already restocked."""
     status = status_after(deduction.status if deduction else None, operation)
     if deduction is None or deduction.status is DeductionStatus.RESTOCKED:
-        return InventoryResult()
+        return InventoryCommandResult()
     if status is not deduction.status:
         batch.update_stock(TRANSITION_MOVEMENTS[deduction.status, status](batch.stock, deduction.lines))
         batch.changed_deductions.append(replace(deduction, status=status))
-    return InventoryResult(lines=deduction.lines)
+    return InventoryCommandResult(lines=deduction.lines)
 
 
 def _upsert_product(batch: _BatchState, requested: Product, traceparent: str) -> None:
@@ -199,12 +206,12 @@ def _upsert_product(batch: _BatchState, requested: Product, traceparent: str) ->
         batch.listings[product.sku] = ProductListing(product, traceparent)
 
 
-def _affected_skus(command: Command[InventoryAction], deductions: Mapping[str, Deduction]) -> Sequence[str]:
+def _affected_skus(command: ParticipantCommand[InventoryAction], deductions: Mapping[str, Deduction]) -> Sequence[str]:
     """Return the SKUs that a command must lock. A confirm or compensation that moves no stock locks none."""
     match command.effect:
         case DeductStock(lines=lines):
             return [line.sku for line in lines]
-        case ConfirmOrUndo():
+        case ConfirmOrUndoDeduction():
             deduction = deductions.get(get_transaction_id(command))
             moves_stock = (
                 deduction is not None

@@ -4,11 +4,11 @@ from functools import partial
 from pathlib import Path
 
 from dockyard_contracts.inventory.v1 import inventory_pb2, inventory_pb2_grpc
-from libs.participant.batch_handler import IdempotentBatchHandler
 from libs.participant.idempotency_keys import IdempotencyKeyStore
-from libs.participant.results import StoredResult
-from libs.participant.service import ParticipantDefinition, ParticipantResources
-from services.inventory.adapters.queries import HOLDS, InventoryQueries
+from libs.participant.idempotent_batch_handler import IdempotentBatchHandler
+from libs.participant.service_assembly import ParticipantDefinition, ParticipantResources
+from libs.participant.stored_results import StoredResult
+from services.inventory.adapters.queries import HOLDS, PostgresInventoryQueries
 from services.inventory.adapters.unit_of_work import InventoryUnitOfWork
 from services.inventory.application import InventoryApplicationService
 from services.inventory.choreography import RULES
@@ -16,19 +16,26 @@ from services.inventory.config import InventorySettings
 from services.inventory.entrypoints.events import COMMAND_BUILDERS
 from services.inventory.entrypoints.grpc import InventoryServicer
 from services.inventory.entrypoints.http import create_router
-from services.inventory.handlers import InventoryResult, build_completion_command, build_prepared_result, handle_batch
+from services.inventory.handlers import (
+    InventoryCommandResult,
+    build_completion_command,
+    build_prepared_result,
+    handle_batch,
+)
 
 MIGRATIONS = Path(__file__).parent / "migrations"
 
 
-class InventoryService:
+class InventoryComponents:
     """The wired components of the inventory service, without its HTTP and gRPC servers."""
 
     def __init__(self, resources: ParticipantResources[InventorySettings]) -> None:
         units = resources.create_unit_factory(partial(InventoryUnitOfWork, clock=resources.clock, ids=resources.ids))
-        self.handlers = IdempotentBatchHandler(units, handle_batch, StoredResult[InventoryResult], InventoryResult())
+        self.handlers = IdempotentBatchHandler(
+            units, handle_batch, StoredResult[InventoryCommandResult], InventoryCommandResult()
+        )
         self.dispatcher = resources.create_dispatcher(self.handlers, build_completion_command, build_prepared_result)
-        self.queries = InventoryQueries(resources.database, resources.prepared)
+        self.queries = PostgresInventoryQueries(resources.database, resources.prepared)
         self.application = InventoryApplicationService(
             self.dispatcher, self.queries, IdempotencyKeyStore(units), resources.lease_ms
         )
@@ -43,7 +50,7 @@ PROCESS = ParticipantDefinition(
     description="Products, their prices and their stock.",
     settings=InventorySettings,
     migrations=MIGRATIONS,
-    assemble=InventoryService,
+    assemble=InventoryComponents,
     router=create_router,
     servicer=lambda inventory, clock: InventoryServicer(inventory.application, clock),
     add_servicer=inventory_pb2_grpc.add_InventoryServiceServicer_to_server,

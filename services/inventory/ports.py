@@ -9,14 +9,14 @@ from typing import Protocol
 import msgspec
 
 from libs.participant.audit_trail import AuditTrail
-from services.inventory.domain import DeductionStatus, Line, Product
+from services.inventory.domain import DeductionLine, DeductionStatus, Product
 
 
 class Deduction(msgspec.Struct, frozen=True):
     """The stock that one transaction deducted or holds, and its current status."""
 
     transaction_id: str
-    lines: tuple[Line, ...]
+    lines: tuple[DeductionLine, ...]
     status: DeductionStatus
 
 

@@ -19,24 +19,24 @@ from libs.kernel.errors import (
 from libs.resilience.admission import AdmissionController
 from libs.runtime.batching import Batcher
 from libs.runtime.clock import Clock, IdGenerator
-from libs.runtime.envelope_encryption import Encryptor
+from libs.runtime.envelope_encryption import EnvelopeEncryptor
 from libs.telemetry import names
 from libs.telemetry.tracing import current_traceparent, record_error
 from services.order.domain import NAIVE, Address, Order, OrderLine, OrderStatus, PlaceOrder, validate_place_order
-from services.order.handlers import OrderCommand, OrderWriteResult, PlaceOrderRequest, RequestCancel
-from services.order.read_model import (
+from services.order.handlers import OrderCommand, OrderWriteResult, PlaceOrderRequest, RequestOrderCancellation
+from services.order.read_ports import (
     CatalogueLoader,
     OrderPredicate,
     OrderQueries,
     OrderSubscription,
-    OrderSubscriptions,
+    OrderSubscriptionSource,
 )
 
 # Limits the final read after a wait. If the database is slower, the client gets the last known state of the order.
 RELOAD_TIMEOUT_SECONDS = 1.0
 
 
-class RequestOptions(msgspec.Struct, frozen=True):
+class WriteRequestOptions(msgspec.Struct, frozen=True):
     """The idempotency key, content hash and wait time of a write request.
 
     `wait_seconds` is how long the client wants to wait for the final result, counted from the request's arrival.
@@ -68,10 +68,10 @@ class OrderApplicationService:
         command_batcher: Batcher[OrderCommand, OrderWriteResult],
         queries: OrderQueries,
         catalogue: CatalogueLoader,
-        subscriptions: OrderSubscriptions,
+        subscriptions: OrderSubscriptionSource,
         clock: Clock,
         ids: IdGenerator,
-        encryptor: Encryptor,
+        encryptor: EnvelopeEncryptor,
         admission: AdmissionController,
         *,
         allow_naive: bool = False,
@@ -90,7 +90,7 @@ class OrderApplicationService:
         # Fingerprints of the requests in flight, by operation and idempotency key.
         self._in_progress: dict[tuple[str, str], bytes] = {}
 
-    async def place(self, order_input: PlaceOrderInput, options: RequestOptions) -> OrderWriteResult:
+    async def place(self, order_input: PlaceOrderInput, options: WriteRequestOptions) -> OrderWriteResult:
         """Store a new order, wait up to `options.wait_seconds` for its decision, and return its latest state.
 
         A retry with the same idempotency key returns the original order.
@@ -150,11 +150,11 @@ class OrderApplicationService:
             if not holds_slot:
                 self._admission.release(order_id)
 
-    async def cancel(self, order_id: str, reason: str, options: RequestOptions) -> OrderWriteResult:
+    async def cancel(self, order_id: str, reason: str, options: WriteRequestOptions) -> OrderWriteResult:
         """Record a request to cancel an order, and wait up to `options.wait_seconds` for its outcome."""
         deadline = self._clock.monotonic() + options.wait_seconds
         now = self._clock.now()
-        command = RequestCancel(
+        command = RequestOrderCancellation(
             order_id, reason, options.key, options.fingerprint, now, current_traceparent(), get_current()
         )
         with self._subscriptions.subscribe(order_id) as subscription:
@@ -165,7 +165,7 @@ class OrderApplicationService:
         return result
 
     async def _run_exclusive(
-        self, operation: str, options: RequestOptions, work: Callable[[], Awaitable[OrderWriteResult]]
+        self, operation: str, options: WriteRequestOptions, work: Callable[[], Awaitable[OrderWriteResult]]
     ) -> OrderWriteResult:
         """Run `work` unless a request with the same idempotency key is in flight on this replica.
 

@@ -53,4 +53,4 @@ def get_stage(order: Order) -> ChoreographyStage:
     """Derive the stage of a choreographed checkout from its order. Never returns `PARKED`."""
     if order.is_decided:
         return ChoreographyStage.ENDED
-    return ChoreographyStage.ABORTED if order.withdrawn or order.cancel_requested else ChoreographyStage.RUNNING
+    return ChoreographyStage.ABORTED if order.abort_code or order.cancel_requested else ChoreographyStage.RUNNING

@@ -166,7 +166,7 @@ class Order(msgspec.Struct, frozen=True):
     Attributes:
         version: The number of events applied.
         cancel_requested: The reason of the customer's cancellation request, or "".
-        withdrawn: The error code with which the checkout was aborted, or "".
+        abort_code: The error code with which the checkout was aborted, or "".
         position: The global event store position of the last event, or 0 until that event is stored. A reader that has
             reached this position sees this version or a newer one.
         card: The encrypted card token. Set only while the order is being placed; the event store does not contain it.
@@ -184,7 +184,7 @@ class Order(msgspec.Struct, frozen=True):
     updated_at: datetime
     version: int
     cancel_requested: str = ""
-    withdrawn: str = ""
+    abort_code: str = ""
     position: int = 0
     card: str = ""
 
@@ -222,7 +222,7 @@ def evolve(order: Order, event: OrderChangeEvent) -> Order:
         case CancelRequested(reason=reason):
             return replace(changed, cancel_requested=reason)
         case CheckoutAborted(code=code):
-            return replace(changed, withdrawn=code)
+            return replace(changed, abort_code=code)
         case CancelRejected():
             return replace(changed, cancel_requested="")
         case _:
@@ -310,8 +310,8 @@ def confirm(order: Order, at: datetime) -> OrderConfirmed | None:
         return None
     if order.cancel_requested:
         raise RejectedError("the customer requested cancellation before the order was confirmed", code=CANCEL_REQUESTED)
-    if order.withdrawn:
-        raise RejectedError("the checkout was aborted before the order was confirmed", code=order.withdrawn)
+    if order.abort_code:
+        raise RejectedError("the checkout was aborted before the order was confirmed", code=order.abort_code)
     if order.status is not OrderStatus.PENDING:
         raise RejectedError(f"the order is {order.status}", code=f"order-{order.status}")
     return OrderConfirmed(at)
@@ -325,7 +325,7 @@ def abort_checkout(order: Order, code: str, message: str, at: datetime) -> Check
     """
     if order.is_decided:
         raise ConflictError(f"the order is {order.status}", code=f"order-{order.status}")
-    return None if order.withdrawn or order.cancel_requested else CheckoutAborted(code, message, at)
+    return None if order.abort_code or order.cancel_requested else CheckoutAborted(code, message, at)
 
 
 def close_unconfirmed(order: Order, reason: str, message: str, at: datetime) -> OrderRejected | OrderCancelled | None:

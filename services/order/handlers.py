@@ -13,30 +13,30 @@ from opentelemetry.context import Context
 
 from libs.kernel.errors import DockyardError, IdempotencyKeyReusedError, NotFoundError, UnavailableError
 from libs.participant.barrier import (
+    BarrierClaimRequest,
     BarrierKey,
-    ClaimRequest,
-    ClaimResult,
-    FingerprintMismatch,
-    FirstAttempt,
-    InProgress,
+    BarrierVerdict,
+    DuplicateVerdict,
+    FirstAttemptVerdict,
+    InProgressVerdict,
+    KeyReusedVerdict,
     Operation,
-    Replay,
 )
 from services.order import domain
 from services.order.choreography import ChoreographyStage, get_stage
 from services.order.domain import Order, PlaceOrder
 from services.order.ports import (
-    ChoreographyStart,
     ChoreographyTransition,
-    OrderAppend,
-    SagaStart,
+    NewChoreography,
+    NewSaga,
+    OrderStreamAppend,
     UnitOfWork,
     UnitOfWorkFactory,
 )
 from services.order.saga import (
     CANCELLATION,
     CHECKOUT_SAGAS,
-    CancellationInput,
+    CancellationSagaInput,
     cancellation_saga_id,
     checkout_saga_id,
     to_checkout_input,
@@ -67,7 +67,7 @@ class CloseUnconfirmedOrder(msgspec.Struct, frozen=True):
     traceparent: str = ""
 
 
-class RequestCancel(msgspec.Struct, frozen=True):
+class RequestOrderCancellation(msgspec.Struct, frozen=True):
     order_id: str
     reason: str
     key: str
@@ -77,20 +77,20 @@ class RequestCancel(msgspec.Struct, frozen=True):
     trace_context: Context | None = None
 
 
-class MarkCancelled(msgspec.Struct, frozen=True):
+class MarkOrderCancelled(msgspec.Struct, frozen=True):
     order_id: str
     at: datetime
     traceparent: str = ""
 
 
-class RejectCancel(msgspec.Struct, frozen=True):
+class RejectOrderCancellation(msgspec.Struct, frozen=True):
     order_id: str
     reason: str
     at: datetime
     traceparent: str = ""
 
 
-class MarkShipped(msgspec.Struct, frozen=True):
+class MarkOrderShipped(msgspec.Struct, frozen=True):
     order_id: str
     shipment_id: str
     at: datetime
@@ -107,11 +107,17 @@ class AbortCheckout(msgspec.Struct, frozen=True):
     traceparent: str = ""
 
 
-# A rejected request leaves its claim without a stored result (`InProgress`), so its retry is evaluated again.
-UNPROCESSED_CLAIMS = (FirstAttempt, InProgress)
+# A rejected request leaves its claim without a stored result (`InProgressVerdict`), so its retry is evaluated again.
+UNPROCESSED_CLAIMS = (FirstAttemptVerdict, InProgressVerdict)
 
 OrderCommand = (
-    ConfirmOrder | CloseUnconfirmedOrder | RequestCancel | AbortCheckout | MarkCancelled | RejectCancel | MarkShipped
+    ConfirmOrder
+    | CloseUnconfirmedOrder
+    | RequestOrderCancellation
+    | AbortCheckout
+    | MarkOrderCancelled
+    | RejectOrderCancellation
+    | MarkOrderShipped
 )
 
 
@@ -132,7 +138,7 @@ class OrderWriteResult(msgspec.Struct, frozen=True):
 ResultOrError = OrderWriteResult | DockyardError
 
 
-class OrderHandlers:
+class OrderCommandHandlers:
     """Batch handlers that run order commands in one transaction and return a result or an error for each."""
 
     def __init__(self, uow_factory: UnitOfWorkFactory) -> None:
@@ -151,15 +157,17 @@ async def place_orders(uow: UnitOfWork, requests: Sequence[PlaceOrderRequest]) -
     """Store a batch of new orders and start their checkouts. A duplicate request gets its original order."""
     claims = await uow.barrier.claim(
         [
-            ClaimRequest(place_barrier_key(request.key), request.fingerprint, request.command.order_id.encode())
+            BarrierClaimRequest(place_barrier_key(request.key), request.fingerprint, request.command.order_id.encode())
             for request in requests
         ]
     )
-    new_requests = [request for request, claim in zip(requests, claims, strict=True) if isinstance(claim, FirstAttempt)]
+    new_requests = [
+        request for request, claim in zip(requests, claims, strict=True) if isinstance(claim, FirstAttemptVerdict)
+    ]
     prices = await uow.catalogue.get_prices({line.sku for request in new_requests for line in request.command.lines})
     decisions = [domain.place(request.command, prices) for request in new_requests]
     appends = [
-        OrderAppend(_build_placed_order(events, request.command), 0, events, request.traceparent)
+        OrderStreamAppend(_build_placed_order(events, request.command), 0, events, request.traceparent)
         for request, events in zip(new_requests, decisions, strict=True)
     ]
     stored = await uow.orders.append(appends)
@@ -174,7 +182,7 @@ async def place_orders(uow: UnitOfWork, requests: Sequence[PlaceOrderRequest]) -
     )
     await uow.choreographies.start(
         [
-            ChoreographyStart(order.order_id, request.traceparent, order.placed_at)
+            NewChoreography(order.order_id, request.traceparent, order.placed_at)
             for order, request in pending
             if order.coordination == domain.CHOREOGRAPHED
         ]
@@ -197,28 +205,31 @@ async def execute_commands(uow: UnitOfWork, commands: Sequence[OrderCommand]) ->
     This also updates the stages of choreographed checkouts, and starts a cancellation saga for each confirmed order
     whose cancellation is requested.
     """
-    cancel_requests = [command for command in commands if isinstance(command, RequestCancel)]
+    cancel_requests = [command for command in commands if isinstance(command, RequestOrderCancellation)]
     claims = dict(
         zip(
             [command.key for command in cancel_requests],
             await uow.barrier.claim(
-                [ClaimRequest(cancel_barrier_key(command.key), command.fingerprint) for command in cancel_requests]
+                [
+                    BarrierClaimRequest(cancel_barrier_key(command.key), command.fingerprint)
+                    for command in cancel_requests
+                ]
             ),
             strict=True,
         )
     )
     orders = await _load_and_lock(uow, {command.order_id for command in commands})
     outcomes = [_evaluate_command(command, orders.get(command.order_id), claims) for command in commands]
-    appends = [outcome for outcome in outcomes if isinstance(outcome, OrderAppend)]
+    appends = [outcome for outcome in outcomes if isinstance(outcome, OrderStreamAppend)]
     stored = iter(await uow.orders.append(appends))
-    results = [_to_result(next(stored)) if isinstance(outcome, OrderAppend) else outcome for outcome in outcomes]
+    results = [_to_result(next(stored)) if isinstance(outcome, OrderStreamAppend) else outcome for outcome in outcomes]
     await uow.choreographies.update_stages(_build_transitions(orders, results))
     await uow.sagas.start(_build_cancellation_starts(commands, outcomes, results))
     await uow.barrier.store_results(
         [
             (cancel_barrier_key(command.key), command.order_id.encode())
             for command, result in zip(commands, results, strict=True)
-            if isinstance(command, RequestCancel)
+            if isinstance(command, RequestOrderCancellation)
             and isinstance(claims[command.key], UNPROCESSED_CLAIMS)
             and isinstance(result, OrderWriteResult)
         ]
@@ -255,12 +266,12 @@ def _build_transitions(orders: Mapping[str, Order], results: Sequence[ResultOrEr
 
 
 def _evaluate_command(
-    command: OrderCommand, order: Order | None, claims: dict[str, ClaimResult]
-) -> OrderAppend | OrderWriteResult | DockyardError:
+    command: OrderCommand, order: Order | None, claims: dict[str, BarrierVerdict]
+) -> OrderStreamAppend | OrderWriteResult | DockyardError:
     """Evaluate a command and return the event to append, the unchanged order, or an error."""
     if order is None:
         return NotFoundError(f"order {command.order_id} not found")
-    if isinstance(command, RequestCancel) and not isinstance(claims[command.key], UNPROCESSED_CLAIMS):
+    if isinstance(command, RequestOrderCancellation) and not isinstance(claims[command.key], UNPROCESSED_CLAIMS):
         return _replay_cancel(claims[command.key], order)
     try:
         event = _decide(command, order)
@@ -268,7 +279,7 @@ def _evaluate_command(
         return error
     if event is None:
         return OrderWriteResult(order, changed=False)
-    return OrderAppend(domain.evolve(order, event), order.version, (event,), command.traceparent)
+    return OrderStreamAppend(domain.evolve(order, event), order.version, (event,), command.traceparent)
 
 
 def _decide(command: OrderCommand, order: Order) -> domain.OrderChangeEvent | None:
@@ -277,21 +288,21 @@ def _decide(command: OrderCommand, order: Order) -> domain.OrderChangeEvent | No
             return domain.confirm(order, at)
         case CloseUnconfirmedOrder(reason=reason, message=message, at=at):
             return domain.close_unconfirmed(order, reason, message, at)
-        case RequestCancel(reason=reason, at=at):
+        case RequestOrderCancellation(reason=reason, at=at):
             return domain.request_cancel(order, reason, at)
         case AbortCheckout(code=code, message=message, at=at):
             return domain.abort_checkout(order, code, message, at)
-        case MarkCancelled(at=at):
+        case MarkOrderCancelled(at=at):
             return domain.cancel(order, at)
-        case RejectCancel(reason=reason, at=at):
+        case RejectOrderCancellation(reason=reason, at=at):
             return domain.reject_cancel(order, reason, at)
-        case MarkShipped(shipment_id=shipment_id, at=at):
+        case MarkOrderShipped(shipment_id=shipment_id, at=at):
             return domain.ship(order, shipment_id, at)
 
 
-def _replay_cancel(claim: ClaimResult, order: Order) -> OrderWriteResult | IdempotencyKeyReusedError:
+def _replay_cancel(claim: BarrierVerdict, order: Order) -> OrderWriteResult | IdempotencyKeyReusedError:
     """Return the current order for a duplicate cancel request, or an error if the idempotency key was reused."""
-    if isinstance(claim, Replay) and claim.result.decode() == order.order_id:
+    if isinstance(claim, DuplicateVerdict) and claim.result.decode() == order.order_id:
         return OrderWriteResult(order, changed=False, replayed=True)
     return _key_reused_error()
 
@@ -304,9 +315,9 @@ def _to_result(stored: Order | None) -> OrderWriteResult | UnavailableError:
     )
 
 
-def _build_checkout_start(order: Order, request: PlaceOrderRequest) -> SagaStart:
+def _build_checkout_start(order: Order, request: PlaceOrderRequest) -> NewSaga:
     saga = CHECKOUT_SAGAS[order.coordination]
-    return SagaStart(
+    return NewSaga(
         checkout_saga_id(order.order_id),
         saga.name,
         to_checkout_input(order),
@@ -317,30 +328,30 @@ def _build_checkout_start(order: Order, request: PlaceOrderRequest) -> SagaStart
 
 def _build_cancellation_starts(
     commands: Sequence[OrderCommand], outcomes: Sequence[object], results: Sequence[ResultOrError]
-) -> list[SagaStart]:
+) -> list[NewSaga]:
     """Return a cancellation saga to start for each confirmed order whose cancellation was just requested.
 
     A pending order needs none, because its checkout compensates itself.
     """
     return [
-        SagaStart(
+        NewSaga(
             cancellation_saga_id(command.order_id, result.order.version),
             CANCELLATION.name,
-            CancellationInput(command.order_id),
+            CancellationSagaInput(command.order_id),
             command.traceparent,
             command.trace_context,
         )
         for command, outcome, result in zip(commands, outcomes, results, strict=True)
-        if isinstance(command, RequestCancel)
-        and isinstance(outcome, OrderAppend)
+        if isinstance(command, RequestOrderCancellation)
+        and isinstance(outcome, OrderStreamAppend)
         and isinstance(result, OrderWriteResult)
         and result.order.is_decided
     ]
 
 
-async def _load_replayed_orders(uow: UnitOfWork, claims: Sequence[ClaimResult]) -> dict[bytes, OrderWriteResult]:
+async def _load_replayed_orders(uow: UnitOfWork, claims: Sequence[BarrierVerdict]) -> dict[bytes, OrderWriteResult]:
     """Load the orders that duplicate requests originally created, keyed by the encoded order id."""
-    order_ids = {claim.result.decode() for claim in claims if isinstance(claim, Replay)}
+    order_ids = {claim.result.decode() for claim in claims if isinstance(claim, DuplicateVerdict)}
     if not order_ids:
         return {}
     orders = await uow.orders.load(order_ids)
@@ -349,11 +360,11 @@ async def _load_replayed_orders(uow: UnitOfWork, claims: Sequence[ClaimResult]) 
     }
 
 
-def _resolve_duplicate(claim: ClaimResult, replays: dict[bytes, OrderWriteResult]) -> ResultOrError:
+def _resolve_duplicate(claim: BarrierVerdict, replays: dict[bytes, OrderWriteResult]) -> ResultOrError:
     match claim:
-        case Replay(result=order_id):
+        case DuplicateVerdict(result=order_id):
             return replays[order_id]
-        case FingerprintMismatch():
+        case KeyReusedVerdict():
             return _key_reused_error()
         case _:
             # A claim and its result commit together here, so no other claim state is possible.

@@ -22,32 +22,32 @@ from libs.cluster.lease_store_factory import open_lease_store
 from libs.edge.certificates import get_certificate_store
 from libs.edge.dead_letters_grpc import MESSAGE_SERVICE, add_dead_letter_servicer
 from libs.edge.dead_letters_http import dead_letter_router
-from libs.edge.grpc import create_server
-from libs.edge.http import create_admin_app, create_app
+from libs.edge.grpc_server import create_server
+from libs.edge.http_app import create_admin_app, create_app
 from libs.edge.serve import BackgroundTask, ServiceComponents, ServiceDefinition
 from libs.eventsourcing.rebuild import ProjectionRebuilder
 from libs.messaging.dead_letter_admin import PostgresDeadLetterAdmin
 from libs.messaging.redis_streams import RedisStreamsBroker
-from libs.messaging.relay import Relay
-from libs.participant.safeguards import ALL_SAFEGUARDS, Safeguards
+from libs.messaging.relay import OutboxRelay
+from libs.participant.safeguard_factories import ALL_SAFEGUARDS, SafeguardFactories
 from libs.resilience.admission_http import add_admission_control
 from libs.resilience.gcra import RateLimitPolicy
+from libs.resilience.grpc_service_client import GrpcServiceClient
 from libs.resilience.rate_limiter import LocalRateLimiter, RateLimiter, open_rate_limiter
-from libs.resilience.service_client import ServiceClient
 from libs.runtime.backlog_monitor import BacklogMonitor
 from libs.runtime.database import Database
-from libs.runtime.envelope_encryption import Encryptor
+from libs.runtime.envelope_encryption import EnvelopeEncryptor
 from libs.runtime.migrate import check_schema
 from libs.runtime.request_context import Priority
-from services.order.adapters.admin_actions import PostgresAdminActionService
+from services.order.adapters.admin_action_service import PostgresAdminActionService
 from services.order.adapters.admin_queries import PostgresAdminQueries
-from services.order.adapters.availability import CachedProductAvailability
+from services.order.adapters.audit_trail_readers import GrpcAuditTrailReader, GrpcParticipantEffectsReader
 from services.order.adapters.backlog_queries import BACKLOG_QUERIES, CHECKOUT_BACKLOG, CHECKOUT_POLL_INTERVAL_SECONDS
-from services.order.adapters.catalogue import ReadThroughCatalogue
+from services.order.adapters.catalogue import ReadThroughCatalogueLoader
 from services.order.adapters.order_projection import PROJECTION_NAME, apply_events
 from services.order.adapters.participant_contracts import CONTRACTS
-from services.order.adapters.participant_history import GrpcAuditTrailReader, GrpcParticipantStateReader
-from services.order.adapters.retention import FinishedOrderLookup, build_purge_jobs
+from services.order.adapters.product_availability import FallbackAvailabilityReader
+from services.order.adapters.retention import FinishedOrderLookup, build_purge_tasks
 from services.order.adapters.timeline_reader import PostgresTimelineReader
 from services.order.application import OrderApplicationService
 from services.order.config import OrderSettings
@@ -55,16 +55,16 @@ from services.order.coordination.choreography_timeouts import ChoreographyTimeou
 from services.order.coordination.decision_log import OrderDecisionLog
 from services.order.entrypoints import http, http_admin, http_products, http_projections
 from services.order.entrypoints.grpc import OrderServicer
-from services.order.entrypoints.grpc_admin import TransactionServicer
-from services.order.entrypoints.grpc_coordinator import CoordinatorServicer
+from services.order.entrypoints.grpc_admin import TransactionAdminServicer
+from services.order.entrypoints.grpc_coordinator import TransactionOutcomeServicer
 from services.order.entrypoints.grpc_products import ProductServicer
-from services.order.entrypoints.grpc_projections import ProjectionServicer
+from services.order.entrypoints.grpc_projections import ProjectionRebuildServicer
 from services.order.saga import SAGAS
 from services.order.wiring import (
     CheckoutCoordinators,
     CommitListener,
-    OrderCore,
-    OrderListeners,
+    OrderCoreComponents,
+    OrderProgressListeners,
     build_commit_listener,
     build_consumers,
     build_relay_listener,
@@ -85,7 +85,9 @@ ADMIN_GRPC_SERVICES = (
 
 
 @asynccontextmanager
-async def build(settings: OrderSettings, safeguards: Safeguards = ALL_SAFEGUARDS) -> AsyncIterator[ServiceComponents]:
+async def build(
+    settings: OrderSettings, safeguards: SafeguardFactories = ALL_SAFEGUARDS
+) -> AsyncIterator[ServiceComponents]:
     """Open the order service's connections, yield its components, and close the connections on exit."""
     async with AsyncExitStack() as stack:
         database = Database.open(settings.database_url, settings.database_pool_size, "dockyard-order")
@@ -105,10 +107,10 @@ async def build(settings: OrderSettings, safeguards: Safeguards = ALL_SAFEGUARDS
                 certificates.for_http_client() if certificates else None,
             )
         )
-        core = OrderCore.create(database, leases, settings, safeguards)
+        core = OrderCoreComponents.create(database, leases, settings, safeguards)
         clients = {
             name: await stack.enter_async_context(
-                ServiceClient.open(
+                GrpcServiceClient.open(
                     name, settings.addresses[name], certificates, safeguards.call_policy(name, core.clock)
                 )
             )
@@ -116,7 +118,7 @@ async def build(settings: OrderSettings, safeguards: Safeguards = ALL_SAFEGUARDS
         }
         coordinators = CheckoutCoordinators.create(core, clients, settings)
         projector, clock = core.projector, core.clock
-        listeners = OrderListeners.create(settings, clock, safeguards)
+        listeners = OrderProgressListeners.create(settings, clock, safeguards)
         notifier = listeners.create_replica_notifier(core, coordinators, cluster_database)
         workers = (
             projector,
@@ -128,7 +130,7 @@ async def build(settings: OrderSettings, safeguards: Safeguards = ALL_SAFEGUARDS
         )
         tasks: list[BackgroundTask] = [
             *(worker.run for worker in workers),
-            *(worker.run for worker in build_purge_jobs(database, settings, clock)),
+            *(worker.run for worker in build_purge_tasks(database, settings, clock)),
         ]
         commit_listeners: list[CommitListener] = [core.on_commit]
         rate_limiter: RateLimiter = LocalRateLimiter(clock)
@@ -136,7 +138,7 @@ async def build(settings: OrderSettings, safeguards: Safeguards = ALL_SAFEGUARDS
             broker = RedisStreamsBroker.open(settings.redis_url, settings.redis_namespace)
             stack.push_async_callback(broker.close)
             await broker.check()
-            relay = Relay(database, broker, "order", clock, lambda: core.membership.is_leader("relay"))
+            relay = OutboxRelay(database, broker, "order", clock, lambda: core.membership.is_leader("relay"))
             commit_listeners.append(build_relay_listener(relay))
             tasks += [relay.run, *build_consumers(core, broker)]
             rate_limiter = await stack.enter_async_context(
@@ -151,10 +153,10 @@ class OrderApiBuilder:
 
     def __init__(
         self,
-        core: OrderCore,
+        core: OrderCoreComponents,
         coordinators: CheckoutCoordinators,
-        clients: Mapping[str, ServiceClient],
-        listeners: OrderListeners,
+        clients: Mapping[str, GrpcServiceClient],
+        listeners: OrderProgressListeners,
         rate_limiter: RateLimiter,
         settings: OrderSettings,
     ) -> None:
@@ -162,8 +164,8 @@ class OrderApiBuilder:
         self._rate_limiter = core.safeguards.rate_limiter or rate_limiter
         self._order_rate = RateLimitPolicy("orders", settings.rate_limit_orders_per_10s, RATE_LIMIT_WINDOW_SECONDS)
         database, clock, queries = core.database, core.clock, core.queries
-        self._catalogue = ReadThroughCatalogue(database, clients["inventory"])
-        self._availability = CachedProductAvailability(
+        self._catalogue = ReadThroughCatalogueLoader(database, clients["inventory"])
+        self._availability = FallbackAvailabilityReader(
             database, clients["inventory"], clock, lambda: core.membership.is_leader("availability")
         )
         self._application = OrderApplicationService(
@@ -174,14 +176,14 @@ class OrderApiBuilder:
             listeners.subscriptions,
             clock,
             core.ids,
-            Encryptor(settings.card_public_key, clock.monotonic),
+            EnvelopeEncryptor(settings.card_public_key, clock.monotonic),
             listeners.admission,
             allow_naive=settings.allow_naive,
         )
         trails = GrpcAuditTrailReader(clients, clock, settings.audit_trail_timeout_seconds)
         self._timelines = PostgresTimelineReader(database, core.saga_log, queries, trails, clock)
         self._admin_queries = PostgresAdminQueries(database, SAGAS, core.saga_log, queries, clock)
-        participant_states = GrpcParticipantStateReader(trails)
+        participant_states = GrpcParticipantEffectsReader(trails)
         self._admin_actions = PostgresAdminActionService(
             database, self._admin_queries, core.uow_factory, coordinators.executor, participant_states, clock
         )
@@ -235,13 +237,13 @@ class OrderApiBuilder:
             queries, self._core.command_batcher, self._core.clock, self._core.safeguards.decide
         )
         coordination_pb2_grpc.add_CoordinatorServiceServicer_to_server(
-            CoordinatorServicer(coordinator, FinishedOrderLookup(self._core.database)), server
+            TransactionOutcomeServicer(coordinator, FinishedOrderLookup(self._core.database)), server
         )
 
     def _add_admin_services(self, server: grpc.aio.Server) -> None:
-        transactions = TransactionServicer(self._admin_queries, self._admin_actions)
+        transactions = TransactionAdminServicer(self._admin_queries, self._admin_actions)
         admin_pb2_grpc.add_TransactionServiceServicer_to_server(transactions, server)
-        projections_pb2_grpc.add_ProjectionServiceServicer_to_server(ProjectionServicer(self._rebuild), server)
+        projections_pb2_grpc.add_ProjectionServiceServicer_to_server(ProjectionRebuildServicer(self._rebuild), server)
         add_dead_letter_servicer(server, self._dead_letters)
 
 

@@ -13,13 +13,13 @@ from opentelemetry.context import Context
 
 from libs.kernel.money import Money
 from libs.participant.barrier import Barrier
-from libs.saga.log import LogAppend
+from libs.saga.log import LogAppendRequest
 from services.order.choreography import ChoreographyStage
 from services.order.domain import Order, OrderEvent
-from services.order.saga import CancellationInput, CheckoutInput
+from services.order.saga import CancellationSagaInput, CheckoutSagaInput
 
 
-class OrderAppend(msgspec.Struct, frozen=True):
+class OrderStreamAppend(msgspec.Struct, frozen=True):
     """Events to append to an order's stream, with the expected stream `version` and the order `after` them."""
 
     after: Order
@@ -28,17 +28,17 @@ class OrderAppend(msgspec.Struct, frozen=True):
     traceparent: str = ""
 
 
-class SagaStart(msgspec.Struct, frozen=True):
+class NewSaga(msgspec.Struct, frozen=True):
     """A saga to store in the current database transaction and to run after the commit."""
 
     saga_id: str
     saga: str
-    input: CheckoutInput | CancellationInput
+    input: CheckoutSagaInput | CancellationSagaInput
     traceparent: str
     trace_context: Context | None = None
 
 
-class ChoreographyStart(msgspec.Struct, frozen=True):
+class NewChoreography(msgspec.Struct, frozen=True):
     """A new choreographed checkout to register, so that its deadline is monitored."""
 
     order_id: str
@@ -54,7 +54,7 @@ class ChoreographyTransition(msgspec.Struct, frozen=True):
     event: str = ""
 
 
-class ObservedEvent(msgspec.Struct, frozen=True):
+class ConsumedCheckoutEvent(msgspec.Struct, frozen=True):
     """A consumed event of a choreographed checkout, with a short detail such as an error code or payment id."""
 
     order_id: str
@@ -102,7 +102,7 @@ class OrderRepository(Protocol):
         """Return the ids of the given orders whose stored events this replica cannot decode."""
         ...
 
-    async def append(self, appends: Sequence[OrderAppend]) -> Sequence[Order | None]:
+    async def append(self, appends: Sequence[OrderStreamAppend]) -> Sequence[Order | None]:
         """Append events to the orders' streams and add their integration events to the outbox.
 
         Returns the stored order for each append, or None if it had a version conflict.
@@ -123,17 +123,17 @@ class CatalogueRepository(Protocol):
 
 
 class SagaRepository(Protocol):
-    async def append_log(self, log_appends: Sequence[LogAppend]) -> None:
+    async def append_log(self, log_appends: Sequence[LogAppendRequest]) -> None:
         """Append entries to saga logs. Raises `LogConflictError` if another replica has taken over a saga."""
         ...
 
-    async def start(self, starts: Sequence[SagaStart]) -> None:
+    async def start(self, starts: Sequence[NewSaga]) -> None:
         """Store new sagas in the current transaction. They start running after the commit."""
         ...
 
 
 class ChoreographyRepository(Protocol):
-    async def start(self, starts: Sequence[ChoreographyStart]) -> None:
+    async def start(self, starts: Sequence[NewChoreography]) -> None:
         """Register new choreographed checkouts with a deadline, so that a stall is detected."""
         ...
 
@@ -145,7 +145,7 @@ class ChoreographyRepository(Protocol):
         """Store the new stages of choreographed checkouts and reset their deadlines."""
         ...
 
-    async def record_events(self, events: Sequence[ObservedEvent]) -> None:
+    async def record_events(self, events: Sequence[ConsumedCheckoutEvent]) -> None:
         """Lock the checkouts, log their consumed events (at most one per order) and reset their deadlines."""
         ...
 

@@ -9,7 +9,7 @@ from collections.abc import Mapping
 import msgspec
 
 from libs.kernel.money import Money
-from libs.saga.definition import Command, CommandFactory, RetryPolicy, Saga, Step, StepKind
+from libs.saga.definition import CommandFactory, RetryPolicy, Saga, SagaCommand, Step, StepKind
 from libs.saga.remote_action import RemoteAction
 from libs.saga.tcc import build_tcc_saga
 from libs.saga.two_phase_commit import build_two_phase_saga
@@ -25,7 +25,7 @@ SHORT_RETRY = RetryPolicy(attempts_max=14, first_delay_seconds=0.1, delay_second
 OUTAGE_TOLERANCE_SECONDS = 600.0
 
 
-class CheckoutInput(msgspec.Struct, frozen=True):
+class CheckoutSagaInput(msgspec.Struct, frozen=True):
     """The input of a checkout saga. `card` is the encrypted card token, which is erased when the saga ends."""
 
     order_id: str
@@ -36,7 +36,7 @@ class CheckoutInput(msgspec.Struct, frozen=True):
     card: str = ""
 
 
-class CancellationInput(msgspec.Struct, frozen=True):
+class CancellationSagaInput(msgspec.Struct, frozen=True):
     order_id: str
 
 
@@ -54,9 +54,9 @@ class BookShipment(msgspec.Struct, frozen=True):
     address: Address
 
 
-def to_checkout_input(order: Order) -> CheckoutInput:
+def to_checkout_input(order: Order) -> CheckoutSagaInput:
     """Build the checkout input from an order that is being placed and so still has its card token."""
-    return CheckoutInput(
+    return CheckoutSagaInput(
         order_id=order.order_id,
         customer_id=order.customer_id,
         lines=tuple(OrderLine(line.sku, line.quantity) for line in order.lines),
@@ -68,10 +68,10 @@ def to_checkout_input(order: Order) -> CheckoutInput:
 
 def _local_command(command: str) -> CommandFactory:
     """Return a factory for a saga command that the order service executes itself, without an execution mode."""
-    return lambda saga_input, _: Command("order", command, saga_input.order_id)
+    return lambda saga_input, _: SagaCommand("order", command, saga_input.order_id)
 
 
-def _get_order_id(saga_input: CheckoutInput | CancellationInput) -> str:
+def _get_order_id(saga_input: CheckoutSagaInput | CancellationSagaInput) -> str:
     return saga_input.order_id
 
 
@@ -140,8 +140,8 @@ CHECKOUT_SAGAS = {ORCHESTRATED: CHECKOUT, TCC: CHECKOUT_TCC, TWO_PHASE: CHECKOUT
 SAGAS = {saga.name: saga for saga in (*CHECKOUT_SAGAS.values(), CANCELLATION)}
 # The type into which the saga log decodes each saga's input.
 INPUT_TYPES: Mapping[str, type] = {
-    **{saga.name: CheckoutInput for saga in CHECKOUT_SAGAS.values()},
-    CANCELLATION.name: CancellationInput,
+    **{saga.name: CheckoutSagaInput for saga in CHECKOUT_SAGAS.values()},
+    CANCELLATION.name: CancellationSagaInput,
 }
 
 

@@ -23,7 +23,7 @@ from services.order.domain import (
     OrderShipped,
     OrderStatus,
 )
-from services.order.read_model import OrderTimeline, ParticipantHistory, TimelineEntry, TimelineEntryKind
+from services.order.read_ports import OrderTimeline, ParticipantTimeline, TimelineEntry, TimelineEntryKind
 from services.order.saga import SAGAS
 
 FULFILLED_STATUSES = frozenset({OrderStatus.CONFIRMED, OrderStatus.SHIPPED})
@@ -32,7 +32,7 @@ PLACEHOLDER_KINDS = frozenset({TimelineEntryKind.UNAVAILABLE, TimelineEntryKind.
 
 
 @dataclass(frozen=True, slots=True)
-class TimedEvent:
+class TimestampedOrderEvent:
     """An order event with the time at which it was recorded."""
 
     at: datetime
@@ -60,12 +60,12 @@ class ChoreographyState:
 
 
 @dataclass(frozen=True, slots=True)
-class OrderFacts:
+class LocalTimelineData:
     """The order service's own data for a timeline. `trace_id` identifies the request that placed the order."""
 
     order: Order
     trace_id: str
-    events: Sequence[TimedEvent]
+    events: Sequence[TimestampedOrderEvent]
     sagas: Sequence[StoredSaga] = ()
     choreography: ChoreographyState | None = None
 
@@ -79,7 +79,7 @@ class CheckoutProgress:
     since: datetime | None = None
 
 
-def build_timeline(facts: OrderFacts, trails: Sequence[ParticipantHistory], now: datetime) -> OrderTimeline:
+def build_timeline(facts: LocalTimelineData, trails: Sequence[ParticipantTimeline], now: datetime) -> OrderTimeline:
     """Merge an order's events, coordination log and participant histories into one timeline, oldest first."""
     entries = [_event_entry(event) for event in facts.events]
     entries += [entry for saga in facts.sagas for entry in _saga_log_entries(saga)]
@@ -111,7 +111,7 @@ def purged_placeholder(now: datetime, service: str) -> TimelineEntry:
     return TimelineEntry(now, service, "records purged", kind=TimelineEntryKind.PURGED)
 
 
-def _is_purged(facts: OrderFacts) -> bool:
+def _is_purged(facts: LocalTimelineData) -> bool:
     """Return True if the order had a checkout saga or choreography whose records have been purged."""
     placed, *later = facts.events
     was_rejected_immediately = bool(later) and isinstance(later[0].event, OrderRejected) and later[0].at == placed.at
@@ -123,7 +123,7 @@ def _is_purged(facts: OrderFacts) -> bool:
     )
 
 
-def _get_progress(facts: OrderFacts, entries: Sequence[TimelineEntry], now: datetime) -> CheckoutProgress:
+def _get_progress(facts: LocalTimelineData, entries: Sequence[TimelineEntry], now: datetime) -> CheckoutProgress:
     """Return the progress of the order's newest saga, which may be a cancellation, or else of its checkout."""
     if facts.sagas:
         return _saga_progress(facts.sagas[-1])
@@ -172,7 +172,7 @@ def _naive_progress(order: Order, last_progress_at: datetime, now: datetime) -> 
     )
 
 
-def _event_entry(timed: TimedEvent) -> TimelineEntry:
+def _event_entry(timed: TimestampedOrderEvent) -> TimelineEntry:
     return TimelineEntry(
         timed.at,
         "order",
@@ -222,7 +222,7 @@ def _consumed_entry(message: ChoreographyLogEntry) -> TimelineEntry:
     return TimelineEntry(message.at, "order", description, detail=message.detail, kind=TimelineEntryKind.MESSAGE)
 
 
-def _published_entries(events: Sequence[TimedEvent]) -> Iterator[TimelineEntry]:
+def _published_entries(events: Sequence[TimestampedOrderEvent]) -> Iterator[TimelineEntry]:
     """Yield a timeline entry for each event that the order published during its choreographed checkout."""
     for timed in events:
         event = timed.event

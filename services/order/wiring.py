@@ -10,11 +10,11 @@ from libs.eventsourcing.projection import Projector
 from libs.kernel.errors import DockyardError
 from libs.messaging.consumer import Consumer
 from libs.messaging.redis_streams import RedisStreamsBroker
-from libs.messaging.relay import Relay
-from libs.participant.safeguards import ALL_SAFEGUARDS, Safeguards
+from libs.messaging.relay import OutboxRelay
+from libs.participant.safeguard_factories import ALL_SAFEGUARDS, SafeguardFactories
 from libs.resilience.admission import AdmissionController
 from libs.resilience.backpressure import Backpressure
-from libs.resilience.service_client import ServiceClient
+from libs.resilience.grpc_service_client import GrpcServiceClient
 from libs.runtime import lag_registry
 from libs.runtime.batching import Batcher
 from libs.runtime.clock import IdGenerator, SystemClock
@@ -28,14 +28,14 @@ from libs.telemetry.tracing import restore_context, use_context
 from services.order.adapters import order_projection
 from services.order.adapters.backlog_queries import LAG_SECONDS_MAX
 from services.order.adapters.order_metrics import record_order_metrics
-from services.order.adapters.order_subscriptions import OrderSubscriptionRegistry, ReplicaNotifier
+from services.order.adapters.order_subscriptions import CrossReplicaOrderNotifier, OrderSubscriptionRegistry
 from services.order.adapters.participant_contracts import CONTRACTS
 from services.order.adapters.queries import PostgresOrderQueries
 from services.order.adapters.unit_of_work import CommittedChanges, PostgresUnitOfWorkFactory
 from services.order.config import OrderSettings
-from services.order.coordination.local_commit import OrderLocalCommitter
+from services.order.coordination.local_commit import SagaFinalStepCommitter
 from services.order.coordination.local_participant import LocalOrderParticipant
-from services.order.coordination.naive import NaiveCheckoutRunner
+from services.order.coordination.naive_checkout import NaiveCheckoutRunner
 from services.order.domain import CHOREOGRAPHED, NAIVE, Order, OrderStatus
 from services.order.entrypoints.event_handlers import (
     CHECKOUT_EVENT_TYPES,
@@ -43,14 +43,14 @@ from services.order.entrypoints.event_handlers import (
     ProductEventHandler,
     ShipmentEventHandler,
 )
-from services.order.handlers import OrderCommand, OrderHandlers, OrderWriteResult, PlaceOrderRequest
+from services.order.handlers import OrderCommand, OrderCommandHandlers, OrderWriteResult, PlaceOrderRequest
 from services.order.saga import CHECKOUT_SAGAS, INPUT_TYPES, SAGAS
 
 CommitListener = Callable[[CommittedChanges], None]
 
 
 @dataclass(frozen=True, slots=True)
-class OrderCore:
+class OrderCoreComponents:
     """The order service's write-side and read-side components, without its APIs and gRPC clients."""
 
     database: Database
@@ -64,12 +64,16 @@ class OrderCore:
     saga_log: PostgresSagaLog
     membership: ClusterMembership
     cohorts: CohortScheduler
-    safeguards: Safeguards
+    safeguards: SafeguardFactories
 
     @classmethod
     def create(
-        cls, database: Database, leases: LeaseStore, settings: OrderSettings, safeguards: Safeguards = ALL_SAFEGUARDS
-    ) -> "OrderCore":
+        cls,
+        database: Database,
+        leases: LeaseStore,
+        settings: OrderSettings,
+        safeguards: SafeguardFactories = ALL_SAFEGUARDS,
+    ) -> "OrderCoreComponents":
         clock = SystemClock()
         membership = ClusterMembership(leases, clock)
         ids = IdGenerator(clock)
@@ -81,7 +85,7 @@ class OrderCore:
             get_fencing_token=lambda: membership.token,
             barrier_factory=safeguards.barrier,
         )
-        handlers = OrderHandlers(uow_factory)
+        handlers = OrderCommandHandlers(uow_factory)
         projector = Projector(
             database,
             order_projection.PROJECTION_NAME,
@@ -132,7 +136,7 @@ class CheckoutCoordinators:
 
     @classmethod
     def create(
-        cls, core: OrderCore, clients: Mapping[str, ServiceClient], settings: OrderSettings
+        cls, core: OrderCoreComponents, clients: Mapping[str, GrpcServiceClient], settings: OrderSettings
     ) -> "CheckoutCoordinators":
         clock = core.clock
         remote_participants = [
@@ -152,7 +156,7 @@ class CheckoutCoordinators:
             core.membership,
             clock,
             in_flight_max=in_flight_max,
-            committer=OrderLocalCommitter(core.uow_factory, local_participant),
+            committer=SagaFinalStepCommitter(core.uow_factory, local_participant),
         )
         return cls(
             remote_participants,
@@ -174,8 +178,8 @@ class CheckoutCoordinators:
         for order in orders:
             if not order.is_decided and order.cancel_requested:
                 self.executor.request_cancel(order.order_id, order.cancel_requested)
-            elif not order.is_decided and order.withdrawn:
-                self.executor.request_cancel(order.order_id, "the checkout was aborted", order.withdrawn)
+            elif not order.is_decided and order.abort_code:
+                self.executor.request_cancel(order.order_id, "the checkout was aborted", order.abort_code)
 
 
 def _is_new(order: Order, coordinations: Collection[str]) -> bool:
@@ -183,7 +187,7 @@ def _is_new(order: Order, coordinations: Collection[str]) -> bool:
 
 
 @dataclass(frozen=True, slots=True)
-class OrderListeners:
+class OrderProgressListeners:
     """The listeners to each order's progress: requests that wait for the order, and admission control."""
 
     subscriptions: OrderSubscriptionRegistry
@@ -191,8 +195,8 @@ class OrderListeners:
 
     @classmethod
     def create(
-        cls, settings: OrderSettings, clock: SystemClock, safeguards: Safeguards = ALL_SAFEGUARDS
-    ) -> "OrderListeners":
+        cls, settings: OrderSettings, clock: SystemClock, safeguards: SafeguardFactories = ALL_SAFEGUARDS
+    ) -> "OrderProgressListeners":
         admission = safeguards.admission(
             "orders",
             capacity=settings.orders_in_flight_max,
@@ -211,8 +215,8 @@ class OrderListeners:
                 self.admission.release(order.order_id, sample=order.status is OrderStatus.CONFIRMED)
 
     def create_replica_notifier(
-        self, core: OrderCore, coordinators: CheckoutCoordinators, database: Database
-    ) -> ReplicaNotifier:
+        self, core: OrderCoreComponents, coordinators: CheckoutCoordinators, database: Database
+    ) -> CrossReplicaOrderNotifier:
         """Create the notifier that exchanges order decisions and cancellations with the other replicas."""
 
         def is_tracked(order_id: str) -> bool:
@@ -242,14 +246,14 @@ class OrderListeners:
                 # Another replica decided it, so its latency is not known here.
                 self.admission.release(order.order_id)
 
-        notifier = ReplicaNotifier(
+        notifier = CrossReplicaOrderNotifier(
             core.queries, database, has_other_replicas, is_tracked, get_tracked_ids, on_remote_update, core.clock
         )
         self.subscriptions.on_subscribe = notifier.request_updates
         return notifier
 
 
-def build_relay_listener(relay: Relay) -> CommitListener:
+def build_relay_listener(relay: OutboxRelay) -> CommitListener:
     """Build the commit listener that wakes the outbox relay.
 
     Choreographed checkouts advance through events, so theirs are published immediately. Other events wait for the
@@ -266,9 +270,9 @@ def build_relay_listener(relay: Relay) -> CommitListener:
 
 
 def build_commit_listener(
-    listeners: OrderListeners,
+    listeners: OrderProgressListeners,
     coordinators: CheckoutCoordinators,
-    notifier: ReplicaNotifier,
+    notifier: CrossReplicaOrderNotifier,
     extra_listeners: Sequence[CommitListener],
 ) -> CommitListener:
     """Build the callback that passes committed changes to all listeners on this replica."""
@@ -285,7 +289,7 @@ def build_commit_listener(
     return on_commit
 
 
-def build_consumers(core: OrderCore, broker: RedisStreamsBroker) -> list[BackgroundTask]:
+def build_consumers(core: OrderCoreComponents, broker: RedisStreamsBroker) -> list[BackgroundTask]:
     """Build the background tasks that consume catalogue, shipment and checkout events."""
     database, clock, uow_factory, inbox = core.database, core.clock, core.uow_factory, core.safeguards.inbox
     catalogue = Consumer(

@@ -17,8 +17,8 @@ from services.payment.commands import (
     build_refund_command,
 )
 from services.payment.domain import CHARGE, Payment, PaymentStatus, new_payment
-from services.payment.handlers import PaymentResult
-from services.payment.ports import Account, Posting, Queries
+from services.payment.handlers import PaymentCommandResult
+from services.payment.ports import Account, LedgerPosting, Queries
 
 
 class PaymentApplicationService:
@@ -30,7 +30,7 @@ class PaymentApplicationService:
 
     def __init__(
         self,
-        dispatcher: CommandDispatcher[BeginCommand, PaymentResult],
+        dispatcher: CommandDispatcher[BeginCommand, PaymentCommandResult],
         queries: Queries,
         idempotency_keys: IdempotencyKeyStore,
         clock: Clock,
@@ -50,7 +50,7 @@ class PaymentApplicationService:
         card: str,
         step: str = CHARGE,
         options: CommandOptions = DEFAULT_OPTIONS,
-    ) -> PaymentResult:
+    ) -> PaymentCommandResult:
         """Charge a card, or only authorise the amount if `options.mode` is reserve or prepare.
 
         `card` is the provider's card token, either plain or encrypted for this transaction.
@@ -69,13 +69,13 @@ class PaymentApplicationService:
 
     async def confirm(
         self, transaction_id: str, step: str = CHARGE, options: CommandOptions = DEFAULT_OPTIONS
-    ) -> PaymentResult:
+    ) -> PaymentCommandResult:
         """Capture a transaction's authorised payment. A prepared charge must be confirmed in prepare mode."""
         return await self._dispatcher.execute(build_capture_command(transaction_id, step, options.mode), options)
 
     async def refund(
         self, transaction_id: str, step: str = CHARGE, options: CommandOptions = DEFAULT_OPTIONS
-    ) -> PaymentResult:
+    ) -> PaymentCommandResult:
         """Refund a transaction's charge or void its authorisation. A prepared charge needs prepare mode."""
         return await self._dispatcher.execute(build_refund_command(transaction_id, step, options.mode), options)
 
@@ -98,7 +98,7 @@ class PaymentApplicationService:
         """Return a customer account with its balance, or raise `NotFoundError`."""
         return await self._queries.get_account(validate_field("account_id", account_id))
 
-    async def list_postings(self, account_id: str, page_token: str, limit: int) -> tuple[list[Posting], str]:
+    async def list_postings(self, account_id: str, page_token: str, limit: int) -> tuple[list[LedgerPosting], str]:
         """Return one page of an account's ledger postings, newest first, and the next page token.
 
         Raises:

@@ -3,7 +3,7 @@
 import msgspec
 
 from libs.kernel.errors import InvalidRequestError
-from libs.participant.barrier import BarrierKey, ClaimRequest, ExecutionMode, Operation
+from libs.participant.barrier import BarrierClaimRequest, BarrierKey, ExecutionMode, Operation
 from libs.participant.commands import build_claim_request
 from services.payment.domain import CHARGE, Payment, ProviderVerdict, validate_payment
 
@@ -14,7 +14,7 @@ class BeginCharge(msgspec.Struct, frozen=True):
     `lease_ms` is how long an authorisation is held before the service queries the transaction's outcome.
     """
 
-    claim_request: ClaimRequest
+    claim_request: BarrierClaimRequest
     payment: Payment
     lease_ms: int = 0
 
@@ -22,28 +22,28 @@ class BeginCharge(msgspec.Struct, frozen=True):
 class BeginCapture(msgspec.Struct, frozen=True):
     """Command to start capturing an authorised payment."""
 
-    claim_request: ClaimRequest
+    claim_request: BarrierClaimRequest
 
 
-class BeginRefund(msgspec.Struct, frozen=True):
+class BeginRefundOrVoid(msgspec.Struct, frozen=True):
     """Command to start compensating a payment: a charge is refunded and an authorisation is voided.
 
     If `publish_result` is true, the outcome is published as a checkout event.
     """
 
-    claim_request: ClaimRequest
+    claim_request: BarrierClaimRequest
     publish_result: bool = False
 
 
 class OpenAccount(msgspec.Struct, frozen=True):
     """Command to create or rename a customer account."""
 
-    claim_request: ClaimRequest
+    claim_request: BarrierClaimRequest
     account_id: str
     name: str
 
 
-BeginCommand = BeginCharge | BeginCapture | BeginRefund | OpenAccount
+BeginCommand = BeginCharge | BeginCapture | BeginRefundOrVoid | OpenAccount
 
 
 # A settle command records the provider's result. Its `payment` is the state at the time of the provider call.
@@ -94,14 +94,16 @@ def build_refund_command(
     mode: ExecutionMode = ExecutionMode.IMMEDIATE,
     *,
     publish_result: bool = False,
-) -> BeginRefund:
+) -> BeginRefundOrVoid:
     """Build the command to refund a transaction's charge or void its authorisation."""
-    return BeginRefund(_build_claim_request(BarrierKey(transaction_id, step, Operation.UNDO), "", mode), publish_result)
+    return BeginRefundOrVoid(
+        _build_claim_request(BarrierKey(transaction_id, step, Operation.UNDO), "", mode), publish_result
+    )
 
 
 def build_completion_command(
     transaction_id: str, operation: Operation, mode: ExecutionMode
-) -> BeginCapture | BeginRefund:
+) -> BeginCapture | BeginRefundOrVoid:
     """Build the command that completes a held or prepared payment: capture to confirm, refund to undo."""
     build = build_capture_command if operation is Operation.CONFIRM else build_refund_command
     return build(transaction_id, mode=mode)
@@ -115,7 +117,7 @@ def build_open_account_command(key: str, account_id: str, name: str) -> OpenAcco
     return OpenAccount(claim_request, account_id, name)
 
 
-def _build_claim_request(key: BarrierKey, payload: str, mode: ExecutionMode) -> ClaimRequest:
+def _build_claim_request(key: BarrierKey, payload: str, mode: ExecutionMode) -> BarrierClaimRequest:
     """Build a command's barrier claim. Raise `InvalidRequestError` if a hold or prepare has the wrong step."""
     if mode is not ExecutionMode.IMMEDIATE and key.step != CHARGE:
         raise InvalidRequestError(f"step must be {CHARGE} in reserve or prepare mode")

@@ -90,14 +90,14 @@ class ChargeDecline(msgspec.Struct, frozen=True):
     message: str
 
 
-class VoidedBeforeAuthorisation(msgspec.Struct, frozen=True):
+class AlreadyVoidedVerdict(msgspec.Struct, frozen=True):
     """The provider's verdict that an authorisation was voided before it arrived, and can never succeed."""
 
 
-ProviderVerdict = ChargeApproval | ChargeDecline | VoidedBeforeAuthorisation
+ProviderVerdict = ChargeApproval | ChargeDecline | AlreadyVoidedVerdict
 
 
-class DecisionOutcome(Enum):
+class OutcomeWithoutProviderCall(Enum):
     """The result of a payment command when the payment's status decides it without a provider call."""
 
     DONE = auto()
@@ -107,11 +107,11 @@ class DecisionOutcome(Enum):
     ALREADY_COMPENSATED = auto()
 
 
-class PaymentDecision(msgspec.Struct, frozen=True):
+class PaymentTransitionDecision(msgspec.Struct, frozen=True):
     """A payment's next state and the command's outcome, which is None if the provider must be called."""
 
     payment: Payment
-    outcome: DecisionOutcome | None = None
+    outcome: OutcomeWithoutProviderCall | None = None
 
 
 class LedgerEntry(msgspec.Struct, frozen=True):
@@ -166,17 +166,17 @@ def transition(payment: Payment, status: PaymentStatus) -> Payment:
     return replace(payment, status=status)
 
 
-def retry_charge(payment: Payment) -> PaymentDecision:
+def retry_charge(payment: Payment) -> PaymentTransitionDecision:
     """Decide how to handle a retry of an unfinished charge: call the provider again unless voiding has begun."""
-    return PaymentDecision(
+    return PaymentTransitionDecision(
         payment,
-        DecisionOutcome.ALREADY_COMPENSATED
+        OutcomeWithoutProviderCall.ALREADY_COMPENSATED
         if payment.status in {PaymentStatus.VOIDING, PaymentStatus.VOIDED}
         else None,
     )
 
 
-def confirm(payment: Payment | None) -> PaymentDecision:
+def confirm(payment: Payment | None) -> PaymentTransitionDecision:
     """Decide how to confirm a payment: start capturing it if it is authorised.
 
     Raises:
@@ -186,47 +186,47 @@ def confirm(payment: Payment | None) -> PaymentDecision:
         raise RejectedError("the transaction has no authorised payment to confirm", code="hold-not-found")
     match payment.status:
         case PaymentStatus.AUTHORISED:
-            return PaymentDecision(transition(payment, PaymentStatus.CAPTURING))
+            return PaymentTransitionDecision(transition(payment, PaymentStatus.CAPTURING))
         case PaymentStatus.CHARGED:
-            return PaymentDecision(payment, DecisionOutcome.DONE)
+            return PaymentTransitionDecision(payment, OutcomeWithoutProviderCall.DONE)
         case PaymentStatus.VOIDING | PaymentStatus.VOIDED | PaymentStatus.REFUNDING | PaymentStatus.REFUNDED:
-            return PaymentDecision(payment, DecisionOutcome.NO_OP)
+            return PaymentTransitionDecision(payment, OutcomeWithoutProviderCall.NO_OP)
         case _:
-            return PaymentDecision(payment)
+            return PaymentTransitionDecision(payment)
 
 
-def reverse(payment: Payment) -> PaymentDecision:
+def reverse(payment: Payment) -> PaymentTransitionDecision:
     """Decide how to compensate a payment: refund a charge, or void an authorisation.
 
     If a charge or capture is in flight, the refund is only marked as requested.
     """
     match payment.status:
         case PaymentStatus.DECLINED:
-            return PaymentDecision(payment, DecisionOutcome.NO_OP)
+            return PaymentTransitionDecision(payment, OutcomeWithoutProviderCall.NO_OP)
         case PaymentStatus.REFUNDED | PaymentStatus.VOIDED:
-            return PaymentDecision(payment, DecisionOutcome.DONE)
+            return PaymentTransitionDecision(payment, OutcomeWithoutProviderCall.DONE)
         case PaymentStatus.CHARGING | PaymentStatus.CAPTURING:
-            return PaymentDecision(replace(payment, refund_requested=True))
+            return PaymentTransitionDecision(replace(payment, refund_requested=True))
         case PaymentStatus.CHARGED:
-            return PaymentDecision(transition(payment, PaymentStatus.REFUNDING))
+            return PaymentTransitionDecision(transition(payment, PaymentStatus.REFUNDING))
         case PaymentStatus.AUTHORISING | PaymentStatus.AUTHORISED:
-            return PaymentDecision(transition(payment, PaymentStatus.VOIDING))
+            return PaymentTransitionDecision(transition(payment, PaymentStatus.VOIDING))
         case _:
-            return PaymentDecision(payment)
+            return PaymentTransitionDecision(payment)
 
 
-def prepare(payment: Payment) -> PaymentDecision:
+def prepare(payment: Payment) -> PaymentTransitionDecision:
     """Decide the prepare phase of two-phase commit for a payment whose authorisation has finished.
 
     An authorised payment moves to capturing, so that recovery captures it once the transaction commits.
     """
     if payment.status is PaymentStatus.AUTHORISED:
-        return PaymentDecision(transition(payment, PaymentStatus.CAPTURING), DecisionOutcome.DONE)
-    return PaymentDecision(
+        return PaymentTransitionDecision(transition(payment, PaymentStatus.CAPTURING), OutcomeWithoutProviderCall.DONE)
+    return PaymentTransitionDecision(
         payment,
-        DecisionOutcome.ALREADY_COMPENSATED
+        OutcomeWithoutProviderCall.ALREADY_COMPENSATED
         if payment.status in {PaymentStatus.VOIDING, PaymentStatus.VOIDED}
-        else DecisionOutcome.DONE,
+        else OutcomeWithoutProviderCall.DONE,
     )
 
 
@@ -245,7 +245,7 @@ def apply_verdict(payment: Payment, verdict: ProviderVerdict) -> tuple[Payment, 
             return replace(updated, provider_reference=reference), entry
         case ChargeDecline(code=code):
             return replace(transition(payment, PaymentStatus.DECLINED), decline_code=code), None
-        case VoidedBeforeAuthorisation():
+        case AlreadyVoidedVerdict():
             return replace(transition(payment, PaymentStatus.VOIDED), decline_code=AUTHORISATION_VOIDED), None
 
 

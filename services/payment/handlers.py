@@ -14,16 +14,16 @@ from msgspec.structs import replace
 
 from libs.kernel.errors import DockyardError, RejectedError
 from libs.kernel.money import Money
-from libs.participant.barrier import BarrierKey, ClaimResult, FirstAttempt, InProgress
+from libs.participant.barrier import BarrierKey, BarrierVerdict, FirstAttemptVerdict, InProgressVerdict
 from libs.participant.commands import batch_key
-from libs.participant.results import StoredResult, rejection_result, result_from_claim, should_store, to_outcome
+from libs.participant.stored_results import StoredResult, rejection_result, result_from_claim, should_store, to_outcome
 from libs.participant.unit_of_work import UnitOfWorkFactory
 from services.payment import domain
 from services.payment.commands import (
     BeginCapture,
     BeginCharge,
     BeginCommand,
-    BeginRefund,
+    BeginRefundOrVoid,
     OpenAccount,
     SettleCapture,
     SettleCharge,
@@ -32,48 +32,58 @@ from services.payment.commands import (
     SettleVoid,
     settle_key,
 )
-from services.payment.domain import ChargeDecline, DecisionOutcome, LedgerEntry, Payment, PaymentDecision, PaymentStatus
+from services.payment.domain import (
+    ChargeDecline,
+    LedgerEntry,
+    OutcomeWithoutProviderCall,
+    Payment,
+    PaymentStatus,
+    PaymentTransitionDecision,
+)
 from services.payment.ports import NewPayment, UnitOfWork
 
 
-class PaymentResult(msgspec.Struct, frozen=True):
+class PaymentCommandResult(msgspec.Struct, frozen=True):
     """Result of a payment command. The fields are empty if there was nothing to refund or capture."""
 
     payment_id: str = ""
     amount: Money | None = None
 
 
-class ProviderCallRequired(msgspec.Struct, frozen=True):
+class NeedsProviderCallOutcome(msgspec.Struct, frozen=True):
     """Outcome of a payment command that has no result yet because the payment provider must be called."""
 
     payment: Payment
 
 
-BeginOutcome = PaymentResult | ProviderCallRequired | DockyardError
+BeginOutcome = PaymentCommandResult | NeedsProviderCallOutcome | DockyardError
 
 
-class _BeginPlan(msgspec.Struct, frozen=True):
+class _BeginCommandPlan(msgspec.Struct, frozen=True):
     """The outcome of one begin command and the rows to write for it.
 
     `payment` is updated, `new_payment` is inserted, and `account` is created or renamed.
     """
 
-    outcome: StoredResult[PaymentResult] | ProviderCallRequired | DockyardError
+    outcome: StoredResult[PaymentCommandResult] | NeedsProviderCallOutcome | DockyardError
     payment: Payment | None = None
     new_payment: NewPayment | None = None
     account: OpenAccount | None = None
     publish_result: bool = False
 
 
-_decode_result = msgspec.json.Decoder(StoredResult[PaymentResult]).decode
-EMPTY_RESULT = StoredResult(PaymentResult())
+_decode_result = msgspec.json.Decoder(StoredResult[PaymentCommandResult]).decode
+EMPTY_RESULT = StoredResult(PaymentCommandResult())
 NOT_A_CHARGE = StoredResult[Any](code="not-a-charge", message="this transaction and step have no charge to refund")
 ALREADY_COMPENSATED = StoredResult[Any](code="already-compensated", message="the charge was already compensated")
 # Results for the decision outcomes other than DONE.
-RESULT_BY_OUTCOME = {DecisionOutcome.NO_OP: EMPTY_RESULT, DecisionOutcome.ALREADY_COMPENSATED: ALREADY_COMPENSATED}
+RESULT_BY_OUTCOME = {
+    OutcomeWithoutProviderCall.NO_OP: EMPTY_RESULT,
+    OutcomeWithoutProviderCall.ALREADY_COMPENSATED: ALREADY_COMPENSATED,
+}
 
 
-class PaymentHandlers:
+class PaymentCommandHandlers:
     """Handlers that begin or settle a batch of payment commands in one database transaction."""
 
     def __init__(self, units: UnitOfWorkFactory[Any]) -> None:
@@ -89,12 +99,12 @@ class PaymentHandlers:
         async with self._units.open_no_wait() as unit:
             return await begin(unit, commands)
 
-    async def settle(self, commands: Sequence[SettleCommand]) -> Sequence[PaymentResult | DockyardError]:
+    async def settle(self, commands: Sequence[SettleCommand]) -> Sequence[PaymentCommandResult | DockyardError]:
         """Settle a batch of payments with the provider's results in one transaction, waiting for row locks."""
         async with self._units.open() as unit:
             return await settle(unit, commands)
 
-    async def settle_no_wait(self, commands: Sequence[SettleCommand]) -> Sequence[PaymentResult | DockyardError]:
+    async def settle_no_wait(self, commands: Sequence[SettleCommand]) -> Sequence[PaymentCommandResult | DockyardError]:
         """Settle a batch of payments, raising `LockTimeoutError` instead of waiting for a locked row."""
         async with self._units.open_no_wait() as unit:
             return await settle(unit, commands)
@@ -104,7 +114,7 @@ async def begin(unit: UnitOfWork, commands: Sequence[BeginCommand]) -> list[Begi
     """Claim each command in the barrier and record its payment as pending before the provider is called.
 
     Returns:
-        For each command: its result, an error, or `ProviderCallRequired`.
+        For each command: its result, an error, or `NeedsProviderCallOutcome`.
     """
     claims = await unit.barrier.claim([command.claim_request for command in commands])
     claimed = [
@@ -114,7 +124,9 @@ async def begin(unit: UnitOfWork, commands: Sequence[BeginCommand]) -> list[Begi
     keys = [batch_key(command) for command, claim, stored in claimed if stored is None and _has_payment(command, claim)]
     payments = await unit.payments.lock(keys)
     plans = [
-        _BeginPlan(stored) if stored is not None else _plan_command(command, claim, payments.get(batch_key(command)))
+        _BeginCommandPlan(stored)
+        if stored is not None
+        else _plan_command(command, claim, payments.get(batch_key(command)))
         for command, claim, stored in claimed
     ]
     await unit.payments.add([plan.new_payment for plan in plans if plan.new_payment])
@@ -130,28 +142,29 @@ async def begin(unit: UnitOfWork, commands: Sequence[BeginCommand]) -> list[Begi
         ],
     )
     return [
-        plan.outcome if isinstance(plan.outcome, ProviderCallRequired) else to_outcome(plan.outcome) for plan in plans
+        plan.outcome if isinstance(plan.outcome, NeedsProviderCallOutcome) else to_outcome(plan.outcome)
+        for plan in plans
     ]
 
 
-def _has_payment(command: BeginCommand, claim: ClaimResult) -> bool:
+def _has_payment(command: BeginCommand, claim: BarrierVerdict) -> bool:
     """Return True if a payment row may already exist for the command. A first charge attempt has none."""
     match command:
         case BeginCharge():
-            return isinstance(claim, InProgress)
-        case BeginCapture() | BeginRefund():
-            return isinstance(claim, FirstAttempt | InProgress)
+            return isinstance(claim, InProgressVerdict)
+        case BeginCapture() | BeginRefundOrVoid():
+            return isinstance(claim, FirstAttemptVerdict | InProgressVerdict)
         case OpenAccount():
             return False
 
 
-def _plan_command(command: BeginCommand, claim: ClaimResult, existing: Payment | None) -> _BeginPlan:
+def _plan_command(command: BeginCommand, claim: BarrierVerdict, existing: Payment | None) -> _BeginCommandPlan:
     match command:
         case OpenAccount():
-            return _BeginPlan(StoredResult(PaymentResult()), account=command)
+            return _BeginCommandPlan(StoredResult(PaymentCommandResult()), account=command)
         case BeginCharge(payment=payment) if existing is None:
             lease_ms = command.lease_ms if payment.status is PaymentStatus.AUTHORISING else None
-            return _BeginPlan(ProviderCallRequired(payment), new_payment=NewPayment(payment, lease_ms))
+            return _BeginCommandPlan(NeedsProviderCallOutcome(payment), new_payment=NewPayment(payment, lease_ms))
         case BeginCharge(payment=payment):
             assert existing is not None
             return _plan_from_decision(existing, domain.retry_charge(existing), publish_result=payment.publish_result)
@@ -159,33 +172,33 @@ def _plan_command(command: BeginCommand, claim: ClaimResult, existing: Payment |
             try:
                 decision = domain.confirm(existing)
             except RejectedError as error:
-                return _BeginPlan(rejection_result(error))
+                return _BeginCommandPlan(rejection_result(error))
             return _plan_from_decision(existing, decision)
-        case BeginRefund() if existing is None:
+        case BeginRefundOrVoid() if existing is None:
             # The action left no payment, or its record may have been purged. Either way there is nothing to refund.
-            return _BeginPlan(NOT_A_CHARGE if isinstance(claim, FirstAttempt) else EMPTY_RESULT)
-        case BeginRefund(publish_result=publish_result):
+            return _BeginCommandPlan(NOT_A_CHARGE if isinstance(claim, FirstAttemptVerdict) else EMPTY_RESULT)
+        case BeginRefundOrVoid(publish_result=publish_result):
             assert existing is not None
             return _plan_from_decision(existing, domain.reverse(existing), publish_result=publish_result)
 
 
 def _plan_from_decision(
-    existing: Payment | None, decision: PaymentDecision, *, publish_result: bool = False
-) -> _BeginPlan:
+    existing: Payment | None, decision: PaymentTransitionDecision, *, publish_result: bool = False
+) -> _BeginCommandPlan:
     """Convert a domain decision to a plan that has either a final result or a required provider call.
 
     `publish_result` marks a pending payment so that its outcome is published as an event.
     """
     if decision.outcome is not None:
-        return _BeginPlan(
+        return _BeginCommandPlan(
             RESULT_BY_OUTCOME.get(decision.outcome) or _success_result(decision.payment),
             publish_result=decision.payment.publish_result,
         )
     updated = replace(decision.payment, publish_result=decision.payment.publish_result or publish_result)
-    return _BeginPlan(ProviderCallRequired(updated), updated if updated != existing else None)
+    return _BeginCommandPlan(NeedsProviderCallOutcome(updated), updated if updated != existing else None)
 
 
-async def settle(unit: UnitOfWork, commands: Sequence[SettleCommand]) -> list[PaymentResult | DockyardError]:
+async def settle(unit: UnitOfWork, commands: Sequence[SettleCommand]) -> list[PaymentCommandResult | DockyardError]:
     """Apply the provider's results to the payments, post the ledger entries, and store each command's result."""
     payments = await unit.payments.lock({settle_key(command) for command in commands})
     originals = [payments[settle_key(command)] for command in commands]
@@ -219,7 +232,7 @@ def _apply_settlement(command: SettleCommand, payment: Payment) -> tuple[Payment
             return domain.apply_refund(payment)
 
 
-def _settlement_result(command: SettleCommand, payment: Payment) -> StoredResult[PaymentResult]:
+def _settlement_result(command: SettleCommand, payment: Payment) -> StoredResult[PaymentCommandResult]:
     if not isinstance(command, SettleCharge):
         return _success_result(payment)
     if payment.decline_code:
@@ -229,7 +242,7 @@ def _settlement_result(command: SettleCommand, payment: Payment) -> StoredResult
 
 
 async def _record_results(
-    unit: UnitOfWork, results: Sequence[tuple[BarrierKey, StoredResult[PaymentResult], bool]]
+    unit: UnitOfWork, results: Sequence[tuple[BarrierKey, StoredResult[PaymentCommandResult], bool]]
 ) -> None:
     """Store command results in the barrier, and publish the deferred events of those flagged for publishing."""
     await unit.barrier.store_results([(key, msgspec.json.encode(result)) for key, result, _ in results])
@@ -238,16 +251,16 @@ async def _record_results(
     )
 
 
-def _to_event_outcome(result: StoredResult[PaymentResult]) -> str | RejectedError:
+def _to_event_outcome(result: StoredResult[PaymentCommandResult]) -> str | RejectedError:
     """Return the payment id of a successful result, or the rejection of a failed one."""
     return result.done.payment_id if result.done else RejectedError(result.message, code=result.code)
 
 
-def _success_result(payment: Payment) -> StoredResult[PaymentResult]:
-    return StoredResult(PaymentResult(payment.payment_id, payment.amount))
+def _success_result(payment: Payment) -> StoredResult[PaymentCommandResult]:
+    return StoredResult(PaymentCommandResult(payment.payment_id, payment.amount))
 
 
-async def prepare(unit: UnitOfWork, command: BeginCommand) -> tuple[PaymentResult | DockyardError, bool]:
+async def prepare(unit: UnitOfWork, command: BeginCommand) -> tuple[PaymentCommandResult | DockyardError, bool]:
     """Move an authorised payment to capturing, inside a database transaction that is about to be prepared.
 
     Returns:
@@ -259,11 +272,13 @@ async def prepare(unit: UnitOfWork, command: BeginCommand) -> tuple[PaymentResul
     is_new = decision.payment != payment
     await unit.payments.save([decision.payment] if is_new else [])
     return to_outcome(
-        ALREADY_COMPENSATED if decision.outcome is DecisionOutcome.ALREADY_COMPENSATED else _success_result(payment)
+        ALREADY_COMPENSATED
+        if decision.outcome is OutcomeWithoutProviderCall.ALREADY_COMPENSATED
+        else _success_result(payment)
     ), is_new
 
 
-def build_prepared_result(command: BeginCommand) -> PaymentResult:
+def build_prepared_result(command: BeginCommand) -> PaymentCommandResult:
     """Build the result for a retry of a charge that an earlier attempt has already prepared."""
     assert isinstance(command, BeginCharge), "only charges are prepared"
-    return PaymentResult(command.payment.payment_id, command.payment.amount)
+    return PaymentCommandResult(command.payment.payment_id, command.payment.amount)

@@ -6,38 +6,38 @@ from pathlib import Path
 from dockyard_contracts.payment.v1 import payment_pb2, payment_pb2_grpc
 from libs.participant.command_dispatcher import CommandDispatcher
 from libs.participant.idempotency_keys import IdempotencyKeyStore
-from libs.participant.service import ParticipantDefinition, ParticipantResources
+from libs.participant.service_assembly import ParticipantDefinition, ParticipantResources
 from services.payment.adapters.payment_provider import BREAKER_CONFIG, HttpPaymentProvider
-from services.payment.adapters.queries import BACKLOG_QUERIES, PaymentQueries
+from services.payment.adapters.queries import BACKLOG_QUERIES, PostgresPaymentQueries
 from services.payment.adapters.unit_of_work import PaymentUnitOfWork
 from services.payment.application import PaymentApplicationService
-from services.payment.charge_preparer import ChargePreparer
 from services.payment.commands import build_completion_command
 from services.payment.config import PaymentSettings
 from services.payment.entrypoints.events import CheckoutEventHandler, create_command_builders
 from services.payment.entrypoints.grpc import PaymentServicer
 from services.payment.entrypoints.http import create_router
-from services.payment.handlers import PaymentHandlers, build_prepared_result, prepare
-from services.payment.payment_flow import PaymentFlow
+from services.payment.handlers import PaymentCommandHandlers, build_prepared_result, prepare
+from services.payment.payment_flow import PaymentCommandExecutor
 from services.payment.payment_worker import PaymentWorkerPool
 from services.payment.ports import PaymentProvider
+from services.payment.two_phase_commit import TwoPhaseChargeParticipant
 
 MIGRATIONS = Path(__file__).parent / "migrations"
 
 
-class PaymentService:
+class PaymentComponents:
     """The wired components of the payment service, without its HTTP and gRPC servers."""
 
     def __init__(self, resources: ParticipantResources[PaymentSettings], provider: PaymentProvider) -> None:
         clock, settings = resources.clock, resources.settings
         self.units = units = resources.create_unit_factory(partial(PaymentUnitOfWork, clock=clock, ids=resources.ids))
-        self.flow = PaymentFlow(PaymentHandlers(units), provider, clock)
+        self.flow = PaymentCommandExecutor(PaymentCommandHandlers(units), provider, clock)
         captures = resources.create_prepare_manager(units, prepare, build_prepared_result)
         resources.drain_hooks.append(self.flow.drain)
         self.dispatcher = CommandDispatcher(
-            self.flow.execute, ChargePreparer(self.flow, captures), build_completion_command
+            self.flow.execute, TwoPhaseChargeParticipant(self.flow, captures), build_completion_command
         )
-        self.queries = PaymentQueries(resources.database)
+        self.queries = PostgresPaymentQueries(resources.database)
         self.application = PaymentApplicationService(
             self.dispatcher, self.queries, IdempotencyKeyStore(units), clock, resources.lease_ms
         )
@@ -54,7 +54,7 @@ class PaymentService:
         self.response_timeout_seconds = settings.batch_response_timeout_seconds
 
 
-def build_service(resources: ParticipantResources[PaymentSettings]) -> PaymentService:
+def build_service(resources: ParticipantResources[PaymentSettings]) -> PaymentComponents:
     """Build the payment service with an HTTP client for the payment provider."""
     settings = resources.settings
     policy = resources.safeguards.call_policy(
@@ -62,7 +62,7 @@ def build_service(resources: ParticipantResources[PaymentSettings]) -> PaymentSe
     )
     provider = HttpPaymentProvider(settings.psp_url, settings.card_private_keys, settings.psp_timeout_seconds, policy)
     resources.exit_stack.push_async_callback(provider.close)
-    return PaymentService(resources, provider)
+    return PaymentComponents(resources, provider)
 
 
 PROCESS = ParticipantDefinition(

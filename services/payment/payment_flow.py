@@ -26,7 +26,7 @@ from services.payment.commands import (
     BeginCapture,
     BeginCharge,
     BeginCommand,
-    BeginRefund,
+    BeginRefundOrVoid,
     OpenAccount,
     SettleCapture,
     SettleCharge,
@@ -39,7 +39,7 @@ from services.payment.commands import (
     settle_key,
 )
 from services.payment.domain import ChargeDecline, Payment, PaymentStatus, ProviderVerdict, pending_operation
-from services.payment.handlers import PaymentHandlers, PaymentResult, ProviderCallRequired
+from services.payment.handlers import NeedsProviderCallOutcome, PaymentCommandHandlers, PaymentCommandResult
 from services.payment.ports import ManualActionRequiredError, PaymentProvider, UnfinishedPaymentQueries
 
 # The deadline for one call to the provider, with its retries. A repeated command joins the call in flight.
@@ -64,18 +64,18 @@ log = get_logger(__name__)
 R = TypeVar("R")
 
 
-class PaymentFlow:
+class PaymentCommandExecutor:
     """Executor of charges, captures and refunds that applies each at most once, despite retries and crashes."""
 
-    def __init__(self, handlers: PaymentHandlers, provider: PaymentProvider, clock: Clock) -> None:
-        self._begin_batcher: Batcher[BeginCommand, PaymentResult | ProviderCallRequired] = Batcher(
+    def __init__(self, handlers: PaymentCommandHandlers, provider: PaymentProvider, clock: Clock) -> None:
+        self._begin_batcher: Batcher[BeginCommand, PaymentCommandResult | NeedsProviderCallOutcome] = Batcher(
             "begin payments",
             handlers.begin_no_wait,
             key=batch_key,
             blocked_handler=handlers.begin,
             monotonic=clock.monotonic,
         )
-        self._settle_batcher: Batcher[SettleCommand, PaymentResult] = Batcher(
+        self._settle_batcher: Batcher[SettleCommand, PaymentCommandResult] = Batcher(
             "settle payments",
             handlers.settle_no_wait,
             key=settle_key,
@@ -86,11 +86,11 @@ class PaymentFlow:
         self._calls_in_flight = 0
         self._provider = provider
         self._clock = clock
-        self._single_flight: SingleFlight[PaymentResult] = SingleFlight("payment provider")
+        self._single_flight: SingleFlight[PaymentCommandResult] = SingleFlight("payment provider")
         # Backoff of rejected payments, by payment id: (delay in seconds, monotonic time of the next attempt).
         self._backoffs: dict[str, tuple[float, float]] = {}
 
-    async def execute(self, command: BeginCommand, options: CommandOptions = DEFAULT_OPTIONS) -> PaymentResult:
+    async def execute(self, command: BeginCommand, options: CommandOptions = DEFAULT_OPTIONS) -> PaymentCommandResult:
         """Execute a payment command, calling the payment provider if necessary, and return its result.
 
         The deadline in `options` applies only to charges. Captures and refunds run however late they are.
@@ -108,11 +108,11 @@ class PaymentFlow:
                 )
             case BeginCapture():
                 return await self._run_single_flight(command, lambda: self._capture(command))
-            case BeginRefund():
+            case BeginRefundOrVoid():
                 return await self._run_single_flight(command, lambda: self._refund_or_void(command))
             case OpenAccount():
                 result = await self._begin_batcher.submit(command)
-                assert isinstance(result, PaymentResult), "opening an account needs no provider call"
+                assert isinstance(result, PaymentCommandResult), "opening an account needs no provider call"
                 return result
 
     async def drain(self) -> None:
@@ -167,7 +167,9 @@ class PaymentFlow:
         except Exception:  # Outermost handler of background work: one broken payment must not stop the others.
             log.exception("payment could not be resumed", extra={"payment_id": payment.payment_id})
 
-    async def _resume_operation(self, payment: Payment, operation: Operation, *, is_retry: bool) -> PaymentResult:
+    async def _resume_operation(
+        self, payment: Payment, operation: Operation, *, is_retry: bool
+    ) -> PaymentCommandResult:
         match operation:
             case Operation.DO:
                 command = build_charge_command(payment)
@@ -178,8 +180,8 @@ class PaymentFlow:
                 return await self.execute(build_refund_command(payment.transaction_id, payment.step))
 
     async def _run_single_flight(
-        self, command: BeginCommand, work: Callable[[], Awaitable[PaymentResult]]
-    ) -> PaymentResult:
+        self, command: BeginCommand, work: Callable[[], Awaitable[PaymentCommandResult]]
+    ) -> PaymentCommandResult:
         """Run the work for a payment command, or join an identical command that is already in flight.
 
         The single flight covers begin, the provider call and settle. Otherwise a duplicate could read the payment as
@@ -194,9 +196,9 @@ class PaymentFlow:
         *,
         deadline_at: float = math.inf,
         is_retry: bool | None = None,
-    ) -> PaymentResult:
+    ) -> PaymentCommandResult:
         result = await self._begin_batcher.submit(command, deadline=deadline_at)
-        if isinstance(result, PaymentResult):
+        if isinstance(result, PaymentCommandResult):
             return result
         payment = result.payment
         # `begin` returns a different object if the payment already existed, so the provider may have been called.
@@ -223,9 +225,9 @@ class PaymentFlow:
                 raise _manual_action_error(rejection) from rejection
             return ChargeDecline(rejection.code, rejection.message)
 
-    async def _capture(self, command: BeginCapture) -> PaymentResult:
+    async def _capture(self, command: BeginCapture) -> PaymentCommandResult:
         result = await self._begin_batcher.submit(command)
-        if isinstance(result, PaymentResult):
+        if isinstance(result, PaymentCommandResult):
             return result
         if result.payment.status in {PaymentStatus.CHARGING, PaymentStatus.AUTHORISING}:
             with _unavailable_as_in_doubt():
@@ -233,14 +235,14 @@ class PaymentFlow:
                 return await self._capture(command)
         return await self._capture_and_settle(command, result.payment)
 
-    async def _capture_and_settle(self, command: BeginCapture, payment: Payment) -> PaymentResult:
+    async def _capture_and_settle(self, command: BeginCapture, payment: Payment) -> PaymentCommandResult:
         with _unavailable_as_in_doubt(), _provider_span("capture", payment):
             await self._call_required(payment, self._provider.capture)
             return await self._settle_batcher.submit(SettleCapture(command.claim_request.key, payment))
 
-    async def _refund_or_void(self, command: BeginRefund) -> PaymentResult:
+    async def _refund_or_void(self, command: BeginRefundOrVoid) -> PaymentCommandResult:
         result = await self._begin_batcher.submit(command)
-        if isinstance(result, PaymentResult):
+        if isinstance(result, PaymentCommandResult):
             return result
         payment, key = result.payment, command.claim_request.key
         if payment.status in {PaymentStatus.CHARGING, PaymentStatus.CAPTURING}:

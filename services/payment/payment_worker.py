@@ -21,7 +21,7 @@ log = get_logger(__name__)
 
 
 @dataclass(frozen=True, slots=True)
-class PendingPayment:
+class QueuedPayment:
     """A payment that needs a provider call, with the trace context of the event that started it."""
 
     payment: Payment
@@ -47,9 +47,9 @@ class PaymentWorkerPool:
         self._clock = clock
         self._queue_timeout_seconds = queue_timeout_seconds
         # Items are (monotonic expiry time, payment).
-        self._queue: asyncio.Queue[tuple[float, PendingPayment]] = asyncio.Queue(queue_size_max)
+        self._queue: asyncio.Queue[tuple[float, QueuedPayment]] = asyncio.Queue(queue_size_max)
 
-    def enqueue(self, payments: Sequence[PendingPayment]) -> None:
+    def enqueue(self, payments: Sequence[QueuedPayment]) -> None:
         """Queue committed payments for the workers. Those that do not fit are left to the recovery task."""
         free_slots = self._queue.maxsize - self._queue.qsize()
         expires_at = self._clock.monotonic() + self._queue_timeout_seconds

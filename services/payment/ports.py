@@ -9,7 +9,7 @@ from typing import Protocol
 
 import msgspec
 
-from libs.choreography.events import RuleMatch
+from libs.choreography.event_mapping import RuleMatch
 from libs.kernel.errors import InDoubtError, RejectedError
 from libs.kernel.money import Money
 from libs.participant.audit_trail import AuditTrail
@@ -37,7 +37,7 @@ class PaymentProvider(Protocol):
         ...
 
     async def authorise(self, payment: Payment) -> ProviderVerdict:
-        """Authorise the payment's amount on its card. After a void, return `VoidedBeforeAuthorisation`."""
+        """Authorise the payment's amount on its card. After a void, return `AlreadyVoidedVerdict`."""
         ...
 
     async def capture(self, payment: Payment) -> None:
@@ -133,7 +133,7 @@ class Account(msgspec.Struct, frozen=True):
     charged: Money
 
 
-class Posting(msgspec.Struct, frozen=True):
+class LedgerPosting(msgspec.Struct, frozen=True):
     """One side of a ledger entry. The amount is positive for a debit and negative for a credit."""
 
     posting_id: int
@@ -150,7 +150,7 @@ class Queries(Protocol):
         """Return a customer account with its balance, or raise `NotFoundError`."""
         ...
 
-    async def list_postings(self, account_id: str, before: str, limit: int) -> tuple[list[Posting], str]:
+    async def list_postings(self, account_id: str, before: str, limit: int) -> tuple[list[LedgerPosting], str]:
         """Return one page of an account's postings, newest first, and the next cursor ("" on the last page).
 
         Raises:

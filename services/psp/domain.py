@@ -69,14 +69,14 @@ class Charge(msgspec.Struct, frozen=True):
     status: ChargeStatus = ChargeStatus.CAPTURED
 
 
-class CaptureOrVoid(msgspec.Struct, frozen=True):
+class CaptureOrVoidRequest(msgspec.Struct, frozen=True):
     """A request to move an authorised charge to the captured or voided status."""
 
     charge_id: str
     status: ChargeStatus
 
 
-class ReversalRequest(msgspec.Struct, frozen=True):
+class VoidByKeyRequest(msgspec.Struct, frozen=True):
     """A request to void the authorisation with the idempotency key `key`, even if it arrives later.
 
     Like an ISO 8583 reversal, it repeats the details of the original request, which may never have arrived.
@@ -149,19 +149,19 @@ def charge_outcome(request: ChargeRequest, stored: Charge) -> Charge | DockyardE
     return stored
 
 
-def reversal_outcome(request: ReversalRequest, stored: Charge) -> Charge | DockyardError:
+def reversal_outcome(request: VoidByKeyRequest, stored: Charge) -> Charge | DockyardError:
     """Return the voided charge for a reversal, or an error if the stored charge differs or was captured."""
     if not _matches_charge(request, stored):
         return IdempotencyKeyReusedError("this key belongs to a charge with a different reference, amount or currency")
-    return capture_or_void_outcome(CaptureOrVoid(stored.charge_id, ChargeStatus.VOIDED), stored)
+    return capture_or_void_outcome(CaptureOrVoidRequest(stored.charge_id, ChargeStatus.VOIDED), stored)
 
 
-def _matches_charge(request: ChargeRequest | ReversalRequest, stored: Charge) -> bool:
+def _matches_charge(request: ChargeRequest | VoidByKeyRequest, stored: Charge) -> bool:
     requested = request.reference, request.amount_minor, request.currency
     return requested == (stored.reference, stored.amount_minor, stored.currency)
 
 
-def capture_or_void_outcome(request: CaptureOrVoid, stored: Charge | None) -> Charge | DockyardError:
+def capture_or_void_outcome(request: CaptureOrVoidRequest, stored: Charge | None) -> Charge | DockyardError:
     """Return the charge if it has the requested status (captured or voided), and otherwise an error."""
     if stored is None:
         return NotFoundError(f"there is no charge {request.charge_id}")

@@ -5,7 +5,7 @@ from collections.abc import AsyncIterator
 from contextlib import AsyncExitStack, asynccontextmanager
 from pathlib import Path
 
-from libs.edge.http import create_admin_app, create_app
+from libs.edge.http_app import create_admin_app, create_app
 from libs.edge.serve import ServiceComponents, ServiceDefinition
 from libs.runtime.batching import Batcher
 from libs.runtime.clock import IdGenerator, SystemClock
@@ -13,7 +13,7 @@ from libs.runtime.database import Database
 from libs.runtime.migrate import check_schema
 from services.psp.adapters.postgres import PostgresChargeRepository
 from services.psp.config import PspSettings
-from services.psp.entrypoints.http import ChargeBatchers, SimulatedProvider, create_router
+from services.psp.entrypoints.http import DatabaseWriteBatchers, SimulatedProvider, create_router
 
 MIGRATIONS = Path(__file__).parent / "migrations"
 # Uvicorn logs this error when a connection is dropped without a response. The simulator does that on purpose.
@@ -30,7 +30,7 @@ async def build(settings: PspSettings) -> AsyncIterator[ServiceComponents]:
         stack.push_async_callback(database.close)
         await check_schema(database, MIGRATIONS)
         store = PostgresChargeRepository(database, IdGenerator(clock))
-        batchers = ChargeBatchers(
+        batchers = DatabaseWriteBatchers(
             Batcher("charges", store.charge, key=lambda request: request.key),
             Batcher("refunds", store.refund, key=lambda request: request.charge_id),
             Batcher("captures and voids", store.capture_or_void, key=lambda request: request.charge_id),

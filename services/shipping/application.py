@@ -11,17 +11,17 @@ from libs.participant.audit_trail import AuditTrail
 from libs.participant.barrier import BarrierKey, Operation
 from libs.participant.command_dispatcher import CommandDispatcher
 from libs.participant.command_options import DEFAULT_OPTIONS, CommandOptions
-from libs.participant.commands import Command, build_claim_request
+from libs.participant.commands import ParticipantCommand, build_claim_request
 from libs.participant.idempotency_keys import IdempotencyKeyStore
 from libs.runtime.clock import Clock
 from libs.telemetry.tracing import current_traceparent
-from services.shipping.domain import PARCELS_PER_DAY_MAX, Address, CarrierZone
+from services.shipping.domain import PARCELS_PER_DAY_MAX, Address, CarrierZoneCapacity
 from services.shipping.handlers import (
     BookShipment,
     CreateCarrier,
     DispatchShipment,
     ShippingAction,
-    ShippingResult,
+    ShippingCommandResult,
     build_booking_command,
     build_completion_command,
 )
@@ -39,7 +39,7 @@ class ShippingApplicationService:
 
     def __init__(
         self,
-        dispatcher: CommandDispatcher[Command[ShippingAction], ShippingResult],
+        dispatcher: CommandDispatcher[ParticipantCommand[ShippingAction], ShippingCommandResult],
         queries: Queries,
         idempotency_keys: IdempotencyKeyStore,
         clock: Clock,
@@ -53,18 +53,18 @@ class ShippingApplicationService:
 
     async def book(
         self, transaction_id: str, address: Address, parcels: int, options: CommandOptions = DEFAULT_OPTIONS
-    ) -> ShippingResult:
+    ) -> ShippingCommandResult:
         """Book, hold or prepare a shipment for a transaction, depending on `options.mode`."""
         action = BookShipment(address, parcels, self._clock.now(), options.lease_ms or self._lease_ms)
         return await self._dispatcher.execute(build_booking_command(transaction_id, action, options.mode), options)
 
-    async def confirm(self, transaction_id: str, options: CommandOptions = DEFAULT_OPTIONS) -> ShippingResult:
+    async def confirm(self, transaction_id: str, options: CommandOptions = DEFAULT_OPTIONS) -> ShippingCommandResult:
         """Confirm a transaction's held shipment. A prepared booking must be confirmed in prepare mode."""
         return await self._dispatcher.execute(
             build_completion_command(transaction_id, Operation.CONFIRM, options.mode), options
         )
 
-    async def cancel(self, transaction_id: str, options: CommandOptions = DEFAULT_OPTIONS) -> ShippingResult:
+    async def cancel(self, transaction_id: str, options: CommandOptions = DEFAULT_OPTIONS) -> ShippingCommandResult:
         """Cancel a transaction's booked or held shipment. A prepared booking needs prepare mode."""
         return await self._dispatcher.execute(
             build_completion_command(transaction_id, Operation.UNDO, options.mode), options
@@ -84,7 +84,9 @@ class ShippingApplicationService:
         await self._submit(key, "dispatch", shipment_id.encode(), effect)
         return await self._queries.get_shipment(shipment_id)
 
-    async def create_carrier(self, key: str, carrier_id: str, name: str, carrier_zones: Sequence[CarrierZone]) -> None:
+    async def create_carrier(
+        self, key: str, carrier_id: str, name: str, carrier_zones: Sequence[CarrierZoneCapacity]
+    ) -> None:
         """Create a carrier, or update its name and daily capacity. Raise `InvalidRequestError` for invalid input."""
         validate_field("carrier_id", carrier_id)
         validate_field("name", name)
@@ -97,12 +99,14 @@ class ShippingApplicationService:
         payload = msgspec.json.encode((carrier_id, name, carrier_zones))
         await self._submit(key, "create-carrier", payload, CreateCarrier(carrier_id, name, tuple(carrier_zones)))
 
-    async def list_carriers(self, page_token: str, limit: int) -> tuple[list[tuple[str, str, list[CarrierZone]]], str]:
+    async def list_carriers(
+        self, page_token: str, limit: int
+    ) -> tuple[list[tuple[str, str, list[CarrierZoneCapacity]]], str]:
         """Return one page of carriers as (id, name, zones) tuples, ordered by id, and the next page token."""
         carriers, next_cursor = await self._queries.list_carriers(decode_page_token(page_token, "carriers"), limit)
         return carriers, encode_page_token(next_cursor, "carriers")
 
     async def _submit(self, key: str, operation: str, payload: bytes, effect: ShippingAction) -> None:
         await self._dispatcher.execute(
-            Command(build_claim_request(BarrierKey(f"key:{key}", operation, Operation.DO), payload), effect)
+            ParticipantCommand(build_claim_request(BarrierKey(f"key:{key}", operation, Operation.DO), payload), effect)
         )

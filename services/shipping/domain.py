@@ -55,7 +55,7 @@ class Address(msgspec.Struct, frozen=True):
     zone: str
 
 
-class CarrierZone(msgspec.Struct, frozen=True):
+class CarrierZoneCapacity(msgspec.Struct, frozen=True):
     """A carrier's daily parcel capacity for one destination zone."""
 
     carrier_id: str
@@ -67,7 +67,7 @@ CapacityKey = tuple[str, str, date]
 """The (carrier id, zone, ship date) for which shipping capacity is counted."""
 
 
-class Slot(msgspec.Struct, frozen=True):
+class CarrierCapacitySlot(msgspec.Struct, frozen=True):
     """The carrier capacity that a shipment occupies: a number of parcels for one zone on one date."""
 
     carrier_id: str
@@ -107,7 +107,7 @@ def bookable_dates(today: date, booking_window_days: int) -> list[date]:
     return [today + timedelta(days=offset) for offset in range(1, booking_window_days + 1)]
 
 
-def capacity_keys(carrier_zones: Iterable[CarrierZone], days: Iterable[date]) -> set[CapacityKey]:
+def capacity_keys(carrier_zones: Iterable[CarrierZoneCapacity], days: Iterable[date]) -> set[CapacityKey]:
     """Return the capacity key for every combination of carrier zone and day."""
     days = list(days)
     return {(carrier_zone.carrier_id, carrier_zone.zone, day) for carrier_zone in carrier_zones for day in days}
@@ -116,10 +116,10 @@ def capacity_keys(carrier_zones: Iterable[CarrierZone], days: Iterable[date]) ->
 def choose_slot(
     zone: str,
     parcels: int,
-    carrier_zones: Sequence[CarrierZone],
+    carrier_zones: Sequence[CarrierZoneCapacity],
     remaining: Mapping[CapacityKey, int],
     days: Sequence[date],
-) -> Slot:
+) -> CarrierCapacitySlot:
     """Choose the shipping slot on the earliest day with enough capacity, preferring the lowest carrier id.
 
     Raises:
@@ -137,12 +137,16 @@ def choose_slot(
 
 
 def find_slot_on_day(
-    zone: str, parcels: int, carrier_zones: Sequence[CarrierZone], remaining: Mapping[CapacityKey, int], day: date
-) -> Slot | None:
+    zone: str,
+    parcels: int,
+    carrier_zones: Sequence[CarrierZoneCapacity],
+    remaining: Mapping[CapacityKey, int],
+    day: date,
+) -> CarrierCapacitySlot | None:
     """Return a slot with the first carrier, by id, that has enough capacity on the day, or None."""
     for carrier_zone in sorted((item for item in carrier_zones if item.zone == zone), key=lambda item: item.carrier_id):
         if remaining[carrier_zone.carrier_id, zone, day] >= parcels:
-            return Slot(carrier_zone.carrier_id, zone, day, parcels)
+            return CarrierCapacitySlot(carrier_zone.carrier_id, zone, day, parcels)
     return None
 
 

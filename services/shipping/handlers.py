@@ -9,16 +9,16 @@ import msgspec
 from msgspec.structs import replace
 
 from libs.kernel.errors import ConflictError, DockyardError, LockTimeoutError, NotFoundError, RejectedError
-from libs.participant.barrier import BarrierKey, ClaimRequest, ExecutionMode, Operation
-from libs.participant.commands import Command, build_claim_request, get_transaction_id
-from libs.participant.results import StoredResult, rejection_result
+from libs.participant.barrier import BarrierClaimRequest, BarrierKey, ExecutionMode, Operation
+from libs.participant.commands import ParticipantCommand, build_claim_request, get_transaction_id
+from libs.participant.stored_results import StoredResult, rejection_result
 from services.shipping.domain import (
     INITIAL_STATUS,
     Address,
     CapacityKey,
-    CarrierZone,
+    CarrierCapacitySlot,
+    CarrierZoneCapacity,
     ShipmentStatus,
-    Slot,
     bookable_dates,
     capacity_keys,
     choose_slot,
@@ -45,7 +45,7 @@ class BookShipment(msgspec.Struct, frozen=True):
     lease_ms: int = 0
 
 
-class ConfirmOrUndo(msgspec.Struct, frozen=True):
+class ConfirmOrCancelBooking(msgspec.Struct, frozen=True):
     """Command payload that confirms or cancels a shipment booking, as the barrier key's operation says."""
 
 
@@ -58,13 +58,13 @@ class DispatchShipment(msgspec.Struct, frozen=True):
 class CreateCarrier(msgspec.Struct, frozen=True):
     carrier_id: str
     name: str
-    carrier_zones: tuple[CarrierZone, ...]
+    carrier_zones: tuple[CarrierZoneCapacity, ...]
 
 
-ShippingAction = BookShipment | ConfirmOrUndo | DispatchShipment | CreateCarrier
+ShippingAction = BookShipment | ConfirmOrCancelBooking | DispatchShipment | CreateCarrier
 
 
-class ShippingResult(msgspec.Struct, frozen=True):
+class ShippingCommandResult(msgspec.Struct, frozen=True):
     """Result of a shipping command. The fields are empty if there was nothing to cancel or confirm."""
 
     shipment_id: str = ""
@@ -72,40 +72,42 @@ class ShippingResult(msgspec.Struct, frozen=True):
     ship_date: str = ""
 
 
-CommandOutcome = StoredResult[ShippingResult] | DockyardError
+CommandOutcome = StoredResult[ShippingCommandResult] | DockyardError
 OutcomesByIndex = dict[int, CommandOutcome]
 E = TypeVar("E", bound=ShippingAction)
 
-EMPTY_RESULT = StoredResult(ShippingResult())
+EMPTY_RESULT = StoredResult(ShippingCommandResult())
 
 
 def build_booking_command(
     transaction_id: str, booking: BookShipment, mode: ExecutionMode = ExecutionMode.IMMEDIATE
-) -> Command[ShippingAction]:
+) -> ParticipantCommand[ShippingAction]:
     """Build the command to book a shipment. Raise `InvalidRequestError` for a bad address or parcel count."""
     payload = msgspec.json.encode((validate_address(booking.address), validate_parcels(booking.parcels)))
-    return Command(build_claim_request(BarrierKey(transaction_id, BOOK_SHIPMENT, Operation.DO), payload, mode), booking)
+    return ParticipantCommand(
+        build_claim_request(BarrierKey(transaction_id, BOOK_SHIPMENT, Operation.DO), payload, mode), booking
+    )
 
 
 def build_completion_command(
     transaction_id: str, operation: Operation, mode: ExecutionMode = ExecutionMode.IMMEDIATE
-) -> Command[ShippingAction]:
+) -> ParticipantCommand[ShippingAction]:
     """Build the command that confirms or cancels a transaction's shipment booking."""
-    return Command(
-        build_claim_request(BarrierKey(transaction_id, BOOK_SHIPMENT, operation), b"", mode), ConfirmOrUndo()
+    return ParticipantCommand(
+        build_claim_request(BarrierKey(transaction_id, BOOK_SHIPMENT, operation), b"", mode), ConfirmOrCancelBooking()
     )
 
 
-def build_prepared_result(command: Command[ShippingAction]) -> ShippingResult:
+def build_prepared_result(command: ParticipantCommand[ShippingAction]) -> ShippingCommandResult:
     """Build the result for a retry of a booking that an earlier attempt has already prepared.
 
     The prepared row cannot be read, so the result has only the shipment id.
     """
-    return ShippingResult(derive_shipment_id(get_transaction_id(command)))
+    return ShippingCommandResult(derive_shipment_id(get_transaction_id(command)))
 
 
 async def handle_batch(
-    unit: UnitOfWork, commands: Sequence[Command[ShippingAction]], booking_window_days: int
+    unit: UnitOfWork, commands: Sequence[ParticipantCommand[ShippingAction]], booking_window_days: int
 ) -> list[CommandOutcome]:
     """Apply a batch of shipping commands in one unit of work, and return their outcomes in order.
 
@@ -113,7 +115,7 @@ async def handle_batch(
     """
     created = await _create_carriers(unit, _select_commands(commands, CreateCarrier))
     dispatched = await _dispatch_shipments(unit, _select_commands(commands, DispatchShipment))
-    completions = await _plan_completions(unit, _select_commands(commands, ConfirmOrUndo))
+    completions = await _plan_completions(unit, _select_commands(commands, ConfirmOrCancelBooking))
     bookings = _select_commands(commands, BookShipment)
     freed_keys = {completion.freed_slot.capacity_key for completion in completions if completion.freed_slot}
     capacity = await _lock_capacity(unit, list(bookings.values()), freed_keys, booking_window_days)
@@ -128,8 +130,8 @@ async def handle_batch(
 
 
 def _select_commands(
-    commands: Sequence[Command[ShippingAction]], action_type: type[E]
-) -> dict[int, tuple[ClaimRequest, E]]:
+    commands: Sequence[ParticipantCommand[ShippingAction]], action_type: type[E]
+) -> dict[int, tuple[BarrierClaimRequest, E]]:
     """Return the commands whose payload is an instance of `action_type`, keyed by their index in the batch."""
     return {
         index: (command.claim_request, command.effect)
@@ -138,7 +140,7 @@ def _select_commands(
     }
 
 
-class _CompletionPlan(msgspec.Struct, frozen=True):
+class _ConfirmOrCancelPlan(msgspec.Struct, frozen=True):
     """The planned outcome of confirming or cancelling one shipment. `changed` is the shipment to save, if any."""
 
     index: int
@@ -146,39 +148,39 @@ class _CompletionPlan(msgspec.Struct, frozen=True):
     changed: Shipment | None = None
 
     @property
-    def freed_slot(self) -> Slot | None:
+    def freed_slot(self) -> CarrierCapacitySlot | None:
         return self.changed.slot if self.changed and self.changed.status is ShipmentStatus.CANCELLED else None
 
 
 async def _plan_completions(
-    unit: UnitOfWork, requests: Mapping[int, tuple[ClaimRequest, ConfirmOrUndo]]
-) -> list[_CompletionPlan]:
+    unit: UnitOfWork, requests: Mapping[int, tuple[BarrierClaimRequest, ConfirmOrCancelBooking]]
+) -> list[_ConfirmOrCancelPlan]:
     """Lock the shipments to confirm or cancel, and plan the change for each without writing it."""
     shipments, contended = await unit.shipping.lock_shipments(
         {claim_request.key.transaction_id for claim_request, _ in requests.values()}
     )
     return [
-        _CompletionPlan(index, LockTimeoutError.for_row(claim_request.key.transaction_id))
+        _ConfirmOrCancelPlan(index, LockTimeoutError.for_row(claim_request.key.transaction_id))
         if claim_request.key.transaction_id in contended
         else _plan_completion(index, claim_request.key.operation, shipments.get(claim_request.key.transaction_id))
         for index, (claim_request, _) in requests.items()
     ]
 
 
-def _plan_completion(index: int, operation: Operation, shipment: Shipment | None) -> _CompletionPlan:
+def _plan_completion(index: int, operation: Operation, shipment: Shipment | None) -> _ConfirmOrCancelPlan:
     try:
         status = status_after(shipment.status if shipment else None, operation)
     except RejectedError as error:
-        return _CompletionPlan(index, rejection_result(error))
+        return _ConfirmOrCancelPlan(index, rejection_result(error))
     if shipment is None or (status is ShipmentStatus.CANCELLED and operation is Operation.CONFIRM):
-        return _CompletionPlan(index, EMPTY_RESULT)
-    return _CompletionPlan(
+        return _ConfirmOrCancelPlan(index, EMPTY_RESULT)
+    return _ConfirmOrCancelPlan(
         index, _success_result(shipment), replace(shipment, status=status) if status is not shipment.status else None
     )
 
 
 async def _apply_completions(
-    unit: UnitOfWork, completions: Sequence[_CompletionPlan], capacity: "_Capacity"
+    unit: UnitOfWork, completions: Sequence[_ConfirmOrCancelPlan], capacity: "_LockedCapacity"
 ) -> OutcomesByIndex:
     """Save planned confirmations and cancellations, and free the capacity of cancelled shipments.
 
@@ -200,7 +202,7 @@ async def _apply_completions(
 
 
 @dataclass(slots=True)
-class _Capacity:
+class _LockedCapacity:
     """In-memory view of the carrier capacity that a shipping batch has locked.
 
     Attributes:
@@ -210,7 +212,7 @@ class _Capacity:
         booked_delta: The net number of parcels that this batch has booked.
     """
 
-    carrier_zones: Sequence[CarrierZone] = ()
+    carrier_zones: Sequence[CarrierZoneCapacity] = ()
     days: Sequence[date] = ()
     remaining: dict[CapacityKey, int] = field(default_factory=dict)
     contended: Collection[CapacityKey] = ()
@@ -222,7 +224,7 @@ class _Capacity:
 
 
 async def _book_shipments(
-    unit: UnitOfWork, requests: Mapping[int, tuple[ClaimRequest, BookShipment]], capacity: _Capacity
+    unit: UnitOfWork, requests: Mapping[int, tuple[BarrierClaimRequest, BookShipment]], capacity: _LockedCapacity
 ) -> OutcomesByIndex:
     """Assign the earliest free slot to each booking in order, and insert the new shipments."""
     contended_zones = {zone for _, zone, _ in capacity.contended}
@@ -248,27 +250,29 @@ async def _book_shipments(
 
 async def _lock_capacity(
     unit: UnitOfWork,
-    requests: Sequence[tuple[ClaimRequest, BookShipment]],
+    requests: Sequence[tuple[BarrierClaimRequest, BookShipment]],
     freed_keys: Collection[CapacityKey],
     booking_window_days: int,
-) -> _Capacity:
+) -> _LockedCapacity:
     if not requests:
         remaining, contended = await unit.shipping.lock_capacity(freed_keys)
-        return _Capacity(remaining=dict(remaining), contended=contended)
+        return _LockedCapacity(remaining=dict(remaining), contended=contended)
     carrier_zones = await unit.shipping.get_carrier_zones({booking.address.zone for _, booking in requests})
     days = bookable_dates(min(booking.at for _, booking in requests).date(), booking_window_days)
     match requests:
-        case [(ClaimRequest(mode=ExecutionMode.PREPARE), booking)]:
-            return _Capacity(carrier_zones, days, *await _lock_until_free_slot(unit, booking, carrier_zones, days))
+        case [(BarrierClaimRequest(mode=ExecutionMode.PREPARE), booking)]:
+            return _LockedCapacity(
+                carrier_zones, days, *await _lock_until_free_slot(unit, booking, carrier_zones, days)
+            )
         case _:
             remaining, contended = await unit.shipping.lock_capacity(
                 capacity_keys(carrier_zones, days) | set(freed_keys)
             )
-            return _Capacity(carrier_zones, days, dict(remaining), contended)
+            return _LockedCapacity(carrier_zones, days, dict(remaining), contended)
 
 
 async def _lock_until_free_slot(
-    unit: UnitOfWork, booking: BookShipment, carrier_zones: Sequence[CarrierZone], days: Sequence[date]
+    unit: UnitOfWork, booking: BookShipment, carrier_zones: Sequence[CarrierZoneCapacity], days: Sequence[date]
 ) -> tuple[dict[CapacityKey, int], Collection[CapacityKey]]:
     """Lock capacity one day at a time, stopping at the first day that has a free slot or a contended row.
 
@@ -283,7 +287,9 @@ async def _lock_until_free_slot(
     return remaining, ()
 
 
-def _build_shipment(claim_request: ClaimRequest, booking: BookShipment, slot: Slot) -> NewShipment:
+def _build_shipment(
+    claim_request: BarrierClaimRequest, booking: BookShipment, slot: CarrierCapacitySlot
+) -> NewShipment:
     transaction_id = claim_request.key.transaction_id
     shipment_id = derive_shipment_id(transaction_id)
     label = f"{slot.carrier_id.upper()}-{slot.ship_date:%Y%m%d}-{shipment_id[-12:].upper()}"
@@ -293,14 +299,14 @@ def _build_shipment(claim_request: ClaimRequest, booking: BookShipment, slot: Sl
     return NewShipment(shipment, booking.lease_ms if status is ShipmentStatus.HELD else None)
 
 
-def _success_result(shipment: Shipment) -> StoredResult[ShippingResult]:
+def _success_result(shipment: Shipment) -> StoredResult[ShippingCommandResult]:
     return StoredResult(
-        ShippingResult(shipment.shipment_id, shipment.slot.carrier_id, shipment.slot.ship_date.isoformat())
+        ShippingCommandResult(shipment.shipment_id, shipment.slot.carrier_id, shipment.slot.ship_date.isoformat())
     )
 
 
 async def _dispatch_shipments(
-    unit: UnitOfWork, requests: Mapping[int, tuple[ClaimRequest, DispatchShipment]]
+    unit: UnitOfWork, requests: Mapping[int, tuple[BarrierClaimRequest, DispatchShipment]]
 ) -> OutcomesByIndex:
     """Mark each released shipment as dispatched and publish a `ShipmentDispatched` event for it."""
     return {index: await _dispatch_shipment(unit, effect) for index, (_, effect) in requests.items()}
@@ -320,10 +326,10 @@ async def _dispatch_shipment(unit: UnitOfWork, effect: DispatchShipment) -> Comm
 
 
 async def _create_carriers(
-    unit: UnitOfWork, requests: Mapping[int, tuple[ClaimRequest, CreateCarrier]]
+    unit: UnitOfWork, requests: Mapping[int, tuple[BarrierClaimRequest, CreateCarrier]]
 ) -> OutcomesByIndex:
     outcomes: OutcomesByIndex = {}
     for index, (_, effect) in requests.items():
         await unit.shipping.create_carrier(effect.carrier_id, effect.name, effect.carrier_zones)
-        outcomes[index] = StoredResult(ShippingResult(carrier_id=effect.carrier_id))
+        outcomes[index] = StoredResult(ShippingCommandResult(carrier_id=effect.carrier_id))
     return outcomes

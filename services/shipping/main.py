@@ -5,12 +5,12 @@ from functools import partial
 from pathlib import Path
 
 from dockyard_contracts.shipping.v1 import shipping_pb2, shipping_pb2_grpc
-from libs.participant.batch_handler import IdempotentBatchHandler
 from libs.participant.idempotency_keys import IdempotencyKeyStore
-from libs.participant.results import StoredResult
-from libs.participant.service import EventHandler, ParticipantDefinition, ParticipantResources
+from libs.participant.idempotent_batch_handler import IdempotentBatchHandler
+from libs.participant.service_assembly import EventHandler, ParticipantDefinition, ParticipantResources
+from libs.participant.stored_results import StoredResult
 from services.shipping.adapters.order_confirmed_handler import OrderConfirmedHandler
-from services.shipping.adapters.queries import HOLDS, ShippingQueries
+from services.shipping.adapters.queries import HOLDS, PostgresShippingQueries
 from services.shipping.adapters.unit_of_work import ShippingUnitOfWork
 from services.shipping.application import ShippingApplicationService
 from services.shipping.choreography import RULES
@@ -18,12 +18,17 @@ from services.shipping.config import ShippingSettings
 from services.shipping.entrypoints.events import create_command_builders
 from services.shipping.entrypoints.grpc import ShippingServicer
 from services.shipping.entrypoints.http import create_router
-from services.shipping.handlers import ShippingResult, build_completion_command, build_prepared_result, handle_batch
+from services.shipping.handlers import (
+    ShippingCommandResult,
+    build_completion_command,
+    build_prepared_result,
+    handle_batch,
+)
 
 MIGRATIONS = Path(__file__).parent / "migrations"
 
 
-class ShippingService:
+class ShippingComponents:
     """The wired components of the shipping service, without its HTTP and gRPC servers."""
 
     def __init__(self, resources: ParticipantResources[ShippingSettings]) -> None:
@@ -32,11 +37,11 @@ class ShippingService:
         self.handlers = IdempotentBatchHandler(
             units,
             partial(handle_batch, booking_window_days=booking_window_days),
-            StoredResult[ShippingResult],
-            ShippingResult(),
+            StoredResult[ShippingCommandResult],
+            ShippingCommandResult(),
         )
         self.dispatcher = resources.create_dispatcher(self.handlers, build_completion_command, build_prepared_result)
-        self.queries = ShippingQueries(resources.database, resources.prepared)
+        self.queries = PostgresShippingQueries(resources.database, resources.prepared)
         self.application = ShippingApplicationService(
             self.dispatcher, self.queries, IdempotencyKeyStore(units), resources.clock, resources.lease_ms
         )
@@ -55,7 +60,7 @@ PROCESS = ParticipantDefinition(
     description="Carriers, capacity and shipments.",
     settings=ShippingSettings,
     migrations=MIGRATIONS,
-    assemble=ShippingService,
+    assemble=ShippingComponents,
     router=create_router,
     servicer=lambda shipping, clock: ShippingServicer(shipping.application, clock),
     add_servicer=shipping_pb2_grpc.add_ShippingServiceServicer_to_server,

@@ -10,7 +10,7 @@ from typing import Protocol
 import msgspec
 
 from libs.participant.audit_trail import AuditTrail
-from services.shipping.domain import CapacityKey, CarrierZone, ShipmentStatus, Slot
+from services.shipping.domain import CapacityKey, CarrierCapacitySlot, CarrierZoneCapacity, ShipmentStatus
 
 
 class Shipment(msgspec.Struct, frozen=True):
@@ -18,7 +18,7 @@ class Shipment(msgspec.Struct, frozen=True):
 
     shipment_id: str
     transaction_id: str
-    slot: Slot
+    slot: CarrierCapacitySlot
     address: str
     status: ShipmentStatus
     label: str
@@ -36,7 +36,7 @@ class NewShipment(msgspec.Struct, frozen=True):
 
 
 class ShippingRepository(Protocol):
-    async def get_carrier_zones(self, zones: Collection[str]) -> Sequence[CarrierZone]:
+    async def get_carrier_zones(self, zones: Collection[str]) -> Sequence[CarrierZoneCapacity]:
         """Return the configured parcels-per-day limit of each carrier for each of the given destination zones.
 
         There is one item per carrier and zone that it serves. Existing bookings are not subtracted.
@@ -81,7 +81,7 @@ class ShippingRepository(Protocol):
         """Mark a shipment as dispatched and publish `ShipmentDispatched` with the given trace context."""
         ...
 
-    async def create_carrier(self, carrier_id: str, name: str, carrier_zones: Sequence[CarrierZone]) -> None:
+    async def create_carrier(self, carrier_id: str, name: str, carrier_zones: Sequence[CarrierZoneCapacity]) -> None:
         """Create a carrier, or update its name and daily capacity. Existing bookings stay valid."""
         ...
 
@@ -98,7 +98,9 @@ class Queries(Protocol):
         """Return the shipment with this id, or raise `NotFoundError`."""
         ...
 
-    async def list_carriers(self, after: str, limit: int) -> tuple[list[tuple[str, str, list[CarrierZone]]], str]:
+    async def list_carriers(
+        self, after: str, limit: int
+    ) -> tuple[list[tuple[str, str, list[CarrierZoneCapacity]]], str]:
         """Return one page of carriers as (id, name, zones) tuples, and the next cursor ("" on the last page)."""
         ...
 

@@ -29,7 +29,7 @@ SAGA, PARTICIPANTS = "services/order/saga.py", "services/order/adapters/particip
 ORDER_RULES, PAYMENT_RULES = "services/order/choreography.py", "services/payment/choreography.py"
 AUDIT_RECORDS, AUDIT_READER = "dockyard/audit/records.py", "dockyard/audit/snapshot_reader.py"
 AUDIT_ORDERS, AUDIT_RULES = "dockyard/audit/order_checks.py", "dockyard/audit/rules.py"
-G3_RULE_LINE = "    check_g3_points_match_orders,\n"
+G3_RULE_LINE = "    check_g3_points,\n"
 G4_RULE_LINES = "    check_g4_failed_orders_compensated,\n    check_g4_holds_released,\n"
 
 EDITS = (
@@ -77,14 +77,14 @@ BOOK_SHIPMENT = RemoteAction(
     SourceEdit(PARTICIPANTS, "import BookShipment, ChargeCard", "import AwardPoints, BookShipment, ChargeCard"),
     SourceEdit(
         PARTICIPANTS,
-        "CONTRACTS: Mapping[str, ParticipantContract] = {\n",
+        "CONTRACTS: Mapping[str, ParticipantGrpcTypes] = {\n",
         """def _encode_award_points(body: AwardPoints) -> Mapping[str, Any]:
     amount = kernel_pb2.Money(minor_units=body.amount.minor_units, currency=body.amount.currency)
     return {"award": loyalty_pb2.AwardPoints(customer_id=body.customer_id, amount=amount)}
 
 
-CONTRACTS: Mapping[str, ParticipantContract] = {
-    "loyalty": ParticipantContract(
+CONTRACTS: Mapping[str, ParticipantGrpcTypes] = {
+    "loyalty": ParticipantGrpcTypes(
         loyalty_pb2_grpc.LoyaltyServiceStub,
         loyalty_pb2.ExecuteBatchRequest,
         loyalty_pb2.ExecuteRequest,
@@ -157,7 +157,7 @@ class AuditRecords:
     ),
     insert_after(
         AUDIT_RECORDS,
-        "    forced_actions: Sequence[ForcedActionRecord] = field(default_factory=tuple)\n",
+        "    forced_actions: Sequence[ForcedAdminActionRecord] = field(default_factory=tuple)\n",
         "    awards: Sequence[AwardRecord] = field(default_factory=tuple)\n",
     ),
     insert_after(AUDIT_READER, "from dockyard.audit.records import (\n    AuditRecords,\n", "    AwardRecord,\n"),
@@ -170,16 +170,16 @@ class AuditRecords:
     SourceEdit(
         AUDIT_ORDERS,
         "def check_g4_failed_orders_compensated(",
-        '''def check_g3_points_match_orders(records: AuditRecords, index: TransactionIndex) -> Iterator[Violation]:
+        '''def check_g3_points(records: AuditRecords, index: TransactionIndex) -> Iterator[GuaranteeViolation]:
     """Check that confirmed orders have their loyalty points, and that rejected and cancelled orders have none."""
     awards = {award.transaction_id: award.status for award in records.awards}
     for order in records.orders:
         status = awards.get(order.order_id, "missing")
         message = f"{order.status}, but its points are {status}"
         if order.status in SUCCESSFUL_ORDER_STATUSES and status != "awarded":
-            yield Violation("G3", "points-not-awarded", (order.order_id,), message)
+            yield GuaranteeViolation("G3", "points-not-awarded", (order.order_id,), message)
         if order.status in FAILED_ORDER_STATUSES and status in {"held", "awarded"}:
-            yield Violation("G4", "points-not-revoked", (order.order_id,), message)
+            yield GuaranteeViolation("G4", "points-not-revoked", (order.order_id,), message)
 
 
 def check_g4_failed_orders_compensated(''',

@@ -10,7 +10,7 @@ import sys
 from pathlib import Path
 
 from tests.add_service_example.edits import EDITS
-from tests.architecture.sources import ROOT, files
+from tests.architecture.source_files import ROOT, files
 
 EXAMPLE_FILES = Path(__file__).parent / "files"
 
@@ -26,7 +26,7 @@ def install_example(root: Path) -> None:
         edit.apply(root)
     # protoc searches PATH for its plugins, which are installed next to the interpreter.
     path = f"{Path(sys.executable).parent}{os.pathsep}{os.environ['PATH']}"
-    subprocess.run([sys.executable, "proto/compile.py"], cwd=root, env={**os.environ, "PATH": path}, check=True)
+    subprocess.run([sys.executable, "proto/generate_stubs.py"], cwd=root, env={**os.environ, "PATH": path}, check=True)
 
 
 if __name__ == "__main__":

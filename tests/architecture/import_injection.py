@@ -26,7 +26,7 @@ VERDICT = re.compile(r"^(?P<name>.+?) (?P<verdict>KEPT|BROKEN)(?: |$)", re.MULTI
 
 
 @dataclass(frozen=True, slots=True, order=True)
-class Import:
+class InjectedImport:
     """An import of one module by another. Both fields are full module names."""
 
     importer: str
@@ -37,24 +37,24 @@ class Import:
 
 
 @dataclass(frozen=True, slots=True)
-class LintResult:
+class ImportLinterResult:
     """The result of an import-linter run: the ids of the broken contracts, and the full output."""
 
     broken: frozenset[str]
     report: str
 
-    def reports(self, injected: Import) -> bool:
+    def reports(self, injected: InjectedImport) -> bool:
         """Return whether the linter's output lists this import as a violation."""
         return re.search(rf"{re.escape(str(injected))} \(l\.", self.report) is not None
 
 
 @dataclass(frozen=True, slots=True)
-class SourceTree:
+class SourceTreeCopy:
     """A disposable copy of the source packages and their import contracts."""
 
     path: Path
 
-    def lint(self) -> LintResult:
+    def lint(self) -> ImportLinterResult:
         """Run import-linter on the copied source tree."""
         completed = subprocess.run(
             [Path(sys.executable).with_name("lint-imports"), "--no-logo", "--no-cache"],
@@ -69,7 +69,7 @@ class SourceTree:
         assert set(verdicts) == set(id_by_name), completed.stdout + completed.stderr
         broken = frozenset(id_by_name[name] for name, verdict in verdicts.items() if verdict == "BROKEN")
         assert (completed.returncode != 0) == bool(broken), completed.stdout
-        return LintResult(broken, completed.stdout)
+        return ImportLinterResult(broken, completed.stdout)
 
     def write(self, module: str, text: str = "") -> None:
         """Create or overwrite a module with the given source text."""
@@ -77,7 +77,7 @@ class SourceTree:
         path.parent.mkdir(parents=True, exist_ok=True)
         path.write_text(text)
 
-    def inject(self, imports: Iterable[Import]) -> None:
+    def inject(self, imports: Iterable[InjectedImport]) -> None:
         """Append each import to its importing module. Missing importers and `injected` modules are created."""
         for injected in imports:
             path = self.path.joinpath(*injected.importer.split(".")).with_suffix(".py")
@@ -114,19 +114,19 @@ class SourceTree:
         return f"{package}.injected" if self.path.joinpath(*package.split(".")).is_dir() else package
 
 
-def copy_tree(destination: Path) -> SourceTree:
+def copy_tree(destination: Path) -> SourceTreeCopy:
     """Copy the source packages and pyproject.toml, which defines the import contracts, to a directory."""
     for package in PACKAGES:
         shutil.copytree(ROOT / package, destination / package, ignore=shutil.ignore_patterns("__pycache__", "*.pyi"))
     shutil.copy(ROOT / "pyproject.toml", destination)
-    return SourceTree(destination)
+    return SourceTreeCopy(destination)
 
 
 def is_external(module: str) -> bool:
     return module.partition(".")[0] not in PACKAGES
 
 
-def forbidden_imports(tree: SourceTree, contract: Mapping[str, Any]) -> Iterator[Import]:
+def forbidden_imports(tree: SourceTreeCopy, contract: Mapping[str, Any]) -> Iterator[InjectedImport]:
     """Yield direct imports that violate a `forbidden` contract.
 
     Every source module imports the first forbidden module, and the first source module imports all of them.
@@ -134,12 +134,12 @@ def forbidden_imports(tree: SourceTree, contract: Mapping[str, Any]) -> Iterator
     sources = [module for expression in contract["source_modules"] for module in tree.matching(expression)]
     forbidden = contract["forbidden_modules"]
     for source in sources:
-        yield Import(tree.injection_module(source), _target(tree, forbidden[0]))
+        yield InjectedImport(tree.injection_module(source), _target(tree, forbidden[0]))
     for module in forbidden[1:]:
-        yield Import(tree.injection_module(sources[0]), _target(tree, module))
+        yield InjectedImport(tree.injection_module(sources[0]), _target(tree, module))
 
 
-def indirect_imports(tree: SourceTree, contract: Mapping[str, Any]) -> Iterator[Import]:
+def indirect_imports(tree: SourceTreeCopy, contract: Mapping[str, Any]) -> Iterator[InjectedImport]:
     """Yield imports that violate a `forbidden` contract, including indirect ones.
 
     Every source module imports the first forbidden module. The order domain reaches the others through a library.
@@ -147,22 +147,22 @@ def indirect_imports(tree: SourceTree, contract: Mapping[str, Any]) -> Iterator[
     sources = [module for expression in contract["source_modules"] for module in tree.matching(expression)]
     first, *others = contract["forbidden_modules"]
     for source in sources:
-        yield Import(tree.injection_module(source), first)
+        yield InjectedImport(tree.injection_module(source), first)
     through = {f"{INTERMEDIATE_LIBRARIES.get(module, 'libs.edge')}.injected" for module in others}
     for library in sorted(through):
-        yield Import("services.order.domain", library)
+        yield InjectedImport("services.order.domain", library)
     for module in others:
-        yield Import(f"{INTERMEDIATE_LIBRARIES.get(module, 'libs.edge')}.injected", _target(tree, module))
+        yield InjectedImport(f"{INTERMEDIATE_LIBRARIES.get(module, 'libs.edge')}.injected", _target(tree, module))
 
 
-def independent_imports(tree: SourceTree, contract: Mapping[str, Any]) -> Iterator[Import]:
+def independent_imports(tree: SourceTreeCopy, contract: Mapping[str, Any]) -> Iterator[InjectedImport]:
     """Yield imports that violate an `independence` contract: each module imports the next, in a cycle."""
     modules = [module for expression in contract["modules"] for module in tree.matching(expression)]
     for module, next_module in zip(modules, [*modules[1:], modules[0]], strict=True):
-        yield Import(tree.injection_module(module), tree.injection_module(next_module))
+        yield InjectedImport(tree.injection_module(module), tree.injection_module(next_module))
 
 
-def layer_imports(tree: SourceTree, contract: Mapping[str, Any]) -> Iterator[Import]:
+def layer_imports(tree: SourceTreeCopy, contract: Mapping[str, Any]) -> Iterator[InjectedImport]:
     """Yield imports that violate a `layers` contract: each layer imports its siblings and all higher layers."""
     containers = [module for expression in contract.get("containers", [""]) for module in tree.matching(expression)]
     for container in containers or [""]:
@@ -172,7 +172,8 @@ def layer_imports(tree: SourceTree, contract: Mapping[str, Any]) -> Iterator[Imp
             for module in siblings:
                 peers = [name for name in siblings if name != module]
                 yield from (
-                    Import(tree.injection_module(module), tree.injection_module(name)) for name in [*above, *peers]
+                    InjectedImport(tree.injection_module(module), tree.injection_module(name))
+                    for name in [*above, *peers]
                 )
             above += siblings
 
@@ -183,5 +184,5 @@ def layer_modules(layer: str, container: str) -> list[str]:
     return [f"{container}.{name}".lstrip(".") for name in names]
 
 
-def _target(tree: SourceTree, module: str) -> str:
+def _target(tree: SourceTreeCopy, module: str) -> str:
     return module if is_external(module) else tree.injection_module(module)

@@ -11,8 +11,8 @@ from tests.architecture.import_injection import (
     CONTRACTS,
     PACKAGES,
     ROOT,
-    Import,
-    SourceTree,
+    InjectedImport,
+    SourceTreeCopy,
     copy_tree,
     forbidden_imports,
     independent_imports,
@@ -83,7 +83,7 @@ FORBIDDEN_IMPORTS: Mapping[str, Sequence[tuple[str, str]]] = {
 
 
 @pytest.fixture
-def tree(tmp_path: Path) -> SourceTree:
+def tree(tmp_path: Path) -> SourceTreeCopy:
     return copy_tree(tmp_path)
 
 
@@ -98,7 +98,7 @@ def contracts_of_type(type_name: str) -> list[str]:
     return sorted(contract_id for contract_id, contract in CONTRACTS.items() if contract["type"] == type_name)
 
 
-def assert_breaks_only(tree: SourceTree, contract_id: str, injected: list[Import]) -> None:
+def assert_breaks_only(tree: SourceTreeCopy, contract_id: str, injected: list[InjectedImport]) -> None:
     """Inject the imports, and assert that the linter reports each one and that only this contract breaks."""
     assert injected, f"no imports to inject for {contract_id}"
     tree.inject(injected)
@@ -108,14 +108,14 @@ def assert_breaks_only(tree: SourceTree, contract_id: str, injected: list[Import
     assert not unreported, f"{contract_id} does not report {unreported}\n{result.report}"
 
 
-def test_the_source_tree_satisfies_every_contract(tree: SourceTree) -> None:
+def test_the_source_tree_satisfies_every_contract(tree: SourceTreeCopy) -> None:
     result = tree.lint()
     assert not result.broken, result.report
 
 
 @pytest.mark.sweep
 @pytest.mark.parametrize("contract_id", contracts_of_type("forbidden"))
-def test_a_forbidden_import_breaks_only_its_contract(tree: SourceTree, contract_id: str) -> None:
+def test_a_forbidden_import_breaks_only_its_contract(tree: SourceTreeCopy, contract_id: str) -> None:
     contract = CONTRACTS[contract_id]
     imports = forbidden_imports if contract.get("allow_indirect_imports") else indirect_imports
     assert_breaks_only(tree, contract_id, list(imports(tree, contract)))
@@ -123,12 +123,12 @@ def test_a_forbidden_import_breaks_only_its_contract(tree: SourceTree, contract_
 
 @pytest.mark.sweep
 @pytest.mark.parametrize("contract_id", contracts_of_type("independence"))
-def test_an_import_between_independent_modules_breaks_only_its_contract(tree: SourceTree, contract_id: str) -> None:
+def test_an_import_between_independent_modules_breaks_only_its_contract(tree: SourceTreeCopy, contract_id: str) -> None:
     assert_breaks_only(tree, contract_id, list(independent_imports(tree, CONTRACTS[contract_id])))
 
 
 @pytest.mark.parametrize("contract_id", contracts_of_type("layers"))
-def test_an_import_up_or_across_layers_breaks_only_its_contract(tree: SourceTree, contract_id: str) -> None:
+def test_an_import_up_or_across_layers_breaks_only_its_contract(tree: SourceTreeCopy, contract_id: str) -> None:
     injected = list(layer_imports(tree, CONTRACTS[contract_id]))
     # Empty the modules first. Otherwise a lower layer would reach their legitimate imports and break a second contract.
     for module in {name for import_ in injected for name in (import_.importer, import_.imported)}:
@@ -137,8 +137,8 @@ def test_an_import_up_or_across_layers_breaks_only_its_contract(tree: SourceTree
 
 
 @pytest.mark.parametrize("contract_id", FORBIDDEN_IMPORTS)
-def test_each_listed_violation_breaks_only_its_contract(tree: SourceTree, contract_id: str) -> None:
-    assert_breaks_only(tree, contract_id, [Import(*pair) for pair in FORBIDDEN_IMPORTS[contract_id]])
+def test_each_listed_violation_breaks_only_its_contract(tree: SourceTreeCopy, contract_id: str) -> None:
+    assert_breaks_only(tree, contract_id, [InjectedImport(*pair) for pair in FORBIDDEN_IMPORTS[contract_id]])
 
 
 def test_every_contract_has_a_test_that_breaks_it() -> None:
@@ -147,12 +147,12 @@ def test_every_contract_has_a_test_that_breaks_it() -> None:
     )
 
 
-def test_a_service_module_without_a_layer_is_reported(tree: SourceTree) -> None:
+def test_a_service_module_without_a_layer_is_reported(tree: SourceTreeCopy) -> None:
     tree.write("services.payment.helpers")
     assert tree.lint().broken == {"service-layers"}
 
 
-def test_a_library_without_a_layer_is_reported(tree: SourceTree) -> None:
+def test_a_library_without_a_layer_is_reported(tree: SourceTreeCopy) -> None:
     tree.write("libs.common.__init__")
     assert tree.lint().broken == {"library-layers"}
 
@@ -160,14 +160,16 @@ def test_a_library_without_a_layer_is_reported(tree: SourceTree) -> None:
 @pytest.mark.parametrize(
     ("contract_id", "allowed"), [("network-only-in-edge", "libs.edge"), ("redis-only-in-messaging", "libs.messaging")]
 )
-def test_single_library_contracts_cover_all_other_libraries(tree: SourceTree, contract_id: str, allowed: str) -> None:
+def test_single_library_contracts_cover_all_other_libraries(
+    tree: SourceTreeCopy, contract_id: str, allowed: str
+) -> None:
     """`libs.kernel` is covered by the stricter `pure-cores` contract, and `libs.topology` is only data."""
     assert {*CONTRACTS[contract_id]["source_modules"], allowed, "libs.kernel", "libs.topology"} == set(
         tree.children("libs")
     )
 
 
-def test_layer_rules_apply_to_a_new_service(tree: SourceTree) -> None:
+def test_layer_rules_apply_to_a_new_service(tree: SourceTreeCopy) -> None:
     tree.write("services.returns.__init__")
     tree.write("services.returns.handlers")
     tree.write("services.returns.domain", "import services.returns.handlers\n")
@@ -175,14 +177,14 @@ def test_layer_rules_apply_to_a_new_service(tree: SourceTree) -> None:
 
 
 @pytest.mark.parametrize("contract_id", sorted(CONTRACTS))
-def test_every_module_a_contract_names_exists(tree: SourceTree, contract_id: str) -> None:
+def test_every_module_a_contract_names_exists(tree: SourceTreeCopy, contract_id: str) -> None:
     for name in module_expressions(contract_id):
         exists = importlib.util.find_spec(name) is not None if is_external(name) else bool(tree.matching(name))
         assert exists, f"{contract_id} names {name}, which matches nothing"
 
 
 @pytest.mark.parametrize("contract_id", contracts_of_type("layers"))
-def test_every_layer_exists_somewhere(tree: SourceTree, contract_id: str) -> None:
+def test_every_layer_exists_somewhere(tree: SourceTreeCopy, contract_id: str) -> None:
     contract = CONTRACTS[contract_id]
     containers = [module for expression in contract.get("containers", []) for module in tree.matching(expression)]
     for layer in contract["layers"]:

@@ -10,7 +10,7 @@ import pytest
 from packaging.requirements import Requirement
 from packaging.utils import canonicalize_name
 
-from tests.architecture.sources import ROOT, defined_names, files, text_files
+from tests.architecture.source_files import ROOT, defined_names, files, text_files
 
 THIS_FILE = "tests/architecture/test_repo_hygiene.py"
 ADR_HEADINGS = ["Context", "Options", "Decision", "Costs", "Revisit when"]
@@ -30,13 +30,13 @@ MENTION = re.compile(
 )
 
 
-def markdown() -> Iterator[tuple[Path, str]]:
+def markdown_pages() -> Iterator[tuple[Path, str]]:
     for path in files():
         if path.suffix == ".md":
             yield path, path.read_text(encoding="utf-8")
 
 
-def pins(name: str) -> dict[str, str]:
+def pinned_versions(name: str) -> dict[str, str]:
     """Return the version of each package in a requirements file. Fails if an entry is not pinned and hashed."""
     text = (ROOT / "requirements" / name).read_text().replace("\\\n", " ")
     found: dict[str, str] = {}
@@ -64,7 +64,7 @@ def make_targets() -> set[str]:
     ("name", "extras"), [("runtime.txt", ()), ("tools.txt", ("cli",)), ("dev.txt", ("plots", "dev"))]
 )
 def test_project_requirements_are_pinned_and_hashed(name: str, extras: tuple[str, ...]) -> None:
-    pinned = pins(name)
+    pinned = pinned_versions(name)
     for requirement in project_requirements(*extras):
         version = pinned.get(canonicalize_name(requirement.name))
         assert version, f"requirements/{name} lacks {requirement.name}: run make lock"
@@ -75,12 +75,14 @@ def test_project_requirements_are_pinned_and_hashed(name: str, extras: tuple[str
 def test_auxiliary_requirements_are_pinned_and_hashed(name: str) -> None:
     lines = (ROOT / "requirements" / f"{name}.in").read_text().splitlines()
     for requirement in (Requirement(line) for line in lines if not line.startswith("#")):
-        assert requirement.specifier.contains(pins(f"{name}.txt")[canonicalize_name(requirement.name)]), requirement
+        assert requirement.specifier.contains(pinned_versions(f"{name}.txt")[canonicalize_name(requirement.name)]), (
+            requirement
+        )
 
 
 @pytest.mark.parametrize("file", ["runtime.txt", "tools.txt", "build.txt"])
 def test_production_runs_the_versions_that_were_tested(file: str) -> None:
-    installed, dev = pins(file), pins("dev.txt")
+    installed, dev = pinned_versions(file), pinned_versions("dev.txt")
     assert {name: dev.get(name) for name in installed} == installed
 
 
@@ -92,7 +94,7 @@ def test_make_without_arguments_lists_every_target() -> None:
 def test_every_documented_make_target_exists() -> None:
     mentioned = {
         (path.name, target)
-        for path, text in markdown()
+        for path, text in markdown_pages()
         for code in re.findall(r"```sh\n.*?```|`[^`\n]+`", text, re.DOTALL)
         for target in re.findall(r"(?:^`|\n)make ([a-z][a-z0-9-]*)", code)
     }
@@ -118,7 +120,7 @@ def test_every_adr_has_the_five_headings() -> None:
 def test_documents_have_no_broken_links() -> None:
     dead = [
         f"{path.relative_to(ROOT)}: {match['path']}"
-        for path, text in markdown()
+        for path, text in markdown_pages()
         for match in LINK.finditer(text)
         if not (path.parent / match["path"]).exists()
     ]
@@ -127,7 +129,7 @@ def test_documents_have_no_broken_links() -> None:
 
 def test_documents_name_files_and_functions_that_exist() -> None:
     wrong = []
-    for path, text in markdown():
+    for path, text in markdown_pages():
         for match in MENTION.finditer(text):
             target = ROOT / match["path"]
             known = target.exists() and (not match["name"] or match["name"] in defined_names(target))

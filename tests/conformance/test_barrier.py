@@ -10,20 +10,20 @@ import pytest_asyncio
 from sqlalchemy import text
 
 from libs.participant.barrier import (
+    AlreadyCompensatedVerdict,
+    BarrierClaimRequest,
     BarrierKey,
-    ClaimRequest,
-    ClaimResult,
-    EmptyCompensation,
-    FingerprintMismatch,
-    FirstAttempt,
-    InProgress,
+    BarrierVerdict,
+    DuplicateVerdict,
+    EmptyCompensationVerdict,
+    FirstAttemptVerdict,
+    InProgressVerdict,
+    KeyReusedVerdict,
     Operation,
-    Replay,
-    SuspendedAction,
 )
 from libs.participant.postgres_barrier import BARRIER_DDL, PostgresBarrier
 from libs.runtime.database import Database
-from tests.conftest import MakeDatabase
+from tests.conftest import DatabaseFactory
 from tests.fakes.barrier import MemoryBarrier
 from tests.waiting import until
 
@@ -35,7 +35,7 @@ CONFIRM = BarrierKey("ord_1", "charge", Operation.CONFIRM)
 class AutocommitBarrier(Protocol):
     """The interface of an idempotency barrier under test, which commits each call in a separate transaction."""
 
-    async def claim(self, requests: Sequence[ClaimRequest]) -> Sequence[ClaimResult]: ...
+    async def claim(self, requests: Sequence[BarrierClaimRequest]) -> Sequence[BarrierVerdict]: ...
 
     async def store_results(self, results: Sequence[tuple[BarrierKey, bytes]]) -> None: ...
 
@@ -46,7 +46,7 @@ class AutocommitPostgresBarrier:
     def __init__(self, database: Database) -> None:
         self.database = database
 
-    async def claim(self, requests: Sequence[ClaimRequest]) -> Sequence[ClaimResult]:
+    async def claim(self, requests: Sequence[BarrierClaimRequest]) -> Sequence[BarrierVerdict]:
         async with self.database.transaction() as connection:
             return await PostgresBarrier(connection).claim(requests)
 
@@ -65,7 +65,7 @@ class AutocommitPostgresBarrier:
 
 
 @pytest_asyncio.fixture
-async def postgres(make_database: MakeDatabase) -> AsyncIterator[AutocommitPostgresBarrier]:
+async def postgres(make_database: DatabaseFactory) -> AsyncIterator[AutocommitPostgresBarrier]:
     url = await make_database("barrier")
     connection = await asyncpg.connect(url)
     for statement in BARRIER_DDL:
@@ -87,71 +87,71 @@ def barrier(request: pytest.FixtureRequest) -> AutocommitBarrier:
     return implementation
 
 
-async def claim_one(barrier: AutocommitBarrier, key: BarrierKey, fingerprint: bytes = b"request") -> ClaimResult:
-    (claim,) = await barrier.claim([ClaimRequest(key, fingerprint)])
+async def claim_one(barrier: AutocommitBarrier, key: BarrierKey, fingerprint: bytes = b"request") -> BarrierVerdict:
+    (claim,) = await barrier.claim([BarrierClaimRequest(key, fingerprint)])
     return claim
 
 
 async def test_duplicate_claim_replays_the_stored_result(barrier: AutocommitBarrier) -> None:
-    assert await claim_one(barrier, DO) == FirstAttempt()
+    assert await claim_one(barrier, DO) == FirstAttemptVerdict()
     await barrier.store_results([(DO, b"charged")])
-    assert await claim_one(barrier, DO) == Replay(b"charged")
+    assert await claim_one(barrier, DO) == DuplicateVerdict(b"charged")
 
 
 async def test_claim_without_a_result_is_in_progress(barrier: AutocommitBarrier) -> None:
     await claim_one(barrier, DO)
-    assert await claim_one(barrier, DO) == InProgress()
+    assert await claim_one(barrier, DO) == InProgressVerdict()
 
 
 async def test_result_can_be_stored_with_the_claim(barrier: AutocommitBarrier) -> None:
-    await barrier.claim([ClaimRequest(DO, b"request", b"ord_1")])
-    assert await claim_one(barrier, DO) == Replay(b"ord_1")
+    await barrier.claim([BarrierClaimRequest(DO, b"request", b"ord_1")])
+    assert await claim_one(barrier, DO) == DuplicateVerdict(b"ord_1")
 
 
 @pytest.mark.parametrize("key", [DO, UNDO])
 async def test_same_key_with_another_fingerprint_is_a_mismatch(barrier: AutocommitBarrier, key: BarrierKey) -> None:
     await claim_one(barrier, key)
-    assert await claim_one(barrier, key, b"other request") == FingerprintMismatch()
+    assert await claim_one(barrier, key, b"other request") == KeyReusedVerdict()
     await barrier.store_results([(key, b"result")])
-    assert await claim_one(barrier, key, b"other request") == FingerprintMismatch()
+    assert await claim_one(barrier, key, b"other request") == KeyReusedVerdict()
 
 
 async def test_undo_claim_carries_the_result_of_its_do(barrier: AutocommitBarrier) -> None:
     await claim_one(barrier, DO)
     await barrier.store_results([(DO, b"charged")])
-    assert await claim_one(barrier, UNDO) == FirstAttempt(b"charged")
+    assert await claim_one(barrier, UNDO) == FirstAttemptVerdict(b"charged")
     await barrier.store_results([(UNDO, b"refunded")])
-    assert await claim_one(barrier, UNDO) == Replay(b"refunded")
+    assert await claim_one(barrier, UNDO) == DuplicateVerdict(b"refunded")
 
 
 async def test_undo_of_an_in_progress_do_is_in_progress(barrier: AutocommitBarrier) -> None:
     await claim_one(barrier, DO)
-    assert await claim_one(barrier, UNDO) == InProgress()
+    assert await claim_one(barrier, UNDO) == InProgressVerdict()
 
 
 async def test_empty_compensation_suspends_its_action(barrier: AutocommitBarrier) -> None:
-    assert await claim_one(barrier, UNDO) == EmptyCompensation()
-    assert await claim_one(barrier, DO) == SuspendedAction()
-    assert await claim_one(barrier, UNDO) == EmptyCompensation()
+    assert await claim_one(barrier, UNDO) == EmptyCompensationVerdict()
+    assert await claim_one(barrier, DO) == AlreadyCompensatedVerdict()
+    assert await claim_one(barrier, UNDO) == EmptyCompensationVerdict()
     await barrier.store_results([(UNDO, b"nothing")])
-    assert await claim_one(barrier, UNDO) == Replay(b"nothing")
-    assert await claim_one(barrier, DO) == SuspendedAction()
+    assert await claim_one(barrier, UNDO) == DuplicateVerdict(b"nothing")
+    assert await claim_one(barrier, DO) == AlreadyCompensatedVerdict()
 
 
 async def test_batch_returns_one_claim_per_request_in_order(barrier: AutocommitBarrier) -> None:
     await claim_one(barrier, DO)
     await barrier.store_results([(DO, b"charged")])
     keys = [BarrierKey("z", "charge", Operation.DO), DO, BarrierKey("a", "charge", Operation.UNDO)]
-    assert await barrier.claim([ClaimRequest(key, b"request") for key in keys]) == [
-        FirstAttempt(),
-        Replay(b"charged"),
-        EmptyCompensation(),
+    assert await barrier.claim([BarrierClaimRequest(key, b"request") for key in keys]) == [
+        FirstAttemptVerdict(),
+        DuplicateVerdict(b"charged"),
+        EmptyCompensationVerdict(),
     ]
 
 
 async def test_a_do_and_its_undo_never_share_a_batch(barrier: AutocommitBarrier) -> None:
     with pytest.raises(AssertionError, match="share a batch"):
-        await barrier.claim([ClaimRequest(DO, b""), ClaimRequest(UNDO, b"")])
+        await barrier.claim([BarrierClaimRequest(DO, b""), BarrierClaimRequest(UNDO, b"")])
 
 
 async def test_concurrent_duplicate_waits_and_replays_the_result(
@@ -163,54 +163,56 @@ async def test_concurrent_duplicate_waits_and_replays_the_result(
     """
     async with asyncio.TaskGroup() as group, postgres.database.transaction() as connection:
         barrier = PostgresBarrier(connection)
-        assert await barrier.claim([ClaimRequest(DO, b"request")]) == [FirstAttempt()]
+        assert await barrier.claim([BarrierClaimRequest(DO, b"request")]) == [FirstAttemptVerdict()]
         second = group.create_task(claim_one(postgres, DO))
         await until(postgres.has_lock_waiter)
         await barrier.store_results([(DO, b"charged")])
-    assert second.result() == Replay(b"charged")
+    assert second.result() == DuplicateVerdict(b"charged")
 
 
 async def test_do_concurrent_with_its_undo_is_suspended(postgres: AutocommitPostgresBarrier) -> None:
     async with asyncio.TaskGroup() as group, postgres.database.transaction() as connection:
-        assert await PostgresBarrier(connection).claim([ClaimRequest(UNDO, b"request")]) == [EmptyCompensation()]
+        assert await PostgresBarrier(connection).claim([BarrierClaimRequest(UNDO, b"request")]) == [
+            EmptyCompensationVerdict()
+        ]
         do = group.create_task(claim_one(postgres, DO))
         await until(postgres.has_lock_waiter)
-    assert do.result() == SuspendedAction()
+    assert do.result() == AlreadyCompensatedVerdict()
 
 
 async def test_released_claim_leaves_no_record(barrier: AutocommitBarrier) -> None:
     await claim_one(barrier, DO)
     await barrier.release([DO])
-    assert await claim_one(barrier, UNDO) == EmptyCompensation()
-    assert await claim_one(barrier, DO) == SuspendedAction()
+    assert await claim_one(barrier, UNDO) == EmptyCompensationVerdict()
+    assert await claim_one(barrier, DO) == AlreadyCompensatedVerdict()
 
 
 async def test_released_undo_can_be_claimed_again(barrier: AutocommitBarrier) -> None:
     await claim_one(barrier, DO)
     await barrier.store_results([(DO, b"charged")])
-    assert await claim_one(barrier, UNDO) == FirstAttempt(b"charged")
+    assert await claim_one(barrier, UNDO) == FirstAttemptVerdict(b"charged")
     await barrier.release([UNDO])
-    assert await claim_one(barrier, UNDO) == FirstAttempt(b"charged")
+    assert await claim_one(barrier, UNDO) == FirstAttemptVerdict(b"charged")
 
 
 async def test_rolled_back_claim_leaves_no_record(postgres: AutocommitPostgresBarrier) -> None:
     with pytest.raises(ZeroDivisionError):
         await claim_then_fail(postgres)
-    assert await claim_one(postgres, DO) == FirstAttempt()
+    assert await claim_one(postgres, DO) == FirstAttemptVerdict()
 
 
 async def claim_then_fail(postgres: AutocommitPostgresBarrier) -> None:
     async with postgres.database.transaction() as connection:
-        await PostgresBarrier(connection).claim([ClaimRequest(DO, b"request")])
+        await PostgresBarrier(connection).claim([BarrierClaimRequest(DO, b"request")])
         raise ZeroDivisionError
 
 
 async def test_confirm_is_idempotent_and_independent_of_do_and_undo(barrier: AutocommitBarrier) -> None:
     await claim_one(barrier, DO)
     await barrier.store_results([(DO, b"held")])
-    assert await claim_one(barrier, CONFIRM) == FirstAttempt()
+    assert await claim_one(barrier, CONFIRM) == FirstAttemptVerdict()
     await barrier.store_results([(CONFIRM, b"sold")])
-    assert await claim_one(barrier, CONFIRM) == Replay(b"sold")
-    assert await claim_one(barrier, DO) == Replay(b"held")
-    assert await claim_one(barrier, UNDO) == FirstAttempt(b"held")
-    assert await claim_one(barrier, CONFIRM) == Replay(b"sold")
+    assert await claim_one(barrier, CONFIRM) == DuplicateVerdict(b"sold")
+    assert await claim_one(barrier, DO) == DuplicateVerdict(b"held")
+    assert await claim_one(barrier, UNDO) == FirstAttemptVerdict(b"held")
+    assert await claim_one(barrier, CONFIRM) == DuplicateVerdict(b"sold")

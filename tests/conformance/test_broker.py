@@ -8,11 +8,11 @@ from typing import Protocol
 import pytest
 import pytest_asyncio
 
-from libs.messaging.broker import Publisher, Subscriber
-from libs.messaging.event import OutgoingEvent
+from libs.messaging.broker import BrokerPublisher, BrokerSubscriber
+from libs.messaging.event_envelopes import OutgoingEvent
 from libs.messaging.redis_streams import RedisStreamsBroker
 from tests.fakes.broker import MemoryBroker
-from tests.redis_keys import NAMESPACE
+from tests.redis_namespace import NAMESPACE
 from tests.waiting import WAIT_TIMEOUT_SECONDS
 
 STREAM, OTHER = "orders:order:0", "orders:order:1"
@@ -20,12 +20,12 @@ AT = datetime(2026, 1, 31, 12, tzinfo=UTC)
 TRACEPARENT = "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01"
 
 
-class Broker(Publisher, Subscriber, Protocol):
+class BrokerUnderTest(BrokerPublisher, BrokerSubscriber, Protocol):
     """The interface of a message broker under test, which is both a publisher and a subscriber."""
 
 
 @pytest_asyncio.fixture(params=["memory", "redis"])
-async def broker(request: pytest.FixtureRequest, clean_redis: str) -> AsyncIterator[Broker]:
+async def broker(request: pytest.FixtureRequest, clean_redis: str) -> AsyncIterator[BrokerUnderTest]:
     if request.param == "memory":
         yield MemoryBroker()
         return
@@ -38,11 +38,11 @@ def events(*ids: str) -> list[OutgoingEvent]:
     return [OutgoingEvent(id_, "orders", "Test", "/services/order", "ord_1", AT, TRACEPARENT, b"\0\xff") for id_ in ids]
 
 
-async def read(broker: Broker, after: int = 0, count: int = 100) -> list[tuple[int, str]]:
+async def read(broker: BrokerUnderTest, after: int = 0, count: int = 100) -> list[tuple[int, str]]:
     return [(delivery.number, delivery.id) for delivery in await broker.read({STREAM: after}, count, 0)]
 
 
-async def test_an_event_arrives_as_it_was_added(broker: Broker) -> None:
+async def test_an_event_arrives_as_it_was_added(broker: BrokerUnderTest) -> None:
     await broker.reset_stream(STREAM, "w", 0)
     assert await broker.publish({STREAM: (0, events("a"))}) == {STREAM: 1}
     (delivery,) = await broker.read({STREAM: 0, OTHER: 0}, 10, 0)
@@ -51,7 +51,7 @@ async def test_an_event_arrives_as_it_was_added(broker: Broker) -> None:
     assert (delivery.data, delivery.stream, delivery.number) == (b"\0\xff", STREAM, 1)
 
 
-async def test_delivery_reports_its_age(broker: Broker) -> None:
+async def test_delivery_reports_its_age(broker: BrokerUnderTest) -> None:
     await broker.reset_stream(STREAM, "w", 0)
     await broker.publish({STREAM: (0, events("a"))})
     (fresh,) = await broker.read({STREAM: 0}, 1, 0)
@@ -61,14 +61,14 @@ async def test_delivery_reports_its_age(broker: Broker) -> None:
             await asyncio.sleep(0.001)
 
 
-async def test_events_are_read_in_order_after_an_offset(broker: Broker) -> None:
+async def test_events_are_read_in_order_after_an_offset(broker: BrokerUnderTest) -> None:
     await broker.reset_stream(STREAM, "w", 0)
     await broker.publish({STREAM: (0, events("a", "b", "c", "d"))})
     assert await read(broker, 1, 2) == [(2, "b"), (3, "c")]
     assert await read(broker, 4) == []
 
 
-async def test_repeated_publish_adds_no_duplicates(broker: Broker) -> None:
+async def test_repeated_publish_adds_no_duplicates(broker: BrokerUnderTest) -> None:
     await broker.reset_stream(STREAM, "w", 0)
     await broker.publish({STREAM: (0, events("a", "b"))})
     assert await broker.publish({STREAM: (0, events("a", "b", "c"))}) == {STREAM: 2}
@@ -76,7 +76,7 @@ async def test_repeated_publish_adds_no_duplicates(broker: Broker) -> None:
     assert await read(broker) == [(1, "a"), (2, "b")]
 
 
-async def test_blocking_read_returns_a_multi_stream_publish_together(broker: Broker) -> None:
+async def test_blocking_read_returns_a_multi_stream_publish_together(broker: BrokerUnderTest) -> None:
     """Check that a blocked broker read returns all events of one publish together, even across streams.
 
     A consumer that woke once per stream would process several small batches instead of one.
@@ -94,13 +94,13 @@ async def test_blocking_read_returns_a_multi_stream_publish_together(broker: Bro
         ]
 
 
-async def test_publish_after_a_gap_or_to_a_missing_stream_adds_nothing(broker: Broker) -> None:
+async def test_publish_after_a_gap_or_to_a_missing_stream_adds_nothing(broker: BrokerUnderTest) -> None:
     await broker.reset_stream(STREAM, "w", 0)
     assert await broker.publish({STREAM: (1, events("b")), OTHER: (0, events("a"))}) == {STREAM: 0, OTHER: -1}
     assert await read(broker) == []
 
 
-async def test_stream_can_be_recreated_at_any_offset(broker: Broker) -> None:
+async def test_stream_can_be_recreated_at_any_offset(broker: BrokerUnderTest) -> None:
     await broker.reset_stream(STREAM, "w", 0)
     await broker.publish({STREAM: (0, events("a"))})
     await broker.commit_offsets("g", {STREAM: 1})
@@ -110,7 +110,7 @@ async def test_stream_can_be_recreated_at_any_offset(broker: Broker) -> None:
     assert await read(broker) == [(8, "h")]
 
 
-async def test_stream_info_reports_the_retained_range_and_offsets(broker: Broker) -> None:
+async def test_stream_info_reports_the_retained_range_and_offsets(broker: BrokerUnderTest) -> None:
     await broker.reset_stream(STREAM, "w", 2)
     assert (await broker.describe_streams([STREAM]))[STREAM].is_intact("w", 2, 2)
     await broker.publish({STREAM: (2, events("c", "d"))})
@@ -126,7 +126,7 @@ async def test_stream_info_reports_the_retained_range_and_offsets(broker: Broker
     assert (stream_info[STREAM].last_event_id, stream_info[STREAM].group_offsets) == ("d", {"g": 3})
 
 
-async def test_trimming_is_reported_and_keeps_newer_events(broker: Broker) -> None:
+async def test_trimming_is_reported_and_keeps_newer_events(broker: BrokerUnderTest) -> None:
     await broker.reset_stream(STREAM, "w", 0)
     await broker.publish({STREAM: (0, events(*(f"{number}" for number in range(1, 301))))})
     await broker.trim({STREAM: 290})

@@ -14,7 +14,7 @@ from libs.cluster.postgres_lease_store import LEASES_DDL, PostgresLeaseStore
 from libs.kernel.errors import InDoubtError, UnavailableError
 from libs.runtime.clock import SystemClock
 from libs.runtime.database import Database
-from tests.etcd import EtcdCluster, find_etcd, running_etcd
+from tests.etcd_cluster import EtcdCluster, find_etcd, running_etcd
 from tests.fakes.lease_store import MemoryLeaseStore
 from tests.waiting import until
 

@@ -13,8 +13,9 @@ from sqlalchemy import text
 
 from libs.kernel.errors import InDoubtError, UnavailableError
 from libs.runtime.database import Database
-from libs.saga.entries import (
-    AnyEntry,
+from libs.saga.log import COMPENSATING, ENDED, PARKED, RUNNING, LogAppendRequest, LogRecord, SagaInstance, SagaLog
+from libs.saga.log_entries import (
+    AnyLogEntry,
     CancelRequested,
     Ended,
     FaultKind,
@@ -32,10 +33,9 @@ from libs.saga.entries import (
     UndoDone,
     UndoFailed,
 )
-from libs.saga.log import COMPENSATING, ENDED, PARKED, RUNNING, LogAppend, LogRecord, SagaInstance, SagaLog
 from libs.saga.postgres_log import SAGA_DDL, PostgresSagaLog, insert_sagas
 from tests.fakes.saga_log import MemorySagaLog
-from tests.transactions import rolled_back
+from tests.transaction_rollback import rolled_back
 from tests.waiting import WAIT_TIMEOUT_SECONDS
 
 MakeDatabase = Callable[..., Awaitable[str]]
@@ -44,7 +44,7 @@ COUNT_LOCK_WAITERS = text(
     "SELECT count(*) FROM pg_stat_activity WHERE datname = current_database() AND wait_event_type = 'Lock'"
 )
 
-EVERY_ENTRY: tuple[AnyEntry, ...] = (
+EVERY_ENTRY: tuple[AnyLogEntry, ...] = (
     Started(),
     TakenOver("run_1"),
     StepFailed("deduct", 1, FaultKind.IN_DOUBT, "no response"),
@@ -76,13 +76,13 @@ DISCONNECT_AT_COMMIT = (
 
 
 @dataclass(frozen=True)
-class SagaInput:
+class SampleSagaInput:
     order_id: str
     records: tuple[str, ...] = ()
 
 
 @dataclass
-class SagaLogBackend:
+class SagaLogUnderTest:
     """A saga log under test, with a function that inserts new sagas into it."""
 
     log: SagaLog
@@ -106,17 +106,17 @@ async def database(make_database: MakeDatabase) -> AsyncIterator[Database]:
 
 
 @pytest_asyncio.fixture(params=["memory", "postgres"])
-async def backend(request: pytest.FixtureRequest, make_database: MakeDatabase) -> AsyncIterator[SagaLogBackend]:
+async def backend(request: pytest.FixtureRequest, make_database: MakeDatabase) -> AsyncIterator[SagaLogUnderTest]:
     if request.param == "memory":
         memory = MemorySagaLog()
 
         async def start(instances: Sequence[SagaInstance]) -> None:
             memory.start(instances)
 
-        yield SagaLogBackend(memory, start)
+        yield SagaLogUnderTest(memory, start)
         return
     async with _postgres(make_database) as opened:
-        yield SagaLogBackend(PostgresSagaLog(opened, {"checkout": SagaInput}), _make_starter(opened))
+        yield SagaLogUnderTest(PostgresSagaLog(opened, {"checkout": SampleSagaInput}), _make_starter(opened))
 
 
 def _make_starter(database: Database) -> Callable[[Sequence[SagaInstance]], Awaitable[None]]:
@@ -129,42 +129,48 @@ def _make_starter(database: Database) -> Callable[[Sequence[SagaInstance]], Awai
 
 def instance(saga_id: str = "o1", owner_token: int = 0) -> SagaInstance:
     return SagaInstance(
-        saga_id, "checkout", 3, SagaInput(saga_id, ("lamp", "chair")), "00-trace-01", NOON, owner_token=owner_token
+        saga_id,
+        "checkout",
+        3,
+        SampleSagaInput(saga_id, ("lamp", "chair")),
+        "00-trace-01",
+        NOON,
+        owner_token=owner_token,
     )
 
 
 def log_append(
-    saga_id: str, *entries: AnyEntry, after: int = 0, time_offset: timedelta = timedelta(), owner_token: int = 0
-) -> LogAppend:
+    saga_id: str, *entries: AnyLogEntry, after: int = 0, time_offset: timedelta = timedelta(), owner_token: int = 0
+) -> LogAppendRequest:
     records = [
         LogRecord(seq, NOON + timedelta(seconds=seq) + time_offset, entry)
         for seq, entry in enumerate(entries, after + 1)
     ]
-    return LogAppend(saga_id, records, owner_token)
+    return LogAppendRequest(saga_id, records, owner_token)
 
 
-async def test_a_saga_is_read_back_as_it_was_started(backend: SagaLogBackend) -> None:
+async def test_a_saga_is_read_back_as_it_was_started(backend: SagaLogUnderTest) -> None:
     await backend.start([instance("o1"), instance("o2")])
     stored = await backend.log.load(["o1", "o9"])
     assert list(stored) == ["o1"]
     assert (stored["o1"].instance, stored["o1"].status, list(stored["o1"].records)) == (instance("o1"), RUNNING, [])
 
 
-async def test_starting_a_saga_twice_is_idempotent(backend: SagaLogBackend) -> None:
+async def test_starting_a_saga_twice_is_idempotent(backend: SagaLogUnderTest) -> None:
     await backend.start([instance()])
     await backend.log.write([log_append("o1", Started(), StepDone("deduct"))])
     await backend.start([instance()])
     assert len((await backend.log.load(["o1"]))["o1"].records) == 2
 
 
-async def test_every_entry_type_round_trips(backend: SagaLogBackend) -> None:
+async def test_every_entry_type_round_trips(backend: SagaLogUnderTest) -> None:
     await backend.start([instance()])
     written = log_append("o1", *EVERY_ENTRY)
     assert not await backend.log.write([written])
     assert list((await backend.log.load(["o1"]))["o1"].records) == list(written.records)
 
 
-async def test_entries_stay_in_order_across_writes_and_sagas(backend: SagaLogBackend) -> None:
+async def test_entries_stay_in_order_across_writes_and_sagas(backend: SagaLogUnderTest) -> None:
     await backend.start([instance("o1"), instance("o2")])
     await backend.log.write([log_append("o2", Started()), log_append("o1", Started(), StepDone("deduct"))])
     await backend.log.write(
@@ -175,12 +181,12 @@ async def test_entries_stay_in_order_across_writes_and_sagas(backend: SagaLogBac
     assert [record.entry for record in stored["o2"].records] == [Started(), StepDone("deduct")]
 
 
-async def test_writing_nothing_is_allowed(backend: SagaLogBackend) -> None:
+async def test_writing_nothing_is_allowed(backend: SagaLogUnderTest) -> None:
     assert not await backend.log.write([])
     assert not await backend.log.load([])
 
 
-async def test_writing_the_same_entries_again_is_idempotent(backend: SagaLogBackend) -> None:
+async def test_writing_the_same_entries_again_is_idempotent(backend: SagaLogUnderTest) -> None:
     """Check that writing the same saga log entries twice neither conflicts nor stores duplicates.
 
     A write is retried if the outcome of its commit is unknown.
@@ -203,7 +209,9 @@ async def test_writing_the_same_entries_again_is_idempotent(backend: SagaLogBack
     ],
     ids=["another entry", "another result", "another time"],
 )
-async def test_conflicting_write_is_reported_and_stores_nothing(backend: SagaLogBackend, rival: LogAppend) -> None:
+async def test_conflicting_write_is_reported_and_stores_nothing(
+    backend: SagaLogUnderTest, rival: LogAppendRequest
+) -> None:
     await backend.start([instance("o1"), instance("o2")])
     first = log_append("o1", Started(), TakenOver("run_1"), StepDone("deduct"))
     await backend.log.write([first])
@@ -239,14 +247,14 @@ async def test_conflicting_write_is_reported_and_stores_nothing(backend: SagaLog
     ],
 )
 async def test_the_last_decision_is_the_status(
-    backend: SagaLogBackend, entries: tuple[AnyEntry, ...], status: str
+    backend: SagaLogUnderTest, entries: tuple[AnyLogEntry, ...], status: str
 ) -> None:
     await backend.start([instance()])
     await backend.log.write([log_append("o1", *entries)])
     assert (await backend.log.load(["o1"]))["o1"].status == status
 
 
-async def test_unfinished_sagas_come_in_order_and_in_pages(backend: SagaLogBackend) -> None:
+async def test_unfinished_sagas_come_in_order_and_in_pages(backend: SagaLogUnderTest) -> None:
     names = [f"o{number}" for number in range(6)]
     await backend.start([instance(name) for name in reversed(names)])
     await backend.log.write(
@@ -262,7 +270,7 @@ async def test_unfinished_sagas_come_in_order_and_in_pages(backend: SagaLogBacke
     assert list(await backend.log.list_unfinished("o5", 2)) == []
 
 
-async def test_a_parked_saga_that_is_resumed_is_unfinished_again(backend: SagaLogBackend) -> None:
+async def test_a_parked_saga_that_is_resumed_is_unfinished_again(backend: SagaLogUnderTest) -> None:
     await backend.start([instance()])
     await backend.log.write([log_append("o1", Started(), Parked("stuck"))])
     assert list(await backend.log.list_unfinished("", 10)) == []
@@ -270,7 +278,7 @@ async def test_a_parked_saga_that_is_resumed_is_unfinished_again(backend: SagaLo
     assert list(await backend.log.list_unfinished("", 10)) == ["o1"]
 
 
-async def test_saga_parked_while_compensating_resumes_as_compensating(backend: SagaLogBackend) -> None:
+async def test_saga_parked_while_compensating_resumes_as_compensating(backend: SagaLogUnderTest) -> None:
     await backend.start([instance("o1"), instance("o2")])
     await backend.log.write([log_append("o1", Started(), UndoDecided("deduct", "no", ""), Parked("stuck"))])
     await backend.log.write([log_append("o2", Started(), Parked("stuck"))])
@@ -280,7 +288,7 @@ async def test_saga_parked_while_compensating_resumes_as_compensating(backend: S
     assert {name: saga.status for name, saga in stored.items()} == {"o1": COMPENSATING, "o2": RUNNING}
 
 
-async def test_second_concurrent_admin_action_conflicts(backend: SagaLogBackend) -> None:
+async def test_second_concurrent_admin_action_conflicts(backend: SagaLogUnderTest) -> None:
     await backend.start([instance()])
     await backend.log.write([log_append("o1", Started(), Parked("stuck"))])
     assert not await backend.log.write([log_append("o1", Resumed("ann", "fixed"), after=2)])
@@ -288,7 +296,7 @@ async def test_second_concurrent_admin_action_conflicts(backend: SagaLogBackend)
     assert (await backend.log.load(["o1"]))["o1"].status == RUNNING
 
 
-async def test_only_the_owner_can_write_a_saga_log(backend: SagaLogBackend) -> None:
+async def test_only_the_owner_can_write_a_saga_log(backend: SagaLogUnderTest) -> None:
     await backend.start([instance("o1", owner_token=7), instance("o2", owner_token=8), instance("o3", owner_token=8)])
     appends = [log_append(name, Started(), StepDone("deduct"), owner_token=8) for name in ("o1", "o2", "o3")]
     assert set(await backend.log.write(appends)) == {"o1"}
@@ -296,7 +304,7 @@ async def test_only_the_owner_can_write_a_saga_log(backend: SagaLogBackend) -> N
     assert [len(stored[name].records) for name in ("o1", "o2", "o3")] == [0, 2, 2]
 
 
-async def test_takeover_fences_off_the_previous_owner(backend: SagaLogBackend) -> None:
+async def test_takeover_fences_off_the_previous_owner(backend: SagaLogUnderTest) -> None:
     await backend.start([instance("o1", owner_token=7), instance("o2", owner_token=7)])
     assert not await backend.log.write([log_append("o1", Started(), StepDone("deduct"), owner_token=7)])
     assert not await backend.log.write([log_append("o1", TakenOver("run_2"), after=2, owner_token=9)])
@@ -322,28 +330,28 @@ async def test_takeover_fences_off_the_previous_owner(backend: SagaLogBackend) -
 )
 async def test_undecodable_saga_does_not_prevent_loading_the_others(database: Database, change: str) -> None:
     await _make_starter(database)([instance("o1"), instance("o2")])
-    log = PostgresSagaLog(database, {"checkout": SagaInput})
+    log = PostgresSagaLog(database, {"checkout": SampleSagaInput})
     await log.write([log_append("o1", Started()), log_append("o2", Started())])
     async with database.transaction() as connection:
         await connection.execute(text(change.replace(":", r"\:")))
     assert list(await log.load(["o1", "o2"])) == ["o2"]
 
 
-async def test_only_one_of_two_takeovers_succeeds(backend: SagaLogBackend) -> None:
+async def test_only_one_of_two_takeovers_succeeds(backend: SagaLogUnderTest) -> None:
     await backend.start([instance("o1", owner_token=7)])
     assert not await backend.log.write([log_append("o1", Started(), TakenOver("run_2"), owner_token=8)])
     assert set(await backend.log.write([log_append("o1", Started(), TakenOver("run_3"), owner_token=9)])) == {"o1"}
     assert (await backend.log.load(["o1"]))["o1"].instance.owner_token == 8
 
 
-async def test_listing_unfinished_sagas_omits_excluded_owners(backend: SagaLogBackend) -> None:
+async def test_listing_unfinished_sagas_omits_excluded_owners(backend: SagaLogUnderTest) -> None:
     await backend.start([instance(f"o{owner_token}", owner_token=owner_token) for owner_token in range(4)])
     assert dict(await backend.log.list_unfinished("", 10)) == {"o0": 0, "o1": 1, "o2": 2, "o3": 3}
     assert dict(await backend.log.list_unfinished("", 2, [1, 3])) == {"o0": 0, "o2": 2}
     assert dict(await backend.log.list_unfinished("o0", 1, [1])) == {"o2": 2}
 
 
-async def test_resumed_saga_has_no_owner(backend: SagaLogBackend) -> None:
+async def test_resumed_saga_has_no_owner(backend: SagaLogUnderTest) -> None:
     await backend.start([instance("o1", owner_token=7)])
     await backend.log.write([log_append("o1", Started(), Parked("stuck"), owner_token=7)])
     assert not await backend.log.write([log_append("o1", Resumed("ops", "fixed"), after=2)])
@@ -351,7 +359,7 @@ async def test_resumed_saga_has_no_owner(backend: SagaLogBackend) -> None:
 
 
 async def test_a_forced_end_has_an_outcome(database: Database) -> None:
-    log = PostgresSagaLog(database, {"checkout": SagaInput})
+    log = PostgresSagaLog(database, {"checkout": SampleSagaInput})
     await _make_starter(database)([instance()])
     await log.write([log_append("o1", Started(), Parked("stuck"), ForceClosed("ops", "cannot be fixed"))])
     async with database.read() as connection:
@@ -364,7 +372,7 @@ async def test_concurrent_writers_do_not_deadlock(database: Database) -> None:
 
     A third transaction blocks both writers in the middle.
     """
-    log = PostgresSagaLog(database, {"checkout": SagaInput})
+    log = PostgresSagaLog(database, {"checkout": SampleSagaInput})
     names = [f"o{number:02}" for number in range(50)]
     await _make_starter(database)([instance(name) for name in names])
     mine = [log_append(name, Started(), TakenOver("mine")) for name in names]
@@ -391,18 +399,18 @@ async def test_sagas_start_only_if_their_transaction_commits(database: Database)
 
     with pytest.raises(UnavailableError):
         await start_and_fail()
-    assert await PostgresSagaLog(database, {"checkout": SagaInput}).load(["o1"]) == {}
+    assert await PostgresSagaLog(database, {"checkout": SampleSagaInput}).load(["o1"]) == {}
 
 
 async def test_starting_no_saga_is_allowed_and_starts_none(database: Database) -> None:
     await _make_starter(database)([instance("o1")])
     await _make_starter(database)([])
-    assert list(await PostgresSagaLog(database, {"checkout": SagaInput}).list_unfinished("", 10)) == ["o1"]
+    assert list(await PostgresSagaLog(database, {"checkout": SampleSagaInput}).list_unfinished("", 10)) == ["o1"]
 
 
 async def test_a_write_whose_commit_was_lost_is_in_doubt_and_may_be_repeated(database: Database) -> None:
     """Check that a saga log write raises `InDoubtError` if its connection drops during commit, and can be retried."""
-    log = PostgresSagaLog(database, {"checkout": SagaInput})
+    log = PostgresSagaLog(database, {"checkout": SampleSagaInput})
     await _make_starter(database)([instance("o1")])
     async with database.transaction() as connection:
         for statement in DISCONNECT_AT_COMMIT:

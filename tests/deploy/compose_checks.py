@@ -22,12 +22,12 @@ from packaging.utils import canonicalize_name
 from dockyard.local.polling import wait_until
 from libs.runtime.clock import SystemClock
 from libs.topology import MESSAGING_SERVICES, SERVICES
-from tests.architecture.test_repo_hygiene import pins
-from tests.deploy.compose import (
+from tests.architecture.test_repo_hygiene import pinned_versions
+from tests.deploy.compose_helpers import (
     ROOT,
     UP_TIMEOUT_SECONDS,
     ComposeProject,
-    DockerClient,
+    DockerCli,
     DockerUnavailableError,
     compose_project,
 )
@@ -49,16 +49,16 @@ def upgrade():
 
 
 @pytest.fixture(scope="module")
-def docker() -> DockerClient:
+def docker() -> DockerCli:
     try:
-        client = DockerClient.find()
+        client = DockerCli.find()
     except DockerUnavailableError as error:
         pytest.skip(f"no Docker engine: {error}")
     client.build()
     return client
 
 
-def test_image_contains_exactly_the_pinned_packages(docker: DockerClient) -> None:
+def test_image_contains_exactly_the_pinned_packages(docker: DockerCli) -> None:
     sbom = subprocess.run(["make", "--silent", "sbom"], cwd=ROOT, stdout=subprocess.PIPE, check=True).stdout
     # Ignore the packages of the base image.
     packages = [item for item in json.loads(sbom)["packages"] if "/opt/dockyard/" in item.get("sourceInfo", "")]
@@ -66,12 +66,12 @@ def test_image_contains_exactly_the_pinned_packages(docker: DockerClient) -> Non
     del installed["dockyard"]
     pinned = (ROOT / "requirements/runtime.txt").read_text()
     for_some_pythons = {canonicalize_name(name) for name in re.findall(r"^([\w.-]+)==\S+ ;", pinned, re.MULTILINE)}
-    expected = pins("runtime.txt")
+    expected = pinned_versions("runtime.txt")
     assert installed.items() <= expected.items()
     assert expected.keys() - installed.keys() <= for_some_pythons
 
 
-def test_readme_docker_commands_work(docker: DockerClient) -> None:
+def test_readme_docker_commands_work(docker: DockerCli) -> None:
     """Run the README's Docker commands with prebuilt images, because Compose cannot build the offline base images."""
     project = ComposeProject(docker, "dockyard-readme", (88, 98))
     try:
@@ -84,21 +84,21 @@ def test_readme_docker_commands_work(docker: DockerClient) -> None:
 
 
 @pytest.mark.parametrize("files", ["docker-compose.yml", "docker-compose.yml:docker-compose.tls.yml"])
-def test_the_first_order_needs_no_set_up_and_is_found_in_jaeger(docker: DockerClient, files: str) -> None:
+def test_the_first_order_needs_no_set_up_and_is_found_in_jaeger(docker: DockerCli, files: str) -> None:
     with compose_project(docker, "dockyard-first", (82, 92), COMPOSE_FILE=files) as project:
         log = project.compose("logs", "seed")
         assert "http://127.0.0.1:8201/docs" in log and "http://127.0.0.1:8286" in log
         project.trace_an_order()
 
 
-def test_seeding_can_be_skipped(docker: DockerClient) -> None:
+def test_seeding_can_be_skipped(docker: DockerCli) -> None:
     with compose_project(docker, "dockyard-empty", (82, 92), DOCKYARD_SEED_REPLICAS="0") as project:
         assert project.container("seed") == ""
         assert project.run_cli("product", "list")["products"] == []
 
 
 @pytest.fixture(scope="module")
-def next_version(docker: DockerClient, tmp_path_factory: pytest.TempPathFactory) -> str:
+def next_version(docker: DockerCli, tmp_path_factory: pytest.TempPathFactory) -> str:
     """Build images that have one more migration per service than this checkout, and return their version tag."""
     tree = tmp_path_factory.mktemp("next") / "tree"
     listed = subprocess.run(["git", "ls-files", "-z"], cwd=ROOT, capture_output=True, check=True).stdout
@@ -169,7 +169,7 @@ def find_failures(summary: Mapping[str, Any]) -> list[str]:
     return [*summary["failed"], *summary["unexpected_outcomes"]]
 
 
-def test_upgrade_and_rollback_under_load(docker: DockerClient, next_version: str, tmp_path: Path) -> None:
+def test_upgrade_and_rollback_under_load(docker: DockerCli, next_version: str, tmp_path: Path) -> None:
     with compose_project(docker, "dockyard-rolling", (84, 94)) as project:
         with background_orders(project, tmp_path) as summaries:
             roll_out(project, next_version)
@@ -180,7 +180,7 @@ def test_upgrade_and_rollback_under_load(docker: DockerClient, next_version: str
         assert audit["checked"]["orders"] >= ORDERS * len(summaries)
 
 
-def test_backup_taken_under_load_can_be_restored(docker: DockerClient, tmp_path: Path) -> None:
+def test_backup_taken_under_load_can_be_restored(docker: DockerCli, tmp_path: Path) -> None:
     with compose_project(docker, "dockyard-restored", (87, 97)) as project:
         with background_orders(project, tmp_path):
             project.backup(tmp_path / "backup.tar")
@@ -206,7 +206,7 @@ def test_backup_taken_under_load_can_be_restored(docker: DockerClient, tmp_path:
         assert project.run_cli("audit", "--settle-seconds", "90")["violations"] == 0
 
 
-def test_killing_one_replica_of_each_service_loses_no_order(docker: DockerClient) -> None:
+def test_killing_one_replica_of_each_service_loses_no_order(docker: DockerCli) -> None:
     with compose_project(docker, "dockyard-replicas", (83, 93), COMPOSE_PROFILES="replicas") as project:
         with repeat_in_background(lambda: project.run_cli("demo", "--orders", str(ORDERS))) as summaries:
             for service in MESSAGING_SERVICES:
@@ -220,7 +220,7 @@ def test_killing_one_replica_of_each_service_loses_no_order(docker: DockerClient
         assert project.run_cli("audit", "--settle-seconds", "90")["violations"] == 0
 
 
-def test_two_instances_run_side_by_side(docker: DockerClient, tmp_path: Path) -> None:
+def test_two_instances_run_side_by_side(docker: DockerCli, tmp_path: Path) -> None:
     with (
         compose_project(docker, "dockyard-one", (85, 95)) as first,
         compose_project(docker, "dockyard-two", (86, 96)) as second,

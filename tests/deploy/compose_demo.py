@@ -13,7 +13,7 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
-from tests.deploy.compose import ComposeProject, DockerClient, DockerUnavailableError, compose_project
+from tests.deploy.compose_helpers import ComposeProject, DockerCli, DockerUnavailableError, compose_project
 
 ORDERS = 500
 # The service to kill at each number of finished orders.
@@ -55,7 +55,7 @@ def _kill_on_progress(project: ComposeProject, progress: "Iterator[str]") -> Ite
 
 def main() -> int:
     try:
-        docker = DockerClient.find()
+        docker = DockerCli.find()
     except DockerUnavailableError as error:
         report(str(error))
         return 3

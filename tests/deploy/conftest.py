@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from dockyard.secrets import SecretsDirectory, ServerAddresses
+from dockyard.deployment_secrets import PostgresAndRedisAddresses, SecretsDirectory
 
 ROOT = Path(__file__).parents[2]
 
@@ -15,5 +15,5 @@ def k8s(tmp_path_factory: pytest.TempPathFactory) -> Path:
     """Return a temporary copy of k8s/ with the generated secrets that the dev overlay needs."""
     copy = tmp_path_factory.mktemp("kubernetes") / "k8s"
     shutil.copytree(ROOT / "k8s", copy, ignore=shutil.ignore_patterns("secrets"))
-    SecretsDirectory(copy / "overlays/dev/secrets").generate(ServerAddresses("postgres:5432", "redis:6379"))
+    SecretsDirectory(copy / "overlays/dev/secrets").generate(PostgresAndRedisAddresses("postgres:5432", "redis:6379"))
     return copy

@@ -7,9 +7,9 @@ import pytest
 
 from dockyard.local.options import PlatformOptions
 from dockyard.local.platform import LocalPlatform
-from tests.conftest import StartPlatform
-from tests.e2e.collector import Collector, collecting
-from tests.e2e.shop import ShopClient
+from tests.conftest import PlatformFactory
+from tests.e2e.platform_client import PlatformClient
+from tests.e2e.trace_collector import LocalTraceCollector, collecting
 
 # A busy machine can exceed the defaults: a second or less for reads, 30 s for a choreography across a restart.
 LONG_TIMEOUTS = {
@@ -22,33 +22,33 @@ LONG_TIMEOUTS = {
 
 
 @pytest.fixture(scope="session")
-def collector() -> Iterator[Collector]:
+def collector() -> Iterator[LocalTraceCollector]:
     with collecting() as collector:
         yield collector
 
 
 @pytest.fixture(scope="package")
-def platform(start_platform: StartPlatform, collector: Collector) -> Iterator[LocalPlatform]:
+def platform(start_platform: PlatformFactory, collector: LocalTraceCollector) -> Iterator[LocalPlatform]:
     with start_platform(PlatformOptions(otlp_endpoint=collector.endpoint, environ=LONG_TIMEOUTS)) as platform:
         yield platform
 
 
 @pytest.fixture(scope="package")
-def shop(platform: LocalPlatform) -> Iterator[ShopClient]:
+def shop(platform: LocalPlatform) -> Iterator[PlatformClient]:
     with open_shop(platform) as shop:
         yield shop
 
 
 @pytest.fixture(scope="package")
-def fuzz_platform(start_platform: StartPlatform) -> Iterator[LocalPlatform]:
+def fuzz_platform(start_platform: PlatformFactory) -> Iterator[LocalPlatform]:
     """Yield a separate platform for the fuzz tests, whose random prices and carriers would break other tests."""
     with start_platform(PlatformOptions()) as platform, open_shop(platform):
         yield platform
 
 
 @contextmanager
-def open_shop(platform: LocalPlatform) -> Iterator[ShopClient]:
-    shop = ShopClient(platform)
+def open_shop(platform: LocalPlatform) -> Iterator[PlatformClient]:
+    shop = PlatformClient(platform)
     try:
         shop.open()
         yield shop

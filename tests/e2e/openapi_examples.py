@@ -10,7 +10,7 @@ GENERATED_IDS = frozenset({"order_id", "payment_id", "shipment_id", "charge_id"}
 
 
 @dataclass(frozen=True, slots=True)
-class ExampleRequest:
+class OpenApiExampleRequest:
     """An HTTP request for one OpenAPI operation, filled in with the documented example values."""
 
     operation_id: str
@@ -39,7 +39,7 @@ def operations(document: Mapping[str, Any]) -> Iterator[tuple[str, str, dict[str
             yield path, method, operation
 
 
-def example_requests(document: Mapping[str, Any]) -> Iterator[ExampleRequest]:
+def example_requests(document: Mapping[str, Any]) -> Iterator[OpenApiExampleRequest]:
     """Yield one request per operation. Fails if a field or required parameter lacks an example or a description."""
     for path, method, operation in operations(document):
         values: dict[str, dict[str, str]] = {"path": {}, "query": {}, "header": {}}
@@ -51,7 +51,7 @@ def example_requests(document: Mapping[str, Any]) -> Iterator[ExampleRequest]:
         if "requestBody" in operation:
             schema = operation["requestBody"]["content"]["application/json"]["schema"]
             body = _example(schema, document["components"]["schemas"], path)
-        yield ExampleRequest(
+        yield OpenApiExampleRequest(
             operation["operationId"], method, path, values["path"], values["query"], values["header"], body
         )
 

@@ -11,9 +11,9 @@ from dockyard.local.options import PlatformOptions
 from dockyard.local.polling import wait_until
 from libs.runtime.clock import SystemClock
 from services.order.adapters.backlog_queries import LAG_SECONDS_MAX, SLOW_SAGAS_TOLERATED
-from tests.conftest import StartPlatform
+from tests.conftest import PlatformFactory
 from tests.e2e.conftest import open_shop
-from tests.e2e.shop import ShopClient
+from tests.e2e.platform_client import PlatformClient
 from tests.waiting import WAIT_TIMEOUT_SECONDS
 
 CLOCK = SystemClock()
@@ -22,12 +22,12 @@ DRAIN_TIMEOUT_SECONDS = 3 * WAIT_TIMEOUT_SECONDS
 
 
 @pytest.fixture(scope="module")
-def private_shop(start_platform: StartPlatform) -> Iterator[ShopClient]:
+def private_shop(start_platform: PlatformFactory) -> Iterator[PlatformClient]:
     with start_platform(PlatformOptions()) as platform, open_shop(platform) as shop:
         yield shop
 
 
-async def test_stalled_payment_rejects_new_orders_but_not_cancellations(private_shop: ShopClient) -> None:
+async def test_stalled_payment_rejects_new_orders_but_not_cancellations(private_shop: PlatformClient) -> None:
     before = private_shop.place().json()
     assert before["status"] == "confirmed"
     responses: list[httpx.Response] = []

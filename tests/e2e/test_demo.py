@@ -11,8 +11,8 @@ import pytest
 from dockyard.load.order_generator import CoordinationMode
 from dockyard.local.options import PlatformOptions
 from dockyard.local.platform import LocalPlatform
-from tests import forked_module
-from tests.conftest import StartPlatform
+from tests import forked_module_runner
+from tests.conftest import PlatformFactory
 
 SAFE_MODES = [coordination for coordination in CoordinationMode if coordination is not CoordinationMode.NAIVE]
 ORDERS = 40
@@ -31,7 +31,7 @@ pytestmark = pytest.mark.xdist_group("demo")
 
 
 @pytest.fixture(scope="module")
-def demo_platform(start_platform: StartPlatform) -> Iterator[LocalPlatform]:
+def demo_platform(start_platform: PlatformFactory) -> Iterator[LocalPlatform]:
     """Yield a separate platform, because naive orders leave violations that would fail later audits."""
     with start_platform(PlatformOptions(environ=LONG_PREPARE_TIMEOUTS)) as platform:
         yield platform
@@ -39,7 +39,7 @@ def demo_platform(start_platform: StartPlatform) -> Iterator[LocalPlatform]:
 
 def dockyard(platform: LocalPlatform, *arguments: str) -> "subprocess.CompletedProcess[str]":
     arguments = (*arguments, "--json", "--home", str(platform.home.path))
-    return forked_module.run("dockyard", *arguments, environ=os.environ, timeout_seconds=DEMO_TIMEOUT_SECONDS)
+    return forked_module_runner.run("dockyard", *arguments, environ=os.environ, timeout_seconds=DEMO_TIMEOUT_SECONDS)
 
 
 def demo(platform: LocalPlatform, coordination: str, orders: int = ORDERS) -> "subprocess.CompletedProcess[str]":

@@ -16,7 +16,7 @@ EXAMPLES = int(os.environ.get("DOCKYARD_FUZZ_EXAMPLES", "0"))
 GENERATION_OPTIONS = [f"--max-examples={EXAMPLES}"] if EXAMPLES else ["--phases=coverage"]
 SEED = os.environ.get("DOCKYARD_FUZZ_SEED", "1")
 CHECKS = ["--checks=all", "--exclude-checks=positive_data_acceptance"]
-HOOKS = Path(__file__).with_name("fuzzing.py")
+HOOKS = Path(__file__).with_name("schemathesis_hooks.py")
 
 
 @pytest.mark.xdist_group("documents")

@@ -8,7 +8,7 @@ import pytest
 
 from dockyard.local.polling import wait_until
 from libs.runtime.clock import SystemClock
-from tests.e2e.shop import UNSERVED_ADDRESS, ShopClient, fresh_key
+from tests.e2e.platform_client import UNSERVED_ADDRESS, PlatformClient, fresh_key
 from tests.waiting import WAIT_TIMEOUT_SECONDS, eventually
 
 PROBLEM = "application/problem+json"
@@ -22,11 +22,11 @@ def assert_problem(response: httpx.Response, status: int, code: str) -> None:
     assert problem["title"] and problem["detail"] and problem["instance"]
 
 
-def on_hand(shop: ShopClient, sku: str) -> int:
+def on_hand(shop: PlatformClient, sku: str) -> int:
     return int(shop.get("inventory", f"/v1/products/{sku}").json()["on_hand"])
 
 
-def test_an_order_is_accepted_at_once_and_found_under_its_location(shop: ShopClient) -> None:
+def test_an_order_is_accepted_at_once_and_found_under_its_location(shop: PlatformClient) -> None:
     accepted = shop.place(wait=0)
     assert (accepted.status_code, accepted.json()["status"]) == (202, "pending")
     order = shop.wait_for_status(accepted.json()["order_id"], "confirmed")
@@ -34,7 +34,7 @@ def test_an_order_is_accepted_at_once_and_found_under_its_location(shop: ShopCli
     assert order["total"] == {"minor_units": 9800, "currency": "EUR"}
 
 
-def test_prefer_wait_returns_the_final_status(shop: ShopClient) -> None:
+def test_prefer_wait_returns_the_final_status(shop: PlatformClient) -> None:
     confirmed = shop.place(wait=20)
     assert (confirmed.status_code, confirmed.json()["status"]) == (201, "confirmed")
 
@@ -49,7 +49,7 @@ def test_prefer_wait_returns_the_final_status(shop: ShopClient) -> None:
     ],
 )
 def test_a_rejected_order_has_a_reason_and_holds_no_stock(
-    shop: ShopClient, overrides: Mapping[str, object], reason: str
+    shop: PlatformClient, overrides: Mapping[str, object], reason: str
 ) -> None:
     before = on_hand(shop, "lamp")
     rejected = shop.place(**overrides).json()  # type: ignore[arg-type]
@@ -58,7 +58,7 @@ def test_a_rejected_order_has_a_reason_and_holds_no_stock(
 
 
 @pytest.mark.parametrize("card", ["tok_flaky", "tok_lost_response", "tok_slow", "tok_rate_limited"])
-def test_an_unreliable_provider_is_retried_and_charges_once(shop: ShopClient, card: str) -> None:
+def test_an_unreliable_provider_is_retried_and_charges_once(shop: PlatformClient, card: str) -> None:
     customer = fresh_key("retried")
     order = shop.place(card=card, customer=customer).json()
     assert order["status"] == "confirmed"
@@ -66,14 +66,14 @@ def test_an_unreliable_provider_is_retried_and_charges_once(shop: ShopClient, ca
     assert [posting["amount"]["minor_units"] for posting in postings] == [9800]
 
 
-def test_the_same_idempotency_key_returns_the_same_order(shop: ShopClient) -> None:
+def test_the_same_idempotency_key_returns_the_same_order(shop: PlatformClient) -> None:
     key = fresh_key()
     first, second = shop.place(key=key), shop.place(key=key)
     assert first.json()["order_id"] == second.json()["order_id"]
     assert second.status_code == first.status_code == 201
 
 
-def test_whitespace_key_order_and_defaults_do_not_change_a_request(shop: ShopClient) -> None:
+def test_whitespace_key_order_and_defaults_do_not_change_a_request(shop: PlatformClient) -> None:
     key, body = fresh_key(), shop.body()
     first = shop.post("order", "/v1/orders", body, key=key)
     del body["coordination"]
@@ -82,13 +82,13 @@ def test_whitespace_key_order_and_defaults_do_not_change_a_request(shop: ShopCli
     assert repeat.json().get("order_id") == first.json()["order_id"], repeat.text
 
 
-def test_reusing_an_idempotency_key_for_another_order_is_rejected(shop: ShopClient) -> None:
+def test_reusing_an_idempotency_key_for_another_order_is_rejected(shop: PlatformClient) -> None:
     key = fresh_key()
     shop.place(key=key)
     assert_problem(shop.place(key=key, lines={"rope": 1}), 422, "idempotency-key-reused")
 
 
-def test_a_duplicate_of_a_running_request_is_replayed_or_conflicts(shop: ShopClient) -> None:
+def test_a_duplicate_of_a_running_request_is_replayed_or_conflicts(shop: PlatformClient) -> None:
     with httpx.Client(timeout=WAIT_TIMEOUT_SECONDS, trust_env=False) as client:
         headers = {"Idempotency-Key": fresh_key()}
         url, body = shop.url("order", "/v1/orders"), shop.body()
@@ -97,7 +97,7 @@ def test_a_duplicate_of_a_running_request_is_replayed_or_conflicts(shop: ShopCli
     assert set(responses) <= {201, 202, 409}
 
 
-def test_an_order_without_an_idempotency_key_is_rejected(shop: ShopClient) -> None:
+def test_an_order_without_an_idempotency_key_is_rejected(shop: PlatformClient) -> None:
     response = shop.client.post(shop.url("order", "/v1/orders"), json=shop.body())
     assert_problem(response, 400, "idempotency-key-missing")
 
@@ -114,20 +114,20 @@ def test_an_order_without_an_idempotency_key_is_rejected(shop: ShopClient) -> No
     ],
 )
 def test_every_error_is_a_problem(
-    shop: ShopClient, method: str, path: str, body: object, status: int, code: str
+    shop: PlatformClient, method: str, path: str, body: object, status: int, code: str
 ) -> None:
     headers = {"Idempotency-Key": fresh_key()}
     assert_problem(shop.client.request(method, shop.url("order", path), json=body, headers=headers), status, code)
 
 
-def test_a_position_header_gives_read_your_writes(shop: ShopClient) -> None:
+def test_a_position_header_gives_read_your_writes(shop: PlatformClient) -> None:
     written = shop.place()
     position = written.headers["dockyard-position"]
     page = shop.get("order", "/v1/orders?page_size=5", dockyard_after=position)
     assert written.json()["order_id"] in [order["order_id"] for order in page.json()["orders"]]
 
 
-def test_history_lists_every_event_and_as_of_returns_past_state(shop: ShopClient) -> None:
+def test_history_lists_every_event_and_as_of_returns_past_state(shop: PlatformClient) -> None:
     order = shop.place().json()
     path = f"/v1/orders/{order['order_id']}"
     events = shop.get("order", f"{path}/history").json()["events"]
@@ -137,7 +137,7 @@ def test_history_lists_every_event_and_as_of_returns_past_state(shop: ShopClient
     assert_problem(shop.get("order", f"{path}?as_of=2000-01-01T00:00:00Z"), 404, "not-found")
 
 
-def test_a_customers_orders_come_in_pages_newest_first(shop: ShopClient) -> None:
+def test_a_customers_orders_come_in_pages_newest_first(shop: PlatformClient) -> None:
     customer = fresh_key("pager")
     responses = [shop.place(customer=customer) for _ in range(5)]
     placed = [response.json()["order_id"] for response in responses]
@@ -153,7 +153,7 @@ def test_a_customers_orders_come_in_pages_newest_first(shop: ShopClient) -> None
     assert token == ""
 
 
-def test_the_timeline_shows_the_steps_of_each_service(shop: ShopClient) -> None:
+def test_the_timeline_shows_the_steps_of_each_service(shop: PlatformClient) -> None:
     order = shop.place(ship_to=UNSERVED_ADDRESS).json()
 
     def is_complete() -> None:
@@ -165,7 +165,7 @@ def test_the_timeline_shows_the_steps_of_each_service(shop: ShopClient) -> None:
     eventually(is_complete)
 
 
-def test_cancelling_a_confirmed_order_refunds_it(shop: ShopClient) -> None:
+def test_cancelling_a_confirmed_order_refunds_it(shop: PlatformClient) -> None:
     customer = fresh_key("refunded")
     order = shop.place(customer=customer).json()
     response = shop.post("order", f"/v1/orders/{order['order_id']}/cancel", {"reason": "too late"}, prefer="wait=20")
@@ -175,7 +175,7 @@ def test_cancelling_a_confirmed_order_refunds_it(shop: ShopClient) -> None:
     assert account["charged"]["minor_units"] == 0
 
 
-def test_a_confirmed_order_ships_and_then_cannot_be_cancelled(shop: ShopClient) -> None:
+def test_a_confirmed_order_ships_and_then_cannot_be_cancelled(shop: PlatformClient) -> None:
     order = shop.place().json()
     path = f"/v1/orders/{order['order_id']}"
     shipment_id = shop.get("shipping", f"/v1/transactions/{order['order_id']}/shipment").json()["shipment_id"]

@@ -51,7 +51,7 @@ PATTERN_OUTPUT: Mapping[str, Sequence[str]] = {
 
 
 @dataclass(frozen=True, slots=True)
-class Block:
+class MarkdownCommandBlock:
     """A shell code block from a Markdown page, and the expected output in the `text` block below it."""
 
     commands: list[str]
@@ -61,7 +61,7 @@ class Block:
         return any(command.startswith(f"{program} ") for command in self.commands)
 
 
-class Shell:
+class DocumentedCommandRunner:
     """A shell that runs documented commands against a private platform, and fills in the latest ORDER_ID."""
 
     def __init__(self, home: Path) -> None:
@@ -105,7 +105,7 @@ class Shell:
 
         def check_last() -> None:
             output = earlier + self.run(commands[-1])
-            assert missing(expected, output) == [], "\n".join([*commands, output])
+            assert missing_lines(expected, output) == [], "\n".join([*commands, output])
 
         if commands[-1].startswith(EVENTUALLY_COMPLETE):
             eventually(check_last)
@@ -120,9 +120,9 @@ class Shell:
         return command
 
 
-def blocks(page: str) -> list[Block]:
+def blocks(page: str) -> list[MarkdownCommandBlock]:
     return [
-        Block(split_commands(match["commands"]), (match["output"] or "").splitlines())
+        MarkdownCommandBlock(split_commands(match["commands"]), (match["output"] or "").splitlines())
         for match in BLOCK.finditer((ROOT / page).read_text())
     ]
 
@@ -147,7 +147,7 @@ def drill_commands() -> dict[str, str]:
     return {pattern: command for pattern, command in pattern_commands().items() if "dockyard drill " in command}
 
 
-def missing(expected: Sequence[str], output: str) -> list[str]:
+def missing_lines(expected: Sequence[str], output: str) -> list[str]:
     """Return the expected lines that are not in the output. `…` matches any text."""
     patterns = {line: ".*".join(re.escape(part.strip()) for part in line.split("…")) for line in expected}
     return [line for line, pattern in patterns.items() if not re.search(pattern, output)]
@@ -160,14 +160,14 @@ def anchors(page: Path) -> set[str]:
 
 
 @pytest.fixture
-def shell(server_directory: Path) -> Iterator[Shell]:
-    shell = Shell(server_directory / IdGenerator(SystemClock()).new("docs"))
+def shell(server_directory: Path) -> Iterator[DocumentedCommandRunner]:
+    shell = DocumentedCommandRunner(server_directory / IdGenerator(SystemClock()).new("docs"))
     yield shell
     shell.run("dockyard down")
 
 
 @pytest.mark.sweep
-def test_readme_commands_work_and_demonstrate_their_patterns(shell: Shell) -> None:
+def test_readme_commands_work_and_demonstrate_their_patterns(shell: DocumentedCommandRunner) -> None:
     shell.follow("README.md")
 
     commands = pattern_commands()
@@ -180,7 +180,7 @@ def test_readme_commands_work_and_demonstrate_their_patterns(shell: Shell) -> No
 
 
 @pytest.mark.sweep
-def test_walkthrough_commands_print_the_documented_output(shell: Shell) -> None:
+def test_walkthrough_commands_print_the_documented_output(shell: DocumentedCommandRunner) -> None:
     shell.follow("docs/walkthrough.md")
 
 
@@ -204,4 +204,4 @@ def test_links_point_to_existing_files_and_headings(page: str) -> None:
 
 
 def test_missing_reports_only_lines_that_are_not_in_the_output() -> None:
-    assert missing(["order … confirmed", "order … rejected"], "order ord_1 is confirmed") == ["order … rejected"]
+    assert missing_lines(["order … confirmed", "order … rejected"], "order ord_1 is confirmed") == ["order … rejected"]

@@ -12,9 +12,9 @@ from dockyard.local.polling import wait_until
 from libs.runtime.clock import SystemClock
 from libs.topology import PARTICIPANTS
 from services.order.saga import CHECKOUT_SAGAS
-from tests.conftest import StartPlatform
+from tests.conftest import PlatformFactory
 from tests.e2e.conftest import open_shop
-from tests.e2e.shop import ShopClient, fresh_key
+from tests.e2e.platform_client import PlatformClient, fresh_key
 from tests.waiting import WAIT_TIMEOUT_SECONDS, eventually
 
 CLOCK = SystemClock()
@@ -23,14 +23,14 @@ NEXT_REPLICA = {"order": "order-2", "order-2": "order-3", "order-3": "order"}
 
 
 @pytest.fixture(scope="module")
-def replicated_shop(start_platform: StartPlatform) -> Iterator[ShopClient]:
+def replicated_shop(start_platform: PlatformFactory) -> Iterator[PlatformClient]:
     replicas = {"order": len(NEXT_REPLICA), **dict.fromkeys(PARTICIPANTS, 2)}
     with start_platform(PlatformOptions(replicas=replicas)) as platform, open_shop(platform) as shop:
         yield shop
 
 
 @pytest.mark.parametrize("coordination", COORDINATION_MODES)
-def test_idempotency_and_cancellation_work_across_replicas(replicated_shop: ShopClient, coordination: str) -> None:
+def test_idempotency_and_cancellation_work_across_replicas(replicated_shop: PlatformClient, coordination: str) -> None:
     for process, other_replica in NEXT_REPLICA.items():
         key, body = fresh_key(), replicated_shop.body(coordination=coordination)
         order = replicated_shop.post(process, "/v1/orders", body, key=key, prefer="wait=20").json()
@@ -41,7 +41,7 @@ def test_idempotency_and_cancellation_work_across_replicas(replicated_shop: Shop
         replicated_shop.wait_for_status(order["order_id"], "cancelled")
 
 
-def test_a_running_order_can_be_cancelled_on_another_replica(replicated_shop: ShopClient) -> None:
+def test_a_running_order_can_be_cancelled_on_another_replica(replicated_shop: PlatformClient) -> None:
     """Payment is frozen, so the order cannot be confirmed before the cancellation arrives."""
     for process in ("payment", "payment-2"):
         replicated_shop.platform.kill(process, signal.SIGSTOP)
@@ -54,12 +54,12 @@ def test_a_running_order_can_be_cancelled_on_another_replica(replicated_shop: Sh
     replicated_shop.wait_for_status(order_id, "cancelled")
 
 
-def assert_confirms_an_order(shop: ShopClient, process: str, key: str) -> None:
+def assert_confirms_an_order(shop: PlatformClient, process: str, key: str) -> None:
     response = shop.post(process, "/v1/orders", shop.body(), key=key, prefer="wait=20")
     assert response.json()["status"] == "confirmed", response.text
 
 
-def test_replicas_take_over_the_orders_of_a_frozen_process(replicated_shop: ShopClient) -> None:
+def test_replicas_take_over_the_orders_of_a_frozen_process(replicated_shop: PlatformClient) -> None:
     for process, other_replica in NEXT_REPLICA.items():
         # Charging this card takes 1.5 s, so the order is still in flight when its replica freezes.
         order_id = replicated_shop.post(process, "/v1/orders", replicated_shop.body(card="tok_slow")).json()["order_id"]
@@ -78,6 +78,6 @@ def test_replicas_take_over_the_orders_of_a_frozen_process(replicated_shop: Shop
         eventually(partial(assert_confirms_an_order, replicated_shop, process, fresh_key()))
 
 
-async def test_the_audit_finds_no_violations_afterwards(replicated_shop: ShopClient) -> None:
+async def test_the_audit_finds_no_violations_afterwards(replicated_shop: PlatformClient) -> None:
     report = await audit_databases(replicated_shop.platform.database_urls, CLOCK, WAIT_TIMEOUT_SECONDS, print)
     assert (report.settled, report.violations) == (True, ())

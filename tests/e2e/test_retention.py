@@ -13,9 +13,9 @@ from dockyard.local.platform import LocalPlatform
 from libs.runtime.clock import SystemClock
 from libs.runtime.purge import SECONDS_PER_DAY
 from libs.topology import MESSAGING_SERVICES, SERVICES
-from tests.conftest import StartPlatform
+from tests.conftest import PlatformFactory
 from tests.e2e.conftest import LONG_TIMEOUTS, open_shop
-from tests.e2e.shop import ShopClient
+from tests.e2e.platform_client import PlatformClient
 from tests.integration.participant.harness import rows
 from tests.waiting import WAIT_TIMEOUT_SECONDS, until
 
@@ -30,7 +30,7 @@ PURGED_TABLES = {
 
 
 @pytest.fixture(scope="module")
-def short_retention_shop(start_platform: StartPlatform) -> Iterator[ShopClient]:
+def short_retention_shop(start_platform: PlatformFactory) -> Iterator[PlatformClient]:
     days = str(RETENTION_SECONDS / SECONDS_PER_DAY)
     retention = {
         "IDEMPOTENCY_KEY_RETENTION_DAYS": days,
@@ -49,7 +49,7 @@ def short_retention_shop(start_platform: StartPlatform) -> Iterator[ShopClient]:
         yield shop
 
 
-async def place_orders(shop: ShopClient, times: int) -> dict[str, str]:
+async def place_orders(shop: PlatformClient, times: int) -> dict[str, str]:
     """Place orders concurrently with every coordination mode and card, and return each order's mode by id."""
     combinations = list(product(COORDINATION_MODES, CARDS)) * times
     responses = await asyncio.gather(
@@ -71,7 +71,7 @@ async def count_purgeable_rows(platform: LocalPlatform) -> dict[str, int]:
 
 
 @pytest.mark.sweep
-async def test_only_business_records_remain_after_purging(short_retention_shop: ShopClient) -> None:
+async def test_only_business_records_remain_after_purging(short_retention_shop: PlatformClient) -> None:
     platform = short_retention_shop.platform
 
     async def is_all_purged() -> bool:
@@ -105,7 +105,7 @@ async def test_only_business_records_remain_after_purging(short_retention_shop: 
     await until(is_all_purged, interval_seconds=1)
 
 
-async def place_orders_after_restart(shop: ShopClient) -> dict[str, str]:
+async def place_orders_after_restart(shop: PlatformClient) -> dict[str, str]:
     """Wait until the platform accepts orders again, and then place one for each mode and card."""
 
     async def is_available() -> bool:
@@ -118,9 +118,9 @@ async def place_orders_after_restart(shop: ShopClient) -> dict[str, str]:
     return await place_orders(shop, 1)
 
 
-def status(shop: ShopClient, order_id: str) -> str:
+def status(shop: PlatformClient, order_id: str) -> str:
     return str(shop.get("order", f"/v1/orders/{order_id}").json()["status"])
 
 
-def timeline(shop: ShopClient, order_id: str) -> list[str]:
+def timeline(shop: PlatformClient, order_id: str) -> list[str]:
     return [entry["description"] for entry in shop.get("order", f"/v1/orders/{order_id}/timeline").json()["entries"]]

@@ -14,22 +14,22 @@ from dockyard.local.options import PlatformOptions
 from dockyard.local.platform import LocalPlatform
 from libs.runtime.clock import SystemClock
 from libs.topology import SERVICE_NAMES
-from tests.conftest import StartPlatform
-from tests.e2e.background_clients import TrafficStats, background_traffic
+from tests.conftest import PlatformFactory
+from tests.e2e.background_traffic import BackgroundTrafficStats, background_traffic
 from tests.e2e.conftest import open_shop
-from tests.e2e.shop import ShopClient
+from tests.e2e.platform_client import PlatformClient
 from tests.waiting import WAIT_TIMEOUT_SECONDS, until
 
 
 @pytest.fixture(scope="module")
-def restart_platform(start_platform: StartPlatform) -> Iterator[LocalPlatform]:
+def restart_platform(start_platform: PlatformFactory) -> Iterator[LocalPlatform]:
     """Yield a separate platform, because these tests replace its processes."""
     with start_platform(PlatformOptions()) as platform, open_shop(platform):
         yield platform
 
 
 async def test_a_waiting_request_gets_a_response_during_shutdown(restart_platform: LocalPlatform) -> None:
-    shop = ShopClient(restart_platform)
+    shop = PlatformClient(restart_platform)
     restart_platform.kill("payment", signal.SIGSTOP)
     try:
         async with asyncio.TaskGroup() as group:
@@ -50,7 +50,7 @@ async def test_a_waiting_request_gets_a_response_during_shutdown(restart_platfor
     shop.close()
 
 
-async def every_client_was_served(stats: TrafficStats, before: Counter[str]) -> bool:
+async def every_client_was_served(stats: BackgroundTrafficStats, before: Counter[str]) -> bool:
     return bool(stats.failed) or before.keys() <= (stats.succeeded - before).keys()
 
 

@@ -14,9 +14,9 @@ from dockyard.local.options import PlatformOptions, with_naive_allowed
 from dockyard.local.platform import LocalPlatform
 from dockyard.local.ports import free_port
 from libs.topology import HOST, SERVICE_NAMES
-from tests.conftest import StartPlatform
+from tests.conftest import PlatformFactory
 from tests.e2e.openapi_examples import GENERATED_IDS, example_requests, operations
-from tests.integration.local.test_commands import run_cli, run_json
+from tests.integration.local.test_platform_cli import run_cli, run_json
 from tests.waiting import WAIT_TIMEOUT_SECONDS
 
 pytestmark = pytest.mark.xdist_group("sample-data")
@@ -26,7 +26,7 @@ CONFLICTS = {("shipping", "dispatch_shipment"), ("psp", "void")}
 
 
 @pytest.fixture(scope="module")
-def seeded(start_platform: StartPlatform) -> Iterator[LocalPlatform]:
+def seeded(start_platform: PlatformFactory) -> Iterator[LocalPlatform]:
     with start_platform(with_naive_allowed(PlatformOptions())) as platform:
         assert "lamp" in run(platform, "seed")["created"]["products"]
         yield platform

@@ -18,9 +18,9 @@ from dockyard.local.options import PlatformOptions, with_naive_allowed
 from dockyard.local.platform import LocalPlatform
 from libs.topology import SERVICE_NAMES
 from services.order.domain import CHOREOGRAPHED, COORDINATIONS, NAIVE
-from tests.conftest import StartPlatform
-from tests.e2e.collector import Collector, collecting
-from tests.e2e.shop import SERVED_ADDRESS, UNSERVED_ADDRESS, ShopClient
+from tests.conftest import PlatformFactory
+from tests.e2e.platform_client import SERVED_ADDRESS, UNSERVED_ADDRESS, PlatformClient
+from tests.e2e.trace_collector import LocalTraceCollector, collecting
 from tests.integration.coordination.harness import SyncDatabaseClient
 from tests.waiting import WAIT_TIMEOUT_SECONDS
 
@@ -110,13 +110,13 @@ def monitor_redis(redis_url: str) -> Iterator[list[str]]:
 
 
 @pytest.fixture(scope="module")
-def spans() -> Iterator[Collector]:
+def spans() -> Iterator[LocalTraceCollector]:
     with collecting() as spans:
         yield spans
 
 
 @pytest.fixture(scope="module")
-def platform(start_platform: StartPlatform, spans: Collector) -> Iterator[LocalPlatform]:
+def platform(start_platform: PlatformFactory, spans: LocalTraceCollector) -> Iterator[LocalPlatform]:
     debug_logging = {name: {f"DOCKYARD_{name.upper()}_LOG_LEVEL": "DEBUG"} for name in SERVICE_NAMES}
     with start_platform(
         with_naive_allowed(PlatformOptions(otlp_endpoint=spans.endpoint, environ=debug_logging))
@@ -124,7 +124,7 @@ def platform(start_platform: StartPlatform, spans: Collector) -> Iterator[LocalP
         yield platform
 
 
-def place_orders(shop: ShopClient, coordination: str) -> Iterator[str]:
+def place_orders(shop: PlatformClient, coordination: str) -> Iterator[str]:
     """Place orders that are confirmed and cancelled, or rejected for various reasons, and yield their ids."""
     street = {"street": PUBLISHED_STREET if coordination == CHOREOGRAPHED else STREET}
     for card, ship_to, status in (
@@ -150,7 +150,7 @@ def place_orders(shop: ShopClient, coordination: str) -> Iterator[str]:
 
 
 def test_card_tokens_and_addresses_appear_only_where_allowed(
-    platform: LocalPlatform, spans: Collector, server_directory: Path
+    platform: LocalPlatform, spans: LocalTraceCollector, server_directory: Path
 ) -> None:
     databases = SyncDatabaseClient(platform.database_urls)
     for service in platform.database_urls:
@@ -158,7 +158,7 @@ def test_card_tokens_and_addresses_appear_only_where_allowed(
             databases.rows(service, statement)
         databases.rows(service, "INSERT INTO marks VALUES ($1), ($2), ($3)", *MARKERS)
 
-    shop = ShopClient(platform)
+    shop = PlatformClient(platform)
     with monitor_redis(platform.redis_url) as captured:
         shop.open()
         order_ids = [order_id for coordination in COORDINATIONS for order_id in place_orders(shop, coordination)]

@@ -9,8 +9,8 @@ import pytest
 
 from dockyard.local.ports import free_port
 from libs.runtime.envelope_encryption import generate_key_pair
-from tests import forked_module
-from tests.conftest import MakeDatabase
+from tests import forked_module_runner
+from tests.conftest import DatabaseFactory
 from tests.waiting import WAIT_TIMEOUT_SECONDS
 
 UNREACHABLE_DATABASE_URL = "postgresql://unknown:secret-word@127.0.0.1:1/missing"
@@ -26,7 +26,7 @@ SERVICES: dict[str, dict[str, str]] = {
 
 @pytest.mark.parametrize("service", SERVICES)
 def test_running_the_main_module_directly_prints_the_right_command(service: str) -> None:
-    result = forked_module.run(
+    result = forked_module_runner.run(
         f"services.{service}.main", "migrate", environ=os.environ, timeout_seconds=WAIT_TIMEOUT_SECONDS
     )
     assert (result.returncode, result.stdout) == (1, "")
@@ -39,7 +39,7 @@ def start(service: str, settings: Mapping[str, str]) -> subprocess.CompletedProc
     variables = {**ports, **SERVICES[service], **settings}
     environ = {name: value for name, value in os.environ.items() if not name.startswith("DOCKYARD_")}
     environ |= {prefix + name: value for name, value in variables.items()}
-    return forked_module.run("services", service, environ=environ, timeout_seconds=WAIT_TIMEOUT_SECONDS)
+    return forked_module_runner.run("services", service, environ=environ, timeout_seconds=WAIT_TIMEOUT_SECONDS)
 
 
 @pytest.mark.parametrize("service", SERVICES)
@@ -55,7 +55,7 @@ def test_an_unreachable_database_gives_a_short_error(service: str) -> None:
 @pytest.mark.parametrize("service", SERVICES)
 @pytest.mark.parametrize("wrong", ["database", "role", "password"])
 async def test_a_wrong_database_or_login_gives_a_short_error(
-    service: str, wrong: str, make_database: MakeDatabase
+    service: str, wrong: str, make_database: DatabaseFactory
 ) -> None:
     parts = urlsplit(await make_database(f"login_{service}"))
     _, _, host = parts.netloc.rpartition("@")
@@ -83,7 +83,7 @@ def test_all_invalid_settings_are_reported_together(service: str) -> None:
 
 
 @pytest.mark.parametrize("service", SERVICES)
-async def test_an_outdated_schema_error_names_the_migrate_command(service: str, make_database: MakeDatabase) -> None:
+async def test_an_outdated_schema_error_names_the_migrate_command(service: str, make_database: DatabaseFactory) -> None:
     result = start(service, {"DATABASE_URL": await make_database(f"stale_{service}")})
     assert result.returncode == 3
     assert f"python -m services {service} migrate" in result.stderr

@@ -12,16 +12,16 @@ import pytest
 from dockyard.local.options import PlatformOptions, with_naive_allowed
 from dockyard.local.platform import LocalPlatform
 from dockyard.traces.spans import Span, decode_spans
-from dockyard.traces.trace import find_traces
+from dockyard.traces.trace_tree import find_traces
 from dockyard_contracts.kernel.v1 import kernel_pb2
 from dockyard_contracts.order.v1 import order_pb2, order_pb2_grpc
 from libs.telemetry import names
 from libs.topology import SERVICE_NAMES
-from tests.conftest import StartPlatform
-from tests.e2e.collector import Collector, collecting
+from tests.conftest import PlatformFactory
 from tests.e2e.conftest import open_shop
-from tests.e2e.shop import SERVED_ADDRESS, UNSERVED_ADDRESS, ShopClient
-from tests.integration.local.test_commands import run_cli
+from tests.e2e.platform_client import SERVED_ADDRESS, UNSERVED_ADDRESS, PlatformClient
+from tests.e2e.trace_collector import LocalTraceCollector, collecting
+from tests.integration.local.test_platform_cli import run_cli
 from tests.waiting import eventually
 
 CALLER_SPAN_ID = "00f067aa0ba902b7"
@@ -92,7 +92,11 @@ def paths(spans: Iterable[Span]) -> set[str]:
 
 
 def wait_for_trace(
-    collector: Collector, trace_id: str, expected_paths: Iterable[str], root: str = ROOT, failed: Set[str] = frozenset()
+    collector: LocalTraceCollector,
+    trace_id: str,
+    expected_paths: Iterable[str],
+    root: str = ROOT,
+    failed: Set[str] = frozenset(),
 ) -> list[Span]:
     """Wait until the trace is connected, has these paths below its root and exactly these failed spans.
 
@@ -112,7 +116,7 @@ def wait_for_trace(
 
 
 def place(
-    shop: ShopClient, mode: str, card: str = "tok_ok", ship_to: dict[str, str] = SERVED_ADDRESS
+    shop: PlatformClient, mode: str, card: str = "tok_ok", ship_to: dict[str, str] = SERVED_ADDRESS
 ) -> tuple[str, str]:
     """Place an order in a new trace. Return the trace id and the order id."""
     trace_id = secrets.token_hex(16)
@@ -125,7 +129,9 @@ def place(
 
 
 @pytest.mark.parametrize("mode", CONFIRMED)
-def test_a_confirmed_order_is_one_trace_without_errors(mode: str, shop: ShopClient, collector: Collector) -> None:
+def test_a_confirmed_order_is_one_trace_without_errors(
+    mode: str, shop: PlatformClient, collector: LocalTraceCollector
+) -> None:
     trace_id, order_id = place(shop, mode)
     root, *others = wait_for_trace(collector, trace_id, CONFIRMED[mode])
     assert (root.kind, root.attributes[names.ORDER_ID], root.attributes[names.COORDINATION]) == (
@@ -141,7 +147,7 @@ def test_a_confirmed_order_is_one_trace_without_errors(mode: str, shop: ShopClie
 
 @pytest.mark.parametrize("mode", COMPENSATED)
 def test_a_rejected_order_marks_the_failed_step_and_shows_compensation(
-    mode: str, shop: ShopClient, collector: Collector
+    mode: str, shop: PlatformClient, collector: LocalTraceCollector
 ) -> None:
     failed, compensation = COMPENSATED[mode]
     trace_id, _ = place(shop, mode, ship_to=UNSERVED_ADDRESS)
@@ -150,7 +156,7 @@ def test_a_rejected_order_marks_the_failed_step_and_shows_compensation(
 
 @pytest.mark.parametrize("card", ["tok_flaky", "tok_lost_response"])
 def test_an_order_that_succeeds_after_retries_has_events_and_no_error(
-    card: str, shop: ShopClient, collector: Collector
+    card: str, shop: PlatformClient, collector: LocalTraceCollector
 ) -> None:
     trace_id, _ = place(shop, "orchestrated", card)
 
@@ -162,7 +168,7 @@ def test_an_order_that_succeeds_after_retries_has_events_and_no_error(
 
 
 def test_an_order_that_is_rejected_before_its_checkout_marks_the_request(
-    shop: ShopClient, collector: Collector
+    shop: PlatformClient, collector: LocalTraceCollector
 ) -> None:
     trace_id = secrets.token_hex(16)
     shop.place(lines={"no-such-product": 1}, traceparent=f"00-{trace_id}-{CALLER_SPAN_ID}-01")
@@ -171,7 +177,7 @@ def test_an_order_that_is_rejected_before_its_checkout_marks_the_request(
 
 
 def test_an_order_over_grpc_has_the_method_as_its_root(
-    shop: ShopClient, collector: Collector, platform: LocalPlatform
+    shop: PlatformClient, collector: LocalTraceCollector, platform: LocalPlatform
 ) -> None:
     trace_id = secrets.token_hex(16)
     request = order_pb2.PlaceOrderRequest(
@@ -191,7 +197,7 @@ def test_an_order_over_grpc_has_the_method_as_its_root(
 
 
 def test_the_cli_names_the_trace_when_spans_go_to_another_collector(
-    shop: ShopClient, collector: Collector, platform: LocalPlatform
+    shop: PlatformClient, collector: LocalTraceCollector, platform: LocalPlatform
 ) -> None:
     trace_id, order_id = place(shop, "orchestrated")
     result = run_cli("trace", order_id, "--home", str(platform.home.path), "--json")
@@ -202,7 +208,7 @@ def test_the_cli_names_the_trace_when_spans_go_to_another_collector(
 
 @pytest.mark.parametrize("mode", CONFIRMED)
 def test_an_order_keeps_its_trace_when_the_order_service_is_killed(
-    mode: str, shop: ShopClient, collector: Collector, platform: LocalPlatform
+    mode: str, shop: PlatformClient, collector: LocalTraceCollector, platform: LocalPlatform
 ) -> None:
     # Unexported spans die with the process. The paused provider leaves work, and so spans, for the next process.
     platform.kill("psp", signal.SIGSTOP)
@@ -224,7 +230,7 @@ def test_an_order_keeps_its_trace_when_the_order_service_is_killed(
     eventually(is_one_trace)
 
 
-def test_application_spans_join_the_order_and_only_requests_start_traces(start_platform: StartPlatform) -> None:
+def test_application_spans_join_the_order_and_only_requests_start_traces(start_platform: PlatformFactory) -> None:
     instrumented = {"shipping": {"PYTHONPATH": str(Path(__file__).parent / "instrumented")}}
     in_handler = "shipping: book-shipment > shipping: check the address > shipping: GET > shipping: GET /v1/carriers"
     with collecting() as collector:

@@ -5,10 +5,10 @@ from collections.abc import Sequence
 from msgspec.structs import replace
 
 from libs.participant.barrier import (
+    BarrierClaimRequest,
     BarrierKey,
     BarrierRow,
-    ClaimRequest,
-    ClaimResult,
+    BarrierVerdict,
     Operation,
     check_batch,
     do_key,
@@ -22,11 +22,11 @@ class MemoryBarrier:
     def __init__(self) -> None:
         self._rows: dict[BarrierKey, BarrierRow] = {}
 
-    async def claim(self, requests: Sequence[ClaimRequest]) -> Sequence[ClaimResult]:
+    async def claim(self, requests: Sequence[BarrierClaimRequest]) -> Sequence[BarrierVerdict]:
         check_batch(requests)
         return [self._claim(request) for request in requests]
 
-    def _claim(self, request: ClaimRequest) -> ClaimResult:
+    def _claim(self, request: BarrierClaimRequest) -> BarrierVerdict:
         action_key = do_key(request.key)
         own_before, do_before = self._rows.get(request.key), self._rows.get(action_key)
         self._rows.setdefault(request.key, BarrierRow(request.fingerprint, request.result, request.key.operation))

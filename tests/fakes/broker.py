@@ -4,14 +4,14 @@ import asyncio
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 
-from libs.messaging.broker import StreamInfo
-from libs.messaging.event import Delivery, OutgoingEvent
-from libs.messaging.streams import topic_of
+from libs.messaging.broker import BrokerStreamInfo
+from libs.messaging.event_envelopes import DeliveredEvent, OutgoingEvent
+from libs.messaging.stream_partitioning import topic_of
 from libs.runtime.clock import Clock, SystemClock
 
 
 @dataclass(slots=True)
-class _Stream:
+class _MemoryBrokerStream:
     """One in-memory stream, with its events by number. `last` is the highest number, even if it was trimmed."""
 
     writer: str
@@ -27,14 +27,14 @@ class MemoryBroker:
 
     def __init__(self, clock: Clock | None = None) -> None:
         self._clock = clock or SystemClock()
-        self._streams: dict[str, _Stream] = {}
+        self._streams: dict[str, _MemoryBrokerStream] = {}
         self._added = asyncio.Condition()
 
-    async def describe_streams(self, streams: Sequence[str]) -> Mapping[str, StreamInfo]:
+    async def describe_streams(self, streams: Sequence[str]) -> Mapping[str, BrokerStreamInfo]:
         return {name: _stream_info(self._streams[name]) for name in streams if name in self._streams}
 
     async def reset_stream(self, stream: str, writer: str, after: int) -> None:
-        self._streams[stream] = _Stream(writer, after, after)
+        self._streams[stream] = _MemoryBrokerStream(writer, after, after)
 
     async def publish(self, batches: Mapping[str, tuple[int, Sequence[OutgoingEvent]]]) -> Mapping[str, int]:
         ends = {name: self._add(name, after, events) for name, (after, events) in batches.items()}
@@ -58,7 +58,7 @@ class MemoryBroker:
             stream.trimmed_up_to = number
             stream.events = {position: event for position, event in stream.events.items() if position > number}
 
-    async def read(self, after: Mapping[str, int], count: int, timeout_seconds: float) -> Sequence[Delivery]:
+    async def read(self, after: Mapping[str, int], count: int, timeout_seconds: float) -> Sequence[DeliveredEvent]:
         try:
             async with asyncio.timeout(timeout_seconds), self._added:
                 await self._added.wait_for(lambda: self._read_available(after, count))
@@ -66,8 +66,8 @@ class MemoryBroker:
             return []
         return self._read_available(after, count)
 
-    def _read_available(self, after: Mapping[str, int], count: int) -> list[Delivery]:
-        deliveries: list[Delivery] = []
+    def _read_available(self, after: Mapping[str, int], count: int) -> list[DeliveredEvent]:
+        deliveries: list[DeliveredEvent] = []
         now = self._clock.monotonic()
         for name, number in after.items():
             if (stream := self._streams.get(name)) is not None:
@@ -85,15 +85,15 @@ class MemoryBroker:
         return {name: self._streams[name].trimmed_up_to if name in self._streams else 0 for name in offsets}
 
 
-def _stream_info(stream: _Stream) -> StreamInfo:
+def _stream_info(stream: _MemoryBrokerStream) -> BrokerStreamInfo:
     first = min(stream.events, default=stream.last + 1)
     newest = stream.events[stream.last].id if stream.last in stream.events else ""
-    return StreamInfo(stream.writer, first, stream.last, len(stream.events), newest, dict(stream.offsets))
+    return BrokerStreamInfo(stream.writer, first, stream.last, len(stream.events), newest, dict(stream.offsets))
 
 
-def _delivery(stream: str, number: int, event: OutgoingEvent, age_seconds: float) -> Delivery:
+def _delivery(stream: str, number: int, event: OutgoingEvent, age_seconds: float) -> DeliveredEvent:
     time = event.time.isoformat()
-    return Delivery(
+    return DeliveredEvent(
         event.id,
         topic_of(stream),
         event.type,

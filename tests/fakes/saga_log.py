@@ -4,19 +4,19 @@ from collections.abc import Collection, Mapping, Sequence
 
 from msgspec.structs import replace
 
-from libs.saga.entries import UndoDecided
 from libs.saga.log import (
     COMPENSATING,
     ENDED,
     PARKED,
     RESUMED,
     RUNNING,
-    LogAppend,
+    LogAppendRequest,
     LogRecord,
     SagaInstance,
     StoredSaga,
     status_after,
 )
+from libs.saga.log_entries import UndoDecided
 
 
 class MemorySagaLog:
@@ -34,10 +34,10 @@ class MemorySagaLog:
                 self._status[instance.saga_id] = RUNNING
                 self._owner_tokens[instance.saga_id] = instance.owner_token
 
-    async def write(self, appends: Sequence[LogAppend]) -> Collection[str]:
+    async def write(self, appends: Sequence[LogAppendRequest]) -> Collection[str]:
         return {log_append.saga_id for log_append in appends if not self._try_append(log_append)}
 
-    def can_append(self, log_append: LogAppend) -> bool:
+    def can_append(self, log_append: LogAppendRequest) -> bool:
         """Return whether an append passes the ownership check and conflicts with no stored log entry."""
         stored = self._records[log_append.saga_id]
         is_owner = (
@@ -47,7 +47,7 @@ class MemorySagaLog:
         )
         return is_owner and all(stored.get(record.seq, record) == record for record in log_append.records)
 
-    def _try_append(self, log_append: LogAppend) -> bool:
+    def _try_append(self, log_append: LogAppendRequest) -> bool:
         if not self.can_append(log_append):
             return False
         self._records[log_append.saga_id].update((record.seq, record) for record in log_append.records)

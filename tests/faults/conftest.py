@@ -5,12 +5,12 @@ from collections.abc import Iterator
 import pytest
 
 from dockyard.local.options import PlatformOptions
-from tests.conftest import StartPlatform
+from tests.conftest import PlatformFactory
 from tests.faults.faulty_platform import FAULT_SECONDS, FaultyPlatform
 
 
 @pytest.fixture(scope="package")
-def faulty(start_platform: StartPlatform) -> Iterator[FaultyPlatform]:
+def faulty(start_platform: PlatformFactory) -> Iterator[FaultyPlatform]:
     with start_platform(PlatformOptions(provision_only=True)) as platform:
         faulty = FaultyPlatform(platform, FAULT_SECONDS)
         faulty.open()

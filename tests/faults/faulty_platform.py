@@ -13,12 +13,12 @@ from urllib.parse import urlsplit
 from dockyard.drill.fault_proxy import HOST, FaultProxyNetwork
 from dockyard.local.platform import LocalPlatform
 from libs.topology import SERVICES
-from tests.e2e.shop import PRODUCTS, ShopClient
+from tests.e2e.platform_client import PRODUCTS, PlatformClient
 from tests.integration.coordination.harness import (
     OUTCOME_TIMEOUT_SECONDS,
     SAFE_COORDINATIONS,
-    ContractHarness,
-    OrderRequest,
+    CoordinationHarness,
+    OrderSubmission,
 )
 
 # One customer per coordination mode, with pauses between orders, so that the load leaves CPU for fault recovery.
@@ -32,10 +32,10 @@ FAST_RECOVERY_SETTINGS: Mapping[str, Mapping[str, str]] = {
 
 
 @dataclass(slots=True)
-class OrderTraffic:
+class BackgroundOrderResults:
     """A record of the orders requested during a fault test, and of the final state of those that finished."""
 
-    requested: list[OrderRequest] = field(default_factory=list)
+    requested: list[OrderSubmission] = field(default_factory=list)
     finished: list[dict[str, Any]] = field(default_factory=list)
 
     @property
@@ -60,8 +60,8 @@ class FaultyPlatform:
     def __init__(self, platform: LocalPlatform, fault_seconds: float) -> None:
         self.platform = platform
         self.network = FaultProxyNetwork(_targets(platform))
-        self.harness = ContractHarness(
-            platform, ShopClient(platform), self._settings(), OUTCOME_TIMEOUT_SECONDS + 2 * fault_seconds
+        self.harness = CoordinationHarness(
+            platform, PlatformClient(platform), self._settings(), OUTCOME_TIMEOUT_SECONDS + 2 * fault_seconds
         )
 
     def open(self) -> None:
@@ -91,13 +91,13 @@ class FaultyPlatform:
         modes: Sequence[str] = SAFE_COORDINATIONS,
         customers: int = CUSTOMERS,
         products: Sequence[str] = tuple(PRODUCTS),
-    ) -> Iterator[OrderTraffic]:
+    ) -> Iterator[BackgroundOrderResults]:
         """Place orders in background threads during the block, and then wait until all of them have finished.
 
         Raises:
             ContractViolationError: If an order does not finish in time.
         """
-        traffic, stop, numbers = OrderTraffic(), threading.Event(), count()
+        traffic, stop, numbers = BackgroundOrderResults(), threading.Event(), count()
         failures: list[BaseException] = []
 
         def customer() -> None:

@@ -17,7 +17,7 @@ import asyncpg
 import httpx
 import pytest
 
-from dockyard.local.health import fetch_health
+from dockyard.local.health_metrics import fetch_health
 from dockyard.local.options import PlatformOptions
 from dockyard.local.platform import LocalPlatform
 from dockyard.local.polling import pause, wait_until
@@ -26,11 +26,11 @@ from libs.runtime.clock import SystemClock
 from libs.topology import HOST, PARTICIPANTS
 from services.order.choreography import DEADLINE_SECONDS
 from tests.conftest import private_port_offset
-from tests.disks import fill_disk, small_disk
-from tests.e2e.shop import fresh_key
-from tests.faults.faulty_platform import FAULT_SECONDS, FaultyPlatform, OrderTraffic
+from tests.disk_full_helpers import fill_disk, small_disk
+from tests.e2e.platform_client import fresh_key
+from tests.faults.faulty_platform import FAULT_SECONDS, BackgroundOrderResults, FaultyPlatform
 from tests.forked_service import ForkedService
-from tests.integration.coordination.harness import SAFE_COORDINATIONS, ContractViolationError, OrderRequest
+from tests.integration.coordination.harness import SAFE_COORDINATIONS, ContractViolationError, OrderSubmission
 from tests.waiting import WAIT_TIMEOUT_SECONDS
 
 ORDERS_MIN = 10
@@ -42,14 +42,14 @@ pytestmark = pytest.mark.xdist_group("faults")
 Fault = Callable[[FaultyPlatform], None]
 
 
-def let_fault_last(seconds: float) -> None:
+def hold_fault(seconds: float) -> None:
     """Block for the duration of a fault. Here the elapsed time is the point, so there is no condition to poll."""
     deadline = SystemClock().monotonic() + seconds
     while SystemClock().monotonic() < deadline:
         pause()
 
 
-def wait_for_orders(traffic: OrderTraffic, count: int = ORDERS_MIN) -> None:
+def wait_for_orders(traffic: BackgroundOrderResults, count: int = ORDERS_MIN) -> None:
     """Wait until `count` more orders have finished, which shows that the platform is making progress."""
     target = len(traffic.finished) + count
     if not wait_until(lambda: len(traffic.finished) >= target, SystemClock(), PROGRESS_TIMEOUT_SECONDS):
@@ -58,7 +58,7 @@ def wait_for_orders(traffic: OrderTraffic, count: int = ORDERS_MIN) -> None:
         )
 
 
-def assert_consistent(faulty: FaultyPlatform, traffic: OrderTraffic) -> None:
+def assert_consistent(faulty: FaultyPlatform, traffic: BackgroundOrderResults) -> None:
     """Raise `ContractViolationError` if an order is parked or the platform violates a guarantee."""
     parked = {order["order_id"]: order["parked_reason"] for order in traffic.finished if order["parked_reason"]}
     if parked:
@@ -66,7 +66,7 @@ def assert_consistent(faulty: FaultyPlatform, traffic: OrderTraffic) -> None:
     faulty.harness.check_all(traffic.order_ids)
 
 
-def assert_no_rejections(traffic: OrderTraffic, except_mode: str = "") -> None:
+def assert_no_rejections(traffic: BackgroundOrderResults, except_mode: str = "") -> None:
     if rejections := traffic.count_rejections(except_mode):
         raise ContractViolationError(f"valid orders were rejected: {dict(rejections)}")
 
@@ -77,27 +77,27 @@ def assert_no_rejections(traffic: OrderTraffic, except_mode: str = "") -> None:
 def connections_to_redis_reset(faulty: FaultyPlatform) -> None:
     for _ in range(10):
         faulty.network.reset("redis")
-        let_fault_last(FAULT_SECONDS / 10)
+        hold_fault(FAULT_SECONDS / 10)
 
 
 def connections_to_postgres_reset(faulty: FaultyPlatform) -> None:
     for _ in range(5):
         faulty.network.reset("postgres")
-        let_fault_last(FAULT_SECONDS / 5)
+        hold_fault(FAULT_SECONDS / 5)
 
 
 def redis_flushed_repeatedly(faulty: FaultyPlatform) -> None:
     for _ in range(3):
         faulty.harness.redis.flushdb()
-        let_fault_last(FAULT_SECONDS / 3)
+        hold_fault(FAULT_SECONDS / 3)
 
 
 def redis_flushed_while_a_consumer_is_down(faulty: FaultyPlatform) -> None:
     with faulty.network.cut("redis", sources=["shipping"]):
-        let_fault_last(FAULT_SECONDS / 2)
+        hold_fault(FAULT_SECONDS / 2)
         faulty.harness.redis.flushdb()
         # Longer than the interval at which the relays check the consumers' progress.
-        let_fault_last(max(FAULT_SECONDS, 5))
+        hold_fault(max(FAULT_SECONDS, 5))
 
 
 def redis_partly_lost(faulty: FaultyPlatform) -> None:
@@ -113,17 +113,17 @@ def redis_partly_lost(faulty: FaultyPlatform) -> None:
             else:
                 for entry, _ in redis.xrange(stream)[::2]:
                     redis.xdel(stream, entry)
-        let_fault_last(FAULT_SECONDS / 3)
+        hold_fault(FAULT_SECONDS / 3)
 
 
 def redis_unreachable(faulty: FaultyPlatform) -> None:
     with faulty.network.cut("redis"):
-        let_fault_last(FAULT_SECONDS)
+        hold_fault(FAULT_SECONDS)
 
 
 def redis_unresponsive(faulty: FaultyPlatform) -> None:
     with faulty.network.freeze("redis"):
-        let_fault_last(FAULT_SECONDS)
+        hold_fault(FAULT_SECONDS)
 
 
 TRANSPARENT_FAULTS: tuple[Fault, ...] = (
@@ -173,7 +173,7 @@ def test_stays_consistent_while_a_participant_is_unreachable(service: str, fault
     with faulty.run_traffic() as traffic:
         wait_for_orders(traffic)
         with faulty.network.cut(service):
-            let_fault_last(FAULT_SECONDS)
+            hold_fault(FAULT_SECONDS)
         wait_for_orders(traffic)
     assert faulty.pids() == before
     assert_consistent(faulty, traffic)
@@ -193,12 +193,12 @@ def test_orders_wait_while_the_payment_provider_is_down(faulty: FaultyPlatform) 
         bodies = [
             harness.shop.body(lines={"lamp": 1}, customer=f"customer-{number}") for number in range(2 * ORDERS_MIN)
         ]
-        requests = [OrderRequest(fresh_key("waits"), body) for body in bodies]
+        requests = [OrderSubmission(fresh_key("waits"), body) for body in bodies]
         for item in requests:
             harness.place(item)
         assert wait_until(is_breaker_open, SystemClock(), PROGRESS_TIMEOUT_SECONDS)
-        let_fault_last(FAULT_SECONDS)
-    traffic = OrderTraffic(requests, [harness.place_and_wait(item) for item in requests])
+        hold_fault(FAULT_SECONDS)
+    traffic = BackgroundOrderResults(requests, [harness.place_and_wait(item) for item in requests])
     assert_no_rejections(traffic)
     assert_consistent(faulty, traffic)
     assert wait_until(lambda: not is_breaker_open(), SystemClock(), PROGRESS_TIMEOUT_SECONDS)
@@ -211,7 +211,7 @@ def test_stays_consistent_while_a_process_is_frozen(service: str, faulty: Faulty
         wait_for_orders(traffic)
         faulty.harness.services[service].signal(signal.SIGSTOP)
         try:
-            let_fault_last(FAULT_SECONDS)
+            hold_fault(FAULT_SECONDS)
         finally:
             faulty.harness.services[service].signal(signal.SIGCONT)
         wait_for_orders(traffic)
@@ -231,7 +231,7 @@ def test_stays_consistent_while_the_disk_is_full(server_directory: Path) -> None
             with faulty.run_traffic() as traffic:
                 wait_for_orders(traffic)
                 with fill_disk(disk):
-                    let_fault_last(FAULT_SECONDS)
+                    hold_fault(FAULT_SECONDS)
                 wait_for_orders(traffic)
             assert faulty.pids() == before
             assert_consistent(faulty, traffic)

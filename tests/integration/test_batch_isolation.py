@@ -5,25 +5,25 @@ from collections.abc import Awaitable, Callable, Iterator
 from typing import Any
 
 from libs.kernel.errors import InDoubtError, UnavailableError
-from libs.participant.barrier import BarrierKey, ClaimRequest, Operation
+from libs.participant.barrier import BarrierClaimRequest, BarrierKey, Operation
 from libs.runtime.batching import Batcher
 from libs.runtime.clock import IdGenerator, SystemClock
 from libs.runtime.database import Database
 from services.inventory.handlers import DEDUCT_STOCK
 from services.order.domain import TCC, OrderLine, PlaceOrder
-from services.order.handlers import ConfirmOrder, PlaceOrderRequest, RequestCancel
+from services.order.handlers import ConfirmOrder, PlaceOrderRequest, RequestOrderCancellation
 from services.payment.commands import BeginCharge, SettleCharge, build_charge_command
 from services.payment.domain import ChargeApproval
 from services.psp.adapters.postgres import PostgresChargeRepository
 from services.psp.domain import ChargeRequest
 from services.shipping.handlers import BOOK_SHIPMENT
-from tests.conftest import MakeDatabase
+from tests.conftest import DatabaseFactory
 from tests.integration.inventory import harness as inventory_harness
 from tests.integration.order import harness as order_harness
 from tests.integration.payment import harness as payment_harness
 from tests.integration.psp.api_harness import MIGRATIONS as PSP_MIGRATIONS
 from tests.integration.shipping import harness
-from tests.unit.edge.error_hierarchy import kernel_error_classes
+from tests.unit.edge.error_hierarchy_helpers import kernel_error_classes
 
 GOOD_ITEMS_PER_BATCH = 3
 
@@ -62,11 +62,11 @@ async def assert_poison_is_isolated(
         assert not failed, f"{error!r} also failed other items of the batch"
 
 
-def claim_request(step: str, name: str) -> ClaimRequest:
-    return ClaimRequest(BarrierKey(name, step, Operation.DO), b"")
+def claim_request(step: str, name: str) -> BarrierClaimRequest:
+    return BarrierClaimRequest(BarrierKey(name, step, Operation.DO), b"")
 
 
-async def test_poison_item_does_not_fail_an_inventory_batch(make_database: MakeDatabase) -> None:
+async def test_poison_item_does_not_fail_an_inventory_batch(make_database: DatabaseFactory) -> None:
     async with inventory_harness.open_inventory(
         await make_database("inventory", inventory_harness.MIGRATIONS)
     ) as running:
@@ -82,7 +82,7 @@ async def test_poison_item_does_not_fail_an_inventory_batch(make_database: MakeD
         )
 
 
-async def test_poison_item_does_not_fail_a_shipping_batch(make_database: MakeDatabase) -> None:
+async def test_poison_item_does_not_fail_a_shipping_batch(make_database: DatabaseFactory) -> None:
     async with harness.open_shipping(await make_database("shipping", harness.MIGRATIONS)) as running:
         await assert_poison_is_isolated(
             running.dispatcher.execute,
@@ -91,7 +91,7 @@ async def test_poison_item_does_not_fail_a_shipping_batch(make_database: MakeDat
         )
 
 
-async def test_poison_item_does_not_fail_a_payment_batch(make_database: MakeDatabase) -> None:
+async def test_poison_item_does_not_fail_a_payment_batch(make_database: DatabaseFactory) -> None:
     database = await make_database("payment", payment_harness.MIGRATIONS)
     async with payment_harness.open_payment(database, payment_harness.FakePaymentProvider()) as running:
         await assert_poison_is_isolated(
@@ -109,7 +109,7 @@ async def test_poison_item_does_not_fail_a_payment_batch(make_database: MakeData
         )
 
 
-async def test_poison_item_does_not_fail_an_order_batch(make_database: MakeDatabase) -> None:
+async def test_poison_item_does_not_fail_an_order_batch(make_database: DatabaseFactory) -> None:
     def place_request(name: str) -> PlaceOrderRequest:
         lines = (OrderLine("lamp", 1),)
         command = PlaceOrder(name, "ada", lines, "tok_ok", order_harness.ADDRESS, TCC, order_harness.NOON)
@@ -122,11 +122,11 @@ async def test_poison_item_does_not_fail_an_order_batch(make_database: MakeDatab
             running.command_batcher.submit,
             lambda name: ConfirmOrder(name, order_harness.NOON),
             # PostgreSQL cannot store a NUL character, and the error fails the whole statement.
-            lambda name, error: RequestCancel("0-0", "\0", name, b"", order_harness.NOON),
+            lambda name, error: RequestOrderCancellation("0-0", "\0", name, b"", order_harness.NOON),
         )
 
 
-async def test_poison_item_does_not_fail_a_provider_batch(make_database: MakeDatabase) -> None:
+async def test_poison_item_does_not_fail_a_provider_batch(make_database: DatabaseFactory) -> None:
     database = Database.open(await make_database("psp", PSP_MIGRATIONS), 2, "test")
     store = PostgresChargeRepository(database, IdGenerator(SystemClock()))
     await assert_poison_is_isolated(

@@ -11,19 +11,19 @@ import pytest
 
 from dockyard.local.service_config import services_at_offset
 from libs.eventsourcing.projection import Projector
-from libs.participant.prepared_transactions import PreparedTransactions
+from libs.participant.prepared_transactions import PreparedTransactionStore
 from libs.runtime.clock import IdGenerator, SystemClock
 from libs.runtime.database import Database
 from libs.saga.postgres_log import PostgresSagaLog
 from libs.topology import SERVICE_NAMES
-from services.inventory.adapters.queries import InventoryQueries
+from services.inventory.adapters.queries import PostgresInventoryQueries
 from services.order.adapters import order_projection
 from services.order.adapters.admin_queries import PostgresAdminQueries
 from services.order.adapters.queries import PostgresOrderQueries
 from services.order.saga import INPUT_TYPES, SAGAS
 from services.psp.adapters.postgres import PostgresChargeRepository
-from services.shipping.adapters.queries import ShippingQueries
-from tests.conftest import MakeDatabase
+from services.shipping.adapters.queries import PostgresShippingQueries
+from tests.conftest import DatabaseFactory
 from tests.waiting import WAIT_TIMEOUT_SECONDS
 
 SERVICES = services_at_offset(0)
@@ -52,11 +52,11 @@ ROWS = {
     ),
 }
 
-FetchPage = Callable[[str], Awaitable[tuple[list[str], str]]]
+PageFetcher = Callable[[str], Awaitable[tuple[list[str], str]]]
 
 
 @asynccontextmanager
-async def seeded_database(make_database: MakeDatabase, service: str) -> AsyncIterator[Database]:
+async def seeded_database(make_database: DatabaseFactory, service: str) -> AsyncIterator[Database]:
     url = await make_database(service, SERVICES[service].migrations)
     connection = await asyncpg.connect(url)
     for statement in ROWS[service]:
@@ -67,7 +67,7 @@ async def seeded_database(make_database: MakeDatabase, service: str) -> AsyncIte
     await database.close()
 
 
-async def fetch_all_pages(page: FetchPage) -> list[str]:
+async def fetch_all_pages(page: PageFetcher) -> list[str]:
     """Follow the page tokens and return the items of all pages."""
     result, next_token = await page("")
     while next_token:
@@ -76,7 +76,7 @@ async def fetch_all_pages(page: FetchPage) -> list[str]:
     return result
 
 
-async def test_orders_are_paged_newest_first(make_database: MakeDatabase) -> None:
+async def test_orders_are_paged_newest_first(make_database: DatabaseFactory) -> None:
     async with seeded_database(make_database, "order") as database:
         clock = SystemClock()
         queries = PostgresOrderQueries(
@@ -85,7 +85,7 @@ async def test_orders_are_paged_newest_first(make_database: MakeDatabase) -> Non
             catch_up_timeout_seconds=WAIT_TIMEOUT_SECONDS,
         )
 
-        def orders(customer: str) -> FetchPage:
+        def orders(customer: str) -> PageFetcher:
             async def page(before: str) -> tuple[list[str], str]:
                 result, _ = await queries.list_orders(customer, PAGE_SIZE, before)
                 return [order.order_id for order in result.orders], result.next_before
@@ -107,9 +107,9 @@ async def test_orders_are_paged_newest_first(make_database: MakeDatabase) -> Non
         assert await fetch_all_pages(actions) == sorted(IDS, reverse=True)
 
 
-async def test_products_are_paged_by_sku(make_database: MakeDatabase) -> None:
+async def test_products_are_paged_by_sku(make_database: DatabaseFactory) -> None:
     async with seeded_database(make_database, "inventory") as database:
-        queries = InventoryQueries(database, PreparedTransactions(database, "inventory"))
+        queries = PostgresInventoryQueries(database, PreparedTransactionStore(database, "inventory"))
 
         async def products(after: str) -> tuple[list[str], str]:
             result, next_token = await queries.list_products(after, PAGE_SIZE)
@@ -118,9 +118,9 @@ async def test_products_are_paged_by_sku(make_database: MakeDatabase) -> None:
         assert await fetch_all_pages(products) == sorted(IDS)
 
 
-async def test_carriers_are_paged_by_id(make_database: MakeDatabase) -> None:
+async def test_carriers_are_paged_by_id(make_database: DatabaseFactory) -> None:
     async with seeded_database(make_database, "shipping") as database:
-        queries = ShippingQueries(database, PreparedTransactions(database, "shipping"))
+        queries = PostgresShippingQueries(database, PreparedTransactionStore(database, "shipping"))
 
         async def carriers(after: str) -> tuple[list[str], str]:
             result, next_token = await queries.list_carriers(after, PAGE_SIZE)
@@ -129,7 +129,7 @@ async def test_carriers_are_paged_by_id(make_database: MakeDatabase) -> None:
         assert await fetch_all_pages(carriers) == sorted(IDS)
 
 
-async def test_charges_are_paged_by_id(make_database: MakeDatabase) -> None:
+async def test_charges_are_paged_by_id(make_database: DatabaseFactory) -> None:
     async with seeded_database(make_database, "psp") as database:
         store = PostgresChargeRepository(database, IdGenerator(SystemClock()))
 
@@ -141,7 +141,7 @@ async def test_charges_are_paged_by_id(make_database: MakeDatabase) -> None:
 
 
 @pytest.mark.parametrize("service", SERVICE_NAMES)
-async def test_every_text_column_declares_byte_order(shared_database: MakeDatabase, service: str) -> None:
+async def test_every_text_column_declares_byte_order(shared_database: DatabaseFactory, service: str) -> None:
     """Check that every text column is declared `COLLATE "C"`, which pages, cursors and lock order rely on."""
     connection = await asyncpg.connect(await shared_database(SERVICES[service].migrations))
     undeclared = await connection.fetch(

@@ -16,28 +16,28 @@ from aiohttp import web
 from libs.kernel.errors import UnavailableError
 from libs.resilience.call_policy import CallPolicy
 from libs.resilience.circuit_breaker import BreakerConfig, CircuitBreaker
-from libs.resilience.http_client import HttpInDoubtError, HttpUnavailableError, ResilientClient
+from libs.resilience.http_client import HttpInDoubtError, HttpNotDeliveredError, ResilientHttpClient
 from libs.runtime.clock import SystemClock
 from libs.runtime.request_context import RequestContext, use_request_context
 from tests.fakes.manual_clock import ManualClock
 from tests.integration.edge.servers import closed_port
 from tests.waiting import WAIT_TIMEOUT_SECONDS, until
 
-Handler = Callable[[web.BaseRequest], Awaitable[web.StreamResponse]]
+ScriptedRequestHandler = Callable[[web.BaseRequest], Awaitable[web.StreamResponse]]
 
 ATTEMPTS = 3
 KEY = {"Idempotency-Key": "key-1"}
 BREAKER = BreakerConfig(calls_min=2 * ATTEMPTS, open_seconds=100 * WAIT_TIMEOUT_SECONDS)
 
 
-class InstantClock(ManualClock):
+class InstantSleepClock(ManualClock):
     """A clock on which a sleep advances the time and returns at once."""
 
     async def sleep(self, seconds: float) -> None:
         self.advance(seconds)
 
 
-def status(code: int, **options: Any) -> Handler:
+def status(code: int, **options: Any) -> ScriptedRequestHandler:
     async def respond(request: web.BaseRequest) -> web.StreamResponse:
         return web.Response(status=code, **options)
 
@@ -69,7 +69,7 @@ async def garble(request: web.BaseRequest) -> web.StreamResponse:
     return web.Response()
 
 
-class Server:
+class ScriptedHttpServer:
     """Scripted HTTP test server that uses each handler of `script` once and then repeats the last one."""
 
     def __init__(self) -> None:
@@ -77,7 +77,7 @@ class Server:
         self.script = [status(200)]
         self.bodies: list[bytes] = []
         self.connections: list[Any] = []
-        self.clock = InstantClock()
+        self.clock = InstantSleepClock()
         self.breaker = CircuitBreaker("server", BREAKER, self.clock)
 
     async def handle(self, request: web.BaseRequest) -> web.StreamResponse:
@@ -88,18 +88,18 @@ class Server:
     def policy(self, calls_max: int = 16) -> CallPolicy:
         return CallPolicy("server", self.clock, breaker=self.breaker, calls_max=calls_max)
 
-    def client(self, calls_max: int = 16, **options: Any) -> ResilientClient:
+    def client(self, calls_max: int = 16, **options: Any) -> ResilientHttpClient:
         options = {
             "attempts_max": ATTEMPTS,
             "deadline_seconds": WAIT_TIMEOUT_SECONDS,
             "timeout": WAIT_TIMEOUT_SECONDS,
         } | options
-        return ResilientClient(self.url, self.policy(calls_max), **options)
+        return ResilientHttpClient(self.url, self.policy(calls_max), **options)
 
 
 @pytest_asyncio.fixture
-async def server() -> AsyncIterator[Server]:
-    server = Server()
+async def server() -> AsyncIterator[ScriptedHttpServer]:
+    server = ScriptedHttpServer()
     runner = web.ServerRunner(web.Server(server.handle, handler_cancellation=True))
     await runner.setup()
     await web.TCPSite(runner, "127.0.0.1", 0).start()
@@ -108,7 +108,7 @@ async def server() -> AsyncIterator[Server]:
     await runner.cleanup()
 
 
-async def test_raise_for_status_gives_retries_and_opens_the_breaker(server: Server) -> None:
+async def test_raise_for_status_gives_retries_and_opens_the_breaker(server: ScriptedHttpServer) -> None:
     server.script = [status(500, text="broken")]
     async with server.client() as client:
         for calls in (1, 2):
@@ -126,7 +126,7 @@ async def test_raise_for_status_gives_retries_and_opens_the_breaker(server: Serv
 
 @pytest.mark.parametrize("failure", [status(500), disconnect])
 async def test_plain_httpx_inside_a_call_policy_gives_retries_and_opens_the_breaker(
-    server: Server, failure: Handler
+    server: ScriptedHttpServer, failure: ScriptedRequestHandler
 ) -> None:
     server.script, policy = [failure], server.policy()
     async with httpx.AsyncClient(trust_env=False, timeout=WAIT_TIMEOUT_SECONDS) as client:
@@ -141,7 +141,9 @@ async def test_plain_httpx_inside_a_call_policy_gives_retries_and_opens_the_brea
 
 
 @pytest.mark.parametrize("failure", [status(502), status(503), status(429), disconnect, truncate, garble])
-async def test_a_request_with_an_idempotency_key_is_retried_after_a_failure(server: Server, failure: Handler) -> None:
+async def test_a_request_with_an_idempotency_key_is_retried_after_a_failure(
+    server: ScriptedHttpServer, failure: ScriptedRequestHandler
+) -> None:
     server.script = [failure, status(201, text="created")]
     async with server.client() as client:
         assert (await client.post("/", content=b"body", headers=KEY)).text == "created"
@@ -149,14 +151,14 @@ async def test_a_request_with_an_idempotency_key_is_retried_after_a_failure(serv
 
 
 @pytest.mark.parametrize("code", [500, 503])
-async def test_a_post_without_a_key_is_sent_once(server: Server, code: int) -> None:
+async def test_a_post_without_a_key_is_sent_once(server: ScriptedHttpServer, code: int) -> None:
     server.script = [status(code)]
     async with server.client() as client:
         assert (await client.post("/")).status_code == code
     assert len(server.bodies) == 1
 
 
-async def test_a_lost_response_is_in_doubt_and_not_retried_without_a_key(server: Server) -> None:
+async def test_a_lost_response_is_in_doubt_and_not_retried_without_a_key(server: ScriptedHttpServer) -> None:
     server.script = [disconnect]
     async with server.client() as client:
         with pytest.raises(HttpInDoubtError):
@@ -164,15 +166,15 @@ async def test_a_lost_response_is_in_doubt_and_not_retried_without_a_key(server:
     assert len(server.bodies) == 1
 
 
-async def test_a_refused_connection_is_unavailable(server: Server) -> None:
+async def test_a_refused_connection_is_unavailable(server: ScriptedHttpServer) -> None:
     with closed_port() as port:
         async with server.client() as client:
-            with pytest.raises(HttpUnavailableError) as failed:
+            with pytest.raises(HttpNotDeliveredError) as failed:
                 await client.post(f"http://127.0.0.1:{port}")
     assert (failed.value.code, failed.value.request.method) == ("peer-unreachable", "POST")
 
 
-async def test_a_streamed_request_body_is_sent_once(server: Server) -> None:
+async def test_a_streamed_request_body_is_sent_once(server: ScriptedHttpServer) -> None:
     async def chunks() -> AsyncIterator[bytes]:
         yield b"body"
 
@@ -183,7 +185,7 @@ async def test_a_streamed_request_body_is_sent_once(server: Server) -> None:
 
 
 @pytest.mark.parametrize("code", [404, 429])
-async def test_rejections_do_not_open_the_breaker(server: Server, code: int) -> None:
+async def test_rejections_do_not_open_the_breaker(server: ScriptedHttpServer, code: int) -> None:
     server.script = [status(code)]
     async with server.client() as client:
         for _ in range(BREAKER.calls_min):
@@ -191,21 +193,21 @@ async def test_rejections_do_not_open_the_breaker(server: Server, code: int) -> 
     assert server.breaker.state == "closed"
 
 
-async def test_a_retry_waits_for_retry_after(server: Server) -> None:
+async def test_a_retry_waits_for_retry_after(server: ScriptedHttpServer) -> None:
     server.script = [status(503, headers={"Retry-After": "7"}), status(200)]
     async with server.client() as client:
         assert (await client.get("/")).status_code == 200
     assert server.clock.monotonic() == 7
 
 
-async def test_there_is_no_retry_if_retry_after_is_past_the_deadline(server: Server) -> None:
+async def test_there_is_no_retry_if_retry_after_is_past_the_deadline(server: ScriptedHttpServer) -> None:
     tomorrow = format_datetime(SystemClock().now() + timedelta(days=1), usegmt=True)
     server.script = [status(503, headers={"Retry-After": tomorrow}), status(200)]
     async with server.client() as client:
         assert (await client.get("/")).status_code == 503
 
 
-async def test_a_server_that_hangs_leaves_the_request_in_doubt(server: Server) -> None:
+async def test_a_server_that_hangs_leaves_the_request_in_doubt(server: ScriptedHttpServer) -> None:
     server.script = [hang]
     async with server.client() as client:
         with pytest.raises(HttpInDoubtError, match="timed out"):
@@ -217,13 +219,15 @@ async def test_a_server_that_hangs_leaves_the_request_in_doubt(server: Server) -
             await client.post("/")
 
 
-async def test_a_compressed_response_is_decoded_once(server: Server) -> None:
+async def test_a_compressed_response_is_decoded_once(server: ScriptedHttpServer) -> None:
     server.script = [status(200, body=gzip.compress(b"text"), headers={"Content-Encoding": "gzip"})]
     async with server.client() as client:
         assert (await client.get("/")).text == "text"
 
 
-async def test_a_streamed_response_arrives_before_its_end_and_failures_release_the_connection(server: Server) -> None:
+async def test_a_streamed_response_arrives_before_its_end_and_failures_release_the_connection(
+    server: ScriptedHttpServer,
+) -> None:
     async def events(request: web.BaseRequest) -> web.StreamResponse:
         response = web.StreamResponse()
         await response.prepare(request)
@@ -237,7 +241,7 @@ async def test_a_streamed_response_arrives_before_its_end_and_failures_release_t
         assert (await client.get("/")).status_code == 200
 
 
-async def test_one_stale_connection_replaces_all_idle_ones(server: Server) -> None:
+async def test_one_stale_connection_replaces_all_idle_ones(server: ScriptedHttpServer) -> None:
     connections = 2 * ATTEMPTS
     all_open = asyncio.Barrier(connections)
 
@@ -259,7 +263,7 @@ async def test_one_stale_connection_replaces_all_idle_ones(server: Server) -> No
         await until(stale_are_closed)
 
 
-async def test_a_request_in_flight_survives_the_replacement_of_the_connections(server: Server) -> None:
+async def test_a_request_in_flight_survives_the_replacement_of_the_connections(server: ScriptedHttpServer) -> None:
     received, replaced = asyncio.Event(), asyncio.Event()
 
     async def slow(request: web.BaseRequest) -> web.StreamResponse:
@@ -277,11 +281,11 @@ async def test_a_request_in_flight_survives_the_replacement_of_the_connections(s
     assert in_flight.result().text == "slow"
 
 
-async def test_an_open_breaker_fails_fast_and_keeps_the_last_response(server: Server) -> None:
+async def test_an_open_breaker_fails_fast_and_keeps_the_last_response(server: ScriptedHttpServer) -> None:
     server.script = [status(500)]
     server.breaker = CircuitBreaker("server", BreakerConfig(calls_min=1, open_seconds=5), server.clock)
     async with server.client() as client:
         assert (await client.get("/")).status_code == 500
-        with pytest.raises(HttpUnavailableError, match="circuit breaker for server is open"):
+        with pytest.raises(HttpNotDeliveredError, match="circuit breaker for server is open"):
             await client.get("/")
     assert len(server.bodies) == 1

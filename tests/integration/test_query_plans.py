@@ -6,7 +6,7 @@ from typing import Any
 import asyncpg
 import pytest
 
-from tests.conftest import MakeDatabase
+from tests.conftest import DatabaseFactory
 from tests.integration.participant.participant_adapters import PARTICIPANT_ADAPTERS
 from tests.waiting import until
 
@@ -30,7 +30,7 @@ each_participant = pytest.mark.parametrize(
 
 @each_participant
 async def test_a_step_does_no_full_scan_even_if_planned_on_small_tables(
-    opened: Any, make_database: MakeDatabase
+    opened: Any, make_database: DatabaseFactory
 ) -> None:
     urls = []
 

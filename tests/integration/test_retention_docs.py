@@ -7,7 +7,7 @@ import pytest
 
 from dockyard.local.service_config import services_at_offset
 from libs.topology import SERVICE_NAMES
-from tests.conftest import MakeDatabase
+from tests.conftest import DatabaseFactory
 from tests.integration.participant.harness import rows
 
 RETENTION_DOC = (Path(__file__).parents[2] / "docs/data-retention.md").read_text()
@@ -20,6 +20,6 @@ def documented_tables(service: str) -> set[str]:
 
 
 @pytest.mark.parametrize("service", SERVICE_NAMES)
-async def test_retention_doc_lists_every_table(service: str, shared_database: MakeDatabase) -> None:
+async def test_retention_doc_lists_every_table(service: str, shared_database: DatabaseFactory) -> None:
     tables = await rows(await shared_database(services_at_offset(0)[service].migrations), TABLES)
     assert {table for (table,) in tables} == documented_tables(service)

@@ -14,11 +14,11 @@ from dataclasses import asdict, dataclass
 from queue import SimpleQueue
 
 from libs.runtime.clock import SystemClock
-from tests.architecture.sources import ROOT
+from tests.architecture.source_files import ROOT
 from tests.mutants.all_mutants import MUTANTS
 from tests.mutants.mutant import Mutant, StaleMutantError
-from tests.mutants.worktrees import Worktree, create_worktrees
-from tests.servers import running_postgres
+from tests.mutants.worktrees import MutationWorktree, create_worktrees
+from tests.postgres_servers import running_postgres
 
 CAUGHT, SURVIVED, HUNG, ERRORED = "caught", "SURVIVED", "HUNG", "ERROR"
 # Verdicts by pytest's exit code, which is None after a timeout. Any other code means that the run itself failed.
@@ -64,7 +64,7 @@ def main(arguments: Sequence[str]) -> int:
     return _print_summary(results, as_json=options.json)
 
 
-def _passes_unmutated(worktree: Worktree, mutants: Sequence[Mutant]) -> bool:
+def _passes_unmutated(worktree: MutationWorktree, mutants: Sequence[Mutant]) -> bool:
     """Return whether the mutants' tests pass on the unmutated code. Otherwise a failure proves nothing."""
     tests = sorted({test for mutant in mutants for test in mutant.tests})
     run = worktree.run_all(tests)
@@ -73,8 +73,10 @@ def _passes_unmutated(worktree: Worktree, mutants: Sequence[Mutant]) -> bool:
     return run.code == 0
 
 
-def _run_all(worktrees: Sequence[Worktree], mutants: Sequence[Mutant], *, as_json: bool) -> Sequence[MutantResult]:
-    free: SimpleQueue[Worktree] = SimpleQueue()
+def _run_all(
+    worktrees: Sequence[MutationWorktree], mutants: Sequence[Mutant], *, as_json: bool
+) -> Sequence[MutantResult]:
+    free: SimpleQueue[MutationWorktree] = SimpleQueue()
     for worktree in worktrees:
         free.put(worktree)
 
@@ -99,7 +101,7 @@ def _run_all(worktrees: Sequence[Worktree], mutants: Sequence[Mutant], *, as_jso
     return results
 
 
-def _run_mutant(worktree: Worktree, mutant: Mutant) -> MutantResult:
+def _run_mutant(worktree: MutationWorktree, mutant: Mutant) -> MutantResult:
     clock = SystemClock()
     started_at = clock.monotonic()
     with worktree.mutated(mutant):

@@ -16,7 +16,7 @@ from pathlib import Path
 
 from dockyard.local.ports import free_port
 from dockyard.local.redis import RedisConfig, find_redis, start_redis, stop_redis
-from tests.architecture.sources import ROOT
+from tests.architecture.source_files import ROOT
 from tests.mutants.mutant import Mutant
 
 # A mutant that makes its tests hang does not count as caught. Its timeout exceeds the 60 seconds after which a wait in
@@ -40,7 +40,7 @@ class PytestResult:
 
 
 @dataclass(frozen=True, slots=True)
-class Worktree:
+class MutationWorktree:
     """A copy of the checkout in which one mutant at a time is applied, tested and reverted."""
 
     root: Path
@@ -94,14 +94,14 @@ def _output_tail(output: bytes | None) -> str:
 
 
 @contextmanager
-def create_worktrees(postgres_url: str, count: int) -> Iterator[list[Worktree]]:
+def create_worktrees(postgres_url: str, count: int) -> Iterator[list[MutationWorktree]]:
     """Create `count` copies of the checkout, each with its own Redis server, and remove them on exit."""
     with ExitStack() as stack:
         yield [stack.enter_context(_create_worktree(postgres_url)) for _ in range(count)]
 
 
 @contextmanager
-def _create_worktree(postgres_url: str) -> Iterator[Worktree]:
+def _create_worktree(postgres_url: str) -> Iterator[MutationWorktree]:
     with tempfile.TemporaryDirectory(prefix="dockyard-mutants-") as temp_directory:
         directory = Path(temp_directory)
         root = directory / "checkout"
@@ -115,7 +115,7 @@ def _create_worktree(postgres_url: str) -> Iterator[Worktree]:
             "COLUMNS": "240",  # pytest truncates failure summaries to this width
         }
         try:
-            yield Worktree(root, environ)
+            yield MutationWorktree(root, environ)
         finally:
             stop_redis(process)
 

@@ -9,28 +9,28 @@ import msgspec
 
 from libs.kernel.errors import RejectedError
 from libs.participant.barrier import (
+    AlreadyCompensatedVerdict,
+    BarrierClaimRequest,
     BarrierKey,
-    ClaimRequest,
-    EmptyCompensation,
-    FirstAttempt,
+    DuplicateVerdict,
+    EmptyCompensationVerdict,
+    FirstAttemptVerdict,
     Operation,
-    Replay,
-    SuspendedAction,
 )
-from libs.saga.definition import Command
+from libs.saga.definition import SagaCommand
 from libs.saga.step_invoker import CommandContext
 from tests.fakes.barrier import MemoryBarrier
 from tests.fakes.manual_clock import ManualClock
 
-Deliver = Callable[[], Awaitable[Any]]
+DeliverCommandCallback = Callable[[], Awaitable[Any]]
 # A function that carries a command to the participant. It may call `deliver` immediately, later, twice or never.
-Network = Callable[[Command, CommandContext, Deliver], Awaitable[Any]]
+SimulatedNetwork = Callable[[SagaCommand, CommandContext, DeliverCommandCallback], Awaitable[Any]]
 
 EMPTY_RESULT = b'"nothing"'
 REJECTED = b'"rejected"'
 
 
-async def reliable_network(_: Command, __: CommandContext, deliver: Deliver) -> Any:
+async def reliable_network(_: SagaCommand, __: CommandContext, deliver: DeliverCommandCallback) -> Any:
     return await deliver()
 
 
@@ -41,17 +41,17 @@ class FakeParticipant:
     """
 
     def __init__(
-        self, network: Network = reliable_network, rejected_steps: frozenset[tuple[str, str]] = frozenset()
+        self, network: SimulatedNetwork = reliable_network, rejected_steps: frozenset[tuple[str, str]] = frozenset()
     ) -> None:
         self.calls: list[str] = []
         self.contexts: list[CommandContext] = []
-        self.dos: Counter[tuple[str, str]] = Counter()
-        self.undos: Counter[tuple[str, str]] = Counter()
+        self.action_counts: Counter[tuple[str, str]] = Counter()
+        self.compensation_counts: Counter[tuple[str, str]] = Counter()
         self._network = network
         self._rejected_steps = rejected_steps
         self._barrier = MemoryBarrier()
 
-    async def execute(self, command: Command, context: CommandContext) -> Any:
+    async def execute(self, command: SagaCommand, context: CommandContext) -> Any:
         self.calls.append(f"{context.saga_id} {context.step}.{context.operation}")
         self.contexts.append(context)
         return await self._network(command, context, lambda: self._deliver(context))
@@ -62,19 +62,19 @@ class FakeParticipant:
 
     def active_effects(self, saga_id: str, step: str) -> int:
         """Return how often a step's action was applied, minus how often it was compensated."""
-        return self.dos[saga_id, step] - self.undos[saga_id, step]
+        return self.action_counts[saga_id, step] - self.compensation_counts[saga_id, step]
 
     async def _deliver(self, context: CommandContext) -> Any:
         key = BarrierKey(context.saga_id, context.step, Operation(context.operation))
-        (claim,) = await self._barrier.claim([ClaimRequest(key, b"")])
+        (claim,) = await self._barrier.claim([BarrierClaimRequest(key, b"")])
         match claim:
-            case Replay(result=stored):
+            case DuplicateVerdict(result=stored):
                 return _decode_result(stored)
-            case SuspendedAction():
+            case AlreadyCompensatedVerdict():
                 raise RejectedError("the compensation arrived before this action", code="already-compensated")
-            case FirstAttempt(do_result=do_result):
+            case FirstAttemptVerdict(do_result=do_result):
                 result = self._do(key) if key.operation is Operation.DO else self._undo(key, do_result)
-            case EmptyCompensation():
+            case EmptyCompensationVerdict():
                 result = EMPTY_RESULT
             case other:
                 raise AssertionError(f"unexpected claim {other}")
@@ -84,13 +84,13 @@ class FakeParticipant:
     def _do(self, key: BarrierKey) -> bytes:
         if (key.transaction_id, key.step) in self._rejected_steps:
             return REJECTED
-        self.dos[key.transaction_id, key.step] += 1
+        self.action_counts[key.transaction_id, key.step] += 1
         return msgspec.json.encode({"done": key.step})
 
     def _undo(self, key: BarrierKey, do_result: bytes | None) -> bytes:
         if do_result == REJECTED:
             return EMPTY_RESULT
-        self.undos[key.transaction_id, key.step] += 1
+        self.compensation_counts[key.transaction_id, key.step] += 1
         return msgspec.json.encode({"undone": key.step})
 
 

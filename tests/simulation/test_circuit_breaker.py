@@ -16,7 +16,7 @@ LATENCY_SECONDS = 0.005
 
 
 @dataclass(slots=True)
-class CallStats:
+class BreakerCallCounts:
     """The number of calls that succeeded, failed, or were rejected by the circuit breaker during one period."""
 
     succeeded: int = 0
@@ -28,7 +28,7 @@ class CallStats:
         return self.succeeded + self.failed
 
 
-class SimulatedDependency:
+class DependencyBehindBreaker:
     """A dependency behind a circuit breaker, with a configurable call rate, latency and failure rate."""
 
     def __init__(self, per_second: float, seed: int = 1) -> None:
@@ -44,8 +44,8 @@ class SimulatedDependency:
         if self._random.random() < self.failure_rate:
             raise UnavailableError("down")
 
-    async def serve(self, seconds: float, until: Callable[[], bool] = lambda: False) -> CallStats:
-        stats, ends_at = CallStats(), self.clock.monotonic() + seconds
+    async def serve(self, seconds: float, until: Callable[[], bool] = lambda: False) -> BreakerCallCounts:
+        stats, ends_at = BreakerCallCounts(), self.clock.monotonic() + seconds
         while self.clock.monotonic() < ends_at and not until():
             try:
                 await self.breaker.call(self._respond)
@@ -63,7 +63,7 @@ class SimulatedDependency:
 
 @pytest.mark.parametrize("per_second", [2, 50, 1000])
 async def test_occasional_failures_never_open_the_breaker(per_second: float) -> None:
-    dependency = SimulatedDependency(per_second)
+    dependency = DependencyBehindBreaker(per_second)
     dependency.failure_rate = 0.05
     stats = await dependency.serve(10_000 / per_second)
     assert stats.rejected == 0 and stats.failed > 0
@@ -73,7 +73,7 @@ async def test_occasional_failures_never_open_the_breaker(per_second: float) -> 
 async def test_open_breaker_probes_during_an_outage_and_closes_on_recovery(
     per_second: float,
 ) -> None:
-    dependency = SimulatedDependency(per_second)
+    dependency = DependencyBehindBreaker(per_second)
     await dependency.serve(CONFIG.window_seconds)
     dependency.failure_rate = 1.0
     until_open = await dependency.serve(60, until=dependency.is_open)
@@ -94,7 +94,7 @@ async def test_high_failure_rate_makes_most_calls_fail_fast() -> None:
 
     A breaker that counted only consecutive failures would rarely open at this failure rate.
     """
-    dependency = SimulatedDependency(per_second=100)
+    dependency = DependencyBehindBreaker(per_second=100)
     dependency.failure_rate = 0.67
     stats = await dependency.serve(60)
     assert stats.rejected > 0.5 * (stats.rejected + stats.attempted)
@@ -102,7 +102,7 @@ async def test_high_failure_rate_makes_most_calls_fail_fast() -> None:
 
 async def test_slow_responses_open_the_breaker() -> None:
     """Check that the circuit breaker opens when many calls succeed but exceed the slow-call threshold."""
-    dependency, may_respond = SimulatedDependency(per_second=100), asyncio.Event()
+    dependency, may_respond = DependencyBehindBreaker(per_second=100), asyncio.Event()
     async with asyncio.TaskGroup() as group:
         for _ in range(100):
             group.create_task(dependency.breaker.call(may_respond.wait))

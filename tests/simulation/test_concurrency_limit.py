@@ -16,7 +16,7 @@ import pytest
 from libs.kernel.errors import OverloadedError
 from libs.resilience.admission import OVERLOAD_QUEUE_SHARE, AdmissionController
 from libs.resilience.concurrency_limit import LATENCY_TOLERANCE, LIMIT_MIN, PROBE_INTERVAL_SECONDS
-from tests.fakes.concurrent_clients import ConcurrentClients
+from tests.fakes.client_task_group import ClientTaskGroup
 from tests.fakes.manual_clock import ManualClock
 
 TICK_SECONDS = 0.005
@@ -33,7 +33,7 @@ MEDIAN_LATENCY_SECONDS_MAX = (
 
 
 @dataclass(slots=True)
-class InFlightOrder:
+class SimulatedInFlightOrder:
     """An order that the simulated service is processing.
 
     `remaining` is the work left, where 1 is an average order. When the work is done, an order with a slow card waits
@@ -57,7 +57,7 @@ class LoadStats:
         return len(self.latencies)
 
 
-class SimulatedService(ConcurrentClients):
+class SimulatedOrderService(ClientTaskGroup):
     """A simulated service that processes all admitted orders concurrently, and slows down as their number grows."""
 
     def __init__(self, seed: int = 1, *, slow_cards: float = 0.0, card_seconds: float = SLOW_CARD_SECONDS) -> None:
@@ -71,7 +71,7 @@ class SimulatedService(ConcurrentClients):
         self._card_seconds = card_seconds
         self._random = Random(seed)  # noqa: S311  (not used for security)
         self._keys: Iterator[int] = count()
-        self._in_flight: dict[int, InFlightOrder] = {}
+        self._in_flight: dict[int, SimulatedInFlightOrder] = {}
 
     async def serve(self, seconds: float, per_second: float) -> LoadStats:
         stats = LoadStats()
@@ -97,7 +97,7 @@ class SimulatedService(ConcurrentClients):
         except OverloadedError:
             stats.rejected += 1
         else:
-            self._in_flight[key] = InFlightOrder(arrived_at, self._random.uniform(0.5, 1.5))
+            self._in_flight[key] = SimulatedInFlightOrder(arrived_at, self._random.uniform(0.5, 1.5))
 
     def _sample_poisson(self, expected: float) -> int:
         """Return a Poisson-distributed number of arrivals with the given mean."""
@@ -122,12 +122,12 @@ class SimulatedService(ConcurrentClients):
 
 
 async def test_nothing_is_rejected_below_capacity() -> None:
-    async with SimulatedService() as service:
+    async with SimulatedOrderService() as service:
         assert (await service.serve(60, 0.75 * CAPACITY)).rejected == 0
 
 
 async def test_a_short_spike_is_queued_and_served() -> None:
-    async with SimulatedService() as service:
+    async with SimulatedOrderService() as service:
         await service.serve(5, 10)
         stats = LoadStats()
         await service.arrive(300, stats)
@@ -137,7 +137,7 @@ async def test_a_short_spike_is_queued_and_served() -> None:
 
 @pytest.mark.parametrize("times", [1.5, 3, 10])
 async def test_overload_keeps_goodput_near_peak_and_latency_bounded(times: float) -> None:
-    async with SimulatedService() as service:
+    async with SimulatedOrderService() as service:
         await service.serve(5, times * CAPACITY)
         stats = await service.serve(20, times * CAPACITY)
         assert stats.orders / 20 > 0.9 * MEASURED_THROUGHPUT
@@ -146,7 +146,7 @@ async def test_overload_keeps_goodput_near_peak_and_latency_bounded(times: float
 
 @pytest.mark.parametrize("times", [3.0, 1 / 3])
 async def test_the_limit_follows_a_change_in_machine_speed_under_load(times: float) -> None:
-    async with SimulatedService() as service:
+    async with SimulatedOrderService() as service:
         await service.serve(20, 3 * CAPACITY)
         service.times_slower = times
         await service.serve(PROBE_INTERVAL_SECONDS + 5, 3 * CAPACITY / times)
@@ -156,7 +156,7 @@ async def test_the_limit_follows_a_change_in_machine_speed_under_load(times: flo
 
 
 async def test_rejections_end_with_the_overload() -> None:
-    async with SimulatedService() as service:
+    async with SimulatedOrderService() as service:
         await service.serve(10, 3 * CAPACITY)
         await service.serve(5, 0.75 * CAPACITY)
         assert (await service.serve(20, 0.75 * CAPACITY)).rejected == 0
@@ -164,7 +164,7 @@ async def test_rejections_end_with_the_overload() -> None:
 
 @pytest.mark.sweep
 async def test_latency_does_not_drift_in_a_long_overload() -> None:
-    async with SimulatedService() as service:
+    async with SimulatedOrderService() as service:
         # Measure over two probe intervals, because each single latency estimate is noisy.
         seconds = 2 * PROBE_INTERVAL_SECONDS
         first = await service.serve(seconds, 1.5 * CAPACITY)
@@ -173,7 +173,7 @@ async def test_latency_does_not_drift_in_a_long_overload() -> None:
 
 
 async def test_orders_with_slow_cards_do_not_block_the_slots() -> None:
-    async with SimulatedService(slow_cards=0.05) as service:
+    async with SimulatedOrderService(slow_cards=0.05) as service:
         await service.serve(5, 10)
         await service.serve(10, 3 * CAPACITY)
         stats = await service.serve(20, 3 * CAPACITY)
@@ -182,13 +182,13 @@ async def test_orders_with_slow_cards_do_not_block_the_slots() -> None:
 
 
 async def test_the_limit_grows_quickly_when_the_latency_is_the_providers() -> None:
-    async with SimulatedService(slow_cards=1.0, card_seconds=1.0) as service:
+    async with SimulatedOrderService(slow_cards=1.0, card_seconds=1.0) as service:
         await service.serve(20, 2)
         assert (await service.serve(20, CAPACITY / 2)).rejected == 0
 
 
 async def test_few_orders_are_admitted_during_a_stall_and_all_afterwards() -> None:
-    async with SimulatedService() as service:
+    async with SimulatedOrderService() as service:
         await service.serve(10, CAPACITY / 2)
         service.is_stalled = True
         await service.serve(10, CAPACITY / 2)

@@ -16,18 +16,18 @@ import pytest
 from libs.cluster.lease_store import Member
 from libs.cluster.membership import ClusterMembership
 from libs.kernel.errors import DockyardError, InDoubtError, UnavailableError
-from libs.saga.definition import Command, RetryPolicy, Saga, Step, StepKind
-from libs.saga.entries import Ended
+from libs.saga.definition import RetryPolicy, Saga, SagaCommand, Step, StepKind
 from libs.saga.executor import SagaExecutor
-from libs.saga.log import LogAppend, SagaInstance, SagaLog, StoredSaga
+from libs.saga.log import LogAppendRequest, SagaInstance, SagaLog, StoredSaga
+from libs.saga.log_entries import Ended
 from libs.saga.state_machine import SagaState
 from libs.saga.step_invoker import CommandContext
 from tests.fakes.lease_store import MemoryLeaseStore
 from tests.fakes.manual_clock import ManualClock
 from tests.fakes.saga_log import MemorySagaLog
-from tests.simulation.fake_participant import Deliver, FakeParticipant, run_until_idle
-from tests.simulation.freezable_process import FreezableParticipantClient, FreezableProcess
-from tests.simulation.local_committer import MemoryLocalCommitter
+from tests.simulation.fake_local_committer import MemoryLocalCommitter
+from tests.simulation.fake_participant import DeliverCommandCallback, FakeParticipant, run_until_idle
+from tests.simulation.freezable_clock import FreezableParticipantClient, FreezableProcessClock
 from tests.unit.saga.step_builders import command
 
 SAGAS_PER_RUN = 200
@@ -89,7 +89,7 @@ class FaultyNetwork:
         self._wait = clock.sleep
         self._group = group
 
-    async def __call__(self, _: Command, __: CommandContext, deliver: Deliver) -> Any:
+    async def __call__(self, _: SagaCommand, __: CommandContext, deliver: DeliverCommandCallback) -> Any:
         profile = self._profile
         await self._wait(self._random.uniform(0, 0.2))
         if self._random.random() < profile.never_sent:
@@ -104,23 +104,25 @@ class FaultyNetwork:
             raise InDoubtError("no response")
         return response
 
-    async def _deliver_later(self, deliver: Deliver) -> None:
+    async def _deliver_later(self, deliver: DeliverCommandCallback) -> None:
         await self._wait(self._random.expovariate(0.3))
         with suppress(DockyardError):
             await deliver()
 
 
-class FaultyLogConnection:
+class FaultySagaLogConnection:
     """One coordinator's saga log connection, which fails randomly before or after a write and can be disconnected."""
 
-    def __init__(self, log: MemorySagaLog, process: FreezableProcess, profile: FaultProfile, random: Random) -> None:
+    def __init__(
+        self, log: MemorySagaLog, process: FreezableProcessClock, profile: FaultProfile, random: Random
+    ) -> None:
         self._log = log
         self._process = process
         self._profile = profile
         self._random = random
         self.is_disconnected = False
 
-    async def write(self, appends: Sequence[LogAppend]) -> Collection[str]:
+    async def write(self, appends: Sequence[LogAppendRequest]) -> Collection[str]:
         await self._process.wait_until_running()
         self.maybe_fail_before_commit()
         conflicts = await self._log.write(appends)
@@ -157,8 +159,8 @@ class FaultyLeaseStore:
     def __init__(
         self,
         leases: MemoryLeaseStore,
-        connection: FaultyLogConnection,
-        process: FreezableProcess,
+        connection: FaultySagaLogConnection,
+        process: FreezableProcessClock,
         profile: FaultProfile,
         random: Random,
     ) -> None:
@@ -187,15 +189,15 @@ class FaultyLeaseStore:
 
 
 @dataclass(frozen=True, slots=True)
-class Coordinator:
+class SimulatedCoordinator:
     executor: SagaExecutor
     membership: ClusterMembership
-    connection: FaultyLogConnection
-    process: FreezableProcess
+    connection: FaultySagaLogConnection
+    process: FreezableProcessClock
     task: asyncio.Task[None]
 
 
-class Simulation:
+class SagaFaultSimulation:
     """One seeded run of many sagas under a fault profile, with its coordinators, log, leases and participant."""
 
     def __init__(self, profile: FaultProfile, seed: int, sagas: int = SAGAS_PER_RUN) -> None:
@@ -241,7 +243,7 @@ class Simulation:
                 coordinator.task.cancel()
             await self._let_late_messages_arrive()
 
-    def _start_sagas(self, running: Sequence[Coordinator]) -> None:
+    def _start_sagas(self, running: Sequence[SimulatedCoordinator]) -> None:
         """Distribute the sagas among the coordinators, and leave one share without an owner."""
         for number, name in enumerate(self.saga_ids):
             owner = running[number % (len(running) + 1)] if number % (len(running) + 1) < len(running) else None
@@ -251,15 +253,15 @@ class Simulation:
             if owner:
                 owner.executor.start([instance])
 
-    async def _tick(self, running: Sequence[Coordinator]) -> None:
+    async def _tick(self, running: Sequence[SimulatedCoordinator]) -> None:
         await run_until_idle(15)
         if self.random.random() < self.profile.cancelled:
             running[0].executor.request_cancel(self.random.choice(self.saga_ids), "changed my mind")
         self.clock.advance(0.1)
 
-    def _start_coordinator(self, group: asyncio.TaskGroup) -> Coordinator:
-        process = FreezableProcess(self.clock)
-        connection = FaultyLogConnection(self.log, process, self.profile, self.random)
+    def _start_coordinator(self, group: asyncio.TaskGroup) -> SimulatedCoordinator:
+        process = FreezableProcessClock(self.clock)
+        connection = FaultySagaLogConnection(self.log, process, self.profile, self.random)
         membership = ClusterMembership(
             FaultyLeaseStore(self.leases, connection, process, self.profile, self.random), process
         )
@@ -277,16 +279,16 @@ class Simulation:
             if self.profile.local_commit
             else None,
         )
-        return Coordinator(executor, membership, connection, process, group.create_task(executor.run()))
+        return SimulatedCoordinator(executor, membership, connection, process, group.create_task(executor.run()))
 
-    def _crash(self, coordinator: Coordinator) -> None:
+    def _crash(self, coordinator: SimulatedCoordinator) -> None:
         """Crash a coordinator, so that it writes and sends nothing more and loses its unsaved log entries."""
         coordinator.connection.is_disconnected = True
         coordinator.process.thaw()
         coordinator.task.cancel()
         self.crashes += 1
 
-    async def _freeze(self, coordinator: Coordinator) -> None:
+    async def _freeze(self, coordinator: SimulatedCoordinator) -> None:
         """Freeze a coordinator for a random time, which may exceed its lease and cause a takeover."""
         coordinator.process.freeze()
         await self._wait(self.random.uniform(0.2, 3) * self.leases.ttl_seconds)
@@ -325,12 +327,12 @@ FAULT_PROFILES = {
 @pytest.mark.parametrize("seed", range(2))
 @pytest.mark.parametrize("profile", FAULT_PROFILES.values(), ids=FAULT_PROFILES.keys())
 async def test_every_saga_completes_or_is_fully_compensated(profile: FaultProfile, seed: int) -> None:
-    simulation = Simulation(profile, seed)
+    simulation = SagaFaultSimulation(profile, seed)
     await simulation.run()
     await check_invariants(simulation)
 
 
-async def check_invariants(simulation: Simulation) -> None:
+async def check_invariants(simulation: SagaFaultSimulation) -> None:
     """Assert that every saga completed or was fully compensated, with no duplicate effect.
 
     The outcomes that the executors reported must also match the log.
@@ -338,7 +340,10 @@ async def check_invariants(simulation: Simulation) -> None:
     stored = await simulation.log.load(simulation.saga_ids)
     outcomes = {name: _outcome(stored[name]) for name in simulation.saga_ids}
     assert set(outcomes.values()) <= {"completed", "undone"}
-    assert max(simulation.shop.dos.values()) == 1 and max(simulation.shop.undos.values(), default=1) == 1
+    assert (
+        max(simulation.shop.action_counts.values()) == 1
+        and max(simulation.shop.compensation_counts.values(), default=1) == 1
+    )
     for name, outcome in outcomes.items():
         active_effects = {step.name: simulation.shop.active_effects(name, step.name) for step in CHECKOUT.steps}
         assert set(active_effects.values()) == {1 if outcome == "completed" else 0}, (
@@ -354,5 +359,6 @@ def _outcome(saga: StoredSaga) -> str:
 
 
 async def test_faulty_log_connection_implements_the_saga_log() -> None:
-    connection: SagaLog = FaultyLogConnection(MemorySagaLog(), FreezableProcess(ManualClock()), NO_FAULTS, Random(1))  # noqa: S311
+    clock = FreezableProcessClock(ManualClock())
+    connection: SagaLog = FaultySagaLogConnection(MemorySagaLog(), clock, NO_FAULTS, Random(1))  # noqa: S311
     assert not await connection.list_unfinished("", 1)

@@ -25,9 +25,10 @@ from datetime import UTC, datetime
 from typing import Any
 
 from libs.saga import timeline
-from libs.saga.definition import NOTHING_TO_UNDO, Command, RetryPolicy, Saga, Step, StepKind
-from libs.saga.entries import (
-    AnyEntry,
+from libs.saga.definition import NOTHING_TO_UNDO, RetryPolicy, Saga, SagaCommand, Step, StepKind
+from libs.saga.log import LogRecord
+from libs.saga.log_entries import (
+    AnyLogEntry,
     CancelRequested,
     FaultKind,
     ForceClosed,
@@ -41,19 +42,26 @@ from libs.saga.entries import (
     UndoDone,
     UndoFailed,
 )
-from libs.saga.log import LogRecord
-from libs.saga.state_machine import DoAction, LogAction, SagaState, UndoAction, fold, next_actions, skippable_steps
+from libs.saga.state_machine import (
+    RunStepInstruction,
+    SagaState,
+    UndoStepInstruction,
+    WriteLogInstruction,
+    fold,
+    next_actions,
+    skippable_steps,
+)
 
 NOON = datetime(2026, 3, 1, 12, tzinfo=UTC)
 
 
-class SagaInterpreter:
+class SagaTranscriptInterpreter:
     def __init__(self) -> None:
         self._saga = Saga("none", (Step("none", _command, _command),))
-        self._log: list[AnyEntry] = []
+        self._log: list[AnyLogEntry] = []
         self._saved = 0
-        self._pending: dict[str, DoAction | UndoAction] = {}
-        self._results: list[AnyEntry] = []
+        self._pending: dict[str, RunStepInstruction | UndoStepInstruction] = {}
+        self._results: list[AnyLogEntry] = []
 
     def __call__(self, inputs: list[str]) -> list[str]:
         if inputs[0] == "saga":
@@ -102,7 +110,7 @@ class SagaInterpreter:
         self._pending, self._results = {}, []
         return [f"lost log entries: {', '.join(_describe_entry(entry) for entry in lost) or 'none'}"]
 
-    def _append_durably(self, entry: AnyEntry) -> list[str]:
+    def _append_durably(self, entry: AnyLogEntry) -> list[str]:
         self._log.append(entry)
         self._saved = len(self._log)
         return [f"== {_describe_entry(entry)}", *self._advance()]
@@ -113,9 +121,11 @@ class SagaInterpreter:
         actions = next_actions(self._saga, state)
         if not actions:
             return []
-        if isinstance(actions[0], LogAction):
+        if isinstance(actions[0], WriteLogInstruction):
             return self._append_durably(actions[0].entry)
-        self._pending = {action.step: action for action in actions if isinstance(action, DoAction | UndoAction)}
+        self._pending = {
+            action.step: action for action in actions if isinstance(action, RunStepInstruction | UndoStepInstruction)
+        }
         return [_format_action(action) for action in self._pending.values()]
 
     def _state(self) -> SagaState:
@@ -139,33 +149,33 @@ def _parse_step(line: str) -> Step:
     )
 
 
-def _command(_: Any, __: Mapping[str, Any]) -> Command:
-    return Command("shop", "command", "t1")
+def _command(_: Any, __: Mapping[str, Any]) -> SagaCommand:
+    return SagaCommand("shop", "command", "t1")
 
 
-def _to_entry(action: DoAction | UndoAction, response: list[str]) -> AnyEntry:
+def _to_entry(action: RunStepInstruction | UndoStepInstruction, response: list[str]) -> AnyLogEntry:
     match action, response:
-        case DoAction(step=step), ["done"]:
+        case RunStepInstruction(step=step), ["done"]:
             return StepDone(step)
-        case DoAction(step=step), ["rejected", code]:
+        case RunStepInstruction(step=step), ["rejected", code]:
             return StepRejected(step, code, "")
-        case DoAction(step=step, attempt=attempt), [("unavailable" | "no-response" | "in-doubt") as kind]:
+        case RunStepInstruction(step=step, attempt=attempt), [("unavailable" | "no-response" | "in-doubt") as kind]:
             return StepFailed(step, attempt, FaultKind(kind), "")
-        case UndoAction(step=step), ["undone"]:
+        case UndoStepInstruction(step=step), ["undone"]:
             return UndoDone(step)
-        case UndoAction(step=step, attempt=attempt), ["in-doubt"]:
+        case UndoStepInstruction(step=step, attempt=attempt), ["in-doubt"]:
             return UndoFailed(step, attempt, "in-doubt")
-        case UndoAction(step=step, attempt=attempt), ["unavailable"]:
+        case UndoStepInstruction(step=step, attempt=attempt), ["unavailable"]:
             return UndoFailed(step, attempt, "unavailable", FaultKind.UNAVAILABLE)
     raise AssertionError(f"{' '.join(response)!r} is not a valid response to {action}")
 
 
-def _format_action(action: DoAction | UndoAction) -> str:
-    operation = "do" if isinstance(action, DoAction) else "undo"
+def _format_action(action: RunStepInstruction | UndoStepInstruction) -> str:
+    operation = "do" if isinstance(action, RunStepInstruction) else "undo"
     retry_note = f" (attempt {action.attempt}, after {action.delay_seconds} s)" if action.delay_seconds else ""
     return f"-> {action.step}.{operation}{retry_note}"
 
 
-def _describe_entry(entry: AnyEntry) -> str:
+def _describe_entry(entry: AnyLogEntry) -> str:
     (event,) = timeline.to_events([LogRecord(1, NOON, entry)])
     return f"{event.description}: {event.detail}" if event.description == "parked" else event.description

@@ -3,7 +3,7 @@
 from typing import get_args
 
 from libs.edge.grpc_errors import STATUS_CODES, WIRE_NAMES
-from libs.saga.entries import AnyEntry
+from libs.saga.log_entries import AnyLogEntry
 from services.order.domain import EVENT_NAMES, OrderEvent
 
 
@@ -25,7 +25,7 @@ def test_every_error_class_has_a_stable_wire_name() -> None:
 
 
 def test_every_saga_log_entry_has_a_stable_tag() -> None:
-    assert [entry.__struct_config__.tag for entry in get_args(AnyEntry)] == [
+    assert [entry.__struct_config__.tag for entry in get_args(AnyLogEntry)] == [
         "Started",
         "TakenOver",
         "StepDone",

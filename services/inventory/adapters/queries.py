@@ -5,18 +5,18 @@ from collections.abc import Mapping, Sequence
 from sqlalchemy import text
 
 from libs.kernel.errors import NotFoundError
-from libs.participant.audit_trail import TrailLabels
+from libs.participant.audit_trail import AuditTrailLabels
 from libs.participant.barrier import ExecutionMode, Operation
-from libs.participant.prepared_transactions import PreparedTransactions
-from libs.participant.queries import HoldQueries, ParticipantQueries
+from libs.participant.prepared_transactions import PreparedTransactionStore
+from libs.participant.queries import HoldSqlStatements, ParticipantQueries
+from libs.runtime.batch_sql import text_arrays
 from libs.runtime.database import Database
-from libs.runtime.sql import text_arrays
-from services.inventory.adapters.rows import PRODUCT_COLUMNS, product_from_row
+from services.inventory.adapters.row_mapping import PRODUCT_COLUMNS, product_from_row
 from services.inventory.domain import Product
 from services.inventory.handlers import DEDUCT_STOCK
 
-TRAIL_LABELS: Mapping[str, TrailLabels] = {
-    DEDUCT_STOCK: TrailLabels(
+TRAIL_LABELS: Mapping[str, AuditTrailLabels] = {
+    DEDUCT_STOCK: AuditTrailLabels(
         effects={
             (Operation.DO, ExecutionMode.IMMEDIATE): "stock deducted",
             (Operation.DO, ExecutionMode.RESERVE): "stock held",
@@ -33,13 +33,13 @@ SELECT_PRODUCT = text(_SELECT_PRODUCTS + " WHERE sku = :sku")
 SELECT_PRODUCTS_BY_SKU = text(_SELECT_PRODUCTS + " WHERE sku = ANY(:skus)").bindparams(*text_arrays("skus"))
 SELECT_PRODUCT_PAGE = text(_SELECT_PRODUCTS + " WHERE sku > :after ORDER BY sku LIMIT :limit")
 
-HOLDS = HoldQueries("deductions")
+HOLDS = HoldSqlStatements("deductions")
 
 
-class InventoryQueries(ParticipantQueries):
+class PostgresInventoryQueries(ParticipantQueries):
     """PostgreSQL queries for products and audit trails."""
 
-    def __init__(self, database: Database, prepared: PreparedTransactions) -> None:
+    def __init__(self, database: Database, prepared: PreparedTransactionStore) -> None:
         super().__init__(database, TRAIL_LABELS, HOLDS, prepared)
 
     async def get_product(self, sku: str) -> Product:

@@ -8,14 +8,14 @@ from sqlalchemy import text
 from dockyard_contracts.events.v1 import events_pb2
 from dockyard_contracts.kernel.v1 import kernel_pb2
 from libs.kernel.errors import UnavailableError
-from libs.messaging.event import OutgoingEvent
+from libs.messaging.event_envelopes import OutgoingEvent
 from libs.messaging.outbox import Outbox
 from libs.participant.barrier import Barrier
 from libs.participant.unit_of_work import PostgresUnitOfWork
+from libs.runtime.batch_sql import RowLockingQuery, bigint_arrays, integer_arrays, text_arrays
 from libs.runtime.clock import Clock, IdGenerator
-from libs.runtime.connection import Connection
-from libs.runtime.sql import LockingQuery, bigint_arrays, integer_arrays, text_arrays
-from services.inventory.adapters.rows import (
+from libs.runtime.database_connection import Connection
+from services.inventory.adapters.row_mapping import (
     DEDUCTION_COLUMNS,
     PRODUCT_COLUMNS,
     deduction_from_row,
@@ -29,7 +29,7 @@ CATALOGUE_TOPIC = "catalogue"
 SOURCE = "/services/inventory"
 
 # Locks the batch's products until the transaction ends. Locking in SKU order prevents deadlocks between batches.
-LOCK_PRODUCTS = LockingQuery(
+LOCK_PRODUCTS = RowLockingQuery(
     f"SELECT {PRODUCT_COLUMNS} FROM products WHERE sku = ANY(:skus) ORDER BY sku",  # noqa: S608  (a constant)
     text_arrays("skus"),
     of="products",
@@ -77,7 +77,7 @@ INSERT_DEDUCTIONS = text(
 ).bindparams(*text_arrays("transaction_ids", "lines", "statuses"), *integer_arrays("leases_ms"))
 
 # Locking in key order prevents deadlocks between batches.
-LOCK_DEDUCTIONS = LockingQuery(
+LOCK_DEDUCTIONS = RowLockingQuery(
     f"""
     SELECT {DEDUCTION_COLUMNS} FROM deductions
      WHERE transaction_id = ANY(:transaction_ids) ORDER BY transaction_id

@@ -12,14 +12,14 @@ from libs.edge.page_tokens import resolve_page_size
 from libs.kernel.errors import InvalidRequestError
 from libs.kernel.field_constraints import validate_field
 from libs.kernel.money import Money
-from libs.participant.audit_trail_schema import trail_to_proto
+from libs.participant.audit_trail_responses import trail_to_proto
 from libs.participant.command_options import CommandOptions
-from libs.participant.command_stream import CommandStreamHandler
-from libs.participant.grpc_commands import execute_batch
+from libs.participant.grpc_command_execution import execute_batch
+from libs.participant.grpc_command_stream import CommandStreamHandler
 from libs.runtime.clock import Clock
 from libs.runtime.protobuf_mapping import to_message
 from services.inventory.application import InventoryApplicationService
-from services.inventory.domain import Line, new_product
+from services.inventory.domain import DeductionLine, new_product
 from services.inventory.handlers import DEDUCT_STOCK
 
 PAGE_SIZE_MAX = 1000
@@ -128,9 +128,9 @@ def _validate_key(key: str) -> str:
     return validate_field("idempotency_key", key)
 
 
-def _lines_from_proto(lines: Sequence[kernel_pb2.Line]) -> list[Line]:
-    return [Line(line.sku, line.quantity) for line in lines]
+def _lines_from_proto(lines: Sequence[kernel_pb2.Line]) -> list[DeductionLine]:
+    return [DeductionLine(line.sku, line.quantity) for line in lines]
 
 
-def _lines_to_proto(lines: Sequence[Line]) -> list[kernel_pb2.Line]:
+def _lines_to_proto(lines: Sequence[DeductionLine]) -> list[kernel_pb2.Line]:
     return [kernel_pb2.Line(sku=line.sku, quantity=line.quantity) for line in lines]

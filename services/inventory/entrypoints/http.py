@@ -5,12 +5,12 @@ from typing import Annotated
 from fastapi import APIRouter, Depends, Query
 from pydantic import Field
 
-from libs.edge.bodies import PageToken, RequestBody, ResponseBody, StrictJsonRoute, field_constraints
-from libs.edge.http import idempotency_key
+from libs.edge.http_app import idempotency_key
+from libs.edge.json_bodies import PageToken, RequestBody, ResponseBody, StrictJsonRoute, field_constraints
 from libs.kernel.money import Money
-from libs.participant.audit_trail_schema import AuditTrailOut, trail_to_response
+from libs.participant.audit_trail_responses import AuditTrailOut, trail_to_response
 from services.inventory.application import InventoryApplicationService
-from services.inventory.domain import LINES_MAX, ON_HAND_MAX, QUANTITY_MAX, Line, new_product
+from services.inventory.domain import LINES_MAX, ON_HAND_MAX, QUANTITY_MAX, DeductionLine, new_product
 from services.inventory.handlers import DEDUCT_STOCK
 
 PAGE_SIZE_MAX = 1000
@@ -55,17 +55,17 @@ class ProductIn(RequestBody):
     )
 
 
-class ProductsIn(RequestBody):
+class CreateProductsIn(RequestBody):
     products: list[ProductIn] = Field(
         min_length=1, max_length=PRODUCTS_MAX, description="The products to create or update."
     )
 
 
-class ReceiptIn(RequestBody):
+class StockDeliveryIn(RequestBody):
     quantity: int = Field(ge=1, le=ON_HAND_MAX, description="The number of units delivered.", examples=[10])
 
 
-class LineIn(RequestBody):
+class DeductionLineIn(RequestBody):
     sku: Sku
     quantity: int = Field(ge=1, le=QUANTITY_MAX, description="The number of units.", examples=[1])
 
@@ -78,7 +78,7 @@ class DeductionIn(RequestBody):
         description="Identifies the transaction, so that it can be compensated. Defaults to `key:<Idempotency-Key>`.",
         examples=["example-1"],
     )
-    lines: list[LineIn] = Field(
+    lines: list[DeductionLineIn] = Field(
         min_length=1, max_length=LINES_MAX, description="The products to deduct: all of them or none."
     )
 
@@ -88,7 +88,7 @@ class MoneyOut(ResponseBody):
     currency: str
 
 
-class LineOut(ResponseBody):
+class DeductionLineOut(ResponseBody):
     sku: str
     quantity: int
 
@@ -104,7 +104,7 @@ class ProductOut(ResponseBody):
     revision: int
 
 
-class ProductsOut(ResponseBody):
+class CreatedProductsOut(ResponseBody):
     products: list[ProductOut]
 
 
@@ -115,7 +115,7 @@ class ProductPageOut(ResponseBody):
 
 class StockMovementOut(ResponseBody):
     transaction_id: str
-    lines: list[LineOut]
+    lines: list[DeductionLineOut]
 
 
 def create_router(application: InventoryApplicationService) -> APIRouter:
@@ -123,7 +123,7 @@ def create_router(application: InventoryApplicationService) -> APIRouter:
     routes = APIRouter(prefix="/v1", tags=["inventory"], route_class=StrictJsonRoute)
 
     @routes.post("/products", status_code=201, max_body_size=PRODUCTS_BODY_BYTES_MAX)
-    async def create_products(body: ProductsIn, key: IdempotencyKey) -> ProductsOut:
+    async def create_products(body: CreateProductsIn, key: IdempotencyKey) -> CreatedProductsOut:
         """Create products with their initial stock.
 
         If a product already exists, its name and price are updated and its stock is unchanged.
@@ -132,7 +132,7 @@ def create_router(application: InventoryApplicationService) -> APIRouter:
             new_product(item.sku, item.name, Money(item.price.minor_units, item.price.currency), item.on_hand)
             for item in body.products
         ]
-        return ProductsOut(products=ProductOut.from_objects(await application.create_products(key, products)))
+        return CreatedProductsOut(products=ProductOut.from_objects(await application.create_products(key, products)))
 
     @routes.get("/products/{sku}")
     async def get_product(sku: Sku) -> ProductOut:
@@ -156,19 +156,19 @@ def create_router(application: InventoryApplicationService) -> APIRouter:
         return ProductPageOut(products=ProductOut.from_objects(products), next_page_token=next_page_token)
 
     @routes.post("/products/{sku}/receipts", status_code=201)
-    async def receive_stock(sku: Sku, body: ReceiptIn, key: IdempotencyKey) -> ProductOut:
+    async def receive_stock(sku: Sku, body: StockDeliveryIn, key: IdempotencyKey) -> ProductOut:
         """Add a delivery to a product's stock."""
         return ProductOut.model_validate(await application.receive_stock(key, sku, body.quantity))
 
     @routes.post("/deductions", status_code=201)
     async def deduct_stock(body: DeductionIn, key: IdempotencyKey) -> StockMovementOut:
         """Deduct stock for a transaction: all lines or none."""
-        lines = [Line(line.sku, line.quantity) for line in body.lines]
+        lines = [DeductionLine(line.sku, line.quantity) for line in body.lines]
         if body.transaction_id is not None:
             await application.idempotency_keys.bind(key, DEDUCT_STOCK, (body.transaction_id, lines))
         transaction_id = body.transaction_id or f"key:{key}"
         result = await application.deduct(transaction_id, lines)
-        return StockMovementOut(transaction_id=transaction_id, lines=LineOut.from_objects(result.lines))
+        return StockMovementOut(transaction_id=transaction_id, lines=DeductionLineOut.from_objects(result.lines))
 
     @routes.post("/deductions/{transaction_id:path}/restock")
     async def restock(transaction_id: TransactionId, key: IdempotencyKey) -> StockMovementOut:
@@ -178,7 +178,7 @@ def create_router(application: InventoryApplicationService) -> APIRouter:
         """
         await application.idempotency_keys.bind(key, RESTOCK, transaction_id)
         result = await application.restock(transaction_id)
-        return StockMovementOut(transaction_id=transaction_id, lines=LineOut.from_objects(result.lines))
+        return StockMovementOut(transaction_id=transaction_id, lines=DeductionLineOut.from_objects(result.lines))
 
     @routes.get("/transactions/{transaction_id:path}/trail")
     async def get_trail(transaction_id: TransactionId) -> AuditTrailOut:

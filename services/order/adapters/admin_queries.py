@@ -13,21 +13,21 @@ from sqlalchemy import text
 from libs.kernel.errors import NotFoundError, UnavailableError
 from libs.kernel.field_constraints import validate_field
 from libs.runtime.clock import Clock
-from libs.runtime.connection import Connection, Row
 from libs.runtime.database import Database
+from libs.runtime.database_connection import Connection, Row
 from libs.saga import timeline
 from libs.saga.definition import Saga
 from libs.saga.log import COMPENSATING, ENDED, PARKED, RUNNING, SagaLog, StoredSaga
 from libs.saga.state_machine import SagaPhase, SagaState, current_step, fold
 from services.order.adapters.queries import PostgresOrderQueries
-from services.order.admin import (
+from services.order.admin_ports import (
     AdminActionPage,
     AdminActionRecord,
     AdminActionTarget,
-    SagaTransaction,
+    SagaActionTarget,
     TransactionPage,
     TransactionSummary,
-    UncoordinatedTransaction,
+    UncoordinatedActionTarget,
     validate_state_filter,
 )
 from services.order.domain import ABANDONED_AFTER_SECONDS, CHOREOGRAPHED, NAIVE, Order
@@ -142,7 +142,7 @@ class PostgresAdminQueries:
         return replace(self._to_summary(target), customer_id=await self._load_customer_id(target))
 
     async def _load_customer_id(self, target: AdminActionTarget) -> str:
-        if isinstance(target, SagaTransaction) and target.is_checkout:
+        if isinstance(target, SagaActionTarget) and target.is_checkout:
             return str(target.stored.instance.input.customer_id)
         order = await self._queries.load(target.order_id)
         return order.customer_id if order is not None else ""
@@ -195,40 +195,40 @@ class PostgresAdminQueries:
             case _:
                 return self._naive_target(row.id, row.started_at, row.since)
 
-    def _saga_target(self, stored: StoredSaga) -> SagaTransaction:
+    def _saga_target(self, stored: StoredSaga) -> SagaActionTarget:
         saga = self._sagas[stored.instance.saga]
-        return SagaTransaction(saga, stored, fold(record.entry for record in stored.records))
+        return SagaActionTarget(saga, stored, fold(record.entry for record in stored.records))
 
-    def _target_from_order(self, order: Order) -> UncoordinatedTransaction:
+    def _target_from_order(self, order: Order) -> UncoordinatedActionTarget:
         """Derive a checkout's state from its order alone, for when no saga or choreography record applies."""
         if order.coordination == NAIVE and not order.is_decided:
             return self._naive_target(order.order_id, order.placed_at, order.updated_at)
         status = ENDED if order.is_decided else RUNNING
         reason = f"{order.status}: {order.reason}" if order.reason else str(order.status)
-        return UncoordinatedTransaction(
+        return UncoordinatedActionTarget(
             order.order_id, order.coordination, status, reason, "", order.placed_at, order.updated_at, False
         )
 
     def _naive_target(
         self, order_id: str, started_at: datetime, last_progress_at: datetime
-    ) -> UncoordinatedTransaction:
+    ) -> UncoordinatedActionTarget:
         if self._is_stalled(last_progress_at):
             reason = "the naive checkout stopped without a decision and will not resume"
-            return UncoordinatedTransaction(
+            return UncoordinatedActionTarget(
                 order_id, NAIVE, PARKED, reason, "an operator", started_at, last_progress_at, True
             )
-        return UncoordinatedTransaction(
+        return UncoordinatedActionTarget(
             order_id, NAIVE, RUNNING, "", "a participant's response", started_at, last_progress_at, False
         )
 
-    def _choreography_target(self, row: Row) -> UncoordinatedTransaction:
+    def _choreography_target(self, row: Row) -> UncoordinatedActionTarget:
         status = COMPENSATING if row.status == "aborted" else row.status
         next_event = f"the next event after {row.last_event}" if row.last_event else "the first participant event"
         waits_for = (
             f"{'an operator' if status == PARKED else next_event} since {row.since.isoformat(timespec='milliseconds')}"
         )
         is_abandoned = status == PARKED or self._is_stalled(row.since)
-        return UncoordinatedTransaction(
+        return UncoordinatedActionTarget(
             row.id, CHOREOGRAPHED, status, row.reason, waits_for, row.started_at, row.since, is_abandoned
         )
 
@@ -236,7 +236,7 @@ class PostgresAdminQueries:
         return last_progress_at < self._clock.now() - self._abandoned_after
 
     def _to_summary(self, target: AdminActionTarget) -> TransactionSummary:
-        if isinstance(target, UncoordinatedTransaction):
+        if isinstance(target, UncoordinatedActionTarget):
             return TransactionSummary(
                 transaction_id=target.order_id,
                 order_id=target.order_id,

@@ -7,11 +7,11 @@ from sqlalchemy import text
 
 from dockyard_contracts.inventory.v1 import inventory_pb2, inventory_pb2_grpc
 from libs.kernel.errors import InDoubtError, UnavailableError
-from libs.resilience.service_client import ServiceClient
+from libs.resilience.grpc_service_client import GrpcServiceClient
+from libs.runtime.batch_sql import bigint_arrays, text_arrays
 from libs.runtime.batching import Batcher
-from libs.runtime.connection import Connection
 from libs.runtime.database import Database
-from libs.runtime.sql import bigint_arrays, text_arrays
+from libs.runtime.database_connection import Connection
 from services.order.ports import ListedProduct
 
 # How long a new order waits for missing products. Short, to leave most of the request's deadline for the checkout.
@@ -66,7 +66,7 @@ async def upsert_products(connection: Connection, products: Iterable[ListedProdu
         )
 
 
-class ReadThroughCatalogue:
+class ReadThroughCatalogueLoader:
     """Read-through loader that adds the missing products of a new order to the local catalogue.
 
     An in-memory set of known SKUs avoids most database queries. Products missing from the table are fetched from
@@ -75,7 +75,7 @@ class ReadThroughCatalogue:
     """
 
     def __init__(
-        self, database: Database, inventory: ServiceClient, *, timeout_seconds: float = INVENTORY_TIMEOUT_SECONDS
+        self, database: Database, inventory: GrpcServiceClient, *, timeout_seconds: float = INVENTORY_TIMEOUT_SECONDS
     ) -> None:
         self._database = database
         self._timeout_seconds = timeout_seconds

@@ -4,7 +4,7 @@ from collections.abc import Iterable
 
 from libs.telemetry import metrics
 from services.order.domain import COORDINATIONS, OrderConfirmed, OrderRejected, OrderStatus
-from services.order.ports import OrderAppend
+from services.order.ports import OrderStreamAppend
 
 # An order that is cancelled while pending counts as placed, but has no duration sample.
 OUTCOME_BY_EVENT = {OrderConfirmed: OrderStatus.CONFIRMED, OrderRejected: OrderStatus.REJECTED}
@@ -15,7 +15,7 @@ for _coordination in COORDINATIONS:
         metrics.ORDER_DURATION_SECONDS.labels(_coordination, _outcome)
 
 
-def record_order_metrics(changes: Iterable[OrderAppend]) -> None:
+def record_order_metrics(changes: Iterable[OrderStreamAppend]) -> None:
     """Update the order counter and the duration histogram from committed order events.
 
     A duration may span the clocks of two replicas, so negative values are clamped to zero.

@@ -12,9 +12,9 @@ from sqlalchemy import text
 
 from libs.eventsourcing.store import RecordedEvent
 from libs.kernel.money import Money
-from libs.runtime.connection import Connection
-from libs.runtime.sql import bigint_arrays, integer_arrays, text_arrays, timestamp_arrays
-from services.order.adapters.codec import CODEC
+from libs.runtime.batch_sql import bigint_arrays, integer_arrays, text_arrays, timestamp_arrays
+from libs.runtime.database_connection import Connection
+from services.order.adapters.event_codec import CODEC
 from services.order.domain import Address, Order, OrderPlaced, OrderStatus, create_order, evolve
 
 PROJECTION_NAME = "order_view"

@@ -8,10 +8,10 @@ from contextlib import contextmanager, suppress
 from libs.kernel.errors import UnavailableError
 from libs.runtime.clock import Clock
 from libs.runtime.database import Database
-from libs.runtime.pg_notify import NotificationChannel
+from libs.runtime.pg_notify import PgNotifyChannel
 from services.order.adapters.queries import PostgresOrderQueries
 from services.order.domain import Order
-from services.order.read_model import OrderPredicate
+from services.order.read_ports import OrderPredicate
 
 # Polling is the fallback for a lost notification from another replica.
 POLL_INTERVAL_SECONDS = 1.0
@@ -105,7 +105,7 @@ class OrderSubscriptionRegistry:
             subscription.update(order)
 
 
-class ReplicaNotifier:
+class CrossReplicaOrderNotifier:
     """Exchange of order updates between replicas through PostgreSQL LISTEN/NOTIFY.
 
     A notification is only a hint that carries an order id. If `is_tracked` accepts the id, the receiver loads the order
@@ -132,7 +132,7 @@ class ReplicaNotifier:
         self._get_tracked_ids = get_tracked_ids
         self._on_remote_update = on_remote_update
         self._clock = clock
-        self._channel = NotificationChannel(database, NOTIFY_CHANNEL, self._on_notification, clock)
+        self._channel = PgNotifyChannel(database, NOTIFY_CHANNEL, self._on_notification, clock)
         self._notified_ids: set[str] = set()
         self._notified = asyncio.Event()
         # Orders placed here for which no other replica has requested updates. True if a notification was withheld.
@@ -154,7 +154,7 @@ class ReplicaNotifier:
         it.
         """
         for order in orders:
-            is_aborted = order.cancel_requested or order.withdrawn
+            is_aborted = order.cancel_requested or order.abort_code
             if order.is_decided and not is_aborted and order.order_id in self._local_orders:
                 self._local_orders[order.order_id] = True
             elif (order.is_decided or is_aborted) and self._has_other_replicas():

@@ -9,7 +9,7 @@ from dockyard_contracts.payment.v1 import payment_pb2, payment_pb2_grpc
 from dockyard_contracts.shipping.v1 import shipping_pb2, shipping_pb2_grpc
 from libs.participant.barrier import Operation
 from libs.runtime.protobuf_mapping import to_message
-from libs.saga.remote_participant import ParticipantContract
+from libs.saga.remote_participant import ParticipantGrpcTypes
 from services.order.saga import BookShipment, ChargeCard, DeductStock
 
 
@@ -27,8 +27,8 @@ def _encode_book_shipment(body: BookShipment) -> Mapping[str, Any]:
     return {"book": shipping_pb2.Book(address=to_message(kernel_pb2.Address, body.address), parcels=1)}
 
 
-CONTRACTS: Mapping[str, ParticipantContract] = {
-    "inventory": ParticipantContract(
+CONTRACTS: Mapping[str, ParticipantGrpcTypes] = {
+    "inventory": ParticipantGrpcTypes(
         inventory_pb2_grpc.InventoryServiceStub,
         inventory_pb2.ExecuteBatchRequest,
         inventory_pb2.ExecuteRequest,
@@ -40,7 +40,7 @@ CONTRACTS: Mapping[str, ParticipantContract] = {
             Operation.UNDO: lambda _: {"restock": inventory_pb2.RestockDeducted()},
         },
     ),
-    "payment": ParticipantContract(
+    "payment": ParticipantGrpcTypes(
         payment_pb2_grpc.PaymentServiceStub,
         payment_pb2.ExecuteBatchRequest,
         payment_pb2.ExecuteRequest,
@@ -52,7 +52,7 @@ CONTRACTS: Mapping[str, ParticipantContract] = {
             Operation.UNDO: lambda _: {"refund": payment_pb2.RefundCharge()},
         },
     ),
-    "shipping": ParticipantContract(
+    "shipping": ParticipantGrpcTypes(
         shipping_pb2_grpc.ShippingServiceStub,
         shipping_pb2.ExecuteBatchRequest,
         shipping_pb2.ExecuteRequest,

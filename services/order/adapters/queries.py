@@ -16,14 +16,14 @@ from libs.eventsourcing.projection import Projector
 from libs.eventsourcing.store import PostgresEventStore, RecordedEvent
 from libs.kernel.errors import NotFoundError, UnavailableError
 from libs.kernel.money import Money
+from libs.runtime.batch_sql import text_arrays
 from libs.runtime.database import Database
 from libs.runtime.request_context import current_request
-from libs.runtime.sql import text_arrays
 from libs.telemetry.logs import get_logger
-from services.order.adapters.codec import DECODE_ERRORS, decode_order
+from services.order.adapters.event_codec import DECODE_ERRORS, decode_order
 from services.order.adapters.order_projection import PROJECTION_NAME
 from services.order.domain import Address, Order, PricedLine
-from services.order.read_model import OrderPage, OrderView, to_order_view
+from services.order.read_ports import OrderPage, OrderView, to_order_view
 
 log = get_logger(__name__)
 

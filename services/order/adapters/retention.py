@@ -8,11 +8,11 @@ from collections.abc import Collection, Sequence
 from sqlalchemy import text
 
 from libs.participant.retention import ORDER_ID_PREFIX, idempotency_key_purge
+from libs.runtime.batch_sql import text_arrays
 from libs.runtime.clock import Clock
 from libs.runtime.database import Database
 from libs.runtime.purge import PurgeTask, purge_by_id_range
 from libs.runtime.settings import RetentionSettings
-from libs.runtime.sql import text_arrays
 from libs.saga.retention import PURGE_ENDED_SAGAS
 
 # Decided orders that have no unfinished saga or choreography. A later cancellation is a separate transaction, which
@@ -66,7 +66,7 @@ class FinishedOrderLookup:
             return (await connection.execute(SELECT_FINISHED_ORDERS, {"order_ids": list(transaction_ids)})).column()
 
 
-def build_purge_jobs(database: Database, settings: RetentionSettings, clock: Clock) -> Sequence[PurgeTask]:
+def build_purge_tasks(database: Database, settings: RetentionSettings, clock: Clock) -> Sequence[PurgeTask]:
     """Build the background tasks that purge expired idempotency keys, sagas and choreographies."""
     retention_days = settings.transaction_history_retention_days
     steps_by_kind = {

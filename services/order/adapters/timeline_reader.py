@@ -6,12 +6,18 @@ from libs.runtime.clock import Clock
 from libs.runtime.database import Database
 from libs.saga.log import SagaLog, StoredSaga
 from libs.telemetry.tracing import parse_trace_id
-from services.order.adapters.codec import CODEC, decode_order
+from services.order.adapters.event_codec import CODEC, decode_order
 from services.order.adapters.queries import PostgresOrderQueries
 from services.order.choreography import ChoreographyStage
 from services.order.domain import CHOREOGRAPHED
-from services.order.read_model import AuditTrailReader, OrderTimeline
-from services.order.timeline import ChoreographyLogEntry, ChoreographyState, OrderFacts, TimedEvent, build_timeline
+from services.order.read_ports import AuditTrailReader, OrderTimeline
+from services.order.timeline import (
+    ChoreographyLogEntry,
+    ChoreographyState,
+    LocalTimelineData,
+    TimestampedOrderEvent,
+    build_timeline,
+)
 
 # The order's checkout saga and its cancellation sagas, oldest first.
 SELECT_SAGA_IDS = text(
@@ -52,13 +58,15 @@ class PostgresTimelineReader:
         facts = await self._load_facts(order_id)
         return build_timeline(facts, await self._trails.fetch(order_id), self._clock.now()), facts.order.position
 
-    async def _load_facts(self, order_id: str) -> OrderFacts:
+    async def _load_facts(self, order_id: str) -> LocalTimelineData:
         events = await self._queries.get_events(order_id)
         order = decode_order(events)
         choreography = await self._load_choreography(order_id) if order.coordination == CHOREOGRAPHED else None
-        timed_events = [TimedEvent(event.recorded_at, CODEC.decode(event.type, event.data)) for event in events]
+        timed_events = [
+            TimestampedOrderEvent(event.recorded_at, CODEC.decode(event.type, event.data)) for event in events
+        ]
         trace_id = parse_trace_id(events[0].traceparent)
-        return OrderFacts(order, trace_id, timed_events, await self._load_sagas(order_id), choreography)
+        return LocalTimelineData(order, trace_id, timed_events, await self._load_sagas(order_id), choreography)
 
     async def _load_sagas(self, order_id: str) -> list[StoredSaga]:
         async with self._database.read() as connection:

@@ -15,24 +15,24 @@ from libs.eventsourcing.store import (
     NewEvent,
     PostgresEventStore,
     RecordedEvent,
-    VersionConflict,
+    VersionConflictResult,
 )
 from libs.kernel.money import Money
 from libs.messaging.outbox import Outbox
 from libs.participant.barrier import Barrier
 from libs.participant.postgres_barrier import PostgresBarrier
 from libs.runtime.clock import Clock, IdGenerator
-from libs.runtime.connection import Connection
 from libs.runtime.database import Database
+from libs.runtime.database_connection import Connection
 from libs.runtime.failpoints import declare, failpoint
-from libs.saga.log import LogAppend, SagaInstance
+from libs.saga.log import LogAppendRequest, SagaInstance
 from libs.saga.postgres_log import append_records, insert_sagas
 from services.order.adapters.catalogue import SELECT_PRICES, upsert_products
-from services.order.adapters.choreographies import HAS_STALLED, PostgresChoreographyRepository
-from services.order.adapters.codec import CODEC, DECODE_ERRORS, decode_order, to_integration_events
+from services.order.adapters.choreography_repository import HAS_STALLED, PostgresChoreographyRepository
+from services.order.adapters.event_codec import CODEC, DECODE_ERRORS, decode_order, to_integration_events
 from services.order.choreography import DEADLINE_SECONDS
 from services.order.domain import Order
-from services.order.ports import ListedProduct, OrderAppend, SagaStart
+from services.order.ports import ListedProduct, NewSaga, OrderStreamAppend
 from services.order.saga import SAGAS
 
 declare("order.commit.before", "order.commit.after")
@@ -44,7 +44,7 @@ class CommittedChanges:
 
     orders: list[Order] = field(default_factory=list)
     sagas: list[SagaInstance] = field(default_factory=list)
-    changes: list[OrderAppend] = field(default_factory=list)
+    changes: list[OrderStreamAppend] = field(default_factory=list)
 
 
 class PostgresOrderRepository:
@@ -71,7 +71,7 @@ class PostgresOrderRepository:
         streams = await self._store.load(sorted(order_ids))
         return {order_id for order_id, events in streams.items() if not _is_readable(events)}
 
-    async def append(self, appends: Sequence[OrderAppend]) -> Sequence[Order | None]:
+    async def append(self, appends: Sequence[OrderStreamAppend]) -> Sequence[Order | None]:
         if not appends:
             return []
         outcomes = await self._store.append(
@@ -108,7 +108,7 @@ def _is_readable(events: Sequence[RecordedEvent]) -> bool:
     return True
 
 
-def _with_position(order: Order, outcome: AppendResult | VersionConflict) -> Order | None:
+def _with_position(order: Order, outcome: AppendResult | VersionConflictResult) -> Order | None:
     return replace(order, position=outcome.position) if isinstance(outcome, AppendResult) else None
 
 
@@ -135,7 +135,7 @@ class PostgresSagaRepository:
         self._committed = committed
         self._fencing_token = fencing_token
 
-    async def start(self, starts: Sequence[SagaStart]) -> None:
+    async def start(self, starts: Sequence[NewSaga]) -> None:
         if not starts:
             return
         now = self._clock.now()
@@ -155,7 +155,7 @@ class PostgresSagaRepository:
         await insert_sagas(self._connection, instances)
         self._committed.sagas.extend(instances)
 
-    async def append_log(self, log_appends: Sequence[LogAppend]) -> None:
+    async def append_log(self, log_appends: Sequence[LogAppendRequest]) -> None:
         if log_appends:
             await append_records(self._connection, log_appends)
 

@@ -10,16 +10,16 @@ from collections.abc import Mapping, Sequence
 
 from libs.kernel.errors import ConflictError, DockyardError, InDoubtError, UnavailableError
 from libs.participant.decision_log import DecisionPolicy, cancel_durably
-from libs.participant.outcomes import Outcome
+from libs.participant.transaction_outcome import TransactionOutcome
 from libs.runtime.batching import Batcher
 from libs.runtime.clock import Clock
 from libs.telemetry.logs import get_logger
 from libs.telemetry.tracing import current_traceparent
 from services.order.domain import Order, OrderStatus
 from services.order.handlers import AbortCheckout, OrderCommand, OrderWriteResult
-from services.order.read_model import OrderQueries
+from services.order.read_ports import OrderQueries
 
-RESERVATION_EXPIRED = "hold-expired"
+HOLD_EXPIRED = "hold-expired"
 
 log = get_logger(__name__)
 
@@ -39,7 +39,7 @@ class OrderDecisionLog:
         self._clock = clock
         self._decide = decide
 
-    async def resolve(self, transaction_ids: Sequence[str]) -> Sequence[Outcome]:
+    async def resolve(self, transaction_ids: Sequence[str]) -> Sequence[TransactionOutcome]:
         """Return confirm, cancel or undecided for each transaction id, after trying to abort undecided orders.
 
         An outcome stays `UNDECIDED` if the abort fails or the order's events cannot be decoded.
@@ -48,32 +48,32 @@ class OrderDecisionLog:
             UnavailableError: If the orders cannot be read.
         """
         outcomes = dict(await self.get_outcomes(transaction_ids))
-        if undecided := [order_id for order_id, outcome in outcomes.items() if outcome is Outcome.UNDECIDED]:
+        if undecided := [order_id for order_id, outcome in outcomes.items() if outcome is TransactionOutcome.UNDECIDED]:
             outcomes |= await self._decide(self, undecided)
-        return [outcomes[transaction_id] or Outcome.UNDECIDED for transaction_id in transaction_ids]
+        return [outcomes[transaction_id] or TransactionOutcome.UNDECIDED for transaction_id in transaction_ids]
 
-    async def get_outcomes(self, transaction_ids: Sequence[str]) -> Mapping[str, Outcome | None]:
+    async def get_outcomes(self, transaction_ids: Sequence[str]) -> Mapping[str, TransactionOutcome | None]:
         """Return each order's outcome by id: `CONFIRM`, `CANCEL`, or `UNDECIDED` while its checkout is running.
 
         An unknown order maps to `CANCEL` (presumed abort). An order whose stored events cannot be decoded maps to None.
         """
         orders = await self._queries.load_many(transaction_ids)
         return {
-            order_id: _get_outcome(orders[order_id]) if order_id in orders else Outcome.CANCEL
+            order_id: _get_outcome(orders[order_id]) if order_id in orders else TransactionOutcome.CANCEL
             for order_id in transaction_ids
         }
 
     async def cancel(self, transaction_id: str) -> None:
         """Try to abort an order's checkout. Read the order afterwards to see whether a confirmation came first."""
         message = "a participant waited too long for the decision"
-        command = AbortCheckout(transaction_id, RESERVATION_EXPIRED, message, self._clock.now(), current_traceparent())
+        command = AbortCheckout(transaction_id, HOLD_EXPIRED, message, self._clock.now(), current_traceparent())
         try:
             await self._command_batcher.submit(command)
         except (ConflictError, UnavailableError, InDoubtError) as error:
             _log_abort_failure(transaction_id, error)
         else:
             log.warning(
-                "decision log: undecided order aborted", extra={"order_id": transaction_id, "code": RESERVATION_EXPIRED}
+                "decision log: undecided order aborted", extra={"order_id": transaction_id, "code": HOLD_EXPIRED}
             )
 
 
@@ -81,14 +81,18 @@ def _log_abort_failure(order_id: str, error: DockyardError) -> None:
     log.info("decision log: could not abort an order", extra={"order_id": order_id, "error": error.message})
 
 
-def _get_outcome(order: Order | None) -> Outcome | None:
+def _get_outcome(order: Order | None) -> TransactionOutcome | None:
     if order is None:
         return None
     match order.status:
         case OrderStatus.CONFIRMED | OrderStatus.SHIPPED:
             # Also during a cancellation, whose saga compensates the confirmed effects at every participant.
-            return Outcome.CONFIRM
+            return TransactionOutcome.CONFIRM
         case OrderStatus.REJECTED | OrderStatus.CANCELLED:
-            return Outcome.CANCEL
+            return TransactionOutcome.CANCEL
         case OrderStatus.PENDING:
-            return Outcome.CANCEL if order.withdrawn or order.cancel_requested else Outcome.UNDECIDED
+            return (
+                TransactionOutcome.CANCEL
+                if order.abort_code or order.cancel_requested
+                else TransactionOutcome.UNDECIDED
+            )

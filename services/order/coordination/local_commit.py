@@ -2,14 +2,14 @@
 
 from collections.abc import Collection, Sequence
 
-from libs.saga.local_commit import LocalCommit
-from libs.saga.log import LogAppend, LogConflictError
+from libs.saga.local_step_commit import LocalStepCommit
+from libs.saga.log import LogAppendRequest, LogConflictError
 from services.order.coordination.local_participant import LocalOrderParticipant
 from services.order.handlers import OrderWriteResult, execute_commands
 from services.order.ports import UnitOfWorkFactory
 
 
-class OrderLocalCommitter:
+class SagaFinalStepCommitter:
     """Committer that decides a batch of orders and ends their sagas in one database transaction.
 
     A saga whose order command fails or changes nothing is not ended here. The saga executor runs its remaining steps
@@ -22,7 +22,9 @@ class OrderLocalCommitter:
         self._uow_factory = uow_factory
         self._local_participant = local_participant
 
-    async def commit(self, commits: Sequence[LocalCommit], appends: Sequence[LogAppend]) -> Collection[str] | None:
+    async def commit(
+        self, commits: Sequence[LocalStepCommit], appends: Sequence[LogAppendRequest]
+    ) -> Collection[str] | None:
         pending = [
             (commit.log_append, change)
             for commit in commits

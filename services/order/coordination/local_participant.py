@@ -3,16 +3,16 @@
 from libs.kernel.errors import NotFoundError
 from libs.runtime.batching import Batcher
 from libs.runtime.clock import Clock
-from libs.saga.definition import Command
+from libs.saga.definition import SagaCommand
 from libs.saga.step_invoker import CommandContext
 from libs.telemetry.tracing import current_traceparent
 from services.order.handlers import (
     CloseUnconfirmedOrder,
     ConfirmOrder,
-    MarkCancelled,
+    MarkOrderCancelled,
     OrderCommand,
     OrderWriteResult,
-    RejectCancel,
+    RejectOrderCancellation,
 )
 
 StepResult = dict[str, str]
@@ -25,13 +25,13 @@ class LocalOrderParticipant:
         self._command_batcher = command_batcher
         self._clock = clock
 
-    async def execute(self, command: Command, context: CommandContext) -> StepResult:
+    async def execute(self, command: SagaCommand, context: CommandContext) -> StepResult:
         order_command = self.to_order_command(command, context, current_traceparent())
         if order_command is not None:
             await self._command_batcher.submit(order_command)
         return {}
 
-    def to_order_command(self, command: Command, context: CommandContext, traceparent: str) -> OrderCommand | None:
+    def to_order_command(self, command: SagaCommand, context: CommandContext, traceparent: str) -> OrderCommand | None:
         """Convert a saga command to an order command, or return None if the step needs no write."""
         order_id, now = command.transaction_id, self._clock.now()
         match command.name:
@@ -43,8 +43,8 @@ class LocalOrderParticipant:
             case "reject-order":
                 return CloseUnconfirmedOrder(order_id, context.undo_code, context.undo_message, now, traceparent)
             case "mark-cancelled":
-                return MarkCancelled(order_id, now, traceparent)
+                return MarkOrderCancelled(order_id, now, traceparent)
             case "reject-cancel":
-                return RejectCancel(order_id, context.undo_code, now, traceparent)
+                return RejectOrderCancellation(order_id, context.undo_code, now, traceparent)
             case unknown:
                 raise NotFoundError(f"the order service has no command {unknown}")

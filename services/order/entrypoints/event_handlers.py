@@ -6,16 +6,22 @@ from functools import partial
 from typing import Any
 
 from dockyard_contracts.events.v1 import events_pb2
-from libs.choreography.events import EVENT_TYPE_PREFIX, MESSAGE_TYPES, RuleMatch, match_rules
-from libs.choreography.key_ordering import split_by_key
+from libs.choreography.event_mapping import EVENT_TYPE_PREFIX, MESSAGE_TYPES, RuleMatch, match_rules
+from libs.choreography.key_ordered_batches import split_by_key
 from libs.kernel.errors import DockyardError, RejectedError
-from libs.messaging.event import Delivery
+from libs.messaging.event_envelopes import DeliveredEvent
 from libs.messaging.redelivery import AfterCommit
 from libs.runtime.clock import Clock
 from libs.telemetry.logs import get_logger
 from services.order.choreography import CONSUMED_EVENTS, RULES
-from services.order.handlers import CloseUnconfirmedOrder, ConfirmOrder, MarkShipped, OrderWriteResult, execute_commands
-from services.order.ports import ObservedEvent, UnitOfWorkFactory
+from services.order.handlers import (
+    CloseUnconfirmedOrder,
+    ConfirmOrder,
+    MarkOrderShipped,
+    OrderWriteResult,
+    execute_commands,
+)
+from services.order.ports import ConsumedCheckoutEvent, UnitOfWorkFactory
 
 # Participant events only. The order service does not consume its own events.
 CHECKOUT_EVENT_TYPES = tuple(EVENT_TYPE_PREFIX + event for event in CONSUMED_EVENTS)
@@ -31,7 +37,7 @@ class ProductEventHandler:
     def __init__(self, uow_factory: UnitOfWorkFactory) -> None:
         self._uow_factory = uow_factory
 
-    async def apply(self, connection: Any, deliveries: Sequence[Delivery]) -> None:
+    async def apply(self, connection: Any, deliveries: Sequence[DeliveredEvent]) -> None:
         newest: dict[str, events_pb2.ProductListed] = {}
         for delivery in deliveries:
             if delivery.type != events_pb2.ProductListed.DESCRIPTOR.full_name:
@@ -48,7 +54,7 @@ class ShipmentEventHandler:
     def __init__(self, uow_factory: UnitOfWorkFactory) -> None:
         self._uow_factory = uow_factory
 
-    async def apply(self, connection: Any, deliveries: Sequence[Delivery]) -> AfterCommit | None:
+    async def apply(self, connection: Any, deliveries: Sequence[DeliveredEvent]) -> AfterCommit | None:
         dispatched = [
             (events_pb2.ShipmentDispatched.FromString(delivery.data), delivery.traceparent)
             for delivery in deliveries
@@ -56,7 +62,9 @@ class ShipmentEventHandler:
         ]
         # One command per order: an order has only one active shipment, and a duplicate changes nothing.
         commands = {
-            event.order_id: MarkShipped(event.order_id, event.shipment_id, event.at.ToDatetime(tzinfo=UTC), traceparent)
+            event.order_id: MarkOrderShipped(
+                event.order_id, event.shipment_id, event.at.ToDatetime(tzinfo=UTC), traceparent
+            )
             for event, traceparent in dispatched
         }
         if not commands:
@@ -77,7 +85,7 @@ class CheckoutEventHandler:
         self._uow_factory = uow_factory
         self._clock = clock
 
-    async def apply(self, connection: Any, deliveries: Sequence[Delivery]) -> AfterCommit:
+    async def apply(self, connection: Any, deliveries: Sequence[DeliveredEvent]) -> AfterCommit:
         """Record a batch of checkout events and apply the matching rules, in the consumer's transaction.
 
         Raises:
@@ -104,11 +112,11 @@ class CheckoutEventHandler:
         return CloseUnconfirmedOrder(reaction.order_id, event.code, event.message, now, reaction.traceparent)
 
 
-def _to_observed_event(delivery: Delivery) -> ObservedEvent:
+def _to_observed_event(delivery: DeliveredEvent) -> ConsumedCheckoutEvent:
     name = delivery.type.removeprefix(EVENT_TYPE_PREFIX)
     event: Any = MESSAGE_TYPES[name].FromString(delivery.data)
     fields: Mapping[str, Any] = event.DESCRIPTOR.fields_by_name
-    return ObservedEvent(
+    return ConsumedCheckoutEvent(
         delivery.subject, name, next((str(getattr(event, field)) for field in DETAIL_FIELDS if field in fields), "")
     )
 

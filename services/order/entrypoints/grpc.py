@@ -16,9 +16,9 @@ from libs.kernel.field_constraints import invalid_fields_error, validate_field, 
 from libs.resilience.gcra import RateLimitPolicy
 from libs.resilience.rate_limiter import RateLimiter
 from libs.runtime.protobuf_mapping import to_message
-from services.order.application import OrderApplicationService, PlaceOrderInput, RequestOptions
+from services.order.application import OrderApplicationService, PlaceOrderInput, WriteRequestOptions
 from services.order.domain import LINES_MAX, Address, OrderLine
-from services.order.read_model import OrderQueries, TimelineReader, to_order_view
+from services.order.read_ports import OrderQueries, TimelineReader, to_order_view
 
 WAIT_SECONDS_MAX = 60
 
@@ -107,14 +107,14 @@ class OrderServicer(order_pb2_grpc.OrderServiceServicer):
 
 def _build_options(
     message: order_pb2.PlaceOrderRequest | order_pb2.CancelOrderRequest, key: str, wait_seconds: int
-) -> RequestOptions:
+) -> WriteRequestOptions:
     """Build the options of a gRPC write request. The fingerprint covers every field except `wait_seconds`."""
     normalised = type(message)()
     normalised.CopyFrom(message)  # type: ignore[arg-type]  # both have the same concrete type
     normalised.wait_seconds = 0
     digest = hashlib.sha256(normalised.SerializeToString(deterministic=True)).digest()
     clamped_seconds = min(max(wait_seconds, 0), WAIT_SECONDS_MAX)
-    return RequestOptions(validate_field("idempotency_key", key), digest, clamped_seconds)
+    return WriteRequestOptions(validate_field("idempotency_key", key), digest, clamped_seconds)
 
 
 def _parse_lines(request: order_pb2.PlaceOrderRequest) -> list[OrderLine]:

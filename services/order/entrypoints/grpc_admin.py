@@ -8,7 +8,13 @@ from dockyard_contracts.order.v1 import admin_pb2, admin_pb2_grpc
 from libs.edge.page_tokens import PAGE_SIZE, decode_page_token, encode_page_token, resolve_page_size
 from libs.kernel.field_constraints import validate_field
 from libs.runtime.protobuf_mapping import to_message
-from services.order.admin import ActionType, AdminActionRequest, AdminActionResult, AdminActionService, AdminQueries
+from services.order.admin_ports import (
+    AdminActionRequest,
+    AdminActionResult,
+    AdminActionService,
+    AdminActionType,
+    AdminQueries,
+)
 
 Context = grpc.aio.ServicerContext[Any, Any]
 ActionRequestMessage = (
@@ -19,7 +25,7 @@ ActionRequestMessage = (
 )
 
 
-class TransactionServicer(admin_pb2_grpc.TransactionServiceServicer):
+class TransactionAdminServicer(admin_pb2_grpc.TransactionServiceServicer):
     """gRPC servicer that lists transactions and executes admin actions on them."""
 
     def __init__(self, queries: AdminQueries, action_service: AdminActionService) -> None:
@@ -48,25 +54,27 @@ class TransactionServicer(admin_pb2_grpc.TransactionServiceServicer):
     async def RetryTransaction(
         self, request: admin_pb2.RetryTransactionRequest, context: Context
     ) -> admin_pb2.RetryTransactionResponse:
-        result = await self._execute_action(request, ActionType.RETRY)
+        result = await self._execute_action(request, AdminActionType.RETRY)
         return to_message(admin_pb2.RetryTransactionResponse, result)
 
     async def SkipStep(self, request: admin_pb2.SkipStepRequest, context: Context) -> admin_pb2.SkipStepResponse:
         result = await self._execute_action(
-            request, ActionType.SKIP, request.step, request.evidence, force=request.force
+            request, AdminActionType.SKIP, request.step, request.evidence, force=request.force
         )
         return to_message(admin_pb2.SkipStepResponse, result)
 
     async def CompensateTransaction(
         self, request: admin_pb2.CompensateTransactionRequest, context: Context
     ) -> admin_pb2.CompensateTransactionResponse:
-        result = await self._execute_action(request, ActionType.COMPENSATE)
+        result = await self._execute_action(request, AdminActionType.COMPENSATE)
         return to_message(admin_pb2.CompensateTransactionResponse, result)
 
     async def CloseTransaction(
         self, request: admin_pb2.CloseTransactionRequest, context: Context
     ) -> admin_pb2.CloseTransactionResponse:
-        result = await self._execute_action(request, ActionType.CLOSE, evidence=request.evidence, force=request.force)
+        result = await self._execute_action(
+            request, AdminActionType.CLOSE, evidence=request.evidence, force=request.force
+        )
         return to_message(admin_pb2.CloseTransactionResponse, result)
 
     async def ListOperatorActions(
@@ -83,7 +91,7 @@ class TransactionServicer(admin_pb2_grpc.TransactionServiceServicer):
     async def _execute_action(
         self,
         request: ActionRequestMessage,
-        action_type: ActionType,
+        action_type: AdminActionType,
         step: str = "",
         evidence: str = "",
         *,

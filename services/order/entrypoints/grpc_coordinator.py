@@ -7,22 +7,22 @@ import grpc
 
 from dockyard_contracts.coordination.v1 import coordination_pb2, coordination_pb2_grpc
 from libs.kernel.errors import InvalidRequestError
-from libs.participant.outcomes import Coordinator, FinishedTransactions, Outcome
+from libs.participant.transaction_outcome import FinishedTransactionLookup, OutcomeResolver, TransactionOutcome
 
 # Participants send up to 100 ids per `Resolve` call and up to 1,000 per `ListEnded` call.
 TRANSACTIONS_MAX = 1000
 
-OUTCOME_TO_PROTO: Mapping[Outcome, coordination_pb2.Outcome.ValueType] = {
-    Outcome.CONFIRM: coordination_pb2.OUTCOME_CONFIRM,
-    Outcome.CANCEL: coordination_pb2.OUTCOME_CANCEL,
-    Outcome.UNDECIDED: coordination_pb2.OUTCOME_UNDECIDED,
+OUTCOME_TO_PROTO: Mapping[TransactionOutcome, coordination_pb2.Outcome.ValueType] = {
+    TransactionOutcome.CONFIRM: coordination_pb2.OUTCOME_CONFIRM,
+    TransactionOutcome.CANCEL: coordination_pb2.OUTCOME_CANCEL,
+    TransactionOutcome.UNDECIDED: coordination_pb2.OUTCOME_UNDECIDED,
 }
 
 Context = grpc.aio.ServicerContext[Any, Any]
 
 
-class CoordinatorServicer(coordination_pb2_grpc.CoordinatorServiceServicer):
-    def __init__(self, coordinator: Coordinator, finished_transactions: FinishedTransactions) -> None:
+class TransactionOutcomeServicer(coordination_pb2_grpc.CoordinatorServiceServicer):
+    def __init__(self, coordinator: OutcomeResolver, finished_transactions: FinishedTransactionLookup) -> None:
         self._coordinator = coordinator
         self._finished_transactions = finished_transactions
 

@@ -8,13 +8,13 @@ import grpc
 from dockyard_contracts.order.v1 import products_pb2, products_pb2_grpc
 from libs.kernel.field_constraints import validate_field
 from libs.runtime.protobuf_mapping import to_message
-from services.order.read_model import ProductAvailability
+from services.order.read_ports import ProductAvailabilityReader
 
 Context = grpc.aio.ServicerContext[Any, Any]
 
 
 class ProductServicer(products_pb2_grpc.ProductServiceServicer):
-    def __init__(self, availability: ProductAvailability) -> None:
+    def __init__(self, availability: ProductAvailabilityReader) -> None:
         self._availability = availability
 
     async def GetProduct(

@@ -12,7 +12,7 @@ from libs.runtime.protobuf_mapping import to_message
 Context = grpc.aio.ServicerContext[Any, Any]
 
 
-class ProjectionServicer(projections_pb2_grpc.ProjectionServiceServicer):
+class ProjectionRebuildServicer(projections_pb2_grpc.ProjectionServiceServicer):
     def __init__(self, rebuild: ProjectionRebuilder) -> None:
         self._rebuild = rebuild
 

@@ -7,7 +7,9 @@ from typing import Annotated, Any
 from fastapi import APIRouter, Depends, Header, Query, Request, Response
 from pydantic import Field
 
-from libs.edge.bodies import (
+from libs.edge.http_app import AFTER_HEADER, POSITION_HEADER, fingerprint, idempotency_key, parse_prefer_wait
+from libs.edge.http_normalisation import route_path
+from libs.edge.json_bodies import (
     PageToken,
     RequestBody,
     ResponseBody,
@@ -15,19 +17,17 @@ from libs.edge.bodies import (
     field_constraints,
     optional_field_constraints,
 )
-from libs.edge.http import AFTER_HEADER, POSITION_HEADER, fingerprint, idempotency_key, parse_prefer_wait
-from libs.edge.http_conventions import route_path
-from libs.edge.openapi import ResponseHeader, document_responses
+from libs.edge.openapi import OpenApiResponseHeader, document_responses
 from libs.edge.page_tokens import PAGE_SIZE_MAX, decode_page_token, encode_page_token
 from libs.eventsourcing.position import parse_position
 from libs.kernel.field_constraints import invalid_fields_error, validate_timestamp, validate_version
 from libs.resilience.admission_http import priority, rate_limit
 from libs.resilience.gcra import RateLimitPolicy
 from libs.runtime.request_context import Priority
-from services.order.application import OrderApplicationService, PlaceOrderInput, RequestOptions
+from services.order.application import OrderApplicationService, PlaceOrderInput, WriteRequestOptions
 from services.order.domain import COORDINATIONS, LINES_MAX, ORCHESTRATED, QUANTITY_MAX, Address, OrderLine, OrderStatus
 from services.order.handlers import OrderWriteResult
-from services.order.read_model import OrderQueries, OrderView, TimelineEntryKind, TimelineReader, to_order_view
+from services.order.read_ports import OrderQueries, OrderView, TimelineEntryKind, TimelineReader, to_order_view
 
 Sku = Annotated[
     str, field_constraints("sku"), Field(description="The product's stock keeping unit (SKU).", examples=["lamp"])
@@ -58,19 +58,19 @@ AfterPositionHeader = Annotated[
 # The enum is only for OpenAPI. The domain validates the value, for both REST and gRPC.
 Coordination = Annotated[str, Field(json_schema_extra={"enum": list(COORDINATIONS)})]
 
-POSITION_RESPONSE_HEADER = ResponseHeader(
+POSITION_RESPONSE_HEADER = OpenApiResponseHeader(
     POSITION_HEADER,
     f"The event position of this response. Send it as `{AFTER_HEADER}` to read this state or a newer one.",
     r"^\d+$",
 )
-LOCATION_HEADER = ResponseHeader("Location", "The URL path of the order.", "^(/.+)?/v1/orders/[A-Za-z0-9._:-]+$")
+LOCATION_HEADER = OpenApiResponseHeader("Location", "The URL path of the order.", "^(/.+)?/v1/orders/[A-Za-z0-9._:-]+$")
 RATE_LIMIT_HEADERS = [
-    ResponseHeader(
+    OpenApiResponseHeader(
         "RateLimit",
         "The customer's remaining orders (`r`) and the seconds until the quota is full again (`t`).",
         "^.+;r=\\d+;t=\\d+$",
     ),
-    ResponseHeader(
+    OpenApiResponseHeader(
         "RateLimit-Policy",
         "The number of orders (`q`) that a customer may place per window of `w` seconds.",
         "^.+;q=\\d+;w=\\d+$",
@@ -79,7 +79,7 @@ RATE_LIMIT_HEADERS = [
 READ_RESPONSES = document_responses(200, headers=[POSITION_RESPONSE_HEADER])
 
 
-class LineIn(RequestBody):
+class OrderLineIn(RequestBody):
     sku: Sku
     quantity: int = Field(ge=1, le=QUANTITY_MAX, description="The number of units.", examples=[1])
 
@@ -109,7 +109,7 @@ class OrderIn(RequestBody):
         field_constraints("customer_id"),
         Field(description="Any id for the customer. Rate limits apply per customer.", examples=["ada"]),
     ]
-    lines: list[LineIn] = Field(min_length=1, max_length=LINES_MAX, description="The products to order.")
+    lines: list[OrderLineIn] = Field(min_length=1, max_length=LINES_MAX, description="The products to order.")
     card_token: Annotated[
         str,
         field_constraints("card_token"),
@@ -124,14 +124,14 @@ class OrderIn(RequestBody):
     )
 
 
-class CancelIn(RequestBody):
+class CancelOrderIn(RequestBody):
     reason: Annotated[str, field_constraints("reason"), Field(description="Stored with the order.")] = (
         "customer changed their mind"
     )
 
 
 # Used if the request has no body.
-DEFAULT_CANCEL_BODY = CancelIn()
+DEFAULT_CANCEL_BODY = CancelOrderIn()
 
 
 class MoneyOut(ResponseBody):
@@ -141,7 +141,7 @@ class MoneyOut(ResponseBody):
     currency: str
 
 
-class LineOut(ResponseBody):
+class OrderLineOut(ResponseBody):
     """Response object for an order line, with the price at the time of ordering.
 
     `unit_price` is null for an unknown product.
@@ -171,7 +171,7 @@ class OrderOut(ResponseBody):
     status: OrderStatus
     reason: str
     coordination: Coordination
-    lines: list[LineOut]
+    lines: list[OrderLineOut]
     total: MoneyOut
     ship_to: AddressOut
     placed_at: datetime
@@ -192,16 +192,16 @@ class OrderPageOut(ResponseBody):
     next_page_token: str
 
 
-class HistoryEventOut(ResponseBody):
+class OrderEventOut(ResponseBody):
     version: int
     type: str
     data: dict[str, Any]
     recorded_at: datetime
 
 
-class HistoryOut(ResponseBody):
+class OrderHistoryOut(ResponseBody):
     order_id: str
-    events: list[HistoryEventOut]
+    events: list[OrderEventOut]
 
 
 class TimelineEntryOut(ResponseBody):
@@ -226,7 +226,7 @@ class HoldIntervalOut(ResponseBody):
     until: datetime | None
 
 
-class TimelineOut(ResponseBody):
+class OrderTimelineOut(ResponseBody):
     """Response body with the chronological record of an order across all services.
 
     For an unfinished order, `waits_for` and `waits_since` describe what it is waiting for.
@@ -310,24 +310,24 @@ def create_router(
         return OrderPageOut(orders=OrderOut.from_objects(page.orders), next_page_token=next_page_token)
 
     @routes.get("/orders/{order_id}/history", responses=READ_RESPONSES, dependencies=[sheddable])
-    async def get_order_history(order_id: OrderId, response: Response) -> HistoryOut:
+    async def get_order_history(order_id: OrderId, response: Response) -> OrderHistoryOut:
         """Return all events of an order, oldest first."""
         recorded = await queries.get_events(order_id)
         events = [
-            HistoryEventOut(
+            OrderEventOut(
                 version=event.version, type=event.type, data=json.loads(event.data), recorded_at=event.recorded_at
             )
             for event in recorded
         ]
         response.headers[POSITION_HEADER] = str(recorded[-1].position)
-        return HistoryOut(order_id=order_id, events=events)
+        return OrderHistoryOut(order_id=order_id, events=events)
 
     @routes.get("/orders/{order_id}/timeline", responses=READ_RESPONSES, dependencies=[sheddable])
-    async def get_order_timeline(order_id: OrderId, response: Response) -> TimelineOut:
+    async def get_order_timeline(order_id: OrderId, response: Response) -> OrderTimelineOut:
         """Return a timeline of what each service did for an order, and what an unfinished order is waiting for."""
         timeline, position = await timelines.get(order_id)
         response.headers[POSITION_HEADER] = str(position)
-        return TimelineOut.model_validate(timeline)
+        return OrderTimelineOut.model_validate(timeline)
 
     @routes.post("/orders/{order_id}/cancel", status_code=202, responses=CANCEL_RESPONSES)
     async def cancel_order(
@@ -335,7 +335,7 @@ def create_router(
         response: Response,
         order_id: OrderId,
         key: Annotated[str, Depends(idempotency_key)],
-        cancel: CancelIn = DEFAULT_CANCEL_BODY,
+        cancel: CancelOrderIn = DEFAULT_CANCEL_BODY,
         prefer: PreferHeader = "",
     ) -> OrderOut:
         """Request the cancellation of an order that has not been shipped.
@@ -350,8 +350,10 @@ def create_router(
     return routes
 
 
-def _build_options(request: Request, body: RequestBody, key: str, prefer: str) -> RequestOptions:
-    return RequestOptions(key, fingerprint(request.method, route_path(request.scope), body), parse_prefer_wait(prefer))
+def _build_options(request: Request, body: RequestBody, key: str, prefer: str) -> WriteRequestOptions:
+    return WriteRequestOptions(
+        key, fingerprint(request.method, route_path(request.scope), body), parse_prefer_wait(prefer)
+    )
 
 
 async def _get_as_of(queries: OrderQueries, order_id: str, as_of: str) -> tuple[OrderView, int]:

@@ -7,7 +7,8 @@ from fastapi import APIRouter, Depends, Query
 from pydantic import Field
 from starlette.convertors import Convertor, register_url_convertor
 
-from libs.edge.bodies import (
+from libs.edge.http_app import idempotency_key
+from libs.edge.json_bodies import (
     PageToken,
     RequestBody,
     ResponseBody,
@@ -15,9 +16,14 @@ from libs.edge.bodies import (
     field_constraints,
     optional_field_constraints,
 )
-from libs.edge.http import idempotency_key
 from libs.edge.page_tokens import PAGE_SIZE_MAX, decode_page_token, encode_page_token
-from services.order.admin import STATE_FILTERS, ActionType, AdminActionRequest, AdminActionService, AdminQueries
+from services.order.admin_ports import (
+    STATE_FILTERS,
+    AdminActionRequest,
+    AdminActionService,
+    AdminActionType,
+    AdminQueries,
+)
 
 RECENT_ACTIONS_MAX = 50
 
@@ -41,7 +47,7 @@ IdempotencyKey = Annotated[str, Depends(idempotency_key)]
 class _TransactionIdConvertor(Convertor[str]):
     """Path convertor that matches a transaction id, which may contain slashes, but not an admin action's path."""
 
-    regex = rf"(?!.*/(?:{'|'.join(ActionType)})$).*"
+    regex = rf"(?!.*/(?:{'|'.join(AdminActionType)})$).*"
 
     def convert(self, value: str) -> str:
         return value
@@ -84,7 +90,7 @@ class SkipStepIn(AdminActionIn):
     force: bool = Field(default=False, description="Skip even if the participant's records disagree.")
 
 
-class CloseIn(AdminActionIn):
+class CloseTransactionIn(AdminActionIn):
     evidence: Annotated[
         str,
         optional_field_constraints("evidence"),
@@ -96,7 +102,7 @@ class CloseIn(AdminActionIn):
     force: bool = Field(default=False, description="Close even if something is left to compensate.")
 
 
-class TransactionOut(ResponseBody):
+class TransactionSummaryOut(ResponseBody):
     """Response object with the state of a checkout or cancellation.
 
     `since` is the time of its last progress, `age_seconds` ago. `skippable` lists the steps that an operator may skip.
@@ -117,7 +123,7 @@ class TransactionOut(ResponseBody):
     step: str
 
 
-class AdminActionOut(ResponseBody):
+class AdminActionRecordOut(ResponseBody):
     """Response object for an entry in the audit log of admin actions.
 
     `records` is the state that the participants reported when the evidence was checked.
@@ -125,7 +131,7 @@ class AdminActionOut(ResponseBody):
 
     action_id: str
     transaction_id: str
-    action_type: ActionType
+    action_type: AdminActionType
     step: str
     operator: str
     justification: str
@@ -137,23 +143,23 @@ class AdminActionOut(ResponseBody):
 
 
 class TransactionPageOut(ResponseBody):
-    transactions: list[TransactionOut]
+    transactions: list[TransactionSummaryOut]
     next_page_token: str
 
 
 class AdminActionPageOut(ResponseBody):
-    actions: list[AdminActionOut]
+    actions: list[AdminActionRecordOut]
     next_page_token: str
 
 
 class TransactionDetailOut(ResponseBody):
-    transaction: TransactionOut
-    actions: list[AdminActionOut]
+    transaction: TransactionSummaryOut
+    actions: list[AdminActionRecordOut]
 
 
 class AdminActionResultOut(ResponseBody):
-    action: AdminActionOut
-    transaction: TransactionOut
+    action: AdminActionRecordOut
+    transaction: TransactionSummaryOut
 
 
 def create_router(queries: AdminQueries, action_service: AdminActionService) -> APIRouter:
@@ -177,7 +183,7 @@ def _add_query_routes(routes: APIRouter, queries: AdminQueries) -> None:
         """List the unfinished transactions of all coordination modes, oldest first."""
         page = await queries.list_unfinished(state, page_size, decode_page_token(page_token, "transactions", state))
         return TransactionPageOut(
-            transactions=TransactionOut.from_objects(page.transactions),
+            transactions=TransactionSummaryOut.from_objects(page.transactions),
             next_page_token=encode_page_token(page.next_after, "transactions", state),
         )
 
@@ -195,7 +201,7 @@ def _add_query_routes(routes: APIRouter, queries: AdminQueries) -> None:
         """List the audit log of admin actions, including rejected ones, newest first."""
         page = await queries.list_actions(transaction, page_size, decode_page_token(page_token, "actions", transaction))
         return AdminActionPageOut(
-            actions=AdminActionOut.from_objects(page.actions),
+            actions=AdminActionRecordOut.from_objects(page.actions),
             next_page_token=encode_page_token(page.next_before, "actions", transaction),
         )
 
@@ -205,7 +211,8 @@ def _add_query_routes(routes: APIRouter, queries: AdminQueries) -> None:
         transaction = await queries.get(transaction_id)
         page = await queries.list_actions(transaction_id, RECENT_ACTIONS_MAX, "")
         return TransactionDetailOut(
-            transaction=TransactionOut.model_validate(transaction), actions=AdminActionOut.from_objects(page.actions)
+            transaction=TransactionSummaryOut.model_validate(transaction),
+            actions=AdminActionRecordOut.from_objects(page.actions),
         )
 
 
@@ -215,7 +222,7 @@ def _add_action_routes(routes: APIRouter, action_service: AdminActionService) ->
         transaction_id: TransactionId, body: AdminActionIn, key: IdempotencyKey
     ) -> AdminActionResultOut:
         """Resume a parked transaction by retrying the step that failed."""
-        request = AdminActionRequest(key, ActionType.RETRY, transaction_id, body.operator, body.justification)
+        request = AdminActionRequest(key, AdminActionType.RETRY, transaction_id, body.operator, body.justification)
         return AdminActionResultOut.model_validate(await action_service.execute(request))
 
     @routes.post("/{transaction_id:path}/skip")
@@ -226,7 +233,7 @@ def _add_action_routes(routes: APIRouter, action_service: AdminActionService) ->
         """
         request = AdminActionRequest(
             key,
-            ActionType.SKIP,
+            AdminActionType.SKIP,
             transaction_id,
             body.operator,
             body.justification,
@@ -241,18 +248,20 @@ def _add_action_routes(routes: APIRouter, action_service: AdminActionService) ->
         transaction_id: TransactionId, body: AdminActionIn, key: IdempotencyKey
     ) -> AdminActionResultOut:
         """Abort the checkout of a pending order and compensate the steps that it has executed."""
-        request = AdminActionRequest(key, ActionType.COMPENSATE, transaction_id, body.operator, body.justification)
+        request = AdminActionRequest(key, AdminActionType.COMPENSATE, transaction_id, body.operator, body.justification)
         return AdminActionResultOut.model_validate(await action_service.execute(request))
 
     @routes.post("/{transaction_id:path}/close")
-    async def close(transaction_id: TransactionId, body: CloseIn, key: IdempotencyKey) -> AdminActionResultOut:
+    async def close(
+        transaction_id: TransactionId, body: CloseTransactionIn, key: IdempotencyKey
+    ) -> AdminActionResultOut:
         """Close a parked transaction that has no outstanding steps.
 
         Otherwise returns 409 with the steps that may be outstanding, unless `force` is set.
         """
         request = AdminActionRequest(
             key,
-            ActionType.CLOSE,
+            AdminActionType.CLOSE,
             transaction_id,
             body.operator,
             body.justification,

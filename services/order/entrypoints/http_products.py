@@ -3,26 +3,26 @@
 from fastapi import APIRouter, Response
 from pydantic import Field
 
-from libs.edge.bodies import ResponseBody, StrictJsonRoute
+from libs.edge.json_bodies import ResponseBody, StrictJsonRoute
 from services.order.entrypoints.http import MoneyOut, Sku
-from services.order.read_model import ProductAvailability
+from services.order.read_ports import ProductAvailabilityReader
 
 DOCKYARD_STALE = "Dockyard-Stale"
 
 
-class ProductOut(ResponseBody):
+class ProductAvailabilityOut(ResponseBody):
     sku: str
     name: str
     price: MoneyOut
     available: int | None = Field(description="The number of units that can be ordered, or null if unknown.")
 
 
-def create_router(availability: ProductAvailability) -> APIRouter:
+def create_router(availability: ProductAvailabilityReader) -> APIRouter:
     """Create the public route that returns a product and its availability."""
     routes = APIRouter(prefix="/v1", tags=["products"], route_class=StrictJsonRoute)
 
     @routes.get("/products/{sku}")
-    async def get_product(sku: Sku, response: Response) -> ProductOut:
+    async def get_product(sku: Sku, response: Response) -> ProductAvailabilityOut:
         """Return a product and its available stock.
 
         While the inventory service is unavailable, the response comes from a cache and has `Dockyard-Stale: true`. If
@@ -33,6 +33,6 @@ def create_router(availability: ProductAvailability) -> APIRouter:
             response.headers[DOCKYARD_STALE] = "true"
         if view.age_seconds is not None:
             response.headers["Age"] = str(int(view.age_seconds))
-        return ProductOut.model_validate(view)
+        return ProductAvailabilityOut.model_validate(view)
 
     return routes

@@ -5,12 +5,12 @@ from typing import Annotated
 from fastapi import APIRouter, Depends
 from pydantic import Field
 
-from libs.edge.bodies import ResponseBody, StrictJsonRoute
-from libs.edge.http import idempotency_key
+from libs.edge.http_app import idempotency_key
+from libs.edge.json_bodies import ResponseBody, StrictJsonRoute
 from libs.eventsourcing.rebuild import ProjectionRebuilder
 
 
-class RebuildProgressOut(ResponseBody):
+class ProjectionRebuildProgressOut(ResponseBody):
     is_done: bool = Field(
         description="True once the new read model is live. Until then, repeat the request with the same key."
     )
@@ -25,12 +25,12 @@ def create_router(rebuild: ProjectionRebuilder) -> APIRouter:
     routes = APIRouter(prefix="/v1/projections", tags=["projections"], route_class=StrictJsonRoute)
 
     @routes.post("/orders/rebuild")
-    async def rebuild_order_projection(key: Annotated[str, Depends(idempotency_key)]) -> RebuildProgressOut:
+    async def rebuild_order_projection(key: Annotated[str, Depends(idempotency_key)]) -> ProjectionRebuildProgressOut:
         """Start or continue a rebuild of the order read model, and return its progress.
 
         Each request works for a few seconds at most. Repeat it with the same `Idempotency-Key` until `is_done` is true.
         The old read model serves queries until then.
         """
-        return RebuildProgressOut.model_validate(await rebuild.resume(key))
+        return ProjectionRebuildProgressOut.model_validate(await rebuild.resume(key))
 
     return routes

@@ -9,14 +9,14 @@ from collections.abc import Sequence
 
 from sqlalchemy import text
 
-from libs.choreography.event_handler import EventFactory
-from libs.choreography.events import MESSAGE_TYPES, RuleMatch
+from libs.choreography.event_handler import ResultEventFactory
+from libs.choreography.event_mapping import MESSAGE_TYPES, RuleMatch
 from libs.kernel.errors import RejectedError
 from libs.messaging.outbox import Outbox
 from libs.participant.barrier import BarrierKey, Operation
+from libs.runtime.batch_sql import bytea_arrays, text_arrays
 from libs.runtime.clock import Clock, IdGenerator
-from libs.runtime.connection import Connection
-from libs.runtime.sql import bytea_arrays, text_arrays
+from libs.runtime.database_connection import Connection
 from services.payment.choreography import RULES
 
 # One row per barrier key: a duplicate that arrives before the payment is settled adds no second event.
@@ -40,13 +40,13 @@ DELETE_DEFERRED_EVENTS = text(
 ).bindparams(*text_arrays("transaction_ids", "steps", "operations"))
 
 
-class DeferredEvents:
+class DeferredEventPublisher:
     """PostgreSQL implementation of the `EventPublisher` port that runs in the caller's transaction."""
 
     def __init__(self, connection: Connection, outbox: Outbox, clock: Clock, ids: IdGenerator) -> None:
         self._connection = connection
         self._outbox = outbox
-        self._event_factory = EventFactory(RULES, clock, ids)
+        self._event_factory = ResultEventFactory(RULES, clock, ids)
 
     async def defer_events(self, deferred: Sequence[tuple[BarrierKey, RuleMatch]]) -> None:
         if deferred:

@@ -11,21 +11,21 @@ import msgspec
 from libs.kernel.errors import DockyardError, InDoubtError, RejectedError, UnavailableError
 from libs.resilience.call_policy import CallPolicy
 from libs.resilience.circuit_breaker import BreakerConfig
-from libs.resilience.failures import retry_after_seconds
-from libs.resilience.http_client import BREAKER_KEY, EARLIER_ATTEMPT_IN_DOUBT, ResilientClient
-from libs.runtime.envelope_encryption import DecryptionError, Decryptor, is_encrypted
-from services.payment.domain import ChargeApproval, ChargeDecline, Payment, ProviderVerdict, VoidedBeforeAuthorisation
+from libs.resilience.failure_classification import retry_after_seconds
+from libs.resilience.http_client import BREAKER_KEY, EARLIER_ATTEMPT_IN_DOUBT, ResilientHttpClient
+from libs.runtime.envelope_encryption import DecryptionError, EnvelopeDecryptor, is_encrypted
+from services.payment.domain import AlreadyVoidedVerdict, ChargeApproval, ChargeDecline, Payment, ProviderVerdict
 from services.payment.ports import ManualActionRequiredError
 
 SUCCESS_STATUSES = frozenset({200, 201})
 # The code of the response to an authorisation whose void arrived first.
 CHARGE_VOIDED = "charge-voided"
 CARD_DECLINED, UNKNOWN_CARD, REQUEST_REJECTED = "card-declined", "unknown-card", "provider-rejected"
-CARD_UNREADABLE = "card-decryption-failed"
+CARD_DECRYPTION_FAILED = "card-decryption-failed"
 PROVIDER_UNREACHABLE, RESPONSE_LOST = "provider-unreachable", "provider-response-lost"
 
 
-class ResponseClass(Enum):
+class ProviderFailureKind(Enum):
     """Classification of an unsuccessful response from the payment provider, by what may have happened."""
 
     # The request can never succeed, so no earlier attempt did.
@@ -38,18 +38,18 @@ class ResponseClass(Enum):
 
 
 # The first table that matches decides.
-CLASS_BY_CODE: Mapping[tuple[int, str], ResponseClass] = {
+CLASS_BY_CODE: Mapping[tuple[int, str], ProviderFailureKind] = {
     # From the Idempotency-Key draft: the first request is still in progress, or the key was used for another request.
-    (409, ""): ResponseClass.IN_DOUBT,
-    (409, "request-in-progress"): ResponseClass.IN_DOUBT,
-    (422, "idempotency-key-reused"): ResponseClass.IN_DOUBT,
+    (409, ""): ProviderFailureKind.IN_DOUBT,
+    (409, "request-in-progress"): ProviderFailureKind.IN_DOUBT,
+    (422, "idempotency-key-reused"): ProviderFailureKind.IN_DOUBT,
 }
-CLASS_BY_STATUS: Mapping[int, ResponseClass] = {
-    **dict.fromkeys((400, 402, 411, 413, 414, 415, 422, 431), ResponseClass.DECLINED),
+CLASS_BY_STATUS: Mapping[int, ProviderFailureKind] = {
+    **dict.fromkeys((400, 402, 411, 413, 414, 415, 422, 431), ProviderFailureKind.DECLINED),
     # These concern our credentials, our request rate or the provider's state, not the card.
-    **dict.fromkeys((401, 407, 408, 425, 429, 503), ResponseClass.UNAVAILABLE),
+    **dict.fromkeys((401, 407, 408, 425, 429, 503), ProviderFailureKind.UNAVAILABLE),
 }
-CLASS_BY_STATUS_RANGE: Mapping[int, ResponseClass] = {4: ResponseClass.REJECTED}
+CLASS_BY_STATUS_RANGE: Mapping[int, ProviderFailureKind] = {4: ProviderFailureKind.REJECTED}
 
 # The breaker counts customers, not calls: a faulty card fails one customer, an outage fails all.
 BREAKER_CONFIG = BreakerConfig(calls_min=10)
@@ -70,7 +70,7 @@ class _ChargeRequest(msgspec.Struct, omit_defaults=True):
     capture: bool = True
 
 
-class _ReversalRequest(msgspec.Struct):
+class _VoidByKeyRequest(msgspec.Struct):
     key: str
     amount_minor: int
     currency: str
@@ -81,7 +81,7 @@ class _RefundRequest(msgspec.Struct):
     amount_minor: int
 
 
-class _ResponseBody(msgspec.Struct):
+class _ProviderResponseBody(msgspec.Struct):
     """The fields that this service reads from the provider's charge or problem (RFC 9457) response."""
 
     charge_id: str = ""
@@ -93,7 +93,7 @@ class _ProviderReply(msgspec.Struct):
     """The provider's last response to a request, with its decoded body."""
 
     response: httpx.Response
-    body: _ResponseBody
+    body: _ProviderResponseBody
 
 
 class HttpPaymentProvider:
@@ -109,10 +109,10 @@ class HttpPaymentProvider:
     """
 
     def __init__(self, url: str, card_keys: str, timeout_seconds: float, policy: CallPolicy) -> None:
-        self._decryptor = Decryptor(card_keys.split(","))
+        self._decryptor = EnvelopeDecryptor(card_keys.split(","))
         # Parsed once: joining a path to the base URL is about a tenth of the cost of a call.
         self._charges_url = httpx.URL(f"{url.rstrip('/')}/v1/charges")
-        self._client = ResilientClient(
+        self._client = ResilientHttpClient(
             url,
             policy,
             attempts_max=ATTEMPTS_MAX,
@@ -134,7 +134,7 @@ class HttpPaymentProvider:
     async def authorise(self, payment: Payment) -> ProviderVerdict:
         reply = await self._request_charge(payment, capture=False)
         if reply.response.status_code == 409 and reply.body.code == CHARGE_VOIDED:
-            return VoidedBeforeAuthorisation()
+            return AlreadyVoidedVerdict()
         return _parse_approval(reply) or _parse_decline(reply)
 
     async def capture(self, payment: Payment) -> None:
@@ -143,7 +143,7 @@ class HttpPaymentProvider:
     async def void(self, payment: Payment) -> None:
         """Void an authorisation by its idempotency key, which works even before the authorisation arrives."""
         amount = payment.amount
-        body = _ReversalRequest(payment.payment_id, amount.minor_units, amount.currency, payment.payment_id)
+        body = _VoidByKeyRequest(payment.payment_id, amount.minor_units, amount.currency, payment.payment_id)
         await self._update_charge(payment, "void", "/v1/voids", body)
 
     async def refund(self, payment: Payment) -> None:
@@ -169,7 +169,7 @@ class HttpPaymentProvider:
         try:
             return self._decryptor.decrypt(payment.card, payment.transaction_id)
         except DecryptionError as error:
-            raise RejectedError(f"cannot decrypt the card token: {error}", code=CARD_UNREADABLE) from error
+            raise RejectedError(f"cannot decrypt the card token: {error}", code=CARD_DECRYPTION_FAILED) from error
 
     async def _update_charge(self, payment: Payment, operation: str, path: str, body: msgspec.Struct | None) -> None:
         reply = await self._post(payment, path, f"{payment.payment_id}/{operation}", body)
@@ -195,9 +195,9 @@ class HttpPaymentProvider:
         except httpx.RequestError as error:
             raise _translate_client_error(error) from error
         try:
-            return _ProviderReply(response, msgspec.json.decode(response.content, type=_ResponseBody))
+            return _ProviderReply(response, msgspec.json.decode(response.content, type=_ProviderResponseBody))
         except msgspec.DecodeError:
-            return _ProviderReply(response, _ResponseBody(detail="with an unexpected body"))
+            return _ProviderReply(response, _ProviderResponseBody(detail="with an unexpected body"))
 
 
 def _translate_client_error(error: Exception) -> DockyardError:
@@ -224,17 +224,17 @@ def _parse_approval(reply: _ProviderReply) -> ChargeApproval | None:
 
 def _parse_decline(reply: _ProviderReply) -> ChargeDecline:
     """Return the card decline in the provider's reply, or raise the matching error if it is not a decline."""
-    if _classify(reply) is not ResponseClass.DECLINED:
+    if _classify(reply) is not ProviderFailureKind.DECLINED:
         raise _build_error(reply)
     if reply.response.status_code == 402 or reply.body.code == UNKNOWN_CARD:
         return ChargeDecline(reply.body.code or CARD_DECLINED, reply.body.detail)
     return ChargeDecline(REQUEST_REJECTED, _describe(reply))
 
 
-def _classify(reply: _ProviderReply) -> ResponseClass:
+def _classify(reply: _ProviderReply) -> ProviderFailureKind:
     status = reply.response.status_code
     response_class = CLASS_BY_CODE.get((status, reply.body.code)) or CLASS_BY_STATUS.get(status)
-    return response_class or CLASS_BY_STATUS_RANGE.get(status // 100, ResponseClass.IN_DOUBT)
+    return response_class or CLASS_BY_STATUS_RANGE.get(status // 100, ProviderFailureKind.IN_DOUBT)
 
 
 def _build_error(reply: _ProviderReply) -> DockyardError:
@@ -244,13 +244,13 @@ def _build_error(reply: _ProviderReply) -> DockyardError:
     """
     in_doubt = reply.response.extensions[EARLIER_ATTEMPT_IN_DOUBT]
     match _classify(reply):
-        case ResponseClass.DECLINED | ResponseClass.REJECTED:
+        case ProviderFailureKind.DECLINED | ProviderFailureKind.REJECTED:
             return (ManualActionRequiredError if in_doubt else RejectedError)(_describe(reply), code=REQUEST_REJECTED)
-        case ResponseClass.UNAVAILABLE:
+        case ProviderFailureKind.UNAVAILABLE:
             seconds = min(retry_after_seconds(reply.response) or DEFAULT_RETRY_AFTER_SECONDS, RETRY_AFTER_SECONDS_MAX)
             error_class = InDoubtError if in_doubt else UnavailableError
             return error_class(_describe(reply), code="provider-busy", retry_after_seconds=seconds)
-        case ResponseClass.IN_DOUBT:
+        case ProviderFailureKind.IN_DOUBT:
             return InDoubtError(_describe(reply), code="provider-failed")
 
 

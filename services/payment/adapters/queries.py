@@ -7,17 +7,17 @@ from sqlalchemy import text
 
 from libs.kernel.errors import InvalidRequestError, NotFoundError
 from libs.kernel.money import Money
-from libs.participant.audit_trail import TrailLabels
+from libs.participant.audit_trail import AuditTrailLabels
 from libs.participant.barrier import ExecutionMode, Operation
-from libs.participant.queries import HoldQueries, ParticipantQueries
+from libs.participant.queries import HoldSqlStatements, ParticipantQueries
 from libs.runtime.database import Database
-from services.payment.adapters.rows import COLUMNS, payment_from_row
+from services.payment.adapters.row_mapping import COLUMNS, payment_from_row
 from services.payment.domain import CHARGE, Payment
-from services.payment.ports import Account, Posting
+from services.payment.ports import Account, LedgerPosting
 
 # Audit trail labels. A prepared charge needs no label of its own, because its authorisation is already committed.
-TRAIL_LABELS: Mapping[str, TrailLabels] = {
-    CHARGE: TrailLabels(
+TRAIL_LABELS: Mapping[str, AuditTrailLabels] = {
+    CHARGE: AuditTrailLabels(
         effects={
             (Operation.DO, ExecutionMode.IMMEDIATE): "card charged",
             (Operation.DO, ExecutionMode.RESERVE): "card authorised",
@@ -62,7 +62,9 @@ SELECT_POSTINGS = text(
      WHERE account = 'customer:' || :account_id AND posting_id < :before ORDER BY posting_id DESC LIMIT :limit
     """
 )
-HOLDS = HoldQueries("payments", held_condition="status = 'authorised'", coordinated_condition=f"step = '{CHARGE}'")
+HOLDS = HoldSqlStatements(
+    "payments", held_condition="status = 'authorised'", coordinated_condition=f"step = '{CHARGE}'"
+)
 # Age and number of the payments that are waiting for a result from the payment provider.
 UNFINISHED_BACKLOG = text(
     """
@@ -76,7 +78,7 @@ POSTING_ID_MAX = 2**63 - 1
 EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
 
 
-class PaymentQueries(ParticipantQueries):
+class PostgresPaymentQueries(ParticipantQueries):
     """PostgreSQL queries for accounts, ledger postings, payments and audit trails."""
 
     def __init__(self, database: Database) -> None:
@@ -89,14 +91,14 @@ class PaymentQueries(ParticipantQueries):
             raise NotFoundError(f"there is no account {account_id}")
         return Account(account_id, row[0], Money(row[1], row[2]))
 
-    async def list_postings(self, account_id: str, before: str, limit: int) -> tuple[list[Posting], str]:
+    async def list_postings(self, account_id: str, before: str, limit: int) -> tuple[list[LedgerPosting], str]:
         values = {"account_id": account_id, "before": _parse_cursor(before), "limit": limit + 1}
         async with self._database.read() as connection:
             rows = await connection.execute(SELECT_POSTINGS, values)
         if not rows:
             await self.get_account(account_id)  # Raises NotFoundError if the account does not exist.
         postings = [
-            Posting(posting_id, entry_id, account, Money(amount, currency), memo, payment_id, posted_at)
+            LedgerPosting(posting_id, entry_id, account, Money(amount, currency), memo, payment_id, posted_at)
             for posting_id, entry_id, account, amount, currency, memo, payment_id, posted_at in rows
         ]
         return postings[:limit], str(postings[limit - 1].posting_id) if len(postings) > limit else ""

@@ -6,16 +6,23 @@ from sqlalchemy import text
 
 from libs.participant.barrier import Barrier
 from libs.participant.unit_of_work import PostgresUnitOfWork
+from libs.runtime.batch_sql import (
+    RowLockingQuery,
+    bigint_arrays,
+    boolean_arrays,
+    integer_arrays,
+    text_arrays,
+    timestamp_arrays,
+)
 from libs.runtime.clock import Clock, IdGenerator
-from libs.runtime.connection import Connection
-from libs.runtime.sql import LockingQuery, bigint_arrays, boolean_arrays, integer_arrays, text_arrays, timestamp_arrays
-from services.payment.adapters.deferred_events import DeferredEvents
-from services.payment.adapters.rows import COLUMNS, payment_from_row
+from libs.runtime.database_connection import Connection
+from services.payment.adapters.deferred_events import DeferredEventPublisher
+from services.payment.adapters.row_mapping import COLUMNS, payment_from_row
 from services.payment.domain import LedgerEntry, Payment
 from services.payment.ports import NewPayment
 
 # Locks the batch's payments until the transaction ends. Locking in key order prevents deadlocks between batches.
-LOCK_PAYMENTS = LockingQuery(
+LOCK_PAYMENTS = RowLockingQuery(
     f"""
     SELECT {COLUMNS}
       FROM payments JOIN unnest(:transaction_ids, :steps) AS pair (transaction_id, step) USING (transaction_id, step)
@@ -178,4 +185,4 @@ class PaymentUnitOfWork(PostgresUnitOfWork):
     def __init__(self, connection: Connection, barrier: Barrier, _: bool, clock: Clock, ids: IdGenerator) -> None:
         super().__init__(connection, barrier)
         self.payments = PostgresPaymentRepository(connection)
-        self.publisher = DeferredEvents(connection, self.outbox, clock, ids)
+        self.publisher = DeferredEventPublisher(connection, self.outbox, clock, ids)

@@ -9,11 +9,11 @@ from functools import partial
 from typing import Any
 
 from libs.choreography.event_handler import CommandBuilders, build_commands
-from libs.choreography.events import RuleMatch, match_rules, should_handle
-from libs.choreography.key_ordering import split_by_key
+from libs.choreography.event_mapping import RuleMatch, match_rules, should_handle
+from libs.choreography.key_ordered_batches import split_by_key
 from libs.kernel.errors import DockyardError, RejectedError
 from libs.kernel.money import Money
-from libs.messaging.event import Delivery
+from libs.messaging.event_envelopes import DeliveredEvent
 from libs.messaging.redelivery import AfterCommit
 from libs.participant.barrier import BarrierKey
 from libs.participant.unit_of_work import UnitOfWorkFactory
@@ -21,8 +21,8 @@ from libs.runtime.clock import Clock
 from services.payment.choreography import RULES
 from services.payment.commands import BeginCommand, build_charge_command, build_refund_command
 from services.payment.domain import new_payment
-from services.payment.handlers import PaymentResult, ProviderCallRequired, begin
-from services.payment.payment_worker import PendingPayment
+from services.payment.handlers import NeedsProviderCallOutcome, PaymentCommandResult, begin
+from services.payment.payment_worker import QueuedPayment
 from services.payment.ports import UnitOfWork
 
 
@@ -55,7 +55,7 @@ class CheckoutEventHandler:
         self,
         units: UnitOfWorkFactory[Any],
         command_builders: CommandBuilders[BeginCommand],
-        enqueue: Callable[[Sequence[PendingPayment]], None],
+        enqueue: Callable[[Sequence[QueuedPayment]], None],
         wake_relay: Callable[[], None],
     ) -> None:
         self.should_handle = partial(should_handle, RULES)
@@ -64,7 +64,7 @@ class CheckoutEventHandler:
         self._wake_relay = wake_relay
         self._command_builders = command_builders
 
-    async def apply(self, connection: Any, deliveries: Sequence[Delivery]) -> AfterCommit:
+    async def apply(self, connection: Any, deliveries: Sequence[DeliveredEvent]) -> AfterCommit:
         """Begin the payments for a batch of events, and return a callback that queues them after the commit.
 
         Raises:
@@ -79,11 +79,11 @@ class CheckoutEventHandler:
         ]
         return partial(self._after_commit, pending)
 
-    def _after_commit(self, pending: Sequence[PendingPayment]) -> None:
+    def _after_commit(self, pending: Sequence[QueuedPayment]) -> None:
         self._enqueue(pending)
         self._wake_relay()
 
-    async def _begin_payments(self, unit: UnitOfWork, matches: Sequence[RuleMatch]) -> list[PendingPayment]:
+    async def _begin_payments(self, unit: UnitOfWork, matches: Sequence[RuleMatch]) -> list[QueuedPayment]:
         """Begin a payment operation for each event, and return the payments that need a provider call.
 
         Results that are already known are published. The other result events are deferred.
@@ -92,16 +92,16 @@ class CheckoutEventHandler:
         outcomes = iter(await begin(unit, [command for command in commands if not isinstance(command, RejectedError)]))
         results: list[tuple[RuleMatch, str | RejectedError]] = []
         deferred: list[tuple[BarrierKey, RuleMatch]] = []
-        pending: list[PendingPayment] = []
+        pending: list[QueuedPayment] = []
         for rule_match, command in zip(matches, commands, strict=True):
             if isinstance(command, RejectedError):
                 results.append((rule_match, command))
                 continue
             match next(outcomes):
-                case ProviderCallRequired(payment=payment):
+                case NeedsProviderCallOutcome(payment=payment):
                     deferred.append((command.claim_request.key, rule_match))
-                    pending.append(PendingPayment(payment, rule_match.traceparent))
-                case PaymentResult(payment_id=payment_id):
+                    pending.append(QueuedPayment(payment, rule_match.traceparent))
+                case PaymentCommandResult(payment_id=payment_id):
                     results.append((rule_match, payment_id))
                 case RejectedError() as rejection:
                     results.append((rule_match, rejection))

@@ -12,10 +12,10 @@ from libs.edge.page_tokens import resolve_page_size
 from libs.kernel.errors import InDoubtError, InvalidRequestError
 from libs.kernel.field_constraints import validate_field
 from libs.kernel.money import Money
-from libs.participant.audit_trail_schema import trail_to_proto
+from libs.participant.audit_trail_responses import trail_to_proto
 from libs.participant.command_options import CommandOptions
-from libs.participant.command_stream import CommandStreamHandler
-from libs.participant.grpc_commands import execute_batch
+from libs.participant.grpc_command_execution import execute_batch
+from libs.participant.grpc_command_stream import CommandStreamHandler
 from libs.runtime.clock import Clock
 from libs.runtime.protobuf_mapping import to_message
 from services.payment.application import PaymentApplicationService

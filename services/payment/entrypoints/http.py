@@ -6,11 +6,11 @@ from typing import Annotated
 from fastapi import APIRouter, Depends, Query
 from pydantic import Field
 
-from libs.edge.bodies import PageToken, RequestBody, ResponseBody, StrictJsonRoute, field_constraints
-from libs.edge.http import idempotency_key
+from libs.edge.http_app import idempotency_key
+from libs.edge.json_bodies import PageToken, RequestBody, ResponseBody, StrictJsonRoute, field_constraints
 from libs.edge.page_tokens import PAGE_SIZE_MAX
 from libs.kernel.money import Money
-from libs.participant.audit_trail_schema import AuditTrailOut, trail_to_response
+from libs.participant.audit_trail_responses import AuditTrailOut, trail_to_response
 from services.payment.application import PaymentApplicationService
 from services.payment.domain import CHARGE, PaymentStatus
 
@@ -102,7 +102,7 @@ class RefundOut(ResponseBody):
     amount: MoneyOut | None
 
 
-class PostingOut(ResponseBody):
+class LedgerPostingOut(ResponseBody):
     posting_id: int
     entry_id: str
     account: str
@@ -112,8 +112,8 @@ class PostingOut(ResponseBody):
     posted_at: datetime
 
 
-class StatementOut(ResponseBody):
-    postings: list[PostingOut]
+class PostingPageOut(ResponseBody):
+    postings: list[LedgerPostingOut]
     next_page_token: str
 
 
@@ -136,10 +136,10 @@ def create_router(application: PaymentApplicationService) -> APIRouter:
         account_id: AccountId,
         page_size: Annotated[int, Query(ge=1, le=PAGE_SIZE_MAX)] = 50,
         page_token: PageToken = "",
-    ) -> StatementOut:
+    ) -> PostingPageOut:
         """List the ledger postings of an account, newest first."""
         postings, next_page_token = await application.list_postings(account_id, page_token, page_size)
-        return StatementOut(postings=PostingOut.from_objects(postings), next_page_token=next_page_token)
+        return PostingPageOut(postings=LedgerPostingOut.from_objects(postings), next_page_token=next_page_token)
 
     @routes.post("/payments", status_code=201)
     async def charge(body: PaymentIn, key: IdempotencyKey) -> PaymentOut:

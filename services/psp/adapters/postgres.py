@@ -5,18 +5,18 @@ from collections.abc import Mapping, Sequence
 from sqlalchemy import TextClause, text
 
 from libs.kernel.errors import DockyardError, InDoubtError, UnavailableError
+from libs.runtime.batch_sql import bigint_arrays, boolean_arrays, text_arrays
 from libs.runtime.clock import IdGenerator
-from libs.runtime.connection import Rows
 from libs.runtime.database import Database
-from libs.runtime.sql import bigint_arrays, boolean_arrays, text_arrays
+from libs.runtime.database_connection import Rows
 from services.psp.domain import (
-    CaptureOrVoid,
+    CaptureOrVoidRequest,
     Charge,
     ChargeRequest,
     ChargeStatus,
     Refund,
     RefundRequest,
-    ReversalRequest,
+    VoidByKeyRequest,
     capture_or_void_outcome,
     charge_outcome,
     refund_outcome,
@@ -132,7 +132,7 @@ class PostgresChargeRepository:
         charges = await self._write_charges(INSERT_CHARGES, values)
         return [charge_outcome(request, charges[request.key]) for request in requests]
 
-    async def reverse(self, requests: Sequence[ReversalRequest]) -> Sequence[Charge | DockyardError]:
+    async def reverse(self, requests: Sequence[VoidByKeyRequest]) -> Sequence[Charge | DockyardError]:
         """Void the authorisation under each idempotency key, even if it arrives later.
 
         A request for a captured charge is rejected.
@@ -140,7 +140,7 @@ class PostgresChargeRepository:
         charges = await self._write_charges(VOID_BY_KEY, self._request_columns(requests))
         return [reversal_outcome(request, charges[request.key]) for request in requests]
 
-    def _request_columns(self, requests: Sequence[ChargeRequest | ReversalRequest]) -> dict[str, Sequence[object]]:
+    def _request_columns(self, requests: Sequence[ChargeRequest | VoidByKeyRequest]) -> dict[str, Sequence[object]]:
         return {
             "charge_ids": [self._ids.new("ch") for _ in requests],
             "keys": [request.key for request in requests],
@@ -156,7 +156,7 @@ class PostgresChargeRepository:
             for charge in (_charge_from_row(*row) for row in await self._database.execute_write(statement, values))
         }
 
-    async def capture_or_void(self, requests: Sequence[CaptureOrVoid]) -> Sequence[Charge | DockyardError]:
+    async def capture_or_void(self, requests: Sequence[CaptureOrVoidRequest]) -> Sequence[Charge | DockyardError]:
         """Capture or void each authorisation. A request is rejected if its charge has the opposite final status."""
         values = {
             "charge_ids": [request.charge_id for request in requests],

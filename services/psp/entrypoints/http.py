@@ -12,8 +12,8 @@ from opentelemetry import trace
 from pydantic import Field
 from starlette.types import Receive, Scope, Send
 
-from libs.edge.bodies import RequestBody, ResponseBody, StrictJsonRoute, field_constraints
-from libs.edge.http import IDEMPOTENCY_KEY_LENGTH_MAX, idempotency_key
+from libs.edge.http_app import IDEMPOTENCY_KEY_LENGTH_MAX, idempotency_key
+from libs.edge.json_bodies import RequestBody, ResponseBody, StrictJsonRoute, field_constraints
 from libs.edge.openapi import problem_response_spec
 from libs.edge.page_tokens import decode_page_token, encode_page_token
 from libs.edge.problem_details import problem_response
@@ -24,14 +24,14 @@ from libs.telemetry.logs import get_logger
 from services.psp.domain import (
     DECLINES,
     UNKNOWN_CARD,
-    CaptureOrVoid,
+    CaptureOrVoidRequest,
     Charge,
     ChargeRequest,
     ChargeStatus,
     Refund,
     RefundRequest,
-    ReversalRequest,
     SimulatedBehaviour,
+    VoidByKeyRequest,
     choose_behaviour,
     parse_card_kind,
 )
@@ -102,7 +102,7 @@ class RefundIn(RequestBody):
     amount_minor: Amount
 
 
-class ReversalIn(RequestBody):
+class VoidByKeyIn(RequestBody):
     """Request body that identifies an authorisation to void by its Idempotency-Key and its details."""
 
     key: Annotated[
@@ -155,13 +155,13 @@ class DisconnectResponse(Response):
 
 
 @dataclass(frozen=True, slots=True)
-class ChargeBatchers:
+class DatabaseWriteBatchers:
     """The batchers that group the simulated provider's database writes, one for each kind of request."""
 
     charges: Batcher[ChargeRequest, Charge]
     refunds: Batcher[RefundRequest, Refund]
-    completions: Batcher[CaptureOrVoid, Charge]
-    reversals: Batcher[ReversalRequest, Charge]
+    completions: Batcher[CaptureOrVoidRequest, Charge]
+    reversals: Batcher[VoidByKeyRequest, Charge]
 
 
 class SimulatedProvider:
@@ -169,7 +169,7 @@ class SimulatedProvider:
 
     def __init__(
         self,
-        batchers: ChargeBatchers,
+        batchers: DatabaseWriteBatchers,
         store: Queries,
         clock: Clock,
         slow_delay_seconds: float,
@@ -219,9 +219,9 @@ class SimulatedProvider:
         return await self._batchers.refunds.submit(request)
 
     async def capture_or_void(self, charge_id: str, status: ChargeStatus) -> Charge:
-        return await self._batchers.completions.submit(CaptureOrVoid(charge_id, status))
+        return await self._batchers.completions.submit(CaptureOrVoidRequest(charge_id, status))
 
-    async def reverse(self, request: ReversalRequest) -> Charge:
+    async def reverse(self, request: VoidByKeyRequest) -> Charge:
         return await self._batchers.reversals.submit(request)
 
     def _record_attempt(self, key: str) -> int:
@@ -273,9 +273,9 @@ def create_router(provider: SimulatedProvider) -> APIRouter:
         return ChargeOut.model_validate(await provider.capture_or_void(charge_id, ChargeStatus.VOIDED))
 
     @routes.post("/voids", status_code=201)
-    async def reverse(body: ReversalIn) -> ChargeOut:
+    async def reverse(body: VoidByKeyIn) -> ChargeOut:
         """Void an authorisation by its Idempotency-Key, even if the authorisation has not arrived yet."""
-        reversal = ReversalRequest(body.key, body.reference, body.amount_minor, body.currency)
+        reversal = VoidByKeyRequest(body.key, body.reference, body.amount_minor, body.currency)
         return ChargeOut.model_validate(await provider.reverse(reversal))
 
     @routes.get("/charges")

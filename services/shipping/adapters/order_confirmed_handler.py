@@ -3,9 +3,9 @@
 from collections.abc import Sequence
 
 from dockyard_contracts.events.v1 import events_pb2
-from libs.messaging.event import Delivery
+from libs.messaging.event_envelopes import DeliveredEvent
 from libs.participant.unit_of_work import UnitOfWorkFactory
-from libs.runtime.connection import Connection
+from libs.runtime.database_connection import Connection
 from services.shipping.adapters.unit_of_work import ShippingUnitOfWork
 
 ORDER_CONFIRMED = events_pb2.OrderConfirmed.DESCRIPTOR.full_name
@@ -19,10 +19,10 @@ class OrderConfirmedHandler:
     def __init__(self, units: UnitOfWorkFactory[ShippingUnitOfWork]) -> None:
         self._units = units
 
-    def should_handle(self, delivery: Delivery) -> bool:
+    def should_handle(self, delivery: DeliveredEvent) -> bool:
         return delivery.type == ORDER_CONFIRMED
 
-    async def apply(self, connection: Connection, deliveries: Sequence[Delivery]) -> None:
+    async def apply(self, connection: Connection, deliveries: Sequence[DeliveredEvent]) -> None:
         order_ids = [delivery.subject for delivery in deliveries if self.should_handle(delivery)]
         if order_ids:
             await self._units.from_connection(connection).shipping.release(order_ids)

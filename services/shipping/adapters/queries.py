@@ -5,18 +5,18 @@ from collections.abc import Mapping
 from sqlalchemy import text
 
 from libs.kernel.errors import NotFoundError
-from libs.participant.audit_trail import TrailLabels
+from libs.participant.audit_trail import AuditTrailLabels
 from libs.participant.barrier import ExecutionMode, Operation
-from libs.participant.prepared_transactions import PreparedTransactions
-from libs.participant.queries import HoldQueries, ParticipantQueries
+from libs.participant.prepared_transactions import PreparedTransactionStore
+from libs.participant.queries import HoldSqlStatements, ParticipantQueries
 from libs.runtime.database import Database
-from services.shipping.adapters.rows import COLUMNS, shipment_from_row
-from services.shipping.domain import CarrierZone
+from services.shipping.adapters.row_mapping import COLUMNS, shipment_from_row
+from services.shipping.domain import CarrierZoneCapacity
 from services.shipping.handlers import BOOK_SHIPMENT
 from services.shipping.ports import Shipment
 
-TRAIL_LABELS: Mapping[str, TrailLabels] = {
-    BOOK_SHIPMENT: TrailLabels(
+TRAIL_LABELS: Mapping[str, AuditTrailLabels] = {
+    BOOK_SHIPMENT: AuditTrailLabels(
         effects={
             (Operation.DO, ExecutionMode.IMMEDIATE): "shipment booked",
             (Operation.DO, ExecutionMode.RESERVE): "shipping slot held",
@@ -38,13 +38,13 @@ SELECT_CARRIERS = text(
     """
 )
 
-HOLDS = HoldQueries("shipments")
+HOLDS = HoldSqlStatements("shipments")
 
 
-class ShippingQueries(ParticipantQueries):
+class PostgresShippingQueries(ParticipantQueries):
     """PostgreSQL queries for shipments, carriers and audit trails."""
 
-    def __init__(self, database: Database, prepared: PreparedTransactions) -> None:
+    def __init__(self, database: Database, prepared: PreparedTransactionStore) -> None:
         super().__init__(database, TRAIL_LABELS, HOLDS, prepared)
 
     async def get_shipment(self, shipment_id: str) -> Shipment:
@@ -54,11 +54,17 @@ class ShippingQueries(ParticipantQueries):
             raise NotFoundError(f"there is no shipment {shipment_id}")
         return shipment_from_row(*row)
 
-    async def list_carriers(self, after: str, limit: int) -> tuple[list[tuple[str, str, list[CarrierZone]]], str]:
+    async def list_carriers(
+        self, after: str, limit: int
+    ) -> tuple[list[tuple[str, str, list[CarrierZoneCapacity]]], str]:
         async with self._database.read() as connection:
             rows = await connection.execute(SELECT_CARRIERS, {"after": after, "limit": limit + 1})
         carriers = [
-            (carrier_id, name, [CarrierZone(carrier_id, *capacity) for capacity in zip(zones, parcels, strict=True)])
+            (
+                carrier_id,
+                name,
+                [CarrierZoneCapacity(carrier_id, *capacity) for capacity in zip(zones, parcels, strict=True)],
+            )
             for carrier_id, name, zones, parcels in rows
         ]
         return carriers[:limit], carriers[limit - 1][0] if len(carriers) > limit else ""

@@ -7,16 +7,16 @@ from operator import itemgetter
 from sqlalchemy import text
 
 from dockyard_contracts.events.v1 import events_pb2
-from libs.messaging.event import OutgoingEvent
+from libs.messaging.event_envelopes import OutgoingEvent
 from libs.messaging.outbox import Outbox
 from libs.participant.barrier import Barrier
 from libs.participant.unit_of_work import PostgresUnitOfWork
+from libs.runtime.batch_sql import RowLockingQuery, date_arrays, integer_arrays, text_arrays, timestamp_arrays
 from libs.runtime.clock import IdGenerator
-from libs.runtime.connection import Connection
+from libs.runtime.database_connection import Connection
 from libs.runtime.protobuf_mapping import to_timestamp
-from libs.runtime.sql import LockingQuery, date_arrays, integer_arrays, text_arrays, timestamp_arrays
-from services.shipping.adapters.rows import COLUMNS, shipment_from_row
-from services.shipping.domain import CapacityKey, CarrierZone
+from services.shipping.adapters.row_mapping import COLUMNS, shipment_from_row
+from services.shipping.domain import CapacityKey, CarrierZoneCapacity
 from services.shipping.ports import NewShipment, Shipment
 
 SHIPMENTS_TOPIC = "shipments"
@@ -45,7 +45,7 @@ INSERT_CAPACITY_DAYS = text(
 
 # Locks capacity rows until the transaction ends. All transactions lock by zone, then date, then carrier, so one that
 # locks a day at a time cannot deadlock with the others.
-LOCK_CAPACITY_DAYS = LockingQuery(
+LOCK_CAPACITY_DAYS = RowLockingQuery(
     """
     SELECT carrier_id, zone, ship_date, capacity - booked
       FROM capacity_days
@@ -86,7 +86,7 @@ INSERT_SHIPMENTS = text(
 )
 
 # Locking in key order prevents deadlocks between batches.
-LOCK_SHIPMENTS = LockingQuery(
+LOCK_SHIPMENTS = RowLockingQuery(
     f"""
     SELECT {COLUMNS} FROM shipments
      WHERE transaction_id = ANY(:transaction_ids) ORDER BY transaction_id
@@ -152,9 +152,9 @@ class PostgresShippingRepository:
         self._ids = ids
         self._wait_for_locks = wait_for_locks
 
-    async def get_carrier_zones(self, zones: Collection[str]) -> Sequence[CarrierZone]:
+    async def get_carrier_zones(self, zones: Collection[str]) -> Sequence[CarrierZoneCapacity]:
         rows = await self._connection.execute(SELECT_CARRIER_ZONES, {"zones": sorted(zones)})
-        return [CarrierZone(*row) for row in rows]
+        return [CarrierZoneCapacity(*row) for row in rows]
 
     async def lock_capacity(
         self, keys: Collection[CapacityKey]
@@ -242,7 +242,7 @@ class PostgresShippingRepository:
         )
         await self._outbox.add([event])
 
-    async def create_carrier(self, carrier_id: str, name: str, carrier_zones: Sequence[CarrierZone]) -> None:
+    async def create_carrier(self, carrier_id: str, name: str, carrier_zones: Sequence[CarrierZoneCapacity]) -> None:
         await self._connection.execute(UPSERT_CARRIER, {"carrier_id": carrier_id, "name": name})
         values = {
             "carrier_id": carrier_id,

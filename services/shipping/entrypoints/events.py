@@ -1,23 +1,23 @@
 """Mapping from checkout events to shipping commands in the choreographed checkout."""
 
 from libs.choreography.event_handler import CommandBuilders
-from libs.choreography.events import RuleMatch
+from libs.choreography.event_mapping import RuleMatch
 from libs.participant.barrier import Operation
-from libs.participant.commands import Command
+from libs.participant.commands import ParticipantCommand
 from libs.runtime.clock import Clock
 from services.shipping.domain import Address
 from services.shipping.handlers import BookShipment, ShippingAction, build_booking_command, build_completion_command
 
 
-def create_command_builders(clock: Clock) -> CommandBuilders[Command[ShippingAction]]:
+def create_command_builders(clock: Clock) -> CommandBuilders[ParticipantCommand[ShippingAction]]:
     """Return the functions that build a shipping command from an event, keyed by the rule's effect name."""
 
-    def book_shipment(rule_match: RuleMatch) -> Command[ShippingAction]:
+    def book_shipment(rule_match: RuleMatch) -> ParticipantCommand[ShippingAction]:
         ship_to = rule_match.event.checkout.ship_to
         address = Address(ship_to.name, ship_to.street, ship_to.city, ship_to.postcode, ship_to.zone)
         return build_booking_command(rule_match.order_id, BookShipment(address, 1, clock.now()))
 
-    def cancel_booking(rule_match: RuleMatch) -> Command[ShippingAction]:
+    def cancel_booking(rule_match: RuleMatch) -> ParticipantCommand[ShippingAction]:
         return build_completion_command(rule_match.order_id, Operation.UNDO)
 
     return {"book-shipment": book_shipment, "cancel-booking": cancel_booking}

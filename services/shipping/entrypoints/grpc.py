@@ -11,14 +11,14 @@ from dockyard_contracts.shipping.v1 import shipping_pb2, shipping_pb2_grpc
 from libs.edge.page_tokens import resolve_page_size
 from libs.kernel.errors import InvalidRequestError
 from libs.kernel.field_constraints import validate_field
-from libs.participant.audit_trail_schema import trail_to_proto
+from libs.participant.audit_trail_responses import trail_to_proto
 from libs.participant.command_options import CommandOptions
-from libs.participant.command_stream import CommandStreamHandler
-from libs.participant.grpc_commands import execute_batch
+from libs.participant.grpc_command_execution import execute_batch
+from libs.participant.grpc_command_stream import CommandStreamHandler
 from libs.runtime.clock import Clock
 from libs.runtime.protobuf_mapping import to_message
 from services.shipping.application import ShippingApplicationService
-from services.shipping.domain import Address, CarrierZone, ShipmentStatus
+from services.shipping.domain import Address, CarrierZoneCapacity, ShipmentStatus
 from services.shipping.handlers import BOOK_SHIPMENT
 from services.shipping.ports import Shipment
 
@@ -39,7 +39,9 @@ class ShippingServicer(shipping_pb2_grpc.ShippingServiceServicer):
         self, request: shipping_pb2.CreateCarrierRequest, context: Context
     ) -> shipping_pb2.CreateCarrierResponse:
         carrier = request.carrier
-        carrier_zones = [CarrierZone(carrier.carrier_id, item.zone, item.parcels_per_day) for item in carrier.zones]
+        carrier_zones = [
+            CarrierZoneCapacity(carrier.carrier_id, item.zone, item.parcels_per_day) for item in carrier.zones
+        ]
         await self._application.create_carrier(
             _validate_key(request.idempotency_key), carrier.carrier_id, carrier.name, carrier_zones
         )

@@ -6,16 +6,16 @@ from typing import Annotated
 from fastapi import APIRouter, Depends, Query
 from pydantic import Field
 
-from libs.edge.bodies import PageToken, RequestBody, ResponseBody, StrictJsonRoute, field_constraints
-from libs.edge.http import idempotency_key
+from libs.edge.http_app import idempotency_key
+from libs.edge.json_bodies import PageToken, RequestBody, ResponseBody, StrictJsonRoute, field_constraints
 from libs.edge.page_tokens import PAGE_SIZE_MAX
-from libs.participant.audit_trail_schema import AuditTrailOut, trail_to_response
+from libs.participant.audit_trail_responses import AuditTrailOut, trail_to_response
 from services.shipping.application import ZONES_MAX, ShippingApplicationService
 from services.shipping.domain import (
     PARCELS_MAX,
     PARCELS_PER_DAY_MAX,
     Address,
-    CarrierZone,
+    CarrierZoneCapacity,
     ShipmentStatus,
     derive_shipment_id,
 )
@@ -47,7 +47,7 @@ TransactionId = Annotated[
 IdempotencyKey = Annotated[str, Depends(idempotency_key)]
 
 
-class ZoneIn(RequestBody):
+class ZoneCapacityIn(RequestBody):
     zone: Zone
     parcels_per_day: int = Field(
         ge=0, le=PARCELS_PER_DAY_MAX, description="The daily capacity for this country.", examples=[100]
@@ -61,12 +61,12 @@ class CarrierIn(RequestBody):
         Field(description="A unique id of your choice.", examples=["puffin-parcels"]),
     ]
     name: Annotated[str, field_constraints("name"), Field(description="The display name.", examples=["Puffin Parcels"])]
-    zones: list[ZoneIn] = Field(
+    zones: list[ZoneCapacityIn] = Field(
         min_length=1, max_length=ZONES_MAX, description="The countries that the carrier serves."
     )
 
 
-class ZoneOut(ResponseBody):
+class ZoneCapacityOut(ResponseBody):
     zone: str
     parcels_per_day: int
 
@@ -74,7 +74,7 @@ class ZoneOut(ResponseBody):
 class CarrierOut(ResponseBody):
     carrier_id: str
     name: str
-    zones: list[ZoneOut]
+    zones: list[ZoneCapacityOut]
 
 
 class CarrierPageOut(ResponseBody):
@@ -116,7 +116,7 @@ class ShipmentOut(ResponseBody):
     booked_at: datetime
 
 
-class CancellationOut(ResponseBody):
+class BookingCancellationOut(ResponseBody):
     transaction_id: str
     shipment_id: str
 
@@ -128,7 +128,7 @@ def create_router(application: ShippingApplicationService) -> APIRouter:
     @routes.post("/carriers", status_code=201)
     async def create_carrier(body: CarrierIn, key: IdempotencyKey) -> CarrierOut:
         """Create a carrier, or update its name and its daily capacity in the given zones."""
-        carrier_zones = [CarrierZone(body.carrier_id, item.zone, item.parcels_per_day) for item in body.zones]
+        carrier_zones = [CarrierZoneCapacity(body.carrier_id, item.zone, item.parcels_per_day) for item in body.zones]
         await application.create_carrier(key, body.carrier_id, body.name, carrier_zones)
         return CarrierOut.model_validate(body)
 
@@ -140,7 +140,7 @@ def create_router(application: ShippingApplicationService) -> APIRouter:
         """List the carriers with their zones and daily capacity."""
         page, next_page_token = await application.list_carriers(page_token, page_size)
         carriers = [
-            CarrierOut(carrier_id=carrier_id, name=name, zones=ZoneOut.from_objects(carrier_zones))
+            CarrierOut(carrier_id=carrier_id, name=name, zones=ZoneCapacityOut.from_objects(carrier_zones))
             for carrier_id, name, carrier_zones in page
         ]
         return CarrierPageOut(carriers=carriers, next_page_token=next_page_token)
@@ -165,14 +165,14 @@ def create_router(application: ShippingApplicationService) -> APIRouter:
         return _to_shipment_out(await application.dispatch(key, shipment_id))
 
     @routes.post("/bookings/{transaction_id:path}/cancel")
-    async def cancel_booking(transaction_id: TransactionId, key: IdempotencyKey) -> CancellationOut:
+    async def cancel_booking(transaction_id: TransactionId, key: IdempotencyKey) -> BookingCancellationOut:
         """Cancel a transaction's shipment and free its carrier capacity.
 
         If the transaction has not booked a shipment yet, a later booking for it is rejected.
         """
         await application.idempotency_keys.bind(key, CANCEL_BOOKING, transaction_id)
         result = await application.cancel(transaction_id)
-        return CancellationOut(transaction_id=transaction_id, shipment_id=result.shipment_id)
+        return BookingCancellationOut(transaction_id=transaction_id, shipment_id=result.shipment_id)
 
     @routes.get("/transactions/{transaction_id:path}/shipment")
     async def get_transaction_shipment(transaction_id: TransactionId) -> ShipmentOut:

@@ -26,18 +26,18 @@ from dockyard_contracts.events.v1 import events_pb2
 from libs.runtime.clock import SystemClock
 from libs.telemetry import names
 from libs.topology import SERVICE_NAMES
-from tests.conftest import StartPlatform
+from tests.conftest import PlatformFactory
 from tests.deploy.external_tools import eventually
-from tests.deploy.observability.stack import (
+from tests.deploy.observability.stack_launcher import (
     CONFIG_DIR,
     JaegerClient,
+    JaegerSpan,
     PrometheusClient,
-    Span,
     build_jaeger,
     run_prometheus,
     run_tracing_stack,
 )
-from tests.e2e.shop import ShopClient
+from tests.e2e.platform_client import PlatformClient
 
 HERE = Path(__file__).parent
 CALLER_SPAN_ID = "00f067aa0ba902b7"
@@ -55,14 +55,14 @@ def traces(tmp_path_factory: pytest.TempPathFactory) -> Iterator[JaegerClient]:
 
 
 @pytest.fixture(scope="module")
-def platform(start_platform: StartPlatform, traces: JaegerClient) -> Iterator[LocalPlatform]:
+def platform(start_platform: PlatformFactory, traces: JaegerClient) -> Iterator[LocalPlatform]:
     with start_platform(PlatformOptions(otlp_endpoint=traces.endpoint)) as platform:
         yield platform
 
 
 @pytest.fixture(scope="module")
-def shop(platform: LocalPlatform) -> Iterator[ShopClient]:
-    shop = ShopClient(platform)
+def shop(platform: LocalPlatform) -> Iterator[PlatformClient]:
+    shop = PlatformClient(platform)
     shop.open()
     yield shop
     shop.close()
@@ -77,7 +77,7 @@ def prometheus(platform: LocalPlatform, tmp_path_factory: pytest.TempPathFactory
         yield prometheus
 
 
-def place_order(shop: ShopClient, coordination: str, card: str = "tok_ok", tracestate: str = "") -> str:
+def place_order(shop: PlatformClient, coordination: str, card: str = "tok_ok", tracestate: str = "") -> str:
     """Place an order, wait until it is confirmed or rejected, and return its trace id."""
     trace_id = secrets.token_hex(16)
     response = shop.place(
@@ -87,7 +87,7 @@ def place_order(shop: ShopClient, coordination: str, card: str = "tok_ok", trace
     return trace_id
 
 
-def find_orphans(spans: list[Span]) -> list[Span]:
+def find_orphans(spans: list[JaegerSpan]) -> list[JaegerSpan]:
     ids = {span.span_id for span in spans} | {CALLER_SPAN_ID}
     return [span for span in spans if span.parent_id not in ids]
 
@@ -101,7 +101,7 @@ class OrderTraceIds:
 
 
 @pytest.fixture(scope="module")
-def trace_ids(shop: ShopClient) -> dict[str, OrderTraceIds]:
+def trace_ids(shop: PlatformClient) -> dict[str, OrderTraceIds]:
     """Place orders in every coordination mode up front, so that the tests wait only once for tail sampling."""
     return {
         coordination: OrderTraceIds(
@@ -179,7 +179,7 @@ def test_every_service_is_scraped(prometheus: PrometheusClient) -> None:
     assert eventually(lambda: target_health() == dict.fromkeys(SERVICE_NAMES, "up")), target_health()
 
 
-def test_every_dashboard_query_returns_data(shop: ShopClient, prometheus: PrometheusClient) -> None:
+def test_every_dashboard_query_returns_data(shop: PlatformClient, prometheus: PrometheusClient) -> None:
     for coordination in COORDINATION_MODES:
         place_order(shop, coordination)
     dashboards = [json.loads(path.read_text()) for path in sorted((CONFIG_DIR / "dashboards").glob("*.json"))]

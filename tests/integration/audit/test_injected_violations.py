@@ -8,9 +8,9 @@ import pytest
 import pytest_asyncio
 
 from dockyard.audit import table_cursor
-from dockyard.audit.accumulator import FindingsAccumulator
+from dockyard.audit.findings_accumulator import FindingsAccumulator
 from dockyard.audit.snapshot_reader import read_records
-from tests.conftest import MakeDatabase
+from tests.conftest import DatabaseFactory
 
 SERVICES_DIR = Path(__file__).parents[3] / "services"
 
@@ -213,7 +213,7 @@ VIOLATION_CASES: Mapping[str, tuple[str, str, str]] = {
 
 
 @pytest_asyncio.fixture
-async def databases(make_database: MakeDatabase) -> dict[str, str]:
+async def databases(make_database: DatabaseFactory) -> dict[str, str]:
     return {
         name: await make_database(f"audit-{name}", SERVICES_DIR / name / "migrations", statements)
         for name, statements in CLEAN_ORDER_SQL.items()
@@ -240,7 +240,7 @@ async def test_a_clean_order_has_no_violation(databases: dict[str, str]) -> None
 
 @pytest.mark.parametrize(("service", "corruption", "expected"), VIOLATION_CASES.values(), ids=VIOLATION_CASES.keys())
 async def test_violation_injected_with_sql_is_detected(
-    shared_database: MakeDatabase, make_database: MakeDatabase, service: str, corruption: str, expected: str
+    shared_database: DatabaseFactory, make_database: DatabaseFactory, service: str, corruption: str, expected: str
 ) -> None:
     migrations = {name: SERVICES_DIR / name / "migrations" for name in CLEAN_ORDER_SQL}
     databases = {

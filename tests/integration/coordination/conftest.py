@@ -6,9 +6,9 @@ from contextlib import contextmanager
 import pytest
 
 from dockyard.local.options import PlatformOptions
-from tests.conftest import StartPlatform
-from tests.e2e.shop import ShopClient
-from tests.integration.coordination.harness import ContractHarness
+from tests.conftest import PlatformFactory
+from tests.e2e.platform_client import PlatformClient
+from tests.integration.coordination.harness import CoordinationHarness
 
 # Shorten payment recovery, and extend the choreography deadline so that it outlasts several restarts on a busy machine.
 SETTINGS = {
@@ -26,11 +26,11 @@ SOLD_OUT_PRODUCT = {
 
 
 @contextmanager
-def open_harness(start_platform: StartPlatform) -> Iterator[ContractHarness]:
+def open_harness(start_platform: PlatformFactory) -> Iterator[CoordinationHarness]:
     """Start a platform and add the sold-out product to its catalogue."""
     with start_platform(PlatformOptions(provision_only=True)) as platform:
-        shop = ShopClient(platform)
-        harness = ContractHarness(platform, shop, SETTINGS)
+        shop = PlatformClient(platform)
+        harness = CoordinationHarness(platform, shop, SETTINGS)
         harness.open()
         harness.shop.post("inventory", "/v1/products", {"products": [SOLD_OUT_PRODUCT]}).raise_for_status()
         yield harness
@@ -39,6 +39,6 @@ def open_harness(start_platform: StartPlatform) -> Iterator[ContractHarness]:
 
 
 @pytest.fixture(scope="package")
-def harness(start_platform: StartPlatform) -> Iterator[ContractHarness]:
+def harness(start_platform: PlatformFactory) -> Iterator[CoordinationHarness]:
     with open_harness(start_platform) as harness:
         yield harness

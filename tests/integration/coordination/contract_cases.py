@@ -16,21 +16,21 @@ from dockyard.local.polling import wait_until
 from dockyard_contracts.events.v1 import events_pb2
 from dockyard_contracts.kernel.v1 import kernel_pb2
 from dockyard_contracts.participant.v1 import participant_pb2
-from libs.choreography.events import EVENT_TYPE_PREFIX
+from libs.choreography.event_mapping import EVENT_TYPE_PREFIX
 from libs.kernel.errors import RequestInProgressError
 from libs.kernel.money import Money
 from libs.participant.barrier import ExecutionMode, Operation
 from libs.runtime.clock import IdGenerator, SystemClock
 from libs.saga.remote_action import RemoteAction
-from libs.saga.remote_participant import MODES_TO_PROTO, OPERATIONS_TO_PROTO, ParticipantContract
+from libs.saga.remote_participant import MODES_TO_PROTO, OPERATIONS_TO_PROTO, ParticipantGrpcTypes
 from services.order.adapters.participant_contracts import CONTRACTS
 from services.order.domain import Address, OrderLine
-from services.order.saga import REMOTE_ACTIONS, CheckoutInput
-from tests import peer_stubs
-from tests.e2e.shop import SERVED_ADDRESS, UNSERVED_ADDRESS
-from tests.integration.coordination.harness import NAIVE, OUTCOME_TIMEOUT_SECONDS, ContractHarness, expect
+from services.order.saga import REMOTE_ACTIONS, CheckoutSagaInput
+from tests import checkout_event_helpers
+from tests.e2e.platform_client import SERVED_ADDRESS, UNSERVED_ADDRESS
+from tests.integration.coordination.harness import NAIVE, OUTCOME_TIMEOUT_SECONDS, CoordinationHarness, expect
 
-ContractCase = Callable[[ContractHarness, str], None]
+ContractCase = Callable[[CoordinationHarness, str], None]
 
 SLOW_CARD = "tok_slow"
 # Number of concurrent orders per coordination mode.
@@ -46,41 +46,41 @@ EXECUTION_MODES: Mapping[str, ExecutionMode] = {
 DO, CONFIRM, UNDO = Operation.DO, Operation.CONFIRM, Operation.UNDO
 
 
-def happy_path(harness: ContractHarness, coordination: str) -> None:
+def happy_path(harness: CoordinationHarness, coordination: str) -> None:
     order = harness.place_and_wait(harness.make_request(coordination))
     expect(order["status"] == "confirmed", f"the order is {order['status']}: {order['reason']}")
     harness.check(coordination, order["order_id"])
 
 
-def rejected_by_inventory(harness: ContractHarness, coordination: str) -> None:
+def rejected_by_inventory(harness: CoordinationHarness, coordination: str) -> None:
     _expect_rejection(harness, coordination, "out-of-stock", lines={"lamp": 1, "unobtainable": 1})
 
 
-def rejected_by_payment(harness: ContractHarness, coordination: str) -> None:
+def rejected_by_payment(harness: CoordinationHarness, coordination: str) -> None:
     _expect_rejection(harness, coordination, "card-declined", card="tok_declined")
 
 
-def rejected_by_shipping(harness: ContractHarness, coordination: str) -> None:
+def rejected_by_shipping(harness: CoordinationHarness, coordination: str) -> None:
     _expect_rejection(harness, coordination, "zone-not-served", ship_to=UNSERVED_ADDRESS)
 
 
-def _expect_rejection(harness: ContractHarness, coordination: str, reason: str, **overrides: Any) -> None:
+def _expect_rejection(harness: CoordinationHarness, coordination: str, reason: str, **overrides: Any) -> None:
     order = harness.place_and_wait(harness.make_request(coordination, **overrides))
     expect((order["status"], order["reason"]) == ("rejected", reason), f"{order['status']}: {order['reason']}")
     harness.check(coordination, order["order_id"])
 
 
-def provider_response_lost(harness: ContractHarness, coordination: str) -> None:
+def provider_response_lost(harness: CoordinationHarness, coordination: str) -> None:
     order = harness.place_and_wait(harness.make_request(coordination, card="tok_lost_response"))
     expect(order["status"] == "confirmed", f"the order is {order['status']}: {order['reason']}")
     harness.check(coordination, order["order_id"])
 
 
-def cancelled_while_running(harness: ContractHarness, coordination: str) -> None:
+def cancelled_while_running(harness: CoordinationHarness, coordination: str) -> None:
     harness.check(coordination, _cancel_during_charge(harness, coordination))
 
 
-def _cancel_during_charge(harness: ContractHarness, coordination: str) -> str:
+def _cancel_during_charge(harness: CoordinationHarness, coordination: str) -> str:
     """Cancel an order while the payment provider is paused, so that it cannot finish first. Return its id."""
     with harness.paused("psp"):
         order_id = harness.place(harness.make_request(coordination))
@@ -90,7 +90,7 @@ def _cancel_during_charge(harness: ContractHarness, coordination: str) -> str:
     return order_id
 
 
-def duplicate_submission(harness: ContractHarness, coordination: str) -> None:
+def duplicate_submission(harness: CoordinationHarness, coordination: str) -> None:
     request = harness.make_request(coordination)
     customers = [harness.send_in_background(request) for _ in range(3)]
     for customer in customers:
@@ -104,7 +104,7 @@ def duplicate_submission(harness: ContractHarness, coordination: str) -> None:
     harness.check(coordination, order["order_id"])
 
 
-def duplicate_messages(harness: ContractHarness, coordination: str) -> None:
+def duplicate_messages(harness: CoordinationHarness, coordination: str) -> None:
     """Duplicate the messages of a confirmed order and of a compensated one, and check that nothing changes."""
     for ship_to in (SERVED_ADDRESS, UNSERVED_ADDRESS):
         request = harness.make_request(coordination, ship_to=ship_to)
@@ -124,7 +124,7 @@ def duplicate_messages(harness: ContractHarness, coordination: str) -> None:
         harness.check(coordination, order_id)
 
 
-def _redeliver_while_running(harness: ContractHarness, order_id: str) -> None:
+def _redeliver_while_running(harness: CoordinationHarness, order_id: str) -> None:
     """Force redelivery during the checkout, and check that no service publishes an event twice."""
     harness.force_redelivery()
     harness.wait_until_consumed()
@@ -132,7 +132,7 @@ def _redeliver_while_running(harness: ContractHarness, order_id: str) -> None:
     expect(not duplicated, f"{', '.join(duplicated)} was published again because of a duplicate message")
 
 
-def _redeliver_after_settling(harness: ContractHarness, order_id: str) -> None:
+def _redeliver_after_settling(harness: CoordinationHarness, order_id: str) -> None:
     """Force redelivery after the checkout has finished, and check that no new event is published."""
     harness.wait_until_consumed()
     event_ids = _event_ids_by_type(harness, order_id)
@@ -141,7 +141,7 @@ def _redeliver_after_settling(harness: ContractHarness, order_id: str) -> None:
     expect(_event_ids_by_type(harness, order_id) == event_ids, "an event was published because of a duplicate message")
 
 
-def _event_ids_by_type(harness: ContractHarness, order_id: str) -> dict[str, set[bytes]]:
+def _event_ids_by_type(harness: CoordinationHarness, order_id: str) -> dict[str, set[bytes]]:
     """Return the ids of an order's events, grouped by event type."""
     event_ids: dict[str, set[bytes]] = {}
     for fields in harness.messages(order_id):
@@ -150,7 +150,7 @@ def _event_ids_by_type(harness: ContractHarness, order_id: str) -> dict[str, set
 
 
 def _resend_commands(
-    harness: ContractHarness, coordination: str, order: Mapping[str, Any], ship_to: Mapping[str, str]
+    harness: CoordinationHarness, coordination: str, order: Mapping[str, Any], ship_to: Mapping[str, str]
 ) -> None:
     """Send the coordinator's commands again in reverse order: the confirm or undo first, then the action."""
     order_id, confirmed = order["order_id"], order["status"] == "confirmed"
@@ -168,7 +168,7 @@ def _resend_commands(
             expect(result.WhichOneof("result") != "fault", f"{service} returned a fault: {result}")
 
 
-def late_messages(harness: ContractHarness, coordination: str) -> None:
+def late_messages(harness: CoordinationHarness, coordination: str) -> None:
     """Deliver an action after its order was compensated. It must be rejected or get its stored result."""
     if coordination == "choreographed":
         order_id = _cancel_during_charge(harness, coordination)
@@ -180,7 +180,7 @@ def late_messages(harness: ContractHarness, coordination: str) -> None:
     harness.check(coordination, order_id)
 
 
-def undo_before_do(harness: ContractHarness, coordination: str) -> None:
+def undo_before_do(harness: CoordinationHarness, coordination: str) -> None:
     """Deliver the compensation before its action. Neither may have an effect (G6)."""
     order_id = IdGenerator(SystemClock()).new("ord")
     if coordination == "choreographed":
@@ -201,10 +201,12 @@ def undo_before_do(harness: ContractHarness, coordination: str) -> None:
     expect(not violations, str(violations))
 
 
-def _abort_before_start(harness: ContractHarness, order_id: str) -> None:
+def _abort_before_start(harness: CoordinationHarness, order_id: str) -> None:
     """Publish `CheckoutAborted` before the events that trigger the actions it compensates."""
     harness.publish(
-        peer_stubs.make_event(events_pb2.CheckoutAborted(order_id=order_id, code="test", message="arrives first"))
+        checkout_event_helpers.make_event(
+            events_pb2.CheckoutAborted(order_id=order_id, code="test", message="arrives first")
+        )
     )
     harness.wait_until_consumed()
     checkout = events_pb2.Checkout(
@@ -219,24 +221,24 @@ def _abort_before_start(harness: ContractHarness, order_id: str) -> None:
         events_pb2.StockDeducted(checkout=checkout),
         events_pb2.PaymentCharged(checkout=checkout, payment_id="pay_late"),
     ):
-        harness.publish(peer_stubs.make_event(late))
+        harness.publish(checkout_event_helpers.make_event(late))
         harness.wait_until_consumed()
     harness.wait_until_consumed()
 
 
-def inventory_outage(harness: ContractHarness, coordination: str) -> None:
+def inventory_outage(harness: CoordinationHarness, coordination: str) -> None:
     _run_outage(harness, coordination, "inventory")
 
 
-def payment_outage(harness: ContractHarness, coordination: str) -> None:
+def payment_outage(harness: CoordinationHarness, coordination: str) -> None:
     _run_outage(harness, coordination, "payment")
 
 
-def shipping_outage(harness: ContractHarness, coordination: str) -> None:
+def shipping_outage(harness: CoordinationHarness, coordination: str) -> None:
     _run_outage(harness, coordination, "shipping")
 
 
-def _run_outage(harness: ContractHarness, coordination: str, service: str) -> None:
+def _run_outage(harness: CoordinationHarness, coordination: str, service: str) -> None:
     """Stop a participant until the order is blocked on it, then restart it. The order must be confirmed."""
     harness.services[service].kill()
     try:
@@ -250,7 +252,7 @@ def _run_outage(harness: ContractHarness, coordination: str, service: str) -> No
     harness.check(coordination, order_id)
 
 
-def _wait_until_blocked(harness: ContractHarness, coordination: str, service: str, order_id: str) -> None:
+def _wait_until_blocked(harness: CoordinationHarness, coordination: str, service: str, order_id: str) -> None:
     """Wait until the order cannot progress further without the unavailable service."""
     if coordination == "choreographed":
         pending_event = (
@@ -271,7 +273,7 @@ def _wait_until_blocked(harness: ContractHarness, coordination: str, service: st
         harness.wait_for_rows("order", retried_query, order_id)
 
 
-def coordinator_crash(harness: ContractHarness, coordination: str) -> None:
+def coordinator_crash(harness: CoordinationHarness, coordination: str) -> None:
     """Kill the order service while the card is being charged. The order must still be confirmed."""
     request = harness.make_request(coordination)
     with harness.paused("psp"):
@@ -284,7 +286,7 @@ def coordinator_crash(harness: ContractHarness, coordination: str) -> None:
     harness.check(coordination, order_id)
 
 
-def hold_expires(harness: ContractHarness, coordination: str) -> None:
+def hold_expires(harness: CoordinationHarness, coordination: str) -> None:
     """Let a hold expire while the order is undecided. The order must match the outcome that inventory receives."""
     if coordination in {"tcc", "twophase"}:
         harness.restart(
@@ -303,7 +305,7 @@ def hold_expires(harness: ContractHarness, coordination: str) -> None:
             harness.restart("inventory")
 
 
-def race_for_last_item(harness: ContractHarness, coordination: str) -> None:
+def race_for_last_item(harness: CoordinationHarness, coordination: str) -> None:
     sku = f"last-{coordination}-{IdGenerator(SystemClock()).new('sku')[-6:]}"
     harness.create_product(sku, on_hand=1)
     requests = [harness.make_request(coordination, lines={sku: 1}) for _ in range(2)]
@@ -316,7 +318,7 @@ def race_for_last_item(harness: ContractHarness, coordination: str) -> None:
     harness.check(coordination, *(order["order_id"] for order in orders))
 
 
-def mixed_modes_share_a_product(harness: ContractHarness, coordination: str) -> None:
+def mixed_modes_share_a_product(harness: CoordinationHarness, coordination: str) -> None:
     """Concurrent orders for one product are all confirmed, even though two-phase orders keep its row locked."""
     coordinations = (coordination, "orchestrated" if coordination == "twophase" else "twophase")
     requests = [harness.make_request(mode) for mode in coordinations for _ in range(CONCURRENT_ORDERS)]
@@ -360,7 +362,7 @@ CASES: tuple[ContractCase, ...] = (*NAIVE_SAFE_CASES, *HOLD_CASES, *MIXED_MODE_C
 
 
 def send_command(
-    harness: ContractHarness,
+    harness: CoordinationHarness,
     coordination: str,
     effect: RemoteAction,
     operation: Operation,
@@ -377,7 +379,9 @@ def send_command(
         attempt=1,
         wait_for_locks=True,
     )
-    checkout = CheckoutInput(order_id, "ada", (OrderLine("lamp", 2),), Money(9800, "EUR"), Address(**ship_to), "tok_ok")
+    checkout = CheckoutSagaInput(
+        order_id, "ada", (OrderLine("lamp", 2),), Money(9800, "EUR"), Address(**ship_to), "tok_ok"
+    )
     command = contract.command(context=context, **contract.field_builders[operation](effect.build_body(checkout)))
     results: list[Any] = []
 
@@ -390,7 +394,7 @@ def send_command(
     return results[0]
 
 
-async def _execute(address: str, contract: ParticipantContract, command: Any) -> Any:
+async def _execute(address: str, contract: ParticipantGrpcTypes, command: Any) -> Any:
     async with grpc.aio.insecure_channel(address) as channel:
         request = contract.request(commands=[command])
         response = await contract.stub(channel).ExecuteBatch(request, timeout=OUTCOME_TIMEOUT_SECONDS)

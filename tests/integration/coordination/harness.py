@@ -12,19 +12,19 @@ import asyncpg
 import httpx
 import redis
 
-from dockyard.audit.rules import Violation
+from dockyard.audit.rules import GuaranteeViolation
 from dockyard.audit.runner import audit_databases
 from dockyard.local.platform import LocalPlatform
 from dockyard.local.polling import wait_until
-from libs.messaging.event import OutgoingEvent
+from libs.messaging.event_envelopes import OutgoingEvent
 from libs.messaging.redis_streams import STREAM_PREFIX
-from libs.messaging.streams import published_streams, stream_for
+from libs.messaging.stream_partitioning import published_streams, stream_for
 from libs.messaging.topics import TOPICS
 from libs.runtime.clock import SystemClock
 from libs.topology import MESSAGING_SERVICES, SERVICE_NAMES
-from tests.e2e.shop import SERVED_ADDRESS, ShopClient, fresh_key
+from tests.checkout_event_helpers import insert_into_outbox
+from tests.e2e.platform_client import SERVED_ADDRESS, PlatformClient, fresh_key
 from tests.forked_service import ForkedService
-from tests.peer_stubs import insert_into_outbox
 
 SAFE_COORDINATIONS = ("orchestrated", "choreographed", "tcc", "twophase")
 NAIVE = "naive"
@@ -51,7 +51,7 @@ def expect(condition: bool, message: str) -> None:
 
 
 @dataclass(frozen=True, slots=True)
-class OrderRequest:
+class OrderSubmission:
     """The body and idempotency key of a request to place an order. Retries reuse both."""
 
     key: str
@@ -86,7 +86,7 @@ class SyncDatabaseClient:
         return [tuple(row) for row in await self._connections[service].fetch(query, *arguments)]
 
 
-class ContractHarness:
+class CoordinationHarness:
     """Driver that places orders, kills services and checks the resulting state.
 
     The `check*` and `wait*` methods raise `ContractViolationError` if their condition is not met.
@@ -95,7 +95,7 @@ class ContractHarness:
     def __init__(
         self,
         platform: LocalPlatform,
-        shop: ShopClient,
+        shop: PlatformClient,
         settings: Mapping[str, Mapping[str, str]],
         outcome_timeout_seconds: float = OUTCOME_TIMEOUT_SECONDS,
     ) -> None:
@@ -156,24 +156,24 @@ class ContractHarness:
         lines: Mapping[str, int] | None = None,
         card: str = "tok_ok",
         ship_to: Mapping[str, str] = SERVED_ADDRESS,
-    ) -> OrderRequest:
+    ) -> OrderSubmission:
         body = self.shop.body(lines=lines, card=card, ship_to=ship_to, coordination=coordination)
-        return OrderRequest(fresh_key(coordination), body)
+        return OrderSubmission(fresh_key(coordination), body)
 
-    def send(self, request: OrderRequest, wait_seconds: int = 0) -> httpx.Response | None:
+    def send(self, request: OrderSubmission, wait_seconds: int = 0) -> httpx.Response | None:
         """Send the request once and return the response, or None on a connection error or timeout."""
         try:
             return self.shop.post("order", "/v1/orders", request.body, key=request.key, prefer=f"wait={wait_seconds}")
         except httpx.HTTPError:
             return None
 
-    def place(self, request: OrderRequest) -> str:
+    def place(self, request: OrderSubmission) -> str:
         """Send the request until it is accepted, and return the order id."""
         order = self._send_until(request, lambda order: True, 0, OUTCOME_TIMEOUT_SECONDS)
         expect(bool(order), f"the order service did not accept {request.key}")
         return str(order["order_id"])
 
-    def place_and_wait(self, request: OrderRequest) -> dict[str, Any]:
+    def place_and_wait(self, request: OrderSubmission) -> dict[str, Any]:
         """Send the request until the order is no longer pending, and return the order."""
         order = self._send_until(request, lambda order: order["status"] != "pending", 2, self.outcome_timeout_seconds)
         expect(bool(order), f"the {request.coordination} order with key {request.key} did not finish")
@@ -181,7 +181,7 @@ class ContractHarness:
 
     def _send_until(
         self,
-        request: OrderRequest,
+        request: OrderSubmission,
         predicate: Callable[[dict[str, Any]], bool],
         wait_seconds: int,
         timeout_seconds: float,
@@ -200,7 +200,7 @@ class ContractHarness:
         wait_until(try_send, SystemClock(), timeout_seconds)
         return result
 
-    def send_in_background(self, request: OrderRequest) -> threading.Thread:
+    def send_in_background(self, request: OrderSubmission) -> threading.Thread:
         """Send the request once from a new thread, and return the thread."""
         customer = threading.Thread(target=self.send, args=(request,))
         customer.start()
@@ -274,7 +274,7 @@ class ContractHarness:
             f"{service} did not log: {' '.join(fragments)}",
         )
 
-    def violations(self, order_ids: Collection[str]) -> list[Violation]:
+    def violations(self, order_ids: Collection[str]) -> list[GuaranteeViolation]:
         """Run the audit once the platform is idle, and return the violations that name these orders or no order."""
         report = asyncio.run(
             audit_databases(self.platform.database_urls, SystemClock(), SETTLE_TIMEOUT_SECONDS, lambda _: None)
@@ -445,7 +445,7 @@ class ContractHarness:
         return lagging
 
 
-def _concerns(violation: Violation, order_ids: Collection[str]) -> bool:
+def _concerns(violation: GuaranteeViolation, order_ids: Collection[str]) -> bool:
     orders = {item for item in violation.ids if item.startswith("ord_")}
     return not orders or bool(orders & set(order_ids))
 

@@ -5,11 +5,11 @@ from collections.abc import Iterator
 import pytest
 
 from libs.topology import MESSAGING_SERVICES, PARTICIPANTS
-from tests.conftest import StartPlatform
+from tests.conftest import PlatformFactory
 from tests.integration.coordination import contract_cases
 from tests.integration.coordination.conftest import open_harness
 from tests.integration.coordination.contract_cases import ContractCase
-from tests.integration.coordination.harness import ContractHarness, ContractViolationError
+from tests.integration.coordination.harness import ContractViolationError, CoordinationHarness
 
 # For each safeguard: the services in which it is disabled, and a fragment of the expected violation message.
 EXPECTED_VIOLATIONS = {
@@ -33,7 +33,7 @@ DEFAULT_ABLATIONS = {ablation[0]: ablation for ablation in reversed(ABLATIONS)}.
 
 
 @pytest.fixture(scope="module")
-def ablated_harness(start_platform: StartPlatform) -> Iterator[ContractHarness]:
+def ablated_harness(start_platform: PlatformFactory) -> Iterator[CoordinationHarness]:
     """Start a separate platform, so that the inconsistent data does not affect other tests."""
     with open_harness(start_platform) as harness:
         yield harness
@@ -49,7 +49,7 @@ def ablated_harness(start_platform: StartPlatform) -> Iterator[ContractHarness]:
     ids=[f"{safeguard}-{coordination}-{case.__name__}" for safeguard, coordination, case in ABLATIONS],
 )
 def test_contract_is_violated_without_the_safeguard(
-    safeguard: str, coordination: str, case: ContractCase, ablated_harness: ContractHarness
+    safeguard: str, coordination: str, case: ContractCase, ablated_harness: CoordinationHarness
 ) -> None:
     services, message = EXPECTED_VIOLATIONS[safeguard]
     ablated_harness.disable_safeguard(safeguard, services)

@@ -3,7 +3,12 @@
 import pytest
 
 from tests.integration.coordination.contract_cases import CASES, FAULT_CASES, NAIVE_SAFE_CASES, ContractCase
-from tests.integration.coordination.harness import NAIVE, SAFE_COORDINATIONS, ContractHarness, ContractViolationError
+from tests.integration.coordination.harness import (
+    NAIVE,
+    SAFE_COORDINATIONS,
+    ContractViolationError,
+    CoordinationHarness,
+)
 
 # An abandoned naive order stays pending for ever, so the tests that expect a failure do not wait long.
 ABANDONED_TIMEOUT_SECONDS = 3.0
@@ -16,14 +21,14 @@ def _case_id(value: object) -> str:
 @pytest.mark.parametrize("coordination", SAFE_COORDINATIONS)
 @pytest.mark.parametrize("case", CASES, ids=_case_id)
 def test_coordination_mode_satisfies_the_contract(
-    case: ContractCase, coordination: str, harness: ContractHarness
+    case: ContractCase, coordination: str, harness: CoordinationHarness
 ) -> None:
     case(harness, coordination)
 
 
 @pytest.mark.parametrize("case", FAULT_CASES, ids=_case_id)
 def test_naive_mode_violates_the_contract_under_faults(
-    case: ContractCase, harness: ContractHarness, monkeypatch: pytest.MonkeyPatch
+    case: ContractCase, harness: CoordinationHarness, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(harness, "outcome_timeout_seconds", ABANDONED_TIMEOUT_SECONDS)
     with pytest.raises(ContractViolationError) as raised:
@@ -32,7 +37,7 @@ def test_naive_mode_violates_the_contract_under_faults(
 
 
 @pytest.mark.parametrize("case", NAIVE_SAFE_CASES, ids=_case_id)
-def test_naive_mode_satisfies_the_contract_without_faults(case: ContractCase, harness: ContractHarness) -> None:
+def test_naive_mode_satisfies_the_contract_without_faults(case: ContractCase, harness: CoordinationHarness) -> None:
     # Earlier tests restart services. A naive order never retries, so first wait until every participant is reachable.
     harness.place_and_wait(harness.make_request("orchestrated"))
     case(harness, NAIVE)

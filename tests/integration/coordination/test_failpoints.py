@@ -17,8 +17,8 @@ from libs.topology import MESSAGING_SERVICES
 from services.order.domain import ORCHESTRATED, TCC, TWO_PHASE
 from services.order.saga import CHECKOUT_SAGAS
 from tests.conftest import KILLED
-from tests.e2e.shop import SERVED_ADDRESS, UNSERVED_ADDRESS
-from tests.integration.coordination.harness import ContractHarness
+from tests.e2e.platform_client import SERVED_ADDRESS, UNSERVED_ADDRESS
+from tests.integration.coordination.harness import CoordinationHarness
 
 CHOREOGRAPHED = "choreographed"
 SCENARIOS = {"confirmed": SERVED_ADDRESS, "rejected": UNSERVED_ADDRESS}
@@ -55,7 +55,7 @@ ORDER_COMMIT_FAILPOINTS = (
 
 
 @dataclass(frozen=True, slots=True)
-class CrashPoint:
+class CrashScenario:
     """A crash test case: the service to kill, its failpoint, and the order's coordination mode and outcome."""
 
     coordination: str
@@ -67,29 +67,29 @@ class CrashPoint:
         return f"{self.coordination}-{self.outcome}-{self.service}-{self.failpoint}"
 
 
-def _crash_points() -> Iterator[CrashPoint]:
+def _crash_points() -> Iterator[CrashScenario]:
     for coordination in CHECKOUT_SAGAS:
         for outcome in SCENARIOS:
             yield from (
-                CrashPoint(coordination, outcome, "order", name)
+                CrashScenario(coordination, outcome, "order", name)
                 for name in _coordinator_failpoints(coordination, outcome)
             )
         for service, names in COMMIT_FAILPOINTS.items():
             for name in names:
-                yield CrashPoint(coordination, "confirmed", service, name)
+                yield CrashScenario(coordination, "confirmed", service, name)
                 # A prepared transaction does not pass the commit failpoints, but payment authorises the card in an
                 # ordinary commit first.
                 if coordination == TCC or (coordination == TWO_PHASE and service == "payment"):
-                    yield CrashPoint(coordination, "confirmed", service, second_hit(name))
+                    yield CrashScenario(coordination, "confirmed", service, second_hit(name))
     # When shipping rejects, inventory and payment have already acted, so their next commit is the compensation.
     for coordination, service in product(CHECKOUT_SAGAS, ("inventory", "payment")):
         is_first = (coordination, service) == (TWO_PHASE, "inventory")
         for name in COMMIT_FAILPOINTS[service][:2]:
-            yield CrashPoint(coordination, "rejected", service, name if is_first else second_hit(name))
+            yield CrashScenario(coordination, "rejected", service, name if is_first else second_hit(name))
     for service in COMMIT_FAILPOINTS:
-        yield from (CrashPoint(TWO_PHASE, "confirmed", service, name) for name in PREPARE_FAILPOINTS)
+        yield from (CrashScenario(TWO_PHASE, "confirmed", service, name) for name in PREPARE_FAILPOINTS)
     # Every mode publishes the confirmation to shipping in the same way, so one mode is enough.
-    yield from (CrashPoint(ORCHESTRATED, "confirmed", "order", name) for name in (BEFORE_PUBLISH, AFTER_PUBLISH))
+    yield from (CrashScenario(ORCHESTRATED, "confirmed", "order", name) for name in (BEFORE_PUBLISH, AFTER_PUBLISH))
     yield from _choreography_crash_points()
 
 
@@ -106,7 +106,7 @@ def _coordinator_failpoints(coordination: str, outcome: str) -> list[str]:
     return [*ORDER_COMMIT_FAILPOINTS[2:], *(name for name in compensating if f":{rejected_step}.undo" not in name)]
 
 
-def _choreography_crash_points() -> Iterator[CrashPoint]:
+def _choreography_crash_points() -> Iterator[CrashScenario]:
     for service in MESSAGING_SERVICES:
         names = [f"consumer.{phase}-commit:{service}-checkouts" for phase in ("before", "after")]
         names += [BEFORE_PUBLISH, AFTER_PUBLISH]
@@ -117,7 +117,7 @@ def _choreography_crash_points() -> Iterator[CrashPoint]:
         for outcome in SCENARIOS:
             if outcome == "rejected" and service == "shipping":
                 names = names[:4]
-            yield from (CrashPoint(CHOREOGRAPHED, outcome, service, name) for name in names)
+            yield from (CrashScenario(CHOREOGRAPHED, outcome, service, name) for name in names)
 
 
 CRASH_POINTS = list(_crash_points())
@@ -129,7 +129,7 @@ XDIST_GROUPS = {
 }
 
 
-def _marks(point: CrashPoint) -> list[pytest.MarkDecorator]:
+def _marks(point: CrashScenario) -> list[pytest.MarkDecorator]:
     return [XDIST_GROUPS[point.coordination], *([] if point in DEFAULT_POINTS else [pytest.mark.sweep])]
 
 
@@ -149,7 +149,7 @@ def normalise_records(coordination: str, outcome: str, records: dict[str, Any]) 
 
 
 @pytest.fixture(scope="module")
-def baseline(harness: ContractHarness) -> Callable[[str, str], dict[str, Any]]:
+def baseline(harness: CoordinationHarness) -> Callable[[str, str], dict[str, Any]]:
     """Return a function that gives the records of an order with this mode and outcome when nothing crashes."""
 
     @cache
@@ -169,8 +169,8 @@ def crashed_orders() -> dict[str, list[str]]:
 
 @pytest.mark.parametrize("point", [pytest.param(point, marks=_marks(point)) for point in CRASH_POINTS], ids=str)
 def test_order_outcome_is_unchanged_by_a_crash_at_the_failpoint(
-    point: CrashPoint,
-    harness: ContractHarness,
+    point: CrashScenario,
+    harness: CoordinationHarness,
     baseline: Callable[[str, str], dict[str, Any]],
     crashed_orders: dict[str, list[str]],
     record_property: Callable[[str, object], None],
@@ -199,7 +199,7 @@ def test_order_outcome_is_unchanged_by_a_crash_at_the_failpoint(
 def test_order_outcome_is_unchanged_by_a_second_crash_during_takeover(
     coordination: str,
     failpoint: str,
-    harness: ContractHarness,
+    harness: CoordinationHarness,
     baseline: Callable[[str, str], dict[str, Any]],
     crashed_orders: dict[str, list[str]],
     record_property: Callable[[str, object], None],
@@ -228,7 +228,7 @@ def test_order_outcome_is_unchanged_by_a_second_crash_during_takeover(
     "coordination", [pytest.param(coordination, marks=mark) for coordination, mark in XDIST_GROUPS.items()]
 )
 def test_audit_finds_no_violation_after_the_crashes(
-    suite: str, coordination: str, harness: ContractHarness, crashed_orders: dict[str, list[str]]
+    suite: str, coordination: str, harness: CoordinationHarness, crashed_orders: dict[str, list[str]]
 ) -> None:
     """Audit all orders at once, at the end of both `make test` and `make sweep`."""
     harness.audit(crashed_orders.get(coordination, []))

@@ -11,21 +11,21 @@ import grpc
 import httpx
 from starlette.types import ASGIApp
 
-from libs.edge.grpc import create_server
 from libs.edge.grpc_client import create_channel
-from libs.edge.http_server import HttpOptions, HttpServer
+from libs.edge.grpc_server import create_server
+from libs.edge.http_server import HttpServer, HttpServerOptions
 from libs.edge.serve import BackgroundTask, ServiceComponents
-from libs.runtime.grpc_connection_options import GrpcConnectionOptions
+from libs.runtime.grpc_connection_options import GrpcServerConnectionOptions
 from tests.waiting import WAIT_TIMEOUT_SECONDS
 
-HTTP_OPTIONS = HttpOptions(drain_seconds=5.0, body_timeout_seconds=WAIT_TIMEOUT_SECONDS)
+HTTP_OPTIONS = HttpServerOptions(drain_seconds=5.0, body_timeout_seconds=WAIT_TIMEOUT_SECONDS)
 # An empty SETTINGS frame. Each side of an HTTP/2 connection starts by sending one.
 HTTP2_SETTINGS_FRAME = bytes([0, 0, 0, 4, 0, 0, 0, 0, 0])
-DEFAULT_CONNECTION_OPTIONS = GrpcConnectionOptions()
+DEFAULT_CONNECTION_OPTIONS = GrpcServerConnectionOptions()
 
 
 @asynccontextmanager
-async def serve_http(app: ASGIApp, options: HttpOptions = HTTP_OPTIONS) -> AsyncIterator[httpx.AsyncClient]:
+async def serve_http(app: ASGIApp, options: HttpServerOptions = HTTP_OPTIONS) -> AsyncIterator[httpx.AsyncClient]:
     """Serve the application on a free port as a service does, and yield a client for it."""
     listener = socket.create_server(("127.0.0.1", 0))
     server = HttpServer(app, listener, options)
@@ -44,7 +44,7 @@ async def serve_http(app: ASGIApp, options: HttpOptions = HTTP_OPTIONS) -> Async
 async def serve_grpc(
     name: str,
     add_servicers: Callable[[grpc.aio.Server], None],
-    connection_options: GrpcConnectionOptions = DEFAULT_CONNECTION_OPTIONS,
+    connection_options: GrpcServerConnectionOptions = DEFAULT_CONNECTION_OPTIONS,
 ) -> AsyncIterator[tuple[str, grpc.aio.Channel]]:
     """Run a gRPC server on a free port, and yield its address and a channel to it."""
     server, set_serving = create_server([name], add_servicers, connection_options)
@@ -74,7 +74,7 @@ async def serve_admin(components: ServiceComponents) -> AsyncIterator[tuple[http
 
 @asynccontextmanager
 async def serve_components(
-    components: ServiceComponents, options: HttpOptions = HTTP_OPTIONS
+    components: ServiceComponents, options: HttpServerOptions = HTTP_OPTIONS
 ) -> AsyncIterator[tuple[httpx.AsyncClient, grpc.aio.Channel]]:
     """Run a service's APIs and background tasks, and yield an HTTP client and a gRPC channel.
 

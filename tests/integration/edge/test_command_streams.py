@@ -14,21 +14,21 @@ from grpc_health.v1 import health_pb2, health_pb2_grpc
 from dockyard.drill.fault_proxy import FaultProxy
 from dockyard_contracts.inventory.v1 import inventory_pb2, inventory_pb2_grpc
 from dockyard_contracts.participant.v1 import participant_pb2
-from libs.edge import grpc as server
 from libs.edge import grpc_multiplexer
-from libs.edge.grpc import create_server
+from libs.edge import grpc_server as server
 from libs.edge.grpc_client import create_channel
-from libs.edge.grpc_multiplexer import StreamLostError, StreamMultiplexer
-from libs.edge.grpc_stream_limits import STREAMS_MAX, StreamLimiter
+from libs.edge.grpc_multiplexer import GrpcCommandMultiplexer, StreamLostError
+from libs.edge.grpc_server import create_server
+from libs.edge.grpc_stream_limits import STREAMS_MAX, GrpcStreamLimiter
 from libs.kernel.errors import DockyardError, InDoubtError, InvalidRequestError, UnavailableError
-from libs.participant import command_stream
+from libs.participant import grpc_command_stream
 from libs.participant.command_options import CommandOptions
-from libs.participant.command_stream import CommandStreamHandler
-from libs.participant.grpc_commands import COMMANDS_MAX
+from libs.participant.grpc_command_execution import COMMANDS_MAX
+from libs.participant.grpc_command_stream import CommandStreamHandler
 from libs.resilience.deadline import Deadline
-from libs.resilience.service_client import ServiceClient
+from libs.resilience.grpc_service_client import GrpcServiceClient
 from libs.runtime.clock import Clock, SystemClock
-from libs.saga.definition import Command
+from libs.saga.definition import SagaCommand
 from libs.saga.remote_participant import RemoteParticipant, create_remote_participant
 from libs.saga.step_invoker import CommandContext
 from libs.telemetry import metrics, names
@@ -43,7 +43,7 @@ SERVICE = inventory_pb2.DESCRIPTOR.services_by_name["InventoryService"].full_nam
 CLOCK = SystemClock()
 
 
-class FakeInventory:
+class FakeStreamingInventoryServicer:
     """Fake inventory server that echoes each command's transaction id in its result.
 
     A command whose transaction id starts with "slow" blocks until `release` is set.
@@ -74,22 +74,22 @@ class FakeInventory:
 
 
 @pytest_asyncio.fixture
-async def inventory() -> FakeInventory:
-    return FakeInventory()
+async def inventory() -> FakeStreamingInventoryServicer:
+    return FakeStreamingInventoryServicer()
 
 
 @pytest_asyncio.fixture
-async def peer(inventory: FakeInventory) -> AsyncIterator[grpc.aio.Channel]:
+async def peer(inventory: FakeStreamingInventoryServicer) -> AsyncIterator[grpc.aio.Channel]:
     async with serve_grpc(SERVICE, inventory.add_to) as (_, peer):
         yield peer
 
 
-def make_multiplexer(peer: grpc.aio.Channel) -> StreamMultiplexer:
-    return StreamMultiplexer(inventory_pb2_grpc.InventoryServiceStub(peer).Execute, inventory_pb2.ExecuteRequest)
+def make_multiplexer(peer: grpc.aio.Channel) -> GrpcCommandMultiplexer:
+    return GrpcCommandMultiplexer(inventory_pb2_grpc.InventoryServiceStub(peer).Execute, inventory_pb2.ExecuteRequest)
 
 
 def make_participant(peer: grpc.aio.Channel) -> RemoteParticipant:
-    return create_remote_participant(ServiceClient("inventory", peer), CONTRACTS["inventory"], CLOCK, 1)
+    return create_remote_participant(GrpcServiceClient("inventory", peer), CONTRACTS["inventory"], CLOCK, 1)
 
 
 def command(name: str) -> inventory_pb2.Command:
@@ -105,14 +105,14 @@ def result_name(result: Any) -> str:
 
 
 async def send_commands(
-    multiplexer: StreamMultiplexer, *names: str, seconds: float = WAIT_TIMEOUT_SECONDS
+    multiplexer: GrpcCommandMultiplexer, *names: str, seconds: float = WAIT_TIMEOUT_SECONDS
 ) -> list[Any]:
     results, _ = await multiplexer.execute([command(name) for name in names], seconds)
     return [result if isinstance(result, asyncio.Future) else result_name(result) for result in results]
 
 
 async def execute(participant: RemoteParticipant, name: str) -> Mapping[str, str]:
-    saga_command = Command("inventory", "deduct-stock", name, DeductStock((OrderLine("lamp", 1),)))
+    saga_command = SagaCommand("inventory", "deduct-stock", name, DeductStock((OrderLine("lamp", 1),)))
     deadline = Deadline.after(WAIT_TIMEOUT_SECONDS, CLOCK.monotonic())
     return await participant.execute(saga_command, CommandContext(name, saga_command.name, "do", 1, deadline))
 
@@ -125,7 +125,7 @@ async def result_or_error(awaitable: Any) -> object:
 
 
 async def test_slow_command_gets_a_late_result_without_delaying_others(
-    peer: grpc.aio.Channel, inventory: FakeInventory
+    peer: grpc.aio.Channel, inventory: FakeStreamingInventoryServicer
 ) -> None:
     multiplexer = make_multiplexer(peer)
     first, slow, third = await send_commands(multiplexer, "a", "slow", "c")
@@ -136,8 +136,8 @@ async def test_slow_command_gets_a_late_result_without_delaying_others(
     assert result_name(await slow) == "slow"
 
 
-async def test_batch_returns_together_without_a_slow_threshold(inventory: FakeInventory) -> None:
-    blocking = FakeInventory(slow_seconds_max=float("inf"))
+async def test_batch_returns_together_without_a_slow_threshold(inventory: FakeStreamingInventoryServicer) -> None:
+    blocking = FakeStreamingInventoryServicer(slow_seconds_max=float("inf"))
     async with serve_grpc(SERVICE, blocking.add_to) as (_, peer), asyncio.TaskGroup() as group:
         submitted = group.create_task(send_commands(make_multiplexer(peer), "a", "slow"))
         await until(lambda: _as_awaitable(len(blocking.received) == 2))
@@ -149,7 +149,9 @@ async def _as_awaitable(value: bool) -> bool:
     return value
 
 
-async def test_slow_command_does_not_block_its_participant(peer: grpc.aio.Channel, inventory: FakeInventory) -> None:
+async def test_slow_command_does_not_block_its_participant(
+    peer: grpc.aio.Channel, inventory: FakeStreamingInventoryServicer
+) -> None:
     participant = make_participant(peer)
     async with asyncio.TaskGroup() as group:
         slow = group.create_task(execute(participant, "slow"))
@@ -161,10 +163,10 @@ async def test_slow_command_does_not_block_its_participant(peer: grpc.aio.Channe
 
 
 async def test_timeout_of_one_command_does_not_close_the_stream(
-    peer: grpc.aio.Channel, inventory: FakeInventory
+    peer: grpc.aio.Channel, inventory: FakeStreamingInventoryServicer
 ) -> None:
     multiplexer = make_multiplexer(peer)
-    blocking = FakeInventory(slow_seconds_max=float("inf"))
+    blocking = FakeStreamingInventoryServicer(slow_seconds_max=float("inf"))
     async with serve_grpc(SERVICE, blocking.add_to) as (_, other):
         await other.channel_ready()
         multiplexer = make_multiplexer(other)
@@ -183,7 +185,7 @@ async def test_timeout_of_one_command_does_not_close_the_stream(
 
 async def test_abandoned_streams_do_not_exhaust_the_stream_limit(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(grpc_multiplexer, "STREAM_LIFETIME_SECONDS", 0.0)
-    blocking = FakeInventory(slow_seconds_max=float("inf"))
+    blocking = FakeStreamingInventoryServicer(slow_seconds_max=float("inf"))
     async with serve_grpc(SERVICE, blocking.add_to) as (_, peer):
         await peer.channel_ready()
         multiplexer = make_multiplexer(peer)
@@ -194,7 +196,7 @@ async def test_abandoned_streams_do_not_exhaust_the_stream_limit(monkeypatch: py
         assert await send_commands(multiplexer, "a") == ["a"]
 
 
-async def test_shutdown_finishes_commands_and_closes_idle_streams(inventory: FakeInventory) -> None:
+async def test_shutdown_finishes_commands_and_closes_idle_streams(inventory: FakeStreamingInventoryServicer) -> None:
     stopping_server, _ = create_server([SERVICE], inventory.add_to)
     port = stopping_server.add_insecure_port("127.0.0.1:0")
     await stopping_server.start()
@@ -214,14 +216,14 @@ async def test_shutdown_finishes_commands_and_closes_idle_streams(inventory: Fak
         assert await watched.code() is grpc.StatusCode.OK
 
 
-async def send_until_rejected(multiplexer: StreamMultiplexer) -> None:
+async def send_until_rejected(multiplexer: GrpcCommandMultiplexer) -> None:
     async with asyncio.timeout(WAIT_TIMEOUT_SECONDS):
         while True:
             await send_commands(multiplexer, "more")
 
 
-async def test_command_fails_over_when_its_server_dies(inventory: FakeInventory) -> None:
-    doomed = FakeInventory(slow_seconds_max=float("inf"))
+async def test_command_fails_over_when_its_server_dies(inventory: FakeStreamingInventoryServicer) -> None:
+    doomed = FakeStreamingInventoryServicer(slow_seconds_max=float("inf"))
     doomed_server, _ = create_server([SERVICE], doomed.add_to)
     port = doomed_server.add_insecure_port("127.0.0.1:0")
     await doomed_server.start()
@@ -241,7 +243,9 @@ async def test_command_fails_over_when_its_server_dies(inventory: FakeInventory)
     assert doomed.received[0] in inventory.received
 
 
-async def test_a_command_succeeds_after_the_network_reset_the_connection(inventory: FakeInventory) -> None:
+async def test_a_command_succeeds_after_the_network_reset_the_connection(
+    inventory: FakeStreamingInventoryServicer,
+) -> None:
     async with serve_grpc(SERVICE, inventory.add_to) as (address, _):
         network = FaultProxy(("127.0.0.1", int(address.rpartition(":")[2])))
         await network.open()
@@ -260,16 +264,18 @@ async def test_unreachable_participant_is_unavailable() -> None:
 
 
 async def test_clock_skew_is_measured_and_does_not_affect_commands() -> None:
-    ahead = FakeInventory(clock=ManualClock(CLOCK.now() + timedelta(minutes=10)))
+    ahead = FakeStreamingInventoryServicer(clock=ManualClock(CLOCK.now() + timedelta(minutes=10)))
     async with serve_grpc(SERVICE, ahead.add_to) as (_, peer):
         assert await execute(make_participant(peer), "a") == {}
     skew = metrics.REGISTRY.get_sample_value(names.METRIC_CLOCK_SKEW_SECONDS, {"peer": "inventory"})
     assert skew == pytest.approx(600, abs=WAIT_TIMEOUT_SECONDS)
 
 
-async def test_streams_are_balanced_across_replicas(inventory: FakeInventory, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_streams_are_balanced_across_replicas(
+    inventory: FakeStreamingInventoryServicer, monkeypatch: pytest.MonkeyPatch
+) -> None:
     monkeypatch.setattr(grpc_multiplexer, "STREAM_LIFETIME_SECONDS", 0.0)
-    other = FakeInventory()
+    other = FakeStreamingInventoryServicer()
     async with (
         serve_grpc(SERVICE, inventory.add_to) as (first, _),
         serve_grpc(SERVICE, other.add_to) as (second, _),
@@ -305,9 +311,9 @@ async def test_malformed_message_ends_the_stream_with_invalid_argument(peer: grp
 
 
 async def test_server_stops_reading_at_the_in_flight_limit(
-    peer: grpc.aio.Channel, inventory: FakeInventory, monkeypatch: pytest.MonkeyPatch
+    peer: grpc.aio.Channel, inventory: FakeStreamingInventoryServicer, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(command_stream, "IN_FLIGHT_MAX", 2)
+    monkeypatch.setattr(grpc_command_stream, "IN_FLIGHT_MAX", 2)
     multiplexer = make_multiplexer(peer)
     async with asyncio.TaskGroup() as group:
         submitted = [group.create_task(send_commands(multiplexer, f"slow-{number}")) for number in range(8)]
@@ -322,9 +328,9 @@ async def test_server_stops_reading_at_the_in_flight_limit(
 
 
 async def test_server_applies_backpressure_to_a_client_that_does_not_read(
-    peer: grpc.aio.Channel, inventory: FakeInventory, monkeypatch: pytest.MonkeyPatch
+    peer: grpc.aio.Channel, inventory: FakeStreamingInventoryServicer, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(command_stream, "IN_FLIGHT_MAX", 100)
+    monkeypatch.setattr(grpc_command_stream, "IN_FLIGHT_MAX", 100)
     call = inventory_pb2_grpc.InventoryServiceStub(peer).Execute()
     message = inventory_pb2.ExecuteRequest(commands=[command("x" * 128)] * 100)
 
@@ -347,7 +353,7 @@ async def test_large_result_set_is_split_across_messages(peer: grpc.aio.Channel)
 
 
 async def test_stream_opened_during_shutdown_is_closed() -> None:
-    streams = StreamLimiter(lambda *_: _as_awaitable(True))
+    streams = GrpcStreamLimiter(lambda *_: _as_awaitable(True))
     streams.close()
 
     async def listen(requests: AsyncIterator[Any], _: Any) -> None:

@@ -9,7 +9,7 @@ import pytest_asyncio
 from fastapi import APIRouter, FastAPI
 
 from libs.edge.docs_pages import prefers_json
-from libs.edge.http import create_app
+from libs.edge.http_app import create_app
 from libs.edge.problem_details import PROBLEM_MEDIA_TYPE
 from libs.edge.problem_types import PROBLEM_TYPES
 

@@ -18,10 +18,10 @@ from opentelemetry.sdk.trace.export.in_memory_span_exporter import InMemorySpanE
 from opentelemetry.trace import SpanKind, StatusCode
 
 from dockyard_contracts.inventory.v1 import inventory_pb2, inventory_pb2_grpc
-from libs.edge import grpc as server
-from libs.edge.grpc import MESSAGE_BYTES_MAX, REQUEST_BYTES_MAX, create_server
+from libs.edge import grpc_server as server
 from libs.edge.grpc_client import call_unary, create_channel
 from libs.edge.grpc_errors import from_rpc_error
+from libs.edge.grpc_server import MESSAGE_BYTES_MAX, REQUEST_BYTES_MAX, create_server
 from libs.edge.grpc_stream_limits import STREAMS_MAX
 from libs.edge.sockets import stop_listening
 from libs.kernel.errors import (
@@ -33,7 +33,7 @@ from libs.kernel.errors import (
     UnavailableError,
 )
 from libs.runtime.clock import SystemClock
-from libs.runtime.grpc_connection_options import CONNECTION_AGE_SECONDS_MAX, GrpcConnectionOptions
+from libs.runtime.grpc_connection_options import CONNECTION_AGE_SECONDS_MAX, GrpcServerConnectionOptions
 from libs.telemetry import metrics, names
 from libs.telemetry.tracing import current_traceparent, save_context
 from tests.integration.edge.servers import HTTP2_SETTINGS_FRAME, closed_port, serve_grpc, unresponsive_grpc_server
@@ -61,7 +61,7 @@ ERRORS: dict[str, Exception] = {
 }
 
 
-class FakeInventory:
+class FakeInventoryServicer:
     """Fake inventory server whose `GetProduct` method raises, hangs or responds, depending on the SKU.
 
     By default, the product name in the response is the traceparent that the handler saw.
@@ -106,12 +106,12 @@ def logged_errors(caplog: pytest.LogCaptureFixture) -> list[logging.LogRecord]:
 
 
 @pytest_asyncio.fixture
-async def inventory() -> FakeInventory:
-    return FakeInventory()
+async def inventory() -> FakeInventoryServicer:
+    return FakeInventoryServicer()
 
 
 @pytest_asyncio.fixture
-async def peer(inventory: FakeInventory) -> AsyncIterator[grpc.aio.Channel]:
+async def peer(inventory: FakeInventoryServicer) -> AsyncIterator[grpc.aio.Channel]:
     async with serve_grpc(SERVICE, inventory.add_to) as (_, opened):
         yield opened
 
@@ -142,7 +142,7 @@ async def test_server_error_is_reraised_by_the_client(peer: grpc.aio.Channel, sk
 
 
 async def test_builtin_grpc_retries_honour_the_pushback_delay(
-    inventory: FakeInventory,
+    inventory: FakeInventoryServicer,
 ) -> None:
     policy = {
         "maxAttempts": 2,
@@ -189,7 +189,7 @@ async def test_internal_error_is_masked_and_logged_once(
     assert errors[0].exc_info is not None and SECRET in str(errors[0].exc_info[1])
 
 
-async def test_timed_out_call_is_in_doubt(peer: grpc.aio.Channel, inventory: FakeInventory) -> None:
+async def test_timed_out_call_is_in_doubt(peer: grpc.aio.Channel, inventory: FakeInventoryServicer) -> None:
     # On a busy machine, the deadline may expire before the call reaches the server.
     while not inventory.started.is_set():
         with pytest.raises(InDoubtError) as raised:
@@ -198,7 +198,7 @@ async def test_timed_out_call_is_in_doubt(peer: grpc.aio.Channel, inventory: Fak
     await asyncio.wait_for(inventory.cancelled.wait(), WAIT_TIMEOUT_SECONDS)
 
 
-async def test_call_is_in_doubt_when_the_server_dies(inventory: FakeInventory) -> None:
+async def test_call_is_in_doubt_when_the_server_dies(inventory: FakeInventoryServicer) -> None:
     server, _ = create_server([SERVICE], inventory.add_to)
     port = server.add_insecure_port("127.0.0.1:0")
     await server.start()
@@ -224,7 +224,7 @@ async def test_unreachable_server_is_unavailable() -> None:
     assert raised.value.code == "peer-unreachable"
 
 
-async def test_channel_reconnects_after_a_server_restart(inventory: FakeInventory) -> None:
+async def test_channel_reconnects_after_a_server_restart(inventory: FakeInventoryServicer) -> None:
     first, _ = create_server([SERVICE], inventory.add_to)
     port = first.add_insecure_port("127.0.0.1:0")
     await first.start()
@@ -239,8 +239,8 @@ async def test_channel_reconnects_after_a_server_restart(inventory: FakeInventor
         await second.stop(0)
 
 
-async def test_calls_are_balanced_across_replicas(inventory: FakeInventory) -> None:
-    other = FakeInventory()
+async def test_calls_are_balanced_across_replicas(inventory: FakeInventoryServicer) -> None:
+    other = FakeInventoryServicer()
     async with (
         serve_grpc(SERVICE, inventory.add_to) as (first, _),
         serve_grpc(SERVICE, other.add_to) as (second, _),
@@ -251,8 +251,11 @@ async def test_calls_are_balanced_across_replicas(inventory: FakeInventory) -> N
             await fetch_product(peer, "lamp")
 
 
-async def test_port_handover_loses_no_call(inventory: FakeInventory) -> None:
-    other, connections = FakeInventory("other"), GrpcConnectionOptions.from_shutdown_delay(2.0, reuse_port=True)
+async def test_port_handover_loses_no_call(inventory: FakeInventoryServicer) -> None:
+    other, connections = (
+        FakeInventoryServicer("other"),
+        GrpcServerConnectionOptions.from_shutdown_delay(2.0, reuse_port=True),
+    )
     async with serve_grpc(SERVICE, inventory.add_to, connections) as (address, _):
         peers = [grpc.aio.insecure_channel(address, [("grpc.use_local_subchannel_pool", 1)]) for _ in range(5)]
         await asyncio.gather(*(fetch_product(peer, "lamp") for peer in peers))
@@ -272,7 +275,7 @@ async def test_port_handover_loses_no_call(inventory: FakeInventory) -> None:
         await successor.stop(0)
 
 
-async def wait_until_served_by(expected: FakeInventory, peer: grpc.aio.Channel) -> None:
+async def wait_until_served_by(expected: FakeInventoryServicer, peer: grpc.aio.Channel) -> None:
     """Call repeatedly until the expected server responds. Any failed call fails the test."""
     while (await fetch_product(peer, "server-name")).product.name != expected.name:
         pass
@@ -296,7 +299,7 @@ async def wait_until_closed(connection: socket.socket) -> None:
             pass
 
 
-async def test_two_servers_do_not_share_a_port(inventory: FakeInventory) -> None:
+async def test_two_servers_do_not_share_a_port(inventory: FakeInventoryServicer) -> None:
     async with serve_grpc(SERVICE, inventory.add_to) as (address, _):
         second, _set_serving = create_server([SERVICE], inventory.add_to)
         with pytest.raises(RuntimeError, match="Failed to bind"):
@@ -304,7 +307,7 @@ async def test_two_servers_do_not_share_a_port(inventory: FakeInventory) -> None
 
 
 async def test_client_cancellation_cancels_the_handler(
-    peer: grpc.aio.Channel, inventory: FakeInventory, caplog: pytest.LogCaptureFixture
+    peer: grpc.aio.Channel, inventory: FakeInventoryServicer, caplog: pytest.LogCaptureFixture
 ) -> None:
     async with asyncio.TaskGroup() as group:
         pending = group.create_task(fetch_product(peer, "never"))
@@ -359,17 +362,17 @@ async def send_and_read_until_closed(address: str, data: bytes) -> bytes:
         writer.close()
 
 
-async def test_idle_connection_is_closed(inventory: FakeInventory, monkeypatch: pytest.MonkeyPatch) -> None:
-    async with serve_grpc(SERVICE, inventory.add_to, GrpcConnectionOptions(0.1)) as (address, _):
+async def test_idle_connection_is_closed(inventory: FakeInventoryServicer, monkeypatch: pytest.MonkeyPatch) -> None:
+    async with serve_grpc(SERVICE, inventory.add_to, GrpcServerConnectionOptions(0.1)) as (address, _):
         await send_and_read_until_closed(address, PREFACE + HTTP2_SETTINGS_FRAME)
     monkeypatch.setattr(server, "HANDSHAKE_TIMEOUT_MS", 100)
     async with serve_grpc(SERVICE, inventory.add_to) as (address, _):
         await send_and_read_until_closed(address, b"")
 
 
-async def test_max_connection_age_does_not_fail_calls(inventory: FakeInventory) -> None:
+async def test_max_connection_age_does_not_fail_calls(inventory: FakeInventoryServicer) -> None:
     async with (
-        serve_grpc(SERVICE, inventory.add_to, GrpcConnectionOptions(0.05)) as (address, peer),
+        serve_grpc(SERVICE, inventory.add_to, GrpcServerConnectionOptions(0.05)) as (address, peer),
         asyncio.TaskGroup() as group,
     ):
         other = group.create_task(send_and_read_until_closed(address, PREFACE + HTTP2_SETTINGS_FRAME))
@@ -378,7 +381,7 @@ async def test_max_connection_age_does_not_fail_calls(inventory: FakeInventory) 
 
 
 async def test_connections_over_the_limit_are_rejected(
-    inventory: FakeInventory, monkeypatch: pytest.MonkeyPatch
+    inventory: FakeInventoryServicer, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(server, "CONNECTIONS_MAX", 1)
     async with serve_grpc(SERVICE, inventory.add_to) as (address, peer):
@@ -387,7 +390,7 @@ async def test_connections_over_the_limit_are_rejected(
 
 
 async def test_calls_over_the_concurrency_limit_queue_at_the_client(
-    inventory: FakeInventory, monkeypatch: pytest.MonkeyPatch
+    inventory: FakeInventoryServicer, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(server, "CONCURRENT_STREAMS_MAX", 1)
     async with serve_grpc(SERVICE, inventory.add_to) as (_, peer), asyncio.TaskGroup() as group:
@@ -422,7 +425,7 @@ async def test_reflection_lists_services_and_descriptors(peer: grpc.aio.Channel,
 
 
 async def test_health_check_reports_status_and_is_not_traced(
-    inventory: FakeInventory, spans: InMemorySpanExporter
+    inventory: FakeInventoryServicer, spans: InMemorySpanExporter
 ) -> None:
     server, set_serving = create_server([SERVICE], inventory.add_to)
     port = server.add_insecure_port("127.0.0.1:0")
@@ -532,7 +535,7 @@ def watch(channel: grpc.aio.Channel) -> Any:
     return health.Watch(health_pb2.HealthCheckRequest(service=SERVICE))
 
 
-async def test_streams_are_limited_per_connection(inventory: FakeInventory) -> None:
+async def test_streams_are_limited_per_connection(inventory: FakeInventoryServicer) -> None:
     # Force a separate connection. By default, gRPC channels share one.
     options = [("grpc.use_local_subchannel_pool", 1)]
     async with (

@@ -16,7 +16,7 @@ from opentelemetry.sdk.trace.export.in_memory_span_exporter import InMemorySpanE
 from opentelemetry.trace import SpanKind, StatusCode
 from pydantic import BaseModel, ConfigDict, Field
 
-from libs.edge.http import create_admin_app, create_app, idempotency_key
+from libs.edge.http_app import create_admin_app, create_app, idempotency_key
 from libs.edge.problem_details import PROBLEM_MEDIA_TYPE, Problem
 from libs.kernel.errors import (
     DockyardError,
@@ -52,13 +52,13 @@ ERRORS: dict[str, DockyardError] = {
 }
 
 
-class BerthIn(BaseModel):
+class SampleRequestBody(BaseModel):
     model_config = ConfigDict(extra="forbid")
     ship: str = Field(min_length=1, max_length=20)
     metres: int = Field(ge=1)
 
 
-class BerthOut(BaseModel):
+class SampleResponseBody(BaseModel):
     ship: str
     key: str
 
@@ -67,9 +67,9 @@ def berths_router(body_read_ended: asyncio.Event) -> APIRouter:
     """Build the routes of a small example service that can succeed and fail in several ways."""
     routes = APIRouter(prefix="/v1", tags=["berths"])
 
-    @routes.post("/berths", status_code=201, response_model=BerthOut)
-    async def book(berth: BerthIn, key: Annotated[str, Depends(idempotency_key)]) -> BerthOut:
-        return BerthOut(ship=berth.ship, key=key)
+    @routes.post("/berths", status_code=201, response_model=SampleResponseBody)
+    async def book(berth: SampleRequestBody, key: Annotated[str, Depends(idempotency_key)]) -> SampleResponseBody:
+        return SampleResponseBody(ship=berth.ship, key=key)
 
     @routes.get("/berths")
     async def list_berths(limit: Annotated[int, Query(ge=1, le=10)] = 5) -> list[int]:
@@ -371,7 +371,7 @@ async def test_every_openapi_reference_resolves(client: httpx.AsyncClient) -> No
 
 async def test_openapi_marks_large_integers_as_int64(client: httpx.AsyncClient) -> None:
     document = (await client.get("/openapi.json")).json()
-    assert document["components"]["schemas"]["BerthIn"]["properties"]["metres"]["format"] == "int64"
+    assert document["components"]["schemas"]["SampleRequestBody"]["properties"]["metres"]["format"] == "int64"
     (limit,) = document["paths"]["/v1/berths"]["get"]["parameters"]
     assert "format" not in limit["schema"]
 

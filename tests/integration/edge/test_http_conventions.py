@@ -8,7 +8,7 @@ import pytest
 import pytest_asyncio
 from fastapi import APIRouter, FastAPI
 
-from libs.edge.http import create_app
+from libs.edge.http_app import create_app
 from libs.edge.problem_details import PROBLEM_MEDIA_TYPE
 from libs.telemetry import metrics, names
 from tests.integration.edge.servers import serve_http

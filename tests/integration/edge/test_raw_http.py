@@ -13,11 +13,20 @@ import pytest
 from fastapi import APIRouter, Depends, FastAPI, Header
 from pydantic import Field
 
-from libs.edge.bodies import RequestBody, StrictJsonRoute
-from libs.edge.http import create_app, idempotency_key
+from libs.edge.http_app import create_app, idempotency_key
 from libs.edge.http_limits import MAX_BODY_BYTES, MAX_HEADER_BYTES
+from libs.edge.json_bodies import RequestBody, StrictJsonRoute
 from libs.edge.problem_details import PROBLEM_MEDIA_TYPE, Problem
-from tests.integration.edge.raw_requests import CASE_GROUPS, CHUNKED, JSON, PIER_JSON, RequestCases, chunked, get, post
+from tests.integration.edge.raw_http_cases import (
+    CASE_GROUPS,
+    CHUNKED,
+    JSON,
+    PIER_JSON,
+    RawHttpCases,
+    chunked,
+    get,
+    post,
+)
 from tests.integration.edge.servers import HTTP_OPTIONS, serve_http
 from tests.waiting import WAIT_TIMEOUT_SECONDS
 
@@ -25,7 +34,7 @@ STATUS_LINE = re.compile(rb"HTTP/1\.1 (\d{3}) ")
 MEGABYTE = b"a" * 1_000_000
 
 
-class Pier(RequestBody):
+class SampleRequestBody(RequestBody):
     name: Annotated[str, Field(max_length=20)]
     metres: int
 
@@ -35,11 +44,11 @@ def app() -> FastAPI:
     routes = APIRouter(prefix="/v1", route_class=StrictJsonRoute)
 
     @routes.post("/piers", status_code=201)
-    async def build(pier: Pier) -> int:
+    async def build(pier: SampleRequestBody) -> int:
         return pier.metres
 
     @routes.post("/harbours", status_code=201, max_body_size=2 * MAX_BODY_BYTES)
-    async def build_large(pier: Pier) -> int:
+    async def build_large(pier: SampleRequestBody) -> int:
         return pier.metres
 
     @routes.get("/piers/{name}")
@@ -96,7 +105,7 @@ def parse_problem(received: bytes) -> Problem:
 
 @pytest.mark.parametrize("cases", CASE_GROUPS.values(), ids=CASE_GROUPS)
 async def test_an_unusual_request_gets_its_status_and_the_server_keeps_serving(
-    app: FastAPI, cases: RequestCases
+    app: FastAPI, cases: RawHttpCases
 ) -> None:
     actual = {}
     async with serve_http(app) as client:
@@ -129,7 +138,7 @@ async def test_a_huge_request_is_rejected_without_being_read(app: FastAPI, start
 
 async def test_oversized_headers_return_431_with_httptools(app: FastAPI) -> None:
     async with serve_http(app, replace(HTTP_OPTIONS, parser="httptools")) as client:
-        response = await client.get("/healthz", headers={"Pier": "a" * MAX_HEADER_BYTES})
+        response = await client.get("/healthz", headers={"X-Padding": "a" * MAX_HEADER_BYTES})
     assert (response.status_code, response.json()["code"]) == (431, "headers-too-large")
 
 

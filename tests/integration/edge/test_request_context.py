@@ -11,7 +11,7 @@ from google.protobuf.empty_pb2 import Empty
 
 from dockyard_contracts.inventory.v1 import inventory_pb2
 from libs.edge.grpc_client import call_unary
-from libs.edge.http import create_admin_app, create_app
+from libs.edge.http_app import create_admin_app, create_app
 from libs.runtime.batching import Batcher
 from libs.runtime.clock import SystemClock
 from libs.runtime.request_context import Priority, RequestContext, current_request, use_request_context
@@ -22,7 +22,7 @@ from tests.waiting import WAIT_TIMEOUT_SECONDS
 SERVICE = inventory_pb2.DESCRIPTOR.services_by_name["InventoryService"].full_name
 
 
-class BatchingService:
+class GatedSampleService:
     """Example service that processes one request at a time, and blocks each until `release` is set."""
 
     def __init__(self) -> None:
@@ -60,7 +60,7 @@ def request_count(status: int) -> float:
 
 
 async def test_queued_work_is_dropped_after_the_client_disconnects() -> None:
-    service = BatchingService()
+    service = GatedSampleService()
     disconnects_before = request_count(499)
     async with serve_http(create_app("quay", "Loads ships.", service.router())) as client, asyncio.TaskGroup() as group:
         first = group.create_task(client.post("/v1/ships/Mary"))
@@ -92,7 +92,7 @@ async def test_queued_work_is_dropped_after_the_client_disconnects() -> None:
 async def test_headers_set_a_read_deadline_and_can_only_lower_priority(
     method: str, headers: dict[str, str], seconds: float | None, priority: Priority
 ) -> None:
-    service = BatchingService()
+    service = GatedSampleService()
     service.release.set()
     async with serve_http(create_app("quay", "Loads ships.", service.router())) as client:
         assert (await client.request(method, "/v1/ships/Mary", headers=headers)).is_success
@@ -103,7 +103,7 @@ async def test_headers_set_a_read_deadline_and_can_only_lower_priority(
 
 
 async def test_admin_requests_have_critical_priority() -> None:
-    service = BatchingService()
+    service = GatedSampleService()
     service.release.set()
     async with serve_http(create_admin_app("quay", routers=[service.router()])) as client:
         assert (await client.get("/v1/ships/Mary")).is_success

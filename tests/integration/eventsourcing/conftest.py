@@ -3,12 +3,12 @@ from collections.abc import AsyncIterator
 import pytest_asyncio
 
 from libs.runtime.database import Database
-from tests.conftest import MakeDatabase
-from tests.integration.eventsourcing.streams import create_schema
+from tests.conftest import DatabaseFactory
+from tests.integration.eventsourcing.event_store_helpers import create_schema
 
 
 @pytest_asyncio.fixture
-async def url(make_database: MakeDatabase) -> str:
+async def url(make_database: DatabaseFactory) -> str:
     """Create a database with the event store and projection tables, and return its URL."""
     url = await make_database("events")
     await create_schema(url)

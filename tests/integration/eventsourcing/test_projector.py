@@ -13,11 +13,16 @@ from libs.eventsourcing.projection import Projector
 from libs.eventsourcing.store import RecordedEvent
 from libs.kernel.errors import InvalidRequestError, UnavailableError
 from libs.runtime.clock import SystemClock
-from libs.runtime.connection import Connection
 from libs.runtime.database import Database
+from libs.runtime.database_connection import Connection
 from libs.telemetry import metrics, names
 from tests.fakes.manual_clock import ManualClock
-from tests.integration.eventsourcing.streams import append_events, execute_all, insert_event_sql, open_transaction
+from tests.integration.eventsourcing.event_store_helpers import (
+    append_events,
+    execute_all,
+    insert_event_sql,
+    open_transaction,
+)
 from tests.waiting import WAIT_TIMEOUT_SECONDS, until
 
 TABLE = """

@@ -8,11 +8,11 @@ from typing import Any, cast
 
 import pytest
 
-from libs.eventsourcing.store import AppendRequest, AppendResult, NewEvent, PostgresEventStore, VersionConflict
-from libs.runtime.connection import Connection
+from libs.eventsourcing.store import AppendRequest, AppendResult, NewEvent, PostgresEventStore, VersionConflictResult
 from libs.runtime.database import Database
-from tests.conftest import MakeDatabase
-from tests.integration.eventsourcing.streams import (
+from libs.runtime.database_connection import Connection
+from tests.conftest import DatabaseFactory
+from tests.integration.eventsourcing.event_store_helpers import (
     NOON,
     append_events,
     create_schema,
@@ -21,7 +21,7 @@ from tests.integration.eventsourcing.streams import (
     read_page,
     visible_events,
 )
-from tests.transactions import rolled_back
+from tests.transaction_rollback import rolled_back
 
 WRITERS = 6
 TRANSACTIONS = 60
@@ -37,7 +37,7 @@ async def test_an_open_writer_blocks_readers_and_is_not_skipped(url: str, databa
     assert await visible_events(database) == ["early 1", "slow 1", "quick 1"]
 
 
-class InterruptedConnection:
+class AfterQueryHookConnection:
     """Connection wrapper that runs a callback once, after the first `execute`."""
 
     def __init__(self, connection: Connection, callback: Callable[[], Awaitable[object]]) -> None:
@@ -58,7 +58,7 @@ async def test_a_commit_during_a_read_is_not_skipped(url: str, database: Databas
     await append_events(database, "early")
     async with open_transaction(url, insert_event_sql("slow")) as slow, database.read() as connection:
         await append_events(database, "quick")
-        interrupted = InterruptedConnection(connection, lambda: slow.execute("COMMIT"))
+        interrupted = AfterQueryHookConnection(connection, lambda: slow.execute("COMMIT"))
         first = await PostgresEventStore(cast(Connection, interrupted)).read_after(0, 1000)
     result = [f"{event.stream_id} {event.version}" for event in first.events]
     assert result + await visible_events(database, first.reached) == ["early 1", "slow 1", "quick 1"]
@@ -104,7 +104,7 @@ async def test_a_prepared_writer_blocks_readers_until_it_commits(url: str, datab
 
 
 async def test_writers_in_another_database_do_not_block_readers(
-    make_database: MakeDatabase, database: Database
+    make_database: DatabaseFactory, database: Database
 ) -> None:
     other = await make_database("other")
     await create_schema(other)
@@ -122,7 +122,7 @@ async def test_a_reader_resumes_after_a_partial_page(database: Database) -> None
 
 
 @dataclass
-class WriterProgress:
+class ConcurrentWritersState:
     """The (stream id, version) pairs committed so far, and the number of writers that are still running."""
 
     committed: set[tuple[str, int]] = field(default_factory=set)
@@ -132,7 +132,7 @@ class WriterProgress:
 @pytest.mark.parametrize("seed", range(3))
 async def test_a_reader_misses_no_event_of_concurrent_writers(database: Database, seed: int) -> None:
     """Check that a polling reader misses no event while concurrent writers commit and roll back at random."""
-    progress = WriterProgress()
+    progress = ConcurrentWritersState()
     async with asyncio.TaskGroup() as group:
         for number in range(WRITERS):
             group.create_task(write(database, progress, number, seeded_rng(seed * WRITERS + number)))
@@ -150,7 +150,7 @@ def seeded_rng(seed: int) -> Random:
     return Random(seed)  # noqa: S311
 
 
-async def write(database: Database, progress: WriterProgress, number: int, rng: Random) -> None:
+async def write(database: Database, progress: ConcurrentWritersState, number: int, rng: Random) -> None:
     """Run transactions that append to new streams and, half of the time, to one stream shared by all writers."""
     for iteration in range(TRANSACTIONS):
         appends = [(f"{number}-{iteration}-{part}", 0) for part in range(rng.randint(1, 3))]
@@ -169,7 +169,7 @@ async def write(database: Database, progress: WriterProgress, number: int, rng: 
     progress.active_writers -= 1
 
 
-async def read(database: Database, progress: WriterProgress, rng: Random) -> list[tuple[str, int]]:
+async def read(database: Database, progress: ConcurrentWritersState, rng: Random) -> list[tuple[str, int]]:
     result: list[tuple[str, int]] = []
     position = 0
     while True:
@@ -190,7 +190,7 @@ async def test_a_version_conflict_in_a_batch_affects_only_its_stream(database: D
             [AppendRequest("a", 1, [event, event]), AppendRequest("b", 0, [event]), AppendRequest("c", 5, [event])]
         )
         streams = await store.load(["a", "b", "c"])
-    assert [type(outcome) for outcome in outcomes] == [AppendResult, AppendResult, VersionConflict]
+    assert [type(outcome) for outcome in outcomes] == [AppendResult, AppendResult, VersionConflictResult]
     assert {name: [recorded.version for recorded in events] for name, events in streams.items()} == {
         "a": [1, 2, 3],
         "b": [1],
@@ -201,5 +201,10 @@ async def test_a_version_conflict_in_a_batch_affects_only_its_stream(database: D
 
 async def test_append_with_a_stale_version_conflicts(database: Database) -> None:
     await append_events(database, "a")
-    for version, expected in ((1, AppendResult), (1, VersionConflict), (0, VersionConflict), (2, AppendResult)):
+    for version, expected in (
+        (1, AppendResult),
+        (1, VersionConflictResult),
+        (0, VersionConflictResult),
+        (2, AppendResult),
+    ):
         assert isinstance(await append_events(database, "a", after=version), expected)

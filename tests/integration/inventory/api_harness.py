@@ -14,14 +14,14 @@ from tests.integration.edge.servers import serve_components
 
 
 @dataclass(frozen=True, slots=True)
-class InventoryClients:
+class InventoryApiClients:
     http: httpx.AsyncClient
     # Quoted because the async stub class exists only for type checkers.
     stub: "inventory_pb2_grpc.InventoryServiceAsyncStub"
 
 
 @asynccontextmanager
-async def serve_inventory(database_url: str, **settings: Any) -> AsyncIterator[InventoryClients]:
+async def serve_inventory(database_url: str, **settings: Any) -> AsyncIterator[InventoryApiClients]:
     """Run the inventory service's REST API, gRPC API and background tasks, and yield clients for both APIs."""
     async with (
         PROCESS.build(
@@ -29,4 +29,4 @@ async def serve_inventory(database_url: str, **settings: Any) -> AsyncIterator[I
         ) as components,
         serve_components(components) as (client, channel),
     ):
-        yield InventoryClients(client, inventory_pb2_grpc.InventoryServiceStub(channel))
+        yield InventoryApiClients(client, inventory_pb2_grpc.InventoryServiceStub(channel))

@@ -6,19 +6,19 @@ from contextlib import asynccontextmanager
 from dockyard_contracts.events.v1 import events_pb2
 from libs.kernel.money import Money
 from libs.participant.barrier import BarrierKey, ExecutionMode, Operation
-from libs.participant.commands import Command
-from libs.participant.service import ParticipantResources
+from libs.participant.commands import ParticipantCommand
+from libs.participant.service_assembly import ParticipantResources
 from services.inventory.config import InventorySettings
-from services.inventory.domain import Line, new_product
+from services.inventory.domain import DeductionLine, new_product
 from services.inventory.handlers import (
     CreateProducts,
     InventoryAction,
-    InventoryResult,
+    InventoryCommandResult,
     build_command,
     build_completion_command,
     build_deduct_command,
 )
-from services.inventory.main import MIGRATIONS, InventoryService
+from services.inventory.main import MIGRATIONS, InventoryComponents
 from tests.integration.participant.harness import LEASE_MS, BatchParticipantHarness, open_resources, settings_for
 
 __all__ = ["MIGRATIONS", "InventoryHarness", "open_inventory"]
@@ -34,9 +34,9 @@ SELECT_STOCK_MISMATCHES = """
 """
 
 
-class InventoryHarness(BatchParticipantHarness[Command[InventoryAction], InventoryResult]):
+class InventoryHarness(BatchParticipantHarness[ParticipantCommand[InventoryAction], InventoryCommandResult]):
     def __init__(self, resources: ParticipantResources[InventorySettings]) -> None:
-        inventory = InventoryService(resources)
+        inventory = InventoryComponents(resources)
         super().__init__(resources, inventory.dispatcher, inventory.queries, inventory.checkout_handler)
         self.handler = inventory.handlers
         self.queries = inventory.queries
@@ -76,34 +76,34 @@ async def open_inventory(url: str) -> AsyncIterator[InventoryHarness]:
         yield inventory
 
 
-def create_products(key: str, price: int = 100, **stock: int) -> Command[InventoryAction]:
+def create_products(key: str, price: int = 100, **stock: int) -> ParticipantCommand[InventoryAction]:
     products = tuple(new_product(sku, sku, Money(price, "EUR"), count) for sku, count in stock.items())
     return build_command(BarrierKey(f"key:{key}", "create-products", Operation.DO), products, CreateProducts(products))
 
 
-def deduct(transaction_id: str, **lines: int) -> Command[InventoryAction]:
+def deduct(transaction_id: str, **lines: int) -> ParticipantCommand[InventoryAction]:
     return build_deduct_command(transaction_id, build_lines(**lines))
 
 
-def hold(transaction_id: str, lease_ms: int = LEASE_MS, **lines: int) -> Command[InventoryAction]:
+def hold(transaction_id: str, lease_ms: int = LEASE_MS, **lines: int) -> ParticipantCommand[InventoryAction]:
     return build_deduct_command(transaction_id, build_lines(**lines), ExecutionMode.RESERVE, lease_ms)
 
 
-def prepare(transaction_id: str, **lines: int) -> Command[InventoryAction]:
+def prepare(transaction_id: str, **lines: int) -> ParticipantCommand[InventoryAction]:
     return build_deduct_command(transaction_id, build_lines(**lines), ExecutionMode.PREPARE)
 
 
-def confirm(transaction_id: str, mode: ExecutionMode = ExecutionMode.RESERVE) -> Command[InventoryAction]:
+def confirm(transaction_id: str, mode: ExecutionMode = ExecutionMode.RESERVE) -> ParticipantCommand[InventoryAction]:
     return build_completion_command(transaction_id, Operation.CONFIRM, mode)
 
 
-def restock(transaction_id: str, mode: ExecutionMode = ExecutionMode.IMMEDIATE) -> Command[InventoryAction]:
+def restock(transaction_id: str, mode: ExecutionMode = ExecutionMode.IMMEDIATE) -> ParticipantCommand[InventoryAction]:
     return build_completion_command(transaction_id, Operation.UNDO, mode)
 
 
-def build_lines(**lines: int) -> tuple[Line, ...]:
-    return tuple(Line(sku, count) for sku, count in lines.items())
+def build_lines(**lines: int) -> tuple[DeductionLine, ...]:
+    return tuple(DeductionLine(sku, count) for sku, count in lines.items())
 
 
-def result_with(**lines: int) -> InventoryResult:
-    return InventoryResult(lines=build_lines(**lines))
+def result_with(**lines: int) -> InventoryCommandResult:
+    return InventoryCommandResult(lines=build_lines(**lines))

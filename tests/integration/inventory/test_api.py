@@ -20,8 +20,8 @@ from libs.kernel.errors import (
     RejectedError,
 )
 from libs.kernel.field_constraints import FIELD_CONSTRAINTS
-from tests.conftest import MakeDatabase
-from tests.integration.inventory.api_harness import InventoryClients, serve_inventory
+from tests.conftest import DatabaseFactory
+from tests.integration.inventory.api_harness import InventoryApiClients, serve_inventory
 from tests.integration.inventory.harness import MIGRATIONS
 from tests.waiting import WAIT_TIMEOUT_SECONDS
 
@@ -29,7 +29,7 @@ DO, UNDO = participant_pb2.OPERATION_DO, participant_pb2.OPERATION_UNDO
 
 
 @pytest_asyncio.fixture
-async def inventory(make_database: MakeDatabase) -> AsyncIterator[InventoryClients]:
+async def inventory(make_database: DatabaseFactory) -> AsyncIterator[InventoryApiClients]:
     async with serve_inventory(await make_database("inventory", MIGRATIONS)) as service:
         created = await post(service, "/v1/products", catalogue_body(lamp=10, rope=1), key="catalogue")
         assert created.status_code == 201
@@ -39,7 +39,7 @@ async def inventory(make_database: MakeDatabase) -> AsyncIterator[InventoryClien
 # REST API.
 
 
-async def post(inventory: InventoryClients, path: str, body: Any = None, key: str = "k") -> httpx.Response:
+async def post(inventory: InventoryApiClients, path: str, body: Any = None, key: str = "k") -> httpx.Response:
     return await inventory.http.post(path, json=body, headers={"Idempotency-Key": key} if key else {})
 
 
@@ -61,13 +61,13 @@ def parse_problem(response: httpx.Response) -> tuple[int, str]:
     return response.status_code, response.json()["code"]
 
 
-async def get_stock_levels(inventory: InventoryClients, sku: str) -> tuple[int, int, int]:
+async def get_stock_levels(inventory: InventoryApiClients, sku: str) -> tuple[int, int, int]:
     """Return a product's (on hand, sold, received) counts from the REST API."""
     body = (await inventory.http.get(f"/v1/products/{sku}")).json()
     return body["on_hand"], body["sold"], body["received"]
 
 
-async def test_a_product_can_be_read_as_it_was_created(inventory: InventoryClients) -> None:
+async def test_a_product_can_be_read_as_it_was_created(inventory: InventoryApiClients) -> None:
     created = (await post(inventory, "/v1/products", catalogue_body(anvil=3))).json()["products"]
     assert created == [(await inventory.http.get("/v1/products/anvil")).json()]
     assert created == [
@@ -75,7 +75,7 @@ async def test_a_product_can_be_read_as_it_was_created(inventory: InventoryClien
     ]
 
 
-async def test_creating_an_existing_product_updates_price_but_not_stock(inventory: InventoryClients) -> None:
+async def test_creating_an_existing_product_updates_price_but_not_stock(inventory: InventoryApiClients) -> None:
     (lamp,) = (await post(inventory, "/v1/products", {"products": [product_body("lamp", 99, 5200, "Lamp 2")]})).json()[
         "products"
     ]
@@ -83,7 +83,7 @@ async def test_creating_an_existing_product_updates_price_but_not_stock(inventor
     assert await get_stock_levels(inventory, "lamp") == (10, 0, 10)
 
 
-async def test_products_are_listed_by_sku_page_by_page(inventory: InventoryClients) -> None:
+async def test_products_are_listed_by_sku_page_by_page(inventory: InventoryApiClients) -> None:
     skus, token = [], ""
     while True:
         page = (await inventory.http.get("/v1/products", params={"page_size": 1, "page_token": token})).json()
@@ -93,7 +93,7 @@ async def test_products_are_listed_by_sku_page_by_page(inventory: InventoryClien
     assert skus == [["lamp"], ["rope"]]
 
 
-async def test_lookup_by_sku_omits_unknown_products(inventory: InventoryClients) -> None:
+async def test_lookup_by_sku_omits_unknown_products(inventory: InventoryApiClients) -> None:
     body = (await inventory.http.get("/v1/products", params={"sku": ["rope", "kite", "lamp"]})).json()
     assert [item["sku"] for item in body["products"]] == ["rope", "lamp"]
     request = inventory_pb2.ListProductsRequest(skus=["kite", "lamp"])
@@ -105,14 +105,14 @@ async def test_lookup_by_sku_omits_unknown_products(inventory: InventoryClients)
         )
 
 
-async def test_a_delivery_is_received_once(inventory: InventoryClients) -> None:
+async def test_a_delivery_is_received_once(inventory: InventoryApiClients) -> None:
     for _ in range(2):
         received = await post(inventory, "/v1/products/lamp/receipts", {"quantity": 5})
         assert (received.status_code, received.json()["on_hand"]) == (201, 15)
     assert await get_stock_levels(inventory, "lamp") == (15, 0, 15)
 
 
-async def test_rest_deduction_and_restock_are_idempotent(inventory: InventoryClients) -> None:
+async def test_rest_deduction_and_restock_are_idempotent(inventory: InventoryApiClients) -> None:
     for _ in range(2):
         taken = await post(inventory, "/v1/deductions", lines_body(lamp=2))
         assert (taken.status_code, taken.json()) == (201, {"transaction_id": "key:k", **lines_body(lamp=2)})
@@ -123,7 +123,7 @@ async def test_rest_deduction_and_restock_are_idempotent(inventory: InventoryCli
     assert await get_stock_levels(inventory, "lamp") == (10, 0, 10)
 
 
-async def test_out_of_stock_rejection_has_details_and_is_replayed(inventory: InventoryClients) -> None:
+async def test_out_of_stock_rejection_has_details_and_is_replayed(inventory: InventoryApiClients) -> None:
     response = await post(inventory, "/v1/deductions", lines_body(lamp=1, rope=2))
     assert parse_problem(response) == (409, "out-of-stock")
     assert response.json()["details"] == {"sku": "rope", "requested": "2", "on_hand": "1"}
@@ -132,7 +132,7 @@ async def test_out_of_stock_rejection_has_details_and_is_replayed(inventory: Inv
     assert await get_stock_levels(inventory, "lamp") == (10, 0, 10)
 
 
-async def test_idempotency_key_reuse_is_rejected(inventory: InventoryClients) -> None:
+async def test_idempotency_key_reuse_is_rejected(inventory: InventoryApiClients) -> None:
     requests: tuple[tuple[str, Any, Any], ...] = (
         ("/v1/products", catalogue_body(anvil=1), catalogue_body(anvil=2)),
         ("/v1/products/lamp/receipts", {"quantity": 1}, {"quantity": 2}),
@@ -153,14 +153,14 @@ async def test_idempotency_key_reuse_is_rejected(inventory: InventoryClients) ->
     assert await get_stock_levels(inventory, "lamp") == (10, 1, 11)
 
 
-async def test_transaction_is_deducted_once_across_idempotency_keys(inventory: InventoryClients) -> None:
+async def test_transaction_is_deducted_once_across_idempotency_keys(inventory: InventoryApiClients) -> None:
     for key in ("k1", "k2"):
         response = await post(inventory, "/v1/deductions", lines_body(lamp=1) | {"transaction_id": "t1"}, key)
         assert response.status_code == 201
     assert await get_stock_levels(inventory, "lamp") == (9, 1, 10)
 
 
-async def test_every_post_requires_an_idempotency_key(inventory: InventoryClients) -> None:
+async def test_every_post_requires_an_idempotency_key(inventory: InventoryApiClients) -> None:
     for path in ("/v1/products", "/v1/products/lamp/receipts", "/v1/deductions", "/v1/deductions/t1/restock"):
         assert parse_problem(await post(inventory, path, {}, key="")) == (400, "idempotency-key-missing")
 
@@ -186,7 +186,7 @@ INVALID_REQUESTS: tuple[tuple[str, Any], ...] = (
 )
 
 
-async def test_invalid_rest_request_is_rejected(inventory: InventoryClients) -> None:
+async def test_invalid_rest_request_is_rejected(inventory: InventoryApiClients) -> None:
     for number, (path, body) in enumerate(INVALID_REQUESTS):
         response = await post(inventory, path, body, key=f"k{number}")
         assert response.status_code in {400, 422}, (path, body)
@@ -194,7 +194,7 @@ async def test_invalid_rest_request_is_rejected(inventory: InventoryClients) -> 
         assert (await inventory.http.get(path)).status_code in {400, 422}, path
 
 
-async def test_validation_error_distinguishes_wrong_type_from_wrong_pattern(inventory: InventoryClients) -> None:
+async def test_validation_error_distinguishes_wrong_type_from_wrong_pattern(inventory: InventoryApiClients) -> None:
     details = []
     for sku in (5, "a b"):
         response = await post(inventory, "/v1/deductions", {"lines": [{"sku": sku, "quantity": 1}]}, key="k")
@@ -205,7 +205,7 @@ async def test_validation_error_distinguishes_wrong_type_from_wrong_pattern(inve
 NUL_PAGE_TOKEN_PATH = "/v1/products?page_token=AA"
 
 
-async def test_unknown_product_returns_404(inventory: InventoryClients) -> None:
+async def test_unknown_product_returns_404(inventory: InventoryApiClients) -> None:
     assert parse_problem(await inventory.http.get("/v1/products/unicorn")) == (404, "not-found")
     response = await post(inventory, "/v1/products/unicorn/receipts", {"quantity": 1})
     assert parse_problem(response) == (404, "not-found")
@@ -218,7 +218,7 @@ def line(sku: str, quantity: int) -> kernel_pb2.Line:
     return kernel_pb2.Line(sku=sku, quantity=quantity)
 
 
-async def test_grpc_create_receive_deduct_and_restock_flow(inventory: InventoryClients) -> None:
+async def test_grpc_create_receive_deduct_and_restock_flow(inventory: InventoryApiClients) -> None:
     stub = inventory.stub
     price = kernel_pb2.Money(minor_units=700, currency="EUR")
     new_products = [
@@ -277,7 +277,7 @@ GRPC_ERROR_CASES: tuple[tuple[str, Any, type[DockyardError]], ...] = (
 )
 
 
-async def test_grpc_errors_map_to_platform_errors(inventory: InventoryClients) -> None:
+async def test_grpc_errors_map_to_platform_errors(inventory: InventoryApiClients) -> None:
     await call_unary(inventory.stub.DeductStock, deduct_request("taken"), WAIT_TIMEOUT_SECONDS)
     for method, message, error in GRPC_ERROR_CASES:
         with pytest.raises(error):
@@ -301,7 +301,7 @@ def build_command(
     return inventory_pb2.Command(context=command_context, deduct_stock=inventory_pb2.DeductStock(lines=[line(sku, 1)]))
 
 
-async def execute_batch(inventory: InventoryClients, *commands: inventory_pb2.Command) -> list[str]:
+async def execute_batch(inventory: InventoryApiClients, *commands: inventory_pb2.Command) -> list[str]:
     """Call `ExecuteBatch` and return a short summary of each result, such as "stock_deducted"."""
     request = inventory_pb2.ExecuteBatchRequest(commands=commands)
     return [
@@ -323,7 +323,7 @@ def _summarise_result(result: inventory_pb2.Result) -> str:
             return kind
 
 
-async def test_batch_results_are_in_command_order(inventory: InventoryClients) -> None:
+async def test_batch_results_are_in_command_order(inventory: InventoryApiClients) -> None:
     first = [
         build_command("t1"),
         build_command("t2", sku="unicorn"),
@@ -351,7 +351,7 @@ async def test_batch_results_are_in_command_order(inventory: InventoryClients) -
     )
 
 
-async def test_action_duplicate_and_undo_in_one_batch_run_in_sequence(inventory: InventoryClients) -> None:
+async def test_action_duplicate_and_undo_in_one_batch_run_in_sequence(inventory: InventoryApiClients) -> None:
     results = await execute_batch(
         inventory, build_command("t1"), build_command("t1"), build_command("t1", UNDO), build_command("t1", UNDO)
     )
@@ -359,7 +359,7 @@ async def test_action_duplicate_and_undo_in_one_batch_run_in_sequence(inventory:
     assert await get_stock_levels(inventory, "lamp") == (10, 0, 10)
 
 
-async def test_concurrent_duplicate_batches_deduct_once(inventory: InventoryClients) -> None:
+async def test_concurrent_duplicate_batches_deduct_once(inventory: InventoryApiClients) -> None:
     commands = [build_command(f"t{number}") for number in range(20)]
     results = await asyncio.gather(execute_batch(inventory, *commands), execute_batch(inventory, *reversed(commands)))
     assert results[0] == list(reversed(results[1]))
@@ -367,7 +367,7 @@ async def test_concurrent_duplicate_batches_deduct_once(inventory: InventoryClie
     assert await get_stock_levels(inventory, "lamp") == (0, 10, 10)
 
 
-async def test_invalid_command_does_not_fail_its_batch(inventory: InventoryClients) -> None:
+async def test_invalid_command_does_not_fail_its_batch(inventory: InventoryApiClients) -> None:
     mixed = build_command("t1", UNDO)
     mixed.deduct_stock.lines.append(line("lamp", 1))
     invalid_commands = [
@@ -383,6 +383,6 @@ async def test_invalid_command_does_not_fail_its_batch(inventory: InventoryClien
     ]
 
 
-async def test_oversized_batch_is_rejected(inventory: InventoryClients) -> None:
+async def test_oversized_batch_is_rejected(inventory: InventoryApiClients) -> None:
     with pytest.raises(InvalidRequestError):
         await execute_batch(inventory, *(build_command(f"t{number}") for number in range(501)))

@@ -6,13 +6,13 @@ import pytest
 
 from dockyard_contracts.events.v1 import events_pb2
 from dockyard_contracts.kernel.v1 import kernel_pb2
-from libs.messaging.event import Delivery
+from libs.messaging.event_envelopes import DeliveredEvent
+from tests.checkout_event_helpers import make_event as make_peer_event
+from tests.checkout_event_helpers import publish
 from tests.integration.inventory.api_harness import serve_inventory
 from tests.integration.inventory.harness import InventoryHarness, hold
 from tests.integration.participant.participant_adapters import TRACEPARENT, to_delivery
-from tests.peer_stubs import make_event as make_peer_event
-from tests.peer_stubs import publish
-from tests.redis_keys import NAMESPACE
+from tests.redis_namespace import NAMESPACE
 from tests.waiting import until
 
 
@@ -28,15 +28,15 @@ def build_order_event(order_id: str, coordination: str = "choreographed", **quan
     )
 
 
-def order_placed(order_id: str, coordination: str = "choreographed", **quantities: int) -> Delivery:
+def order_placed(order_id: str, coordination: str = "choreographed", **quantities: int) -> DeliveredEvent:
     return to_delivery(build_order_event(order_id, coordination, **quantities))
 
 
-def payment_rejected(order_id: str) -> Delivery:
+def payment_rejected(order_id: str) -> DeliveredEvent:
     return to_delivery(events_pb2.PaymentRejected(order_id=order_id, code="card-declined", message="no"))
 
 
-def payment_refunded(order_id: str) -> Delivery:
+def payment_refunded(order_id: str) -> DeliveredEvent:
     return to_delivery(events_pb2.PaymentRefunded(order_id=order_id, code="zone-not-served", message="too far"))
 
 

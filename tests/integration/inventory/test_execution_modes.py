@@ -12,8 +12,8 @@ from dockyard_contracts.kernel.v1 import kernel_pb2
 from dockyard_contracts.participant.v1 import participant_pb2
 from libs.edge.grpc_client import call_unary
 from libs.kernel.errors import InvalidRequestError
-from tests.conftest import MakeDatabase
-from tests.integration.inventory.api_harness import InventoryClients, serve_inventory
+from tests.conftest import DatabaseFactory
+from tests.integration.inventory.api_harness import InventoryApiClients, serve_inventory
 from tests.integration.inventory.harness import MIGRATIONS
 from tests.integration.participant.stub_coordinator import serve_coordinator
 from tests.waiting import WAIT_TIMEOUT_SECONDS, until
@@ -32,13 +32,13 @@ MODES = [IMMEDIATE, RESERVE, PREPARE]
 
 
 @pytest_asyncio.fixture
-async def inventory(make_database: MakeDatabase) -> AsyncIterator[InventoryClients]:
+async def inventory(make_database: DatabaseFactory) -> AsyncIterator[InventoryApiClients]:
     async with serve_inventory(await make_database("inventory", MIGRATIONS)) as service:
         await seed_products(service)
         yield service
 
 
-async def seed_products(service: InventoryClients) -> None:
+async def seed_products(service: InventoryApiClients) -> None:
     """Create ten lamps and one rope through the REST API."""
     price = {"minor_units": 4900, "currency": "EUR"}
     products = [
@@ -67,7 +67,7 @@ def build_command(
             return inventory_pb2.Command(context=command_context, deduct_stock=inventory_pb2.DeductStock(lines=lines))
 
 
-async def execute_batch(inventory: InventoryClients, *commands: inventory_pb2.Command) -> list[str]:
+async def execute_batch(inventory: InventoryApiClients, *commands: inventory_pb2.Command) -> list[str]:
     """Call `ExecuteBatch` and return a short summary of each result, such as "confirmed lamp=2"."""
     request = inventory_pb2.ExecuteBatchRequest(commands=commands)
     return [
@@ -89,7 +89,7 @@ def _summarise_result(result: inventory_pb2.Result) -> str:
             return f"{kind} {lines or 'nothing'}"
 
 
-async def get_stock_levels(inventory: InventoryClients, sku: str = "lamp") -> tuple[int, int, int]:
+async def get_stock_levels(inventory: InventoryApiClients, sku: str = "lamp") -> tuple[int, int, int]:
     """Return a product's (on hand, reserved, sold) counts, after checking that REST and gRPC agree."""
     rest_body = (await inventory.http.get(f"/v1/products/{sku}")).json()
     product = (
@@ -102,7 +102,7 @@ async def get_stock_levels(inventory: InventoryClients, sku: str = "lamp") -> tu
 
 @pytest.mark.parametrize(("mode", "before_confirm"), [(RESERVE, (8, 2, 0)), (PREPARE, (10, 0, 0))])
 async def test_confirm_sells_held_or_prepared_stock(
-    inventory: InventoryClients, mode: participant_pb2.ExecutionMode.ValueType, before_confirm: tuple[int, int, int]
+    inventory: InventoryApiClients, mode: participant_pb2.ExecutionMode.ValueType, before_confirm: tuple[int, int, int]
 ) -> None:
     assert await execute_batch(inventory, build_command("t1", DO, mode)) == ["stock_deducted lamp=2"]
     assert await get_stock_levels(inventory) == before_confirm
@@ -113,7 +113,7 @@ async def test_confirm_sells_held_or_prepared_stock(
 
 @pytest.mark.parametrize("mode", MODES)
 async def test_undo_restores_stock_in_every_mode(
-    inventory: InventoryClients, mode: participant_pb2.ExecutionMode.ValueType
+    inventory: InventoryApiClients, mode: participant_pb2.ExecutionMode.ValueType
 ) -> None:
     await execute_batch(inventory, build_command("t1", DO, mode))
     for _ in range(2):
@@ -126,7 +126,7 @@ async def test_undo_restores_stock_in_every_mode(
 
 @pytest.mark.parametrize("mode", MODES)
 async def test_early_undo_blocks_the_action_in_every_mode(
-    inventory: InventoryClients, mode: participant_pb2.ExecutionMode.ValueType
+    inventory: InventoryApiClients, mode: participant_pb2.ExecutionMode.ValueType
 ) -> None:
     assert await execute_batch(inventory, build_command("t1", UNDO, mode)) == ["restocked nothing"]
     assert await execute_batch(inventory, build_command("t1", DO, mode)) == ["already-compensated"]
@@ -134,7 +134,7 @@ async def test_early_undo_blocks_the_action_in_every_mode(
 
 @pytest.mark.parametrize("mode", MODES)
 async def test_undo_without_a_mode_compensates_every_mode(
-    inventory: InventoryClients, mode: participant_pb2.ExecutionMode.ValueType
+    inventory: InventoryApiClients, mode: participant_pb2.ExecutionMode.ValueType
 ) -> None:
     await execute_batch(inventory, build_command("t1", DO, mode))
     if mode != IMMEDIATE:
@@ -147,7 +147,7 @@ async def test_undo_without_a_mode_compensates_every_mode(
 
 @pytest.mark.parametrize("mode", [RESERVE, PREPARE])
 async def test_confirm_after_undo_has_no_effect(
-    inventory: InventoryClients, mode: participant_pb2.ExecutionMode.ValueType
+    inventory: InventoryApiClients, mode: participant_pb2.ExecutionMode.ValueType
 ) -> None:
     await execute_batch(inventory, build_command("t1", DO, mode))
     await execute_batch(inventory, build_command("t1", UNDO, mode))
@@ -156,7 +156,7 @@ async def test_confirm_after_undo_has_no_effect(
     assert await get_stock_levels(inventory) == (10, 0, 0)
 
 
-async def test_batch_can_mix_execution_modes(inventory: InventoryClients) -> None:
+async def test_batch_can_mix_execution_modes(inventory: InventoryApiClients) -> None:
     results = await execute_batch(
         inventory,
         build_command("t1", DO, RESERVE),
@@ -174,7 +174,7 @@ async def test_batch_can_mix_execution_modes(inventory: InventoryClients) -> Non
     ]
 
 
-async def test_invalid_command_does_not_fail_its_batch(inventory: InventoryClients) -> None:
+async def test_invalid_command_does_not_fail_its_batch(inventory: InventoryApiClients) -> None:
     mixed = build_command("t1", CONFIRM)
     mixed.restock.SetInParent()
     unknown_mode = build_command("t6")
@@ -196,7 +196,7 @@ async def test_invalid_command_does_not_fail_its_batch(inventory: InventoryClien
 
 
 async def get_trail(
-    inventory: InventoryClients, transaction_id: str = "t1"
+    inventory: InventoryApiClients, transaction_id: str = "t1"
 ) -> tuple[list[str], list[tuple[str, bool]]]:
     """Return a transaction's audit trail, after checking that REST and gRPC agree.
 
@@ -218,7 +218,7 @@ async def get_trail(
     return summary
 
 
-async def test_the_trail_of_a_deduction(inventory: InventoryClients) -> None:
+async def test_the_trail_of_a_deduction(inventory: InventoryApiClients) -> None:
     assert await get_trail(inventory) == ([], [])
     await execute_batch(inventory, build_command("t1"))
     assert await get_trail(inventory) == (["stock deducted"], [])
@@ -226,14 +226,14 @@ async def test_the_trail_of_a_deduction(inventory: InventoryClients) -> None:
     assert await get_trail(inventory) == (["stock deducted", "stock returned"], [])
 
 
-async def test_the_trail_of_held_stock(inventory: InventoryClients) -> None:
+async def test_the_trail_of_held_stock(inventory: InventoryApiClients) -> None:
     await execute_batch(inventory, build_command("t1", DO, RESERVE))
     assert await get_trail(inventory) == (["stock held"], [("stock held", False)])
     await execute_batch(inventory, build_command("t1", CONFIRM, RESERVE))
     assert await get_trail(inventory) == (["stock held", "deduction confirmed"], [("stock held", True)])
 
 
-async def test_the_trail_of_a_prepared_deduction(inventory: InventoryClients) -> None:
+async def test_the_trail_of_a_prepared_deduction(inventory: InventoryApiClients) -> None:
     locked = "rows locked by a prepared transaction"
     await execute_batch(inventory, build_command("t1", DO, PREPARE))
     assert await get_trail(inventory) == (["deduction prepared"], [(locked, False)])
@@ -241,7 +241,7 @@ async def test_the_trail_of_a_prepared_deduction(inventory: InventoryClients) ->
     assert await get_trail(inventory) == (["deduction prepared", "deduction confirmed"], [(locked, True)])
 
 
-async def test_effect_is_active_until_compensated(inventory: InventoryClients) -> None:
+async def test_effect_is_active_until_compensated(inventory: InventoryApiClients) -> None:
     async def get_active_effects(transaction_id: str) -> list[tuple[str, bool]]:
         request = inventory_pb2.GetTrailRequest(transaction_id=transaction_id)
         items = (await call_unary(inventory.stub.GetTrail, request, WAIT_TIMEOUT_SECONDS)).trail.active_effects
@@ -255,13 +255,13 @@ async def test_effect_is_active_until_compensated(inventory: InventoryClients) -
     assert await get_active_effects("t2") == [("deduction prepared", True)]
 
 
-async def test_the_trail_of_a_rejection(inventory: InventoryClients) -> None:
+async def test_the_trail_of_a_rejection(inventory: InventoryApiClients) -> None:
     await execute_batch(inventory, build_command("t1", DO, RESERVE, sku="rope"), build_command("t2", CONFIRM, RESERVE))
     assert await get_trail(inventory) == (["stock held: rejected (out-of-stock)"], [])
     assert await get_trail(inventory, "t2") == (["deduction confirmed: rejected (hold-not-found)"], [])
 
 
-async def test_trail_requires_a_valid_transaction_id(inventory: InventoryClients) -> None:
+async def test_trail_requires_a_valid_transaction_id(inventory: InventoryApiClients) -> None:
     response: httpx.Response = await inventory.http.get("/v1/transactions/a%00b/trail")
     assert response.status_code in {400, 422}
     for invalid_id in ("", "a\0b"):
@@ -274,7 +274,7 @@ async def test_trail_requires_a_valid_transaction_id(inventory: InventoryClients
 # Resolution of expired holds.
 
 
-async def test_expired_holds_are_resolved_through_the_coordinator(make_database: MakeDatabase) -> None:
+async def test_expired_holds_are_resolved_through_the_coordinator(make_database: DatabaseFactory) -> None:
     async with serve_coordinator() as address:
         service = serve_inventory(
             await make_database("inventory", MIGRATIONS),

@@ -4,7 +4,7 @@ import asyncio
 
 from libs.participant.barrier import ExecutionMode
 from libs.participant.command_options import CommandOptions
-from services.inventory.handlers import InventoryResult
+from services.inventory.handlers import InventoryCommandResult
 from tests.integration.inventory.harness import (
     InventoryHarness,
     build_lines,
@@ -52,7 +52,7 @@ async def test_all_lines_are_held_or_none(inventory: InventoryHarness) -> None:
         "unknown-product",
     ]
     assert await inventory.stock_levels("lamp") == (10, 0, 0)
-    assert await inventory.execute(restock("t1")) == [InventoryResult()]
+    assert await inventory.execute(restock("t1")) == [InventoryCommandResult()]
 
 
 async def test_batch_confirms_and_releases_holds_independently(inventory: InventoryHarness) -> None:

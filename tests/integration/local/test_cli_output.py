@@ -21,8 +21,8 @@ import pytest
 from dockyard.cli import main
 from dockyard.local.options import PlatformOptions
 from dockyard.local.platform import LocalPlatform
-from tests.conftest import StartPlatform
-from tests.integration.local.test_commands import DOCKYARD, clean_environ
+from tests.conftest import PlatformFactory
+from tests.integration.local.test_platform_cli import DOCKYARD, clean_environ
 from tests.waiting import eventually
 
 PIPE = 0
@@ -41,7 +41,7 @@ class FakeTerminal(StringIO):
         return True
 
 
-class CommandResult(NamedTuple):
+class CliRunResult(NamedTuple):
     """The exit code, stdout and stderr of a CLI command."""
 
     code: int
@@ -56,7 +56,7 @@ class CliHarness:
     platform: LocalPlatform
     ids: Mapping[str, str]
 
-    def run(self, command: str, width: int = PIPE, *extra_args: str) -> CommandResult:
+    def run(self, command: str, width: int = PIPE, *extra_args: str) -> CliRunResult:
         """Run a CLI command on a fake terminal of the given width, or in a pipe if the width is `PIPE`."""
         args = [word.format(**self.ids) for word in command.split()]
         out, err = (StringIO(), StringIO()) if width == PIPE else (FakeTerminal(), FakeTerminal())
@@ -67,7 +67,7 @@ class CliHarness:
             patch.setattr(sys, "stderr", err)
             with pytest.raises(SystemExit) as exit_info:
                 main()
-        return CommandResult(int(exit_info.value.code or 0), out.getvalue(), err.getvalue())
+        return CliRunResult(int(exit_info.value.code or 0), out.getvalue(), err.getvalue())
 
     def environ(self, width: int) -> dict[str, str]:
         columns = {} if width == PIPE else {"COLUMNS": str(width)}
@@ -91,7 +91,7 @@ def run_in_pty(arguments: list[str], variables: Mapping[str, str], width: int) -
 
 
 @pytest.fixture(scope="module")
-def cli(start_platform: StartPlatform) -> Iterator[CliHarness]:
+def cli(start_platform: PlatformFactory) -> Iterator[CliHarness]:
     """Yield a CLI harness for a platform where a cancellation is stalled because payment is stopped."""
     with start_platform(PlatformOptions(store_traces=True)) as platform:
         cli = CliHarness(platform, {})

@@ -12,9 +12,9 @@ from dockyard.local.platform import LocalPlatform
 from dockyard.local.polling import wait_until
 from dockyard.local.status import get_local_status
 from libs.runtime.clock import SystemClock
-from libs.runtime.processes import is_alive
+from libs.runtime.process_liveness import is_alive
 from tests.conftest import private_port_offset
-from tests.disks import fill_disk, small_disk
+from tests.disk_full_helpers import fill_disk, small_disk
 from tests.waiting import WAIT_TIMEOUT_SECONDS
 
 CLOCK = SystemClock()

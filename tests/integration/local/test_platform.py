@@ -18,19 +18,19 @@ import pytest
 from dockyard.commands.platform import restart
 from dockyard.local import state
 from dockyard.local.errors import HostEnvironmentError
-from dockyard.local.home import HomeDirectory
 from dockyard.local.options import PlatformOptions
 from dockyard.local.platform import LocalPlatform
+from dockyard.local.platform_home import PlatformHomeDirectory
 from dockyard.local.polling import wait_until
 from dockyard.local.ports import is_free
 from dockyard.local.processes import wait_for_exit
 from dockyard.local.status import get_local_status
 from libs.kernel.errors import NotFoundError
 from libs.runtime.clock import SystemClock
-from libs.runtime.processes import ProcessIdentity, identify_process, is_alive, is_stopped
+from libs.runtime.process_liveness import ProcessIdentity, identify_process, is_alive, is_stopped
 from libs.topology import SERVICE_NAMES
-from tests.conftest import StartPlatform, private_port_offset
-from tests.databases import DatabaseAdmin
+from tests.conftest import PlatformFactory, private_port_offset
+from tests.temp_databases import TempDatabaseManager
 from tests.waiting import WAIT_TIMEOUT_SECONDS
 
 CLOCK = SystemClock()
@@ -38,7 +38,7 @@ PSP_ONLY = PlatformOptions(services=("psp",))
 
 
 @pytest.fixture(scope="module")
-def full_platform(start_platform: StartPlatform) -> Iterator[LocalPlatform]:
+def full_platform(start_platform: PlatformFactory) -> Iterator[LocalPlatform]:
     with start_platform(PlatformOptions(), spawn=True) as platform:
         yield platform
 
@@ -54,7 +54,7 @@ def isolated(server_directory: Path, tmp_path_factory: pytest.TempPathFactory) -
 
 @pytest.fixture
 def unstarted(
-    server_directory: Path, administrator: DatabaseAdmin, redis_server: str
+    server_directory: Path, administrator: TempDatabaseManager, redis_server: str
 ) -> Iterator[tuple[LocalPlatform, PlatformOptions]]:
     """Yield a platform that is not yet running, and the options that start it on the session's servers."""
     platform = LocalPlatform.open(server_directory / f"unstarted-{secrets.token_hex(4)}")
@@ -275,12 +275,12 @@ def test_killed_servers_restart_with_their_data(isolated: LocalPlatform) -> None
 
 
 def test_down_kills_orphans_but_not_reused_pids(tmp_path: Path) -> None:
-    home = HomeDirectory(tmp_path / "home")
+    home = PlatformHomeDirectory(tmp_path / "home")
     home.create()
     orphan = subprocess.Popen([sys.executable, "-c", "import signal; signal.pause()"])
     unrelated = subprocess.Popen([sys.executable, "-c", "import signal; signal.pause()"])
     try:
-        recorded = state.PlatformState(phase="up")
+        recorded = state.RecordedPlatformState(phase="up")
         for name, process, start_time in (
             ("order", orphan, None),
             ("payment", unrelated, "start time of an earlier process"),
@@ -288,7 +288,7 @@ def test_down_kills_orphans_but_not_reused_pids(tmp_path: Path) -> None:
             actual = identify_process(process.pid)
             assert actual is not None
             identity = ProcessIdentity(process.pid, start_time or actual.start_time)
-            recorded = recorded.with_process(name, state.ProcessState("ready", identity))
+            recorded = recorded.with_process(name, state.RecordedProcessState("ready", identity))
         state.save(home, recorded)
         assert LocalPlatform.open(home.path).down()
         assert orphan.wait(WAIT_TIMEOUT_SECONDS) == -signal.SIGKILL

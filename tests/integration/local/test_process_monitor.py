@@ -1,4 +1,4 @@
-"""Tests of `ProcessMonitor`, which starts, probes, restarts and stops one child process."""
+"""Tests of `RestartingProcessMonitor`, which starts, probes, restarts and stops one child process."""
 
 import asyncio
 import errno
@@ -13,12 +13,18 @@ from pathlib import Path
 import pytest
 
 from dockyard.local import process_monitor
-from dockyard.local.child_process import ChildCommand, start_child
+from dockyard.local.child_process import ChildProcessCommand, start_child
 from dockyard.local.errors import HostEnvironmentError
-from dockyard.local.process_monitor import START_ATTEMPTS_MAX, ChildWatcher, Process, ProcessMonitor, ProcessSpec
-from dockyard.local.state import ProcessState
+from dockyard.local.process_monitor import (
+    START_ATTEMPTS_MAX,
+    ChildExitWatcher,
+    Process,
+    RestartingProcessMonitor,
+    SupervisedProcessSpec,
+)
+from dockyard.local.state import RecordedProcessState
 from libs.runtime.clock import SystemClock
-from libs.runtime.processes import is_alive
+from libs.runtime.process_liveness import is_alive
 from libs.runtime.restart_policy import RestartPolicy
 from tests.waiting import WAIT_TIMEOUT_SECONDS
 
@@ -36,8 +42,8 @@ IGNORE_SIGTERM_SCRIPT = SIGTERM_TEMPLATE.format("None")
 CLEAN_EXIT_SCRIPT = SIGTERM_TEMPLATE.format("sys.exit(0)")
 
 
-class MonitorHarness:
-    """A `ProcessMonitor` for a small Python script, with a record of every state change."""
+class ProcessMonitorHarness:
+    """A `RestartingProcessMonitor` for a small Python script, with a record of every state change."""
 
     def __init__(
         self,
@@ -51,8 +57,8 @@ class MonitorHarness:
         self.source = source
         self.responsive = True
         self.spawn_errors: list[OSError] = []
-        self.watcher = ChildWatcher()
-        self.history: list[ProcessState] = []
+        self.watcher = ChildExitWatcher()
+        self.history: list[RecordedProcessState] = []
         self._state_changed = asyncio.Event()
         self.starts = 0
         self.probes = 0
@@ -62,7 +68,9 @@ class MonitorHarness:
             if self.spawn_errors:
                 raise self.spawn_errors.pop()
             log.write_bytes(b"")
-            return start_child(ChildCommand([sys.executable, "-c", self.source], log, signal.SIGKILL, os.environ))
+            return start_child(
+                ChildProcessCommand([sys.executable, "-c", self.source], log, signal.SIGKILL, os.environ)
+            )
 
         def logged_ready() -> bool:
             return "ready" in log.read_text()
@@ -74,7 +82,7 @@ class MonitorHarness:
             self.probes += 1
             return self.responsive
 
-        spec = ProcessSpec(
+        spec = SupervisedProcessSpec(
             "lamp",
             log,
             spawn,
@@ -87,14 +95,14 @@ class MonitorHarness:
             liveness_timeout_seconds=liveness_timeout_seconds,
             restart_policy=FAST_RESTART,
         )
-        self.monitor = ProcessMonitor(spec, self.watcher, SystemClock(), self._on_change)
+        self.monitor = RestartingProcessMonitor(spec, self.watcher, SystemClock(), self._on_change)
 
-    def _on_change(self, name: str, state: ProcessState) -> None:
+    def _on_change(self, name: str, state: RecordedProcessState) -> None:
         assert name == "lamp"
         self.history.append(state)
         self._state_changed.set()
 
-    async def wait_for(self, predicate: Callable[[ProcessState], bool]) -> ProcessState:
+    async def wait_for(self, predicate: Callable[[RecordedProcessState], bool]) -> RecordedProcessState:
         async with asyncio.timeout(WAIT_TIMEOUT_SECONDS):
             while not predicate(self.monitor.state):
                 self._state_changed.clear()
@@ -103,8 +111,8 @@ class MonitorHarness:
 
 
 @asynccontextmanager
-async def run_monitor(log: Path, source: str, **timeouts: float) -> AsyncIterator[MonitorHarness]:
-    harness = MonitorHarness(log, source, **timeouts)
+async def run_monitor(log: Path, source: str, **timeouts: float) -> AsyncIterator[ProcessMonitorHarness]:
+    harness = ProcessMonitorHarness(log, source, **timeouts)
     loop = asyncio.get_running_loop()
     loop.add_signal_handler(signal.SIGCHLD, harness.watcher.on_sigchld)
     try:
@@ -119,7 +127,7 @@ async def run_monitor(log: Path, source: str, **timeouts: float) -> AsyncIterato
         loop.remove_signal_handler(signal.SIGCHLD)
 
 
-def pid(state: ProcessState) -> int:
+def pid(state: RecordedProcessState) -> int:
     assert state.process is not None
     return state.process.pid
 
@@ -241,7 +249,7 @@ async def test_failed_rolling_restart_leaves_the_old_process_running(tmp_path: P
         os.kill(pid(first), 0)
 
 
-async def run_until_error(harness: MonitorHarness) -> HostEnvironmentError:
+async def run_until_error(harness: ProcessMonitorHarness) -> HostEnvironmentError:
     loop = asyncio.get_running_loop()
     loop.add_signal_handler(signal.SIGCHLD, harness.watcher.on_sigchld)
     try:
@@ -254,14 +262,16 @@ async def run_until_error(harness: MonitorHarness) -> HostEnvironmentError:
 
 
 async def test_invalid_settings_fail_fast_with_the_last_log_line(tmp_path: Path) -> None:
-    harness = MonitorHarness(tmp_path / "log", "import sys; sys.exit(print('ORDER_PORT is missing; set it') or 2)")
+    harness = ProcessMonitorHarness(
+        tmp_path / "log", "import sys; sys.exit(print('ORDER_PORT is missing; set it') or 2)"
+    )
     error = await run_until_error(harness)
     assert str(error).startswith("lamp failed to start (exit code 2): ORDER_PORT is missing; set it (see ")
     assert harness.starts == 1
 
 
 async def test_first_start_attempts_are_limited(tmp_path: Path) -> None:
-    harness = MonitorHarness(tmp_path / "log", "raise SystemExit(1)")
+    harness = ProcessMonitorHarness(tmp_path / "log", "raise SystemExit(1)")
     error = await run_until_error(harness)
     assert "lamp failed to start (exit code 1): no log output" in str(error)
     assert harness.starts == START_ATTEMPTS_MAX

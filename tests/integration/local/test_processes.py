@@ -11,11 +11,11 @@ from pathlib import Path
 
 import pytest
 
-from dockyard.local.child_process import ChildCommand, start_child
+from dockyard.local.child_process import ChildProcessCommand, start_child
 from dockyard.local.polling import wait_until
 from dockyard.local.processes import resource_usage, send_signal, wait_for_exit
 from libs.runtime.clock import SystemClock
-from libs.runtime.processes import ProcessIdentity, identify_process, is_alive
+from libs.runtime.process_liveness import ProcessIdentity, identify_process, is_alive
 from tests.waiting import WAIT_TIMEOUT_SECONDS
 
 CLOCK = SystemClock()
@@ -24,7 +24,7 @@ SLEEP_COMMAND = [sys.executable, "-c", "import signal; signal.pause()"]
 
 @pytest.fixture
 def sleeper(tmp_path: Path) -> Iterator["subprocess.Popen[bytes]"]:
-    process = start_child(ChildCommand(SLEEP_COMMAND, tmp_path / "log", signal.SIGKILL, os.environ))
+    process = start_child(ChildProcessCommand(SLEEP_COMMAND, tmp_path / "log", signal.SIGKILL, os.environ))
     yield process
     process.kill()
     process.wait()
@@ -86,7 +86,7 @@ def test_wait_for_exit_returns_the_survivors(sleeper: "subprocess.Popen[bytes]")
 def test_usage_counts_descendants(tmp_path: Path) -> None:
     burn = "import os, signal; os.fork(); sum(range(3_000_000)); print('done', flush=True); signal.pause()"
     log = tmp_path / "log"
-    process = start_child(ChildCommand([sys.executable, "-c", burn], log, signal.SIGKILL, os.environ))
+    process = start_child(ChildProcessCommand([sys.executable, "-c", burn], log, signal.SIGKILL, os.environ))
     try:
         assert wait_until(lambda: log.read_text().count("done") == 2, CLOCK, WAIT_TIMEOUT_SECONDS)
         total = resource_usage(identity(process))
@@ -114,11 +114,11 @@ def test_child_exits_when_its_parent_is_killed(tmp_path: Path, *, as_server_user
 import signal, sys
 from pathlib import Path
 from dockyard.local.os_user import server_user
-from dockyard.local.child_process import ChildCommand, start_child
+from dockyard.local.child_process import ChildProcessCommand, start_child
 user = server_user() if {as_server_user} else None
 argv = ["/bin/sh", "-c", "echo ready; while :; do sleep 3600; done"]
 log = Path({str(tmp_path / "log")!r})
-child = start_child(ChildCommand(argv, log, signal.SIGKILL, {{"PATH": "/usr/bin:/bin"}}, user=user))
+child = start_child(ChildProcessCommand(argv, log, signal.SIGKILL, {{"PATH": "/usr/bin:/bin"}}, user=user))
 print(child.pid, flush=True)
 signal.pause()
 """

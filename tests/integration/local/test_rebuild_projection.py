@@ -11,16 +11,16 @@ import pytest_asyncio
 
 from dockyard_contracts.order.v1 import projections_pb2, projections_pb2_grpc
 from libs.edge.grpc_client import call_unary
-from libs.edge.http import create_admin_app
+from libs.edge.http_app import create_admin_app
 from libs.eventsourcing.rebuild import ProjectionRebuilder
 from libs.runtime.clock import SystemClock
 from services.order.adapters import order_projection
 from services.order.entrypoints import http_projections
-from services.order.entrypoints.grpc_projections import ProjectionServicer
-from tests import forked_module
-from tests.conftest import MakeDatabase
+from services.order.entrypoints.grpc_projections import ProjectionRebuildServicer
+from tests import forked_module_runner
+from tests.conftest import DatabaseFactory
 from tests.integration.edge.servers import serve_grpc, serve_http
-from tests.integration.local.test_commands import clean_environ
+from tests.integration.local.test_platform_cli import clean_environ
 from tests.integration.order.harness import MIGRATIONS, OrderHarness, open_orders
 
 COMMAND_TIMEOUT_SECONDS = 60
@@ -28,7 +28,7 @@ SERVICE = projections_pb2.DESCRIPTOR.services_by_name["ProjectionService"].full_
 
 
 @pytest_asyncio.fixture
-async def orders(make_database: MakeDatabase) -> AsyncIterator[OrderHarness]:
+async def orders(make_database: DatabaseFactory) -> AsyncIterator[OrderHarness]:
     async with open_orders(await make_database("rebuild", MIGRATIONS)) as orders:
         await orders.place("ord_1")
         yield orders
@@ -47,7 +47,7 @@ async def run_rebuild(admin_api: httpx.AsyncClient, *arguments: str) -> tuple[in
     """Run `dockyard rebuild-projection`, and return its exit code, stdout and stderr."""
     url = str(admin_api.base_url).rstrip("/")
     result = await asyncio.to_thread(
-        forked_module.run,
+        forked_module_runner.run,
         "dockyard",
         "rebuild-projection",
         *arguments,
@@ -83,7 +83,7 @@ async def test_concurrent_rebuild_is_rejected_with_exit_code_1(
 
 
 async def test_rebuild_is_available_over_grpc(orders: OrderHarness) -> None:
-    servicer = ProjectionServicer(
+    servicer = ProjectionRebuildServicer(
         ProjectionRebuilder(orders.url, order_projection.PROJECTION_NAME, order_projection.apply_events, SystemClock())
     )
 

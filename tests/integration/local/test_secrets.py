@@ -13,22 +13,22 @@ import asyncpg
 import pytest
 
 from dockyard.audit.runner import audit_databases
-from dockyard.deployment import Deployment, audit_database_urls
-from dockyard.local.databases import can_connect, provision_databases
+from dockyard.deployment_secrets import PostgresAndRedisAddresses, SecretsDirectory
+from dockyard.local.database_provisioning import can_connect, provision_databases
 from dockyard.local.errors import HostEnvironmentError
 from dockyard.local.preflight import check_redis
-from dockyard.secrets import SecretsDirectory, ServerAddresses
+from dockyard.remote_deployment import RemoteDeployment, audit_database_urls
 from libs.runtime.clock import SystemClock
 from libs.runtime.migrate import migrate
 from libs.topology import SERVICES
-from tests.databases import RUN_ID, DatabaseAdmin
-from tests.integration.local.test_commands import error_message, run_cli
+from tests.integration.local.test_platform_cli import error_message, run_cli
+from tests.temp_databases import RUN_ID, TempDatabaseManager
 
 # Contains URL delimiters, quotes and an SQL injection attempt.
 PASSWORD = "it's \"100 %\" safe'; DROP ROLE postgres; --/@:"
 
 NAME_PREFIX = f"deployed_{RUN_ID}_"
-SERVERS = ServerAddresses("postgres:5432", "redis:6379")
+SERVERS = PostgresAndRedisAddresses("postgres:5432", "redis:6379")
 # The privileges that the current role has on at least one table.
 PRIVILEGES_SQL = """
     SELECT DISTINCT privilege
@@ -38,11 +38,11 @@ PRIVILEGES_SQL = """
 
 
 @pytest.fixture
-def directory(tmp_path: Path, administrator: DatabaseAdmin) -> Iterator[Path]:
+def directory(tmp_path: Path, administrator: TempDatabaseManager) -> Iterator[Path]:
     """Yield a secrets directory for the session's PostgreSQL, with database names unique to this test run."""
     directory = tmp_path / "secrets"
     address = urlsplit(administrator.url).netloc.rpartition("@")[2]
-    SecretsDirectory(directory).generate(ServerAddresses(address, "127.0.0.1:1"))
+    SecretsDirectory(directory).generate(PostgresAndRedisAddresses(address, "127.0.0.1:1"))
     rewrite(directory / "postgres" / "admin_url", administrator.url)
     for path in (*directory.glob("*/database_url"), directory / "tools" / "target.json"):
         rewrite(path, path.read_text().replace("dockyard_", NAME_PREFIX))
@@ -53,7 +53,7 @@ def directory(tmp_path: Path, administrator: DatabaseAdmin) -> Iterator[Path]:
 
 def target_database_urls(directory: Path) -> Mapping[str, str]:
     """Return the read-only database URLs that CLI commands take from the deployment's target file."""
-    return Deployment.from_file(directory / "tools" / "target.json").database_urls
+    return RemoteDeployment.from_file(directory / "tools" / "target.json").database_urls
 
 
 def rewrite(path: Path, text: str) -> None:
@@ -133,7 +133,7 @@ def test_empty_or_binary_secret_file_is_reported(tmp_path: Path, name: str, cont
 
 def test_service_missing_from_the_target_is_reported(tmp_path: Path) -> None:
     (tmp_path / "target.json").write_text('{"services": {}, "database_urls": {"order": "postgresql://"}}')
-    target = Deployment.from_file(tmp_path / "target.json")
+    target = RemoteDeployment.from_file(tmp_path / "target.json")
     with pytest.raises(HostEnvironmentError, match="address for order"):
         target.urls["order"]
     with pytest.raises(HostEnvironmentError, match="has no database URL for"):

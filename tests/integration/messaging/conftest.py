@@ -5,13 +5,13 @@ from collections.abc import AsyncIterator
 import asyncpg
 import pytest_asyncio
 
-from libs.messaging.schema import INBOX_DDL, OUTBOX_DDL
-from tests.conftest import MakeDatabase
+from libs.messaging.database_schema import INBOX_DDL, OUTBOX_DDL
+from tests.conftest import DatabaseFactory
 from tests.integration.messaging.harness import EFFECTS_DDL, MessagingHarness
 
 
 @pytest_asyncio.fixture
-async def harness(make_database: MakeDatabase, clean_redis: str) -> AsyncIterator[MessagingHarness]:
+async def harness(make_database: DatabaseFactory, clean_redis: str) -> AsyncIterator[MessagingHarness]:
     url = await make_database("messaging")
     connection = await asyncpg.connect(url)
     for statement in (*OUTBOX_DDL, *INBOX_DDL, EFFECTS_DDL):

@@ -11,17 +11,17 @@ from redis.asyncio import Redis
 from sqlalchemy import text
 
 from libs.messaging.consumer import OFFSET_RESYNC_INTERVAL_SECONDS, Consumer
-from libs.messaging.event import Delivery, OutgoingEvent
+from libs.messaging.event_envelopes import DeliveredEvent, OutgoingEvent
 from libs.messaging.outbox import Outbox
 from libs.messaging.redelivery import RedeliveryWorker
 from libs.messaging.redis_streams import STREAM_PREFIX, RedisStreamsBroker
-from libs.messaging.relay import RECONCILE_INTERVAL_SECONDS, Relay
-from libs.messaging.streams import stream_for
+from libs.messaging.relay import RECONCILE_INTERVAL_SECONDS, OutboxRelay
+from libs.messaging.stream_partitioning import stream_for
 from libs.runtime.clock import Clock
-from libs.runtime.connection import Connection
 from libs.runtime.database import Database
+from libs.runtime.database_connection import Connection
 from tests.fakes.manual_clock import ManualClock
-from tests.redis_keys import NAMESPACE
+from tests.redis_namespace import NAMESPACE
 from tests.waiting import WAIT_TIMEOUT_SECONDS
 
 PREFIX = STREAM_PREFIX.format(NAMESPACE)
@@ -39,7 +39,7 @@ INSERT_EFFECT = text(
 )
 
 
-class InstantClock(ManualClock):
+class InstantSleepClock(ManualClock):
     """Manual clock whose `sleep` advances the time and returns immediately."""
 
     async def sleep(self, seconds: float) -> None:
@@ -57,21 +57,21 @@ class MessagingHarness:
 
     def __init__(self, url: str, redis_url: str) -> None:
         self.url = url
-        self.clock = InstantClock()
+        self.clock = InstantSleepClock()
         self.database = Database.open(url, 8, "test")
         self.broker = RedisStreamsBroker.open(redis_url, NAMESPACE)
         self.redis = Redis.from_url(redis_url)
         # The ids of the events whose handler raises, and a hook that runs before each event is applied.
         self.poison: set[str] = set()
-        self.before_apply: Callable[[Connection, Delivery], Any] = no_op
+        self.before_apply: Callable[[Connection, DeliveredEvent], Any] = no_op
         self.relay = self.new_relay()
         self.consumers = {group: self.new_consumer(group) for group in GROUPS}
 
-    def new_relay(self, clock: Clock | None = None) -> Relay:
-        return Relay(self.database, self.broker, "order", clock or self.clock)
+    def new_relay(self, clock: Clock | None = None) -> OutboxRelay:
+        return OutboxRelay(self.database, self.broker, "order", clock or self.clock)
 
     def new_consumer(self, group: str, clock: Clock | None = None) -> Consumer:
-        async def apply(connection: Connection, deliveries: Sequence[Delivery]) -> None:
+        async def apply(connection: Connection, deliveries: Sequence[DeliveredEvent]) -> None:
             for delivery in deliveries:
                 await self.before_apply(connection, delivery)
                 if delivery.id in self.poison:
@@ -155,5 +155,5 @@ def ids(events: Collection[tuple[str, str]]) -> list[str]:
     return [id_ for id_, _ in events]
 
 
-async def no_op(connection: Connection, delivery: Delivery) -> None:
+async def no_op(connection: Connection, delivery: DeliveredEvent) -> None:
     pass

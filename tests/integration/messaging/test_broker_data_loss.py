@@ -19,9 +19,9 @@ from tests.integration.messaging.harness import (
     numbered_events,
     stream_key,
 )
-from tests.redis_keys import NAMESPACE
+from tests.redis_namespace import NAMESPACE
 
-DataLoss = Callable[[Redis], Awaitable[object]]
+DataLossInjector = Callable[[Redis], Awaitable[object]]
 STREAM_KEY = stream_key("ord_1")
 METADATA_KEY = STREAM_KEY.replace(PREFIX, METADATA_PREFIX.format(NAMESPACE))
 
@@ -49,7 +49,7 @@ async def _overwrite_with_strings(redis: Redis) -> None:
     await redis.set(METADATA_KEY, "world")
 
 
-LOSSES: dict[str, DataLoss] = {
+LOSSES: dict[str, DataLossInjector] = {
     "everything": lambda redis: redis.flushdb(),
     "stream": lambda redis: redis.delete(STREAM_KEY),
     "metadata": lambda redis: redis.delete(METADATA_KEY),

@@ -8,18 +8,18 @@ import pytest
 import pytest_asyncio
 
 from dockyard_contracts.messages.v1 import messages_pb2, messages_pb2_grpc
-from libs.edge.dead_letters import PARKED, WAITING, AuditInfo
+from libs.edge.dead_letter_admin import DEAD_LETTERED, DEFERRED, OperatorAuditInfo
 from libs.edge.grpc_client import call_unary
 from libs.kernel.errors import InvalidRequestError, NotFoundError
 from libs.messaging.dead_letter_admin import PostgresDeadLetterAdmin
-from tests.card_keys import PRIVATE_KEY, PUBLIC_KEY
-from tests.conftest import MakeDatabase
+from tests.card_encryption_keys import PRIVATE_KEY, PUBLIC_KEY
+from tests.conftest import DatabaseFactory
 from tests.integration.edge.servers import serve_admin
 from tests.integration.messaging.harness import INVENTORY_GROUP, MessagingHarness, ids, numbered_events
 from tests.waiting import WAIT_TIMEOUT_SECONDS
 
-WITHOUT_EVIDENCE = AuditInfo("ada", "the bug is fixed")
-WITH_EVIDENCE = AuditInfo("ada", "the event is obsolete", "ticket 7")
+WITHOUT_EVIDENCE = OperatorAuditInfo("ada", "the bug is fixed")
+WITH_EVIDENCE = OperatorAuditInfo("ada", "the event is obsolete", "ticket 7")
 
 
 @pytest_asyncio.fixture
@@ -36,20 +36,20 @@ async def test_dead_letters_and_deferred_messages_are_listed_in_order(admin: Pos
     first, *deferred = await admin.list_messages("", 10, "")
     assert (first.event_id, first.state, first.consumer_group, first.subject) == (
         "e02",
-        PARKED,
+        DEAD_LETTERED,
         INVENTORY_GROUP,
         "ord_1",
     )
     assert (first.error, first.failures) == ("ValueError: cannot process e02", 5)
     assert [item.event_id for item in deferred] == ["e03", "e04"]
-    assert [item.event_id for item in await admin.list_messages(WAITING, 1, deferred[0].message_id)] == ["e04"]
-    assert [item.event_id for item in await admin.list_messages(PARKED, 10, "")] == ["e02"]
+    assert [item.event_id for item in await admin.list_messages(DEFERRED, 1, deferred[0].message_id)] == ["e04"]
+    assert [item.event_id for item in await admin.list_messages(DEAD_LETTERED, 10, "")] == ["e02"]
 
 
 async def test_retrying_a_dead_letter_applies_it_and_unblocks_its_subject(
     admin: PostgresDeadLetterAdmin, harness: MessagingHarness
 ) -> None:
-    (dead_letter,) = await admin.list_messages(PARKED, 10, "")
+    (dead_letter,) = await admin.list_messages(DEAD_LETTERED, 10, "")
     action = await admin.retry(dead_letter.message_id, WITHOUT_EVIDENCE)
     assert (action.action_type, action.operator, action.subject) == ("retry", "ada", "ord_1")
     await harness.deliver(INVENTORY_GROUP)
@@ -60,7 +60,7 @@ async def test_retrying_a_dead_letter_applies_it_and_unblocks_its_subject(
 async def test_skipping_a_dead_letter_archives_it_and_unblocks_its_subject(
     admin: PostgresDeadLetterAdmin, harness: MessagingHarness
 ) -> None:
-    (dead_letter,) = await admin.list_messages(PARKED, 10, "")
+    (dead_letter,) = await admin.list_messages(DEAD_LETTERED, 10, "")
     action = await admin.skip(dead_letter.message_id, WITH_EVIDENCE)
     await harness.deliver(INVENTORY_GROUP)
     assert await harness.effects() == ["e01", "e03", "e04"]
@@ -71,8 +71,8 @@ async def test_skipping_a_dead_letter_archives_it_and_unblocks_its_subject(
 
 
 async def test_actions_require_a_dead_letter_and_a_reason(admin: PostgresDeadLetterAdmin) -> None:
-    (dead_letter,) = await admin.list_messages(PARKED, 10, "")
-    (deferred, _) = await admin.list_messages(WAITING, 10, "")
+    (dead_letter,) = await admin.list_messages(DEAD_LETTERED, 10, "")
+    (deferred, _) = await admin.list_messages(DEFERRED, 10, "")
     for message_id in (deferred.message_id, "999"):
         with pytest.raises(NotFoundError):
             await admin.skip(message_id, WITH_EVIDENCE)
@@ -81,7 +81,7 @@ async def test_actions_require_a_dead_letter_and_a_reason(admin: PostgresDeadLet
     with pytest.raises(InvalidRequestError, match="is not a valid message id"):
         await admin.retry("e02", WITHOUT_EVIDENCE)
     with pytest.raises(InvalidRequestError, match="justification"):
-        AuditInfo("ada", " ")
+        OperatorAuditInfo("ada", " ")
     assert await admin.list_actions(10, "") == []
 
 
@@ -101,18 +101,22 @@ EXTRA_SETTINGS: Mapping[str, Mapping[str, str]] = {
 
 
 @pytest.mark.parametrize("service", ["order", "payment", "inventory", "shipping"])
-async def test_every_service_serves_dead_letters_over_rest_and_grpc(service: str, make_database: MakeDatabase) -> None:
+async def test_every_service_serves_dead_letters_over_rest_and_grpc(
+    service: str, make_database: DatabaseFactory
+) -> None:
     main = import_module(f"services.{service}.main")
     url = await make_database(service, main.MIGRATIONS)
     await _execute(url, INSERT_DEAD_LETTERS)
     values = {"database_url": url, "http_port": 1, "admin_http_port": 1, **EXTRA_SETTINGS.get(service, {})}
     settings = getattr(main, f"{service.title()}Settings")(**values)
     async with main.PROCESS.build(settings) as components, serve_admin(components) as (http, channel):
-        listed = (await http.get("/v1/messages", params={"state": PARKED, "page_size": 2})).json()
+        listed = (await http.get("/v1/messages", params={"state": DEAD_LETTERED, "page_size": 2})).json()
         assert [item["event_id"] for item in listed["messages"]] == ["e1", "e2"]
         stub = messages_pb2_grpc.MessageServiceStub(channel)
         rest = await call_unary(
-            stub.ListMessages, messages_pb2.ListMessagesRequest(state=PARKED, page_token=listed["next_page_token"]), 10
+            stub.ListMessages,
+            messages_pb2.ListMessagesRequest(state=DEAD_LETTERED, page_token=listed["next_page_token"]),
+            10,
         )
         assert [item.event_id for item in rest.messages] == ["e3"]
         first, second, third = [*(item["message_id"] for item in listed["messages"]), rest.messages[0].message_id]

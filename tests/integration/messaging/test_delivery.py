@@ -10,18 +10,18 @@ from asyncpg import UndefinedTableError
 
 from libs.kernel.errors import InDoubtError, LockTimeoutError, UnavailableError
 from libs.messaging.consumer import CONFLICT_BACKOFF_SECONDS, LOCK_TIMEOUT_MS
-from libs.messaging.event import Delivery
+from libs.messaging.event_envelopes import DeliveredEvent
 from libs.messaging.inbox import Inbox
 from libs.messaging.redis_streams import RedisStreamsBroker
-from libs.messaging.relay import UNREAD_EVENTS_MAX, Relay
-from libs.messaging.streams import published_streams
-from libs.runtime.connection import Connection
+from libs.messaging.relay import UNREAD_EVENTS_MAX, OutboxRelay
+from libs.messaging.stream_partitioning import published_streams
+from libs.runtime.database_connection import Connection
 from tests.integration.messaging.harness import (
     GROUPS,
     INSERT_EFFECT,
     INVENTORY_GROUP,
     SHIPPING_GROUP,
-    InstantClock,
+    InstantSleepClock,
     MessagingHarness,
     ids,
     no_op,
@@ -29,7 +29,7 @@ from tests.integration.messaging.harness import (
     run_until_idle,
     stream_key,
 )
-from tests.redis_keys import NAMESPACE
+from tests.redis_namespace import NAMESPACE
 
 
 async def test_events_reach_every_group_once_and_in_order(harness: MessagingHarness) -> None:
@@ -72,7 +72,7 @@ async def test_a_stale_second_relay_causes_no_duplicates(harness: MessagingHarne
 async def test_a_relay_paused_during_a_stream_reset_misnumbers_no_event(harness: MessagingHarness) -> None:
     """Check that no event is misnumbered when a paused relay resets a stream to an offset that is now stale."""
 
-    class PausingBroker(RedisStreamsBroker):
+    class PauseBeforeResetBroker(RedisStreamsBroker):
         async def reset_stream(self, stream: str, writer: str, after: int) -> None:
             if pending:
                 await pending.pop()
@@ -84,7 +84,7 @@ async def test_a_relay_paused_during_a_stream_reset_misnumbers_no_event(harness:
         await harness.deliver(INVENTORY_GROUP)
 
     pending: list[Awaitable[None]] = []
-    frozen = Relay(harness.database, PausingBroker(harness.redis, NAMESPACE), "order", harness.clock)
+    frozen = OutboxRelay(harness.database, PauseBeforeResetBroker(harness.redis, NAMESPACE), "order", harness.clock)
     await harness.send(*numbered_events(3))
     await harness.deliver()
     await harness.send(*numbered_events(3, after=3))
@@ -122,7 +122,7 @@ async def test_a_lagging_replica_does_not_reapply_consumed_messages(harness: Mes
     assert await harness.effects() == ids(numbered_events(7))
 
 
-class SleepRecordingClock(InstantClock):
+class SleepRecordingClock(InstantSleepClock):
     """Instant clock that records the duration of each sleep."""
 
     def __init__(self) -> None:
@@ -187,7 +187,7 @@ async def test_concurrent_replicas_apply_each_message_once(harness: MessagingHar
 async def test_a_batch_deferred_during_a_claim_conflict_is_not_lost(harness: MessagingHarness) -> None:
     """Check that no message is lost when a replica defers a batch while another claims one of its streams."""
 
-    async def lose_the_race(connection: Connection, delivery: Delivery) -> None:
+    async def lose_the_race(connection: Connection, delivery: DeliveredEvent) -> None:
         harness.before_apply = no_op
         async with harness.database.transaction() as other:
             await Inbox(other, INVENTORY_GROUP).claim(
@@ -211,7 +211,7 @@ async def test_a_lost_database_connection_causes_no_reordering_or_duplicates(har
     terminate_sql = "SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE application_name = 'test'"
     times = iter(range(2))
 
-    async def disconnect_twice(connection: Connection, delivery: Delivery) -> None:
+    async def disconnect_twice(connection: Connection, delivery: DeliveredEvent) -> None:
         if next(times, None) is not None:
             await harness.rows(terminate_sql)
 
@@ -241,7 +241,7 @@ async def test_a_batch_that_cannot_be_applied_or_deferred_is_read_again(harness:
 async def test_a_new_consumer_resumes_after_a_crash_mid_batch(harness: MessagingHarness) -> None:
     reached = asyncio.Event()
 
-    async def hang(connection: Connection, delivery: Delivery) -> None:
+    async def hang(connection: Connection, delivery: DeliveredEvent) -> None:
         reached.set()
         await asyncio.Event().wait()
 

@@ -5,11 +5,11 @@ from redis.asyncio import Redis
 
 from libs.kernel.errors import UnavailableError
 from libs.messaging.redis_streams import RedisStreamsBroker
-from libs.messaging.relay import Relay
+from libs.messaging.relay import OutboxRelay
 from libs.telemetry import names
 from libs.telemetry.metrics import REGISTRY
 from tests.integration.messaging.harness import INVENTORY_GROUP, SHIPPING_GROUP, MessagingHarness, numbered_events
-from tests.redis_keys import NAMESPACE
+from tests.redis_namespace import NAMESPACE
 
 HOUR = 3600
 BACKDATE_SQL = "UPDATE {} SET {} = now() - interval '1 hour'"
@@ -36,7 +36,7 @@ async def test_outbox_lag_is_reported_while_the_broker_is_down(harness: Messagin
     await harness.rows(BACKDATE_SQL.format("outbox", "written_at"))
     unreachable = RedisStreamsBroker(Redis(port=1), NAMESPACE)
     with pytest.raises(UnavailableError):
-        await Relay(harness.database, unreachable, "order", harness.clock).step()
+        await OutboxRelay(harness.database, unreachable, "order", harness.clock).step()
     assert lag_seconds("outbox") >= HOUR
     await unreachable.close()
 

@@ -7,9 +7,9 @@ import pytest
 from sqlalchemy import text
 
 from libs.kernel.errors import UnavailableError
-from libs.messaging.event import Delivery
+from libs.messaging.event_envelopes import DeliveredEvent
 from libs.messaging.redelivery import FAILURES_MAX
-from libs.runtime.connection import Connection
+from libs.runtime.database_connection import Connection
 from tests.integration.messaging.harness import INVENTORY_GROUP, MessagingHarness, ids, numbered_events, run_until_idle
 from tests.integration.messaging.test_ordering import writer_connection
 
@@ -47,7 +47,7 @@ async def test_a_locked_subject_is_deferred_while_the_group_continues(harness: M
     await harness.rows("CREATE TABLE subjects (subject text PRIMARY KEY, touched int)")
     await harness.rows("INSERT INTO subjects VALUES ('ord_1'), ('ord_2')")
 
-    async def touch(connection: Connection, delivery: Delivery) -> None:
+    async def touch(connection: Connection, delivery: DeliveredEvent) -> None:
         await connection.execute(TOUCH, {"subject": delivery.subject})
 
     harness.before_apply = touch
@@ -74,7 +74,7 @@ async def test_only_one_replica_of_a_group_waits_for_a_locked_row(harness: Messa
     await harness.rows("INSERT INTO subjects VALUES ('ord_1')")
     attempts = []
 
-    async def touch(connection: Connection, delivery: Delivery) -> None:
+    async def touch(connection: Connection, delivery: DeliveredEvent) -> None:
         attempts.append(delivery.id)
         await connection.execute(TOUCH, {"subject": delivery.subject})
 
@@ -100,7 +100,7 @@ async def test_only_one_replica_of_a_group_waits_for_a_locked_row(harness: Messa
 async def test_transient_failures_never_dead_letter_a_message(harness: MessagingHarness) -> None:
     times = iter(range(20))
 
-    async def fail_unavailable(connection: Connection, delivery: Delivery) -> None:
+    async def fail_unavailable(connection: Connection, delivery: DeliveredEvent) -> None:
         if next(times, None) is not None:
             raise UnavailableError("retry later")
 
@@ -118,7 +118,7 @@ async def test_deferred_messages_are_retried_in_one_transaction(harness: Messagi
     """
     transactions: list[str] = []
 
-    async def fail_first_attempt(connection: Connection, delivery: Delivery) -> None:
+    async def fail_first_attempt(connection: Connection, delivery: DeliveredEvent) -> None:
         transactions.append(str(await connection.scalar(text("SELECT pg_current_xact_id()::text"))))
         if len(transactions) == 1:
             raise UnavailableError("the row is locked")

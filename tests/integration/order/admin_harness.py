@@ -9,32 +9,32 @@ import grpc
 import httpx
 
 from dockyard_contracts.order.v1 import admin_pb2, admin_pb2_grpc
-from libs.edge.http import create_app
+from libs.edge.http_app import create_app
 from libs.kernel.errors import DockyardError
 from libs.runtime.clock import SystemClock
-from libs.saga.definition import Command
-from libs.saga.entries import AnyEntry, Parked, PivotDecided, Started, StepDone, UndoDecided, UndoDone
+from libs.saga.definition import SagaCommand
 from libs.saga.executor import SagaExecutor
-from libs.saga.log import LogAppend, LogRecord
+from libs.saga.log import LogAppendRequest, LogRecord
+from libs.saga.log_entries import AnyLogEntry, Parked, PivotDecided, Started, StepDone, UndoDecided, UndoDone
 from libs.saga.postgres_log import PostgresSagaLog
 from libs.saga.step_invoker import CommandContext, SagaParticipant
-from services.order.adapters.admin_actions import PostgresAdminActionService
+from services.order.adapters.admin_action_service import PostgresAdminActionService
 from services.order.adapters.admin_queries import PostgresAdminQueries
-from services.order.admin import (
+from services.order.admin_ports import (
     REMOTE_PARTICIPANTS,
-    ActionType,
     AdminActionRecord,
     AdminActionRequest,
     AdminActionResult,
-    ParticipantState,
+    AdminActionType,
+    ParticipantEffectsReport,
     TransactionSummary,
 )
-from services.order.coordination.local_commit import OrderLocalCommitter
+from services.order.coordination.local_commit import SagaFinalStepCommitter
 from services.order.coordination.local_participant import LocalOrderParticipant
-from services.order.coordination.naive import NaiveCheckoutRunner
+from services.order.coordination.naive_checkout import NaiveCheckoutRunner
 from services.order.domain import ORCHESTRATED, TCC
 from services.order.entrypoints import http_admin
-from services.order.entrypoints.grpc_admin import TransactionServicer
+from services.order.entrypoints.grpc_admin import TransactionAdminServicer
 from services.order.saga import INPUT_TYPES, SAGAS
 from services.order.wiring import CheckoutCoordinators
 from tests.integration.edge.servers import serve_grpc, serve_http
@@ -44,7 +44,7 @@ from tests.waiting import until
 REASON = "the bank was down"
 SERVICE = admin_pb2.DESCRIPTOR.services_by_name["TransactionService"].full_name
 
-SagaEntries = tuple[AnyEntry, ...]
+SagaEntries = tuple[AnyLogEntry, ...]
 # Saga logs of transactions that are parked at different steps.
 COMPLETED_STEPS: SagaEntries = (StepDone("place-order"), StepDone("deduct-stock"), StepDone("charge"))
 PARKED_AT_REFUND: SagaEntries = (
@@ -85,7 +85,7 @@ class RecordingParticipant:
         self.gate = asyncio.Event()
         self.gate.set()
 
-    async def execute(self, command: Command, context: CommandContext) -> Any:
+    async def execute(self, command: SagaCommand, context: CommandContext) -> Any:
         await self.gate.wait()
         async with self._call_recorded:
             self.calls.append(f"{command} {command.transaction_id}")
@@ -105,12 +105,12 @@ class FakeParticipantStateReader:
     """Fake reader of participant states. No participant has an active effect until a test sets one."""
 
     def __init__(self) -> None:
-        self.states = {name: ParticipantState(name) for name in sorted(REMOTE_PARTICIPANTS)}
+        self.states = {name: ParticipantEffectsReport(name) for name in sorted(REMOTE_PARTICIPANTS)}
 
     def set_state(
         self, service: str, *active_effects: str, is_final: bool = True, unavailable_reason: str = ""
     ) -> None:
-        self.states[service] = ParticipantState(
+        self.states[service] = ParticipantEffectsReport(
             service, active_effects, is_final and bool(active_effects), unavailable_reason
         )
 
@@ -122,12 +122,12 @@ class FakeParticipantStateReader:
         }.items():
             self.set_state(service, effect)
 
-    async def fetch(self, order_id: str) -> Sequence[ParticipantState]:
+    async def fetch(self, order_id: str) -> Sequence[ParticipantEffectsReport]:
         assert order_id, "the order id must not be empty"
         return list(self.states.values())
 
 
-class AdminHarness:
+class AdminActionHarness:
     """Harness that runs admin actions on a real database and saga executor, with fake participants."""
 
     def __init__(self, orders: OrderHarness) -> None:
@@ -142,7 +142,7 @@ class AdminHarness:
             "order": local_participant,
             **dict.fromkeys(("inventory", "payment", "shipping"), self.participant),
         }
-        committer = OrderLocalCommitter(orders.uow_factory, local_participant)
+        committer = SagaFinalStepCommitter(orders.uow_factory, local_participant)
         self.executor = SagaExecutor(SAGAS, participants, self.log, self.membership, clock, committer=committer)
         naive = NaiveCheckoutRunner(participants, orders.command_batcher, clock, 10)
         self.coordinators = CheckoutCoordinators([], self.executor, naive)
@@ -165,22 +165,22 @@ class AdminHarness:
     async def _is_member(self) -> int:
         return self.membership.token
 
-    async def park(self, order_id: str, *entries: AnyEntry, coordination: str = ORCHESTRATED) -> None:
+    async def park(self, order_id: str, *entries: AnyLogEntry, coordination: str = ORCHESTRATED) -> None:
         """Place an order and write these entries to its checkout's saga log. A TCC order is also confirmed."""
         await self.orders.place(order_id, coordination)
         await self.append_log(order_id, Started(), *entries)
         if coordination == TCC:
             assert await self.orders.confirm(order_id) == "confirmed"
 
-    async def append_log(self, saga_id: str, *entries: AnyEntry) -> None:
+    async def append_log(self, saga_id: str, *entries: AnyLogEntry) -> None:
         records = [LogRecord(seq, NOON, entry) for seq, entry in enumerate(entries, 1)]
-        assert not await self.log.write([LogAppend(saga_id, records)])
+        assert not await self.log.write([LogAppendRequest(saga_id, records)])
 
     # Admin actions.
 
     async def execute(
         self,
-        action_type: ActionType,
+        action_type: AdminActionType,
         transaction_id: str,
         key: str = "",
         step: str = "",
@@ -202,7 +202,7 @@ class AdminHarness:
 
     async def try_execute(
         self,
-        action_type: ActionType,
+        action_type: AdminActionType,
         transaction_id: str,
         key: str = "",
         step: str = "",
@@ -241,22 +241,22 @@ class AdminHarness:
 
 
 @asynccontextmanager
-async def open_admin_harness(url: str) -> AsyncIterator[AdminHarness]:
+async def open_admin_harness(url: str) -> AsyncIterator[AdminActionHarness]:
     async with open_orders(url) as orders:
-        yield AdminHarness(orders)
+        yield AdminActionHarness(orders)
 
 
 @asynccontextmanager
-async def serve_admin_rest(admin: AdminHarness) -> AsyncIterator[httpx.AsyncClient]:
+async def serve_admin_rest(admin: AdminActionHarness) -> AsyncIterator[httpx.AsyncClient]:
     app = create_app("order", "Admin API.", http_admin.create_router(admin.queries, admin.action_service))
     async with serve_http(app) as client:
         yield client
 
 
 @asynccontextmanager
-async def serve_admin_grpc(admin: AdminHarness) -> AsyncIterator["admin_pb2_grpc.TransactionServiceAsyncStub"]:
+async def serve_admin_grpc(admin: AdminActionHarness) -> AsyncIterator["admin_pb2_grpc.TransactionServiceAsyncStub"]:
     def add_servicers(server: grpc.aio.Server) -> None:
-        servicer = TransactionServicer(admin.queries, admin.action_service)
+        servicer = TransactionAdminServicer(admin.queries, admin.action_service)
         admin_pb2_grpc.add_TransactionServiceServicer_to_server(servicer, server)
 
     async with serve_grpc(SERVICE, add_servicers) as (_, channel):

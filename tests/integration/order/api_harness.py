@@ -11,7 +11,7 @@ import httpx
 from dockyard_contracts.kernel.v1 import kernel_pb2
 from dockyard_contracts.order.v1 import order_pb2, order_pb2_grpc
 from libs.edge.grpc_client import call_unary
-from libs.edge.http import create_app
+from libs.edge.http_app import create_app
 from libs.kernel.errors import DockyardError
 from libs.resilience.admission import AdmissionController
 from libs.resilience.admission_http import add_admission_control
@@ -28,9 +28,9 @@ from services.order.domain import ORCHESTRATED
 from services.order.entrypoints import http
 from services.order.entrypoints.grpc import OrderServicer
 from services.order.handlers import OrderWriteResult, PlaceOrderRequest, ResultOrError
-from services.order.read_model import ParticipantHistory
+from services.order.read_ports import ParticipantTimeline
 from services.order.saga import INPUT_TYPES
-from tests.card_keys import ENCRYPTOR
+from tests.card_encryption_keys import ENCRYPTOR
 from tests.integration.edge.servers import serve_grpc, serve_http
 from tests.integration.order.harness import OrderHarness
 
@@ -38,11 +38,11 @@ SERVICE = order_pb2.DESCRIPTOR.services_by_name["OrderService"].full_name
 ADDRESS = {"name": "Ada", "street": "Quay 1", "city": "Hamburg", "postcode": "20457", "zone": "DE"}
 RESPONSE_TIMEOUT_SECONDS = 90
 
-PlaceHandler = Callable[[Sequence[PlaceOrderRequest]], Awaitable[Sequence[ResultOrError]]]
+PlaceOrderBatchHandler = Callable[[Sequence[PlaceOrderRequest]], Awaitable[Sequence[ResultOrError]]]
 
 
 @dataclass(frozen=True, slots=True)
-class OrderResponse:
+class NormalisedOrderResponse:
     """An order API response in a protocol-neutral form: the order and its read position, or an error code."""
 
     order_id: str = ""
@@ -55,10 +55,12 @@ class OrderResponse:
 class OrderClient(Protocol):
     """Client of the order API, implemented for both REST and gRPC."""
 
-    async def place(self, key: str, wait_seconds: int = 0, coordination: str = ORCHESTRATED) -> OrderResponse: ...
-    async def cancel(self, key: str, order_id: str, wait_seconds: int = 0) -> OrderResponse: ...
-    async def get(self, order_id: str, after: str = "") -> OrderResponse: ...
-    async def list_orders(self, after: str = "") -> tuple[list[OrderResponse], str]:
+    async def place(
+        self, key: str, wait_seconds: int = 0, coordination: str = ORCHESTRATED
+    ) -> NormalisedOrderResponse: ...
+    async def cancel(self, key: str, order_id: str, wait_seconds: int = 0) -> NormalisedOrderResponse: ...
+    async def get(self, order_id: str, after: str = "") -> NormalisedOrderResponse: ...
+    async def list_orders(self, after: str = "") -> tuple[list[NormalisedOrderResponse], str]:
         """Return the newest orders and the read position, or an empty list and the error code."""
         ...
 
@@ -71,23 +73,24 @@ class RestOrderClient:
     def __init__(self, client: httpx.AsyncClient) -> None:
         self.client = client
 
-    async def place(self, key: str, wait_seconds: int = 0, coordination: str = ORCHESTRATED) -> OrderResponse:
+    async def place(self, key: str, wait_seconds: int = 0, coordination: str = ORCHESTRATED) -> NormalisedOrderResponse:
         lines = [{"sku": "lamp", "quantity": 2}]
         body = {"customer_id": "ada", "lines": lines, "card_token": "tok_ok", "ship_to": ADDRESS}
         return await self._post("/v1/orders", key, wait_seconds, body | {"coordination": coordination})
 
-    async def cancel(self, key: str, order_id: str, wait_seconds: int = 0) -> OrderResponse:
+    async def cancel(self, key: str, order_id: str, wait_seconds: int = 0) -> NormalisedOrderResponse:
         return await self._post(f"/v1/orders/{order_id}/cancel", key, wait_seconds, None)
 
-    async def get(self, order_id: str, after: str = "") -> OrderResponse:
+    async def get(self, order_id: str, after: str = "") -> NormalisedOrderResponse:
         return _from_http_response(await self.client.get(f"/v1/orders/{order_id}", headers=_after_header(after)))
 
-    async def list_orders(self, after: str = "") -> tuple[list[OrderResponse], str]:
+    async def list_orders(self, after: str = "") -> tuple[list[NormalisedOrderResponse], str]:
         response = await self.client.get("/v1/orders", headers=_after_header(after))
         if response.is_error:
             return [], _from_http_response(response).error_code
         orders = [
-            OrderResponse(order["order_id"], order["status"], order["version"]) for order in response.json()["orders"]
+            NormalisedOrderResponse(order["order_id"], order["status"], order["version"])
+            for order in response.json()["orders"]
         ]
         return orders, response.headers["Dockyard-Position"]
 
@@ -96,7 +99,7 @@ class RestOrderClient:
         responses = [await self.client.get(f"/v1/orders/{order_id}{path}") for path in paths]
         return [response.headers["Dockyard-Position"] for response in responses]
 
-    async def _post(self, path: str, key: str, wait_seconds: int, body: Any) -> OrderResponse:
+    async def _post(self, path: str, key: str, wait_seconds: int, body: Any) -> NormalisedOrderResponse:
         headers = {"Idempotency-Key": key} | ({"Prefer": f"wait={wait_seconds}"} if wait_seconds else {})
         return _from_http_response(
             await self.client.post(path, json=body, headers=headers, timeout=RESPONSE_TIMEOUT_SECONDS)
@@ -107,18 +110,18 @@ def _after_header(after: str) -> dict[str, str]:
     return {"Dockyard-After": after} if after else {}
 
 
-def _from_http_response(response: httpx.Response) -> OrderResponse:
+def _from_http_response(response: httpx.Response) -> NormalisedOrderResponse:
     body, position = response.json(), response.headers.get("Dockyard-Position", "")
     if response.is_error:
-        return OrderResponse(position=position, error_code=body["code"])
-    return OrderResponse(body["order_id"], body["status"], body["version"], position)
+        return NormalisedOrderResponse(position=position, error_code=body["code"])
+    return NormalisedOrderResponse(body["order_id"], body["status"], body["version"], position)
 
 
 class GrpcOrderClient:
     def __init__(self, channel: grpc.aio.Channel) -> None:
         self.stub = order_pb2_grpc.OrderServiceStub(channel)
 
-    async def place(self, key: str, wait_seconds: int = 0, coordination: str = ORCHESTRATED) -> OrderResponse:
+    async def place(self, key: str, wait_seconds: int = 0, coordination: str = ORCHESTRATED) -> NormalisedOrderResponse:
         request = order_pb2.PlaceOrderRequest(
             idempotency_key=key,
             customer_id="ada",
@@ -130,14 +133,14 @@ class GrpcOrderClient:
         )
         return await _call_grpc(self.stub.PlaceOrder, request)
 
-    async def cancel(self, key: str, order_id: str, wait_seconds: int = 0) -> OrderResponse:
+    async def cancel(self, key: str, order_id: str, wait_seconds: int = 0) -> NormalisedOrderResponse:
         request = order_pb2.CancelOrderRequest(idempotency_key=key, order_id=order_id, wait_seconds=wait_seconds)
         return await _call_grpc(self.stub.CancelOrder, request)
 
-    async def get(self, order_id: str, after: str = "") -> OrderResponse:
+    async def get(self, order_id: str, after: str = "") -> NormalisedOrderResponse:
         return await _call_grpc(self.stub.GetOrder, order_pb2.GetOrderRequest(order_id=order_id, after=after))
 
-    async def list_orders(self, after: str = "") -> tuple[list[OrderResponse], str]:
+    async def list_orders(self, after: str = "") -> tuple[list[NormalisedOrderResponse], str]:
         try:
             response = await call_unary(
                 self.stub.ListOrders, order_pb2.ListOrdersRequest(after=after), RESPONSE_TIMEOUT_SECONDS
@@ -153,17 +156,17 @@ class GrpcOrderClient:
         return [first.position, history.position, timeline.position]
 
 
-async def _call_grpc(method: Any, request: Any) -> OrderResponse:
+async def _call_grpc(method: Any, request: Any) -> NormalisedOrderResponse:
     try:
         response = await call_unary(method, request, RESPONSE_TIMEOUT_SECONDS)
     except DockyardError as error:
-        return OrderResponse(error_code=error.code)
+        return NormalisedOrderResponse(error_code=error.code)
     return _from_proto(response.order, response.position)
 
 
-def _from_proto(order: order_pb2.Order, position: str = "") -> OrderResponse:
+def _from_proto(order: order_pb2.Order, position: str = "") -> NormalisedOrderResponse:
     status = order_pb2.OrderStatus.Name(order.status).removeprefix("ORDER_STATUS_").lower()
-    return OrderResponse(order.order_id, status, order.version, position)
+    return NormalisedOrderResponse(order.order_id, status, order.version, position)
 
 
 class StubCatalogueLoader:
@@ -176,12 +179,12 @@ class StubCatalogueLoader:
 class EmptyAuditTrailReader:
     """Audit trail reader that returns no participant history."""
 
-    async def fetch(self, order_id: str) -> list[ParticipantHistory]:
+    async def fetch(self, order_id: str) -> list[ParticipantTimeline]:
         return []
 
 
 @dataclass(frozen=True, slots=True)
-class ApiHarness:
+class OrderApiHarness:
     """The REST and gRPC clients of one running order replica, with its harness and application service."""
 
     orders: OrderHarness
@@ -192,8 +195,8 @@ class ApiHarness:
 
 @asynccontextmanager
 async def open_api(
-    orders: OrderHarness, clock: Clock | None = None, place_handler: PlaceHandler | None = None
-) -> AsyncIterator[ApiHarness]:
+    orders: OrderHarness, clock: Clock | None = None, place_handler: PlaceOrderBatchHandler | None = None
+) -> AsyncIterator[OrderApiHarness]:
     """Serve the order API over REST and gRPC.
 
     Waiting requests see only the commits of this replica. `place_handler` replaces the handler that stores new orders.
@@ -236,5 +239,5 @@ async def open_api(
     async with AsyncExitStack() as stack:
         client = await stack.enter_async_context(serve_http(app))
         _, channel = await stack.enter_async_context(serve_grpc(SERVICE, add_servicers))
-        yield ApiHarness(orders, RestOrderClient(client), GrpcOrderClient(channel), application)
+        yield OrderApiHarness(orders, RestOrderClient(client), GrpcOrderClient(channel), application)
     await place_batcher.drain()

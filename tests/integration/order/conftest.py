@@ -2,12 +2,12 @@ from collections.abc import AsyncIterator
 
 import pytest_asyncio
 
-from tests.conftest import MakeDatabase
+from tests.conftest import DatabaseFactory
 from tests.integration.order.harness import MIGRATIONS, OrderHarness, open_orders
 
 
 @pytest_asyncio.fixture
-async def orders(make_database: MakeDatabase) -> AsyncIterator[OrderHarness]:
+async def orders(make_database: DatabaseFactory) -> AsyncIterator[OrderHarness]:
     async with open_orders(await make_database("order", MIGRATIONS)) as orders:
         yield orders
 

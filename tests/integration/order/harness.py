@@ -12,12 +12,12 @@ from google.protobuf.message import Message
 
 import services.order
 from dockyard_contracts.events.v1 import events_pb2
-from libs.choreography.events import CHECKOUTS_TOPIC
+from libs.choreography.event_mapping import CHECKOUTS_TOPIC
 from libs.cluster.membership import ClusterMembership
 from libs.cluster.postgres_lease_store import PostgresLeaseStore
 from libs.eventsourcing.projection import Projector
 from libs.kernel.errors import DockyardError
-from libs.messaging.event import Delivery
+from libs.messaging.event_envelopes import DeliveredEvent
 from libs.runtime.batching import Batcher
 from libs.runtime.clock import IdGenerator, SystemClock
 from libs.runtime.database import Database
@@ -31,10 +31,10 @@ from services.order.entrypoints.event_handlers import CheckoutEventHandler, Ship
 from services.order.handlers import (
     ConfirmOrder,
     OrderCommand,
-    OrderHandlers,
+    OrderCommandHandlers,
     OrderWriteResult,
     PlaceOrderRequest,
-    RequestCancel,
+    RequestOrderCancellation,
 )
 from tests.waiting import WAIT_TIMEOUT_SECONDS
 
@@ -61,7 +61,7 @@ class OrderHarness:
         self.uow_factory = PostgresUnitOfWorkFactory(
             database, clock, IdGenerator(clock), self.commits.append, get_fencing_token=lambda: self.membership.token
         )
-        self.handlers = OrderHandlers(self.uow_factory)
+        self.handlers = OrderCommandHandlers(self.uow_factory)
         self.command_batcher: Batcher[OrderCommand, OrderWriteResult] = Batcher(
             "test", self.handlers.execute, key=lambda command: command.order_id
         )
@@ -94,11 +94,13 @@ class OrderHarness:
         return await self.execute(ConfirmOrder(order_id, NOON, TRACEPARENT))
 
     async def cancel(self, order_id: str) -> str:
-        return await self.execute(RequestCancel(order_id, "rain", f"cancel-{order_id}", b"", NOON, TRACEPARENT))
+        return await self.execute(
+            RequestOrderCancellation(order_id, "rain", f"cancel-{order_id}", b"", NOON, TRACEPARENT)
+        )
 
     # Incoming events.
 
-    async def consume(self, *deliveries: Delivery) -> None:
+    async def consume(self, *deliveries: DeliveredEvent) -> None:
         """Apply events as the consumer does: in one transaction, followed by the after-commit callback."""
         async with self.database.transaction() as connection:
             after_commit = await self.checkout_handler.apply(connection, deliveries)
@@ -178,29 +180,29 @@ async def open_orders(url: str) -> AsyncIterator[OrderHarness]:
     await database.close()
 
 
-def make_delivery(event: Message, number: int = 1) -> Delivery:
-    """Wrap an order-related event in a `Delivery`, as a consumer receives it."""
+def make_delivery(event: Message, number: int = 1) -> DeliveredEvent:
+    """Wrap an order-related event in a `DeliveredEvent`, as a consumer receives it."""
     order_id = getattr(event, "order_id", "") or event.checkout.order_id  # type: ignore[attr-defined]  # has either
     event_type = event.DESCRIPTOR.full_name
     event_id = f"evt-{order_id}-{event_type}-{number}"
-    return Delivery(
+    return DeliveredEvent(
         event_id, CHECKOUTS_TOPIC, event_type, "test", order_id, "", TRACEPARENT, event.SerializeToString(), "stream", 1
     )
 
 
-def stock_deducted(order_id: str) -> Delivery:
+def stock_deducted(order_id: str) -> DeliveredEvent:
     return make_delivery(events_pb2.StockDeducted(checkout=events_pb2.Checkout(order_id=order_id)))
 
 
-def shipment_booked(order_id: str) -> Delivery:
+def shipment_booked(order_id: str) -> DeliveredEvent:
     return make_delivery(events_pb2.ShipmentBooked(order_id=order_id, shipment_id="shp_1"))
 
 
-def stock_rejected(order_id: str, code: str = "out-of-stock") -> Delivery:
+def stock_rejected(order_id: str, code: str = "out-of-stock") -> DeliveredEvent:
     return make_delivery(events_pb2.StockRejected(order_id=order_id, code=code, message="no lamps"))
 
 
-def stock_returned(order_id: str, code: str) -> Delivery:
+def stock_returned(order_id: str, code: str) -> DeliveredEvent:
     return make_delivery(events_pb2.StockReturned(order_id=order_id, code=code, message="compensated"))
 
 

@@ -12,14 +12,14 @@ from dockyard_contracts.order.v1 import admin_pb2
 from services.order.config import OrderSettings
 from services.order.domain import TCC
 from services.order.main import ADMIN_GRPC_SERVICES, GRPC_SERVICES, build
-from tests.card_keys import PUBLIC_KEY
+from tests.card_encryption_keys import PUBLIC_KEY
 from tests.integration.edge.servers import serve_admin, serve_http
 from tests.integration.order.admin_harness import (
     PARKED_AT_CONFIRM,
     PARKED_AT_LOCAL_STEP,
     PARKED_AT_REFUND,
     SERVICE,
-    AdminHarness,
+    AdminActionHarness,
     serve_admin_grpc,
     serve_admin_rest,
 )
@@ -29,12 +29,12 @@ AUDIT_FIELDS = {"operator": "olga", "justification": "the bank was down"}
 
 
 @pytest_asyncio.fixture
-async def admin(orders: OrderHarness) -> AsyncIterator[AdminHarness]:
-    yield AdminHarness(orders)
+async def admin(orders: OrderHarness) -> AsyncIterator[AdminActionHarness]:
+    yield AdminActionHarness(orders)
 
 
 @pytest_asyncio.fixture
-async def rest(admin: AdminHarness) -> AsyncIterator[httpx.AsyncClient]:
+async def rest(admin: AdminActionHarness) -> AsyncIterator[httpx.AsyncClient]:
     async with serve_admin_rest(admin) as client:
         yield client
 
@@ -43,7 +43,7 @@ async def post_action(rest: httpx.AsyncClient, path: str, key: str = "k1", **bod
     return await rest.post(f"/v1/transactions/{path}", json={**AUDIT_FIELDS, **body}, headers={"Idempotency-Key": key})
 
 
-async def test_transactions_are_listed_and_shown(admin: AdminHarness, rest: httpx.AsyncClient) -> None:
+async def test_transactions_are_listed_and_shown(admin: AdminActionHarness, rest: httpx.AsyncClient) -> None:
     for order_id in ("o1", "o2", "o3"):
         await admin.park(order_id, *PARKED_AT_REFUND)
     first = (await rest.get("/v1/transactions", params={"state": "parked", "page_size": 2})).json()
@@ -70,7 +70,9 @@ async def test_transactions_are_listed_and_shown(admin: AdminHarness, rest: http
     assert detail["actions"] == []
 
 
-async def test_each_action_returns_its_record_and_the_transaction(admin: AdminHarness, rest: httpx.AsyncClient) -> None:
+async def test_each_action_returns_its_record_and_the_transaction(
+    admin: AdminActionHarness, rest: httpx.AsyncClient
+) -> None:
     await admin.park("o1", *PARKED_AT_REFUND)
     await admin.park("o2", *PARKED_AT_REFUND)
     await admin.park("o3", *PARKED_AT_LOCAL_STEP)
@@ -120,7 +122,7 @@ async def test_each_action_returns_its_record_and_the_transaction(admin: AdminHa
     ],
 )
 async def test_rejections_are_problem_details(
-    admin: AdminHarness, rest: httpx.AsyncClient, path: str, body: dict[str, str], status: int, code: str
+    admin: AdminActionHarness, rest: httpx.AsyncClient, path: str, body: dict[str, str], status: int, code: str
 ) -> None:
     await admin.park("o1", *PARKED_AT_REFUND)
     response = await post_action(rest, path, **body)
@@ -136,7 +138,7 @@ async def test_idempotency_key_and_query_parameters_are_validated(rest: httpx.As
     assert (await rest.get("/v1/transactions/o404")).status_code == 404
 
 
-async def test_grpc_api_matches_rest(admin: AdminHarness, rest: httpx.AsyncClient) -> None:
+async def test_grpc_api_matches_rest(admin: AdminActionHarness, rest: httpx.AsyncClient) -> None:
     for order_id in ("o1", "o2"):
         await admin.park(order_id, *PARKED_AT_REFUND)
     await admin.park("o3", *PARKED_AT_LOCAL_STEP)
@@ -185,7 +187,7 @@ async def test_grpc_api_matches_rest(admin: AdminHarness, rest: httpx.AsyncClien
             assert error.value.code() is grpc.StatusCode.INVALID_ARGUMENT
 
 
-async def test_admin_and_public_apis_are_served_separately(admin: AdminHarness) -> None:
+async def test_admin_and_public_apis_are_served_separately(admin: AdminActionHarness) -> None:
     await admin.park("o1", *PARKED_AT_REFUND)
     unreachable = "127.0.0.1:9"
     settings = OrderSettings(

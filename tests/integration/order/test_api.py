@@ -17,24 +17,24 @@ from dockyard_contracts.events.v1 import events_pb2
 from dockyard_contracts.kernel.v1 import kernel_pb2
 from dockyard_contracts.order.v1 import order_pb2, order_pb2_grpc
 from libs.edge.grpc_client import call_unary
-from libs.edge.http_server import HttpOptions
+from libs.edge.http_server import HttpServerOptions
 from libs.kernel.errors import InvalidRequestError, OverloadedError
 from libs.messaging.redis_streams import RedisStreamsBroker
-from libs.messaging.streams import published_streams
+from libs.messaging.stream_partitioning import published_streams
 from libs.participant.coordinator_client import CoordinatorClient
-from libs.participant.outcomes import Outcome
+from libs.participant.transaction_outcome import TransactionOutcome
 from libs.resilience import admission
-from libs.resilience.service_client import ServiceClient
+from libs.resilience.grpc_service_client import GrpcServiceClient
 from services.order import main
 from services.order.config import OrderSettings
 from services.order.domain import COORDINATIONS, NAIVE, ORCHESTRATED, TCC
 from services.order.main import build
-from tests.card_keys import PUBLIC_KEY
-from tests.conftest import MakeDatabase
+from tests.card_encryption_keys import PUBLIC_KEY
+from tests.checkout_event_helpers import make_event, publish
+from tests.conftest import DatabaseFactory
 from tests.integration.edge.servers import HTTP_OPTIONS, closed_port, serve_components
 from tests.integration.order.harness import MIGRATIONS, OrderHarness, open_orders
-from tests.peer_stubs import make_event, publish
-from tests.redis_keys import NAMESPACE
+from tests.redis_namespace import NAMESPACE
 from tests.waiting import WAIT_TIMEOUT_SECONDS, until
 
 ADDRESS = {"name": "Ada", "street": "Quay 1", "city": "Hamburg", "postcode": "20457", "zone": "DE"}
@@ -44,7 +44,7 @@ NOON = datetime(2026, 1, 31, 12, tzinfo=UTC)
 
 @asynccontextmanager
 async def serve_order_service(
-    url: str, http_options: HttpOptions = HTTP_OPTIONS, **settings: Any
+    url: str, http_options: HttpServerOptions = HTTP_OPTIONS, **settings: Any
 ) -> AsyncIterator[tuple[httpx.AsyncClient, grpc.aio.Channel]]:
     """Serve the order service with all its participants unreachable."""
     with closed_port() as port:
@@ -64,7 +64,7 @@ async def serve_order_service(
 
 
 @pytest_asyncio.fixture
-async def url(make_database: MakeDatabase) -> str:
+async def url(make_database: DatabaseFactory) -> str:
     url = await make_database("order", MIGRATIONS)
     async with open_orders(url):
         return url
@@ -119,8 +119,11 @@ async def test_naive_orders_are_rejected_unless_allowed(url: str) -> None:
 async def test_participants_resolve_outcomes_over_grpc(url: str) -> None:
     async with serve_order_service(url) as (http, channel):
         order_id = (await post_order(http, TCC)).json()["order_id"]
-        coordinator = CoordinatorClient(ServiceClient("order", channel))
-        assert await coordinator.resolve([order_id, "unknown"]) == [Outcome.CANCEL, Outcome.CANCEL]
+        coordinator = CoordinatorClient(GrpcServiceClient("order", channel))
+        assert await coordinator.resolve([order_id, "unknown"]) == [
+            TransactionOutcome.CANCEL,
+            TransactionOutcome.CANCEL,
+        ]
         history = (await http.get(f"/v1/orders/{order_id}/history")).json()
         assert [event["type"] for event in history["events"]] == ["OrderPlaced", "CheckoutAborted"]
         assert await coordinator.list_ended([order_id, "unknown"]) == ()

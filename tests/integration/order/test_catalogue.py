@@ -13,12 +13,12 @@ from dockyard_contracts.inventory.v1 import inventory_pb2, inventory_pb2_grpc
 from dockyard_contracts.kernel.v1 import kernel_pb2
 from libs.edge.grpc_client import create_channel
 from libs.kernel.errors import UnavailableError
-from libs.resilience.service_client import ServiceClient
+from libs.resilience.grpc_service_client import GrpcServiceClient
 from libs.runtime.clock import SystemClock
 from services.inventory.entrypoints.grpc import InventoryServicer
-from services.order.adapters.catalogue import ReadThroughCatalogue, upsert_products
+from services.order.adapters.catalogue import ReadThroughCatalogueLoader, upsert_products
 from services.order.domain import ORCHESTRATED
-from tests.conftest import MakeDatabase
+from tests.conftest import DatabaseFactory
 from tests.integration.edge.servers import closed_port, serve_grpc
 from tests.integration.inventory.harness import MIGRATIONS as INVENTORY
 from tests.integration.inventory.harness import InventoryHarness, create_products, open_inventory
@@ -31,7 +31,7 @@ CONCURRENT_ORDERS = 200
 CALLS_MAX = 5
 
 
-class CountingInventoryServicer(InventoryServicer):
+class GatedInventoryServicer(InventoryServicer):
     """The real inventory servicer, extended to count `ListProducts` calls and block them while `gate` is cleared."""
 
     def __init__(self, inventory: InventoryHarness) -> None:
@@ -50,28 +50,28 @@ class CountingInventoryServicer(InventoryServicer):
 
 
 @pytest_asyncio.fixture
-async def inventory(make_database: MakeDatabase) -> AsyncIterator[CountingInventoryServicer]:
+async def inventory(make_database: DatabaseFactory) -> AsyncIterator[GatedInventoryServicer]:
     async with open_inventory(await make_database("inventory", INVENTORY)) as inventory:
-        yield CountingInventoryServicer(inventory)
+        yield GatedInventoryServicer(inventory)
 
 
 @asynccontextmanager
 async def open_catalogue(
-    orders: OrderHarness, inventory: CountingInventoryServicer, timeout_seconds: float = WAIT_TIMEOUT_SECONDS
-) -> AsyncIterator[ReadThroughCatalogue]:
+    orders: OrderHarness, inventory: GatedInventoryServicer, timeout_seconds: float = WAIT_TIMEOUT_SECONDS
+) -> AsyncIterator[ReadThroughCatalogueLoader]:
     def add_servicers(server: grpc.aio.Server) -> None:
         inventory_pb2_grpc.add_InventoryServiceServicer_to_server(inventory, server)
 
     async with serve_grpc(SERVICE, add_servicers) as (_, grpc_channel):
-        catalogue = ReadThroughCatalogue(
-            orders.database, ServiceClient("inventory", grpc_channel), timeout_seconds=timeout_seconds
+        catalogue = ReadThroughCatalogueLoader(
+            orders.database, GrpcServiceClient("inventory", grpc_channel), timeout_seconds=timeout_seconds
         )
         yield catalogue
         await catalogue.drain()
 
 
 async def test_missing_product_is_fetched_and_can_be_ordered(
-    orders: OrderHarness, inventory: CountingInventoryServicer
+    orders: OrderHarness, inventory: GatedInventoryServicer
 ) -> None:
     await inventory.inventory.execute(create_products("new", price=700, kite=5))
     async with open_catalogue(orders, inventory) as catalogue:
@@ -82,7 +82,7 @@ async def test_missing_product_is_fetched_and_can_be_ordered(
 
 
 async def test_unknown_product_is_rejected_and_not_negatively_cached(
-    orders: OrderHarness, inventory: CountingInventoryServicer
+    orders: OrderHarness, inventory: GatedInventoryServicer
 ) -> None:
     async with open_catalogue(orders, inventory) as catalogue:
         await catalogue.ensure_loaded(["kite"])
@@ -96,7 +96,7 @@ async def test_unknown_product_is_rejected_and_not_negatively_cached(
 async def test_missing_product_raises_unavailable_while_inventory_is_down(orders: OrderHarness) -> None:
     with closed_port() as port:
         async with create_channel(f"127.0.0.1:{port}") as grpc_channel:
-            catalogue = ReadThroughCatalogue(orders.database, ServiceClient("inventory", grpc_channel))
+            catalogue = ReadThroughCatalogueLoader(orders.database, GrpcServiceClient("inventory", grpc_channel))
             with pytest.raises(UnavailableError):
                 await catalogue.ensure_loaded(["kite"])
             await catalogue.ensure_loaded(["lamp", "rum"])
@@ -104,7 +104,7 @@ async def test_missing_product_raises_unavailable_while_inventory_is_down(orders
 
 
 async def test_fetch_times_out_when_inventory_does_not_respond(
-    orders: OrderHarness, inventory: CountingInventoryServicer
+    orders: OrderHarness, inventory: GatedInventoryServicer
 ) -> None:
     inventory.gate.clear()
     async with open_catalogue(orders, inventory, timeout_seconds=0.05) as catalogue:
@@ -113,9 +113,7 @@ async def test_fetch_times_out_when_inventory_does_not_respond(
         inventory.gate.set()
 
 
-async def test_cached_products_do_not_wait_for_a_fetch(
-    orders: OrderHarness, inventory: CountingInventoryServicer
-) -> None:
+async def test_cached_products_do_not_wait_for_a_fetch(orders: OrderHarness, inventory: GatedInventoryServicer) -> None:
     inventory.gate.clear()
     async with open_catalogue(orders, inventory) as catalogue, asyncio.TaskGroup() as group:
         unknown = group.create_task(catalogue.ensure_loaded(["kite"]))
@@ -125,9 +123,7 @@ async def test_cached_products_do_not_wait_for_a_fetch(
         inventory.gate.set()
 
 
-async def test_fetches_of_unknown_products_are_batched(
-    orders: OrderHarness, inventory: CountingInventoryServicer
-) -> None:
+async def test_fetches_of_unknown_products_are_batched(orders: OrderHarness, inventory: GatedInventoryServicer) -> None:
     inventory.gate.clear()
     async with open_catalogue(orders, inventory) as catalogue, asyncio.TaskGroup() as group:
         group.create_task(catalogue.ensure_loaded(["first"]))
@@ -157,7 +153,7 @@ async def test_later_orders_use_an_updated_price(orders: OrderHarness) -> None:
 
 
 async def test_an_order_pays_the_price_at_the_time_it_is_placed(
-    orders: OrderHarness, inventory: CountingInventoryServicer
+    orders: OrderHarness, inventory: GatedInventoryServicer
 ) -> None:
     async with open_catalogue(orders, inventory) as catalogue:
         await catalogue.ensure_loaded(["lamp"])

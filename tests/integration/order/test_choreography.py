@@ -7,11 +7,11 @@ from asyncpg import IntegrityConstraintViolationError
 
 from dockyard_contracts.events.v1 import events_pb2
 from libs.kernel.errors import NotFoundError
-from libs.messaging.event import Delivery
-from services.order.adapters.codec import ORDERS_TOPIC
+from libs.messaging.event_envelopes import DeliveredEvent
+from services.order.adapters.event_codec import ORDERS_TOPIC
 from services.order.choreography import DEADLINE_SECONDS
 from services.order.domain import CHOREOGRAPHED, COORDINATIONS, ORCHESTRATED, TCC
-from services.order.handlers import RequestCancel, execute_commands
+from services.order.handlers import RequestOrderCancellation, execute_commands
 from services.order.saga import CHECKOUT_SAGAS
 from tests.integration.order.harness import (
     NOON,
@@ -70,7 +70,9 @@ async def test_a_booked_shipment_confirms_the_order(orders: OrderHarness) -> Non
 @pytest.mark.parametrize(
     ("event", "reason"), [(stock_rejected("o1"), "out-of-stock"), (stock_returned("o1", "no"), "no")]
 )
-async def test_rejected_or_returned_stock_rejects_the_order(event: Delivery, reason: str, orders: OrderHarness) -> None:
+async def test_rejected_or_returned_stock_rejects_the_order(
+    event: DeliveredEvent, reason: str, orders: OrderHarness
+) -> None:
     await orders.place("o1")
     await orders.consume(event)
     assert await orders.status("o1") == f"rejected {reason}"
@@ -191,7 +193,7 @@ async def test_cancel_waits_for_a_concurrent_confirmation(orders: OrderHarness) 
 
 async def test_confirmation_waits_for_a_concurrent_cancel_and_is_rejected(orders: OrderHarness) -> None:
     await orders.place("o1")
-    cancel = RequestCancel("o1", "rain", "cancel-o1", b"", NOON)
+    cancel = RequestOrderCancellation("o1", "rain", "cancel-o1", b"", NOON)
     async with asyncio.TaskGroup() as group, orders.database.transaction() as connection:
         await execute_commands(orders.uow_factory.join(connection), [cancel])
         confirm_task = group.create_task(orders.consume(shipment_booked("o1")))

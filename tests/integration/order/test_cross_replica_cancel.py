@@ -6,14 +6,19 @@ from contextlib import AsyncExitStack, asynccontextmanager
 from dataclasses import dataclass
 
 from libs.cluster.postgres_lease_store import PostgresLeaseStore
-from libs.resilience.service_client import ServiceClient
+from libs.resilience.grpc_service_client import GrpcServiceClient
 from libs.runtime.database import Database
-from libs.saga.entries import CANCEL_REQUESTED
+from libs.saga.log_entries import CANCEL_REQUESTED
 from services.order.adapters.participant_contracts import CONTRACTS
 from services.order.config import OrderSettings
 from services.order.domain import TCC, OrderLine, PlaceOrder
-from services.order.handlers import PlaceOrderRequest, RequestCancel
-from services.order.wiring import CheckoutCoordinators, OrderCore, OrderListeners, build_commit_listener
+from services.order.handlers import PlaceOrderRequest, RequestOrderCancellation
+from services.order.wiring import (
+    CheckoutCoordinators,
+    OrderCoreComponents,
+    OrderProgressListeners,
+    build_commit_listener,
+)
 from tests.integration.order.harness import ADDRESS, LEASE_SECONDS, NOON, TRACEPARENT, OrderHarness
 from tests.waiting import WAIT_TIMEOUT_SECONDS, until
 
@@ -21,11 +26,11 @@ UNREACHABLE_ADDRESS = "127.0.0.1:1"
 
 
 @dataclass(frozen=True, slots=True)
-class OrderReplica:
+class OrderServiceReplica:
     """A replica of the order service that serves no API and cannot reach its participants."""
 
-    core: OrderCore
-    listeners: OrderListeners
+    core: OrderCoreComponents
+    listeners: OrderProgressListeners
 
     async def place(self, order_id: str) -> None:
         """Place a TCC order, whose checkout can finish even though the participants are unreachable."""
@@ -36,26 +41,26 @@ class OrderReplica:
         """Cancel an order while subscribed to it, as a waiting request does."""
         with self.listeners.subscriptions.subscribe(order_id):
             await self.core.command_batcher.submit(
-                RequestCancel(order_id, "rain", f"cancel-{order_id}", b"", NOON, TRACEPARENT)
+                RequestOrderCancellation(order_id, "rain", f"cancel-{order_id}", b"", NOON, TRACEPARENT)
             )
 
 
 @asynccontextmanager
-async def open_replica(url: str, *, notifies: bool = True) -> AsyncIterator[OrderReplica]:
+async def open_replica(url: str, *, notifies: bool = True) -> AsyncIterator[OrderServiceReplica]:
     """Run a replica that exchanges notifications with its peers, or runs the projection if `notifies` is false."""
     async with AsyncExitStack() as stack:
         database, cluster_database = Database.open(url, 4, "test"), Database.open(url, 2, "test")
         stack.push_async_callback(database.close)
         stack.push_async_callback(cluster_database.close)
         settings = OrderSettings.model_construct(sagas_in_flight_max=10, participant_batches_in_flight_max=1)
-        core = OrderCore.create(database, PostgresLeaseStore(cluster_database, LEASE_SECONDS), settings)
+        core = OrderCoreComponents.create(database, PostgresLeaseStore(cluster_database, LEASE_SECONDS), settings)
         clients = {
-            name: await stack.enter_async_context(ServiceClient.open(name, UNREACHABLE_ADDRESS, None))
+            name: await stack.enter_async_context(GrpcServiceClient.open(name, UNREACHABLE_ADDRESS, None))
             for name in CONTRACTS
         }
         coordinators, listeners = (
             CheckoutCoordinators.create(core, clients, settings),
-            OrderListeners.create(settings, core.clock),
+            OrderProgressListeners.create(settings, core.clock),
         )
         notifier = listeners.create_replica_notifier(core, coordinators, cluster_database)
         core.uow_factory.on_commit = build_commit_listener(
@@ -69,7 +74,7 @@ async def open_replica(url: str, *, notifies: bool = True) -> AsyncIterator[Orde
                 return core.membership.token
 
             await until(has_lease)
-            yield OrderReplica(core, listeners)
+            yield OrderServiceReplica(core, listeners)
             for task in tasks:
                 task.cancel()
 
@@ -110,5 +115,5 @@ async def test_waiter_on_another_replica_is_notified_of_the_outcome(orders: Orde
         assert decided.order_id == "ord_1"
 
 
-async def sees_other_replicas(replica: OrderReplica) -> bool:
+async def sees_other_replicas(replica: OrderServiceReplica) -> bool:
     return bool(replica.core.membership.peer_tokens)

@@ -9,29 +9,29 @@ from typing import Any
 
 import pytest
 
-from dockyard.control_group import cancel_without_logging
-from libs.participant.outcomes import Outcome
+from dockyard.run_without_safeguards import cancel_without_logging
+from libs.participant.transaction_outcome import TransactionOutcome
 from libs.runtime.clock import SystemClock
-from libs.saga.definition import Command
+from libs.saga.definition import SagaCommand
 from libs.saga.executor import SagaExecutor
 from libs.saga.postgres_log import PostgresSagaLog
 from libs.saga.step_invoker import CommandContext, SagaParticipant
 from services.order.coordination.decision_log import OrderDecisionLog
 from services.order.coordination.local_participant import LocalOrderParticipant
-from services.order.coordination.naive import NaiveCheckoutRunner
+from services.order.coordination.naive_checkout import NaiveCheckoutRunner
 from services.order.domain import CHOREOGRAPHED, COORDINATIONS, TCC, TWO_PHASE
-from services.order.handlers import CloseUnconfirmedOrder, ConfirmOrder, MarkShipped, execute_commands
+from services.order.handlers import CloseUnconfirmedOrder, ConfirmOrder, MarkOrderShipped, execute_commands
 from services.order.saga import INPUT_TYPES, SAGAS
 from services.order.wiring import CheckoutCoordinators
 from tests.integration.order.harness import NOON, TRACEPARENT, OrderHarness
-from tests.transactions import rolled_back
+from tests.transaction_rollback import rolled_back
 from tests.waiting import WAIT_TIMEOUT_SECONDS
 
 HOLDING_COORDINATIONS = (TCC, TWO_PHASE)
-CONFIRM, CANCEL, UNDECIDED = Outcome.CONFIRM, Outcome.CANCEL, Outcome.UNDECIDED
+CONFIRM, CANCEL, UNDECIDED = TransactionOutcome.CONFIRM, TransactionOutcome.CANCEL, TransactionOutcome.UNDECIDED
 
 
-async def resolve(orders: OrderHarness, *order_ids: str) -> list[Outcome]:
+async def resolve(orders: OrderHarness, *order_ids: str) -> list[TransactionOutcome]:
     return list(await orders.decision_log.resolve(order_ids))
 
 
@@ -40,7 +40,7 @@ async def test_decided_orders_resolve_without_new_events(orders: OrderHarness) -
         await orders.place(order_id, TCC)
     for order_id in ("confirmed", "shipped", "cancelling"):
         await orders.confirm(order_id)
-    await orders.execute(MarkShipped("shipped", "shp_1", NOON))
+    await orders.execute(MarkOrderShipped("shipped", "shp_1", NOON))
     await orders.execute(CloseUnconfirmedOrder("rejected", "card-declined", "", NOON))
     await orders.cancel("cancelling")
     ((before,),) = await orders.rows("SELECT count(*) FROM events")
@@ -172,7 +172,7 @@ class RecordingParticipant:
     hooks: Mapping[str, Callable[[], Awaitable[None]]]
     calls: list[str] = field(default_factory=list)
 
-    async def execute(self, command: Command, context: CommandContext) -> Any:
+    async def execute(self, command: SagaCommand, context: CommandContext) -> Any:
         self.calls.append(str(command))
         if str(command) in self.hooks:
             await self.hooks[str(command)]()
@@ -180,13 +180,13 @@ class RecordingParticipant:
 
 
 @dataclass
-class HookedParticipant:
+class BeforeCommandHookParticipant:
     """Participant wrapper that runs a command's hook, if any, before it executes the command."""
 
     participant: SagaParticipant
     hooks: Mapping[str, Callable[[], Awaitable[None]]]
 
-    async def execute(self, command: Command, context: CommandContext) -> Any:
+    async def execute(self, command: SagaCommand, context: CommandContext) -> Any:
         if str(command) in self.hooks:
             await self.hooks[str(command)]()
         return await self.participant.execute(command, context)
@@ -204,7 +204,7 @@ async def run_executor(
     clock, participant = SystemClock(), RecordingParticipant(hooks_by_command)
     local_participant = LocalOrderParticipant(orders.command_batcher, clock)
     participants: dict[str, SagaParticipant] = {
-        "order": HookedParticipant(local_participant, hooks_by_command),
+        "order": BeforeCommandHookParticipant(local_participant, hooks_by_command),
         "inventory": participant,
         "payment": participant,
         "shipping": participant,
@@ -242,7 +242,7 @@ CONFIRMS, UNDOS = (
 async def test_resolve_before_the_decision_compensates_the_checkout(
     coordination: str, stage: str, orders: OrderHarness
 ) -> None:
-    outcomes: list[Outcome] = []
+    outcomes: list[TransactionOutcome] = []
 
     async def resolve_order() -> None:
         if not outcomes:
@@ -261,7 +261,7 @@ async def test_resolve_before_the_decision_compensates_the_checkout(
 
 @pytest.mark.parametrize("coordination", HOLDING_COORDINATIONS)
 async def test_resolve_after_the_decision_returns_it(coordination: str, orders: OrderHarness) -> None:
-    outcomes: list[Outcome] = []
+    outcomes: list[TransactionOutcome] = []
 
     async def resolve_order() -> None:
         outcomes.extend(await resolve(orders, "o1"))

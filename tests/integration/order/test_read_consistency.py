@@ -13,14 +13,14 @@ from libs.kernel.errors import IdempotencyKeyReusedError
 from services.order.domain import OrderLine, PlaceOrder
 from services.order.handlers import (
     ConfirmOrder,
-    MarkCancelled,
+    MarkOrderCancelled,
     OrderWriteResult,
     PlaceOrderRequest,
-    RequestCancel,
+    RequestOrderCancellation,
     ResultOrError,
 )
 from tests.fakes.manual_clock import ManualClock
-from tests.integration.order.api_harness import ApiHarness, OrderClient, OrderResponse, open_api
+from tests.integration.order.api_harness import NormalisedOrderResponse, OrderApiHarness, OrderClient, open_api
 from tests.integration.order.harness import ADDRESS, NOON, TRACEPARENT, OrderHarness, make_delivery
 from tests.waiting import WAIT_TIMEOUT_SECONDS, until
 
@@ -28,13 +28,13 @@ WAIT_SECONDS = 60
 
 
 @pytest_asyncio.fixture
-async def api(orders: OrderHarness) -> AsyncIterator[ApiHarness]:
+async def api(orders: OrderHarness) -> AsyncIterator[OrderApiHarness]:
     async with open_api(orders) as api:
         yield api
 
 
 @pytest.fixture(params=["rest", "grpc"])
-def client(api: ApiHarness, request: pytest.FixtureRequest) -> OrderClient:
+def client(api: OrderApiHarness, request: pytest.FixtureRequest) -> OrderClient:
     client: OrderClient = getattr(api, request.param)
     return client
 
@@ -46,7 +46,7 @@ async def wait_for_order_id(orders: OrderHarness) -> str:
     return str(order_id)
 
 
-def status_and_version(response: OrderResponse) -> tuple[str, int]:
+def status_and_version(response: NormalisedOrderResponse) -> tuple[str, int]:
     return response.status, response.version
 
 
@@ -83,7 +83,7 @@ async def test_client_reads_its_own_cancellation(orders: OrderHarness, client: O
     accepted = await client.cancel("cancel", order_id)
     assert status_and_version(accepted) == ("confirmed", 3)
     assert status_and_version(await client.get(order_id, accepted.position)) == ("confirmed", 3)
-    await orders.execute(MarkCancelled(order_id, NOON, TRACEPARENT))
+    await orders.execute(MarkOrderCancelled(order_id, NOON, TRACEPARENT))
     for key in ("cancel", "another"):
         response = await client.cancel(key, order_id, WAIT_SECONDS)
         assert status_and_version(response) == ("cancelled", 4)
@@ -115,11 +115,13 @@ async def test_list_includes_the_position_or_reports_a_stale_read_model(
     assert [status_and_version(order) for order in (await client.list_orders("2"))[0]] == [("confirmed", 2)]
 
 
-async def test_invalid_position_is_rejected_and_not_echoed(api: ApiHarness) -> None:
+async def test_invalid_position_is_rejected_and_not_echoed(api: OrderApiHarness) -> None:
     order_id = (await api.rest.place("key")).order_id
     for position in ("garbage", "-1", "1.1", "1e1", "2", str(2**48), "9" * 40):
         for client in (api.rest, api.grpc):
-            assert await client.get(order_id, position) == OrderResponse(error_code="position-invalid"), position
+            assert await client.get(order_id, position) == NormalisedOrderResponse(error_code="position-invalid"), (
+                position
+            )
             assert await client.list_orders(position) == ([], "position-invalid"), position
 
 
@@ -202,7 +204,7 @@ async def test_cancel_key_cannot_be_reused_for_another_order(orders: OrderHarnes
     assert (await client.cancel("cancel", other)).error_code == "idempotency-key-reused"
     assert await orders.event_types(other) == ["OrderPlaced"]
     # The key is rejected even if the two requests have the same fingerprint.
-    cancels = [RequestCancel(order_id, "rain", "same", b"same", NOON) for order_id in (first_id, other)]
+    cancels = [RequestOrderCancellation(order_id, "rain", "same", b"same", NOON) for order_id in (first_id, other)]
     (first,), (second,) = [await orders.handlers.execute([cancel]) for cancel in cancels]
     assert isinstance(first, OrderWriteResult)
     assert isinstance(second, IdempotencyKeyReusedError)

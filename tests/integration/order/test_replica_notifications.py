@@ -8,11 +8,11 @@ import pytest
 
 from libs.runtime.clock import SystemClock
 from libs.runtime.database import Database
-from libs.runtime.pg_notify import NotificationChannel
+from libs.runtime.pg_notify import PgNotifyChannel
 from services.order.adapters.order_subscriptions import NOTIFY_CHANNEL
 from services.order.handlers import ConfirmOrder
 from tests.integration.order.harness import NOON, TRACEPARENT, OrderHarness
-from tests.integration.order.test_cross_replica_cancel import OrderReplica, open_replica, sees_other_replicas
+from tests.integration.order.test_cross_replica_cancel import OrderServiceReplica, open_replica, sees_other_replicas
 from tests.waiting import until
 
 LISTENERS_QUERY = """
@@ -20,7 +20,7 @@ LISTENERS_QUERY = """
 """
 
 
-class NotificationRecorder(list[str]):
+class PgNotifyRecorder(list[str]):
     """List that records the order ids that replicas send on the PostgreSQL notification channel."""
 
     async def wait_for(self, order_id: str, times: int) -> None:
@@ -31,11 +31,13 @@ class NotificationRecorder(list[str]):
 
 
 @asynccontextmanager
-async def two_replicas(orders: OrderHarness) -> AsyncIterator[tuple[OrderReplica, OrderReplica, NotificationRecorder]]:
-    notifications, database = NotificationRecorder(), Database.open(orders.url, 2, "test")
+async def two_replicas(
+    orders: OrderHarness,
+) -> AsyncIterator[tuple[OrderServiceReplica, OrderServiceReplica, PgNotifyRecorder]]:
+    notifications, database = PgNotifyRecorder(), Database.open(orders.url, 2, "test")
     async with open_replica(orders.url) as first, open_replica(orders.url) as second, asyncio.TaskGroup() as group:
         listener = group.create_task(
-            NotificationChannel(database, NOTIFY_CHANNEL, notifications.extend, SystemClock()).run()
+            PgNotifyChannel(database, NOTIFY_CHANNEL, notifications.extend, SystemClock()).run()
         )
         await until(lambda: sees_other_replicas(first))
         await until(lambda: orders.rows(LISTENERS_QUERY))
@@ -44,12 +46,12 @@ async def two_replicas(orders: OrderHarness) -> AsyncIterator[tuple[OrderReplica
     await database.close()
 
 
-async def place(replica: OrderReplica, order_id: str) -> None:
+async def place(replica: OrderServiceReplica, order_id: str) -> None:
     with replica.listeners.subscriptions.subscribe(order_id, is_new=True):
         await replica.place(order_id)
 
 
-async def confirm(replica: OrderReplica, order_id: str) -> None:
+async def confirm(replica: OrderServiceReplica, order_id: str) -> None:
     await replica.core.command_batcher.submit(ConfirmOrder(order_id, NOON, TRACEPARENT))
 
 

@@ -6,15 +6,15 @@ import pytest
 
 from libs.kernel.ids import min_id_at
 from libs.runtime.clock import SystemClock
-from libs.saga.entries import Ended, Parked, Started, UndoDecided
-from libs.saga.log import LogAppend, LogRecord
+from libs.saga.log import LogAppendRequest, LogRecord
+from libs.saga.log_entries import Ended, Parked, Started, UndoDecided
 from libs.saga.postgres_log import PostgresSagaLog
-from services.order.adapters.retention import FinishedOrderLookup, build_purge_jobs
+from services.order.adapters.retention import FinishedOrderLookup, build_purge_tasks
 from services.order.config import OrderSettings
 from services.order.domain import CHOREOGRAPHED, ORCHESTRATED, TCC, TWO_PHASE
 from services.order.handlers import CloseUnconfirmedOrder
 from services.order.saga import INPUT_TYPES
-from tests.card_keys import PUBLIC_KEY
+from tests.card_encryption_keys import PUBLIC_KEY
 from tests.integration.order.harness import NOON, OrderHarness, shipment_booked, stock_deducted
 
 CLOCK = SystemClock()
@@ -41,7 +41,7 @@ def make_order_id(name: str, days_ago: float = HISTORY_RETENTION_DAYS + 1) -> st
 async def append_log(orders: OrderHarness, saga_id: str, *entries: Any) -> None:
     """Write `Started` and these entries to the saga log."""
     records = [LogRecord(seq, NOON, entry) for seq, entry in enumerate((Started(), *entries), 1)]
-    assert not await PostgresSagaLog(orders.database, INPUT_TYPES).write([LogAppend(saga_id, records)])
+    assert not await PostgresSagaLog(orders.database, INPUT_TYPES).write([LogAppendRequest(saga_id, records)])
 
 
 async def place_and_confirm(orders: OrderHarness, order_id: str, coordination: str) -> None:
@@ -69,7 +69,7 @@ async def purge(orders: OrderHarness) -> int:
     """Catch up the projection, run each purge task once, and return the total number purged."""
     while await orders.projector.step():
         pass
-    jobs = build_purge_jobs(orders.database, OrderSettings(**SETTINGS), CLOCK)
+    jobs = build_purge_tasks(orders.database, OrderSettings(**SETTINGS), CLOCK)
     return sum([await job.run_once() for job in jobs])
 
 
@@ -113,9 +113,9 @@ async def test_stale_owner_cannot_write_to_a_purged_saga(orders: OrderHarness) -
     await backdate(orders, HISTORY_RETENTION_DAYS + 1)
     await purge(orders)
     records = [LogRecord(seq, NOON, UndoDecided("charge", "timeout", "no response")) for seq in (2, 3)]
-    assert await PostgresSagaLog(orders.database, INPUT_TYPES).write([LogAppend(finished, records, owner_token=7)]) == {
-        finished
-    }
+    assert await PostgresSagaLog(orders.database, INPUT_TYPES).write(
+        [LogAppendRequest(finished, records, owner_token=7)]
+    ) == {finished}
     assert await retained_ids(orders) == set()
 
 

@@ -25,17 +25,26 @@ from dockyard_contracts.payment.v1 import payment_pb2, payment_pb2_grpc
 from libs.edge.grpc_client import create_channel
 from libs.runtime.clock import IdGenerator, SystemClock
 from libs.runtime.database import Database
-from libs.saga.entries import AnyEntry, FaultKind, Parked, PivotDecided, StepDone, StepFailed, StepRejected, UndoDecided
-from libs.saga.log import LogAppend, LogRecord
+from libs.saga.log import LogAppendRequest, LogRecord
+from libs.saga.log_entries import (
+    AnyLogEntry,
+    FaultKind,
+    Parked,
+    PivotDecided,
+    StepDone,
+    StepFailed,
+    StepRejected,
+    UndoDecided,
+)
 from libs.saga.postgres_log import PostgresSagaLog
-from services.order.adapters.choreographies import PostgresChoreographyRepository
+from services.order.adapters.choreography_repository import PostgresChoreographyRepository
 from services.order.config import OrderSettings
 from services.order.domain import CHOREOGRAPHED, COORDINATIONS, NAIVE, ORCHESTRATED, TCC, TWO_PHASE
 from services.order.main import build
-from services.order.ports import ObservedEvent
+from services.order.ports import ConsumedCheckoutEvent
 from services.order.saga import INPUT_TYPES
-from tests.card_keys import PUBLIC_KEY
-from tests.conftest import MakeDatabase
+from tests.card_encryption_keys import PUBLIC_KEY
+from tests.conftest import DatabaseFactory
 from tests.integration.edge.servers import closed_port, serve_grpc, serve_http
 
 MIGRATIONS = Path(services.order.__path__[0]) / "migrations"
@@ -103,7 +112,7 @@ class TimelineHarness:
         assert response.status_code == 200, response.text
         return dict(response.json())
 
-    async def append_saga_log(self, order_id: str, *entries: AnyEntry) -> datetime:
+    async def append_saga_log(self, order_id: str, *entries: AnyLogEntry) -> datetime:
         """Append entries to the order's saga log and return the timestamp of the last one."""
         log = PostgresSagaLog(self.database, INPUT_TYPES)
         existing = (await log.load([order_id]))[order_id].records
@@ -112,7 +121,7 @@ class TimelineHarness:
         records = [
             LogRecord(seq, at + timedelta(milliseconds=seq), entry) for seq, entry in enumerate(entries, first_seq)
         ]
-        assert not await log.write([LogAppend(order_id, records)])
+        assert not await log.write([LogAppendRequest(order_id, records)])
         return records[-1].at
 
     async def record_choreography_events(self, order_id: str, *events: str) -> None:
@@ -123,7 +132,7 @@ class TimelineHarness:
                 if event == "Parked":
                     await repository.park([(order_id, "timed out")])
                 else:
-                    await repository.record_events([ObservedEvent(order_id, event, "some detail")])
+                    await repository.record_events([ConsumedCheckoutEvent(order_id, event, "some detail")])
 
     async def rows(self, query: str, *values: Any) -> list[asyncpg.Record]:
         connection = await asyncpg.connect(self.url)
@@ -134,7 +143,7 @@ class TimelineHarness:
 
 
 @pytest_asyncio.fixture
-async def harness(make_database: MakeDatabase) -> AsyncIterator[TimelineHarness]:
+async def harness(make_database: DatabaseFactory) -> AsyncIterator[TimelineHarness]:
     url = await make_database("timeline", MIGRATIONS)
     payment = StubPaymentServicer()  # type: ignore[abstract]  # GetTrail is enough here
     async with _serve_participants(payment) as addresses, AsyncExitStack() as stack:
@@ -249,7 +258,7 @@ async def test_timeline_has_participant_events_and_holds_in_every_mode(
     ],
 )
 async def test_unfinished_coordinated_order_reports_its_blocker(
-    harness: TimelineHarness, coordination: str, entries: tuple[AnyEntry, ...], state: str, waits_for: str
+    harness: TimelineHarness, coordination: str, entries: tuple[AnyLogEntry, ...], state: str, waits_for: str
 ) -> None:
     order_id = await harness.place(coordination)
     since = await harness.append_saga_log(order_id, *entries)

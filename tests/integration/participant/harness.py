@@ -8,15 +8,15 @@ from typing import Any, Generic, TypeVar
 import asyncpg
 
 from libs.kernel.errors import DockyardError
-from libs.messaging.event import Delivery
-from libs.participant.batch_handler import IdempotentBatchHandler
+from libs.messaging.event_envelopes import DeliveredEvent
 from libs.participant.command_dispatcher import CommandDispatcher
 from libs.participant.commands import IdempotentCommand
-from libs.participant.hold_resolver import HoldResolver
-from libs.participant.outcomes import Outcome
-from libs.participant.prepared_transactions import PreparedTransactions
+from libs.participant.hold_resolver import ExpiredHoldResolver
+from libs.participant.idempotent_batch_handler import IdempotentBatchHandler
+from libs.participant.prepared_transactions import PreparedTransactionStore
 from libs.participant.queries import ParticipantQueries
-from libs.participant.service import EventHandler, ParticipantResources
+from libs.participant.service_assembly import EventHandler, ParticipantResources
+from libs.participant.transaction_outcome import TransactionOutcome
 from libs.runtime.clock import Clock, IdGenerator, SystemClock
 from libs.runtime.database import Database
 from libs.runtime.settings import ParticipantSettings
@@ -47,7 +47,7 @@ async def open_resources(name: str, settings: S, clock: Clock | None = None) -> 
     clock = clock or SystemClock()
     database = Database.open(settings.database_url, settings.database_pool_size, "test")
     short_lock_database = Database.open_short_lock_pool(settings.database_url, "test")
-    prepared = PreparedTransactions(database, name, short_lock_database)
+    prepared = PreparedTransactionStore(database, name, short_lock_database)
     resources = ParticipantResources(name, settings, database, short_lock_database, prepared, clock, IdGenerator(clock))
     try:
         yield resources
@@ -63,11 +63,11 @@ async def open_resources(name: str, settings: S, clock: Clock | None = None) -> 
 class StubCoordinator:
     """Coordinator stub that always returns the same outcome and records the requested transaction ids."""
 
-    def __init__(self, outcome: Outcome) -> None:
+    def __init__(self, outcome: TransactionOutcome) -> None:
         self.outcome = outcome
         self.requested_ids: list[str] = []
 
-    async def resolve(self, transaction_ids: Sequence[str]) -> Sequence[Outcome]:
+    async def resolve(self, transaction_ids: Sequence[str]) -> Sequence[TransactionOutcome]:
         self.requested_ids += transaction_ids
         return [self.outcome] * len(transaction_ids)
 
@@ -99,12 +99,12 @@ class ParticipantHarness:
             return await self.prepared.list_overdue(min_age_seconds, limit)
 
         resolvers = [
-            HoldResolver(find_expired, self.dispatcher.apply_outcome, coordinator, self.clock)
+            ExpiredHoldResolver(find_expired, self.dispatcher.apply_outcome, coordinator, self.clock)
             for find_expired in (list_overdue_prepared, self.list_expired_holds)
         ]
         return sum([await resolver.poll() for resolver in resolvers])
 
-    async def consume(self, *deliveries: Delivery) -> None:
+    async def consume(self, *deliveries: DeliveredEvent) -> None:
         """Apply events as the consumer does: in one transaction, followed by the after-commit callback."""
         async with self.database.transaction() as connection:
             after_commit = await self.checkout_handler.apply(connection, deliveries)

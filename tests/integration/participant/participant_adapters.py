@@ -11,9 +11,9 @@ from msgspec.structs import replace
 
 from dockyard_contracts.events.v1 import events_pb2
 from dockyard_contracts.kernel.v1 import kernel_pb2
-from libs.choreography.events import CHECKOUTS_TOPIC
+from libs.choreography.event_mapping import CHECKOUTS_TOPIC
 from libs.choreography.rules import ServiceRules
-from libs.messaging.event import Delivery
+from libs.messaging.event_envelopes import DeliveredEvent
 from libs.participant.barrier import ExecutionMode, Operation
 from services.inventory import choreography as inventory_choreography
 from services.inventory import handlers as inventory
@@ -23,7 +23,7 @@ from services.payment import handlers as payment
 from services.payment.domain import PaymentStatus, new_payment
 from services.shipping import choreography as shipping_choreography
 from services.shipping import handlers as shipping
-from tests.conftest import MakeDatabase
+from tests.conftest import DatabaseFactory
 from tests.integration.inventory import harness as inventory_harness
 from tests.integration.participant.harness import LEASE_MS, ParticipantHarness, code
 from tests.integration.payment import harness as payment_harness
@@ -33,7 +33,7 @@ IMMEDIATE, RESERVE, PREPARE = ExecutionMode
 TRACEPARENT = "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01"
 
 
-class EffectState(StrEnum):
+class ActionEffectState(StrEnum):
     """The state of what a participant's action leaves behind (stock, charge or booking), as others see it."""
 
     NONE = "none"
@@ -47,7 +47,7 @@ async def _no_follow_up() -> None:
 
 
 @dataclass(frozen=True, slots=True)
-class ParticipantAdapter:
+class ParticipantTestAdapter:
     """A participant's harness, with builders for the commands and events that the shared tests need.
 
     Attributes:
@@ -64,14 +64,14 @@ class ParticipantAdapter:
     rejected_command: Callable[[str, ExecutionMode], Any]
     completion_command: Callable[[str, Operation, ExecutionMode], Any]
     empty_result: object
-    states: Mapping[str, EffectState]
+    states: Mapping[str, ActionEffectState]
     status: Callable[[str], Awaitable[str]]
     service_rules: ServiceRules
     action_event: Callable[[str], Message]
     compensation_event: Callable[[str], Message]
     # The visible state while the action is prepared, and after the prepared transaction is rolled back.
-    prepared: EffectState = EffectState.NONE
-    rolled_back: EffectState = EffectState.NONE
+    prepared: ActionEffectState = ActionEffectState.NONE
+    rolled_back: ActionEffectState = ActionEffectState.NONE
     run_follow_up: Callable[[], Awaitable[None]] = _no_follow_up
 
     async def do(self, mode: ExecutionMode = IMMEDIATE, transaction_id: str = "t1", lease_ms: int = LEASE_MS) -> str:
@@ -88,7 +88,7 @@ class ParticipantAdapter:
         result = await self.harness.try_execute(command)
         return "nothing" if result == self.empty_result else code(result)
 
-    async def state(self, transaction_id: str = "t1") -> EffectState:
+    async def state(self, transaction_id: str = "t1") -> ActionEffectState:
         return self.states[await self.status(transaction_id)]
 
     async def consume(self, *events: Message) -> None:
@@ -102,11 +102,11 @@ class ParticipantAdapter:
         return [f"{event.DESCRIPTOR.name} {getattr(event, 'code', '')}".rstrip() for event in events]
 
 
-def to_delivery(event: Any) -> Delivery:
+def to_delivery(event: Any) -> DeliveredEvent:
     order_id = event.checkout.order_id if "checkout" in event.DESCRIPTOR.fields_by_name else event.order_id
     type_, topic = event.DESCRIPTOR.full_name, "orders" if event.DESCRIPTOR.name == "OrderPlaced" else CHECKOUTS_TOPIC
     data = event.SerializeToString()
-    return Delivery(f"evt-{order_id}-{type_}", topic, type_, "test", order_id, "", TRACEPARENT, data, "stream", 1)
+    return DeliveredEvent(f"evt-{order_id}-{type_}", topic, type_, "test", order_id, "", TRACEPARENT, data, "stream", 1)
 
 
 def checkout(order_id: str) -> events_pb2.Checkout:
@@ -121,7 +121,7 @@ def checkout(order_id: str) -> events_pb2.Checkout:
 
 
 @asynccontextmanager
-async def open_inventory(make_database: MakeDatabase) -> AsyncIterator[ParticipantAdapter]:
+async def open_inventory(make_database: DatabaseFactory) -> AsyncIterator[ParticipantTestAdapter]:
     def action_event(order_id: str) -> Message:
         details = checkout(order_id)
         return events_pb2.OrderPlaced(order_id=order_id, lines=details.lines, coordination="choreographed")
@@ -129,7 +129,7 @@ async def open_inventory(make_database: MakeDatabase) -> AsyncIterator[Participa
     async with inventory_harness.open_inventory(
         await make_database("inventory", inventory_harness.MIGRATIONS)
     ) as running:
-        yield ParticipantAdapter(
+        yield ParticipantTestAdapter(
             harness=running,
             valid_command=lambda transaction_id, mode, lease_ms: inventory.build_deduct_command(
                 transaction_id, [_line("lamp")], mode, lease_ms
@@ -138,12 +138,12 @@ async def open_inventory(make_database: MakeDatabase) -> AsyncIterator[Participa
                 transaction_id, [_line("unicorn")], mode
             ),
             completion_command=inventory.build_completion_command,
-            empty_result=inventory.InventoryResult(),
+            empty_result=inventory.InventoryCommandResult(),
             states={
-                "none": EffectState.NONE,
-                "held": EffectState.HELD,
-                "deducted": EffectState.APPLIED,
-                "restocked": EffectState.UNDONE,
+                "none": ActionEffectState.NONE,
+                "held": ActionEffectState.HELD,
+                "deducted": ActionEffectState.APPLIED,
+                "restocked": ActionEffectState.UNDONE,
             },
             status=running.status,
             service_rules=inventory_choreography.RULES,
@@ -159,22 +159,22 @@ def _line(sku: str) -> Any:
 
 
 @asynccontextmanager
-async def open_shipping(make_database: MakeDatabase) -> AsyncIterator[ParticipantAdapter]:
+async def open_shipping(make_database: DatabaseFactory) -> AsyncIterator[ParticipantTestAdapter]:
     async with harness.open_shipping(await make_database("shipping", harness.MIGRATIONS)) as running:
-        yield ParticipantAdapter(
+        yield ParticipantTestAdapter(
             harness=running,
             valid_command=lambda transaction_id, mode, lease_ms: harness.book(
                 transaction_id, mode=mode, lease_ms=lease_ms
             ),
             rejected_command=lambda transaction_id, mode: harness.book(transaction_id, zone="AQ", mode=mode),
             completion_command=shipping.build_completion_command,
-            empty_result=shipping.ShippingResult(),
+            empty_result=shipping.ShippingCommandResult(),
             states={
-                "none": EffectState.NONE,
-                "held": EffectState.HELD,
-                "booked": EffectState.APPLIED,
-                "released": EffectState.APPLIED,
-                "cancelled": EffectState.UNDONE,
+                "none": ActionEffectState.NONE,
+                "held": ActionEffectState.HELD,
+                "booked": ActionEffectState.APPLIED,
+                "released": ActionEffectState.APPLIED,
+                "cancelled": ActionEffectState.UNDONE,
             },
             status=running.status,
             service_rules=shipping_choreography.RULES,
@@ -185,7 +185,7 @@ async def open_shipping(make_database: MakeDatabase) -> AsyncIterator[Participan
 
 
 @asynccontextmanager
-async def open_payment(make_database: MakeDatabase) -> AsyncIterator[ParticipantAdapter]:
+async def open_payment(make_database: DatabaseFactory) -> AsyncIterator[ParticipantTestAdapter]:
     database = await make_database("payment", payment_harness.MIGRATIONS)
     async with payment_harness.open_payment(database, payment_harness.FakePaymentProvider()) as running:
 
@@ -194,30 +194,30 @@ async def open_payment(make_database: MakeDatabase) -> AsyncIterator[Participant
             status = initial_payment.status if mode is IMMEDIATE else PaymentStatus.AUTHORISING
             return commands.build_charge_command(replace(initial_payment, status=status), mode, lease_ms)
 
-        yield ParticipantAdapter(
+        yield ParticipantTestAdapter(
             harness=running,
             valid_command=charge,
             rejected_command=lambda transaction_id, mode: charge(transaction_id, mode, card="tok_declined"),
             completion_command=commands.build_completion_command,
-            empty_result=payment.PaymentResult(),
+            empty_result=payment.PaymentCommandResult(),
             states={
-                "none": EffectState.NONE,
-                "authorised": EffectState.HELD,
-                "charged": EffectState.APPLIED,
-                "declined": EffectState.NONE,
-                "voided": EffectState.UNDONE,
-                "refunded": EffectState.UNDONE,
+                "none": ActionEffectState.NONE,
+                "authorised": ActionEffectState.HELD,
+                "charged": ActionEffectState.APPLIED,
+                "declined": ActionEffectState.NONE,
+                "voided": ActionEffectState.UNDONE,
+                "refunded": ActionEffectState.UNDONE,
             },
             status=running.status_or_none,
             service_rules=payment_choreography.RULES,
             action_event=lambda order_id: events_pb2.StockDeducted(checkout=checkout(order_id)),
             compensation_event=lambda order_id: events_pb2.ShipmentRejected(order_id=order_id, code="cause"),
             # The card authorisation is committed before the prepare, so it is already visible.
-            prepared=EffectState.HELD,
-            rolled_back=EffectState.UNDONE,
+            prepared=ActionEffectState.HELD,
+            rolled_back=ActionEffectState.UNDONE,
             run_follow_up=running.process_pending,
         )
         assert sum((await running.ledger()).values()) == 0
 
 
-PARTICIPANT_ADAPTERS: Sequence[Callable[[MakeDatabase], Any]] = (open_inventory, open_payment, open_shipping)
+PARTICIPANT_ADAPTERS: Sequence[Callable[[DatabaseFactory], Any]] = (open_inventory, open_payment, open_shipping)

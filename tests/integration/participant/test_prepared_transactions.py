@@ -10,19 +10,19 @@ from asyncpg import PostgresError
 from sqlalchemy import text
 
 from libs.kernel.errors import DockyardError, InDoubtError, LockTimeoutError, RejectedError, UnavailableError
-from libs.participant.prepare_manager import PrepareManager
-from libs.participant.prepared_transactions import PreparedTransactions
-from libs.runtime.connection import Connection
+from libs.participant.prepare_manager import TwoPhasePrepareManager
+from libs.participant.prepared_transactions import PreparedTransactionStore
+from libs.runtime.batch_sql import RowLockingQuery, text_arrays
 from libs.runtime.database import Database
-from libs.runtime.sql import LockingQuery, text_arrays
-from tests.conftest import MakeDatabase
+from libs.runtime.database_connection import Connection
+from tests.conftest import DatabaseFactory
 from tests.fakes.manual_clock import ManualClock
-from tests.servers import private_postgres
+from tests.postgres_servers import private_postgres
 from tests.waiting import until
 
 
 @pytest_asyncio.fixture
-async def database(make_database: MakeDatabase) -> AsyncIterator[Database]:
+async def database(make_database: DatabaseFactory) -> AsyncIterator[Database]:
     database = Database.open(await make_database("prepared"), 4, "test")
     async with database.transaction() as connection:
         await connection.execute(text("CREATE TABLE votes (name text PRIMARY KEY)"))
@@ -31,8 +31,8 @@ async def database(make_database: MakeDatabase) -> AsyncIterator[Database]:
 
 
 @pytest.fixture
-def prepared(database: Database) -> PreparedTransactions:
-    return PreparedTransactions(database, "test")
+def prepared(database: Database) -> PreparedTransactionStore:
+    return PreparedTransactionStore(database, "test")
 
 
 async def write(connection: Connection, name: str, *, votes_yes: bool = True) -> tuple[str, bool]:
@@ -46,7 +46,7 @@ async def names(database: Database) -> list[str]:
 
 
 async def test_prepared_writes_are_visible_only_after_commit(
-    database: Database, prepared: PreparedTransactions
+    database: Database, prepared: PreparedTransactionStore
 ) -> None:
     assert await prepared.prepare("o1", lambda connection: write(connection, "lamp")) == "lamp"
     assert await names(database) == []
@@ -55,26 +55,26 @@ async def test_prepared_writes_are_visible_only_after_commit(
     assert await prepared.commit("o1") is False
 
 
-async def test_rollback_discards_prepared_writes(database: Database, prepared: PreparedTransactions) -> None:
+async def test_rollback_discards_prepared_writes(database: Database, prepared: PreparedTransactionStore) -> None:
     await prepared.prepare("o1", lambda connection: write(connection, "lamp"))
     assert await prepared.roll_back("o1") is True
     assert await prepared.roll_back("o1") is False
     assert await names(database) == []
 
 
-async def test_repeated_prepare_does_not_run_the_work_again(prepared: PreparedTransactions) -> None:
+async def test_repeated_prepare_does_not_run_the_work_again(prepared: PreparedTransactionStore) -> None:
     assert await prepared.prepare("o1", lambda connection: write(connection, "lamp")) == "lamp"
     assert await prepared.prepare("o1", lambda connection: write(connection, "rope")) is None
     await prepared.roll_back("o1")
 
 
-async def test_no_vote_commits_immediately(database: Database, prepared: PreparedTransactions) -> None:
+async def test_no_vote_commits_immediately(database: Database, prepared: PreparedTransactionStore) -> None:
     assert await prepared.prepare("o1", lambda connection: write(connection, "no", votes_yes=False)) == "no"
     assert await names(database) == ["no"]
     assert await prepared.commit("o1") is False
 
 
-async def test_failed_work_is_rolled_back(database: Database, prepared: PreparedTransactions) -> None:
+async def test_failed_work_is_rolled_back(database: Database, prepared: PreparedTransactionStore) -> None:
     async def reject(connection: Connection) -> tuple[str, bool]:
         await write(connection, "lamp")
         raise RejectedError("out of stock")
@@ -85,7 +85,7 @@ async def test_failed_work_is_rolled_back(database: Database, prepared: Prepared
     assert await prepared.commit("o1") is False
 
 
-async def test_a_vote_whose_connection_was_lost_is_in_doubt(prepared: PreparedTransactions) -> None:
+async def test_a_vote_whose_connection_was_lost_is_in_doubt(prepared: PreparedTransactionStore) -> None:
     async def drop_connection(connection: Connection) -> tuple[str, bool]:
         connection._driver.terminate()
         return "lamp", True
@@ -94,7 +94,7 @@ async def test_a_vote_whose_connection_was_lost_is_in_doubt(prepared: PreparedTr
         await prepared.prepare("o1", drop_connection)
 
 
-async def test_prepare_blocked_by_a_prepared_transaction_is_retriable(prepared: PreparedTransactions) -> None:
+async def test_prepare_blocked_by_a_prepared_transaction_is_retriable(prepared: PreparedTransactionStore) -> None:
     await prepared.prepare("o1", lambda connection: write(connection, "lamp"))
     with pytest.raises(UnavailableError):
         await prepared.prepare("o2", lambda connection: write(connection, "lamp"), lock_timeout_ms=100)
@@ -103,11 +103,11 @@ async def test_prepare_blocked_by_a_prepared_transaction_is_retriable(prepared: 
     await prepared.roll_back("o2")
 
 
-async def test_overdue_prepared_transactions_are_listed(database: Database, prepared: PreparedTransactions) -> None:
+async def test_overdue_prepared_transactions_are_listed(database: Database, prepared: PreparedTransactionStore) -> None:
     await prepared.prepare("o1", lambda connection: write(connection, "lamp"))
     assert await prepared.list_overdue(0.0, 10) == ["o1"]
     assert await prepared.list_overdue(60.0, 10) == []
-    assert await PreparedTransactions(database, "another").list_overdue(0.0, 10) == []
+    assert await PreparedTransactionStore(database, "another").list_overdue(0.0, 10) == []
     await prepared.roll_back("o1")
 
 
@@ -124,13 +124,15 @@ async def test_a_server_without_prepared_transactions_rejects_the_vote(database_
     async def vote_yes(_: Connection) -> tuple[str, bool]:
         return "lamp", True
 
-    prepared = PreparedTransactions(database_without_2pc, "test")
+    prepared = PreparedTransactionStore(database_without_2pc, "test")
     with pytest.raises(RejectedError, match="max_prepared_transactions = 0"):
         await prepared.prepare("o1", vote_yes)
     assert await prepared.roll_back("o1") is False
 
 
-async def test_orm_writes_are_prepared_with_the_transaction(database: Database, prepared: PreparedTransactions) -> None:
+async def test_orm_writes_are_prepared_with_the_transaction(
+    database: Database, prepared: PreparedTransactionStore
+) -> None:
     async def vote(connection: Connection) -> tuple[str, bool]:
         await connection.session.execute(text("INSERT INTO votes VALUES ('lamp')"))
         return "lamp", True
@@ -141,15 +143,15 @@ async def test_orm_writes_are_prepared_with_the_transaction(database: Database, 
     assert await names(database) == ["lamp"]
 
 
-class PrepareHarness:
-    """Test harness for a `PrepareManager` whose commands each lock the row named by their first character."""
+class PrepareManagerHarness:
+    """Test harness for a `TwoPhasePrepareManager` whose commands each lock the row named by their first character."""
 
-    def __init__(self, database: Database, prepared: PreparedTransactions) -> None:
+    def __init__(self, database: Database, prepared: PreparedTransactionStore) -> None:
         self.clock = ManualClock()
         self.work_seconds = 0.0
         self.timed_out: list[str] = []
         self._database = database
-        self.prepare_manager: PrepareManager[str, str] = PrepareManager(
+        self.prepare_manager: TwoPhasePrepareManager[str, str] = TwoPhasePrepareManager(
             prepared, "votes", self._vote, lambda _: "already prepared", str, 1, self.clock.monotonic
         )
 
@@ -170,19 +172,19 @@ class PrepareHarness:
             return bool(await connection.scalar(text("SELECT count(*) FROM pg_locks WHERE NOT granted")))
 
 
-LOCK_VOTES = LockingQuery(
+LOCK_VOTES = RowLockingQuery(
     "SELECT name FROM votes WHERE name = ANY(:names) ORDER BY name", text_arrays("names"), of="votes"
 )
 
 
 @pytest_asyncio.fixture
-async def harness(database: Database, prepared: PreparedTransactions) -> PrepareHarness:
+async def harness(database: Database, prepared: PreparedTransactionStore) -> PrepareManagerHarness:
     async with database.transaction() as connection:
         await connection.execute(text("INSERT INTO votes VALUES ('a'), ('b')"))
-    return PrepareHarness(database, prepared)
+    return PrepareManagerHarness(database, prepared)
 
 
-async def test_lock_waiters_do_not_block_the_holder_or_other_rows(harness: PrepareHarness) -> None:
+async def test_lock_waiters_do_not_block_the_holder_or_other_rows(harness: PrepareManagerHarness) -> None:
     prepare_manager = harness.prepare_manager
     assert await prepare_manager.prepare("a1") == "yes"
     async with asyncio.TaskGroup() as group:
@@ -199,7 +201,7 @@ async def test_lock_waiters_do_not_block_the_holder_or_other_rows(harness: Prepa
     await prepare_manager.commit("b1")
 
 
-async def test_oldest_waiting_prepare_gets_the_row_first(harness: PrepareHarness) -> None:
+async def test_oldest_waiting_prepare_gets_the_row_first(harness: PrepareManagerHarness) -> None:
     prepare_manager, prepared_order = harness.prepare_manager, []
 
     async def vote(name: str) -> None:
@@ -221,7 +223,7 @@ async def test_oldest_waiting_prepare_gets_the_row_first(harness: PrepareHarness
     await prepare_manager.commit("b1")
 
 
-async def test_prepare_past_its_deadline_holds_no_locks(harness: PrepareHarness) -> None:
+async def test_prepare_past_its_deadline_holds_no_locks(harness: PrepareManagerHarness) -> None:
     harness.work_seconds = 5.0
     with pytest.raises(UnavailableError) as error:
         await harness.prepare_manager.prepare("a1", deadline_at=harness.clock.monotonic() + 5.0)

@@ -12,14 +12,14 @@ from libs.participant.barrier import ExecutionMode
 from libs.participant.retention import barrier_purge, idempotency_key_purge
 from libs.runtime.clock import SystemClock
 from libs.runtime.purge import BATCH_SIZE_MAX, PurgeSteps, PurgeTask
-from tests.conftest import MakeDatabase
+from tests.conftest import DatabaseFactory
 from tests.integration.participant.harness import ParticipantHarness
 from tests.integration.participant.participant_adapters import (
     IMMEDIATE,
     PARTICIPANT_ADAPTERS,
     RESERVE,
-    EffectState,
-    ParticipantAdapter,
+    ActionEffectState,
+    ParticipantTestAdapter,
 )
 
 RETENTION_DAYS = 90
@@ -28,7 +28,7 @@ CLOCK = SystemClock()
 every_mode = pytest.mark.parametrize("mode", ExecutionMode)
 
 
-class StubOrderCoordinator:
+class StubFinishedOrderLookup:
     """Coordinator stub that reports every transaction as finished except those in `open_ids`."""
 
     def __init__(self, *open_ids: str) -> None:
@@ -39,7 +39,9 @@ class StubOrderCoordinator:
 
 
 @pytest_asyncio.fixture(params=PARTICIPANT_ADAPTERS, ids=lambda opened: opened.__name__.removeprefix("open_"))
-async def participant(request: pytest.FixtureRequest, make_database: MakeDatabase) -> AsyncIterator[ParticipantAdapter]:
+async def participant(
+    request: pytest.FixtureRequest, make_database: DatabaseFactory
+) -> AsyncIterator[ParticipantTestAdapter]:
     """Open each participant in turn, and check its stock, ledger or capacity totals after the test."""
     async with request.param(make_database) as opened:
         yield opened
@@ -50,27 +52,27 @@ def order_id(name: str, days_ago: float = RETENTION_DAYS + 1) -> str:
     return min_id_at("ord", CLOCK.unix_ms() - round(days_ago * 86_400_000)) + name
 
 
-async def age_barrier_rows(participant: ParticipantAdapter, days: float = RETENTION_DAYS + 1) -> None:
+async def age_barrier_rows(participant: ParticipantTestAdapter, days: float = RETENTION_DAYS + 1) -> None:
     """Make all existing barrier rows `days` days older."""
     await participant.harness.rows("UPDATE barrier SET created_at = created_at - $1 * interval '1 day'", days)
 
 
-def purge_steps(harness: ParticipantHarness, orders: StubOrderCoordinator) -> PurgeSteps:
+def purge_steps(harness: ParticipantHarness, orders: StubFinishedOrderLookup) -> PurgeSteps:
     return barrier_purge(harness.database, orders, RETENTION_DAYS, CLOCK)
 
 
-async def purge(participant: ParticipantAdapter, *open_ids: str) -> int:
+async def purge(participant: ParticipantTestAdapter, *open_ids: str) -> int:
     return await PurgeTask(
-        "barrier records", purge_steps(participant.harness, StubOrderCoordinator(*open_ids)), CLOCK, 60
+        "barrier records", purge_steps(participant.harness, StubFinishedOrderLookup(*open_ids)), CLOCK, 60
     ).run_once()
 
 
-async def stored_ids(participant: ParticipantAdapter) -> set[str]:
+async def stored_ids(participant: ParticipantTestAdapter) -> set[str]:
     rows = await participant.harness.rows("SELECT transaction_id FROM barrier WHERE transaction_id NOT LIKE 'key:%'")
     return {transaction_id for (transaction_id,) in rows}
 
 
-async def test_only_old_finished_transactions_are_purged(participant: ParticipantAdapter) -> None:
+async def test_only_old_finished_transactions_are_purged(participant: ParticipantTestAdapter) -> None:
     finished, unfinished, recently_finished, non_order = (
         order_id("finished"),
         order_id("open"),
@@ -87,14 +89,14 @@ async def test_only_old_finished_transactions_are_purged(participant: Participan
     assert await stored_ids(participant) == {unfinished, recently_finished, non_order, recent}
     assert await participant.do(transaction_id=recently_finished) == "done"  # the stored result
     assert (await participant.state(finished), await participant.state(recently_finished)) == (
-        EffectState.APPLIED,
-        EffectState.UNDONE,
+        ActionEffectState.APPLIED,
+        ActionEffectState.UNDONE,
     )
 
 
 @every_mode
 async def test_duplicate_within_the_retention_period_gets_the_stored_result(
-    participant: ParticipantAdapter, mode: ExecutionMode
+    participant: ParticipantTestAdapter, mode: ExecutionMode
 ) -> None:
     done, undone, never = (order_id(name, 1) for name in ("done", "undone", "never"))
     before = [await participant.do(mode, done), await participant.do(mode, undone)]
@@ -106,14 +108,14 @@ async def test_duplicate_within_the_retention_period_gets_the_stored_result(
     after += [await participant.undo(mode, undone), await participant.undo(mode, never)]
     assert after == before
     assert await participant.do(mode, never) == "already-compensated"
-    assert await participant.state(never) == EffectState.NONE
+    assert await participant.state(never) == ActionEffectState.NONE
     await participant.undo(mode, done)
     assert await participant.state(done) == (
-        participant.rolled_back if mode is ExecutionMode.PREPARE else EffectState.UNDONE
+        participant.rolled_back if mode is ExecutionMode.PREPARE else ActionEffectState.UNDONE
     )
 
 
-async def test_unfinished_transaction_keeps_its_results_beyond_retention(participant: ParticipantAdapter) -> None:
+async def test_unfinished_transaction_keeps_its_results_beyond_retention(participant: ParticipantTestAdapter) -> None:
     done, never = order_id("done"), order_id("never")
     await participant.do(transaction_id=done)
     await participant.undo(transaction_id=never)
@@ -121,12 +123,15 @@ async def test_unfinished_transaction_keeps_its_results_beyond_retention(partici
     await purge(participant, done, never)
     assert await participant.do(transaction_id=done) == "done"
     assert await participant.do(transaction_id=never) == "already-compensated"
-    assert (await participant.undo(transaction_id=done), await participant.state(done)) == ("done", EffectState.UNDONE)
+    assert (await participant.undo(transaction_id=done), await participant.state(done)) == (
+        "done",
+        ActionEffectState.UNDONE,
+    )
 
 
 @every_mode
 async def test_action_after_the_purge_is_rejected_as_expired(
-    participant: ParticipantAdapter, mode: ExecutionMode
+    participant: ParticipantTestAdapter, mode: ExecutionMode
 ) -> None:
     """Check that a purged transaction's action is rejected, whether it is a duplicate, compensated or new."""
     never, done, undone = (order_id(name) for name in ("a-never", "b-done", "c-undone"))
@@ -139,14 +144,14 @@ async def test_action_after_the_purge_is_rejected_as_expired(
             "transaction-expired"
         ] * 3
     assert [await participant.state(transaction_id) for transaction_id in (done, undone, never)] == [
-        EffectState.APPLIED,
-        EffectState.NONE,
-        EffectState.NONE,
+        ActionEffectState.APPLIED,
+        ActionEffectState.NONE,
+        ActionEffectState.NONE,
     ]
-    assert (await participant.undo(mode, done), await participant.state(done)) == ("done", EffectState.UNDONE)
+    assert (await participant.undo(mode, done), await participant.state(done)) == ("done", ActionEffectState.UNDONE)
 
 
-async def test_effect_can_be_compensated_once_after_the_purge(participant: ParticipantAdapter) -> None:
+async def test_effect_can_be_compensated_once_after_the_purge(participant: ParticipantTestAdapter) -> None:
     """Check that an effect can be compensated exactly once after its barrier records are purged.
 
     An order can be cancelled until it is dispatched, which may be after the retention period.
@@ -166,11 +171,11 @@ async def test_effect_can_be_compensated_once_after_the_purge(participant: Parti
         assert await participant.undo(IMMEDIATE, never) == "nothing"
         await participant.undo(IMMEDIATE, undone)
     assert [await participant.state(transaction_id) for transaction_id in (done, confirmed, undone, never)] == [
-        EffectState.UNDONE
-    ] * 3 + [EffectState.NONE]
+        ActionEffectState.UNDONE
+    ] * 3 + [ActionEffectState.NONE]
 
 
-async def test_duplicate_event_after_the_purge_publishes_nothing(participant: ParticipantAdapter) -> None:
+async def test_duplicate_event_after_the_purge_publishes_nothing(participant: ParticipantTestAdapter) -> None:
     """Check that a duplicate event publishes nothing after its barrier records are purged.
 
     A rejection event would make the upstream service compensate a confirmed order.
@@ -184,11 +189,11 @@ async def test_duplicate_event_after_the_purge_publishes_nothing(participant: Pa
         await participant.consume(participant.action_event(confirmed))
         assert (await participant.published_events(), await participant.state(confirmed)) == (
             published,
-            EffectState.APPLIED,
+            ActionEffectState.APPLIED,
         )
 
 
-async def test_duplicate_event_after_a_late_compensation_publishes_nothing(participant: ParticipantAdapter) -> None:
+async def test_duplicate_event_after_a_late_compensation_publishes_nothing(participant: ParticipantTestAdapter) -> None:
     """Check that a duplicate event publishes nothing after a purge that is followed by a compensation.
 
     The compensation may have been rejected, as it is for a dispatched parcel, so the order may still be valid.
@@ -203,7 +208,9 @@ async def test_duplicate_event_after_a_late_compensation_publishes_nothing(parti
     assert await participant.published_events() == published
 
 
-async def test_duplicate_compensation_event_after_the_purge_compensates_once(participant: ParticipantAdapter) -> None:
+async def test_duplicate_compensation_event_after_the_purge_compensates_once(
+    participant: ParticipantTestAdapter,
+) -> None:
     """Check that a duplicate compensation event has no second effect after its barrier records are purged.
 
     The `participant` fixture checks the stock, ledger and capacity totals afterwards.
@@ -217,11 +224,11 @@ async def test_duplicate_compensation_event_after_the_purge_compensates_once(par
     await participant.consume(participant.action_event(rejected), participant.compensation_event(rejected))
     assert (await participant.published_events(), await participant.state(rejected)) == (
         [*published, published[-1]],
-        EffectState.UNDONE,
+        ActionEffectState.UNDONE,
     )
 
 
-async def test_late_first_delivery_is_dropped_and_can_be_compensated(participant: ParticipantAdapter) -> None:
+async def test_late_first_delivery_is_dropped_and_can_be_compensated(participant: ParticipantTestAdapter) -> None:
     """Check that an event first delivered after the retention period is dropped, but its compensation is not.
 
     The order's deadline starts the compensation, which must reach every service.
@@ -231,19 +238,19 @@ async def test_late_first_delivery_is_dropped_and_can_be_compensated(participant
     await age_barrier_rows(participant)
     await purge(participant, pending)
     await participant.consume(participant.action_event(pending))
-    assert (await participant.published_events(), await participant.state(pending)) == ([], EffectState.NONE)
+    assert (await participant.published_events(), await participant.state(pending)) == ([], ActionEffectState.NONE)
     compensation = participant.compensation_event(pending)
     await participant.consume(compensation)
     next_event = participant.service_rules.rule_for(compensation.DESCRIPTOR.name).then
     assert (await participant.published_events(), await participant.state(pending)) == (
         [f"{next_event} cause"],
-        EffectState.NONE,
+        ActionEffectState.NONE,
     )
 
 
 @pytest.mark.parametrize("mode", [RESERVE, ExecutionMode.PREPARE])
 async def test_duplicate_tcc_and_two_phase_commands_after_the_purge_change_nothing(
-    participant: ParticipantAdapter, mode: ExecutionMode
+    participant: ParticipantTestAdapter, mode: ExecutionMode
 ) -> None:
     confirmed, cancelled = order_id("confirmed"), order_id("cancelled")
     for transaction_id, end in ((confirmed, participant.confirm), (cancelled, participant.undo)):
@@ -259,7 +266,7 @@ async def test_duplicate_tcc_and_two_phase_commands_after_the_purge_change_nothi
     assert await participant.harness.prepared.list_overdue(0.0, 10) == []
 
 
-async def test_audit_trail_reports_a_purged_transaction(participant: ParticipantAdapter) -> None:
+async def test_audit_trail_reports_a_purged_transaction(participant: ParticipantTestAdapter) -> None:
     done = order_id("done")
     await participant.do(transaction_id=done)
     assert not (await participant.harness.get_trail(done)).purged
@@ -276,7 +283,7 @@ async def test_audit_trail_reports_a_purged_transaction(participant: Participant
 
 
 @pytest_asyncio.fixture
-async def large_backlog(make_database: MakeDatabase) -> AsyncIterator[ParticipantAdapter]:
+async def large_backlog(make_database: DatabaseFactory) -> AsyncIterator[ParticipantTestAdapter]:
     """Open the inventory participant with two and a half purge batches of old barrier records."""
     async with PARTICIPANT_ADAPTERS[0](make_database) as opened:
         await opened.harness.rows(
@@ -290,8 +297,8 @@ async def large_backlog(make_database: MakeDatabase) -> AsyncIterator[Participan
         yield opened
 
 
-async def test_interrupted_purge_is_completed_by_the_next_run(large_backlog: ParticipantAdapter) -> None:
-    steps = purge_steps(large_backlog.harness, StubOrderCoordinator())()
+async def test_interrupted_purge_is_completed_by_the_next_run(large_backlog: ParticipantTestAdapter) -> None:
+    steps = purge_steps(large_backlog.harness, StubFinishedOrderLookup())()
     assert await anext(steps) == BATCH_SIZE_MAX
     await steps.aclose()
     assert len(await stored_ids(large_backlog)) == 3 * BATCH_SIZE_MAX // 2
@@ -299,13 +306,13 @@ async def test_interrupted_purge_is_completed_by_the_next_run(large_backlog: Par
     assert await stored_ids(large_backlog) == set()
 
 
-async def test_unfinished_transactions_do_not_block_the_purge(large_backlog: ParticipantAdapter) -> None:
+async def test_unfinished_transactions_do_not_block_the_purge(large_backlog: ParticipantTestAdapter) -> None:
     unfinished = sorted(await stored_ids(large_backlog))[: 2 * BATCH_SIZE_MAX]
     assert await purge(large_backlog, *unfinished) == BATCH_SIZE_MAX // 2
     assert await stored_ids(large_backlog) == set(unfinished)
 
 
-async def test_concurrent_purges_skip_locked_rows(large_backlog: ParticipantAdapter) -> None:
+async def test_concurrent_purges_skip_locked_rows(large_backlog: ParticipantTestAdapter) -> None:
     (locked_id, *_) = sorted(await stored_ids(large_backlog))
     async with large_backlog.harness.database.transaction() as connection:
         rows = text("SELECT FROM barrier WHERE transaction_id = :locked FOR UPDATE")
@@ -316,14 +323,14 @@ async def test_concurrent_purges_skip_locked_rows(large_backlog: ParticipantAdap
     assert await stored_ids(large_backlog) == set()
 
 
-async def test_idempotency_keys_have_their_own_retention_period(large_backlog: ParticipantAdapter) -> None:
+async def test_idempotency_keys_have_their_own_retention_period(large_backlog: ParticipantTestAdapter) -> None:
     keys = idempotency_key_purge(large_backlog.harness.database, 7, large_backlog.harness.no_effect_condition)
     assert await PurgeTask("keys", keys, CLOCK, 60).run_once() == 1  # the key of the request that created the products
     assert await PurgeTask("keys", keys, CLOCK, 60).run_once() == 0
     assert len(await stored_ids(large_backlog)) == 5 * BATCH_SIZE_MAX // 2
 
 
-async def test_old_idempotency_key_with_an_effect_can_still_be_compensated(participant: ParticipantAdapter) -> None:
+async def test_old_idempotency_key_with_an_effect_can_still_be_compensated(participant: ParticipantTestAdapter) -> None:
     """Check that an effect created under an old idempotency key can still be compensated after the key purge.
 
     A request without a transaction id uses its idempotency key as the transaction id.
@@ -340,10 +347,13 @@ async def test_old_idempotency_key_with_an_effect_can_still_be_compensated(parti
     ).run_once()
     rows = await participant.harness.rows("SELECT DISTINCT transaction_id FROM barrier")
     assert rows == [(done,)]
-    assert (await participant.undo(transaction_id=done), await participant.state(done)) == ("done", EffectState.UNDONE)
+    assert (await participant.undo(transaction_id=done), await participant.state(done)) == (
+        "done",
+        ActionEffectState.UNDONE,
+    )
 
 
-async def test_retained_keys_are_scanned_once_and_do_not_block_the_purge(participant: ParticipantAdapter) -> None:
+async def test_retained_keys_are_scanned_once_and_do_not_block_the_purge(participant: ParticipantTestAdapter) -> None:
     await participant.do(transaction_id="key:done")
     for _ in range(3):  # The rows of each insert share one timestamp.
         await participant.harness.rows(

@@ -10,7 +10,7 @@ import httpx
 from dockyard_contracts.payment.v1 import payment_pb2_grpc
 from services.payment.config import PaymentSettings
 from services.payment.main import PROCESS
-from tests.card_keys import PRIVATE_KEY
+from tests.card_encryption_keys import PRIVATE_KEY
 from tests.integration.edge.servers import serve_components
 
 # The payment provider's response delay for the card `tok_slow`.
@@ -20,14 +20,14 @@ SHORT_RESPONSE_TIMEOUT_SECONDS = 0.25
 
 
 @dataclass(frozen=True, slots=True)
-class PaymentClients:
+class PaymentApiClients:
     http: httpx.AsyncClient
     # Quoted because the async stub class exists only for type checkers.
     stub: "payment_pb2_grpc.PaymentServiceAsyncStub"
 
 
 @asynccontextmanager
-async def serve_payment(database_url: str, psp_url: str, **settings: Any) -> AsyncIterator[PaymentClients]:
+async def serve_payment(database_url: str, psp_url: str, **settings: Any) -> AsyncIterator[PaymentApiClients]:
     """Run the payment service's REST API, gRPC API and background tasks, and yield clients for both APIs.
 
     The batch response timeout defaults to 10 seconds, so that a busy machine still returns final results.
@@ -42,4 +42,4 @@ async def serve_payment(database_url: str, psp_url: str, **settings: Any) -> Asy
         **overrides,
     )
     async with PROCESS.build(payment_settings) as components, serve_components(components) as (client, channel):
-        yield PaymentClients(client, payment_pb2_grpc.PaymentServiceStub(channel))
+        yield PaymentApiClients(client, payment_pb2_grpc.PaymentServiceStub(channel))

@@ -4,11 +4,11 @@ import httpx
 import pytest
 import pytest_asyncio
 
-from tests.conftest import MakeDatabase
+from tests.conftest import DatabaseFactory
 from tests.integration.payment.api_harness import (
     SHORT_RESPONSE_TIMEOUT_SECONDS,
     SLOW_CARD_DELAY_SECONDS,
-    PaymentClients,
+    PaymentApiClients,
     serve_payment,
 )
 from tests.integration.payment.harness import MIGRATIONS, FakePaymentProvider, PaymentHarness, open_payment
@@ -22,26 +22,28 @@ def provider() -> FakePaymentProvider:
 
 
 @pytest_asyncio.fixture
-async def payments(make_database: MakeDatabase, provider: FakePaymentProvider) -> AsyncIterator[PaymentHarness]:
+async def payments(make_database: DatabaseFactory, provider: FakePaymentProvider) -> AsyncIterator[PaymentHarness]:
     async with open_payment(await make_database("payment", MIGRATIONS), provider) as payments:
         yield payments
 
 
 @pytest_asyncio.fixture
-async def psp(make_database: MakeDatabase) -> AsyncIterator[httpx.AsyncClient]:
+async def psp(make_database: DatabaseFactory) -> AsyncIterator[httpx.AsyncClient]:
     """Serve the real psp service and yield an HTTP client for it."""
     async with serve_psp(await make_database("psp", PSP_MIGRATIONS), SLOW_CARD_DELAY_SECONDS) as client:
         yield client
 
 
 @pytest_asyncio.fixture
-async def payment(make_database: MakeDatabase, psp: httpx.AsyncClient) -> AsyncIterator[PaymentClients]:
+async def payment(make_database: DatabaseFactory, psp: httpx.AsyncClient) -> AsyncIterator[PaymentApiClients]:
     async with serve_payment(await make_database("payment", MIGRATIONS), str(psp.base_url)) as clients:
         yield clients
 
 
 @pytest_asyncio.fixture
-async def short_timeout_payment(make_database: MakeDatabase, psp: httpx.AsyncClient) -> AsyncIterator[PaymentClients]:
+async def short_timeout_payment(
+    make_database: DatabaseFactory, psp: httpx.AsyncClient
+) -> AsyncIterator[PaymentApiClients]:
     """Serve the payment service with a timeout so short that a slow card returns `request-in-progress`."""
     database = await make_database("payment", MIGRATIONS)
     async with serve_payment(

@@ -11,26 +11,26 @@ from libs.kernel.errors import DockyardError
 from libs.kernel.money import Money
 from libs.participant.barrier import ExecutionMode
 from libs.participant.command_options import CommandOptions
-from libs.participant.service import ParticipantResources
+from libs.participant.service_assembly import ParticipantResources
 from libs.resilience.deadline import Deadline
 from libs.runtime.request_context import current_request
 from services.payment.commands import build_charge_command
 from services.payment.config import PaymentSettings
 from services.payment.domain import (
+    AlreadyVoidedVerdict,
     ChargeApproval,
     ChargeDecline,
     Payment,
     ProviderVerdict,
-    VoidedBeforeAuthorisation,
     derive_payment_id,
     new_payment,
 )
 from services.payment.entrypoints.events import CheckoutEventHandler, create_command_builders
-from services.payment.handlers import PaymentHandlers, PaymentResult
-from services.payment.main import MIGRATIONS, PaymentService
-from services.payment.payment_worker import PendingPayment
+from services.payment.handlers import PaymentCommandHandlers, PaymentCommandResult
+from services.payment.main import MIGRATIONS, PaymentComponents
+from services.payment.payment_worker import QueuedPayment
 from services.payment.ports import PaymentProvider
-from tests.card_keys import PRIVATE_KEY
+from tests.card_encryption_keys import PRIVATE_KEY
 from tests.fakes.manual_clock import ManualClock
 from tests.integration.participant.harness import ParticipantHarness, open_resources, settings_for
 from tests.waiting import WAIT_TIMEOUT_SECONDS
@@ -41,7 +41,7 @@ PRICE = Money(4900, "EUR")
 DECLINED = ChargeDecline("card-declined", "the issuer declined the card")
 
 
-class AutoAdvancingClock(ManualClock):
+class InstantSleepClock(ManualClock):
     """Clock that advances by the requested duration on `sleep` instead of waiting."""
 
     async def sleep(self, seconds: float) -> None:
@@ -89,7 +89,7 @@ class FakePaymentProvider:
             is_declined = payment.card == "tok_declined"
             self.verdicts[payment.payment_id] = DECLINED if is_declined else ChargeApproval(f"ch_{payment.payment_id}")
         await self._respond()
-        return VoidedBeforeAuthorisation() if payment.payment_id in self.voids else self.verdicts[payment.payment_id]
+        return AlreadyVoidedVerdict() if payment.payment_id in self.voids else self.verdicts[payment.payment_id]
 
     async def capture(self, payment: Payment) -> None:
         await self._record_call(f"capture {payment.payment_id}")
@@ -142,33 +142,33 @@ class PaymentHarness(ParticipantHarness):
     clock: ManualClock
 
     def __init__(self, resources: ParticipantResources[PaymentSettings], provider: PaymentProvider) -> None:
-        payment = PaymentService(resources, provider)
-        self.pending: list[PendingPayment] = []
+        payment = PaymentComponents(resources, provider)
+        self.pending: list[QueuedPayment] = []
         checkout_handler = CheckoutEventHandler(
             payment.units, create_command_builders(resources.clock), self.pending.extend, resources.wake_relay
         )
         super().__init__(resources, payment.dispatcher, payment.queries, checkout_handler)
         self.units = payment.units
-        self.handlers = PaymentHandlers(payment.units)
+        self.handlers = PaymentCommandHandlers(payment.units)
         self.flow = payment.flow
         self.queries = payment.queries
         self.application = payment.application
 
     async def authorise(
         self, transaction_id: str, mode: ExecutionMode = ExecutionMode.RESERVE, card: str = "tok_ok", lease_ms: int = 0
-    ) -> PaymentResult:
+    ) -> PaymentCommandResult:
         return await self.application.charge(transaction_id, "ada", PRICE, card, options=CommandOptions(mode, lease_ms))
 
-    async def charge(self, transaction_id: str, card: str = "tok_ok", amount: Money = PRICE) -> PaymentResult:
+    async def charge(self, transaction_id: str, card: str = "tok_ok", amount: Money = PRICE) -> PaymentCommandResult:
         return await self.pay(self.build_payment(transaction_id, card, amount))
 
-    async def pay(self, payment: Payment, deadline_at: float = math.inf) -> PaymentResult:
+    async def pay(self, payment: Payment, deadline_at: float = math.inf) -> PaymentCommandResult:
         return await self.flow.execute(build_charge_command(payment), CommandOptions(deadline=Deadline(deadline_at)))
 
-    async def confirm(self, transaction_id: str, mode: ExecutionMode = ExecutionMode.IMMEDIATE) -> PaymentResult:
+    async def confirm(self, transaction_id: str, mode: ExecutionMode = ExecutionMode.IMMEDIATE) -> PaymentCommandResult:
         return await self.application.confirm(transaction_id, options=CommandOptions(mode))
 
-    async def refund(self, transaction_id: str, mode: ExecutionMode = ExecutionMode.IMMEDIATE) -> PaymentResult:
+    async def refund(self, transaction_id: str, mode: ExecutionMode = ExecutionMode.IMMEDIATE) -> PaymentCommandResult:
         return await self.application.refund(transaction_id, options=CommandOptions(mode))
 
     async def recover(self) -> None:
@@ -204,5 +204,5 @@ async def open_payment(
 ) -> AsyncIterator[PaymentHarness]:
     """Yield a payment harness on the given database and provider, wired as in production."""
     settings = settings_for(PaymentSettings, url, psp_url="http://127.0.0.1:1", card_private_keys=PRIVATE_KEY)
-    async with open_resources("payment", settings, clock or AutoAdvancingClock()) as resources:
+    async with open_resources("payment", settings, clock or InstantSleepClock()) as resources:
         yield PaymentHarness(resources, provider)

@@ -11,10 +11,10 @@ from dockyard_contracts.payment.v1 import payment_pb2
 from libs.edge.grpc_client import call_unary
 from libs.kernel.errors import DockyardError, InvalidRequestError, NotFoundError, RejectedError
 from services.payment.domain import derive_payment_id
-from tests.card_keys import ENCRYPTOR
-from tests.conftest import MakeDatabase
+from tests.card_encryption_keys import ENCRYPTOR
+from tests.conftest import DatabaseFactory
 from tests.integration.edge.servers import closed_port
-from tests.integration.payment.api_harness import PaymentClients, serve_payment
+from tests.integration.payment.api_harness import PaymentApiClients, serve_payment
 from tests.integration.payment.harness import MIGRATIONS
 from tests.waiting import WAIT_TIMEOUT_SECONDS
 
@@ -28,7 +28,7 @@ DO, UNDO, CONFIRM = (
 # REST API.
 
 
-async def post(payment: PaymentClients, path: str, body: Any = None, key: str = "k") -> httpx.Response:
+async def post(payment: PaymentApiClients, path: str, body: Any = None, key: str = "k") -> httpx.Response:
     return await payment.http.post(path, json=body, headers={"Idempotency-Key": key} if key else {})
 
 
@@ -52,7 +52,9 @@ async def provider_net_amounts(psp: httpx.AsyncClient) -> list[int]:
     return [item["amount_minor"] - item["refunded_minor"] for item in charges if item["status"] == "captured"]
 
 
-async def test_a_charge_over_rest_is_made_once_and_can_be_read(payment: PaymentClients, psp: httpx.AsyncClient) -> None:
+async def test_a_charge_over_rest_is_made_once_and_can_be_read(
+    payment: PaymentApiClients, psp: httpx.AsyncClient
+) -> None:
     created, replayed = (
         await post(payment, "/v1/payments", payment_body()),
         await post(payment, "/v1/payments", payment_body()),
@@ -65,7 +67,7 @@ async def test_a_charge_over_rest_is_made_once_and_can_be_read(payment: PaymentC
     assert await provider_net_amounts(psp) == [4900]
 
 
-async def test_a_refund_over_rest_shows_on_the_statement(payment: PaymentClients, psp: httpx.AsyncClient) -> None:
+async def test_a_refund_over_rest_shows_on_the_statement(payment: PaymentApiClients, psp: httpx.AsyncClient) -> None:
     created = (await post(payment, "/v1/payments", payment_body(transaction_id="t1"))).json()
     for key in ("r1", "r2"):
         refund = await post(payment, "/v1/transactions/t1/refund", key=key)
@@ -81,7 +83,7 @@ async def test_a_refund_over_rest_shows_on_the_statement(payment: PaymentClients
     assert await provider_net_amounts(psp) == [0]
 
 
-async def test_default_transaction_id_can_be_used_for_the_refund(payment: PaymentClients) -> None:
+async def test_default_transaction_id_can_be_used_for_the_refund(payment: PaymentApiClients) -> None:
     created = await post(payment, "/v1/payments", payment_body(), key="8e03978e-40d5")
     refund = await post(payment, "/v1/transactions/key:8e03978e-40d5/refund", key="r")
     assert refund.json()["payment_id"] == created.json()["payment_id"]
@@ -91,7 +93,7 @@ async def test_default_transaction_id_can_be_used_for_the_refund(payment: Paymen
     ("card", "code"),
     [("tok_declined", "card-declined"), ("tok_insufficient", "insufficient-funds"), ("tok_nope", "unknown-card")],
 )
-async def test_decline_is_replayed_on_retry(payment: PaymentClients, card: str, code: str) -> None:
+async def test_decline_is_replayed_on_retry(payment: PaymentApiClients, card: str, code: str) -> None:
     for _ in range(2):
         assert parse_problem(await post(payment, "/v1/payments", payment_body(card))) == (409, code)
     declined = await payment.http.get(f"/v1/payments/{derive_payment_id('key:k', 'charge')}")
@@ -102,13 +104,13 @@ async def test_decline_is_replayed_on_retry(payment: PaymentClients, card: str, 
 
 @pytest.mark.parametrize("card", ["tok_slow", "tok_flaky", "tok_lost_response", "tok_rate_limited"])
 async def test_card_with_transient_failures_is_charged_once(
-    payment: PaymentClients, psp: httpx.AsyncClient, card: str
+    payment: PaymentApiClients, psp: httpx.AsyncClient, card: str
 ) -> None:
     assert (await post(payment, "/v1/payments", payment_body(card))).status_code == 201
     assert await provider_net_amounts(psp) == [4900]
 
 
-async def test_idempotency_key_reuse_is_rejected(payment: PaymentClients) -> None:
+async def test_idempotency_key_reuse_is_rejected(payment: PaymentApiClients) -> None:
     await post(payment, "/v1/payments", payment_body())
     assert parse_problem(await post(payment, "/v1/payments", payment_body(amount=1))) == (422, "idempotency-key-reused")
     await post(payment, "/v1/accounts", {"account_id": "bob", "name": "Bob"})
@@ -117,7 +119,7 @@ async def test_idempotency_key_reuse_is_rejected(payment: PaymentClients) -> Non
     assert (await payment.http.get("/v1/accounts/bob")).json()["name"] == "Bob"
 
 
-async def test_every_post_requires_an_idempotency_key(payment: PaymentClients) -> None:
+async def test_every_post_requires_an_idempotency_key(payment: PaymentApiClients) -> None:
     for path in ("/v1/payments", "/v1/accounts", "/v1/transactions/t1/refund"):
         assert parse_problem(await post(payment, path, {}, key="")) == (400, "idempotency-key-missing")
 
@@ -136,7 +138,7 @@ INVALID_BODIES: tuple[dict[str, Any], ...] = (
 )
 
 
-async def test_invalid_payment_body_is_rejected(payment: PaymentClients) -> None:
+async def test_invalid_payment_body_is_rejected(payment: PaymentApiClients) -> None:
     for body in INVALID_BODIES:
         assert parse_problem(await post(payment, "/v1/payments", body)) == (422, "invalid-request"), body
 
@@ -152,23 +154,23 @@ INVALID_PATHS = (
 )
 
 
-async def test_invalid_path_or_query_is_rejected(payment: PaymentClients) -> None:
+async def test_invalid_path_or_query_is_rejected(payment: PaymentApiClients) -> None:
     await post(payment, "/v1/payments", payment_body())
     for path in INVALID_PATHS:
         assert (await payment.http.get(path)).status_code in {400, 422}, path
 
 
-async def test_account_name_with_control_character_is_rejected(payment: PaymentClients) -> None:
+async def test_account_name_with_control_character_is_rejected(payment: PaymentApiClients) -> None:
     response = await post(payment, "/v1/accounts", {"account_id": "ada", "name": "Ada\0"})
     assert parse_problem(response) == (422, "invalid-request")
 
 
-async def test_unknown_account_or_payment_returns_404(payment: PaymentClients) -> None:
+async def test_unknown_account_or_payment_returns_404(payment: PaymentApiClients) -> None:
     for path in ("/v1/accounts/unknown", "/v1/accounts/unknown/postings", "/v1/payments/pay_none"):
         assert parse_problem(await payment.http.get(path)) == (404, "not-found")
 
 
-async def test_early_refund_blocks_a_later_charge(payment: PaymentClients) -> None:
+async def test_early_refund_blocks_a_later_charge(payment: PaymentApiClients) -> None:
     assert (await post(payment, "/v1/transactions/t1/refund")).json()["payment_id"] == ""
     assert parse_problem(await post(payment, "/v1/payments", payment_body(transaction_id="t1"))) == (
         409,
@@ -185,7 +187,7 @@ def charge_request(transaction_id: str = "t1", card: str = "tok_ok") -> payment_
     return payment_pb2.ChargeRequest(transaction_id=transaction_id, account_id="ada", amount=EUR_49, card_token=card)
 
 
-async def test_grpc_account_charge_and_refund_flow(payment: PaymentClients) -> None:
+async def test_grpc_account_charge_and_refund_flow(payment: PaymentApiClients) -> None:
     stub = payment.stub
     account = await call_unary(
         stub.OpenAccount,
@@ -237,7 +239,7 @@ GRPC_ERROR_CASES: tuple[tuple[str, Any, type[DockyardError]], ...] = (
 )
 
 
-async def test_grpc_errors_map_to_platform_errors(payment: PaymentClients) -> None:
+async def test_grpc_errors_map_to_platform_errors(payment: PaymentApiClients) -> None:
     for method, message, error in GRPC_ERROR_CASES:
         with pytest.raises(error):
             await call_unary(getattr(payment.stub, method), message, WAIT_TIMEOUT_SECONDS)
@@ -262,7 +264,7 @@ def build_command(
     return payment_pb2.Command(context=command_context, charge=charge)
 
 
-async def execute_batch(payment: PaymentClients, *commands: payment_pb2.Command) -> list[str]:
+async def execute_batch(payment: PaymentApiClients, *commands: payment_pb2.Command) -> list[str]:
     """Call `ExecuteBatch` and return a short summary of each result, such as "charged"."""
     request = payment_pb2.ExecuteBatchRequest(commands=commands)
     return [
@@ -287,14 +289,14 @@ def _summarise_result(result: payment_pb2.Result) -> str:
             return kind
 
 
-async def retry_until_finished(payment: PaymentClients, request: payment_pb2.Command) -> str:
+async def retry_until_finished(payment: PaymentApiClients, request: payment_pb2.Command) -> str:
     while (summary := (await execute_batch(payment, request))[0]).startswith("request-in-progress"):
         pass
     return summary
 
 
 async def test_slow_card_does_not_block_its_batch(
-    short_timeout_payment: PaymentClients, psp: httpx.AsyncClient
+    short_timeout_payment: PaymentApiClients, psp: httpx.AsyncClient
 ) -> None:
     commands = [build_command("t1"), build_command("t2", card="tok_slow"), build_command("t3", card="tok_declined")]
     assert (await execute_batch(short_timeout_payment, *commands))[1] == "request-in-progress IN_DOUBT"
@@ -304,7 +306,7 @@ async def test_slow_card_does_not_block_its_batch(
     assert await provider_net_amounts(psp) == [4900, 4900]
 
 
-async def test_fault_includes_retry_after(short_timeout_payment: PaymentClients) -> None:
+async def test_fault_includes_retry_after(short_timeout_payment: PaymentApiClients) -> None:
     request = payment_pb2.ExecuteBatchRequest(commands=[build_command("t1", card="tok_slow")])
     fault = (await call_unary(short_timeout_payment.stub.ExecuteBatch, request, WAIT_TIMEOUT_SECONDS)).results[0].fault
     assert fault.retry_after_ms == 250
@@ -312,7 +314,7 @@ async def test_fault_includes_retry_after(short_timeout_payment: PaymentClients)
 
 
 async def test_refund_during_an_in_flight_charge_is_applied(
-    short_timeout_payment: PaymentClients, psp: httpx.AsyncClient
+    short_timeout_payment: PaymentApiClients, psp: httpx.AsyncClient
 ) -> None:
     assert await execute_batch(short_timeout_payment, build_command("t1", card="tok_slow")) == [
         "request-in-progress IN_DOUBT"
@@ -326,7 +328,7 @@ async def test_refund_during_an_in_flight_charge_is_applied(
     assert replayed == ["charged", "refunded"]
 
 
-async def test_batch_results_are_in_command_order(payment: PaymentClients) -> None:
+async def test_batch_results_are_in_command_order(payment: PaymentApiClients) -> None:
     cards = ["tok_ok", "tok_declined", "tok_insufficient", "tok_nope"] * 10
     commands = [build_command(f"t{number}", card=card) for number, card in enumerate(cards)]
     assert (
@@ -335,7 +337,7 @@ async def test_batch_results_are_in_command_order(payment: PaymentClients) -> No
     )
 
 
-async def test_card_encrypted_for_another_order_is_rejected_permanently(payment: PaymentClients) -> None:
+async def test_card_encrypted_for_another_order_is_rejected_permanently(payment: PaymentApiClients) -> None:
     encrypted = ENCRYPTOR.encrypt("tok_ok", "t1")
     for mode in participant_pb2.ExecutionMode.values():
         stolen_card_command = build_command(f"thief-{mode}", card=encrypted, mode=mode)
@@ -344,7 +346,7 @@ async def test_card_encrypted_for_another_order_is_rejected_permanently(payment:
     assert await execute_batch(payment, build_command("t1", card=encrypted)) == ["charged"]
 
 
-async def test_invalid_command_does_not_fail_its_batch(payment: PaymentClients) -> None:
+async def test_invalid_command_does_not_fail_its_batch(payment: PaymentApiClients) -> None:
     mismatched = payment_pb2.Command(
         context=participant_pb2.CommandContext(transaction_id="t1", step="charge", operation=UNDO),
         charge=payment_pb2.ChargeCard(account_id="ada", amount=EUR_49, card="tok_ok"),
@@ -361,7 +363,7 @@ async def test_invalid_command_does_not_fail_its_batch(payment: PaymentClients) 
     assert results == ["invalid-request"] * 4 + ["nothing refunded", "charged"]
 
 
-async def test_commands_are_in_doubt_while_the_provider_is_unreachable(make_database: MakeDatabase) -> None:
+async def test_commands_are_in_doubt_while_the_provider_is_unreachable(make_database: DatabaseFactory) -> None:
     database = await make_database("payment", MIGRATIONS)
     with closed_port() as port:
         async with serve_payment(database, f"http://127.0.0.1:{port}") as payment:

@@ -9,28 +9,28 @@ from asyncpg import IntegrityConstraintViolationError
 from dockyard_contracts.events.v1 import events_pb2
 from dockyard_contracts.kernel.v1 import kernel_pb2
 from libs.kernel.errors import InDoubtError
-from libs.messaging.event import Delivery
+from libs.messaging.event_envelopes import DeliveredEvent
 from services.payment.domain import Payment, derive_payment_id
-from services.payment.payment_worker import WORKER_COUNT, PaymentWorkerPool, PendingPayment
+from services.payment.payment_worker import WORKER_COUNT, PaymentWorkerPool, QueuedPayment
 from tests.fakes.manual_clock import ManualClock
 from tests.integration.participant.participant_adapters import to_delivery
 from tests.integration.payment.harness import PRICE, FakePaymentProvider, PaymentHarness
 from tests.integration.payment.test_holds import LOST_RESPONSE, charged_totals
-from tests.transactions import rolled_back
+from tests.transaction_rollback import rolled_back
 from tests.waiting import WAIT_TIMEOUT_SECONDS
 
 
-def stock_deducted(order_id: str, card: str = "tok_ok", amount: int = PRICE.minor_units) -> Delivery:
+def stock_deducted(order_id: str, card: str = "tok_ok", amount: int = PRICE.minor_units) -> DeliveredEvent:
     total = kernel_pb2.Money(minor_units=amount, currency=PRICE.currency)
     checkout = events_pb2.Checkout(order_id=order_id, customer_id="ada", total=total, card=card)
     return to_delivery(events_pb2.StockDeducted(checkout=checkout))
 
 
-def shipment_cancelled(order_id: str) -> Delivery:
+def shipment_cancelled(order_id: str) -> DeliveredEvent:
     return to_delivery(events_pb2.ShipmentCancelled(order_id=order_id, code="customer-request", message="no"))
 
 
-def shipment_rejected(order_id: str) -> Delivery:
+def shipment_rejected(order_id: str) -> DeliveredEvent:
     return to_delivery(events_pb2.ShipmentRejected(order_id=order_id, code="no-capacity", message="full"))
 
 
@@ -240,9 +240,9 @@ async def test_worker_queue_drops_overflow_and_expired_payments(
     workers = PaymentWorkerPool(resume, clock, 5, queue_size_max=WORKER_COUNT + 1)
     names = [f"o{number}" for number in range(WORKER_COUNT + 3)]
     # This payment expires in the queue. By then, the recovery task may have called the provider for it.
-    workers.enqueue([PendingPayment(payments.build_payment("old"), "")])
+    workers.enqueue([QueuedPayment(payments.build_payment("old"), "")])
     clock.advance(5)
-    workers.enqueue([PendingPayment(payments.build_payment(name), "") for name in names])
+    workers.enqueue([QueuedPayment(payments.build_payment(name), "") for name in names])
     async with asyncio.timeout(WAIT_TIMEOUT_SECONDS), asyncio.TaskGroup() as group:
         worker_task = group.create_task(workers.run())
         await done.wait()

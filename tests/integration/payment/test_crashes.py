@@ -25,8 +25,8 @@ from libs.participant.unit_of_work import commit_failpoints
 from libs.runtime import failpoints
 from services.payment.main import MIGRATIONS, PROCESS
 from services.payment.payment_flow import AFTER_PROVIDER_CALL, BEFORE_PROVIDER_CALL
-from tests.card_keys import PRIVATE_KEY
-from tests.conftest import MakeDatabase
+from tests.card_encryption_keys import PRIVATE_KEY
+from tests.conftest import DatabaseFactory
 from tests.forked_service import ForkedService
 from tests.integration.participant.harness import rows
 from tests.integration.psp.api_harness import MIGRATIONS as PSP_MIGRATIONS
@@ -68,7 +68,7 @@ RESERVE, PREPARE = participant_pb2.EXECUTION_MODE_RESERVE, participant_pb2.EXECU
 
 
 @dataclass(slots=True)
-class ServiceProcess:
+class CrashableServiceProcess:
     """A service that runs in its own process and can be started with a failpoint."""
 
     process: ForkedService
@@ -85,10 +85,10 @@ class ServiceProcess:
 
 
 @dataclass(slots=True)
-class PaymentStack:
+class PaymentCrashHarness:
     """Crash test harness that runs payment and psp as separate processes and reads both databases."""
 
-    payment: ServiceProcess
+    payment: CrashableServiceProcess
     grpc_address: str
     payment_database: str
     psp_database: str
@@ -177,7 +177,7 @@ async def _post_for_status(client: httpx.AsyncClient, path: str, body: Mapping[s
 
 
 @pytest_asyncio.fixture
-async def stack(make_database: MakeDatabase, tmp_path: Path) -> AsyncIterator[PaymentStack]:
+async def stack(make_database: DatabaseFactory, tmp_path: Path) -> AsyncIterator[PaymentCrashHarness]:
     psp_database = await make_database("psp", PSP_MIGRATIONS)
     payment_database = await make_database("payment", MIGRATIONS)
     psp = _build_process("psp", tmp_path, database_url=psp_database)
@@ -195,16 +195,16 @@ async def stack(make_database: MakeDatabase, tmp_path: Path) -> AsyncIterator[Pa
         batch_response_timeout_seconds="10",
     )
     with psp.running():
-        yield PaymentStack(payment, f"127.0.0.1:{grpc_port}", payment_database, psp_database)
+        yield PaymentCrashHarness(payment, f"127.0.0.1:{grpc_port}", payment_database, psp_database)
 
 
-def _build_process(name: str, log_dir: Path, **settings: str) -> ServiceProcess:
+def _build_process(name: str, log_dir: Path, **settings: str) -> CrashableServiceProcess:
     port = free_port()
     url = f"http://127.0.0.1:{port}"
     environ = {f"DOCKYARD_{name.upper()}_{field.upper()}": value for field, value in settings.items()}
     environ[f"DOCKYARD_{name.upper()}_HTTP_PORT"] = str(port)
     environ[f"DOCKYARD_{name.upper()}_ADMIN_HTTP_PORT"] = str(free_port())
-    return ServiceProcess(ForkedService(name, environ, url, log_dir / f"{name}.log"), url)
+    return CrashableServiceProcess(ForkedService(name, environ, url, log_dir / f"{name}.log"), url)
 
 
 def test_every_payment_failpoint_is_covered() -> None:
@@ -212,7 +212,7 @@ def test_every_payment_failpoint_is_covered() -> None:
     assert {failpoint.split(",")[-1] for failpoint in FAILPOINTS} == declared
 
 
-async def test_charge_is_applied_once_or_refunded_after_any_crash(stack: PaymentStack) -> None:
+async def test_charge_is_applied_once_or_refunded_after_any_crash(stack: PaymentCrashHarness) -> None:
     retried_ids, refunded_ids = (
         [f"retry-{item}" for item in FAILPOINTS.values()],
         [f"refund-{item}" for item in FAILPOINTS.values()],
@@ -232,7 +232,7 @@ async def test_charge_is_applied_once_or_refunded_after_any_crash(stack: Payment
 
 
 @pytest.mark.sweep
-async def test_refund_is_applied_once_after_any_crash(stack: PaymentStack) -> None:
+async def test_refund_is_applied_once_after_any_crash(stack: PaymentCrashHarness) -> None:
     with stack.payment.running():
         assert await stack.charge(*FAILPOINTS.values()) == [201] * len(FAILPOINTS)
     for failpoint, name in FAILPOINTS.items():
@@ -246,7 +246,7 @@ async def test_refund_is_applied_once_after_any_crash(stack: PaymentStack) -> No
 
 
 @pytest.mark.sweep
-async def test_recovery_finishes_charges_and_refunds_without_a_retry(stack: PaymentStack) -> None:
+async def test_recovery_finishes_charges_and_refunds_without_a_retry(stack: PaymentCrashHarness) -> None:
     for failpoint in PROVIDER_CALL_FAILPOINTS:
         with stack.payment.running(failpoint=failpoint) as process:
             assert await stack.charge(f"charge-{failpoint}") == [0], failpoint
@@ -270,7 +270,7 @@ async def test_recovery_finishes_charges_and_refunds_without_a_retry(stack: Paym
 
 
 @pytest.mark.sweep
-async def test_hold_is_captured_or_voided_once_after_any_crash(stack: PaymentStack) -> None:
+async def test_hold_is_captured_or_voided_once_after_any_crash(stack: PaymentCrashHarness) -> None:
     confirmed_ids, undone_ids = (
         [f"confirm-{item}" for item in FAILPOINTS.values()],
         [f"undo-{item}" for item in FAILPOINTS.values()],
@@ -300,7 +300,7 @@ async def test_hold_is_captured_or_voided_once_after_any_crash(stack: PaymentSta
 
 
 @pytest.mark.sweep
-async def test_prepared_charge_is_captured_or_voided_once_after_any_crash(stack: PaymentStack) -> None:
+async def test_prepared_charge_is_captured_or_voided_once_after_any_crash(stack: PaymentCrashHarness) -> None:
     prepare_failpoints = (BEFORE_PREPARE, AFTER_PREPARE)
     for failpoint in prepare_failpoints:
         for prefix in ("confirm", "undo"):
@@ -327,7 +327,7 @@ async def test_prepared_charge_is_captured_or_voided_once_after_any_crash(stack:
 
 
 @pytest.mark.sweep
-async def test_recovery_finishes_hold_operations_without_a_retry(stack: PaymentStack) -> None:
+async def test_recovery_finishes_hold_operations_without_a_retry(stack: PaymentCrashHarness) -> None:
     with stack.payment.running():
         assert await stack.execute_batch(DO, "capturing", "voiding") == ["charged"] * 2
         assert await stack.execute_batch(DO, "prepared", mode=PREPARE) == ["charged"]

@@ -9,15 +9,16 @@ from dockyard_contracts.events.v1 import events_pb2
 from dockyard_contracts.kernel.v1 import kernel_pb2
 from dockyard_contracts.participant.v1 import participant_pb2
 from dockyard_contracts.payment.v1 import payment_pb2
-from libs.choreography.events import EVENT_TYPE_PREFIX
+from libs.choreography.event_mapping import EVENT_TYPE_PREFIX
 from libs.edge.grpc_client import call_unary
 from libs.kernel.errors import InvalidRequestError
 from libs.messaging.redis_streams import RedisStreamsBroker
-from libs.messaging.streams import stream_for
+from libs.messaging.stream_partitioning import stream_for
 from services.payment.domain import derive_payment_id
-from tests.conftest import MakeDatabase
+from tests.checkout_event_helpers import make_event, publish
+from tests.conftest import DatabaseFactory
 from tests.integration.participant.stub_coordinator import serve_coordinator
-from tests.integration.payment.api_harness import PaymentClients, serve_payment
+from tests.integration.payment.api_harness import PaymentApiClients, serve_payment
 from tests.integration.payment.harness import MIGRATIONS
 from tests.integration.payment.test_api import (
     CONFIRM,
@@ -28,8 +29,7 @@ from tests.integration.payment.test_api import (
     provider_net_amounts,
     retry_until_finished,
 )
-from tests.peer_stubs import make_event, publish
-from tests.redis_keys import NAMESPACE
+from tests.redis_namespace import NAMESPACE
 from tests.waiting import WAIT_TIMEOUT_SECONDS
 
 IMMEDIATE, RESERVE, PREPARE = (
@@ -45,11 +45,11 @@ async def provider_statuses(psp: httpx.AsyncClient) -> list[str]:
     return [charge["status"] for charge in (await psp.get("/v1/charges")).json()["charges"]]
 
 
-async def get_status(payment: PaymentClients, payment_id: str) -> str:
+async def get_status(payment: PaymentApiClients, payment_id: str) -> str:
     return str((await payment.http.get(f"/v1/payments/{payment_id}")).json()["status"])
 
 
-async def posting_memos(payment: PaymentClients) -> list[str]:
+async def posting_memos(payment: PaymentApiClients) -> list[str]:
     postings = (await payment.http.get("/v1/accounts/ada/postings")).json()["postings"]
     return [posting["memo"] for posting in postings]
 
@@ -57,7 +57,7 @@ async def posting_memos(payment: PaymentClients) -> list[str]:
 @pytest.mark.parametrize("mode", [RESERVE, PREPARE])
 @pytest.mark.parametrize("card", ["tok_ok", "tok_slow", "tok_lost_response", "tok_flaky"])
 async def test_do_authorises_and_confirm_captures(
-    payment: PaymentClients, psp: httpx.AsyncClient, mode: participant_pb2.ExecutionMode.ValueType, card: str
+    payment: PaymentApiClients, psp: httpx.AsyncClient, mode: participant_pb2.ExecutionMode.ValueType, card: str
 ) -> None:
     assert await retry_until_finished(payment, build_command("t1", DO, card, mode=mode)) == "charged"
     assert (await get_status(payment, T1_PAYMENT_ID), await provider_statuses(psp)) == ("authorised", ["authorised"])
@@ -70,7 +70,7 @@ async def test_do_authorises_and_confirm_captures(
 
 @pytest.mark.parametrize("mode", [RESERVE, PREPARE])
 async def test_undo_voids_the_authorisation(
-    payment: PaymentClients, psp: httpx.AsyncClient, mode: participant_pb2.ExecutionMode.ValueType
+    payment: PaymentApiClients, psp: httpx.AsyncClient, mode: participant_pb2.ExecutionMode.ValueType
 ) -> None:
     await execute_batch(payment, build_command("t1", DO, mode=mode))
     for _ in range(2):
@@ -87,7 +87,7 @@ async def test_undo_voids_the_authorisation(
 
 @pytest.mark.parametrize("mode", MODES)
 async def test_early_undo_blocks_the_action_in_every_mode(
-    payment: PaymentClients, psp: httpx.AsyncClient, mode: participant_pb2.ExecutionMode.ValueType
+    payment: PaymentApiClients, psp: httpx.AsyncClient, mode: participant_pb2.ExecutionMode.ValueType
 ) -> None:
     assert await execute_batch(payment, build_command("t1", UNDO, mode=mode)) == ["nothing refunded"]
     assert await execute_batch(payment, build_command("t1", DO, mode=mode)) == ["already-compensated"]
@@ -96,7 +96,7 @@ async def test_early_undo_blocks_the_action_in_every_mode(
 
 @pytest.mark.parametrize("mode", MODES)
 async def test_undo_without_a_mode_compensates_every_mode(
-    payment: PaymentClients, psp: httpx.AsyncClient, mode: participant_pb2.ExecutionMode.ValueType
+    payment: PaymentApiClients, psp: httpx.AsyncClient, mode: participant_pb2.ExecutionMode.ValueType
 ) -> None:
     await execute_batch(payment, build_command("t1", DO, mode=mode))
     if mode != IMMEDIATE:
@@ -108,7 +108,7 @@ async def test_undo_without_a_mode_compensates_every_mode(
 
 
 async def test_slow_authorisation_voided_in_flight_stays_voided(
-    short_timeout_payment: PaymentClients, psp: httpx.AsyncClient
+    short_timeout_payment: PaymentApiClients, psp: httpx.AsyncClient
 ) -> None:
     assert await execute_batch(short_timeout_payment, build_command("t1", card="tok_slow", mode=RESERVE)) == [
         "request-in-progress IN_DOUBT"
@@ -124,7 +124,7 @@ async def test_slow_authorisation_voided_in_flight_stays_voided(
     )
 
 
-async def test_batch_can_mix_execution_modes(payment: PaymentClients) -> None:
+async def test_batch_can_mix_execution_modes(payment: PaymentApiClients) -> None:
     results = await execute_batch(
         payment,
         build_command("t1", DO, mode=RESERVE),
@@ -149,7 +149,7 @@ async def test_batch_can_mix_execution_modes(payment: PaymentClients) -> None:
 # Audit trail.
 
 
-async def get_trail(payment: PaymentClients, transaction_id: str = "t1") -> tuple[list[str], list[tuple[str, bool]]]:
+async def get_trail(payment: PaymentApiClients, transaction_id: str = "t1") -> tuple[list[str], list[tuple[str, bool]]]:
     """Return a transaction's audit trail, after checking that REST and gRPC agree.
 
     Returns:
@@ -173,7 +173,7 @@ async def get_trail(payment: PaymentClients, transaction_id: str = "t1") -> tupl
     return summary
 
 
-async def test_the_trail_of_a_charge(payment: PaymentClients) -> None:
+async def test_the_trail_of_a_charge(payment: PaymentApiClients) -> None:
     assert await get_trail(payment) == ([], [])
     await execute_batch(payment, build_command("t1"))
     assert await get_trail(payment) == (["card charged"], [])
@@ -183,7 +183,7 @@ async def test_the_trail_of_a_charge(payment: PaymentClients) -> None:
 
 @pytest.mark.parametrize("mode", [RESERVE, PREPARE])
 async def test_the_trail_of_an_authorisation(
-    payment: PaymentClients, mode: participant_pb2.ExecutionMode.ValueType
+    payment: PaymentApiClients, mode: participant_pb2.ExecutionMode.ValueType
 ) -> None:
     await execute_batch(payment, build_command("t1", DO, mode=mode), build_command("t2", DO, mode=mode))
     assert await get_trail(payment) == (["card authorised"], [("money authorised", False)])
@@ -192,12 +192,12 @@ async def test_the_trail_of_an_authorisation(
     assert await get_trail(payment, "t2") == (["card authorised", "authorisation voided"], [("money authorised", True)])
 
 
-async def test_the_trail_of_a_rejection(payment: PaymentClients) -> None:
+async def test_the_trail_of_a_rejection(payment: PaymentApiClients) -> None:
     await execute_batch(payment, build_command("t1", DO, "tok_declined", mode=RESERVE))
     assert await get_trail(payment) == (["card authorised: rejected (card-declined)"], [])
 
 
-async def get_active_effects(payment: PaymentClients, transaction_id: str = "t1") -> list[tuple[str, bool]]:
+async def get_active_effects(payment: PaymentApiClients, transaction_id: str = "t1") -> list[tuple[str, bool]]:
     """Return (description, is final) for each uncompensated action, after checking that REST and gRPC agree."""
     rest_body = (await payment.http.get(f"/v1/transactions/{transaction_id}/trail")).json()["active_effects"]
     grpc_trail = (
@@ -211,7 +211,7 @@ async def get_active_effects(payment: PaymentClients, transaction_id: str = "t1"
     return [(item.description, item.final) for item in grpc_trail.active_effects]
 
 
-async def test_compensated_effect_is_no_longer_active(payment: PaymentClients) -> None:
+async def test_compensated_effect_is_no_longer_active(payment: PaymentApiClients) -> None:
     await execute_batch(
         payment, build_command("t1"), build_command("t2", DO, mode=RESERVE), build_command("t3", DO, "tok_declined")
     )
@@ -225,7 +225,7 @@ async def test_compensated_effect_is_no_longer_active(payment: PaymentClients) -
     assert await get_active_effects(payment, "t2") == [("card authorised", True)]
 
 
-async def test_trail_requires_a_valid_transaction_id(payment: PaymentClients) -> None:
+async def test_trail_requires_a_valid_transaction_id(payment: PaymentApiClients) -> None:
     assert (await payment.http.get("/v1/transactions/a%00b/trail")).status_code in {400, 422}
     for invalid_id in ("", "a\0b"):
         with pytest.raises(InvalidRequestError):
@@ -238,7 +238,7 @@ async def test_trail_requires_a_valid_transaction_id(payment: PaymentClients) ->
 
 
 async def test_expired_holds_are_resolved_through_the_coordinator(
-    make_database: MakeDatabase, psp: httpx.AsyncClient
+    make_database: DatabaseFactory, psp: httpx.AsyncClient
 ) -> None:
     async with serve_coordinator() as address:
         service = serve_payment(
@@ -272,7 +272,7 @@ async def test_expired_holds_are_resolved_through_the_coordinator(
 
 
 async def test_a_checkout_is_charged_and_refunded_over_the_broker(
-    make_database: MakeDatabase, psp: httpx.AsyncClient, clean_redis: str
+    make_database: DatabaseFactory, psp: httpx.AsyncClient, clean_redis: str
 ) -> None:
     total = kernel_pb2.Money(minor_units=4900, currency="EUR")
     checkout = events_pb2.Checkout(order_id="o1", customer_id="ada", total=total, card="tok_lost_response")

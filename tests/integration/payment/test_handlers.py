@@ -10,11 +10,11 @@ import pytest
 
 from libs.kernel.errors import DockyardError, InvalidRequestError, NotFoundError
 from libs.kernel.money import Money
-from libs.participant.barrier import BarrierKey, ClaimRequest, Operation
+from libs.participant.barrier import BarrierClaimRequest, BarrierKey, Operation
 from services.payment.commands import (
     BeginCharge,
     BeginCommand,
-    BeginRefund,
+    BeginRefundOrVoid,
     OpenAccount,
     SettleCharge,
     SettleCommand,
@@ -23,7 +23,7 @@ from services.payment.commands import (
     build_refund_command,
 )
 from services.payment.domain import ChargeApproval, Payment, PaymentStatus, derive_payment_id
-from services.payment.handlers import PaymentResult, ProviderCallRequired, begin
+from services.payment.handlers import NeedsProviderCallOutcome, PaymentCommandResult, begin
 from services.payment.ports import Account
 from tests.integration.payment.harness import DECLINED, PRICE, PaymentHarness
 
@@ -39,15 +39,15 @@ def undo_key(transaction_id: str, step: str = "charge") -> BarrierKey:
 
 
 def begin_charge(payments: PaymentHarness, transaction_id: str, fingerprint: bytes = b"") -> BeginCharge:
-    return BeginCharge(ClaimRequest(do_key(transaction_id), fingerprint), payments.build_payment(transaction_id))
+    return BeginCharge(BarrierClaimRequest(do_key(transaction_id), fingerprint), payments.build_payment(transaction_id))
 
 
-def begin_refund(transaction_id: str, step: str = "charge") -> BeginRefund:
-    return BeginRefund(ClaimRequest(undo_key(transaction_id, step), b""))
+def begin_refund(transaction_id: str, step: str = "charge") -> BeginRefundOrVoid:
+    return BeginRefundOrVoid(BarrierClaimRequest(undo_key(transaction_id, step), b""))
 
 
 def open_account(key: str, account_id: str, account_name: str, fingerprint: bytes = b"") -> OpenAccount:
-    return OpenAccount(ClaimRequest(do_key(f"key:{key}", "open-account"), fingerprint), account_id, account_name)
+    return OpenAccount(BarrierClaimRequest(do_key(f"key:{key}", "open-account"), fingerprint), account_id, account_name)
 
 
 async def run_begin(payments: PaymentHarness, *commands: BeginCommand) -> list[str]:
@@ -58,20 +58,22 @@ async def run_settle(payments: PaymentHarness, *commands: SettleCommand) -> list
     return summarise_outcomes(await payments.handlers.settle(commands))
 
 
-def summarise_outcomes(outcomes: Sequence[PaymentResult | ProviderCallRequired | DockyardError]) -> list[str]:
+def summarise_outcomes(
+    outcomes: Sequence[PaymentCommandResult | NeedsProviderCallOutcome | DockyardError],
+) -> list[str]:
     """Return a short label for each handler outcome, such as "done" or an error code."""
     return [_summarise_outcome(outcome) for outcome in outcomes]
 
 
-def _summarise_outcome(outcome: PaymentResult | ProviderCallRequired | DockyardError) -> str:
+def _summarise_outcome(outcome: PaymentCommandResult | NeedsProviderCallOutcome | DockyardError) -> str:
     match outcome:
-        case PaymentResult(payment_id=""):
+        case PaymentCommandResult(payment_id=""):
             return "nothing"
-        case PaymentResult():
+        case PaymentCommandResult():
             return "done"
-        case ProviderCallRequired(payment=Payment(status=PaymentStatus.CHARGING, refund_requested=True)):
+        case NeedsProviderCallOutcome(payment=Payment(status=PaymentStatus.CHARGING, refund_requested=True)):
             return "pending charging, refund requested"
-        case ProviderCallRequired(payment=payment):
+        case NeedsProviderCallOutcome(payment=payment):
             return f"pending {payment.status}"
         case DockyardError(code=code):
             return code
@@ -89,7 +91,7 @@ async def test_unsettled_charge_is_retried_with_the_same_payment_id(payments: Pa
         await payments.handlers.begin([begin_charge(payments, "t1")]),
         await payments.handlers.begin([begin_charge(payments, "t1")]),
     )
-    assert isinstance(first[0], ProviderCallRequired) and isinstance(second[0], ProviderCallRequired)
+    assert isinstance(first[0], NeedsProviderCallOutcome) and isinstance(second[0], NeedsProviderCallOutcome)
     assert first[0].payment.payment_id == second[0].payment.payment_id == derive_payment_id("t1", "charge")
 
 

@@ -9,11 +9,11 @@ from libs.kernel.errors import InDoubtError, RejectedError
 from libs.participant.barrier import ExecutionMode
 from services.payment.commands import build_capture_command, build_refund_command
 from services.payment.domain import derive_payment_id
-from services.payment.handlers import PaymentResult
+from services.payment.handlers import PaymentCommandResult
 from tests.integration.payment.harness import PRICE, FakePaymentProvider, PaymentHarness
 
 RESERVE = ExecutionMode.RESERVE
-RESULT = PaymentResult(derive_payment_id("t1", "charge"), PRICE)
+RESULT = PaymentCommandResult(derive_payment_id("t1", "charge"), PRICE)
 AUTHORISE_CALL, CAPTURE_CALL, VOID_CALL = (
     f"{operation} {RESULT.payment_id}" for operation in ("authorise", "capture", "void")
 )
@@ -68,7 +68,7 @@ async def test_declined_authorisation_is_rejected_like_a_charge(
     with pytest.raises(RejectedError) as confirm_info:
         await payments.confirm("t1")
     assert confirm_info.value.code == "hold-not-found"
-    assert await payments.refund("t1", mode=RESERVE) == PaymentResult()
+    assert await payments.refund("t1", mode=RESERVE) == PaymentCommandResult()
     assert await payments.status("t1") == "declined"
 
 
@@ -77,7 +77,7 @@ async def test_voided_authorisation_is_never_charged(payments: PaymentHarness, p
     assert await payments.refund("t1", mode=RESERVE) == await payments.refund("t1") == RESULT
     assert (await payments.status("t1"), provider.calls[VOID_CALL]) == ("voided", 1)
     assert (await posting_memos(payments), await charged_totals(payments, provider)) == ([], (0, 0))
-    assert await payments.confirm("t1") == PaymentResult()
+    assert await payments.confirm("t1") == PaymentCommandResult()
     assert await payments.authorise("t1") == RESULT  # a duplicate gets the stored result and authorises nothing
     assert provider.calls[AUTHORISE_CALL] == 1
 
@@ -159,10 +159,10 @@ async def test_authorisation_voided_by_the_provider_is_rejected(
             await payments.authorise("t1")
         assert exc_info.value.code == "authorisation-voided"
     assert await payments.status("t1") == "voided"
-    assert await payments.refund("t1") == PaymentResult()
+    assert await payments.refund("t1") == PaymentCommandResult()
 
 
-async def _outcome_code(operation: Awaitable[PaymentResult]) -> str:
+async def _outcome_code(operation: Awaitable[PaymentCommandResult]) -> str:
     try:
         await operation
     except RejectedError as error:

@@ -18,18 +18,18 @@ from libs.kernel.money import Money
 from libs.participant.barrier import BarrierKey, Operation
 from services.payment.commands import SettleCharge, build_charge_command, build_refund_command
 from services.payment.domain import ChargeApproval, Payment, ProviderVerdict, derive_payment_id
-from services.payment.handlers import PaymentResult
+from services.payment.handlers import PaymentCommandResult
 from services.payment.payment_flow import RECOVERY_PAGE_SIZE, REJECTION_BACKOFF_SECONDS
-from tests.conftest import MakeDatabase
+from tests.conftest import DatabaseFactory
 from tests.integration.payment.harness import (
     PRICE,
-    AutoAdvancingClock,
     FakePaymentProvider,
+    InstantSleepClock,
     PaymentHarness,
     open_payment,
 )
 
-RESULT = PaymentResult(derive_payment_id("t1", "charge"), PRICE)
+RESULT = PaymentCommandResult(derive_payment_id("t1", "charge"), PRICE)
 CHARGE_CALL = f"charge {RESULT.payment_id}"
 REFUND_CALL = f"refund {RESULT.payment_id}"
 RECOVERY_MIN_AGE_SECONDS = 10.0
@@ -42,14 +42,14 @@ async def charged_totals(payments: PaymentHarness, provider: FakePaymentProvider
     return ledger.get("customer:ada", 0), sum(provider.net_charges.values())
 
 
-async def outcome_code(task: asyncio.Task[PaymentResult]) -> str:
+async def outcome_code(task: asyncio.Task[PaymentCommandResult]) -> str:
     try:
         return "done" if (await task).payment_id else "nothing"
     except DockyardError as error:
         return error.code
 
 
-async def describe_outcome(operation: Coroutine[None, None, PaymentResult]) -> str:
+async def describe_outcome(operation: Coroutine[None, None, PaymentCommandResult]) -> str:
     """Await a payment operation and return "done", "nothing", or the class name and code of its error."""
     try:
         return "done" if (await operation).payment_id else "nothing"
@@ -181,7 +181,7 @@ async def test_refund_of_an_in_doubt_decline_is_a_no_op(
     provider.errors_after.append(InDoubtError("lost"))
     with pytest.raises(InDoubtError):
         await payments.charge("t1", "tok_declined")
-    assert await payments.refund("t1") == PaymentResult()
+    assert await payments.refund("t1") == PaymentCommandResult()
     assert provider.calls[REFUND_CALL] == 0
 
 
@@ -214,7 +214,7 @@ async def test_charge_is_an_active_effect_until_the_refund_settles(
 
 
 async def test_early_refund_blocks_a_later_charge(payments: PaymentHarness, provider: FakePaymentProvider) -> None:
-    assert await payments.refund("t1") == PaymentResult()
+    assert await payments.refund("t1") == PaymentCommandResult()
     with pytest.raises(RejectedError) as exc_info:
         await payments.charge("t1")
     assert exc_info.value.code == "already-compensated"
@@ -248,7 +248,7 @@ async def test_rejection_is_a_decline_unless_an_earlier_attempt_is_in_doubt(
     provider.errors_before.append(rejection)
     assert await describe_outcome(payments.charge("t2")) == "ManualActionRequiredError provider-rejected"
     assert await payments.status("t2") == "charging"
-    assert await payments.charge("t2") == PaymentResult(derive_payment_id("t2", "charge"), PRICE)
+    assert await payments.charge("t2") == PaymentCommandResult(derive_payment_id("t2", "charge"), PRICE)
 
 
 async def test_rejected_refund_stays_pending(payments: PaymentHarness, provider: FakePaymentProvider) -> None:
@@ -309,13 +309,13 @@ async def test_failing_payment_does_not_block_recovery_of_others(
         await begin_charge(payments, f"t{number}")
     payments.clock.advance(RECOVERY_MIN_AGE_SECONDS + 1)
     broken_id = derive_payment_id("t0", "charge")
-    payments.flow._provider = CrashingProvider(provider, broken_id)
+    payments.flow._provider = FailOnePaymentProvider(provider, broken_id)
     await payments.flow.recover_once(payments.queries, RECOVERY_MIN_AGE_SECONDS)
     statuses = [await payments.status(f"t{number}") for number in range(RECOVERY_PAGE_SIZE + 3)]
     assert statuses == ["charging"] + ["charged"] * (RECOVERY_PAGE_SIZE + 2)
 
 
-class CrashingProvider:
+class FailOnePaymentProvider:
     """Payment provider wrapper that simulates a bug by raising an unexpected exception for one payment."""
 
     def __init__(self, provider: FakePaymentProvider, payment_id: str) -> None:
@@ -355,13 +355,13 @@ async def test_recovery_completes_a_refund_requested_while_charging(
 
 
 async def test_second_process_uses_the_same_idempotency_key(
-    payments: PaymentHarness, make_database: MakeDatabase, provider: FakePaymentProvider
+    payments: PaymentHarness, make_database: DatabaseFactory, provider: FakePaymentProvider
 ) -> None:
     provider.gate.clear()
     async with asyncio.TaskGroup() as group:
         first_task = group.create_task(payments.charge("t1"))
         await provider.wait_for_call(CHARGE_CALL)
-        async with open_payment(payments.url, provider, AutoAdvancingClock()) as replica:
+        async with open_payment(payments.url, provider, InstantSleepClock()) as replica:
             retry_task = group.create_task(replica.charge("t1"))
             await provider.wait_for_call(CHARGE_CALL, times=2)
             provider.gate.set()

@@ -21,26 +21,26 @@ from services.payment.adapters.payment_provider import (
     HttpPaymentProvider,
 )
 from services.payment.domain import (
+    AlreadyVoidedVerdict,
     ChargeApproval,
     ChargeDecline,
     Payment,
     PaymentStatus,
     ProviderVerdict,
-    VoidedBeforeAuthorisation,
     derive_payment_id,
 )
 from services.payment.ports import ManualActionRequiredError, PaymentProvider
 from services.psp.domain import SimulatedBehaviour, choose_behaviour
-from tests.card_keys import ENCRYPTOR, PRIVATE_KEY
-from tests.conftest import MakeDatabase
+from tests.card_encryption_keys import ENCRYPTOR, PRIVATE_KEY
+from tests.conftest import DatabaseFactory
 from tests.fakes.manual_clock import ManualClock
 from tests.integration.edge.servers import closed_port
-from tests.integration.payment.harness import PRICE, AutoAdvancingClock, FakePaymentProvider
+from tests.integration.payment.harness import PRICE, FakePaymentProvider, InstantSleepClock
 from tests.integration.psp.api_harness import MIGRATIONS, serve_psp
 from tests.tracing import in_trace
 from tests.waiting import WAIT_TIMEOUT_SECONDS
 
-Responder = Callable[[asyncio.StreamWriter], Awaitable[None]]
+RawHttpResponseWriter = Callable[[asyncio.StreamWriter], Awaitable[None]]
 
 
 def build_payment(transaction_id: str = "t1", card: str = "tok_ok") -> Payment:
@@ -62,7 +62,7 @@ async def open_provider(
 ) -> AsyncIterator[HttpPaymentProvider]:
     # Retries do not wait. The circuit breaker's clock is frozen, so its window and its open period never expire.
     breaker = CircuitBreaker("payment provider", BREAKER_CONFIG, ManualClock())
-    policy = CallPolicy("payment provider", AutoAdvancingClock(), breaker=breaker, calls_max=in_flight_max)
+    policy = CallPolicy("payment provider", InstantSleepClock(), breaker=breaker, calls_max=in_flight_max)
     provider = HttpPaymentProvider(url, PRIVATE_KEY, timeout_seconds, policy)
     try:
         yield provider
@@ -71,7 +71,7 @@ async def open_provider(
 
 
 @pytest_asyncio.fixture
-async def psp(make_database: MakeDatabase) -> AsyncIterator[httpx.AsyncClient]:
+async def psp(make_database: DatabaseFactory) -> AsyncIterator[httpx.AsyncClient]:
     async with serve_psp(await make_database("psp", MIGRATIONS)) as client:
         yield client
 
@@ -139,13 +139,13 @@ async def test_voided_authorisation_stays_voided(provider: PaymentProvider) -> N
     authorised = await authorise_payment(provider)
     for _ in range(2):
         await provider.void(authorised)
-    assert await provider.authorise(authorised) == VoidedBeforeAuthorisation()
+    assert await provider.authorise(authorised) == AlreadyVoidedVerdict()
 
 
 async def test_early_void_blocks_a_later_authorisation(provider: PaymentProvider) -> None:
     late = replace(build_payment(), status=PaymentStatus.AUTHORISING)
     await provider.void(late)
-    assert await provider.authorise(late) == VoidedBeforeAuthorisation()
+    assert await provider.authorise(late) == AlreadyVoidedVerdict()
 
 
 # The HTTP adapter against the psp service's test cards.
@@ -230,7 +230,9 @@ async def test_malformed_card_is_declined(psp: httpx.AsyncClient, card: str) -> 
 
 
 @asynccontextmanager
-async def serve_stub(responder: Responder, request_headers: list[bytes] | None = None) -> AsyncIterator[str]:
+async def serve_stub(
+    responder: RawHttpResponseWriter, request_headers: list[bytes] | None = None
+) -> AsyncIterator[str]:
     """Serve HTTP with a stub that reads a request and passes the connection to `responder`; yield its URL.
 
     The raw headers of each request are appended to `request_headers`.
@@ -249,7 +251,7 @@ async def serve_stub(responder: Responder, request_headers: list[bytes] | None =
         yield f"http://127.0.0.1:{server.sockets[0].getsockname()[1]}"
 
 
-def respond_with(status: str, body: str = "", *headers: str) -> Responder:
+def respond_with(status: str, body: str = "", *headers: str) -> RawHttpResponseWriter:
     async def write_response(writer: asyncio.StreamWriter) -> None:
         lines = [f"HTTP/1.1 {status}", f"Content-Length: {len(body)}", "Connection: close", *headers, "", body]
         writer.write("\r\n".join(lines).encode())

@@ -9,12 +9,12 @@ import pytest
 import pytest_asyncio
 
 from services.psp.domain import FAILING_ATTEMPTS, SimulatedBehaviour, choose_behaviour
-from tests.conftest import MakeDatabase
+from tests.conftest import DatabaseFactory
 from tests.integration.psp.api_harness import MIGRATIONS, serve_psp
 
 
 @pytest_asyncio.fixture
-async def database(make_database: MakeDatabase) -> str:
+async def database(make_database: DatabaseFactory) -> str:
     return await make_database("psp", MIGRATIONS)
 
 

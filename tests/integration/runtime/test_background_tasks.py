@@ -16,7 +16,7 @@ import sqlalchemy.exc
 from libs.edge.serve import ServiceComponents
 from libs.kernel.errors import ConflictError, InDoubtError, OverloadedError, UnavailableError
 from libs.messaging.consumer import Consumer
-from libs.messaging.relay import Relay
+from libs.messaging.relay import OutboxRelay
 from libs.messaging.topics import TOPICS
 from libs.runtime.background_tasks import BackgroundTask, SupervisedTask, assign_task_names
 from libs.runtime.clock import SystemClock
@@ -32,10 +32,10 @@ from services.psp import main as psp
 from services.psp.config import PspSettings
 from services.shipping import main as shipping
 from services.shipping.config import ShippingSettings
-from tests.card_keys import PRIVATE_KEY, PUBLIC_KEY
-from tests.conftest import MakeDatabase
+from tests.card_encryption_keys import PRIVATE_KEY, PUBLIC_KEY
+from tests.conftest import DatabaseFactory
 from tests.integration.edge.servers import closed_port
-from tests.redis_keys import NAMESPACE
+from tests.redis_namespace import NAMESPACE
 from tests.waiting import WAIT_TIMEOUT_SECONDS
 
 IMMEDIATE_RESTART = RestartPolicy(initial_delay_seconds=0.001, delay_seconds_max=0.001)
@@ -92,7 +92,7 @@ def client_errors() -> list[BaseException]:
     ]
 
 
-class ErrorInjector:
+class BackgroundTaskErrorInjector:
     """A wrapper that throws a series of errors into a background task at its await points.
 
     Each error is thrown either immediately or after a short wait. `survived` is set when the task is still running
@@ -163,13 +163,13 @@ async def build_service(name: str, database_url: str, redis_url: str, port: int)
 
 @pytest.mark.parametrize("name", SERVICE_CASES)
 async def test_background_tasks_survive_every_client_error(
-    name: str, make_database: MakeDatabase, clean_redis: str
+    name: str, make_database: DatabaseFactory, clean_redis: str
 ) -> None:
     url = await make_database(name, SERVICE_CASES[name][0].MIGRATIONS)
     with closed_port() as port:
         async with build_service(name, url, clean_redis, port) as components, asyncio.TaskGroup() as group:
             injectors = {
-                task_name: ErrorInjector(target, client_errors())
+                task_name: BackgroundTaskErrorInjector(target, client_errors())
                 for task_name, target in assign_task_names(components.background_tasks).items()
             }
             tasks = [
@@ -184,7 +184,7 @@ async def test_background_tasks_survive_every_client_error(
                 task.cancel()
 
 
-async def test_relays_and_consumers_match_the_topic_registry(make_database: MakeDatabase, clean_redis: str) -> None:
+async def test_relays_and_consumers_match_the_topic_registry(make_database: DatabaseFactory, clean_redis: str) -> None:
     sources, groups = set(), set()
     with closed_port() as port:
         for name in SERVICE_CASES:
@@ -192,7 +192,7 @@ async def test_relays_and_consumers_match_the_topic_registry(make_database: Make
                 name, await make_database(name, SERVICE_CASES[name][0].MIGRATIONS), clean_redis, port
             ) as components:
                 owners = [getattr(target, "__self__", None) for target in components.background_tasks]
-                sources |= {owner._source for owner in owners if isinstance(owner, Relay)}
+                sources |= {owner._source for owner in owners if isinstance(owner, OutboxRelay)}
                 groups |= {owner._group for owner in owners if isinstance(owner, Consumer)}
     assert sources == {source for topic in TOPICS.values() for source in topic.sources}
     assert groups == {group for topic in TOPICS.values() for group in topic.consumer_groups}

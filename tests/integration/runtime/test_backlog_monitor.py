@@ -4,7 +4,7 @@ from typing import Any
 
 import pytest
 
-from dockyard.local.health import ServiceHealth, parse_health
+from dockyard.local.health_metrics import ServiceHealthMetrics, parse_health
 from libs.runtime.backlog_monitor import PREPARED_TRANSACTIONS_BACKLOG, BacklogMonitor
 from libs.runtime.clock import SystemClock
 from libs.runtime.database import Database
@@ -17,10 +17,10 @@ from services.payment import main as payment
 from services.payment.adapters.queries import BACKLOG_QUERIES as PAYMENT
 from services.shipping import main as shipping
 from services.shipping.adapters.queries import HOLDS as SHIPPING
-from tests.conftest import MakeDatabase
+from tests.conftest import DatabaseFactory
 from tests.integration.audit.test_injected_violations import execute
 
-CASES: dict[str, tuple[Any, Any, tuple[str, ...], ServiceHealth, dict[str, int]]] = {
+CASES: dict[str, tuple[Any, Any, tuple[str, ...], ServiceHealthMetrics, dict[str, int]]] = {
     "order": (
         order,
         ORDER,
@@ -37,7 +37,7 @@ CASES: dict[str, tuple[Any, Any, tuple[str, ...], ServiceHealth, dict[str, int]]
             VALUES ('ord_4', '', 'running', now(), now(), now() + interval '9 s')
             """,
         ),
-        ServiceHealth({"sagas": 50, "choreographies": 0}, {"sagas": 1}),
+        ServiceHealthMetrics({"sagas": 50, "choreographies": 0}, {"sagas": 1}),
         {"sagas": 1, "choreographies": 1},
     ),
     "inventory": (
@@ -49,7 +49,7 @@ CASES: dict[str, tuple[Any, Any, tuple[str, ...], ServiceHealth, dict[str, int]]
             VALUES ('ord_1', '[]', 'held', now() - interval '40 s'), ('ord_2', '[]', 'deducted', NULL)
             """,
         ),
-        ServiceHealth({"holds": 40, "prepared transactions": 0}),
+        ServiceHealthMetrics({"holds": 40, "prepared transactions": 0}),
         {"holds": 1, "prepared transactions": 0},
     ),
     "payment": (
@@ -64,21 +64,21 @@ CASES: dict[str, tuple[Any, Any, tuple[str, ...], ServiceHealth, dict[str, int]]
                    ('pay_2', 'o2', 's', 'ada', 1, 'EUR', 't', 'authorised', now(), now() - interval '70 s')
             """,
         ),
-        ServiceHealth({"holds": 70, "payments": 60, "prepared transactions": 0}),
+        ServiceHealthMetrics({"holds": 70, "payments": 60, "prepared transactions": 0}),
         {"holds": 1, "payments": 1, "prepared transactions": 0},
     ),
     "shipping": (
         shipping,
         (SHIPPING.backlog, PREPARED_TRANSACTIONS_BACKLOG),
         (),
-        ServiceHealth({"holds": 0, "prepared transactions": 0}),
+        ServiceHealthMetrics({"holds": 0, "prepared transactions": 0}),
         {"holds": 0},
     ),
 }
 
 
 @pytest.mark.parametrize("name", CASES)
-async def test_backlog_is_reported_in_metrics(name: str, make_database: MakeDatabase) -> None:
+async def test_backlog_is_reported_in_metrics(name: str, make_database: DatabaseFactory) -> None:
     module, queries, statements, expected, unfinished = CASES[name]
     url = await make_database(f"backlog-{name}", module.MIGRATIONS)
     await execute(url, *statements)

@@ -19,7 +19,7 @@ from libs.runtime.database import Database
 from libs.runtime.migrate import check_schema, migrate
 from libs.topology import HOST
 from services.psp.main import MIGRATIONS
-from tests.servers import private_postgres
+from tests.postgres_servers import private_postgres
 
 IS_ENCRYPTED = text("SELECT ssl FROM pg_stat_ssl WHERE pid = pg_backend_pid()")
 

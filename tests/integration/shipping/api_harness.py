@@ -14,14 +14,14 @@ from tests.integration.edge.servers import serve_components
 
 
 @dataclass(frozen=True, slots=True)
-class ShippingClients:
+class ShippingApiClients:
     http: httpx.AsyncClient
     # Quoted because the async stub class exists only for type checkers.
     stub: "shipping_pb2_grpc.ShippingServiceAsyncStub"
 
 
 @asynccontextmanager
-async def serve_shipping(database_url: str, **settings: Any) -> AsyncIterator[ShippingClients]:
+async def serve_shipping(database_url: str, **settings: Any) -> AsyncIterator[ShippingApiClients]:
     """Run the shipping service's REST API, gRPC API and background tasks, and yield clients for both APIs."""
     async with (
         PROCESS.build(
@@ -29,4 +29,4 @@ async def serve_shipping(database_url: str, **settings: Any) -> AsyncIterator[Sh
         ) as components,
         serve_components(components) as (client, channel),
     ):
-        yield ShippingClients(client, shipping_pb2_grpc.ShippingServiceStub(channel))
+        yield ShippingApiClients(client, shipping_pb2_grpc.ShippingServiceStub(channel))

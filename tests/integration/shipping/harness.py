@@ -4,23 +4,23 @@ from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from datetime import UTC, datetime
 
-from libs.messaging.event import Delivery
+from libs.messaging.event_envelopes import DeliveredEvent
 from libs.participant.barrier import BarrierKey, ExecutionMode, Operation
-from libs.participant.commands import Command, build_claim_request
-from libs.participant.service import ParticipantResources
+from libs.participant.commands import ParticipantCommand, build_claim_request
+from libs.participant.service_assembly import ParticipantResources
 from services.shipping.adapters.order_confirmed_handler import ORDER_CONFIRMED
 from services.shipping.config import ShippingSettings
-from services.shipping.domain import Address, CarrierZone
+from services.shipping.domain import Address, CarrierZoneCapacity
 from services.shipping.handlers import (
     BookShipment,
     CreateCarrier,
     DispatchShipment,
     ShippingAction,
-    ShippingResult,
+    ShippingCommandResult,
     build_booking_command,
     build_completion_command,
 )
-from services.shipping.main import MIGRATIONS, ShippingService
+from services.shipping.main import MIGRATIONS, ShippingComponents
 from tests.integration.participant.harness import LEASE_MS, BatchParticipantHarness, open_resources, settings_for
 
 __all__ = ["MIGRATIONS", "ShippingHarness", "open_shipping"]
@@ -31,9 +31,9 @@ PARCELS_PER_DAY = 2
 TOTAL_CAPACITY = BOOKING_WINDOW_DAYS * PARCELS_PER_DAY
 
 
-class ShippingHarness(BatchParticipantHarness[Command[ShippingAction], ShippingResult]):
+class ShippingHarness(BatchParticipantHarness[ParticipantCommand[ShippingAction], ShippingCommandResult]):
     def __init__(self, resources: ParticipantResources[ShippingSettings]) -> None:
-        shipping = ShippingService(resources)
+        shipping = ShippingComponents(resources)
         super().__init__(resources, shipping.dispatcher, shipping.queries, shipping.checkout_handler)
         self.handler = shipping.handlers
         self.queries = shipping.queries
@@ -56,7 +56,7 @@ class ShippingHarness(BatchParticipantHarness[Command[ShippingAction], ShippingR
     async def confirm_orders(self, *transaction_ids: str) -> None:
         """Deliver an `OrderConfirmed` event to the shipping service for each of the given orders."""
         events = [
-            Delivery("evt", "orders", ORDER_CONFIRMED, "test", transaction_id, "", "", b"", "stream", 1)
+            DeliveredEvent("evt", "orders", ORDER_CONFIRMED, "test", transaction_id, "", "", b"", "stream", 1)
             for transaction_id in transaction_ids
         ]
         async with self.database.transaction() as connection:
@@ -69,9 +69,9 @@ async def open_shipping(url: str) -> AsyncIterator[ShippingHarness]:
     settings = settings_for(ShippingSettings, url, booking_window_days=BOOKING_WINDOW_DAYS)
     async with open_resources("shipping", settings) as resources:
         shipping = ShippingHarness(resources)
-        carrier = CreateCarrier("gull", "Gull", (CarrierZone("gull", "DE", PARCELS_PER_DAY),))
+        carrier = CreateCarrier("gull", "Gull", (CarrierZoneCapacity("gull", "DE", PARCELS_PER_DAY),))
         await shipping.execute(
-            Command(build_claim_request(BarrierKey("key:c", "create-carrier", Operation.DO), b"c"), carrier)
+            ParticipantCommand(build_claim_request(BarrierKey("key:c", "create-carrier", Operation.DO), b"c"), carrier)
         )
         yield shipping
 
@@ -82,27 +82,27 @@ def book(
     parcels: int = 1,
     mode: ExecutionMode = ExecutionMode.IMMEDIATE,
     lease_ms: int = LEASE_MS,
-) -> Command[ShippingAction]:
+) -> ParticipantCommand[ShippingAction]:
     address = Address("Ada", "Quay 1", "Hamburg", "20457", zone)
     return build_booking_command(transaction_id, BookShipment(address, parcels, NOON, lease_ms), mode)
 
 
-def hold(transaction_id: str, lease_ms: int = LEASE_MS) -> Command[ShippingAction]:
+def hold(transaction_id: str, lease_ms: int = LEASE_MS) -> ParticipantCommand[ShippingAction]:
     return book(transaction_id, mode=ExecutionMode.RESERVE, lease_ms=lease_ms)
 
 
-def prepare(transaction_id: str, zone: str = "DE") -> Command[ShippingAction]:
+def prepare(transaction_id: str, zone: str = "DE") -> ParticipantCommand[ShippingAction]:
     return book(transaction_id, zone, mode=ExecutionMode.PREPARE)
 
 
-def confirm(transaction_id: str, mode: ExecutionMode = ExecutionMode.RESERVE) -> Command[ShippingAction]:
+def confirm(transaction_id: str, mode: ExecutionMode = ExecutionMode.RESERVE) -> ParticipantCommand[ShippingAction]:
     return build_completion_command(transaction_id, Operation.CONFIRM, mode)
 
 
-def cancel(transaction_id: str, mode: ExecutionMode = ExecutionMode.IMMEDIATE) -> Command[ShippingAction]:
+def cancel(transaction_id: str, mode: ExecutionMode = ExecutionMode.IMMEDIATE) -> ParticipantCommand[ShippingAction]:
     return build_completion_command(transaction_id, Operation.UNDO, mode)
 
 
-def dispatch(key: str, shipment_id: str) -> Command[ShippingAction]:
+def dispatch(key: str, shipment_id: str) -> ParticipantCommand[ShippingAction]:
     entry = build_claim_request(BarrierKey(key, "dispatch", Operation.DO), shipment_id.encode())
-    return Command(entry, DispatchShipment(shipment_id, NOON))
+    return ParticipantCommand(entry, DispatchShipment(shipment_id, NOON))

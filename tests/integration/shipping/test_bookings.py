@@ -6,12 +6,12 @@ import asyncpg
 import pytest
 
 from libs.kernel.errors import ConflictError, LockTimeoutError, UnavailableError
-from libs.participant.barrier import BarrierKey, ClaimRequest, Operation
+from libs.participant.barrier import BarrierClaimRequest, BarrierKey, Operation
 from libs.participant.command_options import CommandOptions
-from libs.participant.commands import Command
+from libs.participant.commands import ParticipantCommand
 from libs.resilience.deadline import Deadline
-from services.shipping.domain import Address, CarrierZone, derive_shipment_id
-from services.shipping.handlers import CreateCarrier, ShippingAction, ShippingResult
+from services.shipping.domain import Address, CarrierZoneCapacity, derive_shipment_id
+from services.shipping.handlers import CreateCarrier, ShippingAction, ShippingCommandResult
 from tests.integration.participant.harness import codes
 from tests.integration.shipping.harness import (
     BOOKING_WINDOW_DAYS,
@@ -29,7 +29,7 @@ from tests.integration.shipping.harness import (
 async def test_batch_fills_days_in_order_and_rejects_the_overflow(shipping: ShippingHarness) -> None:
     outcomes = await shipping.execute(*(book(f"t{number}") for number in range(5)))
     assert codes(outcomes) == ["done"] * 4 + ["no-capacity"]
-    days = [outcome.ship_date for outcome in outcomes if isinstance(outcome, ShippingResult)]
+    days = [outcome.ship_date for outcome in outcomes if isinstance(outcome, ShippingCommandResult)]
     assert days == ["2026-02-01", "2026-02-01", "2026-02-02", "2026-02-02"]
     assert await shipping.booked_parcels() == BOOKING_WINDOW_DAYS * PARCELS_PER_DAY
 
@@ -66,7 +66,7 @@ async def test_concurrent_cancel_and_book_batches_do_not_deadlock(shipping: Ship
     carriers = ("gull", "tern")
     async with shipping.handler.units.open() as unit:
         for carrier_id in carriers:
-            zones = [CarrierZone(carrier_id, zone, 10) for zone in ("DE", "FR")]
+            zones = [CarrierZoneCapacity(carrier_id, zone, 10) for zone in ("DE", "FR")]
             await unit.shipping.create_carrier(carrier_id, carrier_id, zones)
     first = [f"a{number}" for number in range(20)]
     second = [f"b{number}" for number in range(20)]
@@ -104,9 +104,10 @@ async def test_overlapping_confirm_and_cancel_are_serialised(shipping: ShippingH
 
 
 async def test_locked_days_block_only_their_zone(shipping: ShippingHarness) -> None:
-    carrier = CreateCarrier("tern", "Tern", (CarrierZone("tern", "FR", PARCELS_PER_DAY),))
+    carrier = CreateCarrier("tern", "Tern", (CarrierZoneCapacity("tern", "FR", PARCELS_PER_DAY),))
     await shipping.execute(
-        Command(ClaimRequest(BarrierKey("key:t", "create-carrier", Operation.DO), b"t"), carrier), book("t0")
+        ParticipantCommand(BarrierClaimRequest(BarrierKey("key:t", "create-carrier", Operation.DO), b"t"), carrier),
+        book("t0"),
     )
     async with asyncio.TaskGroup() as group, shipping.handler.units.open() as unit:
         await shipping.handler.execute_in_unit(unit, [book("t1")])
@@ -127,7 +128,7 @@ async def test_no_wait_command_reports_the_locked_row_and_has_no_effect(shipping
                 await shipping.dispatcher.execute(command, CommandOptions(wait_for_locks=False))
             assert exc_info.value.row == "DE"
     assert (await shipping.status("t0"), await shipping.booked_parcels()) == ("booked", 2)
-    assert await shipping.execute(cancel("t2")) == [ShippingResult()]
+    assert await shipping.execute(cancel("t2")) == [ShippingCommandResult()]
     assert await shipping.execute_for_codes(book("t2"), cancel("t0")) == ["already-compensated", "done"]
 
 
@@ -156,9 +157,11 @@ async def test_check_constraint_prevents_overbooking(shipping: ShippingHarness) 
         await shipping.rows("UPDATE capacity_days SET capacity = 0")
 
 
-def set_capacity(key: str, parcels_per_day: int) -> Command[ShippingAction]:
-    carrier = CreateCarrier("gull", "Gull", (CarrierZone("gull", "DE", parcels_per_day),))
-    return Command(ClaimRequest(BarrierKey(f"key:{key}", "create-carrier", Operation.DO), b""), carrier)
+def set_capacity(key: str, parcels_per_day: int) -> ParticipantCommand[ShippingAction]:
+    carrier = CreateCarrier("gull", "Gull", (CarrierZoneCapacity("gull", "DE", parcels_per_day),))
+    return ParticipantCommand(
+        BarrierClaimRequest(BarrierKey(f"key:{key}", "create-carrier", Operation.DO), b""), carrier
+    )
 
 
 async def capacity_by_day(shipping: ShippingHarness) -> list[tuple[str, int, int]]:

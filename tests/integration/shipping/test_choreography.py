@@ -5,19 +5,19 @@ import pytest
 from dockyard_contracts.events.v1 import events_pb2
 from dockyard_contracts.kernel.v1 import kernel_pb2
 from libs.choreography.event_handler import CompensationRejectedError
-from libs.messaging.event import Delivery
+from libs.messaging.event_envelopes import DeliveredEvent
 from services.shipping.domain import derive_shipment_id
 from tests.integration.participant.participant_adapters import to_delivery
 from tests.integration.shipping.harness import TOTAL_CAPACITY, ShippingHarness, dispatch
 
 
-def payment_charged(order_id: str, zone: str = "DE") -> Delivery:
+def payment_charged(order_id: str, zone: str = "DE") -> DeliveredEvent:
     ship_to = kernel_pb2.Address(name="Ada", street="Quay 1", city="Hamburg", postcode="20457", zone=zone)
     checkout = events_pb2.Checkout(order_id=order_id, customer_id="ada", ship_to=ship_to)
     return to_delivery(events_pb2.PaymentCharged(checkout=checkout, payment_id="pay_1"))
 
 
-def checkout_aborted(order_id: str) -> Delivery:
+def checkout_aborted(order_id: str) -> DeliveredEvent:
     event = events_pb2.CheckoutAborted(order_id=order_id, code="customer-request", message="changed my mind")
     return to_delivery(event)
 

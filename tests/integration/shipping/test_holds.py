@@ -5,7 +5,7 @@ import asyncio
 import pytest
 
 from libs.kernel.errors import ConflictError
-from services.shipping.domain import CarrierZone, derive_shipment_id
+from services.shipping.domain import CarrierZoneCapacity, derive_shipment_id
 from tests.integration.shipping.harness import TOTAL_CAPACITY, ShippingHarness, book, cancel, confirm, dispatch, hold
 
 
@@ -78,7 +78,7 @@ async def test_batch_confirms_and_cancels_holds_independently(shipping: Shipping
 
 
 async def test_concurrent_confirms_and_order_events_do_not_deadlock(shipping: ShippingHarness) -> None:
-    await shipping.application.create_carrier("k", "tern", "Tern", [CarrierZone("tern", "DE", 40)])
+    await shipping.application.create_carrier("k", "tern", "Tern", [CarrierZoneCapacity("tern", "DE", 40)])
     names = [f"t{number:02}" for number in range(40)]
     await shipping.execute(*(hold(name) for name in names))
     results, _ = await asyncio.gather(

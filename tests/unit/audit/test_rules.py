@@ -9,16 +9,16 @@ import pytest
 from dockyard.audit.records import (
     AuditRecords,
     CarrierCapacityRecord,
-    ChargeRecord,
-    ChoreographyRecord,
-    LedgerEntryRecord,
+    ChoreographyStatusRecord,
+    LedgerEntrySumRecord,
     OrderRecord,
     PaymentBalanceRecord,
     PaymentRecord,
     PreparedTransactionRecord,
     ProductListingRecord,
     ProductStockRecord,
-    SagaRecord,
+    ProviderChargeRecord,
+    SagaStatusRecord,
     ShipmentRecord,
     StockDeductionRecord,
 )
@@ -41,13 +41,13 @@ CLEAN_RECORDS = AuditRecords(
     orders=ORDERS,
     read_model=ORDERS,
     sagas=(
-        SagaRecord("ord_1", "ended", ""),
-        SagaRecord("ord_2", "ended", ""),
-        SagaRecord("ord_3", "running", ""),
-        SagaRecord("ord_4", "running", ""),
-        SagaRecord("ord_5", "ended", ""),
+        SagaStatusRecord("ord_1", "ended", ""),
+        SagaStatusRecord("ord_2", "ended", ""),
+        SagaStatusRecord("ord_3", "running", ""),
+        SagaStatusRecord("ord_4", "running", ""),
+        SagaStatusRecord("ord_5", "ended", ""),
     ),
-    choreographies=(ChoreographyRecord("ord_6", "running", "", -20.0),),
+    choreographies=(ChoreographyStatusRecord("ord_6", "running", "", -20.0),),
     listings=LISTINGS,
     catalogue=LISTINGS,
     products=(ProductStockRecord("lamp", 8, 0, 2, 10), ProductStockRecord("rope", 7, 3, 0, 10)),
@@ -62,7 +62,7 @@ CLEAN_RECORDS = AuditRecords(
         PaymentRecord("pay_4", "ord_4", "bob", 750, "EUR", "authorised"),
         PaymentRecord("pay_5", "ord_5", "eve", 250, "EUR", "voided"),
     ),
-    entries=(LedgerEntryRecord("ent_1", "EUR", 0),),
+    entries=(LedgerEntrySumRecord("ent_1", "EUR", 0),),
     balances=(PaymentBalanceRecord("pay_1", 9800), PaymentBalanceRecord("pay_2", 0)),
     capacities=(CarrierCapacityRecord("gull", "DE", "2026-02-01", 2, 5),),
     shipments=(
@@ -71,22 +71,22 @@ CLEAN_RECORDS = AuditRecords(
         ShipmentRecord("shp_4", "ord_4", "gull", "DE", "2026-02-01", "held", 1),
     ),
     charges=(
-        ChargeRecord("ch_1", "pay_1", 9800, "EUR", 0, "captured"),
-        ChargeRecord("ch_2", "pay_2", 250, "EUR", 250, "captured"),
-        ChargeRecord("ch_4", "pay_4", 750, "EUR", 0, "authorised"),
-        ChargeRecord("ch_5", "pay_5", 250, "EUR", 0, "voided"),
+        ProviderChargeRecord("ch_1", "pay_1", 9800, "EUR", 0, "captured"),
+        ProviderChargeRecord("ch_2", "pay_2", 250, "EUR", 250, "captured"),
+        ProviderChargeRecord("ch_4", "pay_4", 750, "EUR", 0, "authorised"),
+        ProviderChargeRecord("ch_5", "pay_5", 250, "EUR", 0, "voided"),
     ),
     prepared=(PreparedTransactionRecord("inventory", "dockyard/inventory/ord_4", "ord_4", 2.0),),
 )
 
-Mutation = Callable[[AuditRecords], AuditRecords]
+AuditRecordsMutation = Callable[[AuditRecords], AuditRecords]
 
 
 def test_clean_records_have_no_violation() -> None:
     assert audit_records(CLEAN_RECORDS) == []
 
 
-def change_first(field: str, **changes: object) -> Mutation:
+def change_first(field: str, **changes: object) -> AuditRecordsMutation:
     """Return a mutation that changes the first row of the given audit record collection."""
 
     def mutate(records: AuditRecords) -> AuditRecords:
@@ -96,15 +96,15 @@ def change_first(field: str, **changes: object) -> Mutation:
     return mutate
 
 
-def add_row(field: str, row: object) -> Mutation:
+def add_row(field: str, row: object) -> AuditRecordsMutation:
     return lambda records: replace(records, **{field: (*getattr(records, field), row)})
 
 
-def remove_first(field: str) -> Mutation:
+def remove_first(field: str) -> AuditRecordsMutation:
     return lambda records: replace(records, **{field: getattr(records, field)[1:]})
 
 
-def change_row(field: str, index: int, **changes: object) -> Mutation:
+def change_row(field: str, index: int, **changes: object) -> AuditRecordsMutation:
     """Return a mutation that changes the row at `index` of the given audit record collection."""
 
     def mutate(records: AuditRecords) -> AuditRecords:
@@ -115,7 +115,7 @@ def change_row(field: str, index: int, **changes: object) -> Mutation:
     return mutate
 
 
-def remove_row(field: str, index: int) -> Mutation:
+def remove_row(field: str, index: int) -> AuditRecordsMutation:
     def mutate(records: AuditRecords) -> AuditRecords:
         rows = list(getattr(records, field))
         del rows[index]
@@ -124,7 +124,7 @@ def remove_row(field: str, index: int) -> Mutation:
     return mutate
 
 
-def compose(*mutations: Mutation) -> Mutation:
+def compose(*mutations: AuditRecordsMutation) -> AuditRecordsMutation:
     def mutate(records: AuditRecords) -> AuditRecords:
         for mutation in mutations:
             records = mutation(records)
@@ -133,18 +133,18 @@ def compose(*mutations: Mutation) -> Mutation:
     return mutate
 
 
-def make_naive(*mutations: Mutation) -> Mutation:
+def make_naive(*mutations: AuditRecordsMutation) -> AuditRecordsMutation:
     """Return a mutation that turns `ord_3` into an abandoned naive order and then applies `mutations`."""
     return compose(change_row("orders", 2, coordination="naive"), remove_row("sagas", 2), *mutations)
 
 
 ADD_CHARGE = compose(
     add_row("payments", PaymentRecord("pay_3", "ord_3", "bob", 250, "EUR", "charged")),
-    add_row("charges", ChargeRecord("ch_3", "pay_3", 250, "EUR", 0, "captured")),
+    add_row("charges", ProviderChargeRecord("ch_3", "pay_3", 250, "EUR", 0, "captured")),
 )
 
 
-VIOLATION_CASES: dict[str, tuple[Mutation, str]] = {
+VIOLATION_CASES: dict[str, tuple[AuditRecordsMutation, str]] = {
     "pending order without a saga": (remove_row("sagas", 2), "G1 abandoned ord_3"),
     "pending order with a finished saga": (change_row("sagas", 2, status="ended"), "G1 abandoned ord_3"),
     "saga parked without a reason": (
@@ -152,7 +152,7 @@ VIOLATION_CASES: dict[str, tuple[Mutation, str]] = {
         "G1 parked-without-reason ord_3",
     ),
     "duplicate charge": (
-        add_row("charges", ChargeRecord("ch_9", "pay_1", 9800, "EUR", 0, "captured")),
+        add_row("charges", ProviderChargeRecord("ch_9", "pay_1", 9800, "EUR", 0, "captured")),
         "G2 charged-twice ord_1",
     ),
     "duplicate deduction": (
@@ -181,7 +181,7 @@ VIOLATION_CASES: dict[str, tuple[Mutation, str]] = {
         "G4 orphan-deduction ord_9",
     ),
     "charge without a payment": (
-        add_row("charges", ChargeRecord("ch_9", "pay_9", 100, "EUR", 0, "captured")),
+        add_row("charges", ProviderChargeRecord("ch_9", "pay_9", 100, "EUR", 0, "captured")),
         "G4 orphan-charge ch_9",
     ),
     "pending order without a choreography record": (remove_first("choreographies"), "G1 abandoned ord_6"),
@@ -212,7 +212,7 @@ VIOLATION_CASES: dict[str, tuple[Mutation, str]] = {
         "G4 shipment-not-cancelled ord_3",
     ),
     "duplicate authorisation": (
-        add_row("charges", ChargeRecord("ch_9", "pay_4", 750, "EUR", 0, "authorised")),
+        add_row("charges", ProviderChargeRecord("ch_9", "pay_4", 750, "EUR", 0, "authorised")),
         "G2 charged-twice ord_4",
     ),
     "refund of an uncaptured authorisation": (
@@ -239,7 +239,7 @@ VIOLATION_CASES: dict[str, tuple[Mutation, str]] = {
     ),
     "hold without a saga": (remove_row("sagas", 3), "G4 hold-not-released ord_4"),
     "authorisation without a payment": (
-        add_row("charges", ChargeRecord("ch_9", "pay_9", 100, "EUR", 0, "authorised")),
+        add_row("charges", ProviderChargeRecord("ch_9", "pay_9", 100, "EUR", 0, "authorised")),
         "G4 orphan-charge ch_9",
     ),
     "prepared transaction past its age limit": (
@@ -287,7 +287,7 @@ VIOLATION_CASES: dict[str, tuple[Mutation, str]] = {
     "booking without a capacity row": (remove_first("capacities"), "G5 capacity-mismatch gull"),
     "order missing from the read model": (remove_first("read_model"), "G10 read-model-missing-order ord_1"),
     "running choreography of a finished order": (
-        add_row("choreographies", ChoreographyRecord("ord_1", "running", "", -9.0)),
+        add_row("choreographies", ChoreographyStatusRecord("ord_1", "running", "", -9.0)),
         "G1 choreography-unfinished ord_1",
     ),
     "stale read model": (change_first("read_model", status="pending", version=1), "G10 read-model-mismatch ord_1"),
@@ -323,7 +323,7 @@ VIOLATION_CASES: dict[str, tuple[Mutation, str]] = {
 
 
 @pytest.mark.parametrize(("mutate", "expected"), VIOLATION_CASES.values(), ids=VIOLATION_CASES.keys())
-def test_injected_violation_is_reported(mutate: Mutation, expected: str) -> None:
+def test_injected_violation_is_reported(mutate: AuditRecordsMutation, expected: str) -> None:
     violations = [
         f"{violation.guarantee} {violation.rule} {violation.ids[0]}"
         for violation in audit_records(mutate(CLEAN_RECORDS))
@@ -332,7 +332,7 @@ def test_injected_violation_is_reported(mutate: Mutation, expected: str) -> None
 
 
 @pytest.mark.parametrize("mutate", [lambda records: records, *(mutate for mutate, _ in VIOLATION_CASES.values())])
-def test_purging_finished_checkouts_does_not_change_the_result(mutate: Mutation) -> None:
+def test_purging_finished_checkouts_does_not_change_the_result(mutate: AuditRecordsMutation) -> None:
     """Check that purging finished sagas and choreographies neither adds nor hides an audit violation."""
     records = mutate(CLEAN_RECORDS)
     sagas = [item for item in records.sagas if item.status != "ended"]

@@ -5,17 +5,17 @@ from dataclasses import replace
 
 import pytest
 
-from dockyard.audit.accumulator import FindingsAccumulator
+from dockyard.audit.findings_accumulator import FindingsAccumulator
 from dockyard.audit.records import (
     AuditRecords,
-    ChoreographyRecord,
-    LedgerEntryRecord,
+    ChoreographyStatusRecord,
+    LedgerEntrySumRecord,
     OrderRecord,
     PaymentRecord,
-    SagaRecord,
+    SagaStatusRecord,
     ShipmentRecord,
 )
-from dockyard.audit.rules import Violation
+from dockyard.audit.rules import GuaranteeViolation
 from dockyard.audit.runner import SCANS_MAX, AuditReport, run_audit
 from tests.fakes.manual_clock import ManualClock
 
@@ -55,7 +55,8 @@ def test_settled_payment_is_not_in_flight(status: str) -> None:
 @pytest.mark.parametrize(("status", "in_flight"), [("running", 1), ("aborted", 1), ("parked", 0), ("ended", 0)])
 def test_choreography_is_in_flight_until_finished_or_parked(status: str, in_flight: int) -> None:
     assert (
-        accumulate(AuditRecords(choreographies=(ChoreographyRecord("ord_1", status, "", 0.0),))).in_flight == in_flight
+        accumulate(AuditRecords(choreographies=(ChoreographyStatusRecord("ord_1", status, "", 0.0),))).in_flight
+        == in_flight
     )
 
 
@@ -71,8 +72,8 @@ def test_replication_lag_counts_as_in_flight() -> None:
 
 def test_parked_sagas_and_choreographies_are_counted() -> None:
     records = AuditRecords(
-        sagas=(SagaRecord("ord_1", "parked", "inventory is unavailable"), SagaRecord("ord_2", "ended", "")),
-        choreographies=(ChoreographyRecord("ord_3", "parked", "shipping is unavailable", 60.0),),
+        sagas=(SagaStatusRecord("ord_1", "parked", "inventory is unavailable"), SagaStatusRecord("ord_2", "ended", "")),
+        choreographies=(ChoreographyStatusRecord("ord_3", "parked", "shipping is unavailable", 60.0),),
     )
     counts = accumulate(records).counts
     assert (counts["parked"], counts["sagas"], counts["choreographies"]) == (2, 2, 1)
@@ -80,7 +81,7 @@ def test_parked_sagas_and_choreographies_are_counted() -> None:
 
 def test_violations_are_counted_by_coordination_mode() -> None:
     violations = {
-        coordination: Violation("G1", "abandoned", (coordination,), "", coordination)
+        coordination: GuaranteeViolation("G1", "abandoned", (coordination,), "", coordination)
         for coordination in ("tcc", "naive", "")
     }
     report = AuditReport(True, {}, (violations["tcc"], violations["naive"], violations["naive"], violations[""]))
@@ -89,7 +90,7 @@ def test_violations_are_counted_by_coordination_mode() -> None:
 
 def build_unbalanced_records(entry_id: str) -> AuditRecords:
     """Build audit records with one unbalanced ledger entry, to simulate a scan that sees an incomplete change."""
-    return AuditRecords(entries=(LedgerEntryRecord(entry_id, "EUR", 5),))
+    return AuditRecords(entries=(LedgerEntrySumRecord(entry_id, "EUR", 5),))
 
 
 async def audit_scans(*scans: AuditRecords) -> list[str]:

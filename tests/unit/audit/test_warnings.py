@@ -1,13 +1,13 @@
 """Tests for audit warnings, which report dead letters and forced admin actions without failing the audit."""
 
-from dockyard.audit.records import AuditRecords, DeadLetterRecord, ForcedActionRecord
+from dockyard.audit.records import AuditRecords, DeadLetterCountRecord, ForcedAdminActionRecord
 from dockyard.audit.warnings import AuditWarning, collect_warnings
 
 
 def test_dead_letters_and_forced_actions_produce_warnings() -> None:
     records = AuditRecords(
-        dead_letters=(DeadLetterRecord("shipping", "shipping-orders", "ord_1", 2, "ValueError: no such zone"),),
-        forced_actions=(ForcedActionRecord("ord_2", "close", "ada", "the customer called"),),
+        dead_letters=(DeadLetterCountRecord("shipping", "shipping-orders", "ord_1", 2, "ValueError: no such zone"),),
+        forced_actions=(ForcedAdminActionRecord("ord_2", "close", "ada", "the customer called"),),
     )
     assert collect_warnings(records) == [
         AuditWarning(

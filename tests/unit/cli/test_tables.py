@@ -5,14 +5,14 @@ from io import StringIO
 import pytest
 from rich.console import Console
 
-from dockyard.tables import Table, TextLine
+from dockyard.tables import PlainTextLine, ResponsiveTable
 
 ORDER = "ord_01a283941b2d74f4895bdfea514cf646"
 PAYMENT = "pay_973ce9e5d3bc0b7a06fc1a34866c56b5"
 WIDTHS = (20, 40, 60, 80, 100, 200)
 
 
-def render(renderable: Table | TextLine, width: int, *, terminal: bool = True) -> str:
+def render(renderable: ResponsiveTable | PlainTextLine, width: int, *, terminal: bool = True) -> str:
     out = StringIO()
     Console(file=out, width=width, force_terminal=terminal, color_system=None, legacy_windows=False).print(
         renderable, crop=False
@@ -20,8 +20,8 @@ def render(renderable: Table | TextLine, width: int, *, terminal: bool = True) -
     return out.getvalue()
 
 
-def orders_table(rows: int = 1) -> Table:
-    table = Table("order", "status", "total", "payment", title=f"the outcome of {ORDER}", right=("total",))
+def orders_table(rows: int = 1) -> ResponsiveTable:
+    table = ResponsiveTable("order", "status", "total", "payment", title=f"the outcome of {ORDER}", right=("total",))
     for _ in range(rows):
         table.add_row(ORDER, "rejected: the card was declined by its bank", "49.99 EUR", PAYMENT)
     return table
@@ -47,16 +47,16 @@ def test_piped_output_has_one_line_per_row(width: int) -> None:
 
 
 def test_cells_are_escaped_and_not_parsed_as_markup() -> None:
-    table = Table("operator", "reason")
+    table = ResponsiveTable("operator", "reason")
     table.add_row("[red]olga", "because\x1b[2J\nof \u202ethis")
     for width in (20, 80):
         assert "[red]olga" in render(table, width)
         assert "because\\x1b[2J\\nof" in render(table, width)
-    assert render(TextLine("[bold]ada\x07"), 80) == "[bold]ada\\x07\n"
+    assert render(PlainTextLine("[bold]ada\x07"), 80) == "[bold]ada\\x07\n"
 
 
 def test_numbers_are_aligned_to_the_right() -> None:
-    table = Table("step", "ms", right=("ms",))
+    table = ResponsiveTable("step", "ms", right=("ms",))
     table.add_row("placed", "7")
     table.add_row("ended", "1,250")
     assert render(table, 80, terminal=False).splitlines() == ["step       ms", "placed      7", "ended   1,250"]

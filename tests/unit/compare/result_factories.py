@@ -6,20 +6,20 @@ from dockyard.compare.plan import COORDINATION_MODES, NAIVE
 from dockyard.compare.result import (
     SCHEMA,
     ComparisonResult,
-    FaultResult,
-    LineCounts,
-    ModeResult,
-    OrderCost,
+    CoordinationModeResult,
+    FaultPhaseResult,
+    LinesOfCode,
     Percentiles,
-    RejectedOrders,
+    RejectedOrderBillingSummary,
+    ResourceUsagePerOrder,
 )
 
 PROCESSES = ("order", "inventory", "payment", "shipping", "psp", "postgres", "redis", "load")
 
 
-def make_mode_result(name: str, scale: int = 1) -> ModeResult:
-    cost = OrderCost(8.0 * scale, dict.fromkeys(PROCESSES, 1.0 * scale), 3.5, 9000, 4.0, 6000, 1.5, 20_000)
-    result = ModeResult(
+def make_mode_result(name: str, scale: int = 1) -> CoordinationModeResult:
+    cost = ResourceUsagePerOrder(8.0 * scale, dict.fromkeys(PROCESSES, 1.0 * scale), 3.5, 9000, 4.0, 6000, 1.5, 20_000)
+    result = CoordinationModeResult(
         coordination=name,
         orders=2000,
         finished=2000,
@@ -33,18 +33,18 @@ def make_mode_result(name: str, scale: int = 1) -> ModeResult:
         stock_held_ms=Percentiles(2000, 50.0 * (scale - 1), 90.0 * (scale - 1), 100.0 * (scale - 1)),
         inconsistent_ms=Percentiles(2000, 120.0, 300.0, 400.0),
         never_consistent=0,
-        rejected_by_shipping=RejectedOrders(200, {"charge, refund": 200}, 2.0, 0),
+        rejected_by_shipping=RejectedOrderBillingSummary(200, {"charge, refund": 200}, 2.0, 0),
         violations=0,
         orders_violated=0,
         rules={},
         warm_up_violations=0,
-        faults=FaultResult(200, 200, 0, 0, ("payment", "order"), 9.0, {"confirmed": 200}, 0, 0, {}),
-        lines_of_code=LineCounts(100, 1000),
+        faults=FaultPhaseResult(200, 200, 0, 0, ("payment", "order"), 9.0, {"confirmed": 200}, 0, 0, {}),
+        lines_of_code=LinesOfCode(100, 1000),
     )
     return result if name != NAIVE else with_violations(result)
 
 
-def with_violations(result: ModeResult) -> ModeResult:
+def with_violations(result: CoordinationModeResult) -> CoordinationModeResult:
     """Return a copy of a mode's result with unrefunded charges, unfinished orders and audit violations."""
     faults = replace(
         result.faults, finished=150, unfinished=50, violations=60, orders_violated=55, rules={"G1 abandoned": 60}
@@ -52,7 +52,7 @@ def with_violations(result: ModeResult) -> ModeResult:
     return replace(
         result,
         never_consistent=200,
-        rejected_by_shipping=RejectedOrders(200, {"charge": 200}, 1.0, 123_456),
+        rejected_by_shipping=RejectedOrderBillingSummary(200, {"charge": 200}, 1.0, 123_456),
         violations=400,
         orders_violated=200,
         rules={"G4 charge-not-refunded": 200, "G4 stock-not-released": 200},
@@ -60,7 +60,7 @@ def with_violations(result: ModeResult) -> ModeResult:
     )
 
 
-def make_comparison(*modes: ModeResult) -> ComparisonResult:
+def make_comparison(*modes: CoordinationModeResult) -> ComparisonResult:
     return ComparisonResult(
         schema=SCHEMA,
         seed=1,

@@ -5,8 +5,8 @@ from datetime import UTC, datetime, timedelta
 import pytest
 
 from dockyard.compare.consistency_windows import (
-    OrderLifecycle,
-    StepOperation,
+    OrderHistory,
+    RecordedStepOperation,
     measure_inconsistency_ms,
     measure_stock_held_ms,
     quantile,
@@ -20,21 +20,21 @@ def time_at(ms: float) -> datetime:
     return NOON + timedelta(milliseconds=ms)
 
 
-def make_lifecycle(decision: str, decided_ms: float | None, *operations: StepOperation) -> OrderLifecycle:
+def make_lifecycle(decision: str, decided_ms: float | None, *operations: RecordedStepOperation) -> OrderHistory:
     decided_at = None if decided_ms is None else time_at(decided_ms)
-    return OrderLifecycle("ord_1", "any", NOON, decided_at, decision, list(operations))
+    return OrderHistory("ord_1", "any", NOON, decided_at, decision, list(operations))
 
 
-def do(step: str, ms: float, mode: str = "immediate", *, rejected: bool = False) -> StepOperation:
-    return StepOperation(step, "do", mode, time_at(ms), rejected)
+def do(step: str, ms: float, mode: str = "immediate", *, rejected: bool = False) -> RecordedStepOperation:
+    return RecordedStepOperation(step, "do", mode, time_at(ms), rejected)
 
 
-def undo(step: str, ms: float, mode: str = "immediate") -> StepOperation:
-    return StepOperation(step, "undo", mode, time_at(ms))
+def undo(step: str, ms: float, mode: str = "immediate") -> RecordedStepOperation:
+    return RecordedStepOperation(step, "undo", mode, time_at(ms))
 
 
-def confirm(step: str, ms: float, mode: str = "reserve") -> StepOperation:
-    return StepOperation(step, "confirm", mode, time_at(ms))
+def confirm(step: str, ms: float, mode: str = "reserve") -> RecordedStepOperation:
+    return RecordedStepOperation(step, "confirm", mode, time_at(ms))
 
 
 def test_saga_is_inconsistent_from_first_action_to_decision() -> None:

@@ -4,8 +4,8 @@ from pathlib import Path
 
 import pytest
 
-from dockyard.compare.line_counts import (
-    SourceUnit,
+from dockyard.compare.lines_of_code import (
+    SourceFileOrDefinition,
     count_lines,
     count_mode_lines,
     find_missing_units,
@@ -63,11 +63,11 @@ def test_blank_lines_comments_and_docstrings_do_not_count(tmp_path: Path) -> Non
     (tmp_path / "one.py").write_text(SOURCE)
 
     def count(name: str) -> int:
-        return count_lines(SourceUnit("one.py", name, frozenset()), tmp_path)
+        return count_lines(SourceFileOrDefinition("one.py", name, frozenset()), tmp_path)
 
     assert count("wait") == 6
     assert count("LIMIT") == 1
     assert count("TABLE") == 3
     assert count("") == 11
     assert count("missing") == 0
-    assert count_lines(SourceUnit("two.py", "", frozenset()), tmp_path) == 0
+    assert count_lines(SourceFileOrDefinition("two.py", "", frozenset()), tmp_path) == 0

@@ -2,10 +2,10 @@
 
 from datetime import UTC, datetime
 
-from dockyard.audit.transaction_index import Violation
-from dockyard.compare.consistency_windows import OrderLifecycle
-from dockyard.compare.order_queries import summarise_statements
-from dockyard.compare.resource_usage import ResourceUsage, count_grpc_calls, parse_loopback_bytes
+from dockyard.audit.transaction_index import GuaranteeViolation
+from dockyard.compare.consistency_windows import OrderHistory
+from dockyard.compare.order_history_queries import summarise_statements
+from dockyard.compare.resource_usage import PlatformResourceUsage, count_grpc_calls, parse_loopback_bytes
 from dockyard.compare.runner import attribute_violations, compute_cost
 
 NOON = datetime(2026, 3, 1, 12, tzinfo=UTC)
@@ -23,15 +23,15 @@ dockyard_grpc_calls_created{method="inventory.v1.InventoryService/ExecuteBatch",
 
 
 def test_cost_is_the_usage_difference_per_order() -> None:
-    before = ResourceUsage({"order": 1.0, "load": 0.5}, 10, 1000, 5, 50, 3, 7)
-    after = ResourceUsage({"order": 3.0, "load": 1.0}, 30, 5000, 25, 250, 13, 107)
+    before = PlatformResourceUsage({"order": 1.0, "load": 0.5}, 10, 1000, 5, 50, 3, 7)
+    after = PlatformResourceUsage({"order": 3.0, "load": 1.0}, 30, 5000, 25, 250, 13, 107)
 
     cost = compute_cost(after - before, 10)
 
     assert (cost.cpu_ms, cost.cpu_ms_by_process) == (250.0, {"order": 200.0, "load": 50.0})
     assert (cost.writing_transactions, cost.wal_bytes, cost.messages) == (2.0, 400, 2.0)
     assert (cost.redis_bytes, cost.grpc_calls, cost.loopback_bytes) == (20, 1.0, 10)
-    assert (ResourceUsage() + after) - after == ResourceUsage({"order": 0.0, "load": 0.0})
+    assert (PlatformResourceUsage() + after) - after == PlatformResourceUsage({"order": 0.0, "load": 0.0})
 
 
 def test_grpc_call_count_includes_failures_but_not_health_checks() -> None:
@@ -53,10 +53,10 @@ def test_statement_summary_counts_charges_and_refunds() -> None:
 
 
 def test_violation_is_attributed_to_the_mode_of_its_order() -> None:
-    lifecycles = {"ord_1": OrderLifecycle("ord_1", "naive", NOON)}
-    unrefunded = Violation("G4", "charge-not-refunded", ("ord_1", "ch_1"), "5 EUR not refunded")
-    mismatch = Violation("G5", "ledger-mismatch", ("pay_1",), "the provider charged 5 EUR", "naive")
-    stock_lost = Violation("G5", "stock-lost", ("SKU-0001",), "1 received")
+    lifecycles = {"ord_1": OrderHistory("ord_1", "naive", NOON)}
+    unrefunded = GuaranteeViolation("G4", "charge-not-refunded", ("ord_1", "ch_1"), "5 EUR not refunded")
+    mismatch = GuaranteeViolation("G5", "ledger-mismatch", ("pay_1",), "the provider charged 5 EUR", "naive")
+    stock_lost = GuaranteeViolation("G5", "stock-lost", ("SKU-0001",), "1 received")
 
     attributed = attribute_violations([unrefunded, mismatch, stock_lost], lifecycles, {"pay_1": "ord_1"})
 

@@ -10,8 +10,8 @@ from rich.console import Console
 from dockyard.compare import schema
 from dockyard.compare.plan import COORDINATION_MODES
 from dockyard.compare.result import ComparisonResult
-from dockyard.compare.table import render_comparison
-from dockyard.terminal import load_plotter
+from dockyard.compare.result_table import render_comparison
+from dockyard.options_and_output import load_plotter
 from tests.unit.compare.result_factories import make_comparison, make_mode_result, with_violations
 
 

@@ -23,7 +23,7 @@ from libs.kernel.errors import (
     UnavailableError,
     get_retry_after,
 )
-from tests.unit.edge.error_hierarchy import unmapped_errors
+from tests.unit.edge.error_hierarchy_helpers import unmapped_errors
 
 EXPECTED_CODES = {
     InvalidRequestError: code_pb2.INVALID_ARGUMENT,

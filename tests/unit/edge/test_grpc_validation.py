@@ -8,7 +8,7 @@ from dockyard_contracts.kernel.v1 import kernel_pb2
 from dockyard_contracts.order.v1 import order_pb2
 from dockyard_contracts.participant.v1 import participant_pb2
 from libs.edge import grpc_validation
-from libs.edge.grpc import BATCH_REQUEST_BYTES_MAX
+from libs.edge.grpc_server import BATCH_REQUEST_BYTES_MAX
 from libs.edge.grpc_validation import REPEATED_MESSAGES_MAX, REPEATED_STRINGS_MAX, validate_message
 from libs.kernel.errors import InvalidRequestError
 from libs.kernel.field_constraints import FIELD_CONSTRAINTS

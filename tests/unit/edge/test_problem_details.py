@@ -4,7 +4,7 @@ import pytest
 from libs.edge.problem_details import HTTP_STATUSES, TITLES, Problem, problem_response, to_http_status
 from libs.kernel.errors import DockyardError, RejectedError
 from tests.tracing import in_trace
-from tests.unit.edge.error_hierarchy import unmapped_errors, walk_subclasses
+from tests.unit.edge.error_hierarchy_helpers import unmapped_errors, walk_subclasses
 
 TRACEPARENT = "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-00"
 
@@ -30,24 +30,30 @@ def test_every_error_has_an_http_status() -> None:
 
 
 def test_unmapped_error_class_is_detected() -> None:
-    class RootError(Exception):
+    class SampleRootError(Exception):
         __module__ = "libs.kernel.errors"
 
-    class MappedError(RootError):
+    class SampleMappedError(SampleRootError):
         __module__ = "libs.kernel.errors"
 
-    class DerivedError(MappedError):
+    class SampleMappedSubclassError(SampleMappedError):
         __module__ = "services.order.domain"
 
-    class UnmappedError(RootError):
+    class SampleUnmappedError(SampleRootError):
         __module__ = "services.order.domain"
 
-    class CliError(RootError):
+    class SampleCliError(SampleRootError):
         __module__ = "dockyard.cli"
 
-    assert set(walk_subclasses(RootError)) == {RootError, MappedError, DerivedError, UnmappedError, CliError}
-    assert unmapped_errors(RootError, {RootError: 500, MappedError: 400}) == {UnmappedError}
-    assert unmapped_errors(RootError, {MappedError: 400}) == {RootError, UnmappedError}
+    assert set(walk_subclasses(SampleRootError)) == {
+        SampleRootError,
+        SampleMappedError,
+        SampleMappedSubclassError,
+        SampleUnmappedError,
+        SampleCliError,
+    }
+    assert unmapped_errors(SampleRootError, {SampleRootError: 500, SampleMappedError: 400}) == {SampleUnmappedError}
+    assert unmapped_errors(SampleRootError, {SampleMappedError: 400}) == {SampleRootError, SampleUnmappedError}
 
 
 @pytest.mark.parametrize(

@@ -12,16 +12,16 @@ from grpc.aio import AioRpcError, Metadata
 
 from libs.edge.grpc_errors import from_rpc_error
 from libs.edge.problem_details import HTTP_STATUSES, TITLES
-from libs.edge.problem_types import ADVICE_BY_ERROR, PROBLEM_TYPES, ClientAdvice
+from libs.edge.problem_types import ADVICE_BY_ERROR, PROBLEM_TYPES, ErrorHandlingAdvice
 from libs.kernel.errors import DockyardError
 from services.order.domain import OrderStatus
 from services.psp.domain import DECLINES, ChargeStatus
-from tests.architecture.sources import callee_name, modules
-from tests.unit.edge.error_hierarchy import walk_subclasses
+from tests.architecture.source_files import callee_name, modules
+from tests.unit.edge.error_hierarchy_helpers import walk_subclasses
 
 TABLE_PATH = "libs/edge/problem_types.py"
 # These modules return error codes without raising a DockyardError.
-EDGE_MODULE_PATHS = ("libs/edge/problem_details.py", "libs/edge/http.py", "libs/edge/http_limits.py")
+EDGE_MODULE_PATHS = ("libs/edge/problem_details.py", "libs/edge/http_app.py", "libs/edge/http_limits.py")
 KEBAB = re.compile(r"[a-z]+(-[a-z]+)+")
 # Codes that are built with an f-string, and their possible values.
 TEMPLATES: Mapping[str, Sequence[str]] = {
@@ -124,7 +124,7 @@ def test_advice_for_a_code_matches_its_error_classes() -> None:
     assert mismatches == set()
 
 
-def advice_for(error_class: type[Exception]) -> ClientAdvice:
+def advice_for(error_class: type[Exception]) -> ErrorHandlingAdvice:
     return next(ADVICE_BY_ERROR[base] for base in error_class.__mro__ if base in ADVICE_BY_ERROR)
 
 

@@ -7,8 +7,8 @@ from services.inventory.domain import (
     INITIAL_MOVEMENTS,
     ON_HAND_MAX,
     TRANSITION_MOVEMENTS,
+    DeductionLine,
     DeductionStatus,
-    Line,
     Product,
     deduct,
     hold,
@@ -28,50 +28,50 @@ STOCK = {"lamp": LAMP, "rope": ROPE}
 
 
 def test_deduct_moves_stock_from_on_hand_to_sold() -> None:
-    (lamp,) = deduct(STOCK, [Line("lamp", 2)])
+    (lamp,) = deduct(STOCK, [DeductionLine("lamp", 2)])
     assert (lamp.on_hand, lamp.sold, lamp.received) == (3, 2, 5)
 
 
 def test_deduct_rejects_all_lines_if_one_is_out_of_stock() -> None:
     with pytest.raises(RejectedError) as exc_info:
-        deduct(STOCK, [Line("lamp", 2), Line("rope", 2)])
+        deduct(STOCK, [DeductionLine("lamp", 2), DeductionLine("rope", 2)])
     assert exc_info.value.code == "out-of-stock"
     assert exc_info.value.details == {"sku": "rope", "requested": "2", "on_hand": "1"}
 
 
 def test_unknown_product_is_rejected_with_its_sku() -> None:
     with pytest.raises(RejectedError) as exc_info:
-        deduct(STOCK, [Line("unicorn", 1)])
+        deduct(STOCK, [DeductionLine("unicorn", 1)])
     assert (exc_info.value.code, exc_info.value.details) == ("unknown-product", {"sku": "unicorn"})
 
 
 def test_restock_reverses_deduct() -> None:
-    lines = [Line("lamp", 2), Line("rope", 1)]
+    lines = [DeductionLine("lamp", 2), DeductionLine("rope", 1)]
     deducted = {product.sku: product for product in deduct(STOCK, lines)}
     assert restock(deducted, lines) == [LAMP, ROPE]
 
 
 def test_hold_moves_stock_from_on_hand_to_reserved() -> None:
-    (lamp,) = hold(STOCK, [Line("lamp", 2)])
+    (lamp,) = hold(STOCK, [DeductionLine("lamp", 2)])
     assert (lamp.on_hand, lamp.reserved, lamp.sold, lamp.received) == (3, 2, 0, 5)
 
 
 def test_held_stock_cannot_be_deducted_or_held_again() -> None:
-    held = {product.sku: product for product in hold(STOCK, [Line("rope", 1)])}
+    held = {product.sku: product for product in hold(STOCK, [DeductionLine("rope", 1)])}
     for movement in (deduct, hold):
         with pytest.raises(RejectedError) as exc_info:
-            movement(held, [Line("rope", 1)])
+            movement(held, [DeductionLine("rope", 1)])
         assert exc_info.value.details == {"sku": "rope", "requested": "1", "on_hand": "0"}
 
 
 def test_hold_then_sell_equals_deduct() -> None:
-    lines = [Line("lamp", 2), Line("rope", 1)]
+    lines = [DeductionLine("lamp", 2), DeductionLine("rope", 1)]
     held = {product.sku: product for product in hold(STOCK, lines)}
     assert sell(held, lines) == deduct(STOCK, lines)
 
 
 def test_release_reverses_hold() -> None:
-    lines = [Line("lamp", 2), Line("rope", 1)]
+    lines = [DeductionLine("lamp", 2), DeductionLine("rope", 1)]
     held = {product.sku: product for product in hold(STOCK, lines)}
     assert release(held, lines) == [LAMP, ROPE]
 
@@ -79,7 +79,7 @@ def test_release_reverses_hold() -> None:
 @pytest.mark.parametrize("initial", INITIAL_MOVEMENTS)
 @pytest.mark.parametrize("following", [None, DeductionStatus.DEDUCTED])
 def test_undo_restores_stock_from_every_status(initial: DeductionStatus, following: DeductionStatus | None) -> None:
-    lines = [Line("lamp", 2), Line("rope", 1)]
+    lines = [DeductionLine("lamp", 2), DeductionLine("rope", 1)]
     stock = {product.sku: product for product in INITIAL_MOVEMENTS[initial](STOCK, lines)}
     status = following or initial
     if status is not initial:
@@ -119,17 +119,17 @@ def test_receive_rejects_stock_overflow() -> None:
     "lines",
     [
         [],
-        [Line("lamp", 0)],
-        [Line("lamp", -1)],
-        [Line("lamp", 10_001)],
-        [Line("lamp", 1), Line("lamp", 1)],
-        [Line(f"sku-{number}", 1) for number in range(101)],
-        [Line("", 1)],
-        [Line("a\0b", 1)],
-        [Line("x" * 65, 1)],
+        [DeductionLine("lamp", 0)],
+        [DeductionLine("lamp", -1)],
+        [DeductionLine("lamp", 10_001)],
+        [DeductionLine("lamp", 1), DeductionLine("lamp", 1)],
+        [DeductionLine(f"sku-{number}", 1) for number in range(101)],
+        [DeductionLine("", 1)],
+        [DeductionLine("a\0b", 1)],
+        [DeductionLine("x" * 65, 1)],
     ],
 )
-def test_invalid_lines_fail_validation(lines: list[Line]) -> None:
+def test_invalid_lines_fail_validation(lines: list[DeductionLine]) -> None:
     with pytest.raises(InvalidRequestError):
         validate_lines(lines)
 

@@ -14,7 +14,7 @@ from dockyard_contracts.messages.v1 import messages_pb2
 from dockyard_contracts.order.v1 import admin_pb2, order_pb2, projections_pb2
 from dockyard_contracts.payment.v1 import payment_pb2
 from dockyard_contracts.shipping.v1 import shipping_pb2
-from libs.edge.bodies import field_constraints, optional_field_constraints
+from libs.edge.json_bodies import field_constraints, optional_field_constraints
 from libs.kernel.errors import InvalidRequestError
 from libs.kernel.field_constraints import (
     FIELD_CONSTRAINTS,

@@ -9,12 +9,12 @@ from rich.console import Console
 from typer.testing import CliRunner
 
 from dockyard.cli import create_app
-from dockyard.load.baseline import BaselineResult
 from dockyard.load.benchmark import BenchmarkMetrics
-from dockyard.load.concurrency_sweep import LOAD_LEVELS, SweepResult, recursive_median, summarise_level
-from dockyard.load.database_usage import DatabaseUsage
-from dockyard.load.table import render_result
-from dockyard.terminal import load_plotter
+from dockyard.load.concurrency_sweep import LOAD_LEVELS, ConcurrencySweepResult, recursive_median, summarise_level
+from dockyard.load.database_usage import CommitAndStatementCounts
+from dockyard.load.result_tables import render_result
+from dockyard.load.sql_baseline import BaselineResult
+from dockyard.options_and_output import load_plotter
 from libs.kernel.errors import InvalidRequestError
 
 MACHINE: dict[str, str | int | float] = {"cpu": "x86", "cores": 2, "memory_gib": 4, "system": "Linux", "python": "3.11"}
@@ -29,13 +29,16 @@ def make_metrics(orders_per_s: float, commits: float = 9.0, failed: int = 0) -> 
         p99_ms=90.0,
         cpu_ms_per_order=12.0,
         cpu_ms_by_process={"order": 8.0, "load": 4.0},
-        databases_per_order={"order": DatabaseUsage(commits, 12.0), "psp": DatabaseUsage(1.0, 1.0)},
+        databases_per_order={
+            "order": CommitAndStatementCounts(commits, 12.0),
+            "psp": CommitAndStatementCounts(1.0, 1.0),
+        },
         outcomes={"confirmed": 90, "rejected: zone-not-served": 10},
         failed=failed,
     )
 
 
-def make_sweep(failed: int = 0) -> SweepResult:
+def make_sweep(failed: int = 0) -> ConcurrencySweepResult:
     baselines = [BaselineResult(400.0, 2.0, 1.5), BaselineResult(500.0, 3.0, 2.0), BaselineResult(900.0, 1.0, 1.0)]
     levels = [
         summarise_level(
@@ -46,10 +49,10 @@ def make_sweep(failed: int = 0) -> SweepResult:
         )
         for concurrency, lines in LOAD_LEVELS
     ]
-    return SweepResult("tcc", 3, levels, DatabaseUsage(0.1, 4.0), 7.0, 0, {}, MACHINE)
+    return ConcurrencySweepResult("tcc", 3, levels, CommitAndStatementCounts(0.1, 4.0), 7.0, 0, {}, MACHINE)
 
 
-def render_text(sweep: SweepResult) -> str:
+def render_text(sweep: ConcurrencySweepResult) -> str:
     console = Console(width=160)
     with console.capture() as capture:
         console.print(render_result(sweep))
@@ -59,7 +62,7 @@ def render_text(sweep: SweepResult) -> str:
 def test_each_metric_is_the_median_of_its_rounds() -> None:
     level = make_sweep().levels[0]
     assert (level.orders_per_s, level.orders_per_s_by_round) == (40.0, (20.0, 70.0, 40.0))
-    assert level.databases_per_order["order"] == DatabaseUsage(9.0, 12.0)
+    assert level.databases_per_order["order"] == CommitAndStatementCounts(9.0, 12.0)
     assert level.baseline == BaselineResult(500.0, 2.0, 1.5)
 
 
@@ -87,7 +90,7 @@ def test_table_shows_every_load_level_and_the_baseline() -> None:
 def test_plot_is_a_png_and_json_round_trips(tmp_path: Path) -> None:
     load_plotter("dockyard.load.plot")(make_sweep(), tmp_path / "sweep.png")
     assert (tmp_path / "sweep.png").read_bytes().startswith(b"\x89PNG")
-    assert msgspec.json.decode(msgspec.json.encode(make_sweep()), type=SweepResult) == make_sweep()
+    assert msgspec.json.decode(msgspec.json.encode(make_sweep()), type=ConcurrencySweepResult) == make_sweep()
 
 
 @pytest.mark.parametrize("arguments", [["--sweep", "--lines", "one"], ["--rounds", "2"], ["--plot", "chart.png"]])

@@ -7,7 +7,7 @@ import pytest
 
 from dockyard.commands.logs import format_log_line
 from dockyard.local.logfiles import BLOCK_BYTES, LogFollower, grep, merge_by_time, open_append, rotate, tail
-from tests.unit.local.full_disk import simulate_full_disk
+from tests.unit.local.full_disk_simulation import simulate_full_disk
 
 
 @pytest.fixture

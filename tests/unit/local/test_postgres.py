@@ -5,10 +5,10 @@ from pathlib import Path
 import pytest
 
 from dockyard.commands.platform import REPLICAS_MAX
-from dockyard.local.home import HomeDirectory
+from dockyard.local.platform_home import PlatformHomeDirectory
 from dockyard.local.postgres import PostgresConfig, accepts_connections, read_data_version
 from dockyard.local.process_specs import postgres_config
-from dockyard.local.state import PersistentState
+from dockyard.local.state import PersistentPortsAndSecrets
 from libs.runtime.database import SHORT_LOCK_POOL_SIZE
 from libs.runtime.settings import ParticipantSettings
 
@@ -49,6 +49,6 @@ def test_password_is_url_encoded_and_hidden_from_repr() -> None:
 
 @pytest.mark.parametrize("processes", [5, 10, 4 * REPLICAS_MAX + 1])
 def test_max_connections_covers_all_replicas(tmp_path: Path, processes: int) -> None:
-    config = postgres_config(HomeDirectory(tmp_path), PersistentState(), processes)
+    config = postgres_config(PlatformHomeDirectory(tmp_path), PersistentPortsAndSecrets(), processes)
     connections = ParticipantSettings.model_fields["database_pool_size"].default + SHORT_LOCK_POOL_SIZE
     assert int(dict(config.settings)["max_connections"]) > processes * connections

@@ -8,7 +8,7 @@ from typer.testing import CliRunner
 
 from dockyard.cli import create_app
 from dockyard.local.errors import HostEnvironmentError
-from dockyard.local.home import HomeDirectory
+from dockyard.local.platform_home import PlatformHomeDirectory
 from dockyard.local.process_monitor import READY_TIMEOUT_SECONDS
 from dockyard.local.process_specs import POSTGRES_PORT, REDIS_PORT, service_spec
 from dockyard.local.service_config import (
@@ -18,14 +18,14 @@ from dockyard.local.service_config import (
     services_at_offset,
     with_replicas,
 )
-from dockyard.local.state import PersistentState
-from libs.runtime.envelope_encryption import Decryptor, Encryptor
+from dockyard.local.state import PersistentPortsAndSecrets
+from libs.runtime.envelope_encryption import EnvelopeDecryptor, EnvelopeEncryptor
 from libs.topology import SERVICE_NAMES, SERVICES
 from tests.fakes.manual_clock import ManualClock
 
 DATABASE = "postgresql://dockyard_order:secret@127.0.0.1:5432/dockyard_order"
 REDIS = "redis://:secret@127.0.0.1:6379/0"
-PERSISTENT = PersistentState(
+PERSISTENT = PersistentPortsAndSecrets(
     redis_namespace="shop", card_keys={"card_private_keys": "private", "card_public_key": "public"}
 )
 
@@ -90,8 +90,10 @@ def test_psp_gets_no_grpc_or_redis_settings() -> None:
 
 def test_card_keys_command_generates_a_matching_pair() -> None:
     keys = json.loads(CliRunner().invoke(create_app(), ["card-keys", "--json"]).output)
-    encrypted = Encryptor(keys["DOCKYARD_ORDER_CARD_PUBLIC_KEY"], ManualClock().monotonic).encrypt("tok_ok", "ord_1")
-    assert Decryptor([keys["DOCKYARD_PAYMENT_CARD_PRIVATE_KEYS"]]).decrypt(encrypted, "ord_1") == "tok_ok"
+    encrypted = EnvelopeEncryptor(keys["DOCKYARD_ORDER_CARD_PUBLIC_KEY"], ManualClock().monotonic).encrypt(
+        "tok_ok", "ord_1"
+    )
+    assert EnvelopeDecryptor([keys["DOCKYARD_PAYMENT_CARD_PRIVATE_KEYS"]]).decrypt(encrypted, "ord_1") == "tok_ok"
 
 
 @pytest.mark.parametrize("name", SERVICE_NAMES)
@@ -110,6 +112,7 @@ def test_overriding_a_managed_variable_is_rejected() -> None:
 def test_ready_timeout_scales_with_the_process_count(tmp_path: Path) -> None:
     order = services_at_offset(0)["order"]
     specs = [
-        service_spec("order", order, HomeDirectory(tmp_path), dict, times * len(SERVICE_NAMES)) for times in (1, 2)
+        service_spec("order", order, PlatformHomeDirectory(tmp_path), dict, times * len(SERVICE_NAMES))
+        for times in (1, 2)
     ]
     assert [spec.ready_timeout_seconds for spec in specs] == [READY_TIMEOUT_SECONDS, 2 * READY_TIMEOUT_SECONDS]

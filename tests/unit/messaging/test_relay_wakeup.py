@@ -6,19 +6,19 @@ from typing import Any
 import pytest
 
 from libs.messaging import relay as relays
-from libs.messaging.relay import Relay
+from libs.messaging.relay import OutboxRelay
 from tests.fakes.manual_clock import ManualClock
 from tests.waiting import WAIT_TIMEOUT_SECONDS
 
 
 @pytest.fixture
-def relay(monkeypatch: pytest.MonkeyPatch) -> Relay:
+def relay(monkeypatch: pytest.MonkeyPatch) -> OutboxRelay:
     monkeypatch.setattr(relays, "LAZY_WAKE_DELAY_SECONDS", 0.01)
     unused: Any = None
-    return Relay(unused, unused, "order", ManualClock())
+    return OutboxRelay(unused, unused, "order", ManualClock())
 
 
-async def test_lazy_wakeup_fires_after_a_delay(relay: Relay) -> None:
+async def test_lazy_wakeup_fires_after_a_delay(relay: OutboxRelay) -> None:
     relay.wake_lazily()
     relay.wake_lazily()
     assert not relay._wakeup.is_set()
@@ -26,7 +26,7 @@ async def test_lazy_wakeup_fires_after_a_delay(relay: Relay) -> None:
         await relay._wakeup.wait()
 
 
-async def test_immediate_wakeup_cancels_the_lazy_timer(relay: Relay) -> None:
+async def test_immediate_wakeup_cancels_the_lazy_timer(relay: OutboxRelay) -> None:
     relay.wake_lazily()
     timer = relay._wake_timer
     relay.wake()

@@ -3,8 +3,8 @@
 import pytest
 
 from libs.messaging.consumer import split_at_gaps
-from libs.messaging.event import Delivery
-from libs.messaging.streams import published_streams, stream_for, subscribed_streams
+from libs.messaging.event_envelopes import DeliveredEvent
+from libs.messaging.stream_partitioning import published_streams, stream_for, subscribed_streams
 
 
 def test_every_published_stream_is_read_by_its_consumer_groups() -> None:
@@ -28,8 +28,8 @@ def test_undeclared_publishers_and_groups_are_rejected() -> None:
         subscribed_streams("cart-orders")
 
 
-def delivery(stream: str, number: int, id_: str = "evt_1") -> Delivery:
-    return Delivery(id_, "orders", "", "", "", "", "", b"", stream, number)
+def delivery(stream: str, number: int, id_: str = "evt_1") -> DeliveredEvent:
+    return DeliveredEvent(id_, "orders", "", "", "", "", "", b"", stream, number)
 
 
 def test_deliveries_after_a_gap_are_held_back() -> None:

@@ -4,13 +4,13 @@ from datetime import UTC, datetime, timedelta
 
 from libs.kernel.money import Money
 from libs.saga.definition import Saga
-from libs.saga.entries import AnyEntry, Started
 from libs.saga.log import LogRecord, SagaInstance, StoredSaga
+from libs.saga.log_entries import AnyLogEntry, Started
 from libs.saga.state_machine import SagaState, fold
 from services.order import domain
-from services.order.admin import SagaTransaction
+from services.order.admin_ports import SagaActionTarget
 from services.order.domain import ORCHESTRATED, Address, Order, OrderPlaced, PricedLine
-from services.order.saga import CANCELLATION, CancellationInput, to_checkout_input
+from services.order.saga import CANCELLATION, CancellationSagaInput, to_checkout_input
 
 NOON = datetime(2026, 1, 31, 12, tzinfo=UTC)
 LATER = NOON + timedelta(minutes=5)
@@ -22,16 +22,16 @@ def make_order(*events: domain.OrderChangeEvent, coordination: str = ORCHESTRATE
     return domain.fold([OrderPlaced("ord_1", "ada", lines, Money(9800, "EUR"), address, coordination, NOON), *events])
 
 
-def make_saga_transaction(saga: Saga, state: SagaState, *records: LogRecord) -> SagaTransaction:
+def make_saga_transaction(saga: Saga, state: SagaState, *records: LogRecord) -> SagaActionTarget:
     is_cancellation = saga.name == CANCELLATION.name
-    saga_input = CancellationInput("ord_1") if is_cancellation else to_checkout_input(make_order())
+    saga_input = CancellationSagaInput("ord_1") if is_cancellation else to_checkout_input(make_order())
     saga_id = "ord_1/cancel/2" if is_cancellation else "ord_1"
-    return SagaTransaction(
+    return SagaActionTarget(
         saga, StoredSaga(SagaInstance(saga_id, saga.name, saga.version, saga_input, "", NOON), "", records), state
     )
 
 
-def saga_with_log(saga: Saga, *entries: AnyEntry) -> SagaTransaction:
+def saga_with_log(saga: Saga, *entries: AnyLogEntry) -> SagaActionTarget:
     """Return a saga transaction whose log contains `Started` followed by the given entries."""
     records = [LogRecord(seq, NOON, entry) for seq, entry in enumerate((Started(), *entries), 1)]
     return make_saga_transaction(saga, fold(record.entry for record in records), *records)

@@ -8,8 +8,9 @@ import pytest
 
 from libs.kernel.errors import ConflictError, InvalidRequestError
 from libs.saga.definition import Saga, Step, StepKind
-from libs.saga.entries import (
-    AnyEntry,
+from libs.saga.log import COMPENSATING, PARKED, RUNNING
+from libs.saga.log_entries import (
+    AnyLogEntry,
     CancelRequested,
     Ended,
     FaultKind,
@@ -24,25 +25,24 @@ from libs.saga.entries import (
     UndoDone,
     UndoFailed,
 )
-from libs.saga.log import COMPENSATING, PARKED, RUNNING
 from libs.saga.state_machine import SagaPhase
 from services.order import domain
-from services.order.admin import (
-    ActionType,
-    AdminActionRequest,
-    SagaTransaction,
-    UncoordinatedTransaction,
-    validate_state_filter,
-)
-from services.order.admin_actions import (
+from services.order.admin_action_rules import (
     COMPENSATED_BY_OPERATOR,
     FORCED_CLOSE,
-    AdminLogEntry,
+    AdminSagaLogEntry,
     decide_log_entry,
     decide_saga_event,
     decide_uncoordinated_event,
     list_outstanding_steps,
     validate_request,
+)
+from services.order.admin_ports import (
+    AdminActionRequest,
+    AdminActionType,
+    SagaActionTarget,
+    UncoordinatedActionTarget,
+    validate_state_filter,
 )
 from services.order.domain import CHOREOGRAPHED, NAIVE, Order
 from services.order.saga import CANCELLATION, CHECKOUT, CHECKOUT_TCC, CHECKOUT_TWO_PHASE
@@ -53,19 +53,19 @@ ABORTED = make_order(domain.CheckoutAborted(COMPENSATED_BY_OPERATOR, "", LATER))
 CANCELLING = make_order(domain.OrderConfirmed(LATER), domain.CancelRequested("too late", LATER))
 
 
-def make_request(action_type: ActionType, step: str = "", evidence: str = "") -> AdminActionRequest:
+def make_request(action_type: AdminActionType, step: str = "", evidence: str = "") -> AdminActionRequest:
     return AdminActionRequest("key", action_type, "ord_1", "olga", "the bank recovered", step, evidence)
 
 
-def step_failures(step: str, attempts: int = 60) -> list[AnyEntry]:
+def step_failures(step: str, attempts: int = 60) -> list[AnyLogEntry]:
     return [StepFailed(step, n, FaultKind.IN_DOUBT, "no response") for n in range(1, attempts + 1)]
 
 
-def undo_failures(step: str) -> list[AnyEntry]:
+def undo_failures(step: str) -> list[AnyLogEntry]:
     return [UndoFailed(step, n, "no response") for n in range(1, 61)]
 
 
-def steps_done(*steps: str) -> list[AnyEntry]:
+def steps_done(*steps: str) -> list[AnyLogEntry]:
     return [StepDone(step) for step in steps]
 
 
@@ -118,32 +118,35 @@ RUNNING_SAGA = saga_with_log(CHECKOUT, *steps_done("place-order", "deduct-stock"
 FINISHED_SAGA = saga_with_log(CHECKOUT, *COMPENSATING_LOG, Ended("undone"))
 
 
-def rejection_code(request: AdminActionRequest, target: SagaTransaction, order: Order) -> str:
+def rejection_code(request: AdminActionRequest, target: SagaActionTarget, order: Order) -> str:
     with pytest.raises(ConflictError) as raised:
         decide(request, target, order)
     return raised.value.code
 
 
 def decide(
-    request: AdminActionRequest, target: SagaTransaction, order: Order
-) -> tuple[AdminLogEntry | None, domain.OrderChangeEvent | None]:
+    request: AdminActionRequest, target: SagaActionTarget, order: Order
+) -> tuple[AdminSagaLogEntry | None, domain.OrderChangeEvent | None]:
     return decide_log_entry(request, target, order), decide_saga_event(request, target, order, LATER)
 
 
 @pytest.mark.parametrize(
     "target", [PARKED_AT_REFUND, PARKED_AT_PIVOT, PARKED_AT_CONFIRM], ids=["refund", "pivot", "confirm"]
 )
-def test_parked_saga_can_be_retried(target: SagaTransaction) -> None:
-    assert decide(make_request(ActionType.RETRY), target, make_order()) == (Resumed("olga", "the bank recovered"), None)
+def test_parked_saga_can_be_retried(target: SagaActionTarget) -> None:
+    assert decide(make_request(AdminActionType.RETRY), target, make_order()) == (
+        Resumed("olga", "the bank recovered"),
+        None,
+    )
 
 
-@pytest.mark.parametrize("action_type", [ActionType.RETRY, ActionType.SKIP, ActionType.CLOSE])
-def test_running_saga_rejects_retry_skip_and_close(action_type: ActionType) -> None:
+@pytest.mark.parametrize("action_type", [AdminActionType.RETRY, AdminActionType.SKIP, AdminActionType.CLOSE])
+def test_running_saga_rejects_retry_skip_and_close(action_type: AdminActionType) -> None:
     assert rejection_code(make_request(action_type, evidence="ticket 7"), RUNNING_SAGA, make_order()) == "not-parked"
 
 
-@pytest.mark.parametrize("action_type", ActionType)
-def test_finished_saga_rejects_every_action(action_type: ActionType) -> None:
+@pytest.mark.parametrize("action_type", AdminActionType)
+def test_finished_saga_rejects_every_action(action_type: AdminActionType) -> None:
     assert (
         rejection_code(make_request(action_type, evidence="ticket 7"), FINISHED_SAGA, make_order()) == "already-ended"
     )
@@ -152,12 +155,15 @@ def test_finished_saga_rejects_every_action(action_type: ActionType) -> None:
 def test_stuck_compensation_can_be_skipped_with_evidence() -> None:
     assert PARKED_AT_REFUND.skippable_steps == ("charge", "deduct-stock")
     skipped = Skipped("charge", "olga", "the bank recovered", "bank statement 7")
-    assert decide(make_request(ActionType.SKIP, "", "bank statement 7"), PARKED_AT_REFUND, ABORTED) == (skipped, None)
+    assert decide(make_request(AdminActionType.SKIP, "", "bank statement 7"), PARKED_AT_REFUND, ABORTED) == (
+        skipped,
+        None,
+    )
 
 
 def test_stuck_confirm_can_be_skipped_with_evidence() -> None:
     entry, event = decide(
-        make_request(ActionType.SKIP, "confirm-payment", "captured by hand"), PARKED_AT_CONFIRM, CONFIRMED
+        make_request(AdminActionType.SKIP, "confirm-payment", "captured by hand"), PARKED_AT_CONFIRM, CONFIRMED
     )
     assert entry == Skipped("confirm-payment", "olga", "the bank recovered", "captured by hand")
     assert event is None
@@ -176,21 +182,21 @@ def test_stuck_confirm_can_be_skipped_with_evidence() -> None:
         ("mark-cancelled", PARKED_AT_MARK_CANCELLED, "local-step-not-skippable"),
     ],
 )
-def test_pivot_and_local_steps_cannot_be_skipped(step: str, target: SagaTransaction, code: str) -> None:
-    assert rejection_code(make_request(ActionType.SKIP, step, "ticket 7"), target, make_order()) == code
+def test_pivot_and_local_steps_cannot_be_skipped(step: str, target: SagaActionTarget, code: str) -> None:
+    assert rejection_code(make_request(AdminActionType.SKIP, step, "ticket 7"), target, make_order()) == code
 
 
 def test_compensate_aborts_a_running_checkout_without_a_log_entry() -> None:
-    entry, event = decide(make_request(ActionType.COMPENSATE), RUNNING_SAGA, make_order())
+    entry, event = decide(make_request(AdminActionType.COMPENSATE), RUNNING_SAGA, make_order())
     assert entry is None
     assert event == domain.CheckoutAborted(COMPENSATED_BY_OPERATOR, "the bank recovered", LATER)
 
 
 def test_compensate_aborts_the_order_and_retries_a_stuck_pivot() -> None:
-    entry, event = decide(make_request(ActionType.COMPENSATE), PARKED_AT_PIVOT, make_order())
+    entry, event = decide(make_request(AdminActionType.COMPENSATE), PARKED_AT_PIVOT, make_order())
     assert entry == Resumed("olga", "the bank recovered")
     assert isinstance(event, domain.CheckoutAborted)
-    assert decide(make_request(ActionType.COMPENSATE), PARKED_AT_PIVOT, ABORTED) == (entry, None)
+    assert decide(make_request(AdminActionType.COMPENSATE), PARKED_AT_PIVOT, ABORTED) == (entry, None)
 
 
 @pytest.mark.parametrize(
@@ -204,8 +210,8 @@ def test_compensate_aborts_the_order_and_retries_a_stuck_pivot() -> None:
         (PARKED_AT_MARK_CANCELLED, CANCELLING, "not-a-checkout"),
     ],
 )
-def test_decided_or_compensating_saga_rejects_compensate(target: SagaTransaction, order: Order, code: str) -> None:
-    assert rejection_code(make_request(ActionType.COMPENSATE), target, order) == code
+def test_decided_or_compensating_saga_rejects_compensate(target: SagaActionTarget, order: Order, code: str) -> None:
+    assert rejection_code(make_request(AdminActionType.COMPENSATE), target, order) == code
 
 
 @pytest.mark.parametrize(
@@ -236,23 +242,23 @@ def test_decided_or_compensating_saga_rejects_compensate(target: SagaTransaction
     ],
 )
 def test_close_is_rejected_while_steps_are_outstanding(
-    target: SagaTransaction, order: Order, outstanding: tuple[str, ...]
+    target: SagaActionTarget, order: Order, outstanding: tuple[str, ...]
 ) -> None:
     assert list_outstanding_steps(target, order) == outstanding
     if outstanding:
         with pytest.raises(ConflictError, match=", ".join(outstanding)) as raised:
-            decide_log_entry(make_request(ActionType.CLOSE), target, order)
+            decide_log_entry(make_request(AdminActionType.CLOSE), target, order)
         assert raised.value.code == "steps-outstanding"
         assert raised.value.details == {"outstanding": ", ".join(outstanding)}
     else:
-        assert decide_log_entry(make_request(ActionType.CLOSE), target, order) == ForceClosed(
+        assert decide_log_entry(make_request(AdminActionType.CLOSE), target, order) == ForceClosed(
             "olga", "the bank recovered"
         )
 
 
 def test_close_gives_the_order_the_outcome_of_its_saga() -> None:
-    def close_event(target: SagaTransaction, order: Order) -> domain.OrderChangeEvent | None:
-        return decide_saga_event(make_request(ActionType.CLOSE), target, order, LATER)
+    def close_event(target: SagaActionTarget, order: Order) -> domain.OrderChangeEvent | None:
+        return decide_saga_event(make_request(AdminActionType.CLOSE), target, order, LATER)
 
     assert close_event(PARKED_AT_LOCAL_STEP, make_order()) == domain.OrderRejected(
         "no-capacity", "the bank recovered", LATER
@@ -263,11 +269,11 @@ def test_close_gives_the_order_the_outcome_of_its_saga() -> None:
     assert close_event(PARKED_AT_REJECT_CANCEL, CANCELLING) == rejection
 
 
-def _parked_sagas(saga: Saga) -> Iterator[SagaTransaction]:
+def _parked_sagas(saga: Saga) -> Iterator[SagaActionTarget]:
     """Yield the saga parked at each possible step, once for each point at which compensation could have started."""
     groups = saga.groups()
     for index, group in enumerate(groups):
-        before: list[AnyEntry] = [StepDone(step.name) for earlier in groups[:index] for step in earlier]
+        before: list[AnyLogEntry] = [StepDone(step.name) for earlier in groups[:index] for step in earlier]
         if group[0].kind is not StepKind.COMPENSATABLE:
             yield from (
                 saga_with_log(saga, *_committing_log(saga, before, list(group), stuck_step)) for stuck_step in group
@@ -279,7 +285,7 @@ def _parked_sagas(saga: Saga) -> Iterator[SagaTransaction]:
                 )
 
 
-def _committing_log(saga: Saga, before: list[AnyEntry], group: list[Step], stuck_step: Step) -> list[AnyEntry]:
+def _committing_log(saga: Saga, before: list[AnyLogEntry], group: list[Step], stuck_step: Step) -> list[AnyLogEntry]:
     pivot = next(step.name for step in saga.steps if step.kind is StepKind.PIVOT)
     others = [StepDone(step.name) for step in group if step is not stuck_step]
     return [
@@ -291,13 +297,13 @@ def _committing_log(saga: Saga, before: list[AnyEntry], group: list[Step], stuck
     ]
 
 
-def _compensating_log(saga: Saga, index: int, reached: int, stuck_step: Step) -> list[AnyEntry]:
+def _compensating_log(saga: Saga, index: int, reached: int, stuck_step: Step) -> list[AnyLogEntry]:
     """Return the log of a saga that ran `reached` groups, and was parked while compensating group `index`."""
     groups = [group for group in saga.groups() if group[0].kind is StepKind.COMPENSATABLE][:reached]
-    sent: list[AnyEntry] = [StepDone(step.name) for group in groups for step in group]
-    undone: list[AnyEntry] = [UndoDone(step.name) for group in groups[index + 1 :] for step in group]
+    sent: list[AnyLogEntry] = [StepDone(step.name) for group in groups for step in group]
+    undone: list[AnyLogEntry] = [UndoDone(step.name) for group in groups[index + 1 :] for step in group]
     undone += [UndoDone(step.name) for step in groups[index] if step is not stuck_step]
-    decision: list[AnyEntry] = [CancelRequested("no"), UndoDecided(groups[-1][-1].name, "cancel-requested", "no")]
+    decision: list[AnyLogEntry] = [CancelRequested("no"), UndoDecided(groups[-1][-1].name, "cancel-requested", "no")]
     return [*sent, *decision, *undone, *undo_failures(stuck_step.name), Parked("stuck")]
 
 
@@ -321,7 +327,7 @@ def test_no_action_leaves_partial_effects_in_any_parked_state() -> None:
         outstanding = list_outstanding_steps(target, known_order)
         others = [step for step in target.saga.steps if not target.is_local(step)]
         if outstanding:
-            assert rejection_code(make_request(ActionType.CLOSE), target, known_order) == "steps-outstanding"
+            assert rejection_code(make_request(AdminActionType.CLOSE), target, known_order) == "steps-outstanding"
         elif compensating:
             sent = [step for step in others if step.compensation and target.state.step_state(step.name).done]
             assert all(target.state.step_state(step.name).undone for step in sent)
@@ -329,8 +335,8 @@ def test_no_action_leaves_partial_effects_in_any_parked_state() -> None:
             assert all(target.state.step_state(step.name).done for step in others)
 
 
-def uncoordinated(coordination: str, status: str = RUNNING, *, is_abandoned: bool = False) -> UncoordinatedTransaction:
-    return UncoordinatedTransaction("ord_1", coordination, status, "", "the next event", NOON, NOON, is_abandoned)
+def uncoordinated(coordination: str, status: str = RUNNING, *, is_abandoned: bool = False) -> UncoordinatedActionTarget:
+    return UncoordinatedActionTarget("ord_1", coordination, status, "", "the next event", NOON, NOON, is_abandoned)
 
 
 def pending_order(*events: domain.OrderChangeEvent, coordination: str = CHOREOGRAPHED) -> Order:
@@ -343,7 +349,7 @@ CANCEL_REQUESTED_ORDER = pending_order(domain.CancelRequested("changed my mind",
 
 def test_compensate_aborts_a_choreography() -> None:
     event = decide_uncoordinated_event(
-        make_request(ActionType.COMPENSATE), pending_order(), uncoordinated(CHOREOGRAPHED), LATER
+        make_request(AdminActionType.COMPENSATE), pending_order(), uncoordinated(CHOREOGRAPHED), LATER
     )
     assert event == domain.CheckoutAborted(COMPENSATED_BY_OPERATOR, "the bank recovered", LATER)
 
@@ -351,14 +357,14 @@ def test_compensate_aborts_a_choreography() -> None:
 def test_retry_republishes_the_abort_of_a_parked_choreography() -> None:
     for aborted, code in ((TIMED_OUT_ORDER, "checkout-timed-out"), (CANCEL_REQUESTED_ORDER, "changed my mind")):
         event = decide_uncoordinated_event(
-            make_request(ActionType.RETRY), aborted, uncoordinated(CHOREOGRAPHED, PARKED), LATER
+            make_request(AdminActionType.RETRY), aborted, uncoordinated(CHOREOGRAPHED, PARKED), LATER
         )
         assert event == domain.CheckoutAborted(code, "republished by an operator", LATER)
 
 
 def test_uncoordinated_checkout_can_be_closed_with_evidence() -> None:
     rejected = domain.OrderRejected(FORCED_CLOSE, "the bank recovered", LATER)
-    request = make_request(ActionType.CLOSE, evidence="no trail in any service")
+    request = make_request(AdminActionType.CLOSE, evidence="no trail in any service")
     naive = uncoordinated(NAIVE, PARKED, is_abandoned=True)
     assert decide_uncoordinated_event(request, pending_order(coordination=NAIVE), naive, LATER) == rejected
     parked = uncoordinated(CHOREOGRAPHED, PARKED, is_abandoned=True)
@@ -370,46 +376,52 @@ def test_uncoordinated_checkout_can_be_closed_with_evidence() -> None:
 @pytest.mark.parametrize(
     ("action_type", "evidence", "order", "target", "code"),
     [
-        (ActionType.RETRY, "", pending_order(), uncoordinated(CHOREOGRAPHED), "not-parked"),
-        (ActionType.RETRY, "", pending_order(), uncoordinated(CHOREOGRAPHED, PARKED), "checkout-not-aborted"),
-        (ActionType.RETRY, "", pending_order(coordination=NAIVE), uncoordinated(NAIVE, PARKED), "no-coordinator"),
-        (ActionType.SKIP, "ticket 7", pending_order(), uncoordinated(CHOREOGRAPHED, PARKED), "no-coordinator"),
-        (ActionType.COMPENSATE, "", pending_order(coordination=NAIVE), uncoordinated(NAIVE), "no-coordinator"),
+        (AdminActionType.RETRY, "", pending_order(), uncoordinated(CHOREOGRAPHED), "not-parked"),
+        (AdminActionType.RETRY, "", pending_order(), uncoordinated(CHOREOGRAPHED, PARKED), "checkout-not-aborted"),
+        (AdminActionType.RETRY, "", pending_order(coordination=NAIVE), uncoordinated(NAIVE, PARKED), "no-coordinator"),
+        (AdminActionType.SKIP, "ticket 7", pending_order(), uncoordinated(CHOREOGRAPHED, PARKED), "no-coordinator"),
+        (AdminActionType.COMPENSATE, "", pending_order(coordination=NAIVE), uncoordinated(NAIVE), "no-coordinator"),
         (
-            ActionType.COMPENSATE,
+            AdminActionType.COMPENSATE,
             "",
             TIMED_OUT_ORDER,
             uncoordinated(CHOREOGRAPHED, COMPENSATING),
             "already-compensating",
         ),
-        (ActionType.CLOSE, "ticket 7", pending_order(), uncoordinated(CHOREOGRAPHED), "transaction-active"),
-        (ActionType.CLOSE, "ticket 7", pending_order(coordination=NAIVE), uncoordinated(NAIVE), "transaction-active"),
+        (AdminActionType.CLOSE, "ticket 7", pending_order(), uncoordinated(CHOREOGRAPHED), "transaction-active"),
         (
-            ActionType.CLOSE,
+            AdminActionType.CLOSE,
+            "ticket 7",
+            pending_order(coordination=NAIVE),
+            uncoordinated(NAIVE),
+            "transaction-active",
+        ),
+        (
+            AdminActionType.CLOSE,
             "ticket 7",
             pending_order(),
             uncoordinated(CHOREOGRAPHED, is_abandoned=True),
             "checkout-not-aborted",
         ),
         (
-            ActionType.CLOSE,
+            AdminActionType.CLOSE,
             "",
             TIMED_OUT_ORDER,
             uncoordinated(CHOREOGRAPHED, PARKED, is_abandoned=True),
             "steps-outstanding",
         ),
         (
-            ActionType.CLOSE,
+            AdminActionType.CLOSE,
             "",
             pending_order(coordination=NAIVE),
             uncoordinated(NAIVE, PARKED, is_abandoned=True),
             "steps-outstanding",
         ),
-        (ActionType.RETRY, "", pending_order(), uncoordinated(CHOREOGRAPHED, "ended"), "already-ended"),
+        (AdminActionType.RETRY, "", pending_order(), uncoordinated(CHOREOGRAPHED, "ended"), "already-ended"),
     ],
 )
 def test_uncoordinated_checkout_rejects_inapplicable_actions(
-    action_type: ActionType, evidence: str, order: Order, target: UncoordinatedTransaction, code: str
+    action_type: AdminActionType, evidence: str, order: Order, target: UncoordinatedActionTarget, code: str
 ) -> None:
     with pytest.raises(ConflictError) as raised:
         decide_uncoordinated_event(make_request(action_type, evidence=evidence), order, target, LATER)
@@ -436,14 +448,14 @@ def test_uncoordinated_checkout_rejects_inapplicable_actions(
 )
 def test_missing_or_oversized_request_fields_are_invalid(change: dict[str, Any], field: str) -> None:
     with pytest.raises(InvalidRequestError, match=field):
-        validate_request(dataclasses.replace(make_request(ActionType.SKIP, "charge", "ticket 7"), **change))
+        validate_request(dataclasses.replace(make_request(AdminActionType.SKIP, "charge", "ticket 7"), **change))
 
 
 def test_valid_input_passes_validation_unchanged() -> None:
     for request in (
-        make_request(ActionType.SKIP, "charge", "ticket 7"),
-        make_request(ActionType.CLOSE),
-        make_request(ActionType.CLOSE, evidence="ticket 7"),
+        make_request(AdminActionType.SKIP, "charge", "ticket 7"),
+        make_request(AdminActionType.CLOSE),
+        make_request(AdminActionType.CLOSE, evidence="ticket 7"),
     ):
         assert validate_request(request) == request
     assert validate_state_filter("parked") == "parked"
@@ -452,11 +464,11 @@ def test_valid_input_passes_validation_unchanged() -> None:
 
 
 def test_fingerprint_distinguishes_different_requests() -> None:
-    request = make_request(ActionType.SKIP, "charge", "ticket 7")
-    assert request.fingerprint == make_request(ActionType.SKIP, "charge", "ticket 7").fingerprint
+    request = make_request(AdminActionType.SKIP, "charge", "ticket 7")
+    assert request.fingerprint == make_request(AdminActionType.SKIP, "charge", "ticket 7").fingerprint
     others = [
-        make_request(ActionType.SKIP, "charge", "ticket 8"),
-        make_request(ActionType.SKIP, "restock", "ticket 7"),
-        make_request(ActionType.CLOSE, "charge", "ticket 7"),
+        make_request(AdminActionType.SKIP, "charge", "ticket 8"),
+        make_request(AdminActionType.SKIP, "restock", "ticket 7"),
+        make_request(AdminActionType.CLOSE, "charge", "ticket 7"),
     ]
     assert len({request.fingerprint, *(other.fingerprint for other in others)}) == 4

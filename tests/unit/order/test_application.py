@@ -12,10 +12,10 @@ from libs.resilience.admission import AdmissionController
 from libs.runtime.batching import Batcher
 from libs.runtime.clock import IdGenerator
 from services.order.adapters.order_subscriptions import OrderSubscriptionRegistry
-from services.order.application import OrderApplicationService, PlaceOrderInput, RequestOptions
+from services.order.application import OrderApplicationService, PlaceOrderInput, WriteRequestOptions
 from services.order.domain import Address, OrderLine, OrderStatus, fold, place
 from services.order.handlers import OrderCommand, OrderWriteResult, PlaceOrderRequest
-from tests.card_keys import ENCRYPTOR
+from tests.card_encryption_keys import ENCRYPTOR
 from tests.fakes.manual_clock import ManualClock
 from tests.waiting import WAIT_TIMEOUT_SECONDS
 
@@ -44,7 +44,7 @@ async def test_duplicate_of_an_in_progress_request_is_rejected_immediately() -> 
         return [UnavailableError("stopped")] * len(items)
 
     application = make_application(blocking_handler)
-    options = RequestOptions("k", b"request")
+    options = WriteRequestOptions("k", b"request")
     async with asyncio.TaskGroup() as group:
         first = group.create_task(place_error_code(application, options))
         await started.wait()
@@ -52,7 +52,9 @@ async def test_duplicate_of_an_in_progress_request_is_rejected_immediately() -> 
         await asyncio.sleep(0)
         await asyncio.sleep(0)
         assert duplicate.done(), "the duplicate must not wait for the first request"
-        assert await place_error_code(application, RequestOptions("k", b"other request")) == "idempotency-key-reused"
+        assert (
+            await place_error_code(application, WriteRequestOptions("k", b"other request")) == "idempotency-key-reused"
+        )
         release.set()
     assert (first.result(), duplicate.result(), handled) == (
         "unavailable",
@@ -72,9 +74,9 @@ async def test_request_cancelled_while_queued_releases_its_slot() -> None:
     application = make_application(blocking_handler)
     slots = application._admission.in_flight
     async with asyncio.TaskGroup() as group:
-        group.create_task(place_error_code(application, RequestOptions("first", b"")))
+        group.create_task(place_error_code(application, WriteRequestOptions("first", b"")))
         await started.wait()
-        cancelled_request = group.create_task(place_error_code(application, RequestOptions("second", b"")))
+        cancelled_request = group.create_task(place_error_code(application, WriteRequestOptions("second", b"")))
         for _ in range(10):
             await asyncio.sleep(0)
         assert len(slots) == 2
@@ -85,7 +87,7 @@ async def test_request_cancelled_while_queued_releases_its_slot() -> None:
 
 
 async def test_wait_timeout_returns_last_known_order_if_the_database_hangs() -> None:
-    class HangingQueries:
+    class HangingOrderQueries:
         async def load(self, order_id: str) -> None:
             await asyncio.Event().wait()
 
@@ -93,8 +95,8 @@ async def test_wait_timeout_returns_last_known_order_if_the_database_hangs() -> 
         return [OrderWriteResult(fold(place(item.command, {"lamp": Money(1, "EUR")}))) for item in items]
 
     async with asyncio.timeout(WAIT_TIMEOUT_SECONDS):
-        placed = await make_application(accepting_handler, HangingQueries()).place(
-            ORDER_INPUT, RequestOptions("k", b"request", wait_seconds=0.01)
+        placed = await make_application(accepting_handler, HangingOrderQueries()).place(
+            ORDER_INPUT, WriteRequestOptions("k", b"request", wait_seconds=0.01)
         )
     assert placed.order.status is OrderStatus.PENDING
 
@@ -116,7 +118,7 @@ def make_application(handle: Callable[[Sequence[Any]], Awaitable[Any]], queries:
     )
 
 
-async def place_error_code(application: OrderApplicationService, options: RequestOptions) -> str:
+async def place_error_code(application: OrderApplicationService, options: WriteRequestOptions) -> str:
     with pytest.raises(DockyardError) as error:
         await application.place(ORDER_INPUT, options)
     return error.value.code

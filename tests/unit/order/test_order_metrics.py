@@ -5,7 +5,7 @@ from msgspec.structs import replace
 from libs.telemetry import metrics, names
 from services.order.adapters.order_metrics import record_order_metrics
 from services.order.domain import OrderCancelled, OrderConfirmed, OrderPlaced, evolve, place
-from services.order.ports import OrderAppend
+from services.order.ports import OrderStreamAppend
 from tests.unit.order.test_domain import NOON, PRICES, confirmed_order, pending_order, place_command
 
 TCC_LABELS = {"coordination": "tcc"}
@@ -24,8 +24,8 @@ def test_order_is_counted_when_placed_and_timed_when_decided() -> None:
     placed, at = replace(pending_order(), coordination="tcc"), NOON + timedelta(seconds=3)
     event, *_ = place(place_command(), PRICES)
     assert isinstance(event, OrderPlaced)
-    record_order_metrics([OrderAppend(placed, 0, (event,))])
-    record_order_metrics([OrderAppend(evolve(placed, OrderConfirmed(at)), 1, (OrderConfirmed(at),))])
+    record_order_metrics([OrderStreamAppend(placed, 0, (event,))])
+    record_order_metrics([OrderStreamAppend(evolve(placed, OrderConfirmed(at)), 1, (OrderConfirmed(at),))])
     assert [current - previous for current, previous in zip(read_metrics(), before, strict=True)] == [1, 3]
 
 
@@ -35,5 +35,5 @@ def test_cancelling_a_confirmed_order_records_no_latency() -> None:
         return sum(sample.value for sample in samples if sample.name == f"{names.METRIC_ORDER_DURATION_SECONDS}_count")
 
     before, event = observation_count(), OrderCancelled("wrong colour", NOON + timedelta(days=1))
-    record_order_metrics([OrderAppend(confirmed_order(), 4, (event,))])
+    record_order_metrics([OrderStreamAppend(confirmed_order(), 4, (event,))])
     assert observation_count() == before

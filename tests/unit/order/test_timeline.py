@@ -6,8 +6,9 @@ from typing import Any
 import pytest
 
 from libs.kernel.money import Money
-from libs.saga.entries import (
-    AnyEntry,
+from libs.saga.log import LogRecord, SagaInstance, StoredSaga
+from libs.saga.log_entries import (
+    AnyLogEntry,
     Ended,
     FaultKind,
     Parked,
@@ -18,7 +19,6 @@ from libs.saga.entries import (
     StepRejected,
     UndoDecided,
 )
-from libs.saga.log import LogRecord, SagaInstance, StoredSaga
 from services.order.choreography import ChoreographyStage
 from services.order.domain import (
     CHOREOGRAPHED,
@@ -36,9 +36,15 @@ from services.order.domain import (
     PricedLine,
     fold,
 )
-from services.order.read_model import HoldInterval, OrderTimeline, ParticipantHistory, TimelineEntry, TimelineEntryKind
-from services.order.saga import CANCELLATION, CHECKOUT_SAGAS, CancellationInput, to_checkout_input
-from services.order.timeline import ChoreographyLogEntry, ChoreographyState, OrderFacts, TimedEvent, build_timeline
+from services.order.read_ports import HoldInterval, OrderTimeline, ParticipantTimeline, TimelineEntry, TimelineEntryKind
+from services.order.saga import CANCELLATION, CHECKOUT_SAGAS, CancellationSagaInput, to_checkout_input
+from services.order.timeline import (
+    ChoreographyLogEntry,
+    ChoreographyState,
+    LocalTimelineData,
+    TimestampedOrderEvent,
+    build_timeline,
+)
 
 NOON = datetime(2026, 1, 31, 12, tzinfo=UTC)
 LATER = NOON + timedelta(seconds=20)
@@ -50,13 +56,13 @@ def at(ms: int) -> datetime:
     return NOON + timedelta(milliseconds=ms)
 
 
-def make_facts(coordination: str, *later_events: OrderEvent, **fields: Any) -> OrderFacts:
+def make_facts(coordination: str, *later_events: OrderEvent, **fields: Any) -> LocalTimelineData:
     placed = OrderPlaced("ord_1", "ada", LAMPS, Money(9800, "EUR"), ADDRESS, coordination, NOON)
     events: tuple[OrderEvent, ...] = (placed, *later_events)
-    return OrderFacts(fold(events), "", [TimedEvent(event.at, event) for event in events], **fields)
+    return LocalTimelineData(fold(events), "", [TimestampedOrderEvent(event.at, event) for event in events], **fields)
 
 
-def make_saga(coordination: str, *entries: AnyEntry) -> StoredSaga:
+def make_saga(coordination: str, *entries: AnyLogEntry) -> StoredSaga:
     order = make_facts(coordination).order
     instance = SagaInstance("ord_1", CHECKOUT_SAGAS[coordination].name, 1, to_checkout_input(order), "", NOON)
     return StoredSaga(instance, "", [LogRecord(seq, at(10 * seq), entry) for seq, entry in enumerate(entries, 1)])
@@ -87,7 +93,7 @@ def test_events_saga_log_and_trails_are_merged_by_time() -> None:
     rejected = OrderRejected("card-declined", "no", at(55))
     timeline = build_timeline(
         make_facts(ORCHESTRATED, rejected, sagas=[checkout]),
-        [ParticipantHistory([card]), ParticipantHistory([stock])],
+        [ParticipantTimeline([card]), ParticipantTimeline([stock])],
         LATER,
     )
     assert summarise(timeline) == [
@@ -113,7 +119,7 @@ def test_holds_are_listed_by_start_time() -> None:
     authorised = HoldInterval("money authorised", "payment", at(11), None)
     timeline = build_timeline(
         make_facts(TCC, sagas=[make_saga(TCC, Started())]),
-        [ParticipantHistory([], [held]), ParticipantHistory([], [authorised])],
+        [ParticipantTimeline([], [held]), ParticipantTimeline([], [authorised])],
         LATER,
     )
     assert timeline.holds == (authorised, held)
@@ -124,7 +130,7 @@ def test_unavailable_service_appears_as_a_placeholder() -> None:
         LATER, "payment", "unavailable", detail="connection refused", kind=TimelineEntryKind.UNAVAILABLE
     )
     timeline = build_timeline(
-        make_facts(ORCHESTRATED, sagas=[make_saga(ORCHESTRATED, Started())]), [ParticipantHistory([missing])], LATER
+        make_facts(ORCHESTRATED, sagas=[make_saga(ORCHESTRATED, Started())]), [ParticipantTimeline([missing])], LATER
     )
     assert [entry.description for entry in timeline.entries] == ["OrderPlaced", "saga started", "unavailable"]
 
@@ -183,7 +189,7 @@ TWO_FAILURES = (
     ],
 )
 def test_unfinished_saga_reports_its_blocker(
-    coordination: str, entries: tuple[AnyEntry, ...], state: str, waits_for: str
+    coordination: str, entries: tuple[AnyLogEntry, ...], state: str, waits_for: str
 ) -> None:
     checkout = make_saga(coordination, Started(), *entries)
     timeline = build_timeline(make_facts(coordination, sagas=[checkout]), [], LATER)
@@ -192,8 +198,8 @@ def test_unfinished_saga_reports_its_blocker(
 
 
 def test_parked_cancellation_overrides_the_choreography_state() -> None:
-    instance = SagaInstance("ord_1/cancel/3", CANCELLATION.name, 1, CancellationInput("ord_1"), "", LATER)
-    log: tuple[AnyEntry, ...] = (Started(), PivotDecided("cancel-booking"), Parked("refund failed"))
+    instance = SagaInstance("ord_1/cancel/3", CANCELLATION.name, 1, CancellationSagaInput("ord_1"), "", LATER)
+    log: tuple[AnyLogEntry, ...] = (Started(), PivotDecided("cancel-booking"), Parked("refund failed"))
     parked = StoredSaga(instance, "parked", [LogRecord(seq, LATER, entry) for seq, entry in enumerate(log, 1)])
     checkout = ChoreographyState(ChoreographyStage.ENDED, "ShipmentBooked", at(40), "")
     timeline = build_timeline(
@@ -306,7 +312,7 @@ UNAVAILABLE_ENTRY = TimelineEntry(LATER, "shipping", "unavailable", kind=Timelin
 )
 def test_naive_order_is_blocked_since_its_last_activity(now: datetime, state: str, waits_for: str) -> None:
     timeline = build_timeline(
-        make_facts(NAIVE), [ParticipantHistory([CHARGED]), ParticipantHistory([UNAVAILABLE_ENTRY])], now
+        make_facts(NAIVE), [ParticipantTimeline([CHARGED]), ParticipantTimeline([UNAVAILABLE_ENTRY])], now
     )
     assert (timeline.state, timeline.waits_for, timeline.waits_since) == (state, waits_for, at(500))
 
@@ -315,12 +321,12 @@ def test_naive_order_is_blocked_since_its_last_activity(now: datetime, state: st
     ("event", "state"), [(OrderConfirmed(at(9)), "completed"), (OrderRejected("zone", "no", at(9)), "ended")]
 )
 def test_decided_naive_order_has_no_blocker(event: OrderEvent, state: str) -> None:
-    timeline = build_timeline(make_facts(NAIVE, event), [ParticipantHistory([CHARGED])], LATER)
+    timeline = build_timeline(make_facts(NAIVE, event), [ParticipantTimeline([CHARGED])], LATER)
     assert (timeline.state, timeline.waits_for, timeline.waits_since) == (state, "", None)
 
 
 def test_immediately_rejected_order_has_no_blocker() -> None:
     timeline = build_timeline(
-        make_facts(CHOREOGRAPHED, OrderRejected("unknown-product", "no", NOON)), [ParticipantHistory([])], LATER
+        make_facts(CHOREOGRAPHED, OrderRejected("unknown-product", "no", NOON)), [ParticipantTimeline([])], LATER
     )
     assert (timeline.state, timeline.waits_for, timeline.holds) == ("completed", "", ())

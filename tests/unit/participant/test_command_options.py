@@ -8,7 +8,7 @@ from dockyard_contracts.participant.v1 import participant_pb2
 from libs.kernel.errors import InvalidRequestError
 from libs.participant.barrier import ExecutionMode
 from libs.participant.command_options import DEFAULT_OPTIONS, CommandOptions
-from libs.participant.grpc_commands import check_context, parse_options
+from libs.participant.grpc_command_execution import check_context, parse_options
 from libs.resilience.deadline import Deadline
 
 DO, UNDO, CONFIRM = (

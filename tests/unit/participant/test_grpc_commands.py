@@ -14,7 +14,7 @@ from libs.kernel.errors import (
     UnavailableError,
 )
 from libs.participant.command_options import CommandOptions
-from libs.participant.grpc_commands import execute_batch
+from libs.participant.grpc_command_execution import execute_batch
 from libs.runtime.clock import SystemClock
 from libs.runtime.request_context import Priority, RequestContext, current_request, use_request_context
 from libs.telemetry.tracing import save_context

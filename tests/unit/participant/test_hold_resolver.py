@@ -8,8 +8,8 @@ import pytest
 from dockyard_contracts.coordination.v1 import coordination_pb2
 from libs.kernel.errors import InDoubtError, LockTimeoutError, RejectedError, UnavailableError
 from libs.participant.coordinator_client import parse_outcome
-from libs.participant.hold_resolver import HoldResolver
-from libs.participant.outcomes import Outcome
+from libs.participant.hold_resolver import ExpiredHoldResolver
+from libs.participant.transaction_outcome import TransactionOutcome
 from tests.fakes.manual_clock import ManualClock
 from tests.waiting import WAIT_TIMEOUT_SECONDS
 
@@ -27,8 +27,11 @@ ERRORS = (
 class StubCoordinator:
     """A coordinator stub that reports transaction `t3` as undecided and all others as confirmed."""
 
-    async def resolve(self, transaction_ids: Sequence[str]) -> Sequence[Outcome]:
-        return [Outcome.UNDECIDED if transaction_id == "t3" else Outcome.CONFIRM for transaction_id in transaction_ids]
+    async def resolve(self, transaction_ids: Sequence[str]) -> Sequence[TransactionOutcome]:
+        return [
+            TransactionOutcome.UNDECIDED if transaction_id == "t3" else TransactionOutcome.CONFIRM
+            for transaction_id in transaction_ids
+        ]
 
 
 async def find_expired(limit: int) -> Sequence[str]:
@@ -38,9 +41,9 @@ async def find_expired(limit: int) -> Sequence[str]:
 @pytest.mark.parametrize("error", ERRORS, ids=lambda error: type(error).__name__)
 async def test_failure_to_resolve_one_hold_does_not_stop_the_others(error: Exception) -> None:
     failed = asyncio.Event()
-    applied: list[tuple[str, Outcome]] = []
+    applied: list[tuple[str, TransactionOutcome]] = []
 
-    async def apply_outcome(transaction_id: str, outcome: Outcome) -> None:
+    async def apply_outcome(transaction_id: str, outcome: TransactionOutcome) -> None:
         if transaction_id == "broken":
             failed.set()
             raise error
@@ -51,11 +54,15 @@ async def test_failure_to_resolve_one_hold_does_not_stop_the_others(error: Excep
         applied.append((transaction_id, outcome))
 
     async with asyncio.timeout(WAIT_TIMEOUT_SECONDS):
-        await HoldResolver(find_expired, apply_outcome, StubCoordinator(), ManualClock()).poll()
-    assert sorted(applied) == [("t1", Outcome.CONFIRM), ("t2", Outcome.CONFIRM)]
+        await ExpiredHoldResolver(find_expired, apply_outcome, StubCoordinator(), ManualClock()).poll()
+    assert sorted(applied) == [("t1", TransactionOutcome.CONFIRM), ("t2", TransactionOutcome.CONFIRM)]
 
 
 def test_unknown_outcome_is_parsed_as_undecided() -> None:
     """Check that an unknown transaction outcome, such as one from a newer coordinator, is parsed as undecided."""
     values = [coordination_pb2.OUTCOME_CONFIRM, coordination_pb2.OUTCOME_UNSPECIFIED, 99]
-    assert [parse_outcome(value) for value in values] == [Outcome.CONFIRM, Outcome.UNDECIDED, Outcome.UNDECIDED]
+    assert [parse_outcome(value) for value in values] == [
+        TransactionOutcome.CONFIRM,
+        TransactionOutcome.UNDECIDED,
+        TransactionOutcome.UNDECIDED,
+    ]

@@ -9,11 +9,11 @@ from typing import Any, cast
 import pytest
 
 from libs.kernel.errors import LockTimeoutError
-from libs.participant.prepare_manager import PrepareManager
-from libs.participant.prepared_transactions import PreparedTransactions
+from libs.participant.prepare_manager import TwoPhasePrepareManager
+from libs.participant.prepared_transactions import PreparedTransactionStore
 
 
-class SlowDatabase:
+class GatedFakeTwoPhaseDatabase:
     """A fake database whose prepares block until `may_finish` is set. It records its operations in `events`."""
 
     def __init__(self) -> None:
@@ -36,17 +36,19 @@ async def unused_work(connection: object, command: str, wait_for_locks: bool) ->
 
 
 @pytest.fixture
-def database() -> SlowDatabase:
-    return SlowDatabase()
+def database() -> GatedFakeTwoPhaseDatabase:
+    return GatedFakeTwoPhaseDatabase()
 
 
 @pytest.fixture
-def prepare_manager(database: SlowDatabase) -> PrepareManager[str, str]:
-    return PrepareManager(cast(PreparedTransactions, database), "test", unused_work, str, str, in_flight_max=1)
+def prepare_manager(database: GatedFakeTwoPhaseDatabase) -> TwoPhasePrepareManager[str, str]:
+    return TwoPhasePrepareManager(
+        cast(PreparedTransactionStore, database), "test", unused_work, str, str, in_flight_max=1
+    )
 
 
 async def test_rollback_waits_for_a_running_prepare(
-    database: SlowDatabase, prepare_manager: PrepareManager[str, str]
+    database: GatedFakeTwoPhaseDatabase, prepare_manager: TwoPhasePrepareManager[str, str]
 ) -> None:
     async with asyncio.TaskGroup() as group:
         group.create_task(prepare_manager.prepare("t1"))
@@ -59,7 +61,7 @@ async def test_rollback_waits_for_a_running_prepare(
 
 
 async def test_no_wait_rollback_of_a_running_prepare_raises_a_lock_timeout(
-    database: SlowDatabase, prepare_manager: PrepareManager[str, str]
+    database: GatedFakeTwoPhaseDatabase, prepare_manager: TwoPhasePrepareManager[str, str]
 ) -> None:
     async with asyncio.TaskGroup() as group:
         group.create_task(prepare_manager.prepare("t1"))

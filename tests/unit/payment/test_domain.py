@@ -7,11 +7,11 @@ from libs.kernel.errors import InvalidRequestError, RejectedError
 from libs.kernel.money import Money
 from services.payment.domain import (
     TRANSITIONS,
+    AlreadyVoidedVerdict,
     ChargeApproval,
     ChargeDecline,
     Payment,
     PaymentStatus,
-    VoidedBeforeAuthorisation,
     apply_capture,
     apply_refund,
     apply_verdict,
@@ -76,7 +76,7 @@ def test_reversal_during_capture_leads_to_refunding() -> None:
 
 
 def test_authorisation_voided_by_provider_has_a_decline_code() -> None:
-    payment, entry = apply_verdict(AUTHORISING, VoidedBeforeAuthorisation())
+    payment, entry = apply_verdict(AUTHORISING, AlreadyVoidedVerdict())
     assert (payment.status, payment.decline_code, entry) == (PaymentStatus.VOIDED, "authorisation-voided", None)
 
 

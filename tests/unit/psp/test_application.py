@@ -9,15 +9,15 @@ from libs.kernel.errors import OverloadedError
 from libs.runtime.batching import Batcher
 from services.psp.domain import (
     FAILING_ATTEMPTS,
-    CaptureOrVoid,
+    CaptureOrVoidRequest,
     Charge,
     ChargeRequest,
     Refund,
     RefundRequest,
-    ReversalRequest,
+    VoidByKeyRequest,
 )
 from services.psp.entrypoints import http
-from services.psp.entrypoints.http import ChargeBatchers, SimulatedProvider
+from services.psp.entrypoints.http import DatabaseWriteBatchers, SimulatedProvider
 from tests.fakes.manual_clock import ManualClock
 
 
@@ -35,10 +35,10 @@ class FakeChargeRepository:
     async def refund(self, requests: Sequence[RefundRequest]) -> Sequence[Refund]:
         return [Refund(request.key, request.charge_id, request.amount_minor) for request in requests]
 
-    async def capture_or_void(self, requests: Sequence[CaptureOrVoid]) -> Sequence[Charge]:
+    async def capture_or_void(self, requests: Sequence[CaptureOrVoidRequest]) -> Sequence[Charge]:
         raise NotImplementedError
 
-    async def reverse(self, requests: Sequence[ReversalRequest]) -> Sequence[Charge]:
+    async def reverse(self, requests: Sequence[VoidByKeyRequest]) -> Sequence[Charge]:
         raise NotImplementedError
 
     async def list_charges(self, reference: str, after: str, limit: int) -> tuple[list[Charge], str]:
@@ -49,7 +49,7 @@ class FakeChargeRepository:
 
 
 def build_provider(clock: ManualClock, store: FakeChargeRepository) -> SimulatedProvider:
-    batchers = ChargeBatchers(
+    batchers = DatabaseWriteBatchers(
         Batcher("charges", store.charge),
         Batcher("refunds", store.refund),
         Batcher("captures and voids", store.capture_or_void),

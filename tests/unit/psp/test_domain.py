@@ -7,14 +7,14 @@ from libs.kernel.errors import IdempotencyKeyReusedError, InvalidRequestError, N
 from services.psp.domain import (
     DECLINES,
     FAILING_ATTEMPTS,
-    CaptureOrVoid,
+    CaptureOrVoidRequest,
     Charge,
     ChargeRequest,
     ChargeStatus,
     Refund,
     RefundRequest,
-    ReversalRequest,
     SimulatedBehaviour,
+    VoidByKeyRequest,
     capture_or_void_outcome,
     charge_outcome,
     choose_behaviour,
@@ -118,7 +118,7 @@ def test_key_reuse_for_a_different_refund_is_rejected() -> None:
 
 
 AUTHORISED = Charge("ch_1", "pay_1", "pay_1", 4900, "EUR", 0, capture=False, status=ChargeStatus.AUTHORISED)
-REVERSAL = ReversalRequest("pay_1", "pay_1", 4900, "EUR")
+REVERSAL = VoidByKeyRequest("pay_1", "pay_1", 4900, "EUR")
 
 
 def test_voided_key_cannot_be_charged() -> None:
@@ -139,11 +139,11 @@ def test_key_cannot_be_used_for_both_charge_and_authorisation() -> None:
 def test_authorisation_is_either_captured_or_voided() -> None:
     for status, other in ((ChargeStatus.CAPTURED, ChargeStatus.VOIDED), (ChargeStatus.VOIDED, ChargeStatus.CAPTURED)):
         completed = replace(AUTHORISED, status=status)
-        assert capture_or_void_outcome(CaptureOrVoid("ch_1", status), completed) is completed
-        rejection = capture_or_void_outcome(CaptureOrVoid("ch_1", other), completed)
+        assert capture_or_void_outcome(CaptureOrVoidRequest("ch_1", status), completed) is completed
+        rejection = capture_or_void_outcome(CaptureOrVoidRequest("ch_1", other), completed)
         assert isinstance(rejection, RejectedError)
         assert rejection.code == f"charge-{status}"
-    assert isinstance(capture_or_void_outcome(CaptureOrVoid("ch_2", ChargeStatus.VOIDED), None), NotFoundError)
+    assert isinstance(capture_or_void_outcome(CaptureOrVoidRequest("ch_2", ChargeStatus.VOIDED), None), NotFoundError)
 
 
 def test_reversal_must_match_an_uncaptured_charge() -> None:

@@ -8,7 +8,7 @@ from libs.kernel.errors import OverloadedError
 from libs.resilience.admission import OVERLOAD_QUEUE_SHARE, OVERLOAD_WINDOW_SECONDS, AdmissionController
 from libs.resilience.backpressure import Backpressure
 from libs.resilience.concurrency_limit import EXPIRY_FACTOR, LATENCY_TOLERANCE, LIMIT_MIN, SAMPLES_MIN
-from tests.fakes.concurrent_clients import ConcurrentClients
+from tests.fakes.client_task_group import ClientTaskGroup
 from tests.fakes.manual_clock import ManualClock
 from tests.waiting import WAIT_TIMEOUT_SECONDS
 
@@ -16,7 +16,7 @@ QUEUE_MAX = 40
 NO_LOAD_SECONDS = 0.001
 
 
-class SaturatedService(ConcurrentClients):
+class AdmissionControllerHarness(ClientTaskGroup):
     """A test harness that runs simulated clients against an admission controller and records their outcomes.
 
     `fill` takes all the controller's slots, with the keys 0, 1, 2 and so on.
@@ -67,7 +67,7 @@ def keys(prefix: str, count: int) -> list[str]:
 
 
 async def test_queued_requests_are_admitted_in_arrival_order() -> None:
-    async with SaturatedService() as service:
+    async with AdmissionControllerHarness() as service:
         await service.fill()
         await service.arrive("a", "b", "c")
         assert service.admitted == []
@@ -76,7 +76,7 @@ async def test_queued_requests_are_admitted_in_arrival_order() -> None:
 
 
 async def test_a_full_queue_rejects_at_once() -> None:
-    async with SaturatedService() as service:
+    async with AdmissionControllerHarness() as service:
         await service.fill()
         await service.arrive(*keys("queued", QUEUE_MAX), "extra")
         assert service.rejected == ["extra"]
@@ -87,7 +87,7 @@ async def test_a_full_queue_rejects_at_once() -> None:
 
 async def test_the_queue_is_short_until_the_overload_is_over() -> None:
     short = int(OVERLOAD_QUEUE_SHARE * LIMIT_MIN)
-    async with SaturatedService() as service:
+    async with AdmissionControllerHarness() as service:
         await service.fill()
         await service.arrive(*keys("first", QUEUE_MAX), "extra")
         await service.release(QUEUE_MAX)
@@ -100,7 +100,7 @@ async def test_the_queue_is_short_until_the_overload_is_over() -> None:
 
 
 async def test_an_expired_slot_goes_to_a_queued_request() -> None:
-    async with SaturatedService() as service:
+    async with AdmissionControllerHarness() as service:
         await service.fill()
         (request,) = await service.arrive("a")
         service.clock.advance(2 * EXPIRY_FACTOR * LATENCY_TOLERANCE * NO_LOAD_SECONDS)
@@ -109,7 +109,7 @@ async def test_an_expired_slot_goes_to_a_queued_request() -> None:
 
 
 async def test_a_request_that_waits_too_long_is_rejected() -> None:
-    async with SaturatedService(queue_timeout_seconds=0.01) as service:
+    async with AdmissionControllerHarness(queue_timeout_seconds=0.01) as service:
         await service.fill()
         (request,) = await service.arrive("a")
         await asyncio.wait_for(request, WAIT_TIMEOUT_SECONDS)
@@ -120,7 +120,7 @@ async def test_a_request_that_waits_too_long_is_rejected() -> None:
 
 @pytest.mark.parametrize("granted_first", [False, True])
 async def test_a_cancelled_request_leaves_its_slot_to_the_next(granted_first: bool) -> None:
-    async with SaturatedService() as service:
+    async with AdmissionControllerHarness() as service:
         await service.fill()
         cancelled, _ = await service.arrive("a", "b")
         if granted_first:
@@ -132,7 +132,7 @@ async def test_a_cancelled_request_leaves_its_slot_to_the_next(granted_first: bo
 
 
 async def test_backpressure_rejection_skips_the_queue_and_ends_with_the_lag() -> None:
-    async with SaturatedService() as service:
+    async with AdmissionControllerHarness() as service:
         service.lags["outbox"] = 2.0
         await service.arrive("a")
         service.lags["outbox"] = 0.0

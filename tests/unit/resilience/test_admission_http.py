@@ -8,7 +8,7 @@ import pytest
 import pytest_asyncio
 from fastapi import APIRouter, Depends, Header
 
-from libs.edge.http import create_app
+from libs.edge.http_app import create_app
 from libs.resilience.admission import OVERLOAD_WINDOW_SECONDS, AdmissionController
 from libs.resilience.admission_http import add_admission_control, priority, rate_limit
 from libs.resilience.rate_limiter import LocalRateLimiter

@@ -9,14 +9,14 @@ from libs.resilience.bulkhead import Bulkhead
 from libs.resilience.call_policy import READ_ATTEMPTS_MAX, CallPolicy
 from libs.resilience.circuit_breaker import BreakerConfig, CircuitBreaker
 from libs.resilience.hedge import SAMPLES_MIN
-from libs.runtime.request_context import ClientConnectionState, Priority, RequestContext, use_request_context
+from libs.runtime.request_context import ClientDisconnectFlag, Priority, RequestContext, use_request_context
 from tests.fakes.manual_clock import ManualClock
 from tests.waiting import WAIT_TIMEOUT_SECONDS
 
 TIMEOUT_SECONDS = 5.0
 
 
-class FakeBank:
+class GatedFakeBankService:
     """Fake peer that first raises the given failures, then returns each call's number once `gate` is set."""
 
     def __init__(self, *failures: DockyardError) -> None:
@@ -41,7 +41,7 @@ class FakeBank:
             await self.called.wait_for(lambda: self.calls >= times)
 
 
-class InstantClock(ManualClock):
+class InstantSleepClock(ManualClock):
     """Manual clock whose `sleep` advances the time and returns immediately."""
 
     async def sleep(self, seconds: float) -> None:
@@ -54,7 +54,7 @@ def make_policy(clock: ManualClock, calls_max: int = 8) -> CallPolicy:
     return CallPolicy("bank", clock, breaker=breaker, calls_max=calls_max)
 
 
-async def outcome(policy: CallPolicy, bank: FakeBank, request: RequestContext) -> int | str:
+async def outcome(policy: CallPolicy, bank: GatedFakeBankService, request: RequestContext) -> int | str:
     with use_request_context(request):
         try:
             return await policy.attempt(bank.balance)
@@ -63,7 +63,7 @@ async def outcome(policy: CallPolicy, bank: FakeBank, request: RequestContext) -
 
 
 async def test_critical_calls_bypass_an_open_breaker() -> None:
-    bank, policy = FakeBank(*[UnavailableError("down")] * 3), make_policy(ManualClock())
+    bank, policy = GatedFakeBankService(*[UnavailableError("down")] * 3), make_policy(ManualClock())
     for _ in range(3):
         assert await outcome(policy, bank, RequestContext()) == "UnavailableError unavailable"
     assert await outcome(policy, bank, RequestContext()) == "UnavailableError breaker-open"
@@ -71,7 +71,7 @@ async def test_critical_calls_bypass_an_open_breaker() -> None:
 
 
 async def test_full_bulkhead_queues_by_priority_and_drops_abandoned_calls() -> None:
-    bank, policy, caller = FakeBank(), make_policy(ManualClock(), calls_max=2), ClientConnectionState()
+    bank, policy, caller = GatedFakeBankService(), make_policy(ManualClock(), calls_max=2), ClientDisconnectFlag()
     bank.gate.clear()
     async with asyncio.TaskGroup() as group:
         tasks = [group.create_task(outcome(policy, bank, RequestContext())) for _ in range(3)]
@@ -105,7 +105,10 @@ async def test_bulkhead_rejects_when_its_queue_is_full() -> None:
 
 
 async def test_a_read_is_retried_after_a_failure_but_not_after_a_rejection() -> None:
-    bank, policy = FakeBank(InDoubtError("lost"), UnavailableError("down")), make_policy(InstantClock())
+    bank, policy = (
+        GatedFakeBankService(InDoubtError("lost"), UnavailableError("down")),
+        make_policy(InstantSleepClock()),
+    )
     assert await policy.read(bank.balance, TIMEOUT_SECONDS) == 3
     bank.failures = [RejectedError("no")]
     with pytest.raises(RejectedError):
@@ -114,21 +117,24 @@ async def test_a_read_is_retried_after_a_failure_but_not_after_a_rejection() -> 
 
 
 async def test_a_read_within_a_retried_request_is_not_retried() -> None:
-    bank, policy = FakeBank(*[UnavailableError("down")] * READ_ATTEMPTS_MAX), make_policy(InstantClock())
+    bank, policy = (
+        GatedFakeBankService(*[UnavailableError("down")] * READ_ATTEMPTS_MAX),
+        make_policy(InstantSleepClock()),
+    )
     with use_request_context(RequestContext(attempt=2)), pytest.raises(UnavailableError):
         await policy.read(bank.balance, TIMEOUT_SECONDS)
     assert bank.calls == 1
 
 
 async def test_a_read_respects_the_request_deadline() -> None:
-    bank, clock = FakeBank(), ManualClock()
+    bank, clock = GatedFakeBankService(), ManualClock()
     clock.advance(10)
     with use_request_context(RequestContext(deadline=10.0)), pytest.raises(UnavailableError) as raised:
         await make_policy(clock).read(bank.balance, TIMEOUT_SECONDS)
     assert (raised.value.code, bank.calls) == ("deadline-exceeded", 0)
 
 
-async def warmed_up_policy(clock: ManualClock, bank: FakeBank, calls_max: int = 8) -> CallPolicy:
+async def warmed_up_policy(clock: ManualClock, bank: GatedFakeBankService, calls_max: int = 8) -> CallPolicy:
     """Return a policy that has enough 10 ms latency samples to start hedging."""
 
     async def read() -> int:
@@ -142,7 +148,7 @@ async def warmed_up_policy(clock: ManualClock, bank: FakeBank, calls_max: int = 
 
 
 async def test_a_slow_read_is_hedged_and_the_first_response_wins() -> None:
-    bank, clock = FakeBank(), ManualClock()
+    bank, clock = GatedFakeBankService(), ManualClock()
     policy = await warmed_up_policy(clock, bank)
     bank.gate.clear()
     async with asyncio.TaskGroup() as group:
@@ -159,7 +165,7 @@ async def test_a_slow_read_is_hedged_and_the_first_response_wins() -> None:
 
 
 async def test_the_hedged_call_succeeds_when_the_first_call_fails() -> None:
-    bank, clock = FakeBank(), ManualClock()
+    bank, clock = GatedFakeBankService(), ManualClock()
     policy = await warmed_up_policy(clock, bank)
     first = asyncio.Event()
 
@@ -180,7 +186,7 @@ async def test_the_hedged_call_succeeds_when_the_first_call_fails() -> None:
 
 
 async def test_the_retry_budget_limits_hedging() -> None:
-    bank, clock = FakeBank(), ManualClock()
+    bank, clock = GatedFakeBankService(), ManualClock()
     policy = await warmed_up_policy(clock, bank, calls_max=1000)
     bank.gate.clear()
     before, reads = bank.calls, 500

@@ -18,7 +18,7 @@ OPEN_SECONDS = 30.0
 CONFIG = BreakerConfig(calls_min=3, open_seconds=OPEN_SECONDS)
 
 
-class FakeBank:
+class FakeBankService:
     """Fake peer that returns "charged", or raises `failure` if it is set."""
 
     def __init__(self) -> None:
@@ -38,8 +38,8 @@ def clock() -> ManualClock:
 
 
 @pytest.fixture
-def bank() -> FakeBank:
-    return FakeBank()
+def bank() -> FakeBankService:
+    return FakeBankService()
 
 
 @pytest.fixture
@@ -47,7 +47,7 @@ def breaker(clock: ManualClock) -> CircuitBreaker:
     return CircuitBreaker("bank", CONFIG, clock)
 
 
-async def fail(breaker: CircuitBreaker, bank: FakeBank, error: BaseException, times: int) -> None:
+async def fail(breaker: CircuitBreaker, bank: FakeBankService, error: BaseException, times: int) -> None:
     bank.failure = error
     for _ in range(times):
         with pytest.raises(type(error)) as raised:
@@ -56,13 +56,13 @@ async def fail(breaker: CircuitBreaker, bank: FakeBank, error: BaseException, ti
     bank.failure = None
 
 
-async def test_a_successful_call_passes_through(breaker: CircuitBreaker, bank: FakeBank) -> None:
+async def test_a_successful_call_passes_through(breaker: CircuitBreaker, bank: FakeBankService) -> None:
     assert await breaker.call(bank.charge) == "charged"
     assert breaker.state == "closed"
 
 
 @pytest.mark.parametrize("error", [UnavailableError("down"), InDoubtError("lost")])
-async def test_opens_when_most_calls_fail(breaker: CircuitBreaker, bank: FakeBank, error: DockyardError) -> None:
+async def test_opens_when_most_calls_fail(breaker: CircuitBreaker, bank: FakeBankService, error: DockyardError) -> None:
     await fail(breaker, bank, error, times=2)
     assert breaker.state == "closed"
     await fail(breaker, bank, error, times=1)
@@ -70,7 +70,7 @@ async def test_opens_when_most_calls_fail(breaker: CircuitBreaker, bank: FakeBan
 
 
 async def test_open_breaker_fails_fast_with_retry_after(
-    breaker: CircuitBreaker, bank: FakeBank, clock: ManualClock
+    breaker: CircuitBreaker, bank: FakeBankService, clock: ManualClock
 ) -> None:
     await fail(breaker, bank, UnavailableError("down"), times=3)
     clock.advance(12)
@@ -85,13 +85,13 @@ async def test_open_breaker_fails_fast_with_retry_after(
     "rejection", [RejectedError("declined"), NotFoundError("no such account"), OverloadedError("too many")]
 )
 async def test_rejections_never_open_the_breaker(
-    breaker: CircuitBreaker, bank: FakeBank, rejection: DockyardError
+    breaker: CircuitBreaker, bank: FakeBankService, rejection: DockyardError
 ) -> None:
     await fail(breaker, bank, rejection, times=20)
     assert breaker.state == "closed"
 
 
-async def test_opens_at_a_failure_rate_of_one_half(breaker: CircuitBreaker, bank: FakeBank) -> None:
+async def test_opens_at_a_failure_rate_of_one_half(breaker: CircuitBreaker, bank: FakeBankService) -> None:
     await breaker.call(bank.charge)
     await fail(breaker, bank, UnavailableError("down"), times=1)
     await breaker.call(bank.charge)
@@ -102,7 +102,7 @@ async def test_opens_at_a_failure_rate_of_one_half(breaker: CircuitBreaker, bank
     assert breaker.state == "open"
 
 
-async def test_stays_closed_at_a_low_failure_rate(breaker: CircuitBreaker, bank: FakeBank) -> None:
+async def test_stays_closed_at_a_low_failure_rate(breaker: CircuitBreaker, bank: FakeBankService) -> None:
     for _ in range(100):
         await fail(breaker, bank, UnavailableError("down"), times=1)
         await breaker.call(bank.charge)
@@ -112,7 +112,7 @@ async def test_stays_closed_at_a_low_failure_rate(breaker: CircuitBreaker, bank:
 
 
 async def test_calls_outside_the_window_do_not_count(
-    breaker: CircuitBreaker, bank: FakeBank, clock: ManualClock
+    breaker: CircuitBreaker, bank: FakeBankService, clock: ManualClock
 ) -> None:
     for _ in range(5):
         await fail(breaker, bank, UnavailableError("down"), times=2)
@@ -125,7 +125,7 @@ async def test_calls_outside_the_window_do_not_count(
     assert breaker.state == "open"
 
 
-async def test_slow_calls_open_the_breaker(breaker: CircuitBreaker, bank: FakeBank, clock: ManualClock) -> None:
+async def test_slow_calls_open_the_breaker(breaker: CircuitBreaker, bank: FakeBankService, clock: ManualClock) -> None:
     async def slow() -> str:
         clock.advance(CONFIG.slow_seconds + 0.1)
         return await bank.charge()
@@ -139,7 +139,7 @@ async def test_slow_calls_open_the_breaker(breaker: CircuitBreaker, bank: FakeBa
 
 
 async def test_window_is_cleared_when_the_breaker_opens(
-    breaker: CircuitBreaker, bank: FakeBank, clock: ManualClock
+    breaker: CircuitBreaker, bank: FakeBankService, clock: ManualClock
 ) -> None:
     await fail(breaker, bank, UnavailableError("down"), times=3)
     clock.advance(OPEN_SECONDS)
@@ -149,7 +149,7 @@ async def test_window_is_cleared_when_the_breaker_opens(
 
 
 async def test_a_successful_trial_closes_the_breaker(
-    breaker: CircuitBreaker, bank: FakeBank, clock: ManualClock
+    breaker: CircuitBreaker, bank: FakeBankService, clock: ManualClock
 ) -> None:
     await fail(breaker, bank, UnavailableError("down"), times=3)
     clock.advance(OPEN_SECONDS + 1)
@@ -157,7 +157,9 @@ async def test_a_successful_trial_closes_the_breaker(
     assert breaker.state == "closed"
 
 
-async def test_a_failed_trial_reopens_the_breaker(breaker: CircuitBreaker, bank: FakeBank, clock: ManualClock) -> None:
+async def test_a_failed_trial_reopens_the_breaker(
+    breaker: CircuitBreaker, bank: FakeBankService, clock: ManualClock
+) -> None:
     await fail(breaker, bank, UnavailableError("down"), times=3)
     clock.advance(OPEN_SECONDS + 1)
     await fail(breaker, bank, UnavailableError("still down"), times=1)
@@ -168,7 +170,7 @@ async def test_a_failed_trial_reopens_the_breaker(breaker: CircuitBreaker, bank:
 
 
 async def test_half_open_breaker_admits_one_trial_at_a_time(
-    breaker: CircuitBreaker, bank: FakeBank, clock: ManualClock
+    breaker: CircuitBreaker, bank: FakeBankService, clock: ManualClock
 ) -> None:
     await fail(breaker, bank, UnavailableError("down"), times=3)
     clock.advance(OPEN_SECONDS + 1)
@@ -191,7 +193,7 @@ async def test_half_open_breaker_admits_one_trial_at_a_time(
 
 
 async def test_a_cancelled_trial_leaves_the_breaker_half_open(
-    breaker: CircuitBreaker, bank: FakeBank, clock: ManualClock
+    breaker: CircuitBreaker, bank: FakeBankService, clock: ManualClock
 ) -> None:
     await fail(breaker, bank, UnavailableError("down"), times=3)
     clock.advance(OPEN_SECONDS + 1)
@@ -220,7 +222,7 @@ async def test_a_cancelled_trial_leaves_the_breaker_half_open(
     ids=lambda error: type(error).__name__,
 )
 async def test_short_deadlines_and_cancellations_are_not_counted(
-    breaker: CircuitBreaker, bank: FakeBank, error: BaseException
+    breaker: CircuitBreaker, bank: FakeBankService, error: BaseException
 ) -> None:
     await fail(breaker, bank, error, times=20)
     assert breaker.state == "closed"
@@ -230,7 +232,9 @@ async def test_short_deadlines_and_cancellations_are_not_counted(
     assert breaker.state == "open"
 
 
-async def test_long_timeouts_open_the_breaker(breaker: CircuitBreaker, bank: FakeBank, clock: ManualClock) -> None:
+async def test_long_timeouts_open_the_breaker(
+    breaker: CircuitBreaker, bank: FakeBankService, clock: ManualClock
+) -> None:
     async def time_out() -> str:
         clock.advance(CONCLUSIVE_TIMEOUT_SECONDS)
         raise InDoubtError("no response", code="grpc-deadline-exceeded")
@@ -241,7 +245,7 @@ async def test_long_timeouts_open_the_breaker(breaker: CircuitBreaker, bank: Fak
     assert breaker.state == "open"
 
 
-async def test_failures_of_a_single_key_do_not_open_the_breaker(breaker: CircuitBreaker, bank: FakeBank) -> None:
+async def test_failures_of_a_single_key_do_not_open_the_breaker(breaker: CircuitBreaker, bank: FakeBankService) -> None:
     bank.failure = InDoubtError("connection lost")
     for _ in range(20):
         with pytest.raises(InDoubtError):
@@ -253,7 +257,9 @@ async def test_failures_of_a_single_key_do_not_open_the_breaker(breaker: Circuit
     assert breaker.state == "open"
 
 
-async def test_calls_in_flight_when_the_breaker_opens_do_not_close_it(breaker: CircuitBreaker, bank: FakeBank) -> None:
+async def test_calls_in_flight_when_the_breaker_opens_do_not_close_it(
+    breaker: CircuitBreaker, bank: FakeBankService
+) -> None:
     started, release = asyncio.Event(), asyncio.Event()
 
     async def slow() -> str:
@@ -270,7 +276,9 @@ async def test_calls_in_flight_when_the_breaker_opens_do_not_close_it(breaker: C
     assert breaker.state == "open"
 
 
-async def test_state_is_exported_as_a_metric(breaker: CircuitBreaker, bank: FakeBank, clock: ManualClock) -> None:
+async def test_state_is_exported_as_a_metric(
+    breaker: CircuitBreaker, bank: FakeBankService, clock: ManualClock
+) -> None:
     def gauge_value() -> float | None:
         return metrics.REGISTRY.get_sample_value(names.METRIC_BREAKER_OPEN, {"peer": "bank"})
 

@@ -16,7 +16,7 @@ from libs.resilience.retry_budget import RetryBudget
 from tests.fakes.manual_clock import ManualClock
 
 
-class InstantClock(ManualClock):
+class InstantSleepClock(ManualClock):
     """Manual clock whose `sleep` records its duration, advances the time and returns immediately."""
 
     def __init__(self) -> None:
@@ -44,7 +44,7 @@ class FlakyPeer:
 
 async def run_with_retries(
     work: Callable[[], Awaitable[str]],
-    clock: InstantClock,
+    clock: InstantSleepClock,
     *,
     idempotent: bool = False,
     attempts_max: int = 5,
@@ -56,19 +56,19 @@ async def run_with_retries(
 
 
 async def test_a_successful_call_is_not_retried() -> None:
-    clock, peer = InstantClock(), FlakyPeer()
+    clock, peer = InstantSleepClock(), FlakyPeer()
     assert await run_with_retries(peer.charge, clock) == "charged"
     assert peer.calls == 1 and clock.sleeps == []
 
 
 async def test_unavailable_errors_are_retried() -> None:
-    clock, peer = InstantClock(), FlakyPeer(UnavailableError("down"), OverloadedError("busy"))
+    clock, peer = InstantSleepClock(), FlakyPeer(UnavailableError("down"), OverloadedError("busy"))
     assert await run_with_retries(peer.charge, clock) == "charged"
     assert peer.calls == 3
 
 
 async def test_a_plain_function_that_returns_an_awaitable_is_retried() -> None:
-    clock, peer = InstantClock(), FlakyPeer(UnavailableError("down"))
+    clock, peer = InstantSleepClock(), FlakyPeer(UnavailableError("down"))
     assert await run_with_retries(lambda: peer.charge(), clock) == "charged"  # noqa: PLW0108  (tests a lambda)
 
 
@@ -76,7 +76,7 @@ async def test_a_plain_function_that_returns_an_awaitable_is_retried() -> None:
     "error", [RejectedError("declined"), InvalidRequestError("no such card"), DockyardError("bug"), ValueError()]
 )
 async def test_permanent_errors_are_not_retried(error: Exception) -> None:
-    clock, peer = InstantClock(), FlakyPeer(error)
+    clock, peer = InstantSleepClock(), FlakyPeer(error)
     with pytest.raises(type(error)) as raised:
         await run_with_retries(peer.charge, clock, idempotent=True)
     assert raised.value is error
@@ -84,7 +84,7 @@ async def test_permanent_errors_are_not_retried(error: Exception) -> None:
 
 
 async def test_a_call_in_doubt_is_retried_only_if_idempotent() -> None:
-    clock, peer = InstantClock(), FlakyPeer(InDoubtError("no response"))
+    clock, peer = InstantSleepClock(), FlakyPeer(InDoubtError("no response"))
     with pytest.raises(InDoubtError):
         await run_with_retries(peer.charge, clock, idempotent=False)
     assert peer.calls == 1
@@ -94,12 +94,12 @@ async def test_a_call_in_doubt_is_retried_only_if_idempotent() -> None:
 async def test_a_call_stays_in_doubt_when_its_retry_is_unavailable() -> None:
     peer = FlakyPeer(InDoubtError("lost"), UnavailableError("down", code="peer-unreachable"))
     with pytest.raises(InDoubtError) as raised:
-        await run_with_retries(peer.charge, InstantClock(), idempotent=True, attempts_max=2)
+        await run_with_retries(peer.charge, InstantSleepClock(), idempotent=True, attempts_max=2)
     assert raised.value.code == "peer-unreachable"
 
 
 async def test_exhausted_retries_raise_the_last_error() -> None:
-    clock, last = InstantClock(), UnavailableError("still down")
+    clock, last = InstantSleepClock(), UnavailableError("still down")
     peer = FlakyPeer(UnavailableError("down"), UnavailableError("down"), last, UnavailableError("not reached"))
     with pytest.raises(UnavailableError) as raised:
         await run_with_retries(peer.charge, clock, attempts_max=3)
@@ -108,7 +108,7 @@ async def test_exhausted_retries_raise_the_last_error() -> None:
 
 
 async def test_no_attempt_starts_after_the_deadline() -> None:
-    clock = InstantClock()
+    clock = InstantSleepClock()
     start_times: list[float] = []
 
     async def slow() -> str:
@@ -122,7 +122,7 @@ async def test_no_attempt_starts_after_the_deadline() -> None:
 
 
 async def test_backoff_never_sleeps_past_the_deadline() -> None:
-    clock, peer = InstantClock(), FlakyPeer(OverloadedError("busy", retry_after_seconds=30))
+    clock, peer = InstantSleepClock(), FlakyPeer(OverloadedError("busy", retry_after_seconds=30))
     with pytest.raises(OverloadedError):
         await run_with_retries(peer.charge, clock, timeout_seconds=10)
     assert clock.sleeps == [] and peer.calls == 1
@@ -131,7 +131,7 @@ async def test_backoff_never_sleeps_past_the_deadline() -> None:
 async def test_no_attempt_is_made_with_an_expired_deadline() -> None:
     peer = FlakyPeer()
     with pytest.raises(UnavailableError, match="deadline passed"):
-        await run_with_retries(peer.charge, InstantClock(), timeout_seconds=0.0)
+        await run_with_retries(peer.charge, InstantSleepClock(), timeout_seconds=0.0)
     assert peer.calls == 0
 
 
@@ -141,17 +141,20 @@ async def test_an_attempt_that_outlives_the_deadline_is_in_doubt() -> None:
         return "never"
 
     with pytest.raises(InDoubtError) as raised:
-        await run_with_retries(hang, InstantClock(), timeout_seconds=0.01)
+        await run_with_retries(hang, InstantSleepClock(), timeout_seconds=0.01)
     assert raised.value.code == "deadline-exceeded"
 
 
 async def test_a_timeout_error_from_the_call_itself_propagates() -> None:
     with pytest.raises(TimeoutError):
-        await run_with_retries(FlakyPeer(TimeoutError()).charge, InstantClock())
+        await run_with_retries(FlakyPeer(TimeoutError()).charge, InstantSleepClock())
 
 
 async def test_backoff_honours_retry_after() -> None:
-    clock, peer = InstantClock(), FlakyPeer(UnavailableError("down", retry_after_seconds=7), UnavailableError("down"))
+    clock, peer = (
+        InstantSleepClock(),
+        FlakyPeer(UnavailableError("down", retry_after_seconds=7), UnavailableError("down")),
+    )
     assert await run_with_retries(peer.charge, clock) == "charged"
     assert clock.sleeps[0] >= 7 > clock.sleeps[1]
 
@@ -160,7 +163,7 @@ async def test_backoff_is_exponential_with_full_jitter() -> None:
     """Check that each retry delay is random between zero and a bound that doubles from 50 ms up to one second."""
     samples: list[list[float]] = []
     for _ in range(60):
-        clock = InstantClock()
+        clock = InstantSleepClock()
         await run_with_retries(FlakyPeer(*[UnavailableError("down")] * 7).charge, clock, attempts_max=8)
         samples.append(clock.sleeps)
     for number, delays in enumerate(zip(*samples, strict=True)):
@@ -182,14 +185,14 @@ async def test_cancellation_stops_the_retries() -> None:
         return "never"
 
     async with asyncio.TaskGroup() as group:
-        task = group.create_task(run_with_retries(hang, InstantClock(), idempotent=True))
+        task = group.create_task(run_with_retries(hang, InstantSleepClock(), idempotent=True))
         await started.wait()
         task.cancel()
     assert task.cancelled() and calls == 1
 
 
 async def test_retry_budget_limits_retries_to_a_tenth_of_calls() -> None:
-    clock = InstantClock()
+    clock = InstantSleepClock()
     budget, peer = RetryBudget(clock), FlakyPeer(*[UnavailableError("down")] * 10_000)
     for _ in range(1_000):
         with pytest.raises(UnavailableError):
@@ -206,7 +209,7 @@ async def test_retry_budget_limits_retries_to_a_tenth_of_calls() -> None:
 
 
 async def test_retry_budget_refills_over_time_at_low_traffic() -> None:
-    clock = InstantClock()
+    clock = InstantSleepClock()
     budget = RetryBudget(clock)
     for _ in range(3):
         peer = FlakyPeer(UnavailableError("down"), UnavailableError("down"), UnavailableError("down"))

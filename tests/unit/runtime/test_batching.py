@@ -19,16 +19,16 @@ from libs.kernel.errors import (
     RejectedError,
     UnavailableError,
 )
-from libs.runtime.batching import Batcher, ResultPendingError
-from libs.runtime.request_context import ClientConnectionState, RequestContext, use_request_context
+from libs.runtime.batching import Batcher, BatchResultPendingError
+from libs.runtime.request_context import ClientDisconnectFlag, RequestContext, use_request_context
 from tests.fakes.manual_clock import ManualClock
-from tests.unit.edge.error_hierarchy import kernel_error_classes
+from tests.unit.edge.error_hierarchy_helpers import kernel_error_classes
 from tests.waiting import WAIT_TIMEOUT_SECONDS
 
 HOUR_SECONDS = 3600.0
 
 
-class DoublingHandler:
+class DoublingBatchHandler:
     """Batch handler that doubles numbers and records its batches. A batch finishes only while `gate` is set."""
 
     def __init__(self, *, paused: bool = False) -> None:
@@ -55,13 +55,13 @@ async def submit_all(batcher: Batcher[int, int], *items: int) -> list[int | Base
 
 
 async def test_concurrent_items_form_one_batch_without_waiting() -> None:
-    handler = DoublingHandler()
+    handler = DoublingBatchHandler()
     assert await submit_all(Batcher("test", handler), 1, 2, 3) == [2, 4, 6]
     assert handler.batches == [[1, 2, 3]]
 
 
 async def test_items_queued_during_a_batch_form_the_next_batch_in_order() -> None:
-    handler = DoublingHandler(paused=True)
+    handler = DoublingBatchHandler(paused=True)
     batcher = Batcher("test", handler)
     async with asyncio.TaskGroup() as group:
         group.create_task(batcher.submit(0))
@@ -85,19 +85,19 @@ async def submit_one_by_one(batcher: Batcher[int, int], *items: int, then: Calla
 
 
 async def test_batch_lingers_until_enough_items_arrive() -> None:
-    handler = DoublingHandler()
+    handler = DoublingBatchHandler()
     await submit_one_by_one(Batcher("test", handler, linger=lambda queued, _: HOUR_SECONDS * (queued < 3)), 1, 2, 3)
     assert handler.batches == [[1, 2, 3]]
 
 
 async def test_batch_starts_when_the_linger_time_expires() -> None:
-    handler = DoublingHandler()
+    handler = DoublingBatchHandler()
     await submit_one_by_one(Batcher("test", handler, linger=lambda _, waited: 0.002 - waited), 1)
     assert handler.batches == [[1]]
 
 
 async def test_recheck_linger_starts_a_waiting_batch() -> None:
-    handler, linger_seconds = DoublingHandler(), [HOUR_SECONDS]
+    handler, linger_seconds = DoublingBatchHandler(), [HOUR_SECONDS]
     batcher = Batcher("test", handler, linger=lambda *_: sum(linger_seconds))
 
     def stop_lingering() -> None:
@@ -109,7 +109,7 @@ async def test_recheck_linger_starts_a_waiting_batch() -> None:
 
 
 async def test_full_or_draining_batch_does_not_linger() -> None:
-    handler = DoublingHandler()
+    handler = DoublingBatchHandler()
     batcher = Batcher("test", handler, batch_size_max=2, linger=lambda *_: HOUR_SECONDS)
     await submit_one_by_one(batcher, 1, 2)
     await submit_one_by_one(batcher, 3, then=batcher.drain)
@@ -117,13 +117,13 @@ async def test_full_or_draining_batch_does_not_linger() -> None:
 
 
 async def test_batch_size_is_limited() -> None:
-    handler = DoublingHandler()
+    handler = DoublingBatchHandler()
     await submit_all(Batcher("test", handler, batch_size_max=2), 1, 2, 3, 4, 5)
     assert handler.batches == [[1, 2], [3, 4], [5]]
 
 
 async def test_batches_in_flight_are_limited() -> None:
-    handler = DoublingHandler()
+    handler = DoublingBatchHandler()
     await submit_all(Batcher("test", handler, batch_size_max=1, in_flight_max=3), *range(20))
     assert handler.in_flight_peak <= 3
 
@@ -221,7 +221,7 @@ async def test_handler_returning_too_few_results_fails_an_assertion() -> None:
 
 
 async def test_full_queue_rejects_new_items() -> None:
-    handler = DoublingHandler(paused=True)
+    handler = DoublingBatchHandler(paused=True)
     batcher = Batcher("test", handler, queue_size_max=2)
     async with asyncio.TaskGroup() as group:
         group.create_task(batcher.submit(0))
@@ -238,7 +238,7 @@ async def test_full_queue_rejects_new_items() -> None:
 
 
 async def test_items_with_the_same_key_run_serially_in_order() -> None:
-    handler = DoublingHandler()
+    handler = DoublingBatchHandler()
     batcher = Batcher("test", handler, in_flight_max=4, key=lambda item: item % 10)
     await submit_all(batcher, 1, 11, 2, 21, 31)
     assert all(len({item % 10 for item in batch}) == len(batch) for batch in handler.batches)
@@ -247,7 +247,7 @@ async def test_items_with_the_same_key_run_serially_in_order() -> None:
 
 
 async def test_item_cancelled_while_queued_is_dropped() -> None:
-    handler = DoublingHandler(paused=True)
+    handler = DoublingBatchHandler(paused=True)
     batcher = Batcher("test", handler)
     async with asyncio.TaskGroup() as group:
         group.create_task(batcher.submit(0))
@@ -262,7 +262,7 @@ async def test_item_cancelled_while_queued_is_dropped() -> None:
 
 
 async def test_cancelling_one_submitter_does_not_cancel_its_batch() -> None:
-    handler = DoublingHandler(paused=True)
+    handler = DoublingBatchHandler(paused=True)
     batcher = Batcher("test", handler)
     async with asyncio.TaskGroup() as group:
         cancelled, remaining = group.create_task(batcher.submit(1)), group.create_task(batcher.submit(2))
@@ -274,7 +274,7 @@ async def test_cancelling_one_submitter_does_not_cancel_its_batch() -> None:
 
 
 async def test_drain_finishes_accepted_items_and_rejects_new_ones() -> None:
-    handler = DoublingHandler(paused=True)
+    handler = DoublingBatchHandler(paused=True)
     batcher = Batcher("test", handler)
     async with asyncio.TaskGroup() as group:
         accepted = [group.create_task(batcher.submit(item)) for item in (1, 2)]
@@ -289,7 +289,7 @@ async def test_drain_finishes_accepted_items_and_rejects_new_ones() -> None:
 
 
 async def test_lazy_item_runs_with_the_next_batch_or_on_drain() -> None:
-    handler = DoublingHandler()
+    handler = DoublingBatchHandler()
     batcher = Batcher("test", handler)
     async with asyncio.TaskGroup() as group:
         group.create_task(batcher.submit(1, lazy=True))
@@ -316,7 +316,7 @@ async def test_failed_offer_calls_the_error_callback() -> None:
     assert lost == [(1, "down")]
 
 
-class LockedRows:
+class LockedRowBatchHandlers:
     """Fake batch handlers for a table in which another transaction has locked some rows.
 
     An item's first character is its row, and the rest is its key. Setting a row's event in `locks` unblocks its items.
@@ -352,7 +352,7 @@ async def yield_to_loop() -> None:
 
 
 async def test_locked_row_blocks_only_its_items_and_batches_them() -> None:
-    rows = LockedRows("a", "b")
+    rows = LockedRowBatchHandlers("a", "b")
     batcher = rows.build_batcher()
     async with asyncio.timeout(WAIT_TIMEOUT_SECONDS), asyncio.TaskGroup() as group:
         tasks = {item: group.create_task(batcher.submit(item)) for item in ("a1", "c2", "b3", "a4")}
@@ -370,7 +370,7 @@ async def test_locked_row_blocks_only_its_items_and_batches_them() -> None:
 
 
 async def test_item_runs_after_a_blocked_item_with_the_same_key() -> None:
-    rows = LockedRows("a")
+    rows = LockedRowBatchHandlers("a")
     batcher = rows.build_batcher()
     async with asyncio.timeout(WAIT_TIMEOUT_SECONDS), asyncio.TaskGroup() as group:
         group.create_task(batcher.submit("a1"))
@@ -386,7 +386,7 @@ async def test_item_runs_after_a_blocked_item_with_the_same_key() -> None:
 
 
 async def test_retry_of_a_cancelled_blocked_item_does_not_deadlock() -> None:
-    rows = LockedRows("a")
+    rows = LockedRowBatchHandlers("a")
     batcher = rows.build_batcher()
     async with asyncio.timeout(WAIT_TIMEOUT_SECONDS), asyncio.TaskGroup() as group:
         cancelled = group.create_task(batcher.submit("a1"))
@@ -401,7 +401,7 @@ async def test_retry_of_a_cancelled_blocked_item_does_not_deadlock() -> None:
 
 async def test_no_wait_item_raises_with_the_locked_row() -> None:
     with pytest.raises(LockTimeoutError) as locked:
-        await LockedRows("a").build_batcher().submit("a1", wait_for_locks=False)
+        await LockedRowBatchHandlers("a").build_batcher().submit("a1", wait_for_locks=False)
     assert locked.value.row == "a"
 
 
@@ -421,7 +421,7 @@ async def test_items_blocked_on_an_unknown_row_wait_separately() -> None:
 
 async def test_item_past_its_deadline_is_not_started() -> None:
     clock = ManualClock()
-    handler = DoublingHandler(paused=True)
+    handler = DoublingBatchHandler(paused=True)
     batcher = Batcher("test", handler, monotonic=clock.monotonic)
     async with asyncio.TaskGroup() as group:
         group.create_task(batcher.submit(0, deadline=1.0))
@@ -443,7 +443,7 @@ async def _submit_expecting_error(batcher: Batcher[int, int], item: int, deadlin
 
 
 async def test_item_of_an_expired_or_disconnected_request_is_not_started() -> None:
-    handler, clock, client = DoublingHandler(paused=True), ManualClock(), ClientConnectionState()
+    handler, clock, client = DoublingBatchHandler(paused=True), ManualClock(), ClientDisconnectFlag()
     batcher = Batcher("test", handler, monotonic=clock.monotonic)
 
     async def submit(item: int, request: RequestContext) -> int | str:
@@ -466,7 +466,7 @@ async def test_item_of_an_expired_or_disconnected_request_is_not_started() -> No
     assert handler.batches == [[1], [4]]
 
 
-class PendingResultHandler:
+class PendingResultBatchHandler:
     """Batch handler that doubles even numbers at once and leaves odd ones pending until `resolve_pending`."""
 
     def __init__(self) -> None:
@@ -478,11 +478,11 @@ class PendingResultHandler:
         self.batches.append(list(items))
         return [self._defer(item) if item % 2 else 2 * item for item in items]
 
-    def _defer(self, item: int) -> ResultPendingError:
+    def _defer(self, item: int) -> BatchResultPendingError:
         outcome: asyncio.Future[int | DockyardError] = asyncio.get_running_loop().create_future()
         self.pending.append((item, outcome))
         self.has_pending.set()
-        return ResultPendingError(outcome)
+        return BatchResultPendingError(outcome)
 
     def resolve_pending(self, error: DockyardError | None = None) -> None:
         """Complete every pending item with its doubled value, or with `error` if one is given."""
@@ -493,7 +493,7 @@ class PendingResultHandler:
 
 
 async def test_pending_result_blocks_only_its_own_key() -> None:
-    handler = PendingResultHandler()
+    handler = PendingResultBatchHandler()
     batcher = Batcher("test", handler, key=lambda item: item % 10)
     async with asyncio.TaskGroup() as group:
         slow = group.create_task(batcher.submit(1))
@@ -510,7 +510,7 @@ async def test_pending_result_blocks_only_its_own_key() -> None:
 
 
 async def test_drain_waits_for_pending_results() -> None:
-    handler = PendingResultHandler()
+    handler = PendingResultBatchHandler()
     batcher = Batcher("test", handler)
     async with asyncio.TaskGroup() as group:
         slow = group.create_task(batcher.submit(1))
@@ -526,7 +526,7 @@ async def test_drain_waits_for_pending_results_of_blocked_items() -> None:
     async def locked(items: Sequence[int]) -> Sequence[DockyardError]:
         return [LockTimeoutError.for_row("row") for _ in items]
 
-    handler = PendingResultHandler()
+    handler = PendingResultBatchHandler()
     batcher: Batcher[int, int] = Batcher("test", locked, key=lambda item: item % 10, blocked_handler=handler)
     async with asyncio.TaskGroup() as group:
         first = group.create_task(batcher.submit(1))
@@ -545,7 +545,7 @@ async def test_pending_item_that_becomes_blocked_releases_its_key() -> None:
     async def wait(items: Sequence[int]) -> Sequence[int]:
         return [2 * item for item in items]
 
-    handler = PendingResultHandler()
+    handler = PendingResultBatchHandler()
     batcher: Batcher[int, int] = Batcher("test", handler, key=lambda item: item, blocked_handler=wait)
     async with asyncio.timeout(WAIT_TIMEOUT_SECONDS / 4), asyncio.TaskGroup() as group:
         for _ in range(2):
@@ -562,14 +562,14 @@ async def test_rejected_item_is_freed_without_the_garbage_collector() -> None:
     A command keeps its whole gRPC message alive, and full collections are seconds apart under load.
     """
 
-    class Parcel:
+    class SampleBatchItem:
         pass
 
-    async def reject(parcels: Sequence[Parcel]) -> Sequence[DockyardError]:
+    async def reject(parcels: Sequence[SampleBatchItem]) -> Sequence[DockyardError]:
         return [RejectedError("too heavy") for _ in parcels]
 
-    batcher: Batcher[Parcel, None] = Batcher("parcels", reject)
-    parcels = [Parcel()]
+    batcher: Batcher[SampleBatchItem, None] = Batcher("parcels", reject)
+    parcels = [SampleBatchItem()]
     reference = weakref.ref(parcels[0])
     gc.disable()
     try:

@@ -6,8 +6,8 @@ from libs.kernel.field_constraints import FIELD_CONSTRAINTS
 from libs.runtime.envelope_encryption import (
     DATA_KEY_LIFETIME_SECONDS,
     DecryptionError,
-    Decryptor,
-    Encryptor,
+    EnvelopeDecryptor,
+    EnvelopeEncryptor,
     generate_key_pair,
     is_encrypted,
 )
@@ -18,34 +18,34 @@ OTHER_PRIVATE, OTHER_PUBLIC = generate_key_pair()
 TOKEN = "t" * FIELD_CONSTRAINTS["card_token"].max_length
 
 
-def make_encryptor(public_key: str = PUBLIC) -> Encryptor:
-    return Encryptor(public_key, ManualClock().monotonic)
+def make_encryptor(public_key: str = PUBLIC) -> EnvelopeEncryptor:
+    return EnvelopeEncryptor(public_key, ManualClock().monotonic)
 
 
 def test_encrypted_token_hides_the_plaintext_and_round_trips() -> None:
     ciphertext = make_encryptor().encrypt(TOKEN, "ord_1")
     assert TOKEN not in ciphertext and is_encrypted(ciphertext) and not is_encrypted(TOKEN)
     assert FIELD_CONSTRAINTS["card"].is_valid(ciphertext) and not FIELD_CONSTRAINTS["card_token"].is_valid(ciphertext)
-    assert Decryptor([PRIVATE]).decrypt(ciphertext, "ord_1") == TOKEN
+    assert EnvelopeDecryptor([PRIVATE]).decrypt(ciphertext, "ord_1") == TOKEN
 
 
 def test_decryption_fails_with_other_associated_data_or_key() -> None:
     ciphertext = make_encryptor().encrypt("tok_ok", "ord_1")
     with pytest.raises(DecryptionError, match="associated data does not match"):
-        Decryptor([PRIVATE]).decrypt(ciphertext, "ord_2")
+        EnvelopeDecryptor([PRIVATE]).decrypt(ciphertext, "ord_2")
     with pytest.raises(DecryptionError, match="is not configured"):
-        Decryptor([OTHER_PRIVATE]).decrypt(ciphertext, "ord_1")
+        EnvelopeDecryptor([OTHER_PRIVATE]).decrypt(ciphertext, "ord_1")
 
 
 def test_old_ciphertext_decrypts_after_key_rotation() -> None:
-    decryptor = Decryptor([OTHER_PRIVATE, PRIVATE])
+    decryptor = EnvelopeDecryptor([OTHER_PRIVATE, PRIVATE])
     assert [
         decryptor.decrypt(make_encryptor(key).encrypt("tok_ok", "ord_1"), "ord_1") for key in (PUBLIC, OTHER_PUBLIC)
     ] == ["tok_ok"] * 2
 
 
 def test_tampered_ciphertext_always_raises_decryption_error() -> None:
-    ciphertext, decryptor = make_encryptor().encrypt("tok_ok", "ord_1"), Decryptor([PRIVATE])
+    ciphertext, decryptor = make_encryptor().encrypt("tok_ok", "ord_1"), EnvelopeDecryptor([PRIVATE])
     version, key, body = ciphertext.split("~")
     offsets = range(0, len(body), 7)
     tampered = [
@@ -68,8 +68,8 @@ def test_tampered_ciphertext_always_raises_decryption_error() -> None:
 
 
 def test_ciphertexts_are_unique_and_the_data_key_rotates_hourly() -> None:
-    clock, decryptor = ManualClock(), Decryptor([PRIVATE])
-    encryptor = Encryptor(PUBLIC, clock.monotonic)
+    clock, decryptor = ManualClock(), EnvelopeDecryptor([PRIVATE])
+    encryptor = EnvelopeEncryptor(PUBLIC, clock.monotonic)
     first, second = (encryptor.encrypt("tok_ok", "ord_1") for _ in range(2))
     clock.advance(DATA_KEY_LIFETIME_SECONDS)
     later = encryptor.encrypt("tok_ok", "ord_1")

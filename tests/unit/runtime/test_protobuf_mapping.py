@@ -14,20 +14,20 @@ from libs.runtime.protobuf_mapping import to_message
 NOON = datetime(2026, 1, 31, 12, 30, tzinfo=UTC)
 
 
-class Status(StrEnum):
+class SampleOrderStatus(StrEnum):
     PENDING = "pending"
 
 
 @dataclass
-class Line:
+class SampleOrderLine:
     sku: str
     quantity: int
     unit_price: Money | None
 
 
 def test_attributes_are_mapped_to_fields_by_name() -> None:
-    lines = [Line("lamp", 2, Money(4900, "EUR")), Line("rope", 1, None)]
-    order = to_message(order_pb2.Order, order_id="ord_1", status=Status.PENDING, lines=lines, placed_at=NOON)
+    lines = [SampleOrderLine("lamp", 2, Money(4900, "EUR")), SampleOrderLine("rope", 1, None)]
+    order = to_message(order_pb2.Order, order_id="ord_1", status=SampleOrderStatus.PENDING, lines=lines, placed_at=NOON)
     assert (order.order_id, order.status) == ("ord_1", order_pb2.ORDER_STATUS_PENDING)
     assert order.placed_at.ToDatetime(tzinfo=UTC) == NOON
     assert order.lines[0].unit_price == kernel_pb2.Money(minor_units=4900, currency="EUR")
@@ -35,7 +35,7 @@ def test_attributes_are_mapped_to_fields_by_name() -> None:
 
 
 def test_keyword_arguments_override_source_attributes() -> None:
-    line = to_message(order_pb2.PricedLine, Line("lamp", 2, None), quantity=3)
+    line = to_message(order_pb2.PricedLine, SampleOrderLine("lamp", 2, None), quantity=3)
     assert (line.sku, line.quantity) == ("lamp", 3)
 
 

@@ -8,7 +8,7 @@ from libs.kernel.errors import UnavailableError
 from libs.runtime.clock import SystemClock
 from libs.runtime.request_context import (
     BACKGROUND_CONTEXT,
-    ClientConnectionState,
+    ClientDisconnectFlag,
     Priority,
     RequestContext,
     current_request,
@@ -49,7 +49,7 @@ def test_request_without_a_priority_gets_the_server_default() -> None:
 
 
 def test_expired_or_disconnected_request_raises() -> None:
-    now, client = SystemClock().monotonic(), ClientConnectionState()
+    now, client = SystemClock().monotonic(), ClientDisconnectFlag()
     RequestContext(now + 60, client=client).raise_if_expired()
     with pytest.raises(UnavailableError, match="deadline expired"):
         RequestContext(now - 1).raise_if_expired()

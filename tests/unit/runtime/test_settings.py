@@ -10,7 +10,7 @@ from libs.runtime.settings import InvalidSettingsError, ServiceSettings, load_da
 URL = "postgresql://lamp:hunter2@127.0.0.1/lamp"
 
 
-class LampSettings(ServiceSettings):
+class SampleServiceSettings(ServiceSettings):
     model_config = SettingsConfigDict(env_prefix="LAMP_")
 
 
@@ -23,7 +23,7 @@ def test_a_setting_may_come_from_a_file(tmp_path: Path, monkeypatch: pytest.Monk
     (tmp_path / "url").write_text(f"{URL}\n")
     set_variables(monkeypatch, DATABASE_URL_FILE=tmp_path / "url", HTTP_PORT=8000, ADMIN_HTTP_PORT=8001)
 
-    settings = load_settings(LampSettings)
+    settings = load_settings(SampleServiceSettings)
 
     assert (settings.database_url, settings.http_port) == (URL, 8000)
 
@@ -40,7 +40,7 @@ def test_one_message_lists_all_problems_and_no_values(tmp_path: Path, monkeypatc
     )
 
     with pytest.raises(InvalidSettingsError) as raised:
-        load_settings(LampSettings)
+        load_settings(SampleServiceSettings)
 
     assert sorted(line.split()[0].rstrip(":") for line in str(raised.value).splitlines()[1:]) == [
         "LAMP_ADMIN_HTTP_PORT",
@@ -56,11 +56,11 @@ def test_one_message_lists_all_problems_and_no_values(tmp_path: Path, monkeypatc
 def test_a_migration_needs_only_the_database_url(monkeypatch: pytest.MonkeyPatch) -> None:
     set_variables(monkeypatch, DATABASE_URL=URL, HTTP_PORT="not read")
 
-    assert load_database_url(LampSettings) == URL
+    assert load_database_url(SampleServiceSettings) == URL
 
 
 def test_a_redis_url_requires_a_namespace(monkeypatch: pytest.MonkeyPatch) -> None:
     set_variables(monkeypatch, DATABASE_URL=URL, HTTP_PORT=8000, ADMIN_HTTP_PORT=8001, REDIS_URL="redis://host")
 
     with pytest.raises(InvalidSettingsError, match="LAMP_REDIS_NAMESPACE: required with a Redis URL"):
-        load_settings(LampSettings)
+        load_settings(SampleServiceSettings)

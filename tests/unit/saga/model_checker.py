@@ -18,8 +18,8 @@ import msgspec
 
 from libs.saga import state_machine
 from libs.saga.definition import Saga, StepKind
-from libs.saga.entries import (
-    AnyEntry,
+from libs.saga.log_entries import (
+    AnyLogEntry,
     CancelRequested,
     FaultKind,
     ForceClosed,
@@ -33,13 +33,20 @@ from libs.saga.entries import (
     UndoDone,
     UndoFailed,
 )
-from libs.saga.state_machine import DoAction, LogAction, SagaAction, SagaPhase, SagaState, UndoAction
+from libs.saga.state_machine import (
+    ExecutorInstruction,
+    RunStepInstruction,
+    SagaPhase,
+    SagaState,
+    UndoStepInstruction,
+    WriteLogInstruction,
+)
 
 DONE, REJECTED, SUSPENDED = "done", "rejected", "suspended"
 PARKED = frozenset({SagaPhase.PARKED_COMMITTING, SagaPhase.PARKED_COMPENSATING})
 
 
-class ParticipantState(NamedTuple):
+class ModelledParticipantState(NamedTuple):
     """A participant's state for one saga step.
 
     `row` is the action's result in the barrier, `undone` is true once it is compensated, and `late` is true while a
@@ -55,18 +62,18 @@ class ParticipantState(NamedTuple):
         return self.row == DONE and not self.undone
 
 
-ParticipantStates = tuple[ParticipantState, ...]
+ModelledParticipantStates = tuple[ModelledParticipantState, ...]
 
 
-class CoordinatorState(NamedTuple):
+class ModelledCoordinatorState(NamedTuple):
     """The in-memory state of one coordinator that runs the saga.
 
     `is_last_writer` is true if no other coordinator has written to the log since this one last read or wrote it.
     """
 
     state: int
-    todo: tuple[SagaAction, ...] = ()
-    results: tuple[AnyEntry, ...] = ()
+    todo: tuple[ExecutorInstruction, ...] = ()
+    results: tuple[AnyLogEntry, ...] = ()
     lags: bool = False
     is_last_writer: bool = True
 
@@ -86,25 +93,25 @@ class FaultBudget(NamedTuple):
 NO_FAULTS = FaultBudget()
 
 
-class Node(NamedTuple):
+class ModelCheckerNode(NamedTuple):
     """One state that the saga model checker visits: the durable log, coordinators, participants and fault budget."""
 
     log: int
-    coordinators: tuple[CoordinatorState, ...]
-    world: ParticipantStates
+    coordinators: tuple[ModelledCoordinatorState, ...]
+    participants: ModelledParticipantStates
     budget: FaultBudget
 
 
 @dataclass(frozen=True, slots=True)
-class StateMachineUnderTest:
+class StateMachineOverrides:
     """The saga state machine functions that the saga model checker calls, which default to the production ones.
 
     A test replaces one with a buggy version, to prove that the model checker detects the bug.
     """
 
-    apply: Callable[[SagaState, AnyEntry], SagaState] = state_machine.apply
+    apply: Callable[[SagaState, AnyLogEntry], SagaState] = state_machine.apply
     skippable: Callable[[Saga, SagaState], tuple[str, ...]] = state_machine.skippable_steps
-    next_actions: Callable[[Saga, SagaState], tuple[SagaAction, ...]] = state_machine.next_actions
+    next_actions: Callable[[Saga, SagaState], tuple[ExecutorInstruction, ...]] = state_machine.next_actions
     logs_takeover: bool = True
 
 
@@ -113,7 +120,7 @@ class InvariantViolationError(AssertionError):
 
 
 @dataclass
-class ModelChecker:
+class SagaModelChecker:
     """A model checker that searches all reachable states of one saga, depth first.
 
     `run` raises `InvariantViolationError` at the first violation.
@@ -127,7 +134,7 @@ class ModelChecker:
     budget: FaultBudget = NO_FAULTS
     fixed_results: Mapping[str, str] | None = None
     faults: bool = True
-    rules: StateMachineUnderTest = field(default_factory=StateMachineUnderTest)
+    rules: StateMachineOverrides = field(default_factory=StateMachineOverrides)
     end_states: set[tuple[str, tuple[bool, ...]]] = field(default_factory=set)
     visited: int = 0
 
@@ -139,12 +146,14 @@ class ModelChecker:
         self._apply = lru_cache(maxsize=None)(self._apply_uncached)
         self._next_actions = lru_cache(maxsize=None)(self._next_actions_uncached)
 
-    def run(self) -> "ModelChecker":
+    def run(self) -> "SagaModelChecker":
         started = self._apply(self._intern(SagaState()), Started())
-        root = Node(started, (CoordinatorState(started),), (ParticipantState(),) * len(self._names), self.budget)
-        open_nodes: set[Node] = set()
+        root = ModelCheckerNode(
+            started, (ModelledCoordinatorState(started),), (ModelledParticipantState(),) * len(self._names), self.budget
+        )
+        open_nodes: set[ModelCheckerNode] = set()
         seen = {root}
-        stack: list[tuple[Node, Iterator[Node]]] = [(root, self._successors(root))]
+        stack: list[tuple[ModelCheckerNode, Iterator[ModelCheckerNode]]] = [(root, self._successors(root))]
         open_nodes.add(root)
         while stack:
             node, successors = stack[-1]
@@ -162,7 +171,7 @@ class ModelChecker:
         self.visited = len(seen)
         return self
 
-    def _successors(self, node: Node) -> Iterator[Node]:
+    def _successors(self, node: ModelCheckerNode) -> Iterator[ModelCheckerNode]:
         progress = [*self._coordinator_steps(node), *self._recovery_steps(node)]
         faults = [*self._crashes(node), *self._cancels(node), *self._late_messages(node)]
         if not progress:
@@ -170,27 +179,27 @@ class ModelChecker:
         yield from progress
         yield from faults
 
-    def _coordinator_steps(self, node: Node) -> Iterator[Node]:
+    def _coordinator_steps(self, node: ModelCheckerNode) -> Iterator[ModelCheckerNode]:
         for index, coordinator in enumerate(node.coordinators):
             todo = coordinator.todo or self._next_actions(coordinator.state)
             if not todo:
                 yield self._remove_coordinator(node, index)
-            elif isinstance(todo[0], LogAction):
+            elif isinstance(todo[0], WriteLogInstruction):
                 next_state = self._apply(coordinator.state, todo[0].entry)
                 yield self._write_log(node, index, coordinator._replace(state=next_state))
             else:
-                for world, entry in self._attempt_outcomes(node.world, todo[0]):
+                for participants, entry in self._attempt_outcomes(node.participants, todo[0]):
                     budget = node.budget
                     if self._is_outage(coordinator, entry):
                         if not budget.outages:
                             continue
                         budget = budget._replace(outages=budget.outages - 1)
                     updated = coordinator._replace(todo=todo[1:], results=(*coordinator.results, entry))
-                    yield self._record_results(node._replace(world=world, budget=budget), index, updated)
+                    yield self._record_results(node._replace(participants=participants, budget=budget), index, updated)
             if coordinator.lags and coordinator.state != node.log:
                 yield self._write_log(node, index, coordinator)
 
-    def _is_outage(self, coordinator: CoordinatorState, entry: AnyEntry) -> bool:
+    def _is_outage(self, coordinator: ModelledCoordinatorState, entry: AnyLogEntry) -> bool:
         """Return whether an attempt failed because of an outage and does not count towards the retry limit.
 
         Such attempts could repeat forever, so the fault budget bounds them.
@@ -198,7 +207,9 @@ class ModelChecker:
         is_fault = isinstance(entry, StepFailed | UndoFailed) and entry.kind is not FaultKind.IN_DOUBT
         return is_fault and self._states[coordinator.state].phase is not SagaPhase.RUNNING
 
-    def _record_results(self, node: Node, index: int, coordinator: CoordinatorState) -> Node:
+    def _record_results(
+        self, node: ModelCheckerNode, index: int, coordinator: ModelledCoordinatorState
+    ) -> ModelCheckerNode:
         """Apply the results of parallel attempts to the coordinator's state once the last result has arrived."""
         if coordinator.todo:
             return self._replace_coordinator(node, index, coordinator)
@@ -212,7 +223,7 @@ class ModelChecker:
             else self._write_log(node, index, coordinator)
         )
 
-    def _write_log(self, node: Node, index: int, coordinator: CoordinatorState) -> Node:
+    def _write_log(self, node: ModelCheckerNode, index: int, coordinator: ModelledCoordinatorState) -> ModelCheckerNode:
         """Make a coordinator's entries durable, or stop the coordinator if another one has written in the meantime."""
         if not coordinator.is_last_writer:
             return self._remove_coordinator(node, index)
@@ -222,18 +233,18 @@ class ModelChecker:
         )
         return node._replace(log=coordinator.state, coordinators=others)
 
-    def _recovery_steps(self, node: Node) -> Iterator[Node]:
+    def _recovery_steps(self, node: ModelCheckerNode) -> Iterator[ModelCheckerNode]:
         log = self._states[node.log]
         if log.phase in PARKED:
             # A stale coordinator may still be running. Its log writes are fenced off, but it can still send commands.
             fenced = tuple(coordinator._replace(is_last_writer=False) for coordinator in node.coordinators)
             for entry, budget in self._admin_actions(node, log):
                 written = self._apply(node.log, entry)
-                yield Node(written, fenced, node.world, budget)
+                yield ModelCheckerNode(written, fenced, node.participants, budget)
         elif not node.coordinators and self._next_actions(node.log):
             yield self._take_over(node)
 
-    def _admin_actions(self, node: Node, log: SagaState) -> Iterator[tuple[AnyEntry, FaultBudget]]:
+    def _admin_actions(self, node: ModelCheckerNode, log: SagaState) -> Iterator[tuple[AnyLogEntry, FaultBudget]]:
         """Yield each entry that an operator may append to a parked saga's log, with the remaining budget."""
         budget = node.budget
         if budget.resumes:
@@ -244,24 +255,24 @@ class ModelChecker:
             if self._has_evidence(node, step, log.phase):
                 yield Skipped(step, "ops", "done manually", "ticket 7"), budget._replace(skips=budget.skips - 1)
 
-    def _has_evidence(self, node: Node, step: str, phase: SagaPhase) -> bool:
+    def _has_evidence(self, node: ModelCheckerNode, step: str, phase: SagaPhase) -> bool:
         """Return whether an operator can truthfully skip a step of a parked saga.
 
         To skip an action, it must be in effect. To skip a compensation, the action must not be in effect and must be
         unable to take effect later.
         """
-        effect = node.world[self._names.index(step)]
+        effect = node.participants[self._names.index(step)]
         if phase is SagaPhase.PARKED_COMMITTING:
             return effect.is_applied
         return not effect.is_applied and (bool(effect.row) or not (effect.late or node.coordinators))
 
-    def _take_over(self, node: Node) -> Node:
+    def _take_over(self, node: ModelCheckerNode) -> ModelCheckerNode:
         """Add a coordinator that takes over the saga. Its first log entry fences off all other coordinators."""
-        successor = CoordinatorState(self._apply(node.log, TakenOver("another")))
+        successor = ModelledCoordinatorState(self._apply(node.log, TakenOver("another")))
         joined = node._replace(coordinators=(*node.coordinators, successor))
         return self._write_log(joined, len(node.coordinators), successor) if self.rules.logs_takeover else joined
 
-    def _crashes(self, node: Node) -> Iterator[Node]:
+    def _crashes(self, node: ModelCheckerNode) -> Iterator[ModelCheckerNode]:
         budget = node.budget
         for index, coordinator in enumerate(node.coordinators):
             if budget.crashes:
@@ -271,65 +282,67 @@ class ModelChecker:
         if budget.rivals and node.coordinators and self._next_actions(node.log):
             yield self._take_over(node)._replace(budget=budget._replace(rivals=budget.rivals - 1))
 
-    def _cancels(self, node: Node) -> Iterator[Node]:
+    def _cancels(self, node: ModelCheckerNode) -> Iterator[ModelCheckerNode]:
         if node.budget.cancels:
             spent = node._replace(budget=node.budget._replace(cancels=node.budget.cancels - 1))
             for index, coordinator in enumerate(node.coordinators):
                 state = self._apply(coordinator.state, CancelRequested("changed my mind"))
                 yield self._replace_coordinator(spent, index, coordinator._replace(state=state))
 
-    def _late_messages(self, node: Node) -> Iterator[Node]:
-        for index, effect in enumerate(node.world):
+    def _late_messages(self, node: ModelCheckerNode) -> Iterator[ModelCheckerNode]:
+        for index, effect in enumerate(node.participants):
             if effect.late:
-                arrived = _replace_item(node.world, index, effect._replace(late=False))
-                for world in self._do(arrived, index):
-                    yield node._replace(world=world)
+                arrived = _replace_item(node.participants, index, effect._replace(late=False))
+                for participants in self._do(arrived, index):
+                    yield node._replace(participants=participants)
 
     def _attempt_outcomes(
-        self, world: ParticipantStates, action: SagaAction
-    ) -> Iterator[tuple[ParticipantStates, AnyEntry]]:
-        assert isinstance(action, DoAction | UndoAction)
+        self, participants: ModelledParticipantStates, action: ExecutorInstruction
+    ) -> Iterator[tuple[ModelledParticipantStates, AnyLogEntry]]:
+        assert isinstance(action, RunStepInstruction | UndoStepInstruction)
         index = self._names.index(action.step)
-        if isinstance(action, UndoAction):
-            undone = _replace_item(world, index, _undo(world[index]))
+        if isinstance(action, UndoStepInstruction):
+            undone = _replace_item(participants, index, _undo(participants[index]))
             yield undone, UndoDone(action.step)
             if self.faults:
                 lost = UndoFailed(action.step, action.attempt, "no response")
                 yield undone, lost
-                yield world, lost
+                yield participants, lost
                 yield undone, msgspec.structs.replace(lost, kind=FaultKind.NO_RESPONSE)
-                yield world, msgspec.structs.replace(lost, kind=FaultKind.UNAVAILABLE)
+                yield participants, msgspec.structs.replace(lost, kind=FaultKind.UNAVAILABLE)
             return
         in_doubt = StepFailed(action.step, action.attempt, FaultKind.IN_DOUBT, "no response")
-        for done in self._do(world, index):
+        for done in self._do(participants, index):
             yield done, _result_entry(action.step, done[index])
             if self.faults:
                 yield done, in_doubt
                 if self.budget.outages:
                     yield done, msgspec.structs.replace(in_doubt, kind=FaultKind.NO_RESPONSE)
         if self.faults:
-            yield world, StepFailed(action.step, action.attempt, FaultKind.UNAVAILABLE, "closed")
-            yield _replace_item(world, index, world[index]._replace(late=True)), in_doubt
+            yield participants, StepFailed(action.step, action.attempt, FaultKind.UNAVAILABLE, "closed")
+            yield _replace_item(participants, index, participants[index]._replace(late=True)), in_doubt
 
-    def _do(self, world: ParticipantStates, index: int) -> Iterator[ParticipantStates]:
-        effect = world[index]
+    def _do(self, participants: ModelledParticipantStates, index: int) -> Iterator[ModelledParticipantStates]:
+        effect = participants[index]
         if effect.row:
-            yield world
+            yield participants
             return
         fixed_result = (self.fixed_results or {}).get(self._names[index])
         may_reject = self.saga.steps[index].kind is not StepKind.RETRIABLE
         for row in [fixed_result] if fixed_result else [DONE, *[REJECTED] * may_reject]:
-            yield _replace_item(world, index, effect._replace(row=row))
+            yield _replace_item(participants, index, effect._replace(row=row))
 
-    def _check(self, node: Node) -> None:
+    def _check(self, node: ModelCheckerNode) -> None:
         """Check that no step is compensated in a state in which the pivot or a retriable step is done."""
         decided = [index for index, step in enumerate(self.saga.steps) if step.kind is not StepKind.COMPENSATABLE]
-        if any(node.world[index].row == DONE for index in decided) and any(effect.undone for effect in node.world):
+        if any(node.participants[index].row == DONE for index in decided) and any(
+            effect.undone for effect in node.participants
+        ):
             raise InvariantViolationError(f"compensated although the pivot is done: {self._describe(node)}")
 
-    def _check_end(self, node: Node) -> None:
+    def _check_end(self, node: ModelCheckerNode) -> None:
         log = self._states[node.log]
-        applied = tuple(effect.is_applied for effect in node.world)
+        applied = tuple(effect.is_applied for effect in node.participants)
         match log.phase:
             case SagaPhase.ENDED if log.outcome == state_machine.COMPLETED:
                 self._expect(all(applied), "completed, but an effect is missing", node)
@@ -337,7 +350,7 @@ class ModelChecker:
                 pass  # A forced close guarantees nothing about the effects.
             case SagaPhase.ENDED:
                 self._expect(not any(applied), "compensated, but an effect remains", node)
-                waiting = any(effect.late and not effect.row for effect in node.world)
+                waiting = any(effect.late and not effect.row for effect in node.participants)
                 self._expect(not waiting, "compensated, but a delayed action can still take effect", node)
             case SagaPhase.PARKED_COMMITTING | SagaPhase.PARKED_COMPENSATING:
                 self._expect(bool(log.parked), "parked without a reason", node)
@@ -345,25 +358,29 @@ class ModelChecker:
                 raise InvariantViolationError(f"the saga stopped without ending or parking: {self._describe(node)}")
         self.end_states.add((log.outcome or "parked", applied))
 
-    def _expect(self, condition: bool, message: str, node: Node) -> None:
+    def _expect(self, condition: bool, message: str, node: ModelCheckerNode) -> None:
         if not condition:
             raise InvariantViolationError(f"{message}: {self._describe(node)}")
 
-    def _describe(self, node: Node) -> str:
-        world = ", ".join(f"{name} {effect}" for name, effect in zip(self._names, node.world, strict=True))
+    def _describe(self, node: ModelCheckerNode) -> str:
+        participants = ", ".join(
+            f"{name} {effect}" for name, effect in zip(self._names, node.participants, strict=True)
+        )
         running = [self._states[coordinator.state] for coordinator in node.coordinators]
-        return f"log {self._states[node.log]}; running {running}; participants {world}"
+        return f"log {self._states[node.log]}; running {running}; participants {participants}"
 
-    def _replace_coordinator(self, node: Node, index: int, coordinator: CoordinatorState) -> Node:
+    def _replace_coordinator(
+        self, node: ModelCheckerNode, index: int, coordinator: ModelledCoordinatorState
+    ) -> ModelCheckerNode:
         return node._replace(coordinators=_replace_item(node.coordinators, index, coordinator))
 
-    def _remove_coordinator(self, node: Node, index: int) -> Node:
+    def _remove_coordinator(self, node: ModelCheckerNode, index: int) -> ModelCheckerNode:
         return node._replace(coordinators=node.coordinators[:index] + node.coordinators[index + 1 :])
 
-    def _apply_uncached(self, state: int, entry: AnyEntry) -> int:
+    def _apply_uncached(self, state: int, entry: AnyLogEntry) -> int:
         return self._intern(self.rules.apply(self._states[state], entry))
 
-    def _next_actions_uncached(self, state: int) -> tuple[SagaAction, ...]:
+    def _next_actions_uncached(self, state: int) -> tuple[ExecutorInstruction, ...]:
         return self.rules.next_actions(self.saga, self._states[state])
 
     def _intern(self, state: SagaState) -> int:
@@ -382,13 +399,13 @@ class ModelChecker:
         return self._ids[key]
 
 
-def _undo(effect: ParticipantState) -> ParticipantState:
+def _undo(effect: ModelledParticipantState) -> ModelledParticipantState:
     if not effect.row:
         return effect._replace(row=SUSPENDED)
     return effect._replace(undone=effect.row == DONE)
 
 
-def _result_entry(step: str, effect: ParticipantState) -> AnyEntry:
+def _result_entry(step: str, effect: ModelledParticipantState) -> AnyLogEntry:
     return StepDone(step) if effect.row == DONE else StepRejected(step, effect.row, "no")
 
 

@@ -3,12 +3,12 @@
 from collections.abc import Mapping
 from typing import Any
 
-from libs.saga.definition import Command, CommandFactory, RetryPolicy, Step, StepKind
+from libs.saga.definition import CommandFactory, RetryPolicy, SagaCommand, Step, StepKind
 
 
 def command(name: str) -> CommandFactory:
-    def make(body: Any, _: Mapping[str, Any]) -> Command:
-        return Command("shop", name, "t1", body)
+    def make(body: Any, _: Mapping[str, Any]) -> SagaCommand:
+        return SagaCommand("shop", name, "t1", body)
 
     return make
 

@@ -5,7 +5,15 @@ from dataclasses import replace
 
 import pytest
 
-from libs.saga.definition import ATTEMPTS_MAX, NOTHING_TO_UNDO, InvalidSagaError, RetryPolicy, Saga, Step, StepKind
+from libs.saga.definition import (
+    ATTEMPTS_MAX,
+    NOTHING_TO_UNDO,
+    InvalidSagaDefinitionError,
+    RetryPolicy,
+    Saga,
+    Step,
+    StepKind,
+)
 from tests.unit.saga.step_builders import command, pivot, retriable, step
 
 VALID_STEPS = (step("deduct"), step("charge"), pivot("confirm"), retriable("notify"))
@@ -56,18 +64,20 @@ def test_nothing_to_undo_step_has_no_compensation() -> None:
     ],
 )
 def test_invalid_definition_is_rejected(steps: tuple[Step, ...], problem: str) -> None:
-    with pytest.raises(InvalidSagaError, match=problem):
+    with pytest.raises(InvalidSagaDefinitionError, match=problem):
         Saga("checkout", steps)
 
 
 def test_concurrency_limit_must_be_positive() -> None:
     assert Saga("checkout", VALID_STEPS, concurrency_max=1).concurrency_max == 1
-    with pytest.raises(InvalidSagaError, match="concurrency_max must be at least 1"):
+    with pytest.raises(InvalidSagaDefinitionError, match="concurrency_max must be at least 1"):
         Saga("checkout", VALID_STEPS, concurrency_max=0)
 
 
 def test_all_validation_problems_are_reported_together() -> None:
-    with pytest.raises(InvalidSagaError, match="step names must be unique; step deduct: timeout_seconds must be"):
+    with pytest.raises(
+        InvalidSagaDefinitionError, match="step names must be unique; step deduct: timeout_seconds must be"
+    ):
         Saga("checkout", (step("deduct"), replace(step("deduct"), timeout_seconds=0)))
 
 

@@ -10,24 +10,24 @@ import pytest
 
 from libs.cluster.membership import ClusterMembership
 from libs.kernel.errors import ConflictError, DockyardError, InDoubtError, UnavailableError
-from libs.saga.definition import Command, RetryPolicy, Saga, Step
-from libs.saga.entries import AnyEntry, Ended, Resumed, Started, StepDone, TakenOver, UndoDecided
+from libs.saga.definition import RetryPolicy, Saga, SagaCommand, Step
 from libs.saga.executor import FLUSH_INTERVAL_SECONDS, REJOIN_DELAY_SECONDS, SWEEP_INTERVAL_SECONDS, SagaExecutor
-from libs.saga.log import ENDED, PARKED, RUNNING, LogAppend, LogRecord, SagaInstance, StoredSaga
+from libs.saga.log import ENDED, PARKED, RUNNING, LogAppendRequest, LogRecord, SagaInstance, StoredSaga
+from libs.saga.log_entries import AnyLogEntry, Ended, Resumed, Started, StepDone, TakenOver, UndoDecided
 from libs.saga.state_machine import SagaState
 from libs.saga.step_invoker import CommandContext
 from tests.fakes.lease_store import LEASE_TTL_SECONDS, MemoryLeaseStore, single_member_cluster
 from tests.fakes.manual_clock import ManualClock
 from tests.fakes.saga_log import MemorySagaLog
+from tests.simulation.fake_local_committer import MemoryLocalCommitter
 from tests.simulation.fake_participant import (
-    Deliver,
+    DeliverCommandCallback,
     FakeParticipant,
-    Network,
+    SimulatedNetwork,
     advance_time,
     reliable_network,
     run_until_idle,
 )
-from tests.simulation.local_committer import MemoryLocalCommitter
 from tests.unit.saga.step_builders import command, pivot, retriable, step
 from tests.waiting import WAIT_TIMEOUT_SECONDS
 
@@ -35,7 +35,7 @@ CHECKOUT = Saga("checkout", (step("deduct"), step("charge"), pivot("confirm"), r
 SAGAS = {"checkout": CHECKOUT}
 
 
-class GatedLog:
+class GatedSagaLog:
     """A saga log wrapper whose writes wait until `gate` is set, and raise the errors queued in `failures`."""
 
     def __init__(self, log: MemorySagaLog) -> None:
@@ -44,7 +44,7 @@ class GatedLog:
         self.gate.set()
         self.failures: list[Exception] = []
 
-    async def write(self, appends: Sequence[LogAppend]) -> Collection[str]:
+    async def write(self, appends: Sequence[LogAppendRequest]) -> Collection[str]:
         await self.gate.wait()
         if self.failures:
             raise self.failures.pop()
@@ -63,7 +63,7 @@ class ExecutorHarness:
 
     clock: ManualClock
     memory_log: MemorySagaLog
-    log: GatedLog
+    log: GatedSagaLog
     shop: FakeParticipant
     executor: SagaExecutor
     stopped: list[tuple[str, SagaState]]
@@ -90,7 +90,7 @@ class ExecutorHarness:
     async def load(self, saga_id: str) -> StoredSaga:
         return (await self.memory_log.load([saga_id]))[saga_id]
 
-    async def entries(self, saga_id: str) -> list[AnyEntry]:
+    async def entries(self, saga_id: str) -> list[AnyLogEntry]:
         return [record.entry for record in (await self.load(saga_id)).records]
 
     async def entry_types(self, saga_id: str) -> list[str]:
@@ -100,8 +100,8 @@ class ExecutorHarness:
 @asynccontextmanager
 async def running_executor(
     *,
-    network: Network = reliable_network,
-    sold_out: Collection[tuple[str, str]] = (),
+    network: SimulatedNetwork = reliable_network,
+    rejected_steps: Collection[tuple[str, str]] = (),
     sagas: Mapping[str, Saga] = SAGAS,
     memory_log: MemorySagaLog | None = None,
     in_flight_max: int = 100,
@@ -111,8 +111,8 @@ async def running_executor(
 ) -> AsyncIterator[ExecutorHarness]:
     clock = ManualClock()
     inner_log = memory_log or MemorySagaLog()
-    log = GatedLog(inner_log)
-    shop = FakeParticipant(network, frozenset(sold_out))
+    log = GatedSagaLog(inner_log)
+    shop = FakeParticipant(network, frozenset(rejected_steps))
     committer = MemoryLocalCommitter(inner_log, shop)
     stopped: list[tuple[str, SagaState]] = []
     leases = leases or MemoryLeaseStore(clock)
@@ -148,7 +148,7 @@ async def test_completed_saga_logs_every_step() -> None:
 
 
 async def test_rejection_compensates_in_reverse_order_with_the_reason() -> None:
-    async with running_executor(sold_out=[("o1", "confirm")]) as harness:
+    async with running_executor(rejected_steps=[("o1", "confirm")]) as harness:
         harness.start("o1")
         await run_until_idle()
         assert harness.shop.calls[-3:] == ["o1 confirm.do", "o1 charge.undo", "o1 deduct.undo"]
@@ -170,7 +170,7 @@ async def test_pivot_waits_for_a_durable_write_but_other_steps_do_not() -> None:
 
 
 async def test_compensation_starts_only_after_its_decision_is_durable() -> None:
-    async with running_executor(sold_out=[("o1", "charge")]) as harness:
+    async with running_executor(rejected_steps=[("o1", "charge")]) as harness:
         harness.log.gate.clear()
         harness.start("o1")
         await run_until_idle()
@@ -193,7 +193,7 @@ async def test_stop_hook_runs_only_after_the_end_is_durable() -> None:
         assert [saga_id for saga_id, _ in harness.stopped] == ["o1"]
 
 
-async def _hang_at_charge(_: Command, context: CommandContext, deliver: Deliver) -> Any:
+async def _hang_at_charge(_: SagaCommand, context: CommandContext, deliver: DeliverCommandCallback) -> Any:
     return await (asyncio.Event().wait() if context.step == "charge" and context.operation == "do" else deliver())
 
 
@@ -243,7 +243,9 @@ async def test_each_attempt_has_its_own_backoff_and_deadline() -> None:
         assert second.deadline.at - first.deadline.at >= 10.0
 
 
-async def _reject_actions_as_unavailable(_: Command, context: CommandContext, deliver: Deliver) -> Any:
+async def _reject_actions_as_unavailable(
+    _: SagaCommand, context: CommandContext, deliver: DeliverCommandCallback
+) -> Any:
     if context.operation == "do":
         raise UnavailableError("closed")
     return await deliver()
@@ -253,7 +255,7 @@ async def test_saga_waits_out_an_outage_up_to_its_limit() -> None:
     saga = Saga("checkout", (step("deduct"), step("charge")), outage_wait_seconds=100)
     unavailable = {"o1", "o2"}
 
-    async def network(_: Command, context: CommandContext, deliver: Deliver) -> Any:
+    async def network(_: SagaCommand, context: CommandContext, deliver: DeliverCommandCallback) -> Any:
         if context.saga_id in unavailable and (context.step, context.operation) == ("charge", "do"):
             raise UnavailableError("closed")
         return await deliver()
@@ -276,7 +278,7 @@ async def test_first_failure_after_an_outage_is_retried(outage_seconds: float) -
     saga = Saga("checkout", (step("deduct"), step("charge", attempts=2)), outage_wait_seconds=100)
     errors = [InDoubtError("the row is busy")]
 
-    async def network(_: Command, context: CommandContext, deliver: Deliver) -> Any:
+    async def network(_: SagaCommand, context: CommandContext, deliver: DeliverCommandCallback) -> Any:
         if (context.step, context.operation) == ("charge", "do"):
             if harness.clock.monotonic() < outage_seconds:
                 raise UnavailableError("connection refused")
@@ -302,7 +304,7 @@ async def test_compensation_gets_a_fresh_deadline() -> None:
 
 
 async def test_participant_bug_fails_only_its_own_saga() -> None:
-    async def network(_: Command, context: CommandContext, deliver: Deliver) -> Any:
+    async def network(_: SagaCommand, context: CommandContext, deliver: DeliverCommandCallback) -> Any:
         if context.saga_id == "bad" and context.operation == "do":
             raise KeyError("a bug")
         return await deliver()
@@ -315,18 +317,18 @@ async def test_participant_bug_fails_only_its_own_saga() -> None:
 
 async def test_step_result_is_the_same_in_memory_and_in_the_log() -> None:
     @dataclass
-    class DeductResult:
+    class SampleStepResult:
         lot: int
 
-    async def network(_: Command, context: CommandContext, deliver: Deliver) -> Any:
+    async def network(_: SagaCommand, context: CommandContext, deliver: DeliverCommandCallback) -> Any:
         await deliver()
-        return DeductResult(7) if context.step == "deduct" else object()
+        return SampleStepResult(7) if context.step == "deduct" else object()
 
     seen_results: list[Mapping[str, Any]] = []
 
-    def charge(_: Any, results: Mapping[str, Any]) -> Command:
+    def charge(_: Any, results: Mapping[str, Any]) -> SagaCommand:
         seen_results.append(results)
-        return Command("shop", "charge", "t1")
+        return SagaCommand("shop", "charge", "t1")
 
     saga = Saga("checkout", (step("deduct"), Step("charge", charge, command("refund"), retry=RetryPolicy(1))))
     async with running_executor(network=network, sagas={"checkout": saga}) as harness:
@@ -342,7 +344,7 @@ async def test_steps_of_a_group_run_concurrently() -> None:
     waiting = 0
     both_started = asyncio.Event()
 
-    async def network(_: Command, context: CommandContext, deliver: Deliver) -> Any:
+    async def network(_: SagaCommand, context: CommandContext, deliver: DeliverCommandCallback) -> Any:
         nonlocal waiting
         if context.step != "confirm":
             waiting += 1
@@ -361,7 +363,7 @@ async def test_log_shows_finished_steps_of_an_unfinished_group() -> None:
     both = Saga("checkout", (step("deduct", group="g"), step("hold", group="g"), pivot("confirm")))
     proceed = asyncio.Event()
 
-    async def network(_: Command, context: CommandContext, deliver: Deliver) -> Any:
+    async def network(_: SagaCommand, context: CommandContext, deliver: DeliverCommandCallback) -> Any:
         if context.step == "hold":
             await proceed.wait()
         return await deliver()
@@ -378,7 +380,7 @@ async def test_log_shows_finished_steps_of_an_unfinished_group() -> None:
 async def test_a_cancel_request_stops_a_saga_before_its_pivot() -> None:
     proceed = asyncio.Event()
 
-    async def network(_: Command, context: CommandContext, deliver: Deliver) -> Any:
+    async def network(_: SagaCommand, context: CommandContext, deliver: DeliverCommandCallback) -> Any:
         if context.step == "charge" and context.operation == "do":
             await proceed.wait()
         return await deliver()
@@ -396,7 +398,7 @@ async def test_a_cancel_request_stops_a_saga_before_its_pivot() -> None:
 
 
 async def test_failure_after_the_pivot_parks_the_saga_with_a_reason() -> None:
-    async def network(_: Command, context: CommandContext, deliver: Deliver) -> Any:
+    async def network(_: SagaCommand, context: CommandContext, deliver: DeliverCommandCallback) -> Any:
         if context.step == "notify":
             raise InDoubtError("unexpected response", code="bad-response")
         return await deliver()
@@ -422,12 +424,12 @@ async def test_failure_after_the_pivot_parks_the_saga_with_a_reason() -> None:
 async def test_long_outage_parks_no_saga_and_all_finish_afterwards(error: DockyardError) -> None:
     unavailable = True
 
-    async def network(_: Command, context: CommandContext, deliver: Deliver) -> Any:
+    async def network(_: SagaCommand, context: CommandContext, deliver: DeliverCommandCallback) -> Any:
         if unavailable and (context.step == "notify" or context.operation == "undo"):
             raise error
         return await deliver()
 
-    async with running_executor(network=network, sold_out=[("o2", "charge")]) as harness:
+    async with running_executor(network=network, rejected_steps=[("o2", "charge")]) as harness:
         harness.start("o1", "o2")
         await advance_time(harness.clock, 200)
         assert harness.stopped == []
@@ -439,7 +441,7 @@ async def test_long_outage_parks_no_saga_and_all_finish_afterwards(error: Dockya
 
 
 async def test_timeouts_of_a_single_saga_do_not_count_as_an_outage() -> None:
-    async def network(_: Command, context: CommandContext, deliver: Deliver) -> Any:
+    async def network(_: SagaCommand, context: CommandContext, deliver: DeliverCommandCallback) -> Any:
         if context.saga_id == "odd" and context.step == "notify":
             await clock_sleep(0.2)
             raise InDoubtError("no response", code="grpc-deadline-exceeded")
@@ -459,7 +461,7 @@ async def test_timeouts_of_a_single_saga_do_not_count_as_an_outage() -> None:
 async def test_resumed_saga_continues_without_waiting_for_a_sweep() -> None:
     is_failing = True
 
-    async def network(_: Command, context: CommandContext, deliver: Deliver) -> Any:
+    async def network(_: SagaCommand, context: CommandContext, deliver: DeliverCommandCallback) -> Any:
         if is_failing and context.step == "notify":
             raise InDoubtError("internal error")
         return await deliver()
@@ -471,7 +473,7 @@ async def test_resumed_saga_continues_without_waiting_for_a_sweep() -> None:
         assert parked.status == PARKED
         is_failing = False
         record = LogRecord(parked.records[-1].seq + 1, harness.clock.now(), Resumed("ops", "fixed"))
-        await harness.memory_log.write([LogAppend("o1", [record])])
+        await harness.memory_log.write([LogAppendRequest("o1", [record])])
         await harness.executor.resume("o1")
         await run_until_idle()
         assert (await harness.load("o1")).status == ENDED
@@ -495,14 +497,14 @@ async def test_sagas_over_the_in_flight_limit_are_started_by_a_sweep() -> None:
         assert len(harness.stopped) == 2
         await advance_time(harness.clock, 4 * SWEEP_INTERVAL_SECONDS)
         assert len(harness.stopped) == 7
-        assert all(harness.shop.dos[f"o{number}", "notify"] == 1 for number in range(7))
+        assert all(harness.shop.action_counts[f"o{number}", "notify"] == 1 for number in range(7))
 
 
 async def test_sagas_over_the_concurrency_limit_wait_before_the_first_step() -> None:
     limited = replace(CHECKOUT, concurrency_max=2)
     proceed = asyncio.Event()
 
-    async def network(_: Command, context: CommandContext, deliver: Deliver) -> Any:
+    async def network(_: SagaCommand, context: CommandContext, deliver: DeliverCommandCallback) -> Any:
         await proceed.wait()
         return await deliver()
 
@@ -521,7 +523,7 @@ async def test_recovered_saga_in_progress_bypasses_the_concurrency_limit() -> No
     limited = replace(CHECKOUT, concurrency_max=1)
     proceed = asyncio.Event()
 
-    async def network(_: Command, context: CommandContext, deliver: Deliver) -> Any:
+    async def network(_: SagaCommand, context: CommandContext, deliver: DeliverCommandCallback) -> Any:
         if context.saga_id == "slow":
             await proceed.wait()
         return await deliver()
@@ -531,7 +533,7 @@ async def test_recovered_saga_in_progress_bypasses_the_concurrency_limit() -> No
         await run_until_idle()
         harness.memory_log.start([harness.instance("not started", limited), harness.instance("in progress", limited)])
         records = (LogRecord(1, harness.clock.now(), Started()), LogRecord(2, harness.clock.now(), StepDone("deduct")))
-        await harness.memory_log.write([LogAppend("in progress", records)])
+        await harness.memory_log.write([LogAppendRequest("in progress", records)])
         await advance_time(harness.clock, 2 * SWEEP_INTERVAL_SECONDS)
         assert [saga_id for saga_id, _ in harness.stopped] == ["in progress"]
         proceed.set()
@@ -561,7 +563,7 @@ async def test_takeover_is_durable_before_any_command_is_sent() -> None:
 
 
 async def test_a_saga_that_ends_while_the_sweep_reads_is_not_run_again() -> None:
-    class SlowLoadingLog(GatedLog):
+    class SlowLoadingSagaLog(GatedSagaLog):
         async def load(self, saga_ids: Sequence[str]) -> Mapping[str, StoredSaga]:
             stored = await super().load(saga_ids)
             if "o1" in saga_ids:
@@ -571,7 +573,7 @@ async def test_a_saga_that_ends_while_the_sweep_reads_is_not_run_again() -> None
 
     memory_log = MemorySagaLog()
     async with running_executor(memory_log=memory_log) as harness:
-        harness.executor._log = SlowLoadingLog(memory_log)
+        harness.executor._log = SlowLoadingSagaLog(memory_log)
         memory_log.start([harness.instance("o1")])
         await advance_time(harness.clock, 2 * SWEEP_INTERVAL_SECONDS)
         assert len(harness.stopped) == 1
@@ -601,7 +603,7 @@ async def test_saga_uses_the_definition_version_it_started_with() -> None:
 async def test_run_stops_on_a_log_conflict_and_recovers_from_the_log() -> None:
     proceed = asyncio.Event()
 
-    async def network(_: Command, context: CommandContext, deliver: Deliver) -> Any:
+    async def network(_: SagaCommand, context: CommandContext, deliver: DeliverCommandCallback) -> Any:
         if context.step == "charge" and context.operation == "do":
             await proceed.wait()
         return await deliver()
@@ -610,9 +612,13 @@ async def test_run_stops_on_a_log_conflict_and_recovers_from_the_log() -> None:
         harness.start("o1")
         await run_until_idle()
         now = harness.clock.now()
-        rival_entries: list[AnyEntry] = [Started(), TakenOver("rival"), UndoDecided("deduct", "unavailable", "closed")]
+        rival_entries: list[AnyLogEntry] = [
+            Started(),
+            TakenOver("rival"),
+            UndoDecided("deduct", "unavailable", "closed"),
+        ]
         records = [LogRecord(seq, now, entry) for seq, entry in enumerate(rival_entries, 1)]
-        assert await harness.memory_log.write([LogAppend("o1", records)]) == set()
+        assert await harness.memory_log.write([LogAppendRequest("o1", records)]) == set()
         proceed.set()
         await run_until_idle()
         assert "o1 confirm.do" not in harness.shop.calls
@@ -635,7 +641,7 @@ async def test_saga_is_recovered_by_a_sweep_after_a_failed_log_write() -> None:
             assert harness.stopped == [] and "o1 confirm.do" not in harness.shop.calls
             await advance_time(harness.clock, 2 * SWEEP_INTERVAL_SECONDS)
             assert harness.stopped[0][1].outcome == "completed"
-            assert harness.shop.dos["o1", "charge"] == 1
+            assert harness.shop.action_counts["o1", "charge"] == 1
 
 
 async def test_executor_pauses_while_it_has_no_lease() -> None:
@@ -673,7 +679,9 @@ async def test_saga_started_during_lease_loss_is_recovered_later() -> None:
     harnesses: list[ExecutorHarness] = []
     late: list[str] = []
 
-    async def start_another_when_stopped(_: Command, context: CommandContext, deliver: Deliver) -> Any:
+    async def start_another_when_stopped(
+        _: SagaCommand, context: CommandContext, deliver: DeliverCommandCallback
+    ) -> Any:
         if context.saga_id == "o1" and not late:
             try:
                 await asyncio.Event().wait()

@@ -10,7 +10,7 @@ from libs.saga.executor import SagaExecutor, saga_failpoints
 from tests.fakes.lease_store import single_member_cluster
 from tests.fakes.manual_clock import ManualClock
 from tests.fakes.saga_log import MemorySagaLog
-from tests.unit.saga.failpoint_runner import CHECKOUT
+from tests.unit.saga.failpoint_coverage_script import CHECKOUT
 from tests.unit.saga.step_builders import command
 
 ROOT = Path(__file__).parents[3]
@@ -35,7 +35,7 @@ def test_executor_declares_the_failpoints_of_its_sagas() -> None:
 
 
 def test_every_failpoint_is_reached_by_some_scenario() -> None:
-    command_line = [sys.executable, "-m", "tests.unit.saga.failpoint_runner"]
+    command_line = [sys.executable, "-m", "tests.unit.saga.failpoint_coverage_script"]
     process = subprocess.run(command_line, cwd=ROOT, capture_output=True, text=True, timeout=120, check=False)
     assert process.returncode == 0, process.stderr
     assert process.stdout.split() == list(saga_failpoints(CHECKOUT))

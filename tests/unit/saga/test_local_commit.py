@@ -11,12 +11,12 @@ from typing import Any, NoReturn
 import pytest
 
 from libs.kernel.errors import DockyardError, InDoubtError, UnavailableError
-from libs.saga.definition import Command, Saga
+from libs.saga.definition import Saga, SagaCommand
 from libs.saga.executor import FLUSH_INTERVAL_SECONDS, SWEEP_INTERVAL_SECONDS
-from libs.saga.local_commit import LocalCommit
-from libs.saga.log import ENDED, PARKED, LogAppend
+from libs.saga.local_step_commit import LocalStepCommit
+from libs.saga.log import ENDED, PARKED, LogAppendRequest
 from libs.saga.step_invoker import CommandContext
-from tests.simulation.fake_participant import Deliver, advance_time, run_until_idle
+from tests.simulation.fake_participant import DeliverCommandCallback, advance_time, run_until_idle
 from tests.unit.saga.step_builders import pivot, retriable, step
 from tests.unit.saga.test_executor import ExecutorHarness, running_executor
 
@@ -34,7 +34,7 @@ async def test_local_commit_writes_the_same_log_as_separate_steps(saga: Saga) ->
             assert harness.committer.committed == (["o1"] if local_commit else [])
             assert (await harness.load("o1")).status == ENDED
             assert [(saga_id, state.outcome) for saga_id, state in harness.stopped] == [("o1", "completed")]
-            assert set(harness.shop.dos.values()) == {1}
+            assert set(harness.shop.action_counts.values()) == {1}
             records = (await harness.load("o1")).records
             assert [record.seq for record in records] == [*range(1, len(records) + 1)]
             logs.append(await harness.entry_types("o1"))
@@ -42,7 +42,9 @@ async def test_local_commit_writes_the_same_log_as_separate_steps(saga: Saga) ->
 
 
 async def test_rejected_local_commit_falls_back_to_separate_steps() -> None:
-    async with running_executor(sagas={"checkout": SHORT}, local_commit=True, sold_out=[("o1", "confirm")]) as harness:
+    async with running_executor(
+        sagas={"checkout": SHORT}, local_commit=True, rejected_steps=[("o1", "confirm")]
+    ) as harness:
         harness.start("o1", "o2", saga=SHORT)
         await run_until_idle()
         assert harness.committer.committed == ["o2"]
@@ -53,7 +55,7 @@ async def test_rejected_local_commit_falls_back_to_separate_steps() -> None:
 async def test_last_compensation_commits_with_the_end_entry() -> None:
     logs = []
     for local_commit in (False, True):
-        async with running_executor(local_commit=local_commit, sold_out=[("o1", "charge")]) as harness:
+        async with running_executor(local_commit=local_commit, rejected_steps=[("o1", "charge")]) as harness:
             harness.start("o1")
             await run_until_idle()
             assert harness.committer.committed == (["o1"] if local_commit else [])
@@ -65,7 +67,9 @@ async def test_last_compensation_commits_with_the_end_entry() -> None:
 
 async def test_earlier_compensation_does_not_end_the_saga() -> None:
     long = Saga("checkout", (step("deduct"), step("charge"), step("book"), pivot("confirm")))
-    async with running_executor(sagas={"checkout": long}, local_commit=True, sold_out=[("o1", "book")]) as harness:
+    async with running_executor(
+        sagas={"checkout": long}, local_commit=True, rejected_steps=[("o1", "book")]
+    ) as harness:
         harness.start("o1", saga=long)
         await run_until_idle()
         assert harness.shop.calls[-1] == "o1 charge.undo"
@@ -79,7 +83,7 @@ async def test_failed_local_commit_does_not_lose_other_sagas_entries() -> None:
 
     sold_out = [("o1", "deduct"), ("o3", "deduct")]
     async with running_executor(
-        sagas={"checkout": LONG}, local_commit=True, sold_out=sold_out, setup=inject_failure
+        sagas={"checkout": LONG}, local_commit=True, rejected_steps=sold_out, setup=inject_failure
     ) as harness:
         harness.log.gate.clear()
         harness.start("o1", saga=LONG)
@@ -102,7 +106,7 @@ async def test_saga_flushed_during_a_failed_local_commit_does_not_retry_it() -> 
     attempted: list[str] = []
 
     def block_commits(harness: ExecutorHarness) -> None:
-        async def commit(commits: Sequence[LocalCommit], _: Sequence[LogAppend]) -> None:
+        async def commit(commits: Sequence[LocalStepCommit], _: Sequence[LogAppendRequest]) -> None:
             attempted.extend(local_commit.log_append.saga_id for local_commit in commits)
             await gate.wait()
 
@@ -127,11 +131,11 @@ async def test_saga_is_parked_when_its_local_compensation_keeps_failing() -> Non
     def break_committer(harness: ExecutorHarness) -> None:
         harness.committer._before = raise_bug
 
-    async def network(_: Command, context: CommandContext, deliver: Deliver) -> Any:
+    async def network(_: SagaCommand, context: CommandContext, deliver: DeliverCommandCallback) -> Any:
         return raise_bug() if context.operation == "undo" else await deliver()
 
     async with running_executor(
-        local_commit=True, network=network, sold_out=[("o1", "charge")], setup=break_committer
+        local_commit=True, network=network, rejected_steps=[("o1", "charge")], setup=break_committer
     ) as harness:
         harness.start("o1")
         await advance_time(harness.clock, 10 * SWEEP_INTERVAL_SECONDS)
@@ -140,7 +144,9 @@ async def test_saga_is_parked_when_its_local_compensation_keeps_failing() -> Non
 
 async def test_saga_is_parked_when_its_compensation_cannot_be_built() -> None:
     saga = Saga("checkout", (replace(step("deduct"), undo=raise_bug), step("charge"), pivot("confirm")))
-    async with running_executor(sagas={"checkout": saga}, local_commit=True, sold_out=[("o1", "charge")]) as harness:
+    async with running_executor(
+        sagas={"checkout": saga}, local_commit=True, rejected_steps=[("o1", "charge")]
+    ) as harness:
         harness.start("o1", saga=saga)
         await advance_time(harness.clock, 10 * SWEEP_INTERVAL_SECONDS)
         assert (await harness.load("o1")).status == PARKED
@@ -173,7 +179,7 @@ async def test_lost_local_commit_is_recovered_from_the_log(when: str) -> None:
         assert harness.stopped == []
         await advance_time(harness.clock, 2 * SWEEP_INTERVAL_SECONDS)
         assert [(saga_id, state.outcome) for saga_id, state in harness.stopped] == [("o1", "completed")]
-        assert set(harness.shop.dos.values()) == {1}
+        assert set(harness.shop.action_counts.values()) == {1}
 
 
 @pytest.mark.parametrize("saga", [SHORT, LONG], ids=["short", "long"])

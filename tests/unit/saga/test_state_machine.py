@@ -5,9 +5,9 @@ from typing import get_args
 import pytest
 
 from libs.saga.definition import NOTHING_TO_UNDO, RetryPolicy, Saga, Step
-from libs.saga.entries import (
-    AnyEntry,
-    BaseEntry,
+from libs.saga.log_entries import (
+    AnyLogEntry,
+    BaseLogEntry,
     CancelRequested,
     Ended,
     FaultKind,
@@ -27,11 +27,11 @@ from libs.saga.entries import (
 )
 from libs.saga.state_machine import (
     TRANSITIONS,
-    DoAction,
-    LogAction,
+    RunStepInstruction,
     SagaPhase,
     SagaState,
-    UndoAction,
+    UndoStepInstruction,
+    WriteLogInstruction,
     apply,
     fold,
     next_actions,
@@ -39,12 +39,12 @@ from libs.saga.state_machine import (
 )
 from tests.unit.saga.step_builders import command, pivot, retriable, step
 
-Log = list[AnyEntry]
+SagaLogEntries = list[AnyLogEntry]
 
 CHECKOUT = Saga("checkout", (step("deduct"), step("charge", attempts=3), pivot("confirm"), retriable("notify")))
-DONE_BEFORE_PIVOT: tuple[AnyEntry, ...] = (Started(), StepDone("deduct"), StepDone("charge"))
-COMMITTING: tuple[AnyEntry, ...] = (*DONE_BEFORE_PIVOT, PivotDecided("confirm"))
-EXAMPLES: tuple[AnyEntry, ...] = (
+DONE_BEFORE_PIVOT: tuple[AnyLogEntry, ...] = (Started(), StepDone("deduct"), StepDone("charge"))
+COMMITTING: tuple[AnyLogEntry, ...] = (*DONE_BEFORE_PIVOT, PivotDecided("confirm"))
+EXAMPLES: tuple[AnyLogEntry, ...] = (
     Started(),
     TakenOver("run_2"),
     StepDone("deduct", {"sku": "lamp"}),
@@ -61,7 +61,7 @@ EXAMPLES: tuple[AnyEntry, ...] = (
     ForceClosed("ops", "cannot be fixed"),
     Ended("completed"),
 )
-LOGS: dict[SagaPhase, tuple[AnyEntry, ...]] = {
+LOGS: dict[SagaPhase, tuple[AnyLogEntry, ...]] = {
     SagaPhase.RUNNING: (Started(),),
     SagaPhase.COMMITTING: COMMITTING,
     SagaPhase.COMPENSATING: (Started(), UndoDecided("deduct", "out-of-stock", "")),
@@ -71,7 +71,7 @@ LOGS: dict[SagaPhase, tuple[AnyEntry, ...]] = {
 }
 
 
-def actions_after(*log: AnyEntry, saga: Saga = CHECKOUT) -> tuple[object, ...]:
+def actions_after(*log: AnyLogEntry, saga: Saga = CHECKOUT) -> tuple[object, ...]:
     return next_actions(saga, fold(log))
 
 
@@ -80,15 +80,15 @@ def failed(name: str, attempt: int, kind: FaultKind = FaultKind.UNAVAILABLE) -> 
 
 
 def test_examples_cover_every_entry_type() -> None:
-    assert {type(entry) for entry in EXAMPLES} == set(get_args(AnyEntry))
+    assert {type(entry) for entry in EXAMPLES} == set(get_args(AnyLogEntry))
 
 
 @pytest.mark.parametrize("phase", SagaPhase)
 @pytest.mark.parametrize("entry", EXAMPLES, ids=lambda entry: type(entry).__name__)
-def test_entry_follows_the_transition_table_or_raises(phase: SagaPhase, entry: AnyEntry) -> None:
+def test_entry_follows_the_transition_table_or_raises(phase: SagaPhase, entry: AnyLogEntry) -> None:
     state = fold(LOGS[phase])
     assert state.phase is phase
-    kind: type[BaseEntry] = type(entry)
+    kind: type[BaseLogEntry] = type(entry)
     if kind in TRANSITIONS[phase]:
         assert apply(state, entry).phase is TRANSITIONS[phase][kind]
     else:
@@ -97,12 +97,14 @@ def test_entry_follows_the_transition_table_or_raises(phase: SagaPhase, entry: A
 
 
 def test_steps_run_in_order_and_the_saga_completes() -> None:
-    assert actions_after(Started()) == (DoAction("deduct", 1, 0),)
-    assert actions_after(Started(), StepDone("deduct")) == (DoAction("charge", 1, 0),)
-    assert actions_after(*DONE_BEFORE_PIVOT) == (LogAction(PivotDecided("confirm")),)
-    assert actions_after(*COMMITTING) == (DoAction("confirm", 1, 0),)
-    assert actions_after(*COMMITTING, StepDone("confirm")) == (DoAction("notify", 1, 0),)
-    assert actions_after(*COMMITTING, StepDone("confirm"), StepDone("notify")) == (LogAction(Ended("completed")),)
+    assert actions_after(Started()) == (RunStepInstruction("deduct", 1, 0),)
+    assert actions_after(Started(), StepDone("deduct")) == (RunStepInstruction("charge", 1, 0),)
+    assert actions_after(*DONE_BEFORE_PIVOT) == (WriteLogInstruction(PivotDecided("confirm")),)
+    assert actions_after(*COMMITTING) == (RunStepInstruction("confirm", 1, 0),)
+    assert actions_after(*COMMITTING, StepDone("confirm")) == (RunStepInstruction("notify", 1, 0),)
+    assert actions_after(*COMMITTING, StepDone("confirm"), StepDone("notify")) == (
+        WriteLogInstruction(Ended("completed")),
+    )
     assert actions_after(*COMMITTING, StepDone("confirm"), StepDone("notify"), Ended("completed")) == ()
 
 
@@ -112,134 +114,150 @@ def test_step_results_are_available_to_later_steps() -> None:
 
 
 def test_rejection_compensates_only_the_earlier_steps() -> None:
-    log: Log = [Started(), StepDone("deduct"), StepRejected("charge", "card-declined", "insufficient funds")]
+    log: SagaLogEntries = [Started(), StepDone("deduct"), StepRejected("charge", "card-declined", "insufficient funds")]
     decision = UndoDecided("charge", "card-declined", "insufficient funds")
-    assert actions_after(*log) == (LogAction(decision),)
-    assert actions_after(*log, decision) == (UndoAction("deduct", 1, 0),)
-    assert actions_after(*log, decision, UndoDone("deduct")) == (LogAction(Ended("undone")),)
+    assert actions_after(*log) == (WriteLogInstruction(decision),)
+    assert actions_after(*log, decision) == (UndoStepInstruction("deduct", 1, 0),)
+    assert actions_after(*log, decision, UndoDone("deduct")) == (WriteLogInstruction(Ended("undone")),)
 
 
 def test_failed_attempt_is_retried_with_backoff() -> None:
-    log: Log = [Started(), StepDone("deduct"), failed("charge", 1)]
-    assert actions_after(*log) == (DoAction("charge", 2, 0.1),)
-    assert actions_after(*log, failed("charge", 2)) == (DoAction("charge", 3, 0.2),)
+    log: SagaLogEntries = [Started(), StepDone("deduct"), failed("charge", 1)]
+    assert actions_after(*log) == (RunStepInstruction("charge", 2, 0.1),)
+    assert actions_after(*log, failed("charge", 2)) == (RunStepInstruction("charge", 3, 0.2),)
 
 
 @pytest.mark.parametrize(("kind", "code"), [(FaultKind.IN_DOUBT, "in-doubt"), (FaultKind.NO_RESPONSE, "unavailable")])
 def test_exhausted_in_doubt_step_is_compensated_too(kind: FaultKind, code: str) -> None:
-    log: Log = [Started(), StepDone("deduct"), *(failed("charge", attempt, kind) for attempt in (1, 2, 3))]
+    log: SagaLogEntries = [Started(), StepDone("deduct"), *(failed("charge", attempt, kind) for attempt in (1, 2, 3))]
     decision = UndoDecided("charge", code, log[-1].message)  # type: ignore[union-attr]
-    assert actions_after(*log) == (LogAction(decision),)
-    assert actions_after(*log, decision) == (UndoAction("charge", 1, 0),)
-    assert actions_after(*log, decision, UndoDone("charge")) == (UndoAction("deduct", 1, 0),)
+    assert actions_after(*log) == (WriteLogInstruction(decision),)
+    assert actions_after(*log, decision) == (UndoStepInstruction("charge", 1, 0),)
+    assert actions_after(*log, decision, UndoDone("charge")) == (UndoStepInstruction("deduct", 1, 0),)
 
 
 def test_step_that_was_always_unavailable_is_not_compensated() -> None:
-    log: Log = [Started(), StepDone("deduct"), *(failed("charge", attempt) for attempt in (1, 2, 3))]
+    log: SagaLogEntries = [Started(), StepDone("deduct"), *(failed("charge", attempt) for attempt in (1, 2, 3))]
     decision = UndoDecided("charge", "unavailable", "closed")
-    assert actions_after(*log) == (LogAction(decision),)
-    assert actions_after(*log, decision) == (UndoAction("deduct", 1, 0),)
+    assert actions_after(*log) == (WriteLogInstruction(decision),)
+    assert actions_after(*log, decision) == (UndoStepInstruction("deduct", 1, 0),)
 
 
 def test_first_step_is_compensated_even_if_it_never_ran() -> None:
-    log: Log = [Started(), failed("deduct", 1), failed("deduct", 2), UndoDecided("deduct", "unavailable", "closed")]
-    assert actions_after(*log) == (UndoAction("deduct", 1, 0),)
+    log: SagaLogEntries = [
+        Started(),
+        failed("deduct", 1),
+        failed("deduct", 2),
+        UndoDecided("deduct", "unavailable", "closed"),
+    ]
+    assert actions_after(*log) == (UndoStepInstruction("deduct", 1, 0),)
 
 
 @pytest.mark.parametrize("kind", [FaultKind.UNAVAILABLE, FaultKind.NO_RESPONSE])
 def test_outage_after_the_pivot_or_while_compensating_is_waited_out(kind: FaultKind) -> None:
-    log: Log = [*COMMITTING, StepDone("confirm"), failed("notify", 1, kind)]
-    assert actions_after(*log) == (DoAction("notify", 1, 5.0),)
+    log: SagaLogEntries = [*COMMITTING, StepDone("confirm"), failed("notify", 1, kind)]
+    assert actions_after(*log) == (RunStepInstruction("notify", 1, 5.0),)
     waiting = fold(log)
     assert apply(waiting, StepFailed("notify", 1, kind, "a different message")) == waiting
     log += [failed("notify", 1, FaultKind.IN_DOUBT)]
-    assert actions_after(*log) == (DoAction("notify", 2, 0.1),)
-    compensating: Log = [
+    assert actions_after(*log) == (RunStepInstruction("notify", 2, 0.1),)
+    compensating: SagaLogEntries = [
         Started(),
         StepDone("deduct"),
         UndoDecided("charge", "no", ""),
         UndoFailed("deduct", 1, "closed", kind),
     ]
-    assert actions_after(*compensating) == (UndoAction("deduct", 1, 5.0),)
+    assert actions_after(*compensating) == (UndoStepInstruction("deduct", 1, 5.0),)
 
 
 def test_outage_wait_before_the_pivot_does_not_cover_real_failures() -> None:
-    attempts: Log = [Started(), StepDone("deduct"), failed("charge", 1), failed("charge", 2)]
+    attempts: SagaLogEntries = [Started(), StepDone("deduct"), failed("charge", 1), failed("charge", 2)]
     uncounted = StepFailed("charge", 3, FaultKind.UNAVAILABLE, "closed", awaits_recovery=True)
-    assert actions_after(*attempts, uncounted) == (DoAction("charge", 3, 5.0),)
+    assert actions_after(*attempts, uncounted) == (RunStepInstruction("charge", 3, 5.0),)
     assert fold([*attempts, uncounted, uncounted]) == fold([*attempts, uncounted])
     decision = UndoDecided("charge", "unavailable", "closed")
-    assert actions_after(*attempts, uncounted, failed("charge", 3)) == (LogAction(decision),)
+    assert actions_after(*attempts, uncounted, failed("charge", 3)) == (WriteLogInstruction(decision),)
     counted = StepFailed("charge", 3, FaultKind.IN_DOUBT, "no response", awaits_recovery=True)
     assert actions_after(*attempts, counted, counted, counted) == (
-        LogAction(UndoDecided("charge", "in-doubt", "no response")),
+        WriteLogInstruction(UndoDecided("charge", "in-doubt", "no response")),
     )
 
 
 @pytest.mark.parametrize("kind", [FaultKind.UNAVAILABLE, FaultKind.NO_RESPONSE])
 def test_attempts_during_an_outage_leave_the_full_retry_budget(kind: FaultKind) -> None:
-    log: Log = [Started(), StepDone("deduct"), failed("charge", 1, kind), failed("charge", 2, kind)]
-    assert actions_after(*log) == (DoAction("charge", 3, 0.2),)
+    log: SagaLogEntries = [Started(), StepDone("deduct"), failed("charge", 1, kind), failed("charge", 2, kind)]
+    assert actions_after(*log) == (RunStepInstruction("charge", 3, 0.2),)
     log += [failed("charge", attempt, FaultKind.IN_DOUBT) for attempt in (3, 4)]
-    assert actions_after(*log) == (DoAction("charge", 5, 0.8),)
+    assert actions_after(*log) == (RunStepInstruction("charge", 5, 0.8),)
     last = failed("charge", 5, FaultKind.IN_DOUBT)
-    assert actions_after(*log, last) == (LogAction(UndoDecided("charge", "in-doubt", last.message)),)
+    assert actions_after(*log, last) == (WriteLogInstruction(UndoDecided("charge", "in-doubt", last.message)),)
 
 
 @pytest.mark.parametrize("kind", [FaultKind.UNAVAILABLE, FaultKind.NO_RESPONSE])
 def test_compensation_keeps_its_retry_budget_during_an_outage(kind: FaultKind) -> None:
-    log: Log = [Started(), StepDone("deduct"), UndoDecided("charge", "no", "")]
+    log: SagaLogEntries = [Started(), StepDone("deduct"), UndoDecided("charge", "no", "")]
     log += [UndoFailed("deduct", 1, "connection refused", kind)] * 100
     assert actions_after(*log, UndoFailed("deduct", 1, "timeout", FaultKind.IN_DOUBT)) == (
-        UndoAction("deduct", 2, 0.1),
+        UndoStepInstruction("deduct", 2, 0.1),
     )
 
 
 def test_cancel_request_before_the_pivot_starts_compensation() -> None:
-    log: Log = [Started(), StepDone("deduct"), CancelRequested("changed my mind")]
+    log: SagaLogEntries = [Started(), StepDone("deduct"), CancelRequested("changed my mind")]
     decision = UndoDecided("charge", "cancel-requested", "changed my mind")
-    assert actions_after(*log) == (LogAction(decision),)
+    assert actions_after(*log) == (WriteLogInstruction(decision),)
     # The charge was never sent, so it needs no compensation.
-    assert actions_after(*log, decision) == (UndoAction("deduct", 1, 0),)
+    assert actions_after(*log, decision) == (UndoStepInstruction("deduct", 1, 0),)
 
 
 def test_a_cancel_request_is_honoured_while_the_pivot_certainly_failed() -> None:
-    log: Log = [*COMMITTING, failed("confirm", 1), CancelRequested("late")]
-    assert actions_after(*log) == (LogAction(UndoDecided("confirm", "cancel-requested", "late")),)
+    log: SagaLogEntries = [*COMMITTING, failed("confirm", 1), CancelRequested("late")]
+    assert actions_after(*log) == (WriteLogInstruction(UndoDecided("confirm", "cancel-requested", "late")),)
 
 
 def test_a_cancel_request_waits_while_the_pivot_is_in_doubt() -> None:
-    log: Log = [*COMMITTING, failed("confirm", 1, FaultKind.IN_DOUBT), CancelRequested("late")]
-    assert actions_after(*log) == (DoAction("confirm", 2, 0.1),)
+    log: SagaLogEntries = [*COMMITTING, failed("confirm", 1, FaultKind.IN_DOUBT), CancelRequested("late")]
+    assert actions_after(*log) == (RunStepInstruction("confirm", 2, 0.1),)
     assert actions_after(*log, StepRejected("confirm", "cancelled", "")) == (
-        LogAction(UndoDecided("confirm", "cancelled", "")),
+        WriteLogInstruction(UndoDecided("confirm", "cancelled", "")),
     )
 
 
 def test_in_doubt_pivot_stays_in_doubt_after_an_unavailable_attempt() -> None:
-    log: Log = [*COMMITTING, failed("confirm", 1, FaultKind.IN_DOUBT), failed("confirm", 2), CancelRequested("late")]
-    assert [type(action) for action in actions_after(*log)] == [DoAction]
+    log: SagaLogEntries = [
+        *COMMITTING,
+        failed("confirm", 1, FaultKind.IN_DOUBT),
+        failed("confirm", 2),
+        CancelRequested("late"),
+    ]
+    assert [type(action) for action in actions_after(*log)] == [RunStepInstruction]
 
 
 def test_a_cancel_request_after_the_pivot_changes_nothing() -> None:
-    assert actions_after(*COMMITTING, StepDone("confirm"), CancelRequested("late")) == (DoAction("notify", 1, 0),)
+    assert actions_after(*COMMITTING, StepDone("confirm"), CancelRequested("late")) == (
+        RunStepInstruction("notify", 1, 0),
+    )
 
 
 def test_exhausted_in_doubt_pivot_parks_the_saga() -> None:
-    log: Log = [*COMMITTING, failed("confirm", 1, FaultKind.IN_DOUBT), failed("confirm", 2, FaultKind.IN_DOUBT)]
-    assert actions_after(*log) == (LogAction(Parked("step confirm failed 2 times: no response")),)
+    log: SagaLogEntries = [
+        *COMMITTING,
+        failed("confirm", 1, FaultKind.IN_DOUBT),
+        failed("confirm", 2, FaultKind.IN_DOUBT),
+    ]
+    assert actions_after(*log) == (WriteLogInstruction(Parked("step confirm failed 2 times: no response")),)
 
 
 def test_failure_or_rejection_after_the_pivot_parks_the_saga() -> None:
-    log: Log = [*COMMITTING, StepDone("confirm")]
-    exhausted: Log = [*log, *(failed("notify", attempt, FaultKind.IN_DOUBT) for attempt in (1, 2))]
-    assert actions_after(*exhausted) == (LogAction(Parked("step notify failed 2 times: no response")),)
-    rejected: Log = [*log, StepRejected("notify", "no-such-address", "unknown recipient")]
-    assert actions_after(*rejected) == (LogAction(Parked("step notify was rejected: unknown recipient")),)
+    log: SagaLogEntries = [*COMMITTING, StepDone("confirm")]
+    exhausted: SagaLogEntries = [*log, *(failed("notify", attempt, FaultKind.IN_DOUBT) for attempt in (1, 2))]
+    assert actions_after(*exhausted) == (WriteLogInstruction(Parked("step notify failed 2 times: no response")),)
+    rejected: SagaLogEntries = [*log, StepRejected("notify", "no-such-address", "unknown recipient")]
+    assert actions_after(*rejected) == (WriteLogInstruction(Parked("step notify was rejected: unknown recipient")),)
 
 
 def test_resume_retries_a_rejected_step() -> None:
-    log: Log = [
+    log: SagaLogEntries = [
         *COMMITTING,
         StepDone("confirm"),
         StepRejected("notify", "no", ""),
@@ -247,10 +265,10 @@ def test_resume_retries_a_rejected_step() -> None:
         Resumed("ops", "fixed"),
     ]
     assert actions_after(*log[:-1]) == ()
-    assert actions_after(*log) == (DoAction("notify", 1, 0),)
+    assert actions_after(*log) == (RunStepInstruction("notify", 1, 0),)
 
 
-PARKED_AFTER_RETRIES: tuple[AnyEntry, ...] = (
+PARKED_AFTER_RETRIES: tuple[AnyLogEntry, ...] = (
     *COMMITTING,
     StepDone("confirm"),
     *(failed("notify", attempt, FaultKind.IN_DOUBT) for attempt in (1, 2)),
@@ -261,25 +279,31 @@ PARKED_AFTER_RETRIES: tuple[AnyEntry, ...] = (
 def test_skipped_step_is_not_sent_again() -> None:
     assert skippable_steps(CHECKOUT, fold(PARKED_AFTER_RETRIES)) == ("notify",)
     assert actions_after(*PARKED_AFTER_RETRIES, Skipped("notify", "ops", "notified by phone", "ticket 7")) == (
-        LogAction(Ended("completed")),
+        WriteLogInstruction(Ended("completed")),
     )
 
 
 def test_skipping_one_compensation_retries_the_others() -> None:
     both = (step("deduct", group="reserve"), step("hold", group="reserve"))
     saga = Saga("checkout", (step("check"), *both, pivot("confirm")))
-    log: Log = [Started(), StepDone("check"), StepDone("deduct"), StepDone("hold"), CancelRequested("no")]
+    log: SagaLogEntries = [Started(), StepDone("check"), StepDone("deduct"), StepDone("hold"), CancelRequested("no")]
     log += [UndoDecided("confirm", "cancel-requested", "no"), UndoFailed("deduct", 1, ""), UndoFailed("hold", 1, "")]
     log += [UndoFailed("deduct", 2, ""), UndoFailed("hold", 2, ""), Parked("stuck")]
     assert skippable_steps(saga, fold(log)) == ("deduct", "hold", "check")
     log += [Skipped("hold", "ops", "restocked manually", "ticket 7")]
-    assert actions_after(*log, saga=saga) == (UndoAction("deduct", 1, 0),)
-    assert actions_after(*log, UndoDone("deduct"), saga=saga) == (UndoAction("check", 1, 0),)
+    assert actions_after(*log, saga=saga) == (UndoStepInstruction("deduct", 1, 0),)
+    assert actions_after(*log, UndoDone("deduct"), saga=saga) == (UndoStepInstruction("check", 1, 0),)
 
 
 def test_stuck_step_is_listed_first_among_skippable_steps() -> None:
     saga = Saga("checkout", (pivot("confirm"), retriable("notify"), retriable("archive")))
-    log: Log = [Started(), PivotDecided("confirm"), StepDone("confirm"), StepRejected("notify", "no", ""), Parked("no")]
+    log: SagaLogEntries = [
+        Started(),
+        PivotDecided("confirm"),
+        StepDone("confirm"),
+        StepRejected("notify", "no", ""),
+        Parked("no"),
+    ]
     assert skippable_steps(saga, fold(log)) == ("notify", "archive")
     log = [Started(), StepDone("deduct"), StepDone("charge"), TakenOver("run_2"), CancelRequested("no")]
     log += [UndoDecided("confirm", "cancel-requested", "no"), UndoDone("charge")]
@@ -288,7 +312,7 @@ def test_stuck_step_is_listed_first_among_skippable_steps() -> None:
 
 
 def test_no_step_is_skippable_while_the_pivot_is_in_doubt() -> None:
-    log: Log = [
+    log: SagaLogEntries = [
         *COMMITTING,
         failed("confirm", 1, FaultKind.IN_DOUBT),
         failed("confirm", 2, FaultKind.IN_DOUBT),
@@ -315,21 +339,23 @@ def test_forced_end_is_terminal(phase: SagaPhase) -> None:
 
 
 def test_pivot_rejected_after_resume_starts_compensation() -> None:
-    log: Log = [
+    log: SagaLogEntries = [
         *COMMITTING,
         failed("confirm", 1, FaultKind.IN_DOUBT),
         failed("confirm", 2, FaultKind.IN_DOUBT),
         Parked("stuck"),
     ]
     log += [Resumed("ops", "compensate"), TakenOver("run_2")]
-    assert actions_after(*log) == (DoAction("confirm", 1, 0),)
-    rejected: Log = [*log, StepRejected("confirm", "compensated-by-operator", "")]
-    assert actions_after(*rejected) == (LogAction(UndoDecided("confirm", "compensated-by-operator", "")),)
+    assert actions_after(*log) == (RunStepInstruction("confirm", 1, 0),)
+    rejected: SagaLogEntries = [*log, StepRejected("confirm", "compensated-by-operator", "")]
+    assert actions_after(*rejected) == (WriteLogInstruction(UndoDecided("confirm", "compensated-by-operator", "")),)
 
 
 def test_compensation_decision_records_the_cancel_code() -> None:
-    log: Log = [Started(), StepDone("deduct"), CancelRequested("wrong price", "compensated-by-operator")]
-    assert actions_after(*log) == (LogAction(UndoDecided("charge", "compensated-by-operator", "wrong price")),)
+    log: SagaLogEntries = [Started(), StepDone("deduct"), CancelRequested("wrong price", "compensated-by-operator")]
+    assert actions_after(*log) == (
+        WriteLogInstruction(UndoDecided("charge", "compensated-by-operator", "wrong price")),
+    )
 
 
 def test_compensation_uses_its_own_retry_policy_then_parks() -> None:
@@ -337,62 +363,64 @@ def test_compensation_uses_its_own_retry_policy_then_parks() -> None:
         "deduct", command("deduct"), command("restock"), retry=RetryPolicy(1), undo_retry=RetryPolicy(2, 0.5, 5)
     )
     saga = Saga("checkout", (deduct,))
-    log: Log = [Started(), failed("deduct", 1), UndoDecided("deduct", "unavailable", "closed")]
-    assert actions_after(*log, saga=saga) == (UndoAction("deduct", 1, 0),)
-    assert actions_after(*log, UndoFailed("deduct", 1, "closed"), saga=saga) == (UndoAction("deduct", 2, 0.5),)
+    log: SagaLogEntries = [Started(), failed("deduct", 1), UndoDecided("deduct", "unavailable", "closed")]
+    assert actions_after(*log, saga=saga) == (UndoStepInstruction("deduct", 1, 0),)
+    assert actions_after(*log, UndoFailed("deduct", 1, "closed"), saga=saga) == (UndoStepInstruction("deduct", 2, 0.5),)
     log += [UndoFailed("deduct", 1, "closed"), UndoFailed("deduct", 2, "closed")]
-    assert actions_after(*log, saga=saga) == (LogAction(Parked("compensation of deduct failed 2 times: closed")),)
+    assert actions_after(*log, saga=saga) == (
+        WriteLogInstruction(Parked("compensation of deduct failed 2 times: closed")),
+    )
 
 
 def test_resumed_compensation_still_covers_an_in_doubt_step() -> None:
-    log: Log = [
+    log: SagaLogEntries = [
         Started(),
         StepDone("deduct"),
         *(failed("charge", attempt, FaultKind.IN_DOUBT) for attempt in (1, 2, 3)),
     ]
     log += [UndoDecided("charge", "unavailable", "closed"), UndoFailed("charge", 1, ""), UndoFailed("charge", 2, "")]
-    assert actions_after(*log, Parked("stuck"), Resumed("ops", "fixed")) == (UndoAction("charge", 1, 0),)
+    assert actions_after(*log, Parked("stuck"), Resumed("ops", "fixed")) == (UndoStepInstruction("charge", 1, 0),)
 
 
 def test_takeover_compensates_steps_that_may_have_been_sent() -> None:
     """Check that after a takeover, a saga compensates an unlogged step that the previous owner may have sent."""
-    log: Log = [Started(), StepDone("deduct"), TakenOver("run_2"), CancelRequested("changed my mind")]
+    log: SagaLogEntries = [Started(), StepDone("deduct"), TakenOver("run_2"), CancelRequested("changed my mind")]
     log += [UndoDecided("charge", "cancel-requested", "changed my mind")]
-    assert actions_after(*log) == (UndoAction("charge", 1, 0),)
-    assert actions_after(*log, UndoDone("charge")) == (UndoAction("deduct", 1, 0),)
+    assert actions_after(*log) == (UndoStepInstruction("charge", 1, 0),)
+    assert actions_after(*log, UndoDone("charge")) == (UndoStepInstruction("deduct", 1, 0),)
 
 
 def test_takeover_compensates_steps_after_a_rejected_step() -> None:
-    log: Log = [Started(), TakenOver("run_2"), StepRejected("deduct", "already-compensated", "")]
+    log: SagaLogEntries = [Started(), TakenOver("run_2"), StepRejected("deduct", "already-compensated", "")]
     log.append(UndoDecided("deduct", "already-compensated", ""))
-    assert actions_after(*log) == (UndoAction("charge", 1, 0),)
-    assert actions_after(*log, UndoDone("charge")) == (LogAction(Ended("undone")),)
+    assert actions_after(*log) == (UndoStepInstruction("charge", 1, 0),)
+    assert actions_after(*log, UndoDone("charge")) == (WriteLogInstruction(Ended("undone")),)
 
 
 def test_saga_cancelled_at_the_start_still_runs_its_first_step() -> None:
-    log: Log = [Started(), CancelRequested("changed my mind")]
-    assert actions_after(*log) == (DoAction("deduct", 1, 0),)
+    log: SagaLogEntries = [Started(), CancelRequested("changed my mind")]
+    assert actions_after(*log) == (RunStepInstruction("deduct", 1, 0),)
     assert actions_after(*log, StepDone("deduct")) == (
-        LogAction(UndoDecided("charge", "cancel-requested", "changed my mind")),
+        WriteLogInstruction(UndoDecided("charge", "cancel-requested", "changed my mind")),
     )
 
 
 def test_takeover_after_the_pivot_decision_ignores_a_cancel_request() -> None:
-    log: Log = [*COMMITTING, TakenOver("run_2"), CancelRequested("late")]
-    assert actions_after(*log) == (DoAction("confirm", 1, 0),)
-    exhausted: Log = [*log, *(failed("confirm", attempt, FaultKind.IN_DOUBT) for attempt in (1, 2))]
-    assert actions_after(*exhausted) == (LogAction(Parked("step confirm failed 2 times: no response")),)
+    log: SagaLogEntries = [*COMMITTING, TakenOver("run_2"), CancelRequested("late")]
+    assert actions_after(*log) == (RunStepInstruction("confirm", 1, 0),)
+    exhausted: SagaLogEntries = [*log, *(failed("confirm", attempt, FaultKind.IN_DOUBT) for attempt in (1, 2))]
+    assert actions_after(*exhausted) == (WriteLogInstruction(Parked("step confirm failed 2 times: no response")),)
 
 
 def test_steps_of_a_group_run_and_are_compensated_together() -> None:
     both = (step("deduct", group="reserve", attempts=3), step("hold", group="reserve"))
     saga = Saga("checkout", (*both, pivot("confirm")))
-    assert actions_after(Started(), saga=saga) == (DoAction("deduct", 1, 0), DoAction("hold", 1, 0))
-    log: Log = [Started(), failed("deduct", 1), StepDone("hold")]
-    assert actions_after(*log, saga=saga) == (DoAction("deduct", 2, 0.1),)
+    assert actions_after(Started(), saga=saga) == (RunStepInstruction("deduct", 1, 0), RunStepInstruction("hold", 1, 0))
+    log: SagaLogEntries = [Started(), failed("deduct", 1), StepDone("hold")]
+    assert actions_after(*log, saga=saga) == (RunStepInstruction("deduct", 2, 0.1),)
     log += [StepRejected("deduct", "out-of-stock", ""), UndoDecided("deduct", "out-of-stock", "")]
-    assert actions_after(*log, saga=saga) == (UndoAction("hold", 1, 0),)
-    done: Log = [
+    assert actions_after(*log, saga=saga) == (UndoStepInstruction("hold", 1, 0),)
+    done: SagaLogEntries = [
         Started(),
         StepDone("deduct"),
         StepDone("hold"),
@@ -400,25 +428,30 @@ def test_steps_of_a_group_run_and_are_compensated_together() -> None:
         StepRejected("confirm", "no", ""),
     ]
     assert actions_after(*done, UndoDecided("confirm", "no", ""), saga=saga) == (
-        UndoAction("deduct", 1, 0),
-        UndoAction("hold", 1, 0),
+        UndoStepInstruction("deduct", 1, 0),
+        UndoStepInstruction("hold", 1, 0),
     )
 
 
 def test_no_compensation_is_sent_for_a_nothing_to_undo_step() -> None:
     saga = Saga("checkout", (Step("check", command("check"), NOTHING_TO_UNDO), step("deduct")))
-    log: Log = [Started(), StepDone("check"), StepRejected("deduct", "no", ""), UndoDecided("deduct", "no", "")]
-    assert actions_after(*log, saga=saga) == (LogAction(Ended("undone")),)
+    log: SagaLogEntries = [
+        Started(),
+        StepDone("check"),
+        StepRejected("deduct", "no", ""),
+        UndoDecided("deduct", "no", ""),
+    ]
+    assert actions_after(*log, saga=saga) == (WriteLogInstruction(Ended("undone")),)
 
 
 def test_saga_without_a_pivot_decides_before_its_first_retriable_step() -> None:
     saga = Saga("checkout", (step("deduct"), retriable("notify")))
-    log: Log = [Started(), StepDone("deduct")]
-    assert actions_after(*log, saga=saga) == (LogAction(PivotDecided("notify")),)
+    log: SagaLogEntries = [Started(), StepDone("deduct")]
+    assert actions_after(*log, saga=saga) == (WriteLogInstruction(PivotDecided("notify")),)
     assert actions_after(*log, PivotDecided("notify"), CancelRequested("late"), saga=saga) == (
-        DoAction("notify", 1, 0),
+        RunStepInstruction("notify", 1, 0),
     )
 
 
 def test_initial_state_starts_with_the_first_step() -> None:
-    assert next_actions(CHECKOUT, SagaState()) == (DoAction("deduct", 1, 0),)
+    assert next_actions(CHECKOUT, SagaState()) == (RunStepInstruction("deduct", 1, 0),)

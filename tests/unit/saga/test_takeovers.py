@@ -11,18 +11,18 @@ from typing import Any
 import pytest
 
 from libs.cluster.membership import ClusterMembership
-from libs.runtime.processes import current_process_name
-from libs.saga.definition import Command, Saga
-from libs.saga.entries import Ended, TakenOver
+from libs.runtime.process_liveness import current_process_name
+from libs.saga.definition import Saga, SagaCommand
 from libs.saga.executor import ORPHAN_GRACE_SECONDS, SWEEP_INTERVAL_SECONDS, SagaExecutor
 from libs.saga.log import SagaInstance
+from libs.saga.log_entries import Ended, TakenOver
 from libs.saga.step_invoker import CommandContext
 from libs.telemetry import metrics
 from tests.fakes.lease_store import LEASE_TTL_SECONDS, MemoryLeaseStore
 from tests.fakes.manual_clock import ManualClock
 from tests.fakes.saga_log import MemorySagaLog
-from tests.simulation.fake_participant import Deliver, FakeParticipant, advance_time, run_until_idle
-from tests.simulation.freezable_process import FreezableParticipantClient, FreezableProcess
+from tests.simulation.fake_participant import DeliverCommandCallback, FakeParticipant, advance_time, run_until_idle
+from tests.simulation.freezable_clock import FreezableParticipantClient, FreezableProcessClock
 from tests.unit.saga.step_builders import pivot, retriable, step
 
 CHECKOUT = Saga("checkout", (step("deduct"), step("charge"), pivot("confirm"), retriable("notify")))
@@ -31,15 +31,15 @@ SAGA_IDS = [f"o{number}" for number in range(60)]
 
 
 @dataclass
-class Replica:
+class SimulatedReplica:
     executor: SagaExecutor
     membership: ClusterMembership
-    process: FreezableProcess
+    process: FreezableProcessClock
     task: "asyncio.Task[None]"
     ended: list[str] = field(default_factory=list)
 
 
-class ReplicaCluster:
+class SimulatedReplicaCluster:
     """Several saga executors that share a log, a lease store and a participant.
 
     The participant blocks the `charge` step until `may_charge` is set.
@@ -51,16 +51,16 @@ class ReplicaCluster:
         self.leases = MemoryLeaseStore(self.clock)
         self.may_charge = asyncio.Event()
         self.shop = FakeParticipant(self._deliver)
-        self.replicas: list[Replica] = []
+        self.replicas: list[SimulatedReplica] = []
         self._group = group
 
-    async def _deliver(self, _: Command, context: CommandContext, deliver: Deliver) -> Any:
+    async def _deliver(self, _: SagaCommand, context: CommandContext, deliver: DeliverCommandCallback) -> Any:
         if context.step == "charge":
             await self.may_charge.wait()
         return await deliver()
 
-    async def start_replica(self, sagas: Mapping[str, Saga] = SAGAS) -> Replica:
-        process = FreezableProcess(self.clock)
+    async def start_replica(self, sagas: Mapping[str, Saga] = SAGAS) -> SimulatedReplica:
+        process = FreezableProcessClock(self.clock)
         membership = ClusterMembership(self.leases, process)
         ended: list[str] = []
         executor = SagaExecutor(
@@ -71,12 +71,12 @@ class ReplicaCluster:
             process,
             on_stop=lambda instance, _: ended.append(instance.saga_id),
         )
-        replica = Replica(executor, membership, process, self._group.create_task(executor.run()), ended)
+        replica = SimulatedReplica(executor, membership, process, self._group.create_task(executor.run()), ended)
         self.replicas.append(replica)
         await run_until_idle()
         return replica
 
-    async def start_sagas(self, replica: Replica, *names: str) -> None:
+    async def start_sagas(self, replica: SimulatedReplica, *names: str) -> None:
         now = self.clock.now()
         instances = [
             SagaInstance(name, "checkout", 1, {}, "", now, owner_token=replica.membership.token) for name in names
@@ -90,9 +90,9 @@ class ReplicaCluster:
 
 
 @asynccontextmanager
-async def running_cluster() -> AsyncIterator[ReplicaCluster]:
+async def running_cluster() -> AsyncIterator[SimulatedReplicaCluster]:
     async with asyncio.TaskGroup() as group:
-        cluster = ReplicaCluster(group)
+        cluster = SimulatedReplicaCluster(group)
         yield cluster
         for replica in cluster.replicas:
             replica.process.thaw()
@@ -129,7 +129,7 @@ async def test_sagas_of_a_crashed_replica_are_shared_among_the_others() -> None:
         cluster.may_charge.set()
         await run_until_idle(200)
         assert sorted(first.ended + second.ended) == sorted(SAGA_IDS)
-        assert set(cluster.shop.dos.values()) == {1}
+        assert set(cluster.shop.action_counts.values()) == {1}
         entries = [record.entry for stored in (await cluster.log.load(SAGA_IDS)).values() for record in stored.records]
         assert sum(isinstance(entry, TakenOver) for entry in entries) == len(SAGA_IDS), (
             "each saga must be taken over exactly once"
@@ -169,7 +169,7 @@ async def test_replica_frozen_beyond_its_lease_is_fenced_off() -> None:
         assert frozen.ended == []
         await cluster.start_sagas(frozen, "o3")
         assert frozen.ended == ["o3"], "the thawed replica must rejoin the cluster"
-        assert set(cluster.shop.dos.values()) == {1}
+        assert set(cluster.shop.action_counts.values()) == {1}
 
 
 async def test_sagas_of_the_newest_replica_are_taken_over_without_delay() -> None:

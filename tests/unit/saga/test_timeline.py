@@ -7,8 +7,9 @@ import pytest
 
 from libs.saga import timeline
 from libs.saga.definition import Saga
-from libs.saga.entries import (
-    AnyEntry,
+from libs.saga.log import LogRecord
+from libs.saga.log_entries import (
+    AnyLogEntry,
     CancelRequested,
     Ended,
     FaultKind,
@@ -26,20 +27,19 @@ from libs.saga.entries import (
     UndoDone,
     UndoFailed,
 )
-from libs.saga.log import LogRecord
 from tests.unit.saga.step_builders import pivot, retriable, step
 
 CHECKOUT = Saga("checkout", (step("deduct", group="g"), step("hold", group="g"), pivot("confirm"), retriable("notify")))
 NOON = datetime(2026, 3, 1, 12, tzinfo=UTC)
-HELD: tuple[AnyEntry, ...] = (Started(), StepDone("deduct"), StepDone("hold"))
+HELD: tuple[AnyLogEntry, ...] = (Started(), StepDone("deduct"), StepDone("hold"))
 
 
-def records(*entries: AnyEntry) -> list[LogRecord]:
+def records(*entries: AnyLogEntry) -> list[LogRecord]:
     return [LogRecord(seq, NOON + timedelta(seconds=seq), entry) for seq, entry in enumerate(entries, 1)]
 
 
 def test_every_entry_type_maps_to_a_timeline_event() -> None:
-    expected: dict[AnyEntry, tuple[str, str, int, str]] = {
+    expected: dict[AnyLogEntry, tuple[str, str, int, str]] = {
         Started(): ("saga started", "", 0, ""),
         TakenOver("run_2"): ("taken over by another process", "", 0, "run_2"),
         StepDone("deduct", "lot-7"): ("deduct done", "deduct", 0, "lot-7"),
@@ -78,7 +78,7 @@ def test_every_entry_type_maps_to_a_timeline_event() -> None:
         ForceClosed("ops", "cannot be fixed"): ("closed by ops", "", 0, "cannot be fixed"),
         Ended("completed"): ("saga ended: completed", "", 0, ""),
     }
-    assert {type(entry) for entry in expected} == set(get_args(AnyEntry))
+    assert {type(entry) for entry in expected} == set(get_args(AnyLogEntry))
     for entry, (description, at_step, attempt, detail) in expected.items():
         (event,) = timeline.to_events(records(entry))
         assert (event.at, event.description, event.step, event.attempt) == (
@@ -136,7 +136,7 @@ def test_step_result_is_shown_as_the_event_detail() -> None:
     ],
 )
 def test_timeline_describes_the_state_and_the_current_wait(
-    entries: tuple[AnyEntry, ...], state: str, expected_wait: str
+    entries: tuple[AnyLogEntry, ...], state: str, expected_wait: str
 ) -> None:
     assert timeline.describe_state(records(*entries)) == state
     assert timeline.describe_wait_since(CHECKOUT, records(*entries)) == expected_wait

@@ -9,11 +9,11 @@ from opentelemetry.sdk.trace.export.in_memory_span_exporter import InMemorySpanE
 from opentelemetry.trace import StatusCode
 
 from libs.kernel.errors import DockyardError, InDoubtError, UnavailableError
-from libs.saga.definition import Command
+from libs.saga.definition import SagaCommand
 from libs.saga.step_invoker import CommandContext
 from libs.telemetry import names
 from tests.fakes.lease_store import LEASE_TTL_SECONDS
-from tests.simulation.fake_participant import Deliver, Network, advance_time
+from tests.simulation.fake_participant import DeliverCommandCallback, SimulatedNetwork, advance_time
 from tests.unit.saga.test_executor import ExecutorHarness, running_executor
 
 TRACEPARENT = f"00-{'a' * 32}-{'b' * 16}-01"
@@ -36,8 +36,8 @@ def span_events(spans: InMemorySpanExporter, name: str) -> list[str]:
     return [event.name for span in spans.get_finished_spans() if span.name == name for event in span.events]
 
 
-def failing_network(step: str, error: DockyardError, times: int) -> Network:
-    async def network(_: Command, context: CommandContext, deliver: Deliver) -> Any:
+def failing_network(step: str, error: DockyardError, times: int) -> SimulatedNetwork:
+    async def network(_: SagaCommand, context: CommandContext, deliver: DeliverCommandCallback) -> Any:
         if (context.step, context.operation) == (step, "do") and context.attempt <= times:
             raise error
         return await deliver()
@@ -58,7 +58,7 @@ async def test_a_step_that_succeeds_on_retry_is_one_span_without_error(
 
 
 async def test_a_rejected_step_is_marked_and_its_compensations_are_not(spans: InMemorySpanExporter) -> None:
-    async with running_executor(sold_out=[("o1", "charge")]) as harness:
+    async with running_executor(rejected_steps=[("o1", "charge")]) as harness:
         await run_saga(harness)
     assert span_names(spans) == ["saga checkout!", "deduct", "charge!", "compensate deduct"]
     assert span_events(spans, "charge") == [names.REJECTED]
@@ -79,7 +79,7 @@ async def test_a_parked_saga_is_marked_with_the_step_that_needs_an_operator(span
 async def test_takeover_exports_the_span_of_the_interrupted_run(
     spans: InMemorySpanExporter,
 ) -> None:
-    async def hanging(_: Command, context: CommandContext, deliver: Deliver) -> Any:
+    async def hanging(_: SagaCommand, context: CommandContext, deliver: DeliverCommandCallback) -> Any:
         if context.step == "charge":
             await asyncio.Event().wait()
         return await deliver()

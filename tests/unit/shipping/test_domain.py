@@ -9,9 +9,9 @@ from libs.participant.barrier import Operation
 from services.shipping.domain import (
     Address,
     CapacityKey,
-    CarrierZone,
+    CarrierCapacitySlot,
+    CarrierZoneCapacity,
     ShipmentStatus,
-    Slot,
     bookable_dates,
     choose_slot,
     derive_shipment_id,
@@ -22,8 +22,8 @@ from services.shipping.domain import (
 
 TODAY = date(2026, 1, 31)
 DAYS = bookable_dates(TODAY, 3)
-GULL = CarrierZone("gull", "DE", 2)
-TIDE = CarrierZone("tide", "DE", 2)
+GULL = CarrierZoneCapacity("gull", "DE", 2)
+TIDE = CarrierZoneCapacity("tide", "DE", 2)
 # Each carrier has capacity for two more parcels on each day.
 FREE_CAPACITY: dict[CapacityKey, int] = {(carrier, "DE", day): 2 for carrier in ("gull", "tide") for day in DAYS}
 
@@ -67,7 +67,7 @@ def test_booking_is_rejected_when_every_day_is_full() -> None:
 def test_find_slot_on_day_considers_only_that_day() -> None:
     remaining = {**FREE_CAPACITY, ("gull", "DE", DAYS[0]): 0}
     assert find_slot_on_day("DE", 1, [GULL], remaining, DAYS[0]) is None
-    assert find_slot_on_day("DE", 1, [GULL], remaining, DAYS[1]) == Slot("gull", "DE", DAYS[1], 1)
+    assert find_slot_on_day("DE", 1, [GULL], remaining, DAYS[1]) == CarrierCapacitySlot("gull", "DE", DAYS[1], 1)
     assert find_slot_on_day("AQ", 1, [GULL], FREE_CAPACITY, DAYS[0]) is None
 
 

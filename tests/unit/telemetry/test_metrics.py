@@ -16,8 +16,8 @@ def test_names_are_unique() -> None:
 
 
 def test_metrics_render_in_prometheus_text_format() -> None:
-    metrics.BATCH_ROWS.labels("test batch").observe(3)
+    metrics.BATCH_SIZE.labels("test batch").observe(3)
     rendered = metrics.render().decode()
-    assert f'{names.METRIC_BATCH_ROWS}_bucket{{batch="test batch",le="1.0"}} 0.0' in rendered
-    assert f'{names.METRIC_BATCH_ROWS}_bucket{{batch="test batch",le="4.0"}} 1.0' in rendered
+    assert f'{names.METRIC_BATCH_SIZE}_bucket{{batch="test batch",le="1.0"}} 0.0' in rendered
+    assert f'{names.METRIC_BATCH_SIZE}_bucket{{batch="test batch",le="4.0"}} 1.0' in rendered
     assert "process_resident_memory_bytes" in rendered

@@ -5,7 +5,7 @@ from alembic import op
 from libs.cluster.postgres_lease_store import LEASES_DDL
 from libs.eventsourcing.projection_updater import PROJECTIONS_DDL
 from libs.eventsourcing.store import EVENTS_DDL
-from libs.messaging.schema import INBOX_DDL, OUTBOX_DDL
+from libs.messaging.database_schema import INBOX_DDL, OUTBOX_DDL
 from libs.participant.postgres_barrier import BARRIER_DDL
 from libs.saga.postgres_log import SAGA_DDL
 

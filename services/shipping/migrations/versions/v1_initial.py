@@ -2,7 +2,7 @@
 
 from alembic import op
 
-from libs.messaging.schema import INBOX_DDL, OUTBOX_DDL
+from libs.messaging.database_schema import INBOX_DDL, OUTBOX_DDL
 from libs.participant.postgres_barrier import BARRIER_DDL
 
 revision = "v1"

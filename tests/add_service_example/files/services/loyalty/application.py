@@ -6,7 +6,7 @@ from libs.participant.audit_trail import AuditTrail
 from libs.participant.barrier import Operation
 from libs.participant.command_dispatcher import CommandDispatcher
 from libs.participant.command_options import CommandOptions
-from libs.participant.commands import Command
+from libs.participant.commands import ParticipantCommand
 from services.loyalty.handlers import (
     AwardPoints,
     LoyaltyAction,
@@ -25,7 +25,10 @@ class LoyaltyApplicationService:
     """
 
     def __init__(
-        self, dispatcher: CommandDispatcher[Command[LoyaltyAction], LoyaltyResult], queries: Queries, lease_ms: int
+        self,
+        dispatcher: CommandDispatcher[ParticipantCommand[LoyaltyAction], LoyaltyResult],
+        queries: Queries,
+        lease_ms: int,
     ) -> None:
         self._dispatcher = dispatcher
         self._queries = queries

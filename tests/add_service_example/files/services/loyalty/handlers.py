@@ -8,8 +8,8 @@ import msgspec
 from libs.kernel.errors import DockyardError, LockTimeoutError, RejectedError
 from libs.kernel.money import Money
 from libs.participant.barrier import BarrierKey, ExecutionMode, Operation
-from libs.participant.commands import Command, build_claim_request, get_transaction_id
-from libs.participant.results import StoredResult, rejection_result
+from libs.participant.commands import ParticipantCommand, build_claim_request, get_transaction_id
+from libs.participant.stored_results import StoredResult, rejection_result
 from services.loyalty.domain import Award, AwardStatus, confirm_or_undo, create_award
 from services.loyalty.ports import UnitOfWork
 
@@ -47,20 +47,24 @@ CommandOutcome = StoredResult[LoyaltyResult] | DockyardError
 
 def build_award_command(
     transaction_id: str, action: AwardPoints, mode: ExecutionMode = ExecutionMode.IMMEDIATE
-) -> Command[LoyaltyAction]:
+) -> ParticipantCommand[LoyaltyAction]:
     """Build the command to award points. Raise `InvalidRequestError` for a malformed transaction id."""
     payload = msgspec.json.encode((action.customer_id, action.amount.minor_units, action.amount.currency))
-    return Command(build_claim_request(BarrierKey(transaction_id, AWARD_POINTS, Operation.DO), payload, mode), action)
+    return ParticipantCommand(
+        build_claim_request(BarrierKey(transaction_id, AWARD_POINTS, Operation.DO), payload, mode), action
+    )
 
 
 def build_completion_command(
     transaction_id: str, operation: Operation, mode: ExecutionMode = ExecutionMode.IMMEDIATE
-) -> Command[LoyaltyAction]:
+) -> ParticipantCommand[LoyaltyAction]:
     """Build the command that confirms or revokes a transaction's award of points."""
-    return Command(build_claim_request(BarrierKey(transaction_id, AWARD_POINTS, operation), b"", mode), ConfirmOrUndo())
+    return ParticipantCommand(
+        build_claim_request(BarrierKey(transaction_id, AWARD_POINTS, operation), b"", mode), ConfirmOrUndo()
+    )
 
 
-def build_prepared_result(command: Command[LoyaltyAction]) -> LoyaltyResult:
+def build_prepared_result(command: ParticipantCommand[LoyaltyAction]) -> LoyaltyResult:
     """Build the result for a retry of an award that an earlier attempt has already prepared.
 
     The prepared row cannot be read, so the result is empty.
@@ -69,7 +73,7 @@ def build_prepared_result(command: Command[LoyaltyAction]) -> LoyaltyResult:
 
 
 async def handle_batch(
-    unit: UnitOfWork, commands: Sequence[Command[LoyaltyAction]], points_max: int
+    unit: UnitOfWork, commands: Sequence[ParticipantCommand[LoyaltyAction]], points_max: int
 ) -> list[CommandOutcome]:
     """Apply a batch of loyalty commands in one unit of work, and return their outcomes in order."""
     transaction_ids = {get_transaction_id(command) for command in commands if isinstance(command.effect, ConfirmOrUndo)}
@@ -81,7 +85,7 @@ async def handle_batch(
 
 
 def _handle_command(
-    command: Command[LoyaltyAction], awards: Mapping[str, Award], contended: Collection[str], points_max: int
+    command: ParticipantCommand[LoyaltyAction], awards: Mapping[str, Award], contended: Collection[str], points_max: int
 ) -> tuple[CommandOutcome, Award | None, int | None]:
     """Return a loyalty command's outcome, the award to save (if any), and its lease in ms if it is a hold."""
     key, transaction_id = command.claim_request.key, get_transaction_id(command)

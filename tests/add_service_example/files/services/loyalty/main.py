@@ -4,9 +4,9 @@ from functools import partial
 from pathlib import Path
 
 from dockyard_contracts.loyalty.v1 import loyalty_pb2, loyalty_pb2_grpc
-from libs.participant.batch_handler import IdempotentBatchHandler
-from libs.participant.results import StoredResult
-from libs.participant.service import ParticipantDefinition, ParticipantResources
+from libs.participant.idempotent_batch_handler import IdempotentBatchHandler
+from libs.participant.service_assembly import ParticipantDefinition, ParticipantResources
+from libs.participant.stored_results import StoredResult
 from services.loyalty.adapters.queries import HOLDS, LoyaltyQueries
 from services.loyalty.adapters.unit_of_work import LoyaltyUnitOfWork
 from services.loyalty.application import LoyaltyApplicationService

@@ -29,7 +29,7 @@ func main() {
 		&orders.PlaceOrderParams{IdempotencyKey: rand.Text(), Prefer: &wait},
 		orders.OrderIn{
 			CustomerId: "go-rest",
-			Lines:      []orders.LineIn{{Sku: "lamp", Quantity: 2}},
+			Lines:      []orders.OrderLineIn{{Sku: "lamp", Quantity: 2}},
 			CardToken:  "tok_ok",
 			ShipTo:     orders.AddressIn{Name: "Ada", Street: "Quay 1", City: "Hamburg", Postcode: "20457", Zone: "DE"},
 		})

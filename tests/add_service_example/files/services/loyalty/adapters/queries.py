@@ -4,15 +4,15 @@ from collections.abc import Mapping
 
 from sqlalchemy import text
 
-from libs.participant.audit_trail import TrailLabels
+from libs.participant.audit_trail import AuditTrailLabels
 from libs.participant.barrier import ExecutionMode, Operation
-from libs.participant.prepared_transactions import PreparedTransactions
-from libs.participant.queries import HoldQueries, ParticipantQueries
+from libs.participant.prepared_transactions import PreparedTransactionStore
+from libs.participant.queries import HoldSqlStatements, ParticipantQueries
 from libs.runtime.database import Database
 from services.loyalty.handlers import AWARD_POINTS
 
-TRAIL_LABELS: Mapping[str, TrailLabels] = {
-    AWARD_POINTS: TrailLabels(
+TRAIL_LABELS: Mapping[str, AuditTrailLabels] = {
+    AWARD_POINTS: AuditTrailLabels(
         effects={
             (Operation.DO, ExecutionMode.IMMEDIATE): "points awarded",
             (Operation.DO, ExecutionMode.RESERVE): "points held",
@@ -26,13 +26,13 @@ TRAIL_LABELS: Mapping[str, TrailLabels] = {
 SELECT_BALANCE = text(
     "SELECT coalesce(sum(points), 0)::bigint FROM awards WHERE customer_id = :customer_id AND status = 'awarded'"
 )
-HOLDS = HoldQueries("awards")
+HOLDS = HoldSqlStatements("awards")
 
 
 class LoyaltyQueries(ParticipantQueries):
     """PostgreSQL queries for loyalty point balances and audit trails."""
 
-    def __init__(self, database: Database, prepared: PreparedTransactions) -> None:
+    def __init__(self, database: Database, prepared: PreparedTransactionStore) -> None:
         super().__init__(database, TRAIL_LABELS, HOLDS, prepared)
 
     async def get_balance(self, customer_id: str) -> int:

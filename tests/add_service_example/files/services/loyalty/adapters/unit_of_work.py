@@ -6,12 +6,12 @@ from sqlalchemy import text
 
 from libs.participant.barrier import Barrier
 from libs.participant.unit_of_work import PostgresUnitOfWork
-from libs.runtime.connection import Connection
-from libs.runtime.sql import LockingQuery, integer_arrays, text_arrays
+from libs.runtime.batch_sql import RowLockingQuery, integer_arrays, text_arrays
+from libs.runtime.database_connection import Connection
 from services.loyalty.domain import Award, AwardStatus
 
 # Locks the rows in key order, to prevent deadlocks.
-LOCK_AWARDS = LockingQuery(
+LOCK_AWARDS = RowLockingQuery(
     """
     SELECT transaction_id, customer_id, points, status FROM awards
      WHERE transaction_id = ANY(:transaction_ids) ORDER BY transaction_id

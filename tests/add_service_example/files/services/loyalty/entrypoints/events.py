@@ -1,24 +1,24 @@
 """Mapping from checkout events to loyalty commands in the choreographed checkout."""
 
 from libs.choreography.event_handler import CommandBuilders
-from libs.choreography.events import RuleMatch
+from libs.choreography.event_mapping import RuleMatch
 from libs.kernel.money import Money
 from libs.participant.barrier import Operation
-from libs.participant.commands import Command
+from libs.participant.commands import ParticipantCommand
 from services.loyalty.handlers import AwardPoints, LoyaltyAction, build_award_command, build_completion_command
 
 
-def _award_points(rule_match: RuleMatch) -> Command[LoyaltyAction]:
+def _award_points(rule_match: RuleMatch) -> ParticipantCommand[LoyaltyAction]:
     checkout = rule_match.event.checkout
     amount = Money(checkout.total.minor_units, checkout.total.currency)
     return build_award_command(rule_match.order_id, AwardPoints(checkout.customer_id, amount))
 
 
-def _revoke_points(rule_match: RuleMatch) -> Command[LoyaltyAction]:
+def _revoke_points(rule_match: RuleMatch) -> ParticipantCommand[LoyaltyAction]:
     return build_completion_command(rule_match.order_id, Operation.UNDO)
 
 
-COMMAND_BUILDERS: CommandBuilders[Command[LoyaltyAction]] = {
+COMMAND_BUILDERS: CommandBuilders[ParticipantCommand[LoyaltyAction]] = {
     "award-points": _award_points,
     "revoke-points": _revoke_points,
 }

@@ -4,8 +4,8 @@ from typing import Annotated
 
 from fastapi import APIRouter
 
-from libs.edge.bodies import ResponseBody, StrictJsonRoute, field_constraints
-from libs.participant.audit_trail_schema import AuditTrailOut, trail_to_response
+from libs.edge.json_bodies import ResponseBody, StrictJsonRoute, field_constraints
+from libs.participant.audit_trail_responses import AuditTrailOut, trail_to_response
 from services.loyalty.application import LoyaltyApplicationService
 
 

@@ -4,18 +4,18 @@ import pytest
 
 from dockyard.local.polling import wait_until
 from libs.runtime.clock import SystemClock
-from tests.e2e.shop import fresh_key
-from tests.integration.coordination.harness import SAFE_COORDINATIONS, ContractHarness, expect
+from tests.e2e.platform_client import fresh_key
+from tests.integration.coordination.harness import SAFE_COORDINATIONS, CoordinationHarness, expect
 
 COMPLETION_TIMEOUT_SECONDS = 60.0
 
 
-def get_points(harness: ContractHarness, customer: str) -> int:
+def get_points(harness: CoordinationHarness, customer: str) -> int:
     return int(harness.shop.get("loyalty", f"/v1/customers/{customer}/points").json()["points"])
 
 
 @pytest.mark.parametrize("coordination", SAFE_COORDINATIONS)
-def test_points_are_awarded_and_revoked_on_cancellation(coordination: str, harness: ContractHarness) -> None:
+def test_points_are_awarded_and_revoked_on_cancellation(coordination: str, harness: CoordinationHarness) -> None:
     customer = fresh_key("customer")
     order = harness.shop.place(customer=customer, lines={"lamp": 2}, coordination=coordination).json()
     harness.check(coordination, order["order_id"])
@@ -30,7 +30,7 @@ def test_points_are_awarded_and_revoked_on_cancellation(coordination: str, harne
 
 
 @pytest.mark.parametrize("coordination", SAFE_COORDINATIONS)
-def test_order_rejected_by_loyalty_is_fully_compensated(coordination: str, harness: ContractHarness) -> None:
+def test_order_rejected_by_loyalty_is_fully_compensated(coordination: str, harness: CoordinationHarness) -> None:
     customer = fresh_key("customer")
     order = harness.shop.place(customer=customer, lines={"buoy": 80}, coordination=coordination).json()
     assert (order["status"], order["reason"]) == ("rejected", "too-many-points")

@@ -1,0 +1,128 @@
+"""Entry point that runs a service with safeguards disabled.
+
+Usage: `python -m dockyard.run_without_safeguards SERVICE NAME[,NAME]`.
+
+Drills and tests use it to show what goes wrong without a safeguard. It is not part of the services' image.
+"""
+
+import sys
+from collections.abc import Awaitable, Callable, Hashable, Mapping, Sequence
+from dataclasses import replace
+from functools import partial
+from importlib import import_module
+from typing import Any
+
+from libs.edge import serve
+from libs.messaging.event_envelopes import DeliveredEvent
+from libs.messaging.inbox import Inbox
+from libs.participant.barrier import BarrierClaimRequest, BarrierVerdict, FirstAttemptVerdict
+from libs.participant.decision_log import DecisionLog
+from libs.participant.postgres_barrier import PostgresBarrier
+from libs.participant.safeguard_factories import SafeguardFactories
+from libs.participant.transaction_outcome import TransactionOutcome
+from libs.resilience.admission import AdmissionController
+from libs.resilience.circuit_breaker import CircuitBreaker
+from libs.resilience.gcra import RateLimitDecision, RateLimitPolicy
+from libs.resilience.retry_budget import RetryBudget
+
+
+class NullBarrier(PostgresBarrier):
+    """A null participant barrier that treats every saga command as new, so duplicates are executed again."""
+
+    async def claim(self, requests: Sequence[BarrierClaimRequest]) -> Sequence[BarrierVerdict]:
+        return [FirstAttemptVerdict() for _ in requests]
+
+
+class NullInbox(Inbox):
+    """A null inbox that treats every message as new, so duplicates are processed again."""
+
+    async def load_offsets(self, streams: Sequence[str]) -> dict[str, int]:
+        return dict.fromkeys(streams, 0)
+
+    async def has_offsets(self, expected: Mapping[str, int]) -> bool:
+        return True
+
+    async def claim(
+        self, deliveries: Sequence[DeliveredEvent], expected: Mapping[str, int], lock_timeout_ms: int
+    ) -> None:
+        await self.advance_offsets({delivery.stream: delivery.number for delivery in deliveries})
+
+    async def skip(self, stream: str, after: int, upto: int) -> bool:
+        return True
+
+
+class NullBreaker(CircuitBreaker):
+    """A circuit breaker that never opens."""
+
+    async def call(self, work: Callable[[], Awaitable[Any]], key: Hashable = None) -> Any:
+        return await work()
+
+
+class UnlimitedRetryBudget(RetryBudget):
+    """A retry budget that allows every retry."""
+
+    def try_withdraw(self) -> bool:
+        return True
+
+
+class NullAdmissionController(AdmissionController):
+    """An admission controller that admits every request immediately."""
+
+    def check(self) -> None:
+        pass
+
+    async def acquire(self, key: Hashable) -> None:
+        pass
+
+
+class NullRateLimiter:
+    """A rate limiter that allows every request."""
+
+    async def acquire(self, policy: RateLimitPolicy, client: str) -> RateLimitDecision:
+        return RateLimitDecision(policy, ahead_us=0)
+
+
+async def cancel_without_logging(log: DecisionLog, transaction_ids: Sequence[str]) -> Mapping[str, TransactionOutcome]:
+    """Return "cancel" for each transaction without writing to the decision log.
+
+    This deliberately unsafe replacement lets the coordinator confirm a transaction that a participant has cancelled.
+    """
+    return dict.fromkeys(transaction_ids, TransactionOutcome.CANCEL)
+
+
+# For each safeguard's name, the fields of `SafeguardFactories` that disable it.
+NULL_OBJECTS: Mapping[str, Mapping[str, Any]] = {
+    "barrier": {"barrier": NullBarrier},
+    "inbox": {"inbox": NullInbox},
+    "concurrency-limit": {"admission": NullAdmissionController},
+    "rate-limit": {"rate_limiter": NullRateLimiter()},
+    "decision-log": {"decide": cancel_without_logging},
+    "breaker": {"breaker": NullBreaker},
+    "retry-budget": {"retry_budget": UnlimitedRetryBudget},
+}
+
+
+def safeguards_without(names: str) -> SafeguardFactories:
+    """Return the safeguards with null objects in place of the named ones.
+
+    Args:
+        names: Keys of `NULL_OBJECTS`, separated by commas.
+
+    Raises:
+        KeyError: A name is unknown.
+    """
+    return SafeguardFactories(
+        **{field: null for name in names.split(",") for field, null in NULL_OBJECTS[name].items()}
+    )
+
+
+def main(service: str, names: str) -> int:
+    """Run a service without the named safeguards, and return its exit code."""
+    process = import_module(f"services.{service}.main").PROCESS
+    build = partial(process.build, safeguards=safeguards_without(names))
+    print(f"{service} runs without these safeguards: {names}", file=sys.stderr)
+    return serve.main(replace(process, build=build), [])
+
+
+if __name__ == "__main__":
+    sys.exit(main(*sys.argv[1:]))

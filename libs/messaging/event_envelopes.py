@@ -1,0 +1,47 @@
+"""Event envelopes in CloudEvents 1.0 binary mode: context attributes alongside a protobuf payload."""
+
+from datetime import datetime
+
+import msgspec
+from opentelemetry.trace import INVALID_SPAN, Span
+
+
+class OutgoingEvent(msgspec.Struct, frozen=True):
+    """An event that a service adds to its outbox for publication to the message broker.
+
+    `subject` is the ordering key: events with the same subject are delivered in order. `type` is the full name of the
+    protobuf message serialized in `data`.
+    """
+
+    id: str
+    topic: str
+    type: str
+    source: str
+    subject: str
+    time: datetime
+    traceparent: str
+    data: bytes
+
+
+class DeliveredEvent(msgspec.Struct, frozen=True):
+    """An event as a consumer receives it from the message broker, with its position in its stream.
+
+    Attributes:
+        stream: The stream that carried the event.
+        number: The event's position in the stream, counted from 1 without gaps.
+        age_seconds: Time the event has spent at the broker, by the broker's clock. 0 if unknown.
+        span: The consumer's span while the event is processed.
+    """
+
+    id: str
+    topic: str
+    type: str
+    source: str
+    subject: str
+    time: str
+    traceparent: str
+    data: bytes
+    stream: str
+    number: int
+    age_seconds: float = 0.0
+    span: Span = INVALID_SPAN

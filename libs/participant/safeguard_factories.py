@@ -1,0 +1,56 @@
+"""The replaceable safeguards of a service, such as its idempotency barrier, inbox and circuit breakers."""
+
+from collections.abc import Callable
+from dataclasses import dataclass
+
+from libs.messaging.inbox import Inbox
+from libs.participant.barrier import Barrier
+from libs.participant.decision_log import DecisionPolicy, cancel_durably
+from libs.participant.postgres_barrier import PostgresBarrier
+from libs.resilience.admission import AdmissionController
+from libs.resilience.call_policy import CONCURRENT_CALLS_MAX, CallPolicy
+from libs.resilience.circuit_breaker import BreakerConfig, CircuitBreaker
+from libs.resilience.rate_limiter import RateLimiter
+from libs.resilience.retry_budget import RetryBudget
+from libs.runtime.clock import Clock
+from libs.runtime.database_connection import Connection
+
+
+@dataclass(frozen=True, slots=True)
+class SafeguardFactories:
+    """The implementations of a service's safeguards.
+
+    Production always uses the defaults. Drills and tests replace single fields with null objects, through
+    `dockyard.run_without_safeguards`, to show what goes wrong without them.
+    """
+
+    barrier: Callable[[Connection], Barrier] = PostgresBarrier
+    """Creates a transaction's barrier, which makes commands idempotent."""
+
+    inbox: Callable[[Connection, str], Inbox] = Inbox
+    """Creates a consumer group's inbox, which drops duplicate messages."""
+
+    admission: type[AdmissionController] = AdmissionController
+    """Creates the controller that applies backpressure and the concurrency limit."""
+
+    rate_limiter: RateLimiter | None = None
+    """Replaces the rate limiter that the service would build from its settings."""
+
+    decide: DecisionPolicy = cancel_durably
+    """Decides the undecided transactions that a participant asks the coordinator about."""
+
+    breaker: Callable[[str, BreakerConfig | None, Clock], CircuitBreaker] = CircuitBreaker
+    """Creates the circuit breaker for a dependency."""
+
+    retry_budget: Callable[[Clock], RetryBudget] = RetryBudget
+    """Creates the retry budget for a dependency."""
+
+    def call_policy(
+        self, peer: str, clock: Clock, config: BreakerConfig | None = None, calls_max: int = CONCURRENT_CALLS_MAX
+    ) -> CallPolicy:
+        """Create the policy for calls to a dependency, with this circuit breaker and retry budget."""
+        breaker, budget = self.breaker(peer, config, clock), self.retry_budget(clock)
+        return CallPolicy(peer, clock, breaker=breaker, budget=budget, calls_max=calls_max)
+
+
+ALL_SAFEGUARDS = SafeguardFactories()

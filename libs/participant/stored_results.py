@@ -1,0 +1,95 @@
+"""The command results that the idempotency barrier stores, and the rules for storing and replaying them."""
+
+from collections.abc import Callable
+from typing import Any, Generic, TypeVar
+
+import msgspec
+
+from libs.kernel.errors import DockyardError, IdempotencyKeyReusedError, RejectedError, TransactionExpiredError
+from libs.participant.barrier import (
+    AlreadyCompensatedVerdict,
+    BarrierVerdict,
+    DuplicateVerdict,
+    EmptyCompensationVerdict,
+    ExpiredTransactionVerdict,
+    FirstAttemptVerdict,
+    InProgressVerdict,
+    KeyReusedVerdict,
+)
+
+D = TypeVar("D")
+D_co = TypeVar("D_co", covariant=True)
+
+
+class StoredResult(msgspec.Struct, Generic[D_co], frozen=True):
+    """A command's result as the idempotency barrier stores it: a success or a rejection.
+
+    `done` holds the value of a success. If it is None, the other fields describe the rejection.
+    """
+
+    done: D_co | None = None
+    code: str = ""
+    message: str = ""
+    details: dict[str, str] = {}
+
+
+def rejection_result(error: RejectedError) -> StoredResult[Any]:
+    """Convert a `RejectedError` to a result that the idempotency barrier can store."""
+    return StoredResult(None, error.code, error.message, dict(error.details))
+
+
+def to_outcome(result: StoredResult[D] | DockyardError) -> D | DockyardError:
+    """Convert a stored result to the command's success value or a `RejectedError`. Errors pass through."""
+    if isinstance(result, DockyardError):
+        return result
+    return (
+        result.done
+        if result.done is not None
+        else RejectedError(result.message, code=result.code, details=result.details)
+    )
+
+
+def should_store(claim: BarrierVerdict, result: object) -> bool:
+    """Return whether the barrier must store a command's result: it is new, and a success or a rejection."""
+    return isinstance(claim, FirstAttemptVerdict | EmptyCompensationVerdict | InProgressVerdict) and isinstance(
+        result, StoredResult
+    )
+
+
+def should_release_claim(claim: BarrierVerdict, result: object) -> bool:
+    """Return whether a new barrier claim must be deleted because its command failed without a result.
+
+    If the claim stayed, two concurrent retries would both find it in progress, and both would apply the command.
+    """
+    return isinstance(claim, FirstAttemptVerdict) and isinstance(result, DockyardError)
+
+
+def key_reused_error() -> IdempotencyKeyReusedError:
+    """Return the error for an idempotency key that was already used with a different request."""
+    return IdempotencyKeyReusedError("this key was used with a different request; use a new key")
+
+
+def result_from_claim(
+    claim: BarrierVerdict, decode: Callable[[bytes], StoredResult[D]], empty_result: StoredResult[D]
+) -> StoredResult[D] | DockyardError | None:
+    """Return the response that a barrier claim already determines, or None if the command must be applied.
+
+    `empty_result` is the response to a compensation whose action never ran or was rejected.
+    """
+    match claim:
+        case DuplicateVerdict(result=stored):
+            return decode(stored)
+        case AlreadyCompensatedVerdict():
+            return RejectedError("the compensation arrived before this action", code="already-compensated")
+        case ExpiredTransactionVerdict():
+            return TransactionExpiredError(
+                "the transaction is older than TRANSACTION_HISTORY_RETENTION_DAYS; start a new one"
+            )
+        case EmptyCompensationVerdict():
+            return empty_result
+        case KeyReusedVerdict():
+            return key_reused_error()
+        case FirstAttemptVerdict(do_result=stored) if stored is not None and decode(stored).done is None:
+            return empty_result  # The action was rejected, so there is nothing to compensate.
+        case FirstAttemptVerdict() | InProgressVerdict():
+            return None

@@ -1,0 +1,192 @@
+"""The entry types of the saga log, from which a saga's state is rebuilt.
+
+Tags and field names are stored in the database. Changing them makes existing logs unreadable.
+"""
+
+from enum import StrEnum
+from typing import Any
+
+import msgspec
+
+CANCEL_REQUESTED = "cancel-requested"
+
+
+class FaultKind(StrEnum):
+    """The classification of a failed attempt: if it may have taken effect, and if waiting may fix it.
+
+    Attributes:
+        UNAVAILABLE: The command had no effect, and can be retried.
+        NO_RESPONSE: The command may have taken effect. The participant is unreachable or still working on it.
+        IN_DOUBT: The command may have taken effect. The participant is reachable but fails for this transaction, so the
+            attempt always counts towards the retry limit.
+    """
+
+    UNAVAILABLE = "unavailable"
+    NO_RESPONSE = "no-response"
+    IN_DOUBT = "in-doubt"
+
+
+class BaseLogEntry(msgspec.Struct, frozen=True, tag_field="type"):
+    """The base class of saga log entries.
+
+    Each subclass sets an explicit `tag`, which is stored as the entry's `type`.
+    """
+
+    @property
+    def wire_name(self) -> str:
+        """The stable type name under which this log entry is stored."""
+        return str(self.__struct_config__.tag)
+
+
+class Started(BaseLogEntry, frozen=True, tag="Started"):
+    """The first entry of every saga log."""
+
+
+class TakenOver(BaseLogEntry, frozen=True, tag="TakenOver"):
+    """A saga log entry recording that a process has taken over the saga.
+
+    The previous owner may have sent commands that the log does not show. This entry is durable before the new owner
+    sends anything. `replica` makes it differ from a competing takeover with the same sequence number, so only one of
+    the two can be written.
+    """
+
+    replica: str
+
+
+class StepDone(BaseLogEntry, frozen=True, tag="StepDone"):
+    """A saga log entry recording that a step's action succeeded, with the participant's result."""
+
+    step: str
+    result: Any = None
+
+
+class StepRejected(BaseLogEntry, frozen=True, tag="StepRejected"):
+    """A saga log entry recording that the participant rejected a step's action, so it had no effect."""
+
+    step: str
+    code: str
+    message: str
+
+
+class StepFailed(BaseLogEntry, frozen=True, tag="StepFailed"):
+    """A saga log entry recording that an attempt of a step's action failed and may be retried.
+
+    `awaits_recovery` is true while the saga waits out an outage before the pivot (`Saga.outage_wait_seconds`). The
+    attempt then does not count towards the retry limit, unless `kind` is `IN_DOUBT`.
+    """
+
+    step: str
+    attempt: int
+    kind: FaultKind
+    message: str
+    awaits_recovery: bool = False
+
+
+class PivotDecided(BaseLogEntry, frozen=True, tag="PivotDecided"):
+    """A saga log entry recording the decision to run the pivot step.
+
+    It is durable before the pivot is sent, so a log without it proves that the pivot was never sent.
+    """
+
+    step: str
+
+
+class UndoDecided(BaseLogEntry, frozen=True, tag="UndoDecided"):
+    """A saga log entry recording the decision to compensate, with the step and the error that caused it.
+
+    No further action is sent after this entry. It is durable before the first compensation is sent.
+    """
+
+    step: str
+    code: str
+    message: str
+
+
+class UndoDone(BaseLogEntry, frozen=True, tag="UndoDone"):
+    """A saga log entry recording that a step's compensation succeeded."""
+
+    step: str
+    result: Any = None
+
+
+class UndoFailed(BaseLogEntry, frozen=True, tag="UndoFailed"):
+    """A saga log entry recording that an attempt of a step's compensation failed and may be retried."""
+
+    step: str
+    attempt: int
+    message: str
+    kind: FaultKind = FaultKind.IN_DOUBT
+
+
+class CancelRequested(BaseLogEntry, frozen=True, tag="CancelRequested"):
+    """A saga log entry recording a request to cancel the saga.
+
+    `code` distinguishes a customer's request from an operator's.
+    """
+
+    reason: str
+    code: str = CANCEL_REQUESTED
+
+
+class Parked(BaseLogEntry, frozen=True, tag="Parked"):
+    """A saga log entry recording that the saga has stopped retrying and waits for an operator.
+
+    `reason` names the step that is stuck.
+    """
+
+    reason: str
+
+
+class Resumed(BaseLogEntry, frozen=True, tag="Resumed"):
+    """A saga log entry recording that an operator resumed a parked saga, which resets its retry counts."""
+
+    operator: str
+    justification: str
+
+
+class Skipped(BaseLogEntry, frozen=True, tag="Skipped"):
+    """A saga log entry recording that an operator marked a step of a parked saga as finished, with evidence.
+
+    The step counts as done, or as compensated if the saga is compensating. That command is not sent again, and the saga
+    continues.
+    """
+
+    step: str
+    operator: str
+    justification: str
+    evidence: str
+
+
+class ForceClosed(BaseLogEntry, frozen=True, tag="ForceClosed"):
+    """A saga log entry recording that an operator closed a parked saga without running any further step.
+
+    Nothing is compensated either.
+    """
+
+    operator: str
+    justification: str
+
+
+class Ended(BaseLogEntry, frozen=True, tag="Ended"):
+    """A saga log entry recording that the saga finished, with the outcome `completed` or `undone`."""
+
+    outcome: str
+
+
+AnyLogEntry = (
+    Started
+    | TakenOver
+    | StepDone
+    | StepRejected
+    | StepFailed
+    | PivotDecided
+    | UndoDecided
+    | UndoDone
+    | UndoFailed
+    | CancelRequested
+    | Parked
+    | Resumed
+    | Skipped
+    | ForceClosed
+    | Ended
+)

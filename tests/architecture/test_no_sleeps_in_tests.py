@@ -1,0 +1,28 @@
+"""A lint test that forbids fixed sleeps in tests, except in loops, in fake clocks and `sleep(0)`."""
+
+import ast
+from collections.abc import Iterator
+
+from tests.architecture.source_files import callee_name, modules
+
+
+def sleeps_outside_loops(node: ast.AST, looping: bool = False) -> Iterator[int]:
+    """Yield the line numbers of non-zero `sleep` calls, except in a loop or in a clock's own `sleep` method."""
+    looping = looping or (isinstance(node, ast.AsyncFunctionDef) and node.name == "sleep")
+    if isinstance(node, ast.Call) and callee_name(node) == "sleep" and not looping:
+        zero = bool(node.args) and isinstance(node.args[0], ast.Constant) and node.args[0].value == 0
+        if not zero:
+            yield node.lineno
+    for child in ast.iter_child_nodes(node):
+        yield from sleeps_outside_loops(child, looping or isinstance(node, ast.While | ast.For | ast.AsyncFor))
+
+
+def test_no_test_sleeps_for_a_duration() -> None:
+    found = [f"{path}:{line}" for path, tree in modules("tests") for line in sleeps_outside_loops(tree)]
+    assert found == []
+
+
+def test_a_sleep_outside_a_loop_is_found() -> None:
+    assert list(sleeps_outside_loops(ast.parse("async def test():\n    await asyncio.sleep(0.1)")))
+    assert not list(sleeps_outside_loops(ast.parse("while not ready():\n    await asyncio.sleep(0.1)")))
+    assert not list(sleeps_outside_loops(ast.parse("await asyncio.sleep(0)")))

@@ -1,0 +1,8 @@
+"""A card encryption key pair for the test run, like the one that `dockyard up` generates for a platform."""
+
+from libs.runtime.clock import SystemClock
+from libs.runtime.envelope_encryption import EnvelopeDecryptor, EnvelopeEncryptor, generate_key_pair
+
+PRIVATE_KEY, PUBLIC_KEY = generate_key_pair()
+DECRYPTOR = EnvelopeDecryptor([PRIVATE_KEY])
+ENCRYPTOR = EnvelopeEncryptor(PUBLIC_KEY, SystemClock().monotonic)

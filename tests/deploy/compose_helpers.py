@@ -1,0 +1,216 @@
+"""Test helpers that run docker-compose.yml as a project with its own name and ports."""
+
+import json
+import os
+import shutil
+import signal
+import subprocess
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import contextmanager
+from dataclasses import dataclass, field
+from pathlib import Path
+from typing import Any
+
+import httpx
+
+from dockyard.local.polling import wait_until
+from libs.runtime.clock import SystemClock
+from libs.topology import SERVICE_NAMES, SERVICES
+
+ROOT = Path(__file__).parents[2]
+UP_TIMEOUT_SECONDS = 300.0
+TRACE_TIMEOUT_SECONDS = 60.0
+# The long-running containers that have a health check.
+LONG_RUNNING_SERVICES = ("postgres", "redis", *(service.name for service in SERVICES))
+
+
+class DockerUnavailableError(Exception):
+    """Error raised when no Docker engine is reachable or Compose is not installed."""
+
+
+@dataclass(frozen=True, slots=True)
+class DockerCli:
+    """A wrapper around the Docker command-line client and the installed version of Compose."""
+
+    client: str
+    compose: tuple[str, ...]
+
+    @classmethod
+    def find(cls) -> "DockerCli":
+        """Find a working Docker client and Compose command, or raise `DockerUnavailableError`."""
+        client = os.environ.get("DOCKER") or shutil.which("docker")
+        if client is None or _fails([client, "info"]):
+            raise DockerUnavailableError("cannot reach a Docker engine: start one, or set DOCKER and DOCKER_HOST")
+        sibling = str(Path(client).with_name("docker-compose"))
+        for compose in ((client, "compose"), (sibling,), ("docker-compose",)):
+            if shutil.which(compose[0]) and not _fails([*compose, "version"]):
+                return cls(client, compose)
+        raise DockerUnavailableError("docker compose is not installed")
+
+    def run(self, *arguments: str, environ: Mapping[str, str] | None = None) -> str:
+        return _check_output([self.client, *arguments], environ)
+
+    def build(self, version: str = "local", tree: Path = ROOT) -> None:
+        """Build the service image and the CLI image from a checkout."""
+        _check_output([str(tree / "deploy" / "images")], {"DOCKER": self.client, "DOCKYARD_VERSION": version})
+
+
+@dataclass(slots=True)
+class ComposeProject:
+    """A handle that controls one instance of the platform in Docker Compose.
+
+    Attributes:
+        ports: The first two digits of the HTTP and gRPC ports on the host.
+    """
+
+    docker: DockerCli
+    name: str
+    ports: tuple[int, int]
+    environ: dict[str, str] = field(default_factory=dict)
+
+    def compose(self, *arguments: str) -> str:
+        return _check_output([*self._command, *arguments], self._environ)
+
+    @property
+    def _command(self) -> list[str]:
+        return [*self.docker.compose, "--project-name", self.name]
+
+    @property
+    def _environ(self) -> dict[str, str]:
+        http, grpc = self.ports
+        port_environ = {"DOCKYARD_PORT_PREFIX": str(http), "DOCKYARD_GRPC_PORT_PREFIX": str(grpc)}
+        return {**port_environ, "COMPOSE": " ".join(self._command), **self.environ}
+
+    def backup(self, file: Path) -> None:
+        with file.open("wb") as out:
+            subprocess.run([ROOT / "deploy" / "backup"], env={**os.environ, **self._environ}, stdout=out, check=True)
+
+    def restore(self, file: Path) -> None:
+        """Restore the databases from a backup file, and wait until every service is healthy."""
+        with file.open("rb") as backup:
+            subprocess.run([ROOT / "deploy" / "restore"], env={**os.environ, **self._environ}, stdin=backup, check=True)
+        self.up()
+
+    def up(self, *services: str) -> None:
+        """Start the containers that are not running, and wait until every service is healthy."""
+        self.compose("up", "--detach", "--no-build", *services)
+        assert wait_until(self._is_all_healthy, SystemClock(), UP_TIMEOUT_SECONDS), (
+            f"not healthy:\n{self.compose('ps')}"
+        )
+
+    def trace_an_order(self) -> str:
+        """Order a sample product, search Jaeger for the order, and return the URL of its trace.
+
+        Fails unless the order is confirmed and one trace has spans of every service.
+        """
+        order = self.run_cli("order", "place", "lamp=1")
+        assert order["status"] == "confirmed", order
+        with httpx.Client(base_url=f"http://127.0.0.1:{self.ports[0]}86", timeout=60, trust_env=False) as jaeger:
+            search = {"service": "order", "tags": json.dumps({"dockyard.order.id": order["order_id"]})}
+            traces: list[dict[str, Any]] = []
+
+            def is_complete() -> bool:
+                traces[:] = jaeger.get("/api/traces", params=search).raise_for_status().json()["data"]
+                return [{item["serviceName"] for item in trace["processes"].values()} for trace in traces] == [
+                    {*SERVICE_NAMES}
+                ]
+
+            assert wait_until(is_complete, SystemClock(), TRACE_TIMEOUT_SECONDS), (
+                f"Jaeger has no complete trace: {traces}"
+            )
+            return str(jaeger.base_url.join(f"/trace/{traces[0]['traceID']}"))
+
+    def replace(self, job: str, service: str) -> None:
+        """Run a one-off Compose job, then recreate a service and wait until it is healthy.
+
+        The new container uses the image version and settings in `environ`.
+        """
+        self.compose("up", "--no-deps", "--no-build", "--exit-code-from", job, job)
+        self.compose("up", "--detach", "--no-deps", "--no-build", service)
+        assert wait_until(lambda: self.is_healthy(service), SystemClock(), UP_TIMEOUT_SECONDS), (
+            f"{service} is not healthy"
+        )
+
+    def down(self) -> None:
+        self.compose("down", "--volumes", "--remove-orphans", "--timeout", "20")
+
+    def _is_all_healthy(self) -> bool:
+        return all(self.is_healthy(name) for name in LONG_RUNNING_SERVICES)
+
+    def is_healthy(self, service: str) -> bool:
+        return str(self.state(service)["Health"]["Status"]) == "healthy"
+
+    def container(self, service: str) -> str:
+        return self.compose("ps", "--all", "--quiet", service).strip()
+
+    def state(self, service: str) -> Mapping[str, Any]:
+        return dict(json.loads(self.docker.run("inspect", "--format", "{{json .State}}", self.container(service))))
+
+    def kill(self, service: str) -> int:
+        """Kill a container's process with SIGKILL and return its pid. Docker restarts the container."""
+        pid = int(self.state(service)["Pid"])
+        os.kill(pid, signal.SIGKILL)
+        return pid
+
+    def write_target(self, directory: Path) -> Path:
+        """Write a `--target` file for a CLI on the host, and return its path.
+
+        The file has no database URLs, because the host cannot reach the databases.
+        """
+        http, grpc = self.ports
+        services = {
+            item.name: {
+                "host": "127.0.0.1",
+                "http_port": http * 100 + item.http_port % 100,
+                "grpc_port": grpc * 100 + item.grpc_port % 100 if item.grpc_port else 0,
+            }
+            for item in SERVICES
+        }
+        path = directory / f"{self.name}.json"
+        path.write_text(json.dumps({"services": services}))
+        return path
+
+    def run_cli(self, *arguments: str) -> dict[str, Any]:
+        """Run a `dockyard` command in the tools container, and return its JSON output."""
+        return dict(json.loads(self.compose("run", "--rm", "-T", "dockyard", *arguments, "--json")))
+
+    def peak_memory_mib(self) -> dict[str, float]:
+        """Return the peak memory usage of each long-running container so far, in MiB."""
+        peaks = {}
+        for name in LONG_RUNNING_SERVICES:
+            container = self.docker.run("inspect", "--format", "{{.Id}}", self.container(name)).strip()
+            peaks[name] = _peak_bytes(container) / 2**20
+        return peaks
+
+
+@contextmanager
+def compose_project(docker: DockerCli, name: str, ports: tuple[int, int], **environ: str) -> Iterator[ComposeProject]:
+    """Run a Compose project for the duration of a `with` block, then delete its containers and volumes."""
+    project = ComposeProject(docker, name, ports, environ)
+    try:
+        project.up()
+        yield project
+    finally:
+        project.down()
+
+
+def _peak_bytes(container: str) -> int:
+    """Return a container's peak memory usage from cgroup v1 or v2, or 0 if it is not available."""
+    for pattern in (f"memory/**/{container}/memory.max_usage_in_bytes", f"**/*{container}*/memory.peak"):
+        for path in Path("/sys/fs/cgroup").glob(pattern):
+            return int(path.read_text())
+    return 0
+
+
+def _fails(command: Sequence[str]) -> bool:
+    return subprocess.run(command, capture_output=True, check=False).returncode != 0
+
+
+def _check_output(command: Sequence[str], environ: Mapping[str, str] | None = None) -> str:
+    """Run a command and return its standard output. If it fails, raise `RuntimeError` with all its output."""
+    result = subprocess.run(
+        command, cwd=ROOT, env={**os.environ, **(environ or {})}, capture_output=True, text=True, check=False
+    )
+    if result.returncode != 0:
+        raise RuntimeError(f"{' '.join(command)} exited with {result.returncode}:\n{result.stdout}{result.stderr}")
+    return result.stdout

@@ -1,0 +1,43 @@
+"""Checks that the alerts, dashboards and scrape targets match the code, without running Prometheus."""
+
+import re
+
+from libs.telemetry import metrics
+from libs.topology import SERVICES
+from services.order.adapters.participant_contracts import CONTRACTS
+from tests.deploy.observability.stack_launcher import CONFIG_DIR, ROOT
+
+METRIC_PATTERN = re.compile(r"\bdockyard_[a-z_]+")
+
+
+def test_alerts_and_dashboards_reference_existing_metrics() -> None:
+    families = [family for family in metrics.REGISTRY.collect() if family.name.startswith("dockyard")]
+    suffixes = {"counter": ("_total",), "gauge": ("",), "histogram": ("_bucket", "_count", "_sum")}
+    known = {family.name + suffix for family in families for suffix in suffixes[family.type]}
+    for path in (CONFIG_DIR / "alerts.yml", *(CONFIG_DIR / "dashboards").glob("*.json")):
+        referenced = set(METRIC_PATTERN.findall(path.read_text()))
+        assert referenced and referenced <= known, path.name
+
+
+def test_dashboard_shows_participant_command_latency() -> None:
+    """Check that a dashboard's method filter matches each participant's streaming command RPC."""
+    dashboards = " ".join(path.read_text() for path in (CONFIG_DIR / "dashboards").glob("*.json"))
+    patterns = re.findall(r'dockyard_grpc_call_duration_seconds_bucket{method=~\\"([^"\\]+)', dashboards)
+    for contract in CONTRACTS.values():
+        request = contract.stream_request.DESCRIPTOR  # type: ignore[attr-defined]
+        (service,) = request.file.services_by_name.values()
+        (method,) = (item.name for item in service.methods if item.input_type is request)
+        assert any(re.fullmatch(pattern, f"{service.full_name}/{method}") for pattern in patterns), service.full_name
+
+
+def test_every_alert_has_a_runbook() -> None:
+    alerts = re.findall(r"- alert: (\w+)", (CONFIG_DIR / "alerts.yml").read_text())
+    _, _, runbook = (ROOT / "docs" / "observability.md").read_text().partition("## Alerts")
+    assert re.findall(r"^### (\w+)$", runbook, re.MULTILINE) == alerts
+
+
+def test_prometheus_targets_match_compose() -> None:
+    compose, targets = (ROOT / "docker-compose.yml").read_text(), (CONFIG_DIR / "targets.yml").read_text()
+    for service in SERVICES:
+        assert f'["{service.name}-admin:{service.admin_http_port}"]' in targets
+        assert f"{{aliases: [{service.name}-admin]}}" in compose

@@ -1,0 +1,51 @@
+"""A Schemathesis check that the API accepts the requests that its OpenAPI document allows.
+
+A rejection is tolerated if it depends on the server's state or on a rule that JSON Schema cannot express.
+`test_openapi_conformance.py` loads the check.
+"""
+
+from collections.abc import Mapping
+from typing import Any
+
+import schemathesis
+from schemathesis import Case, CheckContext, Response
+from schemathesis.openapi.checks import RejectedPositiveData
+from schemathesis.specs.openapi.checks import positive_data_acceptance
+
+# Problem codes that depend on the server's state, and the state that each depends on.
+STATE_DEPENDENT_CODES: Mapping[str, str] = {
+    "idempotency-key-reused": "the idempotency keys used so far",
+    "naive-not-allowed": "whether naive checkouts are enabled",
+    "page-token-invalid": "the page tokens issued so far",
+    "position-invalid": "the positions returned by writes",
+    "unknown-card": "the known card tokens",
+}
+# By operation: a list in the body, and the field that must be unique in it. JSON Schema cannot express this.
+UNIQUE_FIELDS: Mapping[str, tuple[str, str]] = {
+    "POST /v1/carriers": ("zones", "zone"),
+    "POST /v1/products": ("products", "sku"),
+    "POST /v1/deductions": ("lines", "sku"),
+    "POST /v1/orders": ("lines", "sku"),
+}
+# Nor can it express that this query parameter must be a version number or a valid timestamp.
+AS_OF_PARAMETER = "as_of"
+
+
+@schemathesis.check
+def accepts_documented_requests(context: CheckContext, response: Response, case: Case[Any]) -> bool | None:
+    """Run Schemathesis's `positive_data_acceptance` check, but allow rejections that no schema can predict."""
+    try:
+        return positive_data_acceptance(context, response, case)
+    except RejectedPositiveData:
+        if response.json()["code"] in STATE_DEPENDENT_CODES or _breaks_rule_outside_schema(case):
+            return None
+        raise
+
+
+def _breaks_rule_outside_schema(case: Case[Any]) -> bool:
+    if case.operation.label not in UNIQUE_FIELDS:
+        return AS_OF_PARAMETER in (case.query or {})
+    list_name, field = UNIQUE_FIELDS[case.operation.label]
+    body: Any = case.body
+    values = [item[field] for item in body[list_name]]
+    return len(set(values)) < len(values)

@@ -1,0 +1,83 @@
+"""A graceful degradation test: while inventory is down, products are served stale and orders stay pending."""
+
+import signal
+from collections.abc import Iterator
+
+import asyncpg
+import grpc
+import pytest
+
+from dockyard.local.options import PlatformOptions
+from dockyard.local.polling import wait_until
+from dockyard_contracts.order.v1 import products_pb2, products_pb2_grpc
+from libs.runtime.clock import SystemClock
+from tests.conftest import PlatformFactory
+from tests.e2e.conftest import open_shop
+from tests.e2e.platform_client import PlatformClient
+from tests.waiting import WAIT_TIMEOUT_SECONDS, until
+
+
+@pytest.fixture(scope="module")
+def private_shop(start_platform: PlatformFactory) -> Iterator[PlatformClient]:
+    with start_platform(PlatformOptions()) as platform, open_shop(platform) as shop:
+        yield shop
+
+
+async def wait_for_stock_copy(shop: PlatformClient, lamps: int) -> None:
+    """Wait until the order service has copied this stock of lamps. An earlier copy may show an order in flight."""
+    connection = await asyncpg.connect(shop.platform.database_urls["order"])
+    query = "SELECT available = $1 FROM catalogue WHERE sku = 'lamp'"
+    await until(lambda: connection.fetchval(query, lamps))
+    await connection.close()
+
+
+def get_availability(shop: PlatformClient, sku: str = "lamp") -> tuple[int | None, bool, bool]:
+    """Return a product's available stock, whether it is marked stale, and whether it has an `Age` header."""
+    response = shop.get("order", f"/v1/products/{sku}")
+    assert response.status_code == 200, response.text
+    headers = response.headers
+    return response.json()["available"], headers.get("Dockyard-Stale") == "true", int(headers.get("Age", -1)) >= 0
+
+
+async def get_product_over_grpc(shop: PlatformClient) -> products_pb2.GetProductResponse:
+    async with grpc.aio.insecure_channel(shop.platform.services["order"].grpc_address) as channel:
+        stub = products_pb2_grpc.ProductServiceStub(channel)
+        response: products_pb2.GetProductResponse = await stub.GetProduct(products_pb2.GetProductRequest(sku="lamp"))
+        return response
+
+
+@pytest.mark.parametrize("failure", ["frozen", "stopped"])
+async def test_products_are_served_stale_while_inventory_is_down(private_shop: PlatformClient, failure: str) -> None:
+    async def is_fresh_over_grpc() -> bool:
+        return not (await get_product_over_grpc(private_shop)).stale
+
+    available = private_shop.get("inventory", "/v1/products/lamp").json()["on_hand"]
+    await wait_for_stock_copy(private_shop, available)
+    assert wait_until(
+        lambda: get_availability(private_shop) == (available, False, False), SystemClock(), WAIT_TIMEOUT_SECONDS
+    )
+    await until(is_fresh_over_grpc)
+
+    pending_order = {}
+    if failure == "stopped":
+        private_shop.platform.stop("inventory")
+    else:
+        private_shop.platform.kill("inventory", signal.SIGSTOP)
+    try:
+        assert get_availability(private_shop) == (available, True, True)
+        response = await get_product_over_grpc(private_shop)
+        assert (response.product.available, response.stale, response.HasField("age")) == (available, True, True)
+        assert private_shop.get("order", "/v1/products/kite").status_code == 503, "an uncached product may still exist"
+        if failure == "stopped":
+            pending_order = private_shop.place(wait=1, lines={"rope": 1}).json()
+            assert pending_order["status"] == "pending"
+    finally:
+        if failure == "stopped":
+            private_shop.platform.restart("inventory")
+        else:
+            private_shop.platform.kill("inventory", signal.SIGCONT)
+    if pending_order:
+        private_shop.wait_for_status(pending_order["order_id"], "confirmed")
+    assert wait_until(
+        lambda: get_availability(private_shop) == (available, False, False), SystemClock(), WAIT_TIMEOUT_SECONDS
+    )

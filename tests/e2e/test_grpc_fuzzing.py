@@ -1,0 +1,118 @@
+"""Fuzz tests of all gRPC methods: no input may cause INTERNAL, UNKNOWN or an error in the service's log."""
+
+import os
+from collections import Counter
+from collections.abc import Iterator
+from random import Random  # noqa: TID251  # seeded, so runs are reproducible
+
+import grpc
+import pytest
+
+from dockyard.grpc_reflection_client import ReflectionClient
+from dockyard.local.platform import LocalPlatform
+from dockyard_contracts.coordination.v1 import coordination_pb2
+from dockyard_contracts.inventory.v1 import inventory_pb2
+from dockyard_contracts.messages.v1 import messages_pb2
+from dockyard_contracts.order.v1 import admin_pb2, order_pb2, products_pb2, projections_pb2
+from dockyard_contracts.payment.v1 import payment_pb2
+from dockyard_contracts.shipping.v1 import shipping_pb2
+from libs.topology import HOST
+from tests.e2e.random_protobuf_messages import GARBAGE, random_message
+
+CALLS = int(os.environ.get("DOCKYARD_FUZZ_CALLS", "20"))
+CALL_TIMEOUT_SECONDS = 30.0
+CONTRACTS = {
+    "order": (order_pb2, products_pb2, admin_pb2, projections_pb2, coordination_pb2, messages_pb2),
+    "inventory": (inventory_pb2, messages_pb2),
+    "payment": (payment_pb2, messages_pb2),
+    "shipping": (shipping_pb2, messages_pb2),
+}
+ADMIN_METHOD_PREFIXES = tuple(
+    f"{service.full_name}/"
+    for contract in (admin_pb2, projections_pb2, messages_pb2)
+    for service in contract.DESCRIPTOR.services_by_name.values()
+)
+# DEADLINE_EXCEEDED is allowed because a request can specify a long wait.
+ALLOWED_STATUS_CODES = {
+    "OK",
+    "INVALID_ARGUMENT",
+    "NOT_FOUND",
+    "FAILED_PRECONDITION",
+    "ABORTED",
+    "UNAVAILABLE",
+    "DEADLINE_EXCEEDED",
+}
+
+
+def methods() -> Iterator[tuple[str, str]]:
+    for service, contracts in CONTRACTS.items():
+        for contract in contracts:
+            for descriptor in contract.DESCRIPTOR.services_by_name.values():
+                yield from ((service, f"{descriptor.full_name}/{method.name}") for method in descriptor.methods)
+
+
+def port_for(platform: LocalPlatform, service: str, method: str) -> int:
+    process = platform.services[service]
+    return process.admin_grpc_port if method.startswith(ADMIN_METHOD_PREFIXES) else process.grpc_port
+
+
+@pytest.fixture(scope="module")
+def initial_log_sizes(fuzz_platform: LocalPlatform) -> dict[str, int]:
+    """Return the size of each service's log before the fuzzing starts."""
+    return {service: fuzz_platform.home.log(service).stat().st_size for service in CONTRACTS}
+
+
+@pytest.mark.usefixtures("initial_log_sizes")
+@pytest.mark.parametrize(("service", "method"), list(methods()))
+def test_fuzzed_requests_never_cause_internal_errors(service: str, method: str, fuzz_platform: LocalPlatform) -> None:
+    rng = Random(method)  # noqa: S311
+    name, _, method_name = method.partition("/")
+    request_type = next(
+        contract.DESCRIPTOR.services_by_name[name.rpartition(".")[2]].methods_by_name[method_name].input_type
+        for contract in CONTRACTS[service]
+        if name.rpartition(".")[2] in contract.DESCRIPTOR.services_by_name
+    )
+    sent = [*GARBAGE, b"", *(random_message(request_type, rng).SerializeToString() for _ in range(CALLS))]
+    with grpc.insecure_channel(f"{HOST}:{port_for(fuzz_platform, service, method)}") as channel:
+        # Read every response: a unary call to a streaming method hangs until its deadline if there are two.
+        call = channel.unary_stream(f"/{method}", request_serializer=lambda sent: sent, response_deserializer=bytes)
+        statuses = {message: _call_status(call, message) for message in sent}
+    unexpected = {
+        message: status for message, status in statuses.items() if status.partition(":")[0] not in ALLOWED_STATUS_CODES
+    }
+    assert unexpected == {}, Counter(statuses.values())
+    # An empty request is valid or invalid, but never NOT_FOUND: it identifies no resource.
+    assert statuses[b""].partition(":")[0] in {"OK", "INVALID_ARGUMENT"}, statuses[b""]
+
+
+def _call_status(call: "grpc.UnaryStreamMultiCallable[bytes, bytes]", message: bytes) -> str:
+    try:
+        list(call(message, timeout=CALL_TIMEOUT_SECONDS))
+    except grpc.RpcError as error:
+        return f"{error.code().name}: {error.details()}"
+    return "OK"
+
+
+@pytest.mark.parametrize("service", CONTRACTS)
+def test_every_reflected_method_is_fuzzed(service: str, fuzz_platform: LocalPlatform) -> None:
+    fuzzed_methods = {
+        (method, port_for(fuzz_platform, service, method)) for owner, method in methods() if owner == service
+    }
+    reflected: set[tuple[str, int]] = set()
+    for port in {port for _, port in fuzzed_methods}:
+        with grpc.insecure_channel(f"{HOST}:{port}") as channel:
+            reflected |= {
+                (name, port)
+                for name in ReflectionClient(channel, service).list_methods()
+                if name.startswith("dockyard.")
+            }
+    assert reflected == fuzzed_methods
+
+
+# Must run last. A batch reports a result per command, so an internal error may show only in the log.
+@pytest.mark.parametrize("service", CONTRACTS)
+def test_fuzzed_requests_log_no_errors(
+    service: str, fuzz_platform: LocalPlatform, initial_log_sizes: dict[str, int]
+) -> None:
+    log = fuzz_platform.home.log(service).read_bytes()[initial_log_sizes[service] :].decode()
+    assert [line for line in log.splitlines() if '"level":"ERROR"' in line] == []

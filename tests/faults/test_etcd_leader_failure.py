@@ -1,0 +1,87 @@
+"""A test that order replicas with their leases in etcd keep working while the etcd leader is killed.
+
+DOCKYARD_FAULT_SECONDS determines how many times the leader is killed.
+"""
+
+import asyncio
+from collections.abc import Iterator
+from pathlib import Path
+
+import pytest
+
+from dockyard.audit.runner import audit_databases
+from dockyard.drill.environment import INITIAL_STOCK, PARCELS_PER_DAY
+from dockyard.drill.failover_load_client import FailoverLoadClient
+from dockyard.load.order_generator import OrderGenerator, OrderSize
+from dockyard.load.seed import seed_platform
+from dockyard.local.options import PlatformOptions
+from dockyard.local.platform import LocalPlatform
+from libs.runtime.clock import SystemClock
+from libs.topology import HOST
+from tests.conftest import PlatformFactory
+from tests.etcd_cluster import EtcdCluster, find_etcd, running_etcd
+from tests.faults.faulty_platform import FAULT_SECONDS
+from tests.waiting import WAIT_TIMEOUT_SECONDS, until
+
+CLOCK = SystemClock()
+# One kill for every three seconds of the configured fault duration.
+LEADER_KILLS = max(1, round(FAULT_SECONDS / 3))
+ORDERS_BETWEEN_FAULTS = 20
+# After this time, every lease that was not renewed with the new leader has expired.
+LEASE_SECONDS = 5.0
+CUSTOMERS = 2
+RUN = "lease-store"
+
+pytestmark = pytest.mark.skipif(find_etcd() is None, reason="etcd is not installed")
+
+
+@pytest.fixture
+def etcd(server_directory: Path) -> Iterator[EtcdCluster]:
+    directory = server_directory / "lease-store"
+    directory.mkdir()
+    with running_etcd(directory) as etcd:
+        yield etcd
+
+
+@pytest.fixture
+def platform(start_platform: PlatformFactory, etcd: EtcdCluster) -> Iterator[LocalPlatform]:
+    leases = {"order": {"DOCKYARD_ORDER_LEASE_STORE_URL": etcd.url}}
+    with start_platform(PlatformOptions(replicas={"order": 2}, environ=leases)) as platform:
+        yield platform
+
+
+async def test_orders_continue_across_etcd_leader_failures(platform: LocalPlatform, etcd: EtcdCluster) -> None:
+    addresses = {name: (process.host, process.http_port) for name, process in platform.addresses.items()}
+    await seed_platform(addresses, CLOCK, run_id=RUN, stock=INITIAL_STOCK, parcels_per_day=PARCELS_PER_DAY)
+    processes = {name: (HOST, process.http_port) for name, process in platform.replicas("order").items()}
+    customers, stop = (
+        FailoverLoadClient(processes, iter(OrderGenerator(1, {}, OrderSize.ONE, RUN)), CLOCK),
+        asyncio.Event(),
+    )
+
+    async def wait_for_orders() -> None:
+        results = customers.results
+        target = len(results.finished) + ORDERS_BETWEEN_FAULTS
+
+        async def have_finished() -> bool:
+            return len(results.finished) >= target or bool(results.failed)
+
+        await until(have_finished)
+
+    async with asyncio.TaskGroup() as group:
+        group.create_task(customers.run(CUSTOMERS, stop))
+        try:
+            for _ in range(LEADER_KILLS):
+                leader = await asyncio.to_thread(etcd.find_leader)
+                assert leader is not None
+                etcd.kill(leader)
+                await asyncio.sleep(LEASE_SECONDS)
+                await wait_for_orders()
+                etcd.start(leader)
+                await asyncio.to_thread(etcd.wait_ready)
+                await wait_for_orders()
+        finally:
+            stop.set()
+    assert customers.results.failed == []
+    report = await audit_databases(platform.database_urls, CLOCK, WAIT_TIMEOUT_SECONDS, print)
+    assert (report.settled, report.violations) == (True, ())

@@ -1,0 +1,90 @@
+"""Hostile HTTP clients that send oversized or deeply nested requests from a single machine.
+
+`python -m tests.hostile_client_benchmark.http_attacks ATTACK HOST PORT` prints "ready" once the attack has warmed up,
+and runs until it is killed.
+"""
+
+import asyncio
+import json
+import os
+import sys
+from collections.abc import Awaitable, Callable, Iterable, Mapping
+from contextlib import suppress
+
+import uvloop
+
+from dockyard.load.http_client import encode_post
+
+HUGE_BYTES = 60_000_000
+CHUNK_BYTES = 1_000_000
+BODIES_PER_SECOND = 6
+NESTED_LEVELS = 100_000
+# How long an attack runs before it is reported as ready.
+WARM_UP_SECONDS = 2.0
+# The time limit for sending one request and reading its response.
+RESPONSE_TIMEOUT_SECONDS = 5.0
+READY = "ready"
+
+LINE = {"sku": "lamp", "quantity": 1}
+UNKNOWN_KEYS = {"lines": [LINE | {f"k{number}": 0 for number in range(230)}] * 100}
+EMPTY_LINES = b'{"lines":[' + b"{}," * 79_999 + b"{}]}"
+
+Attack = Callable[[str, int], Awaitable[None]]
+
+
+async def send(host: str, port: int, chunks: Iterable[bytes]) -> None:
+    """Send the chunks on a new connection and read the response. Ignore connection errors and timeouts."""
+    with suppress(OSError, TimeoutError):
+        reader, writer = await asyncio.open_connection(host, port)
+        try:
+            async with asyncio.timeout(RESPONSE_TIMEOUT_SECONDS):
+                for chunk in chunks:
+                    writer.write(chunk)
+                    await writer.drain()
+                await reader.read(65536)
+        finally:
+            writer.transport.abort()
+
+
+def oversized_request_attack(start: bytes) -> Attack:
+    """Return an attack that sends one request after another, each `start` followed by 60 MB of padding."""
+    chunks = [start, *[b"a" * CHUNK_BYTES] * (HUGE_BYTES // CHUNK_BYTES)]
+
+    async def attack(host: str, port: int) -> None:
+        while True:
+            await send(host, port, chunks)
+
+    return attack
+
+
+def repeated_body_attack(body: bytes) -> Attack:
+    async def attack(host: str, port: int) -> None:
+        request = encode_post(host, "/v1/orders", body, key="attack")
+        async with asyncio.TaskGroup() as group:
+            while True:
+                group.create_task(send(host, port, [request]))
+                await asyncio.sleep(1 / BODIES_PER_SECOND)
+
+    return attack
+
+
+ATTACKS: Mapping[str, Attack] = {
+    "headers of 60 MB": oversized_request_attack(b"GET /healthz HTTP/1.1\r\nHost: a\r\nA: "),
+    "bodies of 60 MB": oversized_request_attack(
+        b"POST /v1/orders HTTP/1.1\r\nHost: a\r\nContent-Length: %d\r\n\r\n" % HUGE_BYTES
+    ),
+    "unknown keys": repeated_body_attack(json.dumps(UNKNOWN_KEYS, separators=(",", ":")).encode()),
+    "80,000 lines": repeated_body_attack(EMPTY_LINES),
+    "100,000 levels": repeated_body_attack(b"[" * NESTED_LEVELS),
+}
+
+
+async def main(attack: str, host: str, port: int) -> None:
+    asyncio.get_running_loop().call_later(WARM_UP_SECONDS, lambda: print(READY, flush=True))
+    await ATTACKS[attack](host, port)
+
+
+if __name__ == "__main__":
+    # Give the server priority on the CPU, so that the benchmark measures the server's work and not the attacker's.
+    os.nice(19)
+    uvloop.run(main(sys.argv[1], sys.argv[2], int(sys.argv[3])))

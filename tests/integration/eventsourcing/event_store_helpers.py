@@ -1,0 +1,74 @@
+"""Helpers that write and read event streams in tests."""
+
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager
+from datetime import UTC, datetime
+
+import asyncpg
+
+from libs.eventsourcing.position import START_POSITION
+from libs.eventsourcing.projection_updater import PROJECTIONS_DDL
+from libs.eventsourcing.store import (
+    EVENTS_DDL,
+    AppendRequest,
+    AppendResult,
+    EventPage,
+    NewEvent,
+    PostgresEventStore,
+    VersionConflictResult,
+)
+from libs.runtime.database import Database
+
+NOON = datetime(2026, 1, 31, 12, tzinfo=UTC)
+
+
+async def create_schema(url: str) -> None:
+    await execute_all(url, *EVENTS_DDL, *PROJECTIONS_DDL)
+
+
+async def execute_all(url: str, *statements: str) -> None:
+    connection = await asyncpg.connect(url)
+    for statement in statements:
+        await connection.execute(statement)
+    await connection.close()
+
+
+async def append_events(
+    database: Database, stream_id: str, *types: str, after: int = 0
+) -> AppendResult | VersionConflictResult:
+    """Append events of these types to a stream, with `after` as the expected version."""
+    async with database.transaction() as connection:
+        events = [NewEvent(type_, b"{}", NOON) for type_ in types or ("Placed",)]
+        (outcome,) = await PostgresEventStore(connection).append([AppendRequest(stream_id, after, events)])
+    return outcome
+
+
+async def read_page(database: Database, after: int = START_POSITION, limit: int = 1000) -> EventPage:
+    async with database.read() as connection:
+        return await PostgresEventStore(connection).read_after(after, limit)
+
+
+async def visible_events(database: Database, after: int = START_POSITION) -> list[str]:
+    """Return the stream id and version of each event that a reader sees after this position."""
+    return [f"{event.stream_id} {event.version}" for event in (await read_page(database, after)).events]
+
+
+@asynccontextmanager
+async def open_transaction(url: str, *statements: str) -> AsyncIterator[asyncpg.Connection]:
+    """Open a transaction on a separate connection, run the statements, and leave it uncommitted."""
+    connection = await asyncpg.connect(url)
+    try:
+        await connection.execute("BEGIN")
+        for statement in statements:
+            await connection.execute(statement)
+        yield connection
+    finally:
+        await connection.close()
+
+
+def insert_event_sql(stream_id: str, version: int = 1) -> str:
+    """Return an SQL statement that inserts one event."""
+    return (
+        "INSERT INTO events (stream_id, version, type, data, traceparent, recorded_at)"  # noqa: S608  (test constants)
+        f" VALUES ('{stream_id}', {version}, 'Placed', '{{}}', '', now())"
+    )

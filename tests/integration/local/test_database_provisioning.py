@@ -1,0 +1,170 @@
+"""Tests of provisioning a database and an unprivileged role for each service."""
+
+import asyncio
+import secrets
+from collections.abc import AsyncIterator
+from dataclasses import replace
+from pathlib import Path
+
+import asyncpg
+import pytest
+import pytest_asyncio
+
+from dockyard.local.database_provisioning import DatabaseSpec, build_database_url, provision_databases
+from dockyard.local.errors import HostEnvironmentError
+from libs.runtime.migrate import migrate
+
+MIGRATION = """
+from alembic import op
+
+revision = "0001"
+down_revision = None
+
+
+def upgrade() -> None:
+    op.execute("CREATE TABLE lamps (name text)")
+"""
+
+
+@pytest.fixture
+def migrations(tmp_path: Path) -> Path:
+    (tmp_path / "versions").mkdir()
+    (tmp_path / "versions" / "0001_lamps.py").write_text(MIGRATION)
+    return tmp_path
+
+
+@pytest.fixture
+def prefix() -> str:
+    return f"t_{secrets.token_hex(4)}"
+
+
+@pytest_asyncio.fixture
+async def admin(postgres_server: str, prefix: str) -> AsyncIterator["asyncpg.Connection[asyncpg.Record]"]:
+    """Yield an admin connection, and afterwards drop every database and role whose name starts with `prefix`."""
+    connection = await asyncpg.connect(postgres_server)
+    yield connection
+    for (name,) in await connection.fetch("SELECT datname FROM pg_database WHERE starts_with(datname, $1)", prefix):
+        await connection.execute(f"DROP DATABASE {name} WITH (FORCE)")
+    roles = await connection.fetch("SELECT rolname FROM pg_roles WHERE starts_with(rolname, $1)", prefix)
+    for (name,) in roles:
+        await connection.execute(f"DROP OWNED BY {name}")
+    for (name,) in roles:
+        await connection.execute(f"DROP ROLE {name}")
+    await connection.close()
+
+
+@pytest.fixture
+def specs(prefix: str) -> list[DatabaseSpec]:
+    return [DatabaseSpec(name, f"{prefix}_{name}", f"secret-of-{name}") for name in ("lamps", "desks")]
+
+
+async def fetch_value(url: str, query: str) -> object:
+    connection = await asyncpg.connect(url)
+    try:
+        return await connection.fetchval(query)
+    finally:
+        await connection.close()
+
+
+async def test_each_service_owns_its_database_and_cannot_see_the_others(
+    admin: "asyncpg.Connection[asyncpg.Record]", postgres_server: str, specs: list[DatabaseSpec]
+) -> None:
+    urls = await provision_databases(postgres_server, specs)
+
+    assert await fetch_value(urls["lamps"], "SELECT NOT rolsuper FROM pg_roles WHERE rolname = current_user")
+    assert await fetch_value(urls["lamps"], "SHOW lc_collate") == "C" if await _has_lc_collate(admin) else True
+    lamps, desks = specs
+    with pytest.raises(asyncpg.InsufficientPrivilegeError):
+        await asyncpg.connect(build_database_url(postgres_server, desks.name, lamps.name, lamps.password))
+
+
+async def _has_lc_collate(admin: "asyncpg.Connection[asyncpg.Record]") -> bool:
+    """Return whether the server has the `lc_collate` setting, which PostgreSQL 16 removed."""
+    return bool(await admin.fetchval("SELECT EXISTS (SELECT FROM pg_settings WHERE name = 'lc_collate')"))
+
+
+async def test_existing_databases_are_left_alone(
+    admin: "asyncpg.Connection[asyncpg.Record]", postgres_server: str, specs: list[DatabaseSpec], migrations: Path
+) -> None:
+    urls = await provision_databases(postgres_server, specs)
+    await migrate(urls["lamps"], migrations)
+
+    assert await provision_databases(postgres_server, specs) == urls
+    assert await fetch_value(urls["lamps"], "SELECT count(*) FROM lamps") == 0
+
+
+async def test_existing_role_gets_the_new_password(
+    admin: "asyncpg.Connection[asyncpg.Record]", postgres_server: str, specs: list[DatabaseSpec]
+) -> None:
+    await provision_databases(postgres_server, specs)
+    new_specs = [replace(spec, password="new") for spec in specs]
+    urls = await provision_databases(postgres_server, new_specs)
+    assert await fetch_value(urls["lamps"], "SELECT 1") == 1
+
+
+async def create_admin(
+    admin: "asyncpg.Connection[asyncpg.Record]", postgres_server: str, name: str, privileges: str
+) -> str:
+    """Create a login role with the given privileges, and return its URL."""
+    await admin.execute(f"CREATE ROLE {name} LOGIN {privileges} PASSWORD 'secret'")
+    return build_database_url(postgres_server, "postgres", name, "secret")
+
+
+async def test_provisioning_does_not_need_a_superuser(
+    admin: "asyncpg.Connection[asyncpg.Record]",
+    postgres_server: str,
+    prefix: str,
+    specs: list[DatabaseSpec],
+    migrations: Path,
+) -> None:
+    url = await create_admin(admin, postgres_server, f"{prefix}_z_admin", "CREATEDB CREATEROLE")
+    urls = await provision_databases(url, specs)
+    await migrate(urls["lamps"], migrations)
+    assert await fetch_value(urls["lamps"], "SELECT current_user::text") == f"{prefix}_lamps"
+
+
+async def test_admin_without_createrole_owns_the_databases(
+    admin: "asyncpg.Connection[asyncpg.Record]",
+    postgres_server: str,
+    prefix: str,
+    specs: list[DatabaseSpec],
+    migrations: Path,
+) -> None:
+    url = await create_admin(admin, postgres_server, f"{prefix}_z_maker", "CREATEDB")
+    first = await provision_databases(url, specs)
+    await migrate(first["lamps"], migrations)
+    assert await fetch_value(first["lamps"], "SELECT current_user::text") == f"{prefix}_z_maker"
+    assert await provision_databases(url, specs) == first
+
+
+async def test_missing_createdb_raises_a_clear_error(
+    admin: "asyncpg.Connection[asyncpg.Record]", postgres_server: str, prefix: str, specs: list[DatabaseSpec]
+) -> None:
+    url = await create_admin(admin, postgres_server, f"{prefix}_z_limited", "NOCREATEDB")
+    with pytest.raises(HostEnvironmentError, match=r"cannot create databases in .*: grant the user CREATEDB"):
+        await provision_databases(url, specs)
+
+
+async def test_unreachable_server_error_hides_the_password(specs: list[DatabaseSpec]) -> None:
+    with pytest.raises(HostEnvironmentError, match="start it, or correct or unset DOCKYARD_POSTGRES_URL") as raised:
+        await provision_databases("postgresql://me:hidden@127.0.0.1:1/postgres", specs)
+    assert "hidden" not in str(raised.value)
+    assert "127.0.0.1:1 (user me)" in str(raised.value)
+
+
+async def test_wrong_password_raises_a_clear_error(
+    admin: "asyncpg.Connection[asyncpg.Record]", postgres_server: str, specs: list[DatabaseSpec]
+) -> None:
+    wrong_url = build_database_url(postgres_server, "postgres", "unknown_role", "hidden")
+    with pytest.raises(HostEnvironmentError, match="password authentication failed"):
+        await provision_databases(wrong_url, specs)
+
+
+async def test_concurrent_reprovisioning_returns_the_same_urls(
+    admin: "asyncpg.Connection[asyncpg.Record]", postgres_server: str, specs: list[DatabaseSpec]
+) -> None:
+    await provision_databases(postgres_server, specs)
+    both = await asyncio.gather(
+        provision_databases(postgres_server, specs), provision_databases(postgres_server, specs)
+    )
+    assert both[0] == both[1]

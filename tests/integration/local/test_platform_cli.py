@@ -1,0 +1,242 @@
+"""Tests of `dockyard up`, `down`, `status` and `logs`, and helpers that run the CLI in a subprocess."""
+
+import json
+import os
+import secrets
+import signal
+import socket
+import subprocess
+import sys
+from collections.abc import Iterator
+from contextlib import contextmanager
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from dockyard.local.service_config import services_at_offset
+from libs.runtime.process_liveness import ProcessIdentity, identify_process, is_alive
+from tests import forked_module_runner
+from tests.conftest import private_port_offset
+
+DOCKYARD = (sys.executable, "-m", "dockyard")
+COMMAND_TIMEOUT_SECONDS = 120
+
+
+@pytest.fixture
+def home(server_directory: Path) -> Iterator[Path]:
+    path = server_directory / f"home-{secrets.token_hex(4)}"
+    yield path
+    run_cli("down", "--home", str(path))
+
+
+def clean_environ(**variables: str) -> dict[str, str]:
+    """Return this process's environment without its `DOCKYARD_*` variables, plus the given variables."""
+    return {name: value for name, value in os.environ.items() if not name.startswith("DOCKYARD_")} | variables
+
+
+def run_cli(*arguments: str, **variables: str) -> "subprocess.CompletedProcess[str]":
+    return forked_module_runner.run(
+        "dockyard", *arguments, environ=clean_environ(**variables), timeout_seconds=COMMAND_TIMEOUT_SECONDS
+    )
+
+
+def run_json(*arguments: str, **variables: str) -> dict[str, Any]:
+    """Run a CLI command with `--json`, assert that it succeeds, and return its parsed stdout."""
+    result = run_cli(*arguments, "--json", **variables)
+    assert result.returncode == 0, result.stderr
+    value: dict[str, Any] = json.loads(result.stdout)
+    return value
+
+
+def process_ids(status: dict[str, Any]) -> list[ProcessIdentity]:
+    identities = [
+        identify_process(pid) for pid in (status["supervisor_pid"], *(item["pid"] for item in status["processes"]))
+    ]
+    assert all(identities)
+    return [item for item in identities if item]
+
+
+def error_message(result: "subprocess.CompletedProcess[str]", code: int) -> str:
+    """Assert that a command failed with this exit code, and return the error line that follows its progress."""
+    assert result.returncode == code, result.stderr
+    assert result.stdout == ""
+    *progress, message = result.stderr.strip().splitlines()
+    assert all(line.startswith("· ") for line in progress), result.stderr
+    return message
+
+
+def test_up_status_logs_and_down_lifecycle(home: Path) -> None:
+    home_args = ("--home", str(home))
+    offset = private_port_offset()
+
+    up = run_json("up", "--detach", "--port-offset", str(offset), *home_args)
+    assert not up["already_up"]
+    assert up["services"]["order"] == {
+        "url": f"http://127.0.0.1:{8101 + offset}",
+        "grpc": f"127.0.0.1:{9101 + offset}",
+        "admin": f"http://127.0.0.1:{8121 + offset}",
+    }
+    assert run_json("up", *home_args)["already_up"], "a second `up` must detect the running platform"
+    assert "lamp" in {item["sku"] for item in run_json("product", "list", *home_args)["products"]}
+
+    status = run_json("status", *home_args)
+    assert status["phase"] == "up"
+    assert {item["name"]: item["phase"] for item in status["processes"]} == dict.fromkeys(
+        ("inventory", "order", "payment", "postgres", "psp", "redis", "shipping", "traces"), "ready"
+    )
+    output = run_cli("status", *home_args).stdout
+    assert "up in" in output and "postgres" in output
+
+    lines = run_cli("logs", "order", "--json", *home_args).stdout.splitlines()
+    assert "ready" in {json.loads(line)["message"] for line in lines}
+    assert " INFO ready http_port=" in run_cli("logs", "order", *home_args).stdout
+    assert len(run_cli("logs", "order", "-n", "1", *home_args).stdout.splitlines()) == 1
+
+    running = process_ids(status)
+    assert run_json("down", *home_args)["was_up"]
+    assert not any(map(is_alive, running))
+    assert not run_json("down", *home_args)["was_up"]
+    assert run_cli("status", *home_args).returncode == 1
+
+
+@contextmanager
+def start_foreground(home: Path, *arguments: str) -> Iterator["subprocess.Popen[str]"]:
+    process = subprocess.Popen(
+        [*DOCKYARD, "up", "--home", str(home), *arguments],
+        env=clean_environ(),
+        stdout=subprocess.PIPE,
+        stderr=subprocess.PIPE,
+        text=True,
+    )
+    try:
+        yield process
+    finally:
+        process.kill()
+        process.communicate()
+
+
+def test_ctrl_c_leaves_no_process_behind(home: Path) -> None:
+    with start_foreground(home, "--json", "--port-offset", str(private_port_offset())) as process:
+        assert process.stdout is not None
+        assert json.loads(process.stdout.readline())["seeded"] is True
+        status = run_json("status", "--home", str(home))
+        running = process_ids(status)
+        assert len(running) == 9
+        payment = next(item["pid"] for item in status["processes"] if item["name"] == "payment")
+        assert process.stderr is not None
+        os.kill(payment, signal.SIGKILL)
+        while "payment exited (killed by SIGKILL) and is restarting" not in process.stderr.readline():
+            assert process.poll() is None
+        process.send_signal(signal.SIGINT)
+        _, stderr = process.communicate(timeout=COMMAND_TIMEOUT_SECONDS)
+        assert process.returncode == 0
+        assert stderr.endswith("· stopping\n")
+    assert not any(map(is_alive, running))
+
+
+def test_no_seed_leaves_the_catalogue_empty(home: Path) -> None:
+    assert not run_json(
+        "up", "--detach", "--no-seed", "--port-offset", str(private_port_offset()), "--home", str(home)
+    )["seeded"]
+    assert run_json("product", "list", "--home", str(home))["products"] == []
+
+
+def test_ctrl_c_during_startup_leaves_no_process_behind(home: Path) -> None:
+    with start_foreground(home, "--port-offset", str(private_port_offset())) as process:
+        assert process.stderr is not None
+        while not process.stderr.readline().startswith("· starting"):
+            assert process.poll() is None
+        process.send_signal(signal.SIGINT)
+        process.communicate(timeout=COMMAND_TIMEOUT_SECONDS)
+        assert process.returncode == 0
+    assert run_cli("status", "--home", str(home)).stdout.startswith("the platform is not running")
+
+
+def test_error_names_the_busy_port(home: Path) -> None:
+    offset = private_port_offset()
+    port = services_at_offset(offset)["payment"].http_port
+    with socket.create_server(("127.0.0.1", port)):
+        result = run_cli("up", "-d", "--home", str(home), "--port-offset", str(offset))
+    assert error_message(result, 3) == (
+        f"port {port} (payment HTTP) on 127.0.0.1 is in use: free it, "
+        "or move all ports with `dockyard up --port-offset N`"
+    )
+
+
+def test_error_names_the_missing_directory(tmp_path: Path) -> None:
+    result = run_cli("up", "-d", "--home", str(tmp_path / "nowhere" / "home"))
+    assert "nowhere does not exist: create it, or choose another with --home" in error_message(result, 3)
+
+
+@pytest.mark.skipif(os.geteuid() != 0, reason="requires root: only then do the servers run as another user")
+def test_error_names_the_inaccessible_directory(tmp_path: Path) -> None:
+    tmp_path.chmod(0o700)
+    result = run_cli("up", "-d", "--home", str(tmp_path / "home"), "--port-offset", str(private_port_offset()))
+    assert "cannot enter" in error_message(result, 3)
+    assert tmp_path.stat().st_mode & 0o777 == 0o700, "the permissions of the user's directory must not change"
+
+
+@pytest.mark.parametrize(
+    ("variable", "url"),
+    [
+        ("DOCKYARD_POSTGRES_URL", "postgresql://me:hidden@127.0.0.1:1/postgres"),
+        ("DOCKYARD_REDIS_URL", "redis://:hidden@127.0.0.1:1/0"),
+    ],
+)
+def test_error_names_the_unreachable_server_without_its_password(home: Path, variable: str, url: str) -> None:
+    arguments = ("up", "-d", "--home", str(home), "--port-offset", str(private_port_offset()))
+    message = error_message(run_cli(*arguments, **{variable: url}), 3)
+    assert "127.0.0.1:1" in message and f"start it, or correct or unset {variable}" in message
+    assert "hidden" not in message
+
+
+def test_error_names_the_conflicting_variable(home: Path) -> None:
+    result = run_cli("up", "-d", "--home", str(home), "--port-offset", "17000", DOCKYARD_ORDER_GRPC_PORT="1")
+    assert error_message(result, 3).startswith("unset DOCKYARD_ORDER_GRPC_PORT: `dockyard up` manages")
+
+
+def test_empty_home_does_not_fall_back_to_another_instance(tmp_path: Path) -> None:
+    result = run_cli("tx", "list", "--home", str(tmp_path))
+    assert error_message(result, 1).startswith(f"{tmp_path} is not a Dockyard data directory: check --home")
+
+
+@pytest.mark.parametrize(
+    "arguments",
+    [("up", "--port-offset", "-1"), ("up", "--port-offset", "50001"), ("up", "--colour", "blue"), ("jump",)],
+)
+def test_usage_error_exits_with_2(arguments: tuple[str, ...]) -> None:
+    assert run_cli(*arguments).returncode == 2
+
+
+@pytest.mark.parametrize("url", ["127.0.0.1:8101", "ftp://127.0.0.1:8101", "http://xn--a.example", "http://a\nb:8101"])
+def test_invalid_url_gives_a_one_line_error(url: str) -> None:
+    assert "is not a valid service URL" in error_message(run_cli("order", "list", "--url", url), 2)
+
+
+def test_unknown_log_error_lists_the_available_logs(home: Path) -> None:
+    assert error_message(run_cli("logs", "--home", str(home)), 2).startswith(f"there are no logs in {home}")
+    (home / "logs").mkdir(parents=True)
+    (home / "logs" / "psp.log").touch()
+    message = error_message(run_cli("logs", "kitchen", "--home", str(home)), 2)
+    assert message == f"there is no log named 'kitchen' in {home}/logs: choose one of psp"
+
+
+def test_service_logs_include_all_replicas(home: Path) -> None:
+    (home / "logs").mkdir(parents=True)
+    for name in ("order", "order-2", "payment", "postgres"):
+        (home / "logs" / f"{name}.log").write_text(f"{name} accepted ord_1\n")
+
+    def logged_processes(*names: str) -> set[str]:
+        return {line.split()[-3] for line in run_cli("logs", *names, "--home", str(home)).stdout.splitlines()}
+
+    assert logged_processes() == logged_processes("ord_1") == {"order", "order-2", "payment"}
+    assert logged_processes("order") == {"order", "order-2"}
+    assert logged_processes("order-2") == {"order-2"}
+
+
+def test_cli_startup_imports_no_heavy_modules() -> None:
+    heavy = ["sqlalchemy", "grpc", "fastapi", "asyncpg", "redis", "opentelemetry", "alembic", "rich.table"]
+    code = "import dockyard.cli, sys; dockyard.cli.create_app(); print(*sys.modules)"
+    result = subprocess.run([sys.executable, "-c", code], capture_output=True, text=True, check=True)
+    assert not set(heavy) & set(result.stdout.split())

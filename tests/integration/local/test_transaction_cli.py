@@ -1,0 +1,151 @@
+"""Tests of `dockyard tx` against the order service's real admin API."""
+
+import asyncio
+import json
+import subprocess
+from collections.abc import AsyncIterator
+from typing import Any
+
+import pytest_asyncio
+
+from tests import forked_module_runner
+from tests.conftest import DatabaseFactory
+from tests.integration.local.test_platform_cli import clean_environ
+from tests.integration.order.admin_harness import (
+    PARKED_AT_PIVOT,
+    PARKED_AT_REFUND,
+    AdminActionHarness,
+    open_admin_harness,
+    serve_admin_rest,
+)
+from tests.integration.order.harness import MIGRATIONS
+
+COMMAND_TIMEOUT_SECONDS = 60
+AUDIT_ARGS = ("--operator", "olga", "--reason", "the bank was down")
+
+
+class TransactionCliRunner:
+    """A runner of `dockyard tx` commands against one admin API."""
+
+    def __init__(self, admin: AdminActionHarness, url: str) -> None:
+        self.admin = admin
+        self._environ = clean_environ(DOCKYARD_ADMIN_URL=url, COLUMNS="200")
+
+    async def run(self, *arguments: str) -> "subprocess.CompletedProcess[str]":
+        return await asyncio.to_thread(
+            forked_module_runner.run,
+            "dockyard",
+            "tx",
+            *arguments,
+            environ=self._environ,
+            timeout_seconds=COMMAND_TIMEOUT_SECONDS,
+        )
+
+    async def run_json(self, *arguments: str) -> dict[str, Any]:
+        result = await self.run(*arguments, "--json")
+        assert result.returncode == 0, result.stderr
+        value: dict[str, Any] = json.loads(result.stdout)
+        return value
+
+    async def run_failing(self, code: int, *arguments: str) -> str:
+        """Assert that a command fails with the same exit code and message with and without `--json`.
+
+        Returns:
+            The human-readable error output.
+        """
+        result = await self.run(*arguments)
+        assert (result.returncode, result.stdout) == (code, ""), result.stderr
+        json_result = await self.run(*arguments, "--json")
+        assert (json_result.returncode, json_result.stdout) == (code, ""), json_result.stderr
+        assert json.loads(json_result.stderr)["error"]["detail"] in result.stderr
+        return result.stderr.strip()
+
+
+@pytest_asyncio.fixture
+async def cli(make_database: DatabaseFactory) -> AsyncIterator[TransactionCliRunner]:
+    async with open_admin_harness(await make_database("tx", MIGRATIONS)) as admin, serve_admin_rest(admin) as client:
+        yield TransactionCliRunner(admin, str(client.base_url).rstrip("/"))
+
+
+async def test_operator_lists_and_resolves_parked_transactions(cli: TransactionCliRunner) -> None:
+    for order_id in ("o1", "o2", "o3"):
+        await cli.admin.park(order_id, *PARKED_AT_REFUND)
+    first = await cli.run_json("list", "--state", "parked", "--limit", "2")
+    assert [item["transaction_id"] for item in first["transactions"]] == ["o1", "o2"]
+    last = await cli.run_json("list", "--state", "parked", "--after", first["next_page_token"])
+    assert [item["transaction_id"] for item in last["transactions"]] == ["o3"]
+    skipped = await cli.run_json("skip", "o1", *AUDIT_ARGS, "--evidence", "bank statement 7")
+    assert (skipped["action"]["step"], skipped["transaction"]["status"]) == ("charge", "compensating")
+    retried = await cli.run_json("retry", "o2", *AUDIT_ARGS, "--idempotency-key", "k1")
+    repeated = await cli.run_json("retry", "o2", *AUDIT_ARGS, "--idempotency-key", "k1")
+    assert repeated["action"] == retried["action"]
+    detail = await cli.run_json("show", "o1")
+    assert [item["action_type"] for item in detail["actions"]] == ["skip"]
+    result = await cli.run_json("actions", "--limit", "1")
+    assert (result["actions"][0]["transaction_id"], bool(result["next_page_token"])) == ("o2", True)
+
+
+async def test_rejected_action_prints_the_service_error(cli: TransactionCliRunner) -> None:
+    await cli.admin.park("o1", *PARKED_AT_REFUND)
+    assert (await cli.run_failing(1, "close", "o1", *AUDIT_ARGS)).startswith(
+        "steps-outstanding: steps may be outstanding: compensation of charge, compensation of deduct-stock"
+    )
+    assert "already-compensating" in await cli.run_failing(1, "compensate", "o1", *AUDIT_ARGS)
+    assert "not-found" in await cli.run_failing(1, "show", "o404")
+    assert "--reason" in await cli.run_failing(2, "retry", "o1", "--operator", "olga")
+    assert "--evidence" in await cli.run_failing(2, "skip", "o1", *AUDIT_ARGS)
+    assert [item.action_type for item in await cli.admin.actions()] == [
+        "compensate",
+        "compensate",
+        "close",
+        "close",
+    ]
+
+
+async def test_bulk_action_reports_an_outcome_per_transaction(cli: TransactionCliRunner) -> None:
+    for number in range(12):
+        await cli.admin.park(f"o{number:02}", *(PARKED_AT_REFUND if number % 3 else PARKED_AT_PIVOT))
+    refunds = (
+        "--where",
+        "step=charge",
+        "--where",
+        "reason=compensation of charge",
+        "--where",
+        "coordination=orchestrated",
+    )
+    listed = await cli.run_json("retry", *AUDIT_ARGS, *refunds, "--dry-run")
+    assert ({item["outcome"] for item in listed["outcomes"]}, listed["done"]) == ({"would retry"}, 8)
+    assert await cli.admin.actions() == []
+    first = await cli.run_json("retry", *AUDIT_ARGS, *refunds, "--limit", "5", "--idempotency-key", "monday")
+    rest = await cli.run_json("retry", *AUDIT_ARGS, *refunds, "--idempotency-key", "monday")
+    assert (first["done"], rest["done"], rest["rejected"]) == (5, 3, 0)
+    assert len(await cli.admin.actions()) == 8
+    closed = await cli.run("close", *AUDIT_ARGS, "--where", "status=parked", "--where", "age=1", "--json")
+    summary = json.loads(closed.stdout)
+    assert (closed.returncode, summary["done"], summary["rejected"]) == (1, 0, 4)
+    assert {item["error"].partition(":")[0] for item in summary["outcomes"]} == {"steps-outstanding"}
+    unmatched = await cli.run_json("compensate", *AUDIT_ARGS, "--where", "customer=unknown")
+    assert unmatched["outcomes"] == []
+
+
+async def test_invalid_transaction_selection_is_a_usage_error(cli: TransactionCliRunner) -> None:
+    for args in (
+        ("o1", "--where", "step=charge"),
+        (),
+        ("o1", "--dry-run"),
+        ("--where", "colour=red"),
+        ("--where", "age=old"),
+    ):
+        await cli.run_failing(2, "retry", *args, *AUDIT_ARGS)
+
+
+async def test_default_output_is_a_table(cli: TransactionCliRunner) -> None:
+    await cli.admin.park("o1", *PARKED_AT_REFUND)
+    listed = (await cli.run("list")).stdout
+    assert "compensation of charge failed 60 times" in listed
+    assert "charge, deduct-stock" in listed
+    retried = (await cli.run("retry", "o1", *AUDIT_ARGS)).stdout
+    assert "the bank was down" in retried
+    assert "resumed" in retried
+    assert "waiting for" in (await cli.run("show", "o1")).stdout
+    assert "olga" in (await cli.run("actions")).stdout

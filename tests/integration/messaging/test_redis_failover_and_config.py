@@ -1,0 +1,296 @@
+"""Tests of the Redis client against servers that fail over, drop connections or are misconfigured."""
+
+import asyncio
+import os
+import ssl
+import subprocess
+from collections.abc import AsyncIterator, Awaitable, Callable
+from contextlib import AsyncExitStack, suppress
+from pathlib import Path
+
+import pytest
+import trustme
+from redis import exceptions
+from redis.asyncio import Redis
+
+from dockyard.local.errors import HostEnvironmentError
+from dockyard.local.ports import free_port
+from dockyard.local.preflight import check_redis
+from dockyard.local.redis import find_redis
+from libs.kernel.errors import StartupError, UnavailableError
+from libs.messaging.redis_streams import RedisStreamsBroker
+from libs.runtime.redis_client import CONNECTION_AGE_SECONDS_MAX, open_redis, unsupported_configuration
+from libs.topology import HOST
+from tests.fakes.manual_clock import ManualClock
+from tests.integration.messaging.harness import make_event
+from tests.redis_namespace import NAMESPACE
+from tests.waiting import until
+
+STREAM = "orders:order:0"
+PASSWORD = "hunter2"
+# The rule in docs/deployment.md.
+DOCUMENTED_ACL = "+@read +@write +@scripting +@transaction +@connection +time +info"
+
+RedisServerStarter = Callable[..., Awaitable[int]]
+
+
+def url(port: int, database: int = 0) -> str:
+    return f"redis://{HOST}:{port}/{database}"
+
+
+async def is_listening(port: int) -> bool:
+    try:
+        _, writer = await asyncio.open_connection(HOST, port)
+    except OSError:
+        return False
+    writer.close()
+    return True
+
+
+@pytest.fixture
+async def closing() -> AsyncIterator[AsyncExitStack]:
+    async with AsyncExitStack() as stack:
+        yield stack
+
+
+@pytest.fixture
+def start_server(closing: AsyncExitStack, tmp_path: Path) -> RedisServerStarter:
+    """Provide an async function that starts Redis with the given configuration lines and returns its port."""
+
+    async def start(*directives: str) -> int:
+        port = free_port()
+        config = tmp_path / f"{port}.conf"
+        config.write_text("\n".join([f"bind {HOST}", f"port {port}", 'save ""', f"logfile {port}.log", *directives]))
+        server = await asyncio.create_subprocess_exec(
+            find_redis(os.environ["PATH"]), config, cwd=tmp_path, stdin=subprocess.DEVNULL
+        )
+        closing.push_async_callback(server.wait)
+        closing.callback(server.kill)
+        await until(lambda: is_listening(port))
+        return port
+
+    return start
+
+
+class RedisFailoverProxy:
+    """TCP proxy that gives Redis a stable address, as a managed service does, and simulates a failover.
+
+    New connections go to the port `target`. Existing ones stay with the old server.
+    """
+
+    def __init__(self, target: int) -> None:
+        self.target = target
+        self.port = free_port()
+        self._writers: list[asyncio.StreamWriter] = []
+        self._dropped: set[asyncio.StreamWriter] = set()
+
+    async def open(self, closing: AsyncExitStack, tls: ssl.SSLContext | None = None) -> "RedisFailoverProxy":
+        server = await asyncio.start_server(self._connect, HOST, self.port, ssl=tls)
+        closing.callback(self._close, server)
+        return self
+
+    def drop_connections(self) -> None:
+        """Discard all further data of the existing connections, without closing them."""
+        self._dropped.update(self._writers)
+
+    async def _connect(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        self._writers.append(writer)
+        server_reader, server_writer = await asyncio.open_connection(HOST, self.target)
+        self._writers.append(server_writer)
+        await asyncio.gather(self._copy(reader, server_writer), self._copy(server_reader, writer))
+
+    async def _copy(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        with suppress(OSError):
+            while data := await reader.read(65_536):
+                if writer not in self._dropped:
+                    writer.write(data)
+        writer.close()
+
+    def _close(self, server: asyncio.Server) -> None:
+        server.close()
+        for writer in self._writers:
+            writer.transport.abort()
+
+
+async def check(redis_url: str) -> None:
+    broker = RedisStreamsBroker.open(redis_url, NAMESPACE)
+    try:
+        await broker.check()
+    finally:
+        await broker.close()
+
+
+async def server_port(client: Redis) -> int:
+    return int((await client.info("server"))["tcp_port"])
+
+
+WRITES: dict[str, Callable[[Redis], Awaitable[object]]] = {
+    "script": lambda client: client.register_script("return redis.call('SET', KEYS[1], 1)")(["key"]),
+    "pipeline": lambda client: RedisStreamsBroker(client, NAMESPACE).commit_offsets("group", {STREAM: 1}),
+    "transaction": lambda client: RedisStreamsBroker(client, NAMESPACE).reset_stream(STREAM, "writer", 0),
+}
+
+
+@pytest.mark.parametrize("write", WRITES)
+async def test_a_writer_leaves_a_demoted_primary_after_one_error(
+    write: str, start_server: RedisServerStarter, closing: AsyncExitStack
+) -> None:
+    old, new = await start_server(), await start_server()
+    endpoint = await RedisFailoverProxy(old).open(closing)
+    async with open_redis(url(endpoint.port), clock=ManualClock()) as client, open_redis(url(old)) as operator:
+        await WRITES[write](client)
+        await operator.replicaof(HOST, "1")
+        endpoint.target = new
+
+        with pytest.raises((UnavailableError, exceptions.ReadOnlyError), match="read only replica"):
+            await WRITES[write](client)
+        await WRITES[write](client)
+        assert await server_port(client) == new
+
+
+async def test_a_reader_that_gets_no_error_reaches_the_new_primary_at_the_age_limit(
+    start_server: RedisServerStarter, closing: AsyncExitStack
+) -> None:
+    old, new, clock = await start_server(), await start_server(), ManualClock()
+    endpoint = await RedisFailoverProxy(old).open(closing)
+    async with open_redis(url(endpoint.port), clock=clock) as client:
+        assert await server_port(client) == old
+        endpoint.target = new
+        assert await server_port(client) == old
+        clock.advance(CONNECTION_AGE_SECONDS_MAX + 1)
+        assert await server_port(client) == new
+
+
+async def test_a_silently_dropped_connection_times_out_and_is_replaced(
+    start_server: RedisServerStarter, closing: AsyncExitStack
+) -> None:
+    endpoint = await RedisFailoverProxy(await start_server()).open(closing)
+    async with open_redis(url(endpoint.port), timeout_seconds=0.3, clock=ManualClock()) as client:
+
+        async def responds() -> bool:
+            with suppress(exceptions.TimeoutError):
+                return bool(await client.echo("hello"))
+            return False
+
+        await until(responds)
+        endpoint.drop_connections()
+        assert not await responds()
+        await until(responds)
+
+
+@pytest.mark.parametrize(
+    ("directive", "database", "message"),
+    [
+        ("maxmemory-policy allkeys-lru", 0, "maxmemory-policy is allkeys-lru.*noeviction"),
+        ("cluster-enabled yes\ncluster-port {free_port}", 0, "cluster mode"),
+        ("databases 2", 5, "DB index is out of range"),
+        (f"requirepass {PASSWORD}", 0, "authenticated|Authentication required"),
+        (f"replicaof {HOST} 1", 0, "read only replica"),
+        ('rename-command EVAL ""', 0, "unknown command 'EVAL'"),
+        ("user default on nopass ~* +@all -xread", 0, "no permissions to run the 'xread' command"),
+        ("user default on nopass ~* +@all -evalsha", 0, "no permissions to run the 'evalsha' command"),
+        ("user default on nopass ~other:* +@all", 0, "permissions to access"),
+    ],
+)
+async def test_a_misconfigured_server_is_rejected_with_the_reason(
+    directive: str, database: int, message: str, start_server: RedisServerStarter
+) -> None:
+    port = await start_server(directive.format(free_port=free_port()))
+    with pytest.raises(StartupError, match=f"^Redis at {HOST}:{port} .*({message})"):
+        await check(url(port, database))
+
+
+async def test_a_wrong_password_is_reported_without_showing_it(
+    start_server: RedisServerStarter,
+) -> None:
+    wrong = f"redis://:{PASSWORD}@{HOST}:{await start_server('requirepass other')}"
+    with pytest.raises(StartupError, match="invalid username-password pair") as by_service:
+        await check(wrong)
+    with pytest.raises(HostEnvironmentError, match=r"DOCKYARD_REDIS_URL.*invalid username-password pair") as by_cli:
+        await check_redis(wrong, NAMESPACE)
+    assert PASSWORD not in f"{by_service.value} {by_cli.value}"
+
+
+@pytest.mark.parametrize(
+    "directive",
+    [
+        "maxmemory-policy volatile-lru",
+        f"user default on nopass ~{NAMESPACE}:* {DOCUMENTED_ACL}",
+        "user default on nopass ~* +@all -@dangerous",
+    ],
+)
+async def test_a_usable_server_passes_and_keeps_no_scratch_stream(
+    directive: str, start_server: RedisServerStarter
+) -> None:
+    port = await start_server(directive)
+    await check_redis(url(port), NAMESPACE)
+    async with open_redis(url(port)) as client:
+        assert [key async for key in client.scan_iter() if key != f"{NAMESPACE}:probe".encode()] == []
+
+
+@pytest.mark.parametrize("directive", ["maxmemory 1", "min-replicas-to-write 1"])
+async def test_a_service_starts_while_the_server_temporarily_rejects_writes(
+    directive: str, start_server: RedisServerStarter, caplog: pytest.LogCaptureFixture
+) -> None:
+    await check(url(await start_server(directive)))
+    assert "starting without the message broker" in caplog.messages
+
+
+@pytest.mark.parametrize(("version", "is_rejected"), [("6.0.20", True), ("6.2.0", False), ("10.0.1", False)])
+def test_an_old_version_is_rejected(version: str, is_rejected: bool) -> None:
+    assert (version in unsupported_configuration({"redis_version": version})) == is_rejected
+
+
+async def test_tls_works_only_with_the_right_certificate_authority(
+    start_server: RedisServerStarter, closing: AsyncExitStack, tmp_path: Path
+) -> None:
+    authority, tls = trustme.CA(), ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    authority.issue_cert(HOST).configure_cert(tls)
+    authority.cert_pem.write_to_path(tmp_path / "ca.crt")
+    endpoint = await RedisFailoverProxy(await start_server()).open(closing, tls)
+
+    with pytest.raises(StartupError, match="certificate verify failed"):
+        await check(f"rediss://{HOST}:{endpoint.port}")
+    await check_redis(f"rediss://{HOST}:{endpoint.port}?ssl_ca_certs={tmp_path / 'ca.crt'}", NAMESPACE)
+
+
+async def test_a_unix_socket_and_the_older_protocol_work(
+    start_server: RedisServerStarter, server_directory: Path
+) -> None:
+    path = server_directory / "redis.socket"
+    await start_server(f"unixsocket {path}")
+    await until(lambda: asyncio.to_thread(path.exists))
+    await check_redis(f"unix://{path}?db=1&protocol=2", NAMESPACE)
+
+
+@pytest.mark.parametrize(
+    "malformed",
+    [
+        f"redis://:{PASSWORD}@host/orders",
+        f"redis://:{PASSWORD}@host:port",
+        f"redis://:{PASSWORD}@one:6379,two:6379",
+        f"redis://:{PASSWORD}/1@host",
+        f"redis://:1?{PASSWORD}=1@host",
+        f"redis+sentinel://:{PASSWORD}@host",
+        f"redis://:{PASSWORD}@host?decode_responses=true",
+        f"redis://:{PASSWORD}@host?ssl_ca_certs=ca.crt",
+        f"rediss://:{PASSWORD}@host?ssl_cert_reqs=perhaps",
+        f"rediss://:{PASSWORD}@host?ssl_ca_certs=/no/such/file",
+        f"rediss://:{PASSWORD}@host?ssl_unknown=1",
+    ],
+)
+def test_a_malformed_url_is_rejected_without_showing_the_password(malformed: str) -> None:
+    with pytest.raises(StartupError, match="the Redis URL") as raised:
+        open_redis(malformed)
+    assert PASSWORD not in str(raised.value)
+
+
+async def test_installations_with_different_namespaces_share_no_events(clean_redis: str) -> None:
+    async with open_redis(clean_redis) as client:
+        staging, production = RedisStreamsBroker(client, "staging"), RedisStreamsBroker(client, "production")
+        await staging.reset_stream(STREAM, "writer", 0)
+        await staging.publish({STREAM: (0, [make_event("e1", "ord_1")])})
+        assert await production.read({STREAM: 0}, 1, 0) == []
+        await production.reset_stream(STREAM, "other writer", 0)
+        assert [event.id for event in await staging.read({STREAM: 0}, 1, 0)] == ["e1"]
+        assert (await staging.describe_streams([STREAM]))[STREAM].writer == "writer"

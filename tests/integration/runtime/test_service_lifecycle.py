@@ -1,0 +1,210 @@
+"""Tests of a service process's lifecycle: graceful shutdown, port handover and exit on fatal errors."""
+
+import os
+import socket
+import subprocess
+import sys
+from contextlib import ExitStack
+
+import httpx
+import pytest
+
+from dockyard.local.polling import wait_until
+from dockyard.local.ports import free_port
+from libs.runtime.clock import SystemClock
+from tests.waiting import WAIT_TIMEOUT_SECONDS
+
+# A service with one background task, whose body the test supplies. It sends itself SIGTERM on the task's third run.
+SERVICE_SCRIPT = """
+import asyncio, os, resource, signal, sys
+from contextlib import asynccontextmanager
+from pathlib import Path
+from libs.runtime.migrate import SchemaMismatchError
+from libs.edge.http_app import create_admin_app, create_app
+from libs.edge.serve import ServiceComponents, ServiceDefinition, main
+from libs.runtime.settings import ServiceSettings
+from fastapi import APIRouter
+
+ended = 0
+noted = []
+
+async def finish():
+    print("noted:", *noted, file=sys.stderr)
+
+async def loop():
+    global ended
+    ended += 1
+    if ended == 3:
+        os.kill(os.getpid(), signal.SIGTERM)
+    {loop}
+
+@asynccontextmanager
+async def build(settings):
+    apps = create_app("lamp", "Lamps.", APIRouter()), create_admin_app("lamp")
+    yield ServiceComponents(*apps, background_tasks=[loop], drain=[finish])
+
+sys.exit(main(ServiceDefinition("lamp", ServiceSettings, Path(), build), []))
+"""
+
+
+def environ(port: int, **overrides: str) -> dict[str, str]:
+    settings = {
+        "DATABASE_URL": "postgresql://unused@127.0.0.1:1/",
+        "HTTP_PORT": str(port),
+        "ADMIN_HTTP_PORT": str(free_port()),
+        **overrides,
+    }
+    return {**os.environ, **{f"DOCKYARD_SERVICE_{name}": value for name, value in settings.items()}}
+
+
+def run_failing_service(error: str, *, before: str = "true") -> "subprocess.CompletedProcess[str]":
+    """Run a service whose background task raises `error`. `before` is a shell command that runs first."""
+    return run_service(f"raise {error}", before)
+
+
+def run_service(loop: str, before: str = "true") -> "subprocess.CompletedProcess[str]":
+    return subprocess.run(
+        ["/bin/sh", "-c", f'{before} && exec "$0" -c "$1"', sys.executable, SERVICE_SCRIPT.format(loop=loop)],
+        env=environ(free_port()),
+        capture_output=True,
+        text=True,
+        timeout=60,
+        check=False,
+    )
+
+
+@pytest.mark.parametrize(
+    ("error", "code", "message"),
+    [
+        ("RuntimeError('TCPTransport closed')", 0, ""),
+        ("SchemaMismatchError('the schema is old: migrate it')", 3, "lamp cannot start: the schema is old: migrate it"),
+        ("MemoryError()", 1, "lamp ran out of memory; raise its memory limit or reduce its concurrency"),
+    ],
+)
+def test_only_fatal_task_errors_exit_the_process(error: str, code: int, message: str) -> None:
+    result = run_failing_service(error)
+    assert result.returncode == code, result.stderr
+    output = [line for line in result.stderr.splitlines() if not line.startswith(("{", "noted:"))]
+    assert output == ([message] if message else [])
+    assert '"message":"stopped"' in result.stderr, "the service must shut down gracefully"
+
+
+def get(port: int, path: str) -> httpx.Response:
+    return httpx.get(f"http://127.0.0.1:{port}{path}", timeout=WAIT_TIMEOUT_SECONDS, trust_env=False)
+
+
+def get_status(port: int, path: str) -> int:
+    try:
+        return get(port, path).status_code
+    except httpx.TransportError:
+        return 0
+
+
+def wait_for_status(port: int, path: str, status: int) -> bool:
+    return wait_until(lambda: get_status(port, path) == status, SystemClock(), WAIT_TIMEOUT_SECONDS)
+
+
+def test_stopping_process_fails_readiness_but_keeps_serving() -> None:
+    port = free_port()
+    script = SERVICE_SCRIPT.format(loop="await __import__('asyncio').Event().wait()")
+    service = subprocess.Popen([sys.executable, "-c", script], env=environ(port, SHUTDOWN_DELAY_SECONDS="300"))
+    try:
+        assert wait_for_status(port, "/readyz", 200)
+        service.terminate()
+        assert wait_for_status(port, "/readyz", 503)
+        assert get_status(port, "/healthz") == 200
+        last = httpx.get(f"http://127.0.0.1:{port}/healthz", trust_env=False)
+        assert last.headers["Connection"] == "close", "the client must reconnect, to reach another process"
+        service.terminate()
+        assert service.wait(WAIT_TIMEOUT_SECONDS) == 1, "a second SIGTERM must exit immediately"
+    finally:
+        service.kill()
+        service.wait()
+
+
+def test_the_proxy_and_cors_settings_apply_to_the_public_port_only() -> None:
+    port, origin = free_port(), "https://shop.example"
+    environment = environ(port, ROOT_PATH="/shop", CORS_ORIGINS=f"https://other.example, {origin}")
+    admin_port = int(environment["DOCKYARD_SERVICE_ADMIN_HTTP_PORT"])
+    script = SERVICE_SCRIPT.format(loop="await asyncio.Event().wait()")
+    with subprocess.Popen([sys.executable, "-c", script], env=environment) as service:
+        try:
+            assert wait_for_status(port, "/readyz", 200) and wait_for_status(admin_port, "/readyz", 200)
+            with httpx.Client(headers={"Origin": origin}, timeout=WAIT_TIMEOUT_SECONDS, trust_env=False) as client:
+                public, admin = (
+                    client.get(f"http://127.0.0.1:{server_port}/openapi.json") for server_port in (port, admin_port)
+                )
+        finally:
+            service.kill()
+    assert (public.json()["servers"], public.headers["access-control-allow-origin"]) == ([{"url": "/shop"}], origin)
+    assert "servers" not in admin.json() and "access-control-allow-origin" not in admin.headers
+
+
+def test_idle_connection_is_still_served_during_port_handover() -> None:
+    port = free_port()
+    # A long handover delay keeps the test independent of timing.
+    slow = "from libs.edge import serve\nserve.HANDOVER_DELAY_SECONDS = 300\n" + SERVICE_SCRIPT
+    script = slow.format(loop="await __import__('asyncio').Event().wait()")
+    environment = environ(port, SHUTDOWN_DELAY_SECONDS="300", REUSE_PORT="true")
+    service = subprocess.Popen([sys.executable, "-c", script], env=environment)
+    try:
+        assert wait_for_status(port, "/readyz", 200)
+        with socket.create_connection(("127.0.0.1", port), WAIT_TIMEOUT_SECONDS) as idle:
+            service.terminate()
+            assert wait_for_status(port, "/readyz", 503)
+            idle.sendall(b"GET /healthz HTTP/1.1\r\nHost: lamp\r\n\r\n")
+            assert idle.recv(100).startswith(b"HTTP/1.1 200 ")
+    finally:
+        service.kill()
+        service.wait()
+
+
+@pytest.mark.skipif(sys.platform != "linux", reason="requires Linux: selects among the listeners of a shared port")
+def test_stopping_process_gets_no_new_connections_on_a_shared_port() -> None:
+    """Check that a stopping process gets no new connections on a port that it shares with its successor.
+
+    A connection that reached its accept queue would be reset when the listener closes.
+    """
+    port = free_port()
+    slow = "from libs.edge import serve\nserve.HANDOVER_DELAY_SECONDS = 300\n" + SERVICE_SCRIPT
+    command = [sys.executable, "-c", slow.format(loop="await asyncio.Event().wait()")]
+    with ExitStack() as stack:
+
+        def start() -> "subprocess.Popen[bytes]":
+            process = subprocess.Popen(command, env=environ(port, SHUTDOWN_DELAY_SECONDS="300", REUSE_PORT="true"))
+            stack.enter_context(process)
+            stack.callback(process.kill)
+            return process
+
+        old = start()
+        assert wait_for_status(port, "/readyz", 200)
+        limits = httpx.Limits(keepalive_expiry=None)
+        old_client = stack.enter_context(httpx.Client(timeout=WAIT_TIMEOUT_SECONDS, limits=limits, trust_env=False))
+        url = f"http://127.0.0.1:{port}/readyz"
+        assert old_client.get(url).json()["pid"] == old.pid
+        new = start()
+        assert wait_until(lambda: get(port, "/readyz").json()["pid"] == new.pid, SystemClock(), WAIT_TIMEOUT_SECONDS)
+        old.terminate()
+        assert wait_until(lambda: old_client.get(url).status_code == 503, SystemClock(), WAIT_TIMEOUT_SECONDS)
+        assert {get_status(port, "/readyz") for _ in range(50)} == {200}
+
+
+def test_open_files_soft_limit_is_raised() -> None:
+    result = run_failing_service(
+        "SchemaMismatchError(str(resource.getrlimit(resource.RLIMIT_NOFILE)))",
+        before="ulimit -Sn 256 && ulimit -Hn 300",
+    )
+    assert "lamp cannot start: (300, 300)\n" in result.stderr
+
+
+def test_drain_runs_after_background_task_cleanup() -> None:
+    result = run_service(
+        """
+    os.kill(os.getpid(), signal.SIGTERM)
+    try:
+        await asyncio.Event().wait()
+    finally:
+        noted.append("task cleanup")
+"""
+    )
+    assert (result.returncode, "noted: task cleanup\n" in result.stderr) == (0, True), result.stderr

@@ -1,0 +1,274 @@
+"""Tests of the shipping service's batch API in every execution mode, and of its audit trail."""
+
+from collections.abc import AsyncIterator
+from functools import partial
+from typing import Any
+
+import pytest
+import pytest_asyncio
+
+from dockyard_contracts.kernel.v1 import kernel_pb2
+from dockyard_contracts.participant.v1 import participant_pb2
+from dockyard_contracts.shipping.v1 import shipping_pb2
+from libs.edge.grpc_client import call_unary
+from libs.kernel.errors import InvalidRequestError
+from services.shipping.domain import derive_shipment_id
+from tests.conftest import DatabaseFactory
+from tests.integration.participant.stub_coordinator import serve_coordinator
+from tests.integration.shipping.api_harness import ShippingApiClients, serve_shipping
+from tests.integration.shipping.harness import MIGRATIONS
+from tests.waiting import WAIT_TIMEOUT_SECONDS, until
+
+DO, UNDO, CONFIRM = (
+    participant_pb2.OPERATION_DO,
+    participant_pb2.OPERATION_UNDO,
+    participant_pb2.OPERATION_CONFIRM,
+)
+IMMEDIATE, RESERVE, PREPARE = (
+    participant_pb2.EXECUTION_MODE_UNSPECIFIED,
+    participant_pb2.EXECUTION_MODE_RESERVE,
+    participant_pb2.EXECUTION_MODE_PREPARE,
+)
+MODES = [IMMEDIATE, RESERVE, PREPARE]
+T1_SHIPMENT_ID = derive_shipment_id("t1")
+
+
+@pytest_asyncio.fixture
+async def shipping(make_database: DatabaseFactory) -> AsyncIterator[ShippingApiClients]:
+    async with serve_shipping(await make_database("shipping", MIGRATIONS)) as service:
+        await seed_carrier(service)
+        yield service
+
+
+async def seed_carrier(service: ShippingApiClients) -> None:
+    carrier = {"carrier_id": "gull", "name": "Gull", "zones": [{"zone": "DE", "parcels_per_day": 2}]}
+    response = await service.http.post("/v1/carriers", json=carrier, headers={"Idempotency-Key": "gull"})
+    assert response.status_code == 201
+
+
+def build_command(
+    transaction_id: str,
+    operation: participant_pb2.Operation.ValueType = DO,
+    mode: participant_pb2.ExecutionMode.ValueType = IMMEDIATE,
+    zone: str = "DE",
+    **context: Any,
+) -> shipping_pb2.Command:
+    fields: dict[str, Any] = {"transaction_id": transaction_id, "step": "book-shipment", "operation": operation}
+    command_context = participant_pb2.CommandContext(**fields | {"mode": mode} | context)
+    match operation:
+        case participant_pb2.OPERATION_CONFIRM:
+            return shipping_pb2.Command(context=command_context, confirm=shipping_pb2.ConfirmBooking())
+        case participant_pb2.OPERATION_UNDO:
+            return shipping_pb2.Command(context=command_context, cancel=shipping_pb2.Cancel())
+        case _:
+            address = kernel_pb2.Address(name="Ada", street="Quay 1", city="Hamburg", postcode="20457", zone=zone)
+            return shipping_pb2.Command(context=command_context, book=shipping_pb2.Book(address=address))
+
+
+async def execute_batch(shipping: ShippingApiClients, *commands: shipping_pb2.Command) -> list[str]:
+    """Call `ExecuteBatch` and return a short summary of each result, such as "booked <shipment id>"."""
+    request = shipping_pb2.ExecuteBatchRequest(commands=commands)
+    return [
+        _summarise_result(result)
+        for result in (await call_unary(shipping.stub.ExecuteBatch, request, WAIT_TIMEOUT_SECONDS)).results
+    ]
+
+
+def _summarise_result(result: shipping_pb2.Result) -> str:
+    kind = result.WhichOneof("result")
+    assert kind is not None
+    match kind:
+        case "rejected":
+            return result.rejected.code
+        case "fault":
+            return f"fault {result.fault.code}"
+        case _:
+            return f"{kind} {getattr(result, kind).shipment_id}".rstrip()
+
+
+async def get_status(shipping: ShippingApiClients, shipment_id: str) -> str:
+    response = await shipping.http.get(f"/v1/shipments/{shipment_id}")
+    return str(response.json()["status"]) if response.status_code == 200 else "none"
+
+
+@pytest.mark.parametrize(("mode", "before_confirm"), [(RESERVE, "held"), (PREPARE, "none")])
+async def test_confirm_releases_a_held_or_prepared_shipment(
+    shipping: ShippingApiClients, mode: participant_pb2.ExecutionMode.ValueType, before_confirm: str
+) -> None:
+    assert await execute_batch(shipping, build_command("t1", DO, mode)) == [f"booked {T1_SHIPMENT_ID}"]
+    assert await get_status(shipping, T1_SHIPMENT_ID) == before_confirm
+    for _ in range(2):
+        assert await execute_batch(shipping, build_command("t1", CONFIRM, mode)) == [f"confirmed {T1_SHIPMENT_ID}"]
+    assert await get_status(shipping, T1_SHIPMENT_ID) == "released"
+
+
+@pytest.mark.parametrize("mode", MODES)
+async def test_undo_cancels_the_booking_in_every_mode(
+    shipping: ShippingApiClients, mode: participant_pb2.ExecutionMode.ValueType
+) -> None:
+    await execute_batch(shipping, build_command("t1", DO, mode))
+    for _ in range(2):
+        results = await execute_batch(shipping, build_command("t1", UNDO, mode))
+        assert results == ["cancelled" if mode == PREPARE else f"cancelled {T1_SHIPMENT_ID}"]
+    replayed = await execute_batch(shipping, build_command("t1", DO, mode))
+    assert replayed == ["already-compensated" if mode == PREPARE else f"booked {T1_SHIPMENT_ID}"]
+    assert await get_status(shipping, T1_SHIPMENT_ID) in {"cancelled", "none"}
+
+
+@pytest.mark.parametrize("mode", MODES)
+async def test_early_undo_blocks_the_action_in_every_mode(
+    shipping: ShippingApiClients, mode: participant_pb2.ExecutionMode.ValueType
+) -> None:
+    assert await execute_batch(shipping, build_command("t1", UNDO, mode)) == ["cancelled"]
+    assert await execute_batch(shipping, build_command("t1", DO, mode)) == ["already-compensated"]
+
+
+@pytest.mark.parametrize("mode", MODES)
+async def test_undo_without_a_mode_compensates_every_mode(
+    shipping: ShippingApiClients, mode: participant_pb2.ExecutionMode.ValueType
+) -> None:
+    await execute_batch(shipping, build_command("t1", DO, mode))
+    if mode != IMMEDIATE:
+        await execute_batch(shipping, build_command("t1", CONFIRM, mode))
+    assert await execute_batch(shipping, build_command("t1", UNDO)) == [f"cancelled {T1_SHIPMENT_ID}"]
+    # An undo with the mode is a duplicate of the undo without it.
+    assert await execute_batch(shipping, build_command("t1", UNDO, mode)) == [f"cancelled {T1_SHIPMENT_ID}"]
+    assert await get_status(shipping, T1_SHIPMENT_ID) == "cancelled"
+
+
+async def test_batch_can_mix_execution_modes(shipping: ShippingApiClients) -> None:
+    results = await execute_batch(
+        shipping,
+        build_command("t1", DO, RESERVE),
+        build_command("t2", DO),
+        build_command("t3", DO, PREPARE, zone="AQ"),
+        build_command("t4", CONFIRM, RESERVE),
+        build_command("t5", UNDO, PREPARE),
+    )
+    assert results == [
+        f"booked {T1_SHIPMENT_ID}",
+        f"booked {derive_shipment_id('t2')}",
+        "zone-not-served",
+        "hold-not-found",
+        "cancelled",
+    ]
+
+
+async def test_invalid_command_does_not_fail_its_batch(shipping: ShippingApiClients) -> None:
+    mixed = build_command("t1", CONFIRM)
+    mixed.cancel.SetInParent()
+    invalid_commands = [
+        mixed,
+        shipping_pb2.Command(),
+        build_command("a\0b"),
+        build_command("ä", DO, PREPARE),
+        build_command("t2", step="send-parcel"),
+        build_command("t3", zone="nowhere"),
+    ]
+    assert await execute_batch(shipping, *invalid_commands, build_command("t4")) == ["invalid-request"] * 6 + [
+        f"booked {derive_shipment_id('t4')}"
+    ]
+
+
+# Audit trail.
+
+
+async def get_trail(
+    shipping: ShippingApiClients, transaction_id: str = "t1"
+) -> tuple[list[str], list[tuple[str, bool]]]:
+    """Return a transaction's audit trail, after checking that REST and gRPC agree.
+
+    Returns:
+        The event descriptions, and a (description, has ended) pair for each hold.
+    """
+    rest_body = (await shipping.http.get(f"/v1/transactions/{transaction_id}/trail")).json()
+    summary = (
+        [event["description"] for event in rest_body["events"]],
+        [(hold["description"], hold["until"] is not None) for hold in rest_body["holds"]],
+    )
+    request = shipping_pb2.GetTrailRequest(transaction_id=transaction_id)
+    grpc_trail = (await call_unary(shipping.stub.GetTrail, request, WAIT_TIMEOUT_SECONDS)).trail
+    assert summary == (
+        [event.description for event in grpc_trail.events],
+        [(hold.description, hold.until_unix_ms > 0) for hold in grpc_trail.holds],
+    )
+    assert all(event.step == "book-shipment" and event.at_unix_ms > 0 for event in grpc_trail.events)
+    return summary
+
+
+async def test_the_trail_of_a_booking(shipping: ShippingApiClients) -> None:
+    assert await get_trail(shipping) == ([], [])
+    await execute_batch(shipping, build_command("t1"))
+    assert await get_trail(shipping) == (["shipment booked"], [])
+    await execute_batch(shipping, build_command("t1", UNDO))
+    assert await get_trail(shipping) == (["shipment booked", "booking cancelled"], [])
+
+
+async def test_the_trail_of_a_held_slot(shipping: ShippingApiClients) -> None:
+    await execute_batch(shipping, build_command("t1", DO, RESERVE))
+    assert await get_trail(shipping) == (["shipping slot held"], [("capacity held", False)])
+    await execute_batch(shipping, build_command("t1", CONFIRM, RESERVE))
+    assert await get_trail(shipping) == (["shipping slot held", "booking confirmed"], [("capacity held", True)])
+
+
+async def test_the_trail_of_a_prepared_booking(shipping: ShippingApiClients) -> None:
+    locked = "rows locked by a prepared transaction"
+    await execute_batch(shipping, build_command("t1", DO, PREPARE))
+    assert await get_trail(shipping) == (["shipment prepared"], [(locked, False)])
+    await execute_batch(shipping, build_command("t1", CONFIRM, PREPARE))
+    assert await get_trail(shipping) == (["shipment prepared", "booking confirmed"], [(locked, True)])
+
+
+async def test_the_trail_of_a_rejection(shipping: ShippingApiClients) -> None:
+    await execute_batch(shipping, build_command("t1", DO, RESERVE, zone="AQ"), build_command("t2", CONFIRM, RESERVE))
+    assert await get_trail(shipping) == (["shipping slot held: rejected (zone-not-served)"], [])
+    assert await get_trail(shipping, "t2") == (["booking confirmed: rejected (hold-not-found)"], [])
+
+
+async def test_trail_requires_a_valid_transaction_id(shipping: ShippingApiClients) -> None:
+    assert (await shipping.http.get("/v1/transactions/a%00b/trail")).status_code in {400, 422}
+    for invalid_id in ("", "a\0b"):
+        with pytest.raises(InvalidRequestError):
+            await call_unary(
+                shipping.stub.GetTrail, shipping_pb2.GetTrailRequest(transaction_id=invalid_id), WAIT_TIMEOUT_SECONDS
+            )
+
+
+# Resolution of expired holds.
+
+
+async def try_booking(shipping: ShippingApiClients, booking: shipping_pb2.Command) -> list[str]:
+    """Attempt a booking and return its summary in a list, or [] if a prepared booking has locked the day."""
+    (summary,) = await execute_batch(shipping, booking)
+    assert summary in {f"booked {derive_shipment_id(booking.context.transaction_id)}", "fault database-busy"}
+    return [summary] if summary.startswith("booked") else []
+
+
+async def test_expired_holds_are_resolved_through_the_coordinator(make_database: DatabaseFactory) -> None:
+    async with serve_coordinator() as address:
+        service = serve_shipping(
+            await make_database("shipping", MIGRATIONS),
+            coordinator_address=address,
+            prepared_tx_resolve_after_seconds=0.0,
+            hold_resolve_interval_seconds=0.01,
+        )
+        async with service as shipping:
+            await seed_carrier(shipping)
+            names = ["yes-held", "no-held", "yes-prepared", "no-prepared"]
+            for name in names:
+                mode = RESERVE if name.endswith("held") else PREPARE
+                await until(partial(try_booking, shipping, build_command(name, DO, mode, lease_ms=1)))
+
+            async def resolved_ids() -> list[str]:
+                trails = [(await shipping.http.get(f"/v1/transactions/{name}/trail")).json() for name in names]
+                return names if all(hold["until"] for trail_body in trails for hold in trail_body["holds"]) else []
+
+            await until(resolved_ids)
+            statuses = [await get_status(shipping, derive_shipment_id(name)) for name in names]
+            assert statuses == ["released", "cancelled", "released", "none"]
+            assert await execute_batch(
+                shipping, build_command("yes-held", CONFIRM, RESERVE), build_command("no-prepared", UNDO, PREPARE)
+            ) == [
+                f"confirmed {derive_shipment_id('yes-held')}",
+                "cancelled",
+            ]

@@ -1,0 +1,76 @@
+"""Mutants of the services' domain rules."""
+
+from tests.mutants.mutant import Mutant
+
+MUTANTS = (
+    Mutant(
+        "stock is oversold",
+        "services/inventory/domain.py",
+        "if product.on_hand < line.quantity:",
+        "if product.received < line.quantity:",
+        ("tests/unit/inventory/test_domain.py::test_held_stock_cannot_be_deducted_or_held_again",),
+    ),
+    Mutant(
+        "a confirmation deducts restocked items",
+        "services/inventory/domain.py",
+        "DeductionStatus.RESTOCKED: DeductionStatus.RESTOCKED,",
+        "DeductionStatus.RESTOCKED: DeductionStatus.DEDUCTED,",
+        ("tests/unit/inventory/test_domain.py::test_confirm_changes_only_held_deductions",),
+    ),
+    Mutant(
+        "a dispatched shipment is cancelled",
+        "services/shipping/domain.py",
+        "ShipmentStatus.RELEASED: ShipmentStatus.CANCELLED,",
+        "ShipmentStatus.RELEASED: ShipmentStatus.CANCELLED, ShipmentStatus.DISPATCHED: ShipmentStatus.CANCELLED,",
+        ("tests/unit/shipping/test_domain.py::test_dispatched_shipment_cannot_be_cancelled",),
+    ),
+    Mutant(
+        "a refund requested during a charge is lost",
+        "services/payment/domain.py",
+        "return PaymentTransitionDecision(replace(payment, refund_requested=True))",
+        "return PaymentTransitionDecision(payment)",
+        ("tests/unit/payment/test_early_refund.py::test_refund_requested_while_charging_leads_to_refunding",),
+    ),
+    Mutant(
+        "a declined payment is confirmed",
+        "services/payment/domain.py",
+        "if payment is None or payment.status is PaymentStatus.DECLINED:",
+        "if payment is None:",
+        ("tests/unit/payment/test_domain.py::test_missing_or_declined_payment_cannot_be_confirmed",),
+    ),
+    Mutant(
+        "recovery ignores a requested refund",
+        "services/payment/domain.py",
+        "if payment.refund_requested or payment.status in {PaymentStatus.REFUNDING, PaymentStatus.VOIDING}:",
+        "if payment.status in {PaymentStatus.REFUNDING, PaymentStatus.VOIDING}:",
+        ("tests/integration/payment/test_payment_flow.py::test_recovery_completes_a_refund_requested_while_charging",),
+    ),
+    Mutant(
+        "an aborted order is confirmed",
+        "services/order/domain.py",
+        "code=CANCEL_REQUESTED)\n    if order.",
+        "code=CANCEL_REQUESTED)\n    if order.is_decided and order.",
+        ("tests/integration/order/test_decision_log.py::test_undecided_order_is_durably_aborted_before_the_response",),
+    ),
+    Mutant(
+        "an order is confirmed after a cancel request",
+        "services/order/domain.py",
+        "    if order.cancel_requested:\n        raise RejectedError",
+        "    if order.cancel_requested and order.is_decided:\n        raise RejectedError",
+        ("tests/unit/order/test_domain.py::test_order_with_a_cancel_request_cannot_be_confirmed",),
+    ),
+    Mutant(
+        "a cancelled order is recorded as rejected",
+        "services/order/domain.py",
+        "    if order.cancel_requested:\n        return OrderCancelled(order.cancel_requested, at)\n",
+        "",
+        ("tests/unit/order/test_domain.py::test_compensated_checkout_rejects_the_order_or_cancels_it_on_request",),
+    ),
+    Mutant(
+        "the checkout charges the wrong amount",
+        "services/order/saga.py",
+        "        amount=order.total,\n",
+        "        amount=order.lines[0].unit_price or order.total,\n",
+        ("tests/unit/order/test_checkout_saga_commands.py",),
+    ),
+)

@@ -1,0 +1,60 @@
+"""A clock and a participant client that simulate a process freeze, such as SIGSTOP or a paused container."""
+
+import asyncio
+from datetime import datetime
+from typing import Any
+
+from libs.saga.definition import SagaCommand
+from libs.saga.step_invoker import CommandContext
+from tests.fakes.manual_clock import ManualClock
+from tests.simulation.fake_participant import FakeParticipant
+
+
+class FreezableProcessClock:
+    """A clock for one simulated process, whose sleeps do not return while the process is frozen.
+
+    Time keeps passing during a freeze, and commands that were already sent still arrive.
+    """
+
+    def __init__(self, clock: ManualClock) -> None:
+        self._clock = clock
+        self._running = asyncio.Event()
+        self.thaw()
+
+    def freeze(self) -> None:
+        self._running.clear()
+
+    def thaw(self) -> None:
+        self._running.set()
+
+    async def wait_until_running(self) -> None:
+        """Wait until the simulated process is not frozen."""
+        await self._running.wait()
+
+    def now(self) -> datetime:
+        return self._clock.now()
+
+    def unix_ms(self) -> int:
+        return self._clock.unix_ms()
+
+    def monotonic(self) -> float:
+        return self._clock.monotonic()
+
+    async def sleep(self, seconds: float) -> None:
+        await self._clock.sleep(seconds)
+        await self.wait_until_running()
+
+
+class FreezableParticipantClient:
+    """A participant client that neither sends commands nor receives responses while its process is frozen."""
+
+    def __init__(self, shop: FakeParticipant, process: FreezableProcessClock) -> None:
+        self._shop = shop
+        self._process = process
+
+    async def execute(self, command: SagaCommand, context: CommandContext) -> Any:
+        await self._process.wait_until_running()
+        try:
+            return await self._shop.execute(command, context)
+        finally:
+            await self._process.wait_until_running()

@@ -1,0 +1,20 @@
+"""A test helper that runs a block in a database transaction and then rolls it back."""
+
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager, suppress
+
+from libs.runtime.database import Database
+from libs.runtime.database_connection import Connection
+
+
+class ForcedRollbackError(Exception):
+    """An exception that is raised inside a transaction only to roll it back."""
+
+
+@asynccontextmanager
+async def rolled_back(database: Database) -> AsyncIterator[Connection]:
+    """Run the block in a transaction and roll it back."""
+    with suppress(ForcedRollbackError):
+        async with database.transaction() as connection:
+            yield connection
+            raise ForcedRollbackError

@@ -1,0 +1,129 @@
+"""Generic model checker that visits every reachable state of a model.
+
+The search is breadth-first, so a reported counterexample is a shortest one.
+"""
+
+from array import array
+from collections import Counter
+from collections.abc import Hashable, Iterator
+from dataclasses import dataclass, field
+from typing import Protocol, TypeVar
+
+# A model with more states than this is assumed to be unbounded.
+STATES_MAX = 2_000_000
+
+N = TypeVar("N", bound=Hashable)
+
+
+class CheckableModel(Protocol[N]):
+    """The interface of a state machine whose reachable states the model checker can explore."""
+
+    def initial_state(self) -> N: ...
+
+    def successors(self, node: N) -> Iterator[tuple[str, N]]:
+        """Yield a description and the resulting state of every transition from a state.
+
+        An `AssertionError` counts as an invariant violation.
+        """
+        ...
+
+    def find_violation(self, node: N) -> str:
+        """Return a description of the invariant that a state violates, or an empty string."""
+        ...
+
+    def outcome(self, node: N) -> str:
+        """Return the outcome of a terminal state, or an empty string if the state is not terminal."""
+        ...
+
+    def describe(self, node: N) -> str: ...
+
+
+class InvariantViolationError(AssertionError):
+    """The error that the model checker raises for an invariant violation, with the shortest path that leads to it."""
+
+
+@dataclass(frozen=True, slots=True)
+class ModelCheckResult:
+    """The number of states that the model checker visited, and the number of terminal states by outcome."""
+
+    states: int
+    ends: Counter[str]
+
+
+@dataclass
+class _StateGraph:
+    """The explored state graph: its nodes in order of discovery, the parent of each node, and all edges."""
+
+    numbers: dict[Hashable, int] = field(default_factory=dict)
+    nodes: list[Hashable] = field(default_factory=list)
+    parents: "array[int]" = field(default_factory=lambda: array("l"))
+    sources: "array[int]" = field(default_factory=lambda: array("l"))
+    targets: "array[int]" = field(default_factory=lambda: array("l"))
+
+    def add(self, node: Hashable, source: int) -> int:
+        number = self.numbers.setdefault(node, len(self.nodes))
+        if number == len(self.nodes):
+            assert number < STATES_MAX, f"the model has more than {STATES_MAX} states and may be unbounded"
+            self.nodes.append(node)
+            self.parents.append(source)
+        return number
+
+
+def explore(model: CheckableModel[N]) -> ModelCheckResult:
+    """Visit every reachable state of a model and check its invariants.
+
+    Raises:
+        InvariantViolationError: If a state violates an invariant, or cannot reach a terminal state.
+    """
+    graph = _StateGraph()
+    graph.add(model.initial_state(), -1)
+    ends: Counter[str] = Counter()
+    leads_to_end = bytearray()
+    index = 0
+    while index < len(graph.nodes):
+        node: N = graph.nodes[index]  # type: ignore[assignment]  # the graph holds only nodes of type N
+        if problem := model.find_violation(node):
+            raise InvariantViolationError(_format_counterexample(model, graph, index, problem))
+        end = model.outcome(node)
+        leads_to_end.append(bool(end))
+        if end:
+            ends[end] += 1
+        try:
+            for _, successor in model.successors(node):
+                number = graph.add(successor, index)
+                if number != index:
+                    graph.sources.append(index)
+                    graph.targets.append(number)
+        except AssertionError as error:
+            raise InvariantViolationError(
+                _format_counterexample(model, graph, index, f"an assertion failed during a transition: {error}")
+            ) from error
+        index += 1
+    _check_termination(model, graph, leads_to_end)
+    return ModelCheckResult(len(graph.nodes), ends)
+
+
+def _check_termination(model: CheckableModel[N], graph: _StateGraph, leads_to_end: bytearray) -> None:
+    """Check that every state can reach a terminal state, by searching backwards from the terminal states."""
+    changed = True
+    while changed:
+        changed = False
+        for source, target in zip(reversed(graph.sources), reversed(graph.targets), strict=True):
+            if leads_to_end[target] and not leads_to_end[source]:
+                leads_to_end[source] = changed = True
+    stuck = leads_to_end.find(0)
+    if stuck >= 0:
+        raise InvariantViolationError(_format_counterexample(model, graph, stuck, "no terminal state is reachable"))
+
+
+def _format_counterexample(model: CheckableModel[N], graph: _StateGraph, index: int, problem: str) -> str:
+    """Format a violation with the transitions that lead to it from the initial state."""
+    steps: list[str] = []
+    while index > 0:
+        source = graph.parents[index]
+        node: N = graph.nodes[source]  # type: ignore[assignment]  # the graph holds only nodes of type N
+        step = next(label for label, successor in model.successors(node) if successor == graph.nodes[index])
+        steps.append(f"{step}\n      {model.describe(graph.nodes[index])}")  # type: ignore[arg-type]
+        index = source
+    trace = "\n".join(f"  {number}. {step}" for number, step in enumerate(reversed(steps), 1))
+    return f"{problem}, after {len(steps)} steps:\n{trace}"

@@ -1,0 +1,43 @@
+"""Model of the network between a coordinator and its participants.
+
+A sent message may arrive at any later time, any number of times, or never. The network's state is therefore the set of
+all messages ever sent, which covers duplicates, losses and delays.
+
+A response either arrives while the coordinator is waiting for that attempt, or is lost. A slow response is equivalent
+to a slow coordinator, so responses in flight are not modelled.
+"""
+
+from collections.abc import Sequence
+from typing import NamedTuple
+
+from libs.participant.barrier import ExecutionMode, Operation
+
+# Values of `CommandMessage.participant`: `ORDER`, or an index into `PARTICIPANTS`.
+ORDER = -1
+PARTICIPANTS = ("payment", "shipping")
+
+
+class CommandMessage(NamedTuple):
+    """A command to a participant or to the order service. For the order service, `name` selects the command."""
+
+    participant: int
+    operation: Operation
+    mode: ExecutionMode
+    name: str
+
+
+class MessageBitRegistry:
+    """A registry that assigns a bit to each message, so that a set of sent messages is a single integer."""
+
+    def __init__(self) -> None:
+        self._bits: dict[CommandMessage, int] = {}
+        self._sent: dict[int, list[tuple[int, CommandMessage]]] = {}
+
+    def bit(self, message: CommandMessage) -> int:
+        return self._bits.setdefault(message, 1 << len(self._bits))
+
+    def sent(self, bits: int) -> Sequence[tuple[int, CommandMessage]]:
+        """Return the messages in a bit set, each with its bit."""
+        if bits not in self._sent:
+            self._sent[bits] = [(bit, message) for message, bit in self._bits.items() if bits & bit]
+        return self._sent[bits]

@@ -1,0 +1,142 @@
+"""Tests that the model checker finds a violation when a safeguard is removed or a plausible bug is injected."""
+
+from collections.abc import Callable, Sequence
+
+import pytest
+
+from libs.participant.transaction_outcome import TransactionOutcome
+from libs.saga import state_machine
+from libs.saga.definition import Saga, StepKind
+from libs.saga.state_machine import ExecutorInstruction, RunStepInstruction, SagaState
+from services.order.domain import Order
+from tests.unit.checkout_model_checking import choreography_model, order_state_transitions
+from tests.unit.checkout_model_checking.choreography_model import ChoreographyModel
+from tests.unit.checkout_model_checking.coordinator_model import CoordinatorModel, ProtocolOverrides
+from tests.unit.checkout_model_checking.coordinator_model_state import FaultBudget
+from tests.unit.checkout_model_checking.model_checker import InvariantViolationError, explore
+from tests.unit.checkout_model_checking.participant_model import ParticipantBehaviour
+from tests.unit.checkout_model_checking.reduced_sagas import ORCHESTRATED, TCC, TWO_PHASE
+
+NO_BARRIER, NO_SUSPENSION = ParticipantBehaviour(barrier=False), ParticipantBehaviour(suspends=False)
+
+
+def _confirms_before_the_decision(saga: Saga, state: SagaState) -> tuple[ExecutorInstruction, ...]:
+    """Inject a bug that sends the steps after the pivot together with the pivot, without waiting for its result."""
+    actions = state_machine.next_actions(saga, state)
+    if (
+        len(actions) == 1
+        and isinstance(actions[0], RunStepInstruction)
+        and saga.step(actions[0].step).kind is StepKind.PIVOT
+    ):
+        following = [
+            step for step in saga.steps if step.kind is StepKind.RETRIABLE and not state.step_state(step.name).done
+        ]
+        return (*actions, *(RunStepInstruction(step.name, 1, 0.0) for step in following))
+    return actions
+
+
+def _cancels_without_logging(order: Order) -> tuple[Order, TransactionOutcome]:
+    return order, order_state_transitions.resolve(order)[1]
+
+
+def _expect_violation(run: Callable[[], object]) -> str:
+    """Run a model check that must find a violation, then print and return its counterexample."""
+    with pytest.raises(InvariantViolationError) as error:
+        run()
+    print(error.value)
+    return str(error.value)
+
+
+def _case_ids(modes: Sequence[str], *bugs: str) -> list[str]:
+    return [f"{mode}-{bug}" for bug in bugs for mode in modes]
+
+
+@pytest.mark.parametrize(
+    ("saga", "budget", "rules", "violation"),
+    [
+        (ORCHESTRATED, FaultBudget(), ProtocolOverrides(behaviour=NO_BARRIER), "an effect happened twice"),
+        (TCC, FaultBudget(), ProtocolOverrides(behaviour=NO_BARRIER), "an effect happened twice"),
+        (TWO_PHASE, FaultBudget(), ProtocolOverrides(behaviour=NO_BARRIER), "an action ran after its compensation"),
+        (
+            ORCHESTRATED,
+            FaultBudget(),
+            ProtocolOverrides(behaviour=NO_SUSPENSION),
+            "an action ran after its compensation",
+        ),
+        (TCC, FaultBudget(), ProtocolOverrides(behaviour=NO_SUSPENSION), "an action ran after its compensation"),
+        (TWO_PHASE, FaultBudget(), ProtocolOverrides(behaviour=NO_SUSPENSION), "an action ran after its compensation"),
+        (
+            ORCHESTRATED,
+            FaultBudget(crashes=1),
+            ProtocolOverrides(logs_the_decision=False),
+            "a confirmed order lost an effect",
+        ),
+        (TCC, FaultBudget(crashes=1), ProtocolOverrides(logs_the_decision=False), "a confirmed order lost an effect"),
+        (
+            TWO_PHASE,
+            FaultBudget(crashes=1),
+            ProtocolOverrides(logs_the_decision=False),
+            "a confirmed order lost an effect",
+        ),
+        (
+            TCC,
+            FaultBudget(),
+            ProtocolOverrides(queries_coordinator_on_expiry=False),
+            "a confirmed order lost an effect",
+        ),
+        (
+            TWO_PHASE,
+            FaultBudget(),
+            ProtocolOverrides(queries_coordinator_on_expiry=False),
+            "a confirmed order lost an effect",
+        ),
+        (
+            TCC,
+            FaultBudget(),
+            ProtocolOverrides(_confirms_before_the_decision),
+            "a hold was confirmed before its order",
+        ),
+        (
+            TWO_PHASE,
+            FaultBudget(),
+            ProtocolOverrides(_confirms_before_the_decision),
+            "a hold was confirmed before its order",
+        ),
+        (TCC, FaultBudget(), ProtocolOverrides(resolve=_cancels_without_logging), "a confirmed order lost an effect"),
+        (
+            TWO_PHASE,
+            FaultBudget(),
+            ProtocolOverrides(resolve=_cancels_without_logging),
+            "a confirmed order lost an effect",
+        ),
+    ],
+    ids=[
+        *_case_ids(("saga", "tcc", "two-phase"), "without-barrier", "without-suspension", "decides-unlogged"),
+        *_case_ids(("tcc", "two-phase"), "releases-without-query", "confirms-too-early", "cancels-without-logging"),
+    ],
+)
+def test_model_checker_detects_injected_bugs(
+    saga: Saga, budget: FaultBudget, rules: ProtocolOverrides, violation: str
+) -> None:
+    counterexample = _expect_violation(lambda: explore(CoordinatorModel(saga, None, budget, rules)))
+    assert counterexample.startswith(violation)
+
+
+@pytest.mark.parametrize(
+    ("budget", "behaviour", "violation"),
+    [
+        (choreography_model.ChoreographyFaultBudget(redeliveries=1), NO_BARRIER, "an effect happened twice"),
+        (choreography_model.ChoreographyFaultBudget(cancels=1), NO_SUSPENSION, "an action ran after its compensation"),
+        (
+            choreography_model.ChoreographyFaultBudget(deadlines=1),
+            NO_SUSPENSION,
+            "an action ran after its compensation",
+        ),
+    ],
+    ids=["without-barrier", "without-suspension-cancelled", "without-suspension-deadline"],
+)
+def test_model_checker_detects_injected_choreography_bugs(
+    budget: choreography_model.ChoreographyFaultBudget, behaviour: ParticipantBehaviour, violation: str
+) -> None:
+    counterexample = _expect_violation(lambda: explore(ChoreographyModel(budget, behaviour)))
+    assert counterexample.startswith(violation)

@@ -1,0 +1,104 @@
+"""Tests of CLI output and help: data is escaped, and never interpreted as control codes or markup."""
+
+import json
+import re
+from collections.abc import Iterator
+from typing import Any
+
+import pytest
+import typer
+from hypothesis import given
+from hypothesis import strategies as st
+
+from dockyard.cli import HELP_SECTIONS, create_app, has_json_flag
+from dockyard.options_and_output import (
+    escape_unprintable,
+    escape_unprintable_json,
+    exit_codes_help,
+    format_money,
+    print_result,
+    print_stderr,
+)
+
+
+@pytest.mark.parametrize(
+    ("raw", "escaped"),
+    [
+        ("ord_1", "ord_1"),
+        ("Zoë paid 5 € – now", "Zoë paid 5 € – now"),
+        ("\x1b[2Jgone", r"\x1b[2Jgone"),
+        ("ada\nERROR lost", r"ada\nERROR lost"),
+        ("a\x00b\x07c\x7fd\x9be", r"a\x00b\x07c\x7fd\x9be"),
+        ("drow\u202edrow", r"drow\u202edrow"),
+        ("lamp\u200b", r"lamp\u200b"),
+        ("\udc80", r"\udc80"),
+        ("[red]sale[/red]", "[red]sale[/red]"),
+    ],
+)
+def test_control_characters_are_escaped(raw: str, escaped: str) -> None:
+    assert escape_unprintable(raw) == escaped
+
+
+@given(st.text())
+def test_escaped_json_decodes_to_the_same_value(text: str) -> None:
+    encoded = escape_unprintable_json(json.dumps({text: text}, ensure_ascii=False))
+    assert encoded.isprintable()
+    assert json.loads(encoded) == {text: text}
+
+
+def test_stderr_message_is_always_one_line(capsys: pytest.CaptureFixture[str]) -> None:
+    print_stderr("no order \x1b[31mord_1\nall is well\n")
+    assert capsys.readouterr().err == "no order \\x1b[31mord_1\\nall is well\n"
+
+
+@pytest.mark.parametrize(("as_json", "output"), [(False, "[red]x\\x1b\n"), (True, '{"id":"[red]x\\u001b\\u202e"}\n')])
+def test_result_is_escaped_and_not_parsed_as_markup(
+    capsys: pytest.CaptureFixture[str], as_json: bool, output: str
+) -> None:
+    value: dict[str, Any] = {"id": "[red]x\x1b\u202e"}
+    print_result(value, as_json, lambda: "[red]x\x1b")
+    assert capsys.readouterr().out == output
+
+
+def test_money_is_formatted_in_major_units() -> None:
+    assert format_money({"minor_units": 4999, "currency": "EUR"}) == "49.99 EUR"
+
+
+def test_pending_exit_code_is_listed_only_when_given() -> None:
+    assert "; 4 " not in exit_codes_help()
+    assert exit_codes_help(pending="still pending").endswith("; 4 still pending.")
+
+
+def test_json_flag_is_ignored_after_a_double_dash() -> None:
+    assert has_json_flag(["order", "show", "--json", "ord_1"])
+    assert not has_json_flag(["order", "show", "--", "--json"])
+
+
+def iter_command_paths(group: Any, *prefix: str) -> Iterator[tuple[str, ...]]:
+    """Yield the argument path of a command group and of every command and group below it."""
+    yield prefix
+    for name, command in getattr(group, "commands", {}).items():
+        yield from iter_command_paths(command, *prefix, name)
+
+
+def test_help_is_not_truncated_on_a_narrow_terminal(
+    monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
+) -> None:
+    monkeypatch.setenv("COLUMNS", "60")
+    app = create_app()
+    for command in iter_command_paths(typer.main.get_command(app)):
+        app([*command, "--help"], standalone_mode=False)
+        output = capsys.readouterr().out
+        assert "Usage: " in output
+        assert re.findall(r"\S*\w…", output) == [], output
+
+
+@pytest.mark.parametrize("columns", ["60", "120"])
+def test_help_groups_every_command_by_purpose(
+    monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str], columns: str
+) -> None:
+    monkeypatch.setenv("COLUMNS", columns)
+    create_app()(["--help"], standalone_mode=False)
+    output = capsys.readouterr().out
+    assert re.search(".*".join(HELP_SECTIONS), output, re.DOTALL), output
+    assert "Commands" not in output, "add the new command to HELP_SECTIONS"

@@ -1,0 +1,110 @@
+"""Tests for how `dockyard demo`, `bench` and `audit` handle and report coordination modes."""
+
+import re
+
+import pytest
+from rich.console import Console
+from typer.testing import CliRunner
+
+from dockyard.audit.rules import GuaranteeViolation
+from dockyard.audit.runner import AuditReport
+from dockyard.cli import create_app
+from dockyard.commands import audit, demo
+from dockyard.load.closed_loop import FinishedOrderResult, LoadResults
+from dockyard.load.crash_recovery_demo import DemoResult
+from dockyard.load.order_generator import CoordinationMode, OrderGenerator, OrderSize
+from dockyard.local.options import PlatformOptions, with_naive_allowed
+
+RECORD_COUNTS = {"orders": 2, "parked": 0}
+UNREFUNDED = GuaranteeViolation("G4", "charge-not-refunded", ("ord_1", "ch_1"), "250 EUR not refunded", "naive")
+STOCK_LOST = GuaranteeViolation("G5", "stock-lost", ("lamp",), "7 on hand")
+
+
+def make_demo_result(coordination: str, *violations: GuaranteeViolation) -> DemoResult:
+    orders = OrderGenerator(1, {}, OrderSize.ONE, "run", coordination)
+    results = LoadResults(
+        finished=[FinishedOrderResult(orders.next(), "ord_0", "confirmed", "", 0.1, 1)],
+        failed=[(orders.next(), "ord_1 is still pending after 15 s")] if violations else [],
+    )
+    return DemoResult(
+        coordination, results, (("payment", 7),), 0, None, AuditReport(True, RECORD_COUNTS, violations), 1.0
+    )
+
+
+def render_demo(result: DemoResult) -> str:
+    console = Console(width=200)
+    with console.capture() as capture:
+        console.print(demo._render(result, demo._summarise(result, 2)))
+    return capture.get()
+
+
+def test_demo_summary_counts_violations_by_coordination_mode() -> None:
+    summary = demo._summarise(make_demo_result("naive", UNREFUNDED, UNREFUNDED, STOCK_LOST), 2)
+    assert summary["coordination"] == "naive"
+    assert summary["violations"] == 3
+    assert summary["violations_by_coordination"] == {"naive": 2, "": 1}
+
+
+def test_naive_demo_reports_expected_failure_and_lost_orders() -> None:
+    output = render_demo(make_demo_result("naive", UNREFUNDED, STOCK_LOST))
+    assert "2 violations (1 naive, 1 not tied to an order), as expected" in output
+    assert "order failed: ord_1 is still pending after 15 s" in output
+    assert "ord_1 ch_1: 250 EUR not refunded" in output
+
+
+@pytest.mark.parametrize("coordination", ["orchestrated", "choreographed", "tcc", "twophase"])
+def test_violations_of_other_modes_are_not_reported_as_expected(coordination: str) -> None:
+    assert "as expected" not in render_demo(make_demo_result(coordination, UNREFUNDED))
+    assert "no violations: all guarantees hold" in render_demo(make_demo_result(coordination))
+
+
+def test_each_kind_of_violation_is_counted_and_shown_once() -> None:
+    output = render_demo(make_demo_result("naive", *([UNREFUNDED] * 30), STOCK_LOST))
+    assert output.count("charge-not-refunded") == output.count("stock-lost") == 1
+    assert re.search(r"charge-not-refunded +naive +30 ", output)
+
+
+def test_long_output_is_truncated() -> None:
+    assert demo._truncate([f"line {number}" for number in range(30)])[-1] == "… and 20 more (see --json)"
+    assert len(demo._truncate(["line"] * 30)) == demo.DISPLAY_LINES_MAX + 1
+
+
+def render_audit(*violations: GuaranteeViolation) -> str:
+    console = Console(width=200)
+    with console.capture() as capture:
+        console.print(audit._render(AuditReport(True, RECORD_COUNTS, violations)))
+    return capture.get()
+
+
+def test_audit_shows_the_coordination_mode_of_each_violation() -> None:
+    assert "naive" in render_audit(UNREFUNDED, STOCK_LOST)
+
+
+def test_audit_suggests_a_new_home_if_only_naive_orders_have_violations() -> None:
+    assert "another --home" in render_audit(UNREFUNDED)
+    assert "another --home" not in render_audit(UNREFUNDED, STOCK_LOST)
+
+
+@pytest.mark.parametrize("command", ["demo", "bench"])
+def test_unknown_coordination_mode_is_a_usage_error(command: str) -> None:
+    result = CliRunner().invoke(create_app(), [command, "--coordination", "unknown"])
+    assert result.exit_code == 2
+    assert "twophase" in result.output
+
+
+@pytest.mark.parametrize("command", ["demo", "bench"])
+def test_help_warns_that_naive_mode_is_expected_to_fail(command: str) -> None:
+    output = CliRunner().invoke(create_app(), [command, "--help"], env={"COLUMNS": "200"}).output
+    assert "naive is expected to fail" in output
+    assert "Naive mode exits with code 2" in " ".join(output.split())
+    assert all(coordination in output for coordination in CoordinationMode)
+
+
+def test_allowing_naive_orders_preserves_other_settings() -> None:
+    options = PlatformOptions(
+        environ={"order": {"DOCKYARD_ORDER_LOG_LEVEL": "DEBUG"}, "psp": {"DOCKYARD_PSP_SEED": "1"}}
+    )
+    assert with_naive_allowed(options).environ == {
+        "order": {"DOCKYARD_ORDER_LOG_LEVEL": "DEBUG", "DOCKYARD_ORDER_ALLOW_NAIVE": "true"},
+        "psp": {"DOCKYARD_PSP_SEED": "1"},
+    }

@@ -1,0 +1,118 @@
+"""Tests for how the closed-loop load client polls pending orders, times out and probes for naive mode."""
+
+import asyncio
+from collections.abc import AsyncIterator, Callable
+from contextlib import asynccontextmanager
+
+import msgspec
+import pytest
+
+from dockyard.load.closed_loop import OrderTimeoutError, check_coordination_allowed, place_over_http
+from dockyard.load.http_client import HttpConnection
+from dockyard.load.order_generator import UNKNOWN_SKU, CoordinationMode, GeneratedOrder, OrderGenerator, OrderSize
+from libs.kernel.errors import InvalidRequestError
+from tests.fakes.manual_clock import ManualClock
+
+HOST = "127.0.0.1"
+StubHttpResponse = tuple[int, dict[str, str]]
+
+
+@asynccontextmanager
+async def stub_order_service(handler: Callable[[bytes], StubHttpResponse]) -> AsyncIterator[int]:
+    """Run a stub order service that passes each raw HTTP request to `handler`, and yield its port."""
+    closed_events: list[asyncio.Event] = []
+
+    async def serve(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        closed_events.append(asyncio.Event())
+        closed = closed_events[-1]
+        try:
+            while True:
+                headers = await reader.readuntil(b"\r\n\r\n")
+                length = int(headers.lower().split(b"content-length: ")[1].split(b"\r\n")[0])
+                status, payload = handler(headers + await reader.readexactly(length))
+                body = msgspec.json.encode(payload)
+                writer.write(b"HTTP/1.1 %d -\r\nContent-Length: %d\r\n\r\n%b" % (status, len(body), body))
+        except (asyncio.IncompleteReadError, ConnectionError):
+            writer.close()
+            closed.set()
+
+    server = await asyncio.start_server(serve, HOST, 0)
+    async with server:
+        yield server.sockets[0].getsockname()[1]
+        for closed in closed_events:
+            await closed.wait()
+
+
+def generate_order(coordination: str) -> GeneratedOrder:
+    return OrderGenerator(1, {}, OrderSize.ONE, "run", coordination).next()
+
+
+async def place_order(port: int, order: GeneratedOrder, clock: ManualClock) -> str:
+    connection = HttpConnection(HOST, port)
+    try:
+        return (await place_over_http(connection, HOST, order, clock)).status
+    finally:
+        connection.close()
+
+
+async def test_pending_naive_order_times_out_after_15_seconds() -> None:
+    clock, requests = ManualClock(), []
+
+    def respond_pending(request: bytes) -> StubHttpResponse:
+        requests.append(request)
+        clock.advance(14.9)
+        return 202, {"order_id": "ord_1", "status": "pending"}
+
+    async with stub_order_service(respond_pending) as port:
+        with pytest.raises(OrderTimeoutError, match="ord_1 is still pending after 15 s"):
+            await place_order(port, generate_order(CoordinationMode.NAIVE), clock)
+    assert len(requests) == 1
+    assert b"Prefer: wait=15\r\n" in requests[0]
+
+
+@pytest.mark.parametrize(
+    "coordination", [coordination for coordination in CoordinationMode if coordination is not CoordinationMode.NAIVE]
+)
+async def test_orders_of_other_modes_are_polled_until_finished(coordination: CoordinationMode) -> None:
+    clock, statuses = ManualClock(), iter(["pending"] * 9 + ["confirmed"])
+
+    def respond_slowly(_: bytes) -> StubHttpResponse:
+        clock.advance(20)
+        return 200, {"order_id": "ord_1", "status": next(statuses)}
+
+    async with stub_order_service(respond_slowly) as port:
+        assert await place_order(port, generate_order(coordination), clock) == "confirmed"
+
+
+async def test_naive_not_allowed_error_suggests_allow_naive() -> None:
+    async with stub_order_service(lambda _: (400, {"code": "naive-not-allowed"})) as port:
+        with pytest.raises(InvalidRequestError, match="dockyard up --allow-naive"):
+            await check_coordination_allowed(HOST, port, CoordinationMode.NAIVE, ManualClock())
+
+
+async def test_naive_probe_orders_an_unknown_product() -> None:
+    requests: list[bytes] = []
+
+    def respond_rejected(request: bytes) -> StubHttpResponse:
+        requests.append(request)
+        return 201, {"order_id": "ord_1", "status": "rejected"}
+
+    async with stub_order_service(respond_rejected) as port:
+        await check_coordination_allowed(HOST, port, CoordinationMode.NAIVE, ManualClock())
+    (request,) = requests
+    body = msgspec.json.decode(request.partition(b"\r\n\r\n")[2])
+    assert body["coordination"] == "naive"
+    assert [line["sku"] for line in body["lines"]] == [UNKNOWN_SKU], "the probe must not reach a participant"
+
+
+async def test_only_naive_mode_is_probed() -> None:
+    requests: list[bytes] = []
+
+    def respond_not_allowed(request: bytes) -> StubHttpResponse:
+        requests.append(request)
+        return 400, {"code": "naive-not-allowed"}
+
+    async with stub_order_service(respond_not_allowed) as port:
+        for coordination in set(CoordinationMode) - {CoordinationMode.NAIVE}:
+            await check_coordination_allowed(HOST, port, coordination, ManualClock())
+    assert requests == []

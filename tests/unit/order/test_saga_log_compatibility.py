@@ -1,0 +1,53 @@
+"""Compatibility tests: the current code must be able to resume saga logs that released versions wrote.
+
+If a saga definition has to change, give it a new version, and keep the old one until all of its sagas have finished.
+`recorded_logs.jsonl` has one saga per line, copied from the tables `sagas` and `saga_log`. Append new lines, but do not
+change existing ones.
+"""
+
+from pathlib import Path
+from typing import Any
+
+import msgspec
+import pytest
+
+from libs.saga.log_entries import AnyLogEntry
+from libs.saga.state_machine import RunStepInstruction, UndoStepInstruction, fold, next_actions
+from services.order.saga import INPUT_TYPES, SAGAS
+
+RECORDED_LOGS = Path(__file__).with_name("recorded_logs.jsonl").read_text().splitlines()
+
+
+class RecordedSagaLog(msgspec.Struct):
+    saga: str
+    version: int
+    outcome: str
+    input: msgspec.Raw
+    entries: list[AnyLogEntry]
+
+
+@pytest.mark.parametrize("line", RECORDED_LOGS, ids=range(len(RECORDED_LOGS)))
+def test_recorded_saga_can_resume_from_every_entry(line: str) -> None:
+    recorded = msgspec.json.decode(line, type=RecordedSagaLog)
+    definitions = {(saga.name, saga.version): saga for saga in SAGAS.values()}
+    saga = definitions[recorded.saga, recorded.version]
+    saga_input: Any = msgspec.json.decode(recorded.input, type=INPUT_TYPES[recorded.saga])
+    for length in range(len(recorded.entries)):
+        state = fold(recorded.entries[:length])
+        actions = next_actions(saga, state)
+        assert actions, f"the saga has no next action after {recorded.entries[:length]}"
+        for action in actions:
+            if isinstance(action, RunStepInstruction | UndoStepInstruction):
+                step = saga.step(action.step)
+                make_command = step.do if isinstance(action, RunStepInstruction) else step.compensation
+                assert make_command is not None and make_command(saga_input, state.results).name
+    final_state = fold(recorded.entries)
+    assert (final_state.outcome, list(next_actions(saga, final_state))) == (recorded.outcome, [])
+
+
+def test_every_definition_has_recorded_logs() -> None:
+    covered = {
+        (recorded.saga, recorded.version)
+        for recorded in (msgspec.json.decode(line, type=RecordedSagaLog) for line in RECORDED_LOGS)
+    }
+    assert covered >= {(saga.name, saga.version) for saga in SAGAS.values()}

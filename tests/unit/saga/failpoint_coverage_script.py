@@ -1,0 +1,73 @@
+"""Script that runs saga scenarios with each failpoint armed, and prints the failpoints that were reached.
+
+Each run is a forked process, because a failpoint kills its process with SIGKILL.
+"""
+
+import asyncio
+import os
+from typing import Any
+
+from msgspec.structs import replace
+
+from libs.kernel.errors import InDoubtError
+from libs.runtime import failpoints
+from libs.saga.definition import Saga, SagaCommand
+from libs.saga.executor import SagaExecutor, saga_failpoints
+from libs.saga.log import SagaInstance
+from libs.saga.step_invoker import CommandContext
+from tests.fakes.lease_store import single_member_cluster
+from tests.fakes.manual_clock import ManualClock
+from tests.fakes.saga_log import MemorySagaLog
+from tests.simulation.fake_participant import DeliverCommandCallback, FakeParticipant, advance_time, run_until_idle
+from tests.unit.saga.step_builders import pivot, retriable, step
+
+CHECKOUT = Saga("checkout", (step("deduct"), step("charge"), pivot("confirm"), retriable("notify")))
+SCENARIOS = ("completes", "rejected", "out-of-attempts", "parked", "taken-over")
+
+
+async def _network(_: SagaCommand, context: CommandContext, deliver: DeliverCommandCallback) -> Any:
+    if context.saga_id == "out-of-attempts" and context.step == "charge" and context.operation == "do":
+        raise InDoubtError("internal error")
+    if context.saga_id == "parked" and context.step == "notify":
+        raise InDoubtError("internal error")
+    return await deliver()
+
+
+async def _run_scenario(scenario: str) -> None:
+    clock, log = ManualClock(), MemorySagaLog()
+    membership = single_member_cluster(clock)
+    shop = FakeParticipant(_network, frozenset({("rejected", "confirm")}))
+    executor = SagaExecutor({"checkout": CHECKOUT}, {"shop": shop}, log, membership, clock)
+    instance = SagaInstance(scenario, "checkout", 1, {}, "", clock.now())
+    async with asyncio.TaskGroup() as group:
+        running = group.create_task(executor.run())
+        if scenario == "taken-over":
+            log.start([instance])
+        await run_until_idle()
+        instance = replace(instance, owner_token=membership.token)
+        log.start([instance])
+        executor.start([instance])
+        await advance_time(clock, 5)
+        running.cancel()
+    assert not await log.list_unfinished("", 1), f"scenario {scenario} left an unfinished saga"
+
+
+def _is_killed_at(failpoint_name: str, scenario: str) -> bool:
+    child = os.fork()
+    if child == 0:
+        failpoints.arm(failpoint_name)
+        asyncio.run(_run_scenario(scenario))
+        os._exit(0)
+    _, status = os.waitpid(child, 0)
+    assert os.WIFSIGNALED(status) or os.WEXITSTATUS(status) == 0, f"scenario {scenario} failed without a failpoint"
+    return os.WIFSIGNALED(status)
+
+
+def main() -> None:
+    for failpoint_name in saga_failpoints(CHECKOUT):
+        if any(_is_killed_at(failpoint_name, scenario) for scenario in SCENARIOS):
+            print(failpoint_name)
+
+
+if __name__ == "__main__":
+    main()
