@@ -70,7 +70,7 @@ from services.order.wiring import (
     build_relay_listener,
 )
 
-MIGRATIONS_DIR = Path(__file__).parent / "migrations"
+MIGRATIONS = Path(__file__).parent / "migrations"
 RATE_LIMIT_WINDOW_SECONDS = 10
 GRPC_SERVICES = (
     order_pb2.DESCRIPTOR.services_by_name["OrderService"].full_name,
@@ -92,7 +92,7 @@ async def build(
     async with AsyncExitStack() as stack:
         database = Database.open(settings.database_url, settings.database_pool_size, "dockyard-order")
         stack.push_async_callback(database.close)
-        await check_schema(database, MIGRATIONS_DIR)
+        await check_schema(database, MIGRATIONS)
 
         # A separate pool, so that load cannot delay them: one connection for notifications, one for lease renewal.
         cluster_database = Database.open(settings.database_url, 2, "dockyard-order-cluster", pool="cluster")
@@ -247,4 +247,4 @@ class OrderApiBuilder:
         add_dead_letter_servicer(server, self._dead_letters)
 
 
-PROCESS = ServiceDefinition("order", OrderSettings, MIGRATIONS_DIR, build)
+PROCESS = ServiceDefinition("order", OrderSettings, MIGRATIONS, build)
